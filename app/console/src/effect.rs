@@ -53,28 +53,28 @@ pub struct PathFacts {
 /// Why a file cannot be described.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadFileError {
-    #[error("cannot read {path}: {source}; check the path, it is read on this machine")]
+    #[error("cannot read {path}: {source}; check that the path exists on this machine")]
     Io { path: String, source: io::Error },
-    #[error("{path} is not a regular file; name a file")]
+    #[error("{path} is not a regular file; specify a file")]
     NotRegular { path: String },
-    #[error("{path} could not be read in time")]
+    #[error("timed out reading {path}")]
     Timeout { path: String },
 }
 
 /// Why [`Effect::Edit`] has no text.
 #[derive(Debug, thiserror::Error)]
 pub enum EditorError {
-    #[error("there is no folder in memory: $XDG_RUNTIME_DIR or /dev/shm has to be one")]
+    #[error("no in-memory directory was found: $XDG_RUNTIME_DIR or /dev/shm must be on a tmpfs")]
     NoFolderInMemory,
-    #[error("cannot write into {}: {source}", parent.display())]
+    #[error("cannot write to {}: {source}", parent.display())]
     CreateFolder { parent: PathBuf, source: io::Error },
     #[error("cannot write {}: {source}", path.display())]
     Write { path: PathBuf, source: io::Error },
-    #[error("$EDITOR cannot be read: a quote is not closed in {command}")]
+    #[error("cannot parse $EDITOR: unclosed quote in {command}")]
     OpenQuote { command: String },
-    #[error("cannot start {program}: {source}; name an editor for this terminal in $EDITOR")]
+    #[error("cannot start {program}: {source}; set $EDITOR to a terminal editor")]
     Start { program: String, source: io::Error },
-    #[error("{program} ended with an error: nothing is changed")]
+    #[error("{program} exited with an error; nothing was changed")]
     Failed { program: String },
     #[error("cannot read the edited text: {0}")]
     Read(#[source] io::Error),

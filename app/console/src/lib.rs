@@ -72,9 +72,9 @@ const INBOX: usize = 256;
 
 #[derive(Debug, thiserror::Error)]
 pub enum TuiError {
-    #[error("the console needs a terminal; use the commands instead, `wardroom --help` lists them")]
+    #[error("the console needs a terminal; use the commands that `wardroom --help` lists instead")]
     NoTerminal,
-    #[error("the terminal failed; the cluster keeps running, start the console again")]
+    #[error("the terminal failed, but the cluster is still running; start the console again")]
     Terminal(#[source] io::Error),
 }
 

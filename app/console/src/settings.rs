@@ -109,7 +109,7 @@ fn read(text: &str, path: &str) -> Result<Settings, Report> {
             let known = COLOURS.iter().find(|(colour, _)| item.as_str() == Some(colour));
             let (colour, tone) = known.ok_or_else(|| {
                 let colours = COLOURS.map(|(colour, _)| colour).join(", ");
-                wrong(item.span(), format!("the colour of {name} must be one of {colours}"))
+                wrong(item.span(), format!("the color of {name} must be one of {colours}"))
             })?;
             contexts.insert(name.to_owned(), *tone);
             note(&format!("contexts.{name}"), (*colour).to_owned(), Some(item));
@@ -183,7 +183,7 @@ mod tests {
             ("\nthem = 1", "f, line 2: unknown setting them; did you mean theme?"),
             ("mouse = \"yes\"", "f, line 1: mouse must be true or false"),
             ("theme = \"blue\"", "f, line 1: theme must be \"auto\", \"dark\" or \"light\""),
-            ("[contexts]\nprod = \"pink\"", "f, line 2: the colour of prod must be one of red, yellow, green, cyan"),
+            ("[contexts]\nprod = \"pink\"", "f, line 2: the color of prod must be one of red, yellow, green, cyan"),
             ("[keys]\nrotat = \"r\"", "f, line 2: unknown action rotat"),
             (
                 "[keys]\nrotate = \"hyper-r\"",

@@ -9,11 +9,11 @@ use crate::{format, history, time};
 pub fn delivery(receiver: &Receiver, now_ms: i64) -> String {
     let waiting = if receiver.waiting == 0 { String::new() } else { format!(", {} waiting", receiver.waiting) };
     if receiver.is_held {
-        format!("waits for --old-cluster-gone{waiting}")
+        format!("waiting for --old-cluster-gone{waiting}")
     } else if receiver.error.is_empty() {
         format!("delivered {}{waiting}", time::relative(now_ms, receiver.delivered_at_ms.min(now_ms)))
     } else {
-        format!("fails since {}{waiting}", time::clock_or_day(now_ms, receiver.failing_since_ms))
+        format!("failing since {}{waiting}", time::clock_or_day(now_ms, receiver.failing_since_ms))
     }
 }
 

@@ -57,7 +57,7 @@ impl Containing {
         let when = time::day_and_minute(self.at_ms);
         match self.place.as_str() {
             "" => when,
-            place if self.is_removed => format!("{when} ({place}, removed since)"),
+            place if self.is_removed => format!("{when} ({place}, since removed)"),
             place => format!("{when} ({place})"),
         }
     }
@@ -89,8 +89,8 @@ pub fn sentence(backups: &[Containing]) -> Option<String> {
     let texts: Vec<String> = newest.into_iter().map(Containing::text).collect();
     match texts.as_slice() {
         [] => None,
-        [only] => Some(format!("The backup of {only} contains it")),
-        all => Some(format!("{} backups contain it: {}", all.len(), copies::list(all))),
+        [only] => Some(format!("The backup from {only} contains the value")),
+        all => Some(format!("{} backups contain the value: {}", all.len(), copies::list(all))),
     }
 }
 

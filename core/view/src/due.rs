@@ -166,7 +166,7 @@ pub fn of_backups(view: &ClusterView) -> Option<Due> {
         name: "backup".to_owned(),
         at_ms: last.map_or(schedule.since_ms, |last| last.at_ms.saturating_add(every_ms)),
         renewal: Renewal::Automatic { every_ms },
-        what: time::every(every_ms) + if schedule.error.is_empty() { "" } else { "; the last one has failed" },
+        what: time::every(every_ms) + if schedule.error.is_empty() { "" } else { "; the last backup failed" },
         command: "wardroom backup create".to_owned(),
         about: About::Backups,
     })
@@ -185,7 +185,7 @@ fn of_certificates(view: &ClusterView) -> impl Iterator<Item = Due> {
         name: format::count(nodes().count(), "node certificate"),
         at_ms,
         renewal: Renewal::Automatic { every_ms: 0 },
-        what: "each node renews its own before it expires".to_owned(),
+        what: "each node renews its certificate before it expires".to_owned(),
         command: String::new(),
         about: About::Keys,
     });

@@ -83,9 +83,9 @@ pub fn with_hostnames(view: &ClusterView, text: &str) -> String {
 /// `no loss`, `1 loss`, `2 losses`.
 pub fn losses(number: usize) -> String {
     match number {
-        0 => "no loss".to_owned(),
-        1 => "1 loss".to_owned(),
-        number => format!("{number} losses"),
+        0 => "no failures".to_owned(),
+        1 => "1 failure".to_owned(),
+        number => format!("{number} failures"),
     }
 }
 

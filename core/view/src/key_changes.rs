@@ -99,8 +99,8 @@ pub fn root(view: &ClusterView) -> KeyChange {
         let done = !older(&node.certificate_issuer);
         let away = members::is_down(node);
         let words = match (done, away) {
-            (true, _) => "has a certificate of the new root",
-            (false, true) => "DOWN ! gets it when it returns",
+            (true, _) => "has a certificate from the new root",
+            (false, true) => "DOWN ! renews when it is back",
             (false, false) => "still on the older root",
         };
         NodeProgress { name: node.hostname.clone(), done: u64::from(done), total: 1, away, words: words.to_owned() }
@@ -174,7 +174,7 @@ fn owing(view: &ClusterView, number: u64, node_id: &str, wraps: bool) -> NodePro
         done: 0,
         total: u64::try_from(keys::STEPS.len()).unwrap_or(1) + extra,
         away: view.lost_managers.contains_key(node_id) || view.nodes.get(node_id).is_some_and(members::is_down),
-        words: "has not begun".to_owned(),
+        words: "not started".to_owned(),
     };
     if part.away {
         part.words = "DOWN ! continues when it is back".into();

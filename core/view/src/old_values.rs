@@ -101,10 +101,10 @@ pub enum Obstacle {
 impl fmt::Display for Obstacle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::FailingService(service) => write!(f, "{service} runs"),
+            Self::FailingService(service) => write!(f, "{service} is running"),
             Self::PinnedBy(service) => write!(f, "{service} no longer pins it"),
             Self::PausedUpdate(service) => write!(f, "the paused update of {service} is resumed"),
-            Self::UnreachableNode(node) => write!(f, "{node} answers"),
+            Self::UnreachableNode(node) => write!(f, "{node} is reachable"),
             Self::FailingRetireHook(hook) => write!(f, "the retire hook {hook} succeeds"),
         }
     }
@@ -117,7 +117,7 @@ fn all<'a>(obstacles: impl IntoIterator<Item = &'a Obstacle>) -> String {
     let mut texts: Vec<String> = obstacles.iter().map(ToString::to_string).collect();
     if failing > NAMED {
         // They sort first.
-        texts.splice(..failing, [format!("{} services run", format::number(failing))]);
+        texts.splice(..failing, [format!("{} services are running", format::number(failing))]);
     }
     texts.join(" and ")
 }
@@ -235,9 +235,12 @@ mod tests {
     fn many_obstacles_are_counted() {
         let failing = |name: &str| Obstacle::FailingService(name.to_owned());
         let node = Obstacle::UnreachableNode("w".to_owned());
-        assert_eq!(all([&failing("web"), &node, &failing("api")]), "api runs and web runs and w answers");
+        assert_eq!(
+            all([&failing("web"), &node, &failing("api")]),
+            "api is running and web is running and w is reachable"
+        );
         let many: Vec<Obstacle> = (0..60).map(|number| failing(&format!("s{number}"))).collect();
-        assert_eq!(all(many.iter().chain([&node])), "60 services run and w answers");
+        assert_eq!(all(many.iter().chain([&node])), "60 services are running and w is reachable");
     }
 
     #[test]

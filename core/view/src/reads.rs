@@ -103,7 +103,7 @@ mod tests {
     #[test]
     fn a_program_that_still_uses_the_old_value_is_reported() {
         let text =
-            "service web still uses an earlier value of db_password: web.1 read it before the rotation, and not since";
+            "service web still uses an earlier value of db_password: web.1 read it before the rotation, but not since";
         assert_eq!(said(&view(false), ROTATED + 60_000), [text]);
         assert_eq!(said(&view(true), ROTATED + 60_000), [""; 0]);
         assert_eq!(said(&view(false), ROTATED + 1), [""; 0], "it has time to read the new one");

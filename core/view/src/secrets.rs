@@ -68,7 +68,7 @@ pub fn next_value(secret: &Secret, now_ms: i64) -> Option<String> {
         Source::Follow(follow) => {
             let every = i64::try_from(follow.every_ms).unwrap_or(i64::MAX);
             if every > 0 {
-                return Some(format!("follows {}, checked {}", follow.from, time::every(every)));
+                return Some(format!("synced from {}, checked {}", follow.from, time::every(every)));
             }
             follow.from.clone()
         }
@@ -78,7 +78,7 @@ pub fn next_value(secret: &Secret, now_ms: i64) -> Option<String> {
     let age = i64::try_from(secret.max_age_ms).unwrap_or(i64::MAX);
     let left = created_at_ms(secret).saturating_add(age).saturating_sub(now_ms);
     let due = if secret.max_age_ms == 0 {
-        "no age is set".to_owned()
+        "no maximum age is set".to_owned()
     } else if left <= 0 {
         "due now".to_owned()
     } else {
@@ -110,8 +110,7 @@ pub fn never_retired(secret: &Secret, is_lost: impl Fn(u32) -> bool) -> Option<S
     let numbers = unretired(secret).iter().map(|version| version.number).chain([secret.current]);
     let lost = version_names(numbers.filter(|number| *number > 0 && is_lost(*number)));
     let name = &secret.name;
-    (!lost.is_empty())
-        .then(|| format!("hook {hook} will not retire {name} {lost}: revoke that at the provider yourself"))
+    (!lost.is_empty()).then(|| format!("hook {hook} will not retire {name} {lost}: revoke it at the provider yourself"))
 }
 
 /// `v1 and v3`.
@@ -152,12 +151,12 @@ pub fn is_proof(holding: &Holding) -> bool {
 
 /// The word for a file for which [`is_proof`] is true.
 pub fn proved(view: &ClusterView) -> &'static str {
-    if keys::is_docker_swarm(view) { "there" } else { "verified" }
+    if keys::is_docker_swarm(view) { "present" } else { "verified" }
 }
 
 /// The words for a file for which [`is_proof`] is not true yet.
 pub fn not_proved(view: &ClusterView) -> &'static str {
-    if keys::is_docker_swarm(view) { "not there yet" } else { "not verified yet" }
+    if keys::is_docker_swarm(view) { "not present yet" } else { "not verified yet" }
 }
 
 /// The last report of the task's worker about this version in this file.

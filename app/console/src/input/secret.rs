@@ -13,16 +13,16 @@ const CAPACITY: usize = 512_000;
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SecretInputError {
-    #[error("a value has at most 511999 bytes")]
+    #[error("a value can be at most 511999 bytes long")]
     TooLong,
     /// The terminal has replaced bytes that are not text, so the value would differ from the copied one.
-    #[error("this is not text: a binary value cannot be pasted, choose `file` instead")]
+    #[error("a binary value cannot be pasted; choose `file` instead")]
     NotText,
     #[error("the paste was empty")]
     EmptyPaste,
-    #[error("not an unlock key, which is a single word of plain letters, digits and signs; the field is empty again")]
+    #[error("not an unlock key: a key has only ASCII letters, digits and symbols; the field was cleared")]
     NotAWord,
-    #[error("too long for an unlock key; the field is empty again")]
+    #[error("too long for an unlock key; the field was cleared")]
     WordTooLong,
 }
 

@@ -112,7 +112,7 @@ fn label(model: &Model, context: Context, typing: bool, binding: &'static Bindin
         (Context::List(ListId::Keys), Action::Menu) if !model.read_only() => "autolock, lock, more",
         (Context::Change, Action::Accept) if named && is_refused => "check again",
         (Context::Change, Action::Accept) if named => verb.unwrap_or("run it"),
-        (Context::Change, Action::Accept) if typing => "go on",
+        (Context::Change, Action::Accept) if typing => "continue",
         (Context::Change, Action::Next) if page.is_some_and(|page| page.page.form.focused_path().is_some()) => {
             "complete"
         }
@@ -133,7 +133,7 @@ fn label(model: &Model, context: Context, typing: bool, binding: &'static Bindin
         (Context::Shown, Action::Copy) if shown.is_some_and(|(_, open)| !open) => "",
         // Only join tokens come in pairs.
         (Context::Shown, Action::Next) if !matches!(shown, Some((RevealKind::Token(_), false))) => "",
-        (Context::Shown, Action::Run) if shown == Some((RevealKind::UnlockKey, true)) => "confirm: it is stored",
+        (Context::Shown, Action::Run) if shown == Some((RevealKind::UnlockKey, true)) => "confirm that you saved it",
         (Context::Shown, Action::Run) if shown.is_some_and(|(what, open)| open || what == RevealKind::RunnerToken) => {
             ""
         }

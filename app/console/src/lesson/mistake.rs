@@ -21,7 +21,7 @@ pub enum Cause {
     /// `found` is empty at the end of the text.
     #[error("{}", unexpected(expected, found, suggestion.as_deref()))]
     Unexpected { expected: String, found: String, suggestion: Option<String> },
-    #[error("this fact is a text, so {operator} cannot compare it: write = or !=")]
+    #[error("this fact is a string, so {operator} cannot compare it: use = or !=")]
     OrderedText { operator: String },
     #[error("this brace is not closed: expected }}")]
     OpenBrace,
@@ -29,17 +29,17 @@ pub enum Cause {
     UnknownFormat,
     #[error("a lesson needs a story: story = \"...\"")]
     NoStory,
-    #[error("a lesson needs a goal, which begins with the line [[goal]]")]
+    #[error("a lesson needs a goal, which starts with the line [[goal]]")]
     NoGoal,
     #[error("expected [[goal]], with two brackets on each side")]
     GoalsNotTables,
     #[error("{name} is missing: {name} = \"...\"")]
     Missing { name: &'static str },
-    #[error("expected a text in quotes: {name} = \"...\"")]
+    #[error("expected a quoted string: {name} = \"...\"")]
     NotText { name: &'static str },
-    #[error("expected a list of texts: {name} = [\"...\", \"...\"]")]
+    #[error("expected a list of strings: {name} = [\"...\", \"...\"]")]
     NotList { name: &'static str },
-    #[error("expected a text in quotes")]
+    #[error("expected a quoted string")]
     ElementNotText,
     #[error("expected files with their content: files = {{ \"pin.txt\" = \"4711\" }}")]
     FilesNotTable,
@@ -47,9 +47,9 @@ pub enum Cause {
     FileName { file: String },
     #[error("expected the content of {file} in quotes")]
     FileContent { file: String },
-    #[error("a quote is not closed: {EXAMPLE_COMMAND}")]
+    #[error("unclosed quote; expected a command such as {EXAMPLE_COMMAND}")]
     OpenQuote,
-    #[error("expected a command of wardroom: {EXAMPLE_COMMAND}")]
+    #[error("expected a wardroom command: {EXAMPLE_COMMAND}")]
     OtherProgram,
     #[error("{}", usage_line(.0))]
     Usage(#[source] clap::Error),

@@ -49,9 +49,9 @@ pub enum Request {
 pub enum RequestError {
     #[error("your progress could not be saved: {0}")]
     SaveProgress(#[source] io::Error),
-    #[error("the demo has no socket here")]
+    #[error("the demo has no local socket")]
     NoSocket,
-    #[error("cannot write its files: {0}")]
+    #[error("cannot write the lesson's files: {0}")]
     WriteFiles(#[source] io::Error),
     #[error("`wardroom {}`: {source}", words.join(" "))]
     Command { words: Vec<String>, source: CommandError },
@@ -64,7 +64,7 @@ pub enum RequestError {
 /// Why a wardroom command has not succeeded.
 #[derive(Debug, thiserror::Error)]
 pub enum CommandError {
-    #[error("no answer in time")]
+    #[error("timed out")]
     Timeout,
     #[error(transparent)]
     Start(#[from] io::Error),

@@ -115,7 +115,7 @@ impl Activity {
                     service_id: task.service_id.clone(),
                     node_id: task.node_id.clone(),
                     task: task.name.clone(),
-                    why: format::task_problem(task).unwrap_or("ended without a reason").to_owned(),
+                    why: format::task_problem(task).unwrap_or("stopped for an unknown reason").to_owned(),
                     at_ms: task.state_since_ms,
                 });
             }

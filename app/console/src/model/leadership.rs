@@ -46,9 +46,9 @@ impl Leadership {
 fn sentence(view: &ClusterView, before: &Leader, now: &Leader, gap_ms: u64) -> String {
     let name = view.hostname(&now.node_id);
     let who = if before.node_id == now.node_id {
-        format!("{name} leads again")
+        format!("{name} is the leader again")
     } else {
-        format!("{name} leads instead of {}", view.hostname(&before.node_id))
+        format!("{name} replaced {} as the leader", view.hostname(&before.node_id))
     };
     if gap_ms == 0 { who } else { format!("{who}, after {} without a leader", time::precise(gap_ms)) }
 }
@@ -81,7 +81,7 @@ mod tests {
         assert_eq!(leadership.observe(&view(None), 3000), None);
         assert_eq!(leadership.gone_since_ms, Some(2000));
         let message = leadership.observe(&view(Some(("b", 5))), 3500);
-        assert_eq!(message.as_deref(), Some("b leads instead of a, after 1.5s without a leader"));
+        assert_eq!(message.as_deref(), Some("b replaced a as the leader, after 1.5s without a leader"));
         assert_eq!(leadership.observe(&view(Some(("b", 5))), 3600), None);
         assert_eq!(leadership.gone_since_ms, None);
     }
@@ -95,7 +95,7 @@ mod tests {
             status.elections.push(Election { term: 6, gap_ms: 85, ..Default::default() });
         }
         let message = leadership.observe(&next, 9000);
-        assert_eq!(message.as_deref(), Some("a leads again, after 85ms without a leader"));
+        assert_eq!(message.as_deref(), Some("a is the leader again, after 85ms without a leader"));
     }
 
     #[test]

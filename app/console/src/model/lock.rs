@@ -88,9 +88,9 @@ impl Locked {
         if self.input.is_empty() {
             Some("type or paste the unlock key, or one of its shares")
         } else if now_ms < self.until_ms {
-            Some("the next attempt is not allowed yet: wait, then press enter")
+            Some("it is too early for another attempt: wait, then press enter")
         } else if !PREFIXES.iter().any(begins) {
-            Some("not an unlock key: a key begins with SWMKEY-1-, a share with SWMSHARE-1-; the field was cleared")
+            Some("not an unlock key: keys start with SWMKEY-1-, shares with SWMSHARE-1-; the field was cleared")
         } else {
             None
         }

@@ -344,8 +344,8 @@ impl Model {
 
     pub fn warn_read_only(&mut self) {
         let text = match self.access {
-            Access::Locked => "this session was started with --read-only; :rw cannot lift that",
-            Access::ReadOnly if !self.is_viewer() => "this session is read-only; :rw lifts that",
+            Access::Locked => "this session was started with --read-only, which :rw cannot override",
+            Access::ReadOnly if !self.is_viewer() => "this session is read-only; type :rw to allow changes",
             _ => "a viewer cannot change the cluster; an admin can create other operators",
         };
         self.show_message(Level::Warn, text);

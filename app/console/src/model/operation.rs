@@ -179,7 +179,7 @@ impl OperationPage {
     pub fn taken_path(&self) -> Option<(usize, String)> {
         let is_taken = |path: &str| self.found_at(path).is_some_and(|found| found.file.is_ok());
         let (place, path) = self.page.form.new_paths().find(|(_, path)| is_taken(path))?;
-        Some((place, format!("{path} exists already; name a new file")))
+        Some((place, format!("{path} already exists; specify a new file")))
     }
 
     /// Whether the change needs a typed value, and has none yet.

@@ -113,7 +113,7 @@ impl TextPage {
         if self.search.is_empty() {
             return format::count(self.lines.len(), "line");
         }
-        format::count(self.hits().len(), "hit")
+        format::count(self.hits().len(), "matching line")
     }
 }
 

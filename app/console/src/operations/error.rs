@@ -12,13 +12,13 @@ use super::form::{Form, FormError};
 pub enum LookupError {
     #[error("there is no secret {0}")]
     NoSecret(String),
-    #[error("secret {0} is not read yet, if there is one; try again")]
+    #[error("secret {0} has not been loaded yet, or does not exist; try again")]
     SecretNotRead(String),
     #[error("there is no service {0}")]
     NoService(String),
     #[error("there is no node {0}")]
     NoNode(String),
-    #[error("several nodes are or were called {name}: give the id, {}", ids.join(" or "))]
+    #[error("several nodes are or were called {name}: specify the id, {}", ids.join(" or "))]
     AmbiguousNode { name: String, ids: Vec<String> },
     #[error("there is no operator {0}")]
     NoOperator(String),
@@ -29,7 +29,7 @@ pub enum LookupError {
 pub enum PageError {
     #[error(transparent)]
     Lookup(#[from] LookupError),
-    #[error("only the nodes of `wardroom demo` have faults on demand")]
+    #[error("faults can be simulated only in `wardroom demo`")]
     NotADemo,
     #[error("{}", wardroom_api::not_on_docker_swarm("such feature"))]
     NotOnDockerSwarm,
@@ -45,7 +45,7 @@ pub enum PageError {
     NoTeamSelected,
     #[error("{0} is a Unix user, and has no certificate to renew")]
     NothingToRenew(String),
-    #[error("no worker is without a team")]
+    #[error("there is no worker without a team")]
     NoFreeWorker,
     #[error("no source is selected")]
     NoSourceSelected,
@@ -58,11 +58,11 @@ pub enum PageError {
     #[error("{0} has no earlier value that is still kept")]
     NothingKept(String),
     #[error(
-        "Docker never returns a value, so rotate with a file that has the earlier one: {}",
+        "Docker never returns a value, so rotate with a file that contains the earlier value: {}",
         wardroom_api::not_on_docker_swarm("rollback of secrets")
     )]
     ValueNotReadable,
-    #[error("this works on one row only: esc removes the marks")]
+    #[error("this action works on only one row: press esc to remove the marks")]
     RowsAreMarked,
     #[error("no marked row is shown: clear the filter, or press esc to remove the marks")]
     NoMarkedRowShown,
@@ -90,19 +90,20 @@ pub enum OperationError {
     Request(#[from] Report),
     #[error("run this command in a shell: {0}")]
     NeedsShell(&'static str),
-    #[error("a line acts on the open cluster only; `:ctx NAME` opens another one")]
+    #[error("commands apply only to the current cluster; `:ctx NAME` switches to another cluster")]
     OtherCluster,
     #[error("--read-only is for a shell; `:ro` makes this session read-only")]
     ReadOnlyOption,
-    #[error("all of them would get the same value: choose random values, or rotate one after the other")]
+    #[error("all marked secrets would get the same value: choose random values, or rotate them one at a time")]
     OneValueForSeveral,
-    #[error("leave out --plan: this page shows the plan")]
+    #[error("omit --plan: this page already shows the plan")]
     PlanOption,
     #[error("{0} was changed or removed while this page was open: press esc")]
     Outdated(String),
     #[error("type a command")]
     NoCommand,
-    #[error("the marked objects need different changes, {}: mark only objects that need the same", verbs.join(" and "))]
+    #[error("the marked objects need different changes, {}: mark only objects that need the \
+        same change", verbs.join(" and "))]
     MixedChanges { verbs: Vec<String> },
 }
 
@@ -123,13 +124,13 @@ impl OperationError {
 pub enum EditError {
     #[error("{service} has settings that a stack file cannot contain: use `wardroom service update`")]
     NoStackFile { service: String },
-    #[error("the service was removed meanwhile")]
+    #[error("the service has been removed")]
     ServiceRemoved,
-    #[error("the config was removed meanwhile")]
+    #[error("the config has been removed")]
     ConfigRemoved,
-    #[error("{0} was changed meanwhile, so this text is outdated: close it, and edit the service again")]
+    #[error("{0} changed while you were editing it: close this page and edit the service again")]
     ServiceChanged(String),
-    #[error("{0} was changed meanwhile, so this text is outdated: close it, and edit the config again")]
+    #[error("{0} changed while you were editing it: close this page and edit the config again")]
     ConfigChanged(String),
     #[error("the text is empty")]
     Empty,
@@ -139,7 +140,7 @@ pub enum EditError {
     InvalidStackFile(Problems),
     #[error("secret {0} does not exist yet: create it first, and write `external: true`")]
     NewSecret(String),
-    #[error("the text must have one service with the same name: {service}")]
+    #[error("the text must define exactly one service, named {service}")]
     OtherServices { service: String },
 }
 

@@ -136,14 +136,14 @@ pub fn parse(parser: &mut clap::Command, words: impl Iterator<Item = OsString>) 
 /// Why a command cannot run in the console. `None` if it can.
 fn needs_shell(command: &Noun) -> Option<&'static str> {
     Some(match command {
-        Noun::Run(_) | Noun::Build(_) | Noun::Render(_) => "it starts a program, which needs a terminal of its own",
+        Noun::Run(_) | Noun::Build(_) | Noun::Render(_) => "it starts a program that needs its own terminal",
         Noun::Demo(arguments::Demo { command: None, .. }) | Noun::Learn(_) | Noun::Daemon(_) => {
-            "it starts a cluster or a node of its own"
+            "it starts a separate cluster or node"
         }
         Noun::Metrics { listen: Some(_) } | Noun::Audit(Audit::Forward(_)) => "it runs until it is stopped",
-        Noun::Audit(Audit::Ls(it)) if it.follow => "it runs until it is stopped; screen 7 follows the records",
+        Noun::Audit(Audit::Ls(it)) if it.follow => "it runs until it is stopped; screen 7 shows the audit log live",
         Noun::Service(Service::Logs(it)) if it.follow => {
-            "it runs until it is stopped; l on a service follows its output"
+            "it runs until it is stopped; press l on a service to follow its output"
         }
         Noun::Swarm(Swarm::Init(_) | Swarm::Join(_) | Swarm::Leave { .. }) | Noun::Backup(Backup::Restore(_)) => {
             "it changes which cluster this machine belongs to"
@@ -152,7 +152,7 @@ fn needs_shell(command: &Noun) -> Option<&'static str> {
         Noun::Swarm(Swarm::JoinToken(it)) if it.rotate => return None,
         Noun::Swarm(Swarm::UnlockKey(it)) if it.rotate && it.shares.is_none() => return None,
         Noun::Swarm(Swarm::Unlock(_) | Swarm::UnlockKey(_) | Swarm::JoinToken(_)) => {
-            "with these options it reads or prints a key, which the console only does on its own pages"
+            "with these options it reads or prints a key, and the console handles keys only on dedicated pages"
         }
         _ => return None,
     })

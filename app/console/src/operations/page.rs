@@ -206,9 +206,9 @@ impl Page {
             return Some((first, format!("type a passphrase of at least {PASSPHRASE_MIN} characters")));
         }
         let problem = match repeated.secret(&self.form) {
-            again if again.is_empty() => "type the passphrase once more",
+            again if again.is_empty() => "type the passphrase again",
             again if again.same_as(first.secret(&self.form)) => return None,
-            _ => "the two passphrases are not the same",
+            _ => "the passphrases do not match",
         };
         Some((repeated, problem.to_owned()))
     }

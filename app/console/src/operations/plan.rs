@@ -75,7 +75,10 @@ impl ShownPlan {
         let mut warnings = warnings.to_vec();
         // A removed node is never accepted again, and the leader's plan says what that means for its files.
         if !effects.stays.is_empty() && operation.command.path() != "node rm" {
-            warnings.push(format!("the old value stays on {} until it answers", effects.stays.join(", ")));
+            warnings.push(format!(
+                "the old value stays on unreachable nodes until they are back: {}",
+                effects.stays.join(", ")
+            ));
         }
         warnings.extend(caution.clone());
         let mut whole = effects.clone();
@@ -85,8 +88,8 @@ impl ShownPlan {
             // Only what has been checked is good.
             let (level, verdict) = match () {
                 () if !operation.changes => (CheckLevel::Ok, "this changes nothing in the cluster"),
-                () if !is_checked => (CheckLevel::Unspecified, "the managers check it when it runs"),
-                () if operation.reads_input => (CheckLevel::Unspecified, "the value is checked when it runs"),
+                () if !is_checked => (CheckLevel::Unspecified, "checked when the command runs"),
+                () if operation.reads_input => (CheckLevel::Unspecified, "the value is checked when the command runs"),
                 () => return text,
             };
             text.level = level;

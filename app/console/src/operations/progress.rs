@@ -13,7 +13,7 @@ use wardroom_view::{format, key_changes, keys, members, rotations, secrets};
 use super::catalog::open_copies;
 
 /// What follows an erasure of a value that was synced into a Docker Swarm.
-const GONE_FROM_SWARM: &str = "; Docker reports it gone, but the Swarm's Raft log may keep it";
+const GONE_FROM_SWARM: &str = "; Docker reports it as removed, but it may remain in the Swarm's Raft log";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
@@ -59,7 +59,7 @@ fn of_one(outcome: &Outcome, view: &ClusterView, now_ms: i64) -> Progress {
     };
     match change {
         Change::Leader { id, gap_ms } => Progress::done(format!(
-            "{} leads; changes waited {} for it",
+            "{} is the leader; changes were delayed by {}",
             view.hostname(id),
             wardroom_view::time::precise(*gap_ms)
         )),
@@ -70,13 +70,13 @@ fn of_one(outcome: &Outcome, view: &ClusterView, now_ms: i64) -> Progress {
         }
         Change::Service { id } => service(view, id, now_ms),
         Change::Node { id } => node(view, id),
-        Change::Root => key_change(&key_changes::root(view), "every node has a certificate of the new root"),
+        Change::Root => key_change(&key_changes::root(view), "every node has a certificate from the new root CA"),
         Change::UnlockKey if keys::is_docker_swarm(view) => {
-            Progress::done("managers need the new key from now on; enter on it shows it".to_owned())
+            Progress::done("managers need the new key from now on; select it and press enter to see it".to_owned())
         }
-        Change::UnlockKey if !keys::is_unlock_key_active(view) => Progress::under_way(
-            "the new unlock key is created: enter on it shows it, so that you can store it".to_owned(),
-        ),
+        Change::UnlockKey if !keys::is_unlock_key_active(view) => {
+            Progress::under_way("a new unlock key was created: select it, press enter, and store it safely".to_owned())
+        }
         Change::UnlockKey => order(view, key_changes::of_unlock_key(view), "every manager uses the new unlock key"),
         Change::DiskKeys { order: number } => {
             order(view, Some(*number), "every manager has a new disk key; the old keys are destroyed")
@@ -95,7 +95,7 @@ fn together(parts: &[Outcome], view: &ClusterView, now_ms: i64) -> Progress {
     if let Some(text) = of(State::Failed).next() {
         return match of(State::Failed).count() {
             1 => Progress::failed(text.to_owned()),
-            failed => Progress::failed(format!("{} of {all} failed; the first: {text}", format::number(failed))),
+            failed => Progress::failed(format!("{} of {all} failed; first error: {text}", format::number(failed))),
         };
     }
     let done = of(State::Done).count();
@@ -114,13 +114,13 @@ fn together(parts: &[Outcome], view: &ClusterView, now_ms: i64) -> Progress {
     };
     let text = match &parts[0] {
         Outcome::Accepted(_, Change::Rotation { .. }) if parts.iter().all(erased) => {
-            format!("{all} secrets are rotated, their old values are erased")
+            format!("{all} secrets are rotated, and their old values are erased")
         }
         Outcome::Accepted(_, Change::Rotation { .. }) => format!("{all} secrets are rotated"),
         Outcome::Accepted(_, Change::Erasure { .. }) => {
-            format!("{all} secrets are revoked, no worker has them in memory")
+            format!("{all} secrets are revoked; no worker has them in memory")
         }
-        Outcome::Accepted(_, Change::Service { .. }) => format!("{all} services run as they should"),
+        Outcome::Accepted(_, Change::Service { .. }) => format!("{all} services are running normally"),
         _ => format!("{all} changes are done"),
     };
     Progress::done(text)
@@ -128,7 +128,7 @@ fn together(parts: &[Outcome], view: &ClusterView, now_ms: i64) -> Progress {
 
 fn rotation(view: &ClusterView, secret_id: &str) -> Progress {
     let Some(rotation) = view.rotation_of_secret(secret_id) else {
-        return Progress::under_way("the rotation begins".to_owned());
+        return Progress::under_way("the rotation is starting".to_owned());
     };
     let name = &rotation.secret_name;
     let from = rotation.from;
@@ -144,9 +144,9 @@ fn rotation(view: &ClusterView, secret_id: &str) -> Progress {
     let old = if rotation.erases_old { Erasure::after_rotation(view, rotation) } else { Erasure::default() };
     let left = old.version_names();
     match rotation.phase() {
-        RotationPhase::Done if old.stored.contains(&to) => {
-            Progress::failed(format!("{arrived}, but it has the old value, which is therefore not erased"))
-        }
+        RotationPhase::Done if old.stored.contains(&to) => Progress::failed(format!(
+            "{arrived}, but its value is the same as the old one, so that value is not erased"
+        )),
         RotationPhase::Done if !old.stored.is_empty() || !old.pending.is_empty() => {
             Progress::under_way(format!("{arrived}; {left} is being erased"))
         }
@@ -157,7 +157,7 @@ fn rotation(view: &ClusterView, secret_id: &str) -> Progress {
             Progress::done(format!("{arrived}; v{from} is erased{GONE_FROM_SWARM}"))
         }
         RotationPhase::Done if rotation.erases_old => {
-            Progress::done(format!("{arrived}, v{from} is erased everywhere"))
+            Progress::done(format!("{arrived}; v{from} is erased everywhere"))
         }
         RotationPhase::Done if keys::is_docker_swarm(view) && !rotation.message.is_empty() => {
             Progress::failed(format!("{arrived}, but {}", rotation.message))
@@ -187,7 +187,7 @@ fn rotation(view: &ClusterView, secret_id: &str) -> Progress {
             Progress::under_way(format!("rotating {name} to v{to}: {}", rotation.message))
         }
         _ if keys::is_docker_swarm(view) => {
-            Progress::under_way(format!("rotating {name} to v{to}, it is there in {} of {all}", count.proven))
+            Progress::under_way(format!("rotating {name} to v{to}, present in {} of {all}", count.proven))
         }
         _ => Progress::under_way(format!("rotating {name} to v{to}, {} of {all} have verified it", count.proven)),
     }
@@ -201,19 +201,19 @@ fn erasure(view: &ClusterView, id: &str, name: &str, version: u32, shred_order: 
         let left = Erasure::after_revoke(view, id, version);
         return match view.holdings.values().filter(concerns).count() {
             0 if !left.lost.is_empty() => Progress::failed(format!("{what} is revoked, but {}", may_remain(left))),
-            0 => {
-                Progress::done(format!("{what} is revoked, no container has it; Docker stores it until it is removed"))
-            }
+            0 => Progress::done(format!(
+                "{what} is revoked and no container has it; Docker stores it until it is removed"
+            )),
             several => Progress::under_way(format!("{what} is being removed; {} left", format::count(several, "file"))),
         };
     }
     let left = Erasure::after_revoke(view, id, version);
     if Copies::of(view, id, version).awaited.into_iter().any(|copy| swarm::copy_of(copy).is_some()) {
-        return Progress::under_way(format!("{what} is cut off, and is being removed from the Docker Swarm"));
+        return Progress::under_way(format!("{what} is revoked, and is being removed from the Docker Swarm"));
     }
     if !left.pending.is_empty() {
-        let proofs = format::count(left.pending.len(), "proof");
-        return Progress::under_way(format!("{what} is cut off; {proofs} of its erasure still to come"));
+        let proofs = format::count(left.pending.len(), "confirmation");
+        return Progress::under_way(format!("{what} is revoked; waiting for {proofs} of its erasure"));
     }
     if !left.lost.is_empty() {
         return Progress::failed(format!("{what} is revoked, but {}", may_remain(left)));
@@ -221,11 +221,13 @@ fn erasure(view: &ClusterView, id: &str, name: &str, version: u32, shred_order: 
     if !left.is_complete() {
         return Progress::failed(format!("{what} is destroyed, but the same value stays in {}", left.version_names()));
     }
-    let text = format!("{what} is destroyed, no worker has it in memory");
+    let text = format!("{what} is destroyed; no worker has it in memory");
     let in_swarm = if was_in_swarm(view, name) { GONE_FROM_SWARM } else { "" };
     match shred_order {
         0 => Progress::done(format!("{text}{in_swarm}")),
-        shred => order(view, Some(shred), &format!("{text}, and no disk of a manager can tell it{in_swarm}")),
+        shred => {
+            order(view, Some(shred), &format!("{text}, and it cannot be recovered from any manager's disk{in_swarm}"))
+        }
     }
 }
 
@@ -241,11 +243,11 @@ fn may_remain(left: Erasure) -> String {
 
 fn service(view: &ClusterView, id: &str, now_ms: i64) -> Progress {
     let Some(service) = view.services.get(id) else {
-        return Progress::failed("the service was removed meanwhile".to_owned());
+        return Progress::failed("the service has been removed".to_owned());
     };
     let name = format::service_name(service);
     match service_status::of_service(view, service, now_ms) {
-        ServiceStatus::Settled => Progress::done(format!("{name}: every task runs and has its files")),
+        ServiceStatus::Settled => Progress::done(format!("{name}: every task is running and has its files")),
         ServiceStatus::Done => Progress::done(format!("{name}: the job is done")),
         ServiceStatus::Waiting(wait) => Progress::under_way(format!("{name}: {}", wait.what)),
         ServiceStatus::Failed(failure) | ServiceStatus::Paused(failure) | ServiceStatus::RolledBack(failure) => {
@@ -255,14 +257,14 @@ fn service(view: &ClusterView, id: &str, now_ms: i64) -> Progress {
 }
 
 fn node(view: &ClusterView, id: &str) -> Progress {
-    let Some(node) = view.nodes.get(id) else { return Progress::failed("the node was removed meanwhile".to_owned()) };
+    let Some(node) = view.nodes.get(id) else { return Progress::failed("the node has been removed".to_owned()) };
     let name = &node.hostname;
     let tasks = view.tasks_on_node(id).filter(|task| format::is_active(task)).count();
     let files = secrets::holdings_on(view, id).filter(|it| secrets::is_in_memory(it)).count();
     let manager_status = members::manager_status(view, node);
     match (node.desired_role(), node.availability()) {
         (Role::Manager, _) if !matches!(manager_status, members::RaftStatus::Leader | members::RaftStatus::Voter) => {
-            Progress::under_way(format!("{name} is becoming a manager: it copies the log"))
+            Progress::under_way(format!("{name} is becoming a manager and is copying the log"))
         }
         (Role::Worker, _) if members::is_changing(node) => Progress::under_way(format!("{name} is becoming a worker")),
         (_, Availability::Drain) if tasks + files > 0 => {
@@ -271,11 +273,11 @@ fn node(view: &ClusterView, id: &str) -> Progress {
             Progress::under_way(format!("{name} is draining: {tasks} and {files} left"))
         }
         (role, Availability::Drain) => {
-            let votes = if role == Role::Manager { "is a manager and votes; it " } else { "" };
-            let text = format!("{name} {votes}is drained: nothing runs there, no secret is in its memory");
+            let votes = if role == Role::Manager { "is a voting manager and " } else { "" };
+            let text = format!("{name} {votes}is drained: it runs no tasks and has no secrets in memory");
             Progress::done(text)
         }
-        (Role::Manager, _) => Progress::done(format!("{name} is a manager and votes")),
+        (Role::Manager, _) => Progress::done(format!("{name} is a voting manager")),
         _ => Progress::done(format!("the settings of {name} are saved")),
     }
 }
@@ -296,7 +298,7 @@ fn key_change(found: &key_changes::KeyChange, done_text: &str) -> Progress {
     let (_, away) = found.owing();
     let down = match away.as_slice() {
         [] => String::new(),
-        names => format!("; {} takes it once it is back", names.join(", ")),
+        names => format!("; waiting for {} to come back", names.join(", ")),
     };
-    Progress::under_way(format!("{}: {done} of {total} have it{down}", found.what))
+    Progress::under_way(format!("{}: {done} of {total} done{down}", found.what))
 }

@@ -40,8 +40,8 @@ pub async fn run(
     // Without a thread the sender is dropped, which is reported below.
     let _ = std::thread::Builder::new().stack_size(STACK_BYTES).spawn(work);
     receiver.await.unwrap_or_else(|_dropped| {
-        let error = Report::new(Exit::Timeout, "the command has ended without a result")
-            .hint("check the limits of threads and open files, and whether the change was made");
+        let error = Report::new(Exit::Timeout, "the command exited without a result")
+            .hint("check the thread and open file limits, and check whether the change was applied");
         vec![Transcript { error: Some(error), ..Transcript::default() }]
     })
 }

@@ -98,7 +98,7 @@ mod tests {
         std::fs::write(&path, b"\xff\x00bytes\n").unwrap();
         let read_back = read(path.to_str().unwrap()).await.unwrap().take();
         assert_eq!(read_back, b"\xff\x00bytes\n");
-        assert!(read("/nowhere/value").await.unwrap_err().to_string().contains("check the path"));
+        assert!(read("/nowhere/value").await.unwrap_err().to_string().contains("check that the path exists"));
         assert!(read(folder.path().to_str().unwrap()).await.unwrap_err().to_string().contains("not a regular file"));
     }
 

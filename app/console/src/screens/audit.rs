@@ -53,16 +53,16 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
 fn chain(model: &Model) -> Text {
     let older = if let OlderRecords::Read(read) = &model.older_records { Some(read) } else { None };
     if let Some(record) = model.broken_record.or(older.and_then(|read| read.broken)) {
-        return bad(format!("{} the chain is broken at record {record}", sign::BAD));
+        return bad(format!("{} the hash chain is broken at record {record}", sign::BAD));
     }
     let known = model.record_count();
     match (&model.older_records, older.map_or(0, |read| read.earlier)) {
         (OlderRecords::Failed(cause), _) => warning(format!("only the newest {}: {cause}", format::number(known))),
-        _ if !model.has_all_records() => dim(format!("{} read, the older ones follow", format::count(known, "record"))),
+        _ if !model.has_all_records() => dim(format!("{} loaded, loading older ones", format::count(known, "record"))),
         _ if keys::is_docker_swarm(&model.cluster) => {
             dim(format!("{}; Docker's admins can change them", format::count(known, "record")))
         }
-        (_, 0) => good(sign::GOOD) + dim(format!(" {}, chained without a gap", format::count(known, "record"))),
+        (_, 0) => good(sign::GOOD) + dim(format!(" {}, hash chain intact", format::count(known, "record"))),
         (_, earlier) => {
             let chained = format::count(known - earlier, "chained record");
             good(sign::GOOD) + dim(format!(" {chained}, and {}", format::count(earlier, "earlier change")))

@@ -21,9 +21,11 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, name: &str, vers
     let area = subject(canvas, area, "Secrets", &format!("{leaked} has leaked"), Text::default());
     let Some(exposure) = &model.gathered.exposure else {
         let text = match &model.older_records {
-            OlderRecords::Failed(cause) => warning(format!("the audit records cannot be read: {cause}")),
-            _ if model.has_all_records() && has_secret(model, name) => warning(format!("{leaked} is not on record")),
-            _ => dim("the audit records are being read"),
+            OlderRecords::Failed(cause) => warning(format!("cannot read the audit log: {cause}")),
+            _ if model.has_all_records() && has_secret(model, name) => {
+                warning(format!("there is no record of {leaked}"))
+            }
+            _ => dim("loading the audit log"),
         };
         return canvas.lines(area, [text]);
     };
@@ -51,15 +53,15 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, name: &str, vers
     axis::over_heading(canvas, holders, ListId::LeakHolders, &period(model));
     if others.len() > usize::from(below_holders.height) {
         others.truncate(usize::from(below_holders.height).saturating_sub(1));
-        others.push(warning(format!("{} more may have it: the report lists all", sign::MORE)));
+        others.push(warning(format!("{} more may have it: see the report", sign::MORE)));
     }
     canvas.lines(below_holders, others);
-    list::draw(canvas, closing, model, ListId::LeakSteps, "Closing it", progress(exposure));
+    list::draw(canvas, closing, model, ListId::LeakSteps, "Closing the leak", progress(exposure));
     if let Some(command) = exposure.next_command().filter(|_| closing.height == steps) {
         canvas.lines(Rect { y: closing.bottom() - 1, height: 1, ..closing }, [key("f") + dim("  $ ") + plain(command)]);
     }
     let is_cut = limits.len() >= usize::from(cannot.height);
-    let note = if is_cut { dim("the report has all") } else { Text::default() };
+    let note = if is_cut { dim("more in the report") } else { Text::default() };
     let inner = canvas.section(cannot, "What wardroom cannot know or do", note, false);
     // Half a sentence could say something else than the whole one.
     let fits = |count: &usize| sentences(&exposure.limits[..*count]).len() <= usize::from(inner.height);

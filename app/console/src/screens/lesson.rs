@@ -96,7 +96,7 @@ fn keys(coach: &Coach, width: usize) -> Vec<Text> {
         |name: &str| coach.stage == LessonStage::Running || matches!(name, "F3" | "F5") || (name == "F4" && begins);
     let mut lines = vec![Text::default()];
     for CoachKey { name, label } in KEYS.into_iter().filter(|key| works(key.name)) {
-        let label = if coach.stage == LessonStage::Confirming && name == "F4" { "begin" } else { label };
+        let label = if coach.stage == LessonStage::Confirming && name == "F4" { "start" } else { label };
         let item = key(name) + dim(format!(" {label}"));
         let line = lines.pop().unwrap_or_default();
         match line.width() {
@@ -183,8 +183,11 @@ fn hint(model: &Model, coach: &Coach) -> String {
     current.map_or_else(String::new, |goal| {
         let hint = prose_text(model, &goal.hint);
         match (hint.trim(), goal.show.is_empty()) {
-            ("", true) => "This goal needs no key: the cluster reaches it by itself. <F4> starts again.".to_owned(),
-            ("", false) => "There is no hint for this goal. <F2> shows it.".to_owned(),
+            ("", true) => {
+                "You do not need to press anything: the cluster reaches this goal by itself. <F4> restarts the lesson."
+                    .to_owned()
+            }
+            ("", false) => "There is no hint for this goal. Press <F2> to see the solution.".to_owned(),
             _ => hint,
         }
     })

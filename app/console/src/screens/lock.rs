@@ -19,7 +19,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, locked: &Locked)
     let spacing = || roomy.then(Text::default);
     let mut lines: Vec<Text> = Vec::new();
     if roomy {
-        lines.extend(prose("It cannot serve until you enter its unlock key, or enough shares.", Tone::Plain));
+        lines.extend(prose("It cannot serve requests until you enter its unlock key or enough shares.", Tone::Plain));
     }
     lines.extend(spacing());
     match &locked.facts {
@@ -42,7 +42,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, locked: &Locked)
     let key = named(
         "key",
         plain(match (locked.is_sending(), locked.opened) {
-            (true, _) => "(sent, waiting for the answer)".to_owned(),
+            (true, _) => "(sent, waiting for a response)".to_owned(),
             (_, true) => "(unlocked)".to_owned(),
             _ => locked.input.shown(model.now_ms),
         }),

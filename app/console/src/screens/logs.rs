@@ -84,7 +84,8 @@ fn note(logs: &Logs, list: Option<&List>) -> Text {
     let hits = logs.hits();
     let selected: Option<u64> = list.and_then(|list| list.selected.as_ref()?.parse().ok());
     let at = hits.iter().position(|hit| Some(*hit) == selected);
-    let count = at.map_or_else(|| format::count(hits.len(), "hit"), |at| format!("hit {} of {}", at + 1, hits.len()));
+    let count = at
+        .map_or_else(|| format::count(hits.len(), "matching line"), |at| format!("match {} of {}", at + 1, hits.len()));
     toned(format!("/{}", logs.search()), Tone::Hit) + dim(format!("  {count}   ")) + state
 }
 
@@ -188,7 +189,7 @@ fn lines(canvas: &mut Canvas<'_>, area: Rect, model: &Model, logs: &Logs, list: 
             let before = if line.lost && number == 0 { warning("(earlier lines were lost) ") } else { Text::default() };
             let text = if line.ended {
                 let name = format::with_hostnames(&model.cluster, &line.task);
-                ruled(dim(SafeText::prose(&format!("{name} ended: {part}"))), width)
+                ruled(dim(SafeText::prose(&format!("{name} stopped: {part}"))), width)
             } else {
                 levels(part).marked(logs.search())
             };
@@ -265,8 +266,8 @@ pub fn last_lines(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let names = logs.tasks.iter().map(|task| format::with_hostnames(&model.cluster, &task.name));
     let names: Vec<String> = names.collect();
     let title = match names.as_slice() {
-        [one] => format!("What {one} wrote last"),
-        _ => format!("What {} wrote last", format::count(failed, "failed task")),
+        [one] => format!("Last output of {one}"),
+        _ => format!("Last output of {}", format::count(failed, "failed task")),
     };
     let inner = canvas.section(area, title, Text::default(), false);
     let numbers = logs.numbers().rev().take(usize::from(inner.height));

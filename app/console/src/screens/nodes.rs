@@ -71,8 +71,8 @@ pub fn draw_one(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
             Height::new(4, height(model, ListId::NodeTasks)),
         ],
     );
-    list::draw(canvas, parts[0], model, ListId::NodeFiles, "In its memory", Text::default());
-    list::draw(canvas, parts[1], model, ListId::NodeTasks, "Its tasks", Text::default());
+    list::draw(canvas, parts[0], model, ListId::NodeFiles, "Secrets in memory", Text::default());
+    list::draw(canvas, parts[1], model, ListId::NodeTasks, "Tasks", Text::default());
     tasks::activity(canvas, below(area, parts[1].bottom() + 1 - area.y), model, id);
 }
 
@@ -82,7 +82,8 @@ fn draw_manager(canvas: &mut Canvas<'_>, area: Rect, model: &Model, node: &Node)
     let area = details::draw(canvas, area, &facts);
     let tolerance = raft::fault_tolerance(&model.cluster);
     let area = list::draw_static(canvas, area, "All managers", tolerance, &raft::managers_table(model));
-    let text = "This node runs no tasks. A manager stores every secret, encrypted; 3 shows the keys, and 2 its log.";
+    let text = "This node runs no tasks. A manager stores every secret encrypted. Press 3 to see the keys, or 2 to \
+        see the Raft log.";
     canvas.paragraph(area, text, Tone::Dim);
 }
 
@@ -94,7 +95,7 @@ pub fn draw_join(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let has_diagram = area.height >= STEPS_HEIGHT + DIAGRAM_HEIGHT + 7;
     let text = STEPS_HEIGHT + if has_diagram { DIAGRAM_HEIGHT } else { 0 };
     let [above, tokens, joined] = stack(area, [Height::new(text, text), tokens, joined]);
-    let mut inner = canvas.section(above, "How a machine joins", Text::default(), false);
+    let mut inner = canvas.section(above, "How to add a node", Text::default(), false);
     if has_diagram {
         inner = below(join_diagram(canvas, inner, model), 1);
     }
@@ -117,12 +118,16 @@ fn join_diagram(canvas: &mut Canvas<'_>, area: Rect, model: &Model) -> Rect {
 
 fn join_steps(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let (install, token) = if keys::is_docker_swarm(&model.cluster) {
-        ("Install Docker on the new machine.", "Replace TOKEN with the token; enter shows it.")
+        ("Install Docker on the new machine.", "Replace TOKEN with the join token. Press enter to see it.")
     } else {
-        ("Install wardroom on the new machine, and start its daemon.", "Paste the token when it asks; enter shows it.")
+        (
+            "Install wardroom on the new machine, and start its daemon.",
+            "Paste the join token when prompted. Press enter to see it.",
+        )
     };
     let step = |number: &str, text: &str| key(number) + plain(format!("  {text}"));
-    let mut steps = vec![step("1", install), step("2", "Run this line there:"), Text::default(), step("3", token)];
+    let mut steps =
+        vec![step("1", install), step("2", "Run this command on the new machine:"), Text::default(), step("3", token)];
     if model.is_embedded {
         steps.push(warning("This cluster runs in one process, and only this machine can reach it."));
     }

@@ -36,12 +36,12 @@ pub fn menu(canvas: &mut Canvas<'_>, area: Rect, model: &Model, selected: usize)
     let offers = keymap::menu(model);
     let title = selection::name(model)
         .map_or_else(|| "What you can do here".to_owned(), |name| format!("What you can do with {name}"));
-    let inner = canvas.section(area, title, dim("a change shows its plan first"), true);
+    let inner = canvas.section(area, title, dim("changes show a plan first"), true);
     let height = extent(offers.len()).min(inner.height.saturating_sub(2).max(1));
     let common = keymap::common_offers(model);
     let hint = |offer: &Offer| Some(key(offer.keys.first()?.name()) + plain(format!(" {}", offer.binding.word)));
     if offers.is_empty() && common.is_empty() {
-        return canvas.lines(inner, [dim("nothing; ? lists the keys of this screen")]);
+        return canvas.lines(inner, [dim("no actions; ? lists the keys for this screen")]);
     }
     flow(canvas, below(inner, height + u16::from(height > 0)), common.iter().filter_map(hint));
     let inner = Rect { height: height.min(inner.height), ..inner };
@@ -88,9 +88,9 @@ pub fn shown(canvas: &mut Canvas<'_>, area: Rect, model: &Model, shown: &Reveal)
     let inner = canvas.section(area, title, Text::default(), true);
     let text = Rect { x: inner.x + 1, width: inner.width - 2, ..inner };
     let caution = match shown.what {
-        RevealKind::Token(_) => "Its holder can join machines to this cluster. It is shown for 30 seconds.",
-        RevealKind::RunnerToken => "It is stored nowhere. If you lose it, renew the runner.",
-        RevealKind::UnlockKey => "Its holder can open the managers' disks. It is shown for 30 seconds: store it.",
+        RevealKind::Token(_) => "Anyone with this token can add nodes. It is shown for 30 seconds.",
+        RevealKind::RunnerToken => "This token is not stored anywhere. If you lose it, renew the runner.",
+        RevealKind::UnlockKey => "This key decrypts the managers' disks. It is shown for 30 seconds: store it.",
     };
     match &shown.stage {
         RevealStage::Hidden(message) => {
@@ -124,13 +124,13 @@ pub fn shown(canvas: &mut Canvas<'_>, area: Rect, model: &Model, shown: &Reveal)
                     format!("docker swarm join --token TOKEN {address}")
                 }
                 RevealKind::Token(_) => {
-                    format!("on the new machine: sudo wardroom swarm join {address}, which asks for it")
+                    format!("on the new machine: sudo wardroom swarm join {address}, then paste it")
                 }
                 RevealKind::RunnerToken => "shown only now: store it as WARDROOM_TOKEN in the CI system".to_owned(),
-                RevealKind::UnlockKey => "y confirms it: disks may need it from now on".to_owned(),
+                RevealKind::UnlockKey => "press y to confirm the key; managers may need it from then on".to_owned(),
             };
             if y + 1 < text.bottom() {
-                canvas.text((text.x, y), text.width, dim("one word: line breaks are not part of it; c copies it"));
+                canvas.text((text.x, y), text.width, dim("ignore the line breaks, or press c to copy it"));
                 canvas.text((text.x, y + 1), text.width, plain(message));
             }
         }

@@ -77,12 +77,12 @@ fn selected_row(canvas: &mut Canvas<'_>, mut area: Rect, model: &Model) {
 
 fn stack_parts(canvas: &mut Canvas<'_>, area: Rect, model: &Model, stack: &Stack) {
     let tasks = lists::services::tasks::table(model, |task| stack.services.contains(&task.service_id));
-    let area = list::draw_static(canvas, area, "Its tasks", Text::default(), &tasks);
+    let area = list::draw_static(canvas, area, "Tasks", Text::default(), &tasks);
     if !stack.secrets.is_empty() {
         list::draw_rows(
             canvas,
             area,
-            "Its secrets",
+            "Secrets",
             Text::default(),
             &lists::table(model, ListId::Secrets),
             &stack.secrets,

@@ -168,17 +168,17 @@ pub fn service_state(model: &Model, rotation: &Rotation, part: &RotationProgress
     let mut tasks = model.cluster.tasks_of_service(&part.service_id).filter(|task| format::is_active(task));
     let is_syncing = tasks.any(|task| task.message.starts_with(SYNCING));
     match () {
-        () if all == 0 => dim(format!("{} no task runs", sign::WAITING)),
+        () if all == 0 => dim(format!("{} no running task", sign::WAITING)),
         () if rotation.phase() == RotationPhase::Failed && has < all => {
             bad(sign::BAD) + plain(format!(" {has} of {all} have v{to}"))
         }
         () if has == all && to < from => good(sign::GOOD) + plain(format!(" back on v{to}")),
         () if rotation.phase() == RotationPhase::Done => good(sign::GOOD) + plain(format!(" every task got v{to}")),
         () if has == all && part.settled >= part.tasks => good(sign::GOOD) + plain(format!(" every task has v{to}")),
-        () if has == all => accent(sign::UNDER_WAY) + plain(" is watched"),
+        () if has == all => accent(sign::UNDER_WAY) + plain(" is being monitored"),
         () if is_syncing => accent(sign::UNDER_WAY) + plain(" is syncing"),
         () if has > 0 => accent(sign::UNDER_WAY) + plain(format!(" {has} of {all}")),
-        () => dim(format!("{} waits", sign::WAITING)),
+        () => dim(format!("{} waiting", sign::WAITING)),
     }
 }
 
@@ -193,13 +193,15 @@ pub fn outcome(model: &Model, rotation: &Rotation) -> Outcome {
     let if_it_fails = |text| Outcome { text, tone: Tone::Dim };
     match rotation.phase() {
         RotationPhase::Failed | RotationPhase::RollingBack | RotationPhase::RolledBack => {
-            let text = if message.is_empty() { "no reason is on record".to_owned() } else { message };
+            let text = if message.is_empty() { "no reason was recorded".to_owned() } else { message };
             Outcome { text: format!("Why it failed: {text}"), tone: Tone::Bad }
         }
         RotationPhase::Done if message.is_empty() => Outcome { text: result(model, rotation), tone: Tone::Dim },
         RotationPhase::Done => Outcome { text: message, tone: Tone::Dim },
         _ if !message.is_empty() => Outcome { text: message, tone: Tone::Plain },
-        _ if rotation.from == 0 => if_it_fails("The tasks wait; there is no earlier value.".to_owned()),
+        _ if rotation.from == 0 => {
+            if_it_fails("If a task fails, the rotation waits: there is no earlier value to restore.".to_owned())
+        }
         _ => if_it_fails(format!("If a task fails, every service returns to v{} automatically.", rotation.from)),
     }
 }
@@ -211,7 +213,7 @@ fn result(model: &Model, rotation: &Rotation) -> String {
     match rotation.from {
         0 => finished,
         from if secrets::is_sealed(&model.cluster, &rotation.secret_id, from) => {
-            format!("{finished} The managers still keep v{from}.")
+            format!("{finished} The managers still store v{from}.")
         }
         from => format!("{finished} The managers have erased v{from}."),
     }
@@ -284,7 +286,7 @@ fn draw_services(canvas: &mut Canvas<'_>, area: Rect, model: &Model, rotation: &
     table::draw(
         canvas,
         inner,
-        &[Column::new("SERVICE"), Column::new("HOW"), Column::new("HAVE IT").right_aligned(), Column::new("STATE")],
+        &[Column::new("SERVICE"), Column::new("METHOD"), Column::new("UPDATED").right_aligned(), Column::new("STATE")],
         &rows,
     );
 }

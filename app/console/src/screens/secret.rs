@@ -30,7 +30,7 @@ const ROTATION_SHOWN_MS: i64 = 3_600_000;
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
     let Some(secret) = model.cluster.secrets.get(id) else {
         let is_unread = model.unread.as_ref().is_some_and(|unread| !unread.removed.contains(id));
-        let reads = [dim("this secret is being read")];
+        let reads = [dim("loading this secret")];
         return if is_unread { canvas.lines(area, reads) } else { gone(canvas, area, "secret") };
     };
     let area = subject(canvas, area, "Secrets", &secret.name, facts(model, secret));
@@ -68,8 +68,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
     }
     if open > 0 {
         let can_write_off = open_copies::needs_write_off(&model.cluster, &secret.name);
-        let note = dim(format!("{open}{}", if can_write_off { "; the menu under . can write them off" } else { "" }));
-        list::draw_static(canvas, parts[3], "Copies that no worker erases", note, &copies_table(model, id));
+        let note = dim(format!("{open}{}", if can_write_off { "; press . to write them off" } else { "" }));
+        list::draw_static(canvas, parts[3], "Copies that no worker will erase", note, &copies_table(model, id));
     }
 }
 
@@ -171,7 +171,8 @@ fn rotation(canvas: &mut Canvas<'_>, area: Rect, model: &Model, rotation: &Rotat
         if !left.lost.is_empty() {
             bad(format!("{} v{} is not erased everywhere", sign::BAD, rotation.from))
         } else if left.is_complete() && open_copies::is_synced(&model.cluster, &rotation.secret_id) {
-            accent(sign::UNVERIFIED) + plain(format!(" v{} is erased, in the Swarm as Docker reports", rotation.from))
+            accent(sign::UNVERIFIED)
+                + plain(format!(" v{} is erased (in the Swarm, according to Docker)", rotation.from))
         } else if left.is_complete() {
             good(sign::GOOD) + plain(text)
         } else {

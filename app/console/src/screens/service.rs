@@ -47,7 +47,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
     list::draw(canvas, parts[0], model, ListId::ServiceTasks, "Tasks", Text::default());
     axis::over_heading(canvas, parts[0], ListId::ServiceTasks, &recent_period(model));
     logs::last_lines(canvas, parts[1], model);
-    list::draw(canvas, parts[2], model, ListId::ServiceGrants, "Its secrets", Text::default());
+    list::draw(canvas, parts[2], model, ListId::ServiceGrants, "Secrets", Text::default());
     swarm::draw(canvas, parts[3], &in_swarm);
     let last = if in_swarm.is_empty() { parts[2] } else { parts[3] };
     settings(canvas, below(area, last.bottom() + 1 - area.y), model, service);
@@ -60,7 +60,7 @@ pub fn draw_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model, service:
     logs::last_lines(canvas, Rect { height: height.min(area.height), ..area }, model);
     let area = if height > 0 { below(area, height + 1) } else { area };
     let secrets = grants_table(model, &service.id);
-    let area = list::draw_static(canvas, area, "Its secrets", Text::default(), &secrets);
+    let area = list::draw_static(canvas, area, "Secrets", Text::default(), &secrets);
     settings(canvas, area, model, service);
     let rest = below(canvas.unused(area), 1);
     let first = table.rows().into_iter().find(|row| !row.is_old).and_then(|row| model.cluster.tasks.get(&*row.key));

@@ -22,7 +22,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let [rotations, tasks] =
         stack(area, [Height::new(4, rotations.min(area.height / 2)), Height::new(5, height(model, ListId::Tasks))]);
     list::draw(canvas, rotations, model, ListId::Rotations, "Rotations", Text::default());
-    let legend = accent(sign::GOOD) + dim(" a file arrived   ") + bad(sign::BAD) + dim(" failed");
+    let legend = accent(sign::GOOD) + dim(" file delivered   ") + bad(sign::BAD) + dim(" failed");
     let has_tasks = !model.cluster.tasks.is_empty();
     list::draw(canvas, tasks, model, ListId::Tasks, "Tasks", if has_tasks { legend } else { Text::default() });
     axis::over_heading(canvas, tasks, ListId::Tasks, &recent_period(model));
@@ -43,7 +43,7 @@ pub fn draw_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model, task: &T
     }
     let worker = if task.node_id.is_empty() { dim("no worker yet") } else { strong(view.hostname(&task.node_id)) };
     if task.files.is_empty() {
-        canvas.lines(rest, [worker + dim("   its service is granted no secret")]);
+        canvas.lines(rest, [worker + dim("   its service has no secrets")]);
         return below(rest, 2);
     }
     let files = task.files.iter().map(|file| file_cells(model, task, file));
@@ -83,5 +83,5 @@ pub fn activity(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) ->
     };
     let events = if canvas.is_docker_swarm { vec![Event::Restart] } else { vec![Event::Restart, Event::Read] };
     let table = Table::of(vec![Column::untitled(); 3], events, row, cells);
-    list::draw_static(canvas, area, "The last hour", dim("one bar a minute"), &table)
+    list::draw_static(canvas, area, "The last hour", dim("one bar per minute"), &table)
 }

@@ -20,7 +20,7 @@ use crate::widgets::{Text, accent, bad, below, dim, extent, good, key, plain, st
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let found = chains(model);
     let (Some(first), Some(list)) = (found.first(), model.list(ListId::Why)) else {
-        return canvas.lines(area, [dim("no service may read a secret here: esc, then a grants one")]);
+        return canvas.lines(area, [dim("there are no grants to show: press esc, then a, to grant a secret")]);
     };
     let one_secret = found.iter().all(|chain| chain.secret == first.secret);
     let one_service = found.iter().all(|chain| chain.service == first.service);
@@ -36,10 +36,10 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let broken = found.iter().filter(|chain| chain.problem().is_some()).count();
     let note = match broken {
         0 if found.iter().any(|chain| chain.links.iter().any(|link| chain.is_unverified(link))) => {
-            accent(sign::UNVERIFIED) + plain(" every task has it, as Docker reports")
+            accent(sign::UNVERIFIED) + plain(" every task has it, according to Docker")
         }
         0 => good(sign::GOOD) + plain(" every task has it"),
-        _ => bad(format!("{} {broken} of {} not complete", sign::BAD, found.len())),
+        _ => bad(format!("{} {broken} of {} incomplete", sign::BAD, found.len())),
     };
     list::draw(canvas, above, model, ListId::Why, "From the grant to the program", note);
     let selected = list.selected.as_ref().and_then(|key| found.iter().find(|chain| chain.key == *key));
@@ -74,10 +74,10 @@ fn explain(canvas: &mut Canvas<'_>, area: Rect, chain: &Chain, is_selected: bool
         return below(complete_steps(canvas, inner, chain), 1);
     };
     let title = match link.holds {
-        StepResult::NotYet => format!("{} waits at the {}", chain.name, link.step.name()),
+        StepResult::NotYet => format!("{} is waiting at the {} step", chain.name, link.step.name()),
         _ if link.uses_old() => format!("{} still uses an old value", chain.name),
-        _ if link.step == Step::Read => format!("{}: its program has ended", chain.name),
-        _ => format!("{} breaks at the {}", chain.name, link.step.name()),
+        _ if link.step == Step::Read => format!("{}: its program has exited", chain.name),
+        _ => format!("{} fails at the {} step", chain.name, link.step.name()),
     };
     let inner = canvas.section(area, title, Text::default(), false);
     let mut rest = canvas.paragraph(inner, &link.text, Tone::Plain);

@@ -92,7 +92,7 @@ fn a_change_that_cannot_be_undone_asks_for_the_name() {
     play.keys("y<enter><enter><enter>");
     assert_eq!(play.changes(), 0);
     play.paste("smtp_key").keys("<enter>");
-    assert_eq!(play.changes(), 0, "a paste does not confirm");
+    assert_eq!(play.changes(), 0, "pasting is not accepted");
     play.keys("<ctrl-w>smtp_key<enter>");
     assert_eq!(play.confirmed(), ["secret revoke smtp_key"]);
 }
@@ -102,7 +102,7 @@ fn an_outdated_plan_is_replaced_and_shown_again() {
     let mut play = on(ScreenId::Secrets);
     play.act("rotate").confirm();
     play.ran(vec![Transcript { is_outdated: true, ..failure(CallError::Conflict("changed".into())) }]);
-    play.shows("the cluster has changed meanwhile: this is the new plan");
+    play.shows("the cluster has changed: review the new plan");
     assert!(play.model.operation.is_some());
 }
 
@@ -130,7 +130,7 @@ fn a_refused_plan_takes_the_place_of_the_wait_for_it() {
     assert!(play.model.operation.as_ref().is_some_and(|page| page.planning.is_some()));
     play.fail(CallError::Precondition("this cannot be scaled".into()));
     play.shows("this cannot be scaled");
-    play.hides("making the plan");
+    play.hides("preparing the plan");
 }
 
 #[test]
@@ -172,7 +172,7 @@ fn a_new_unlock_key_is_shown_next() {
     let mut play = on(ScreenId::Keys);
     play.act("rotate").confirm();
     play.succeed(Outcome::Accepted(18_900, Change::UnlockKey));
-    play.shows("y shows it");
+    play.shows("press y to show it");
     play.keys("y");
     assert!(matches!(play.last_call().1, Call::GetUnlockKey(_)));
 }
@@ -221,8 +221,8 @@ fn an_invalid_line_changes_nothing() {
     for (line, message) in [
         ("secret rotate nope", "there is no secret nope"),
         ("secret rotate", "<NAME>"),
-        ("nonsense", "nothing has the name 'nonsense'"),
-        ("secret rotate 'db", "a quote is not closed"),
+        ("nonsense", "'nonsense' is not a known name or command"),
+        ("secret rotate 'db", "the command has an unclosed quote"),
     ] {
         let mut play = play(&format!(":{line}<enter>"));
         play.shows(message);
@@ -230,7 +230,7 @@ fn an_invalid_line_changes_nothing() {
         assert_eq!(play.changes(), 0, "{line}");
     }
     let mut play = play(":swarm unlock-key<enter>");
-    play.shows("Its holder can open the managers' disks");
+    play.shows("This key decrypts the managers' disks");
     assert_eq!(play.changes(), 0, "the existing key is shown, and no new one is created");
 }
 
@@ -299,7 +299,7 @@ fn destroying_several_objects_asks_for_their_number() {
 fn esc_removes_marks_and_single_row_changes_refuse_them() {
     let mut play = on(ScreenId::Secrets);
     play.act("mark").keys("a");
-    play.shows("this works on one row only");
+    play.shows("this action works on only one row");
     play.keys("<esc>");
     play.hides("marked");
     assert_eq!(*play.model.screen(), ScreenId::Secrets);
@@ -319,7 +319,7 @@ fn a_service_is_edited_as_text() {
     let wrong = text.replace("replicas:", "replica:");
     play.send(Msg::Edited(Ok(wrong.into_bytes())));
     play.shows("`replica` is not a key; did you mean");
-    play.shows("e opens the text again");
+    play.shows("e reopens the editor");
     play.keys("ye");
     assert_eq!(play.changes(), 0);
     let line = text.lines().find(|line| line.contains("replicas:")).unwrap();
@@ -339,7 +339,7 @@ fn a_backup_needs_its_passphrase_twice() {
     play.act("back up");
     play.shows("wardroom backup create prod-eu.age");
     play.keys("<tab><tab>long passphrase<tab>another<tab>y");
-    play.shows("the two passphrases are not the same");
+    play.shows("the passphrases do not match");
     assert_eq!(play.changes(), 0);
     play.keys("long passphrase<tab>long passphrase<tab>y");
     assert_eq!(play.confirmed(), ["backup create prod-eu.age"]);
@@ -352,7 +352,7 @@ fn enter_stays_on_a_passphrase_until_it_is_long_enough_and_repeated() {
     play.act("back up").keys("<enter><enter>short<enter>");
     play.shows("at least 12 characters");
     play.keys(" but longer<enter>a slip<enter>");
-    play.shows("the two passphrases are not the same");
+    play.shows("the passphrases do not match");
     assert_eq!(play.keys("short but longer<enter>y").changes(), 1);
 }
 
@@ -408,7 +408,7 @@ fn the_overview_of_a_demo_offers_a_fault_in_the_leader() {
 fn a_manager_of_a_demo_is_stopped_on_demand() {
     let mut play = on(ScreenId::Raft);
     play.keys("D");
-    play.shows("only the nodes of `wardroom demo`");
+    play.shows("only in `wardroom demo`");
     is_demo(&mut play);
     play.open(ScreenId::Raft).keys("D");
     play.shows("wardroom demo fault stop mgr-2");
@@ -424,11 +424,11 @@ fn the_faults_that_a_node_can_have_get_a_row_each() {
     is_demo(&mut play);
     play.open(ScreenId::Raft).keys("D");
     play.shows("it hangs, and its connections stay open");
-    play.shows("its disk has no more room");
-    play.shows("ends any fault");
+    play.shows("its disk is full");
+    play.shows("clears any fault");
     play.keys("<esc>6GD");
     play.shows("it loses its network");
-    play.hides("its disk has no more room");
+    play.hides("its disk is full");
 }
 
 #[test]
@@ -453,7 +453,7 @@ fn a_plan_says_in_sentences_what_happens_to_each_service() {
     failed.error = "exit code 1".into();
     play.keys("<esc>r");
     play.shows("! v4 stays until batch runs");
-    play.shows("batch   0 of 1 run   ! fails now: exit code 1");
+    play.shows("batch   0 of 1 running   ! is already failing: exit code 1");
 }
 
 #[test]

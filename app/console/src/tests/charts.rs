@@ -179,7 +179,7 @@ fn a_receiver_keeps_the_deliveries_that_the_console_has_seen() {
     let mut view = with_monitoring();
     view.monitoring.as_mut().unwrap().receivers[0].delivered_at_ms = NOW - MINUTE;
     play.show(view);
-    assert_eq!(line_with(&mut play, "nothing waits").matches('*').count(), 2);
+    assert_eq!(line_with(&mut play, "none waiting").matches('*').count(), 2);
 }
 
 fn with_workers(count: usize) -> ClusterView {
@@ -219,8 +219,8 @@ fn a_finished_rotation_has_a_result_even_without_tasks() {
     let mut view = cluster();
     view.rotations.get_mut("r-0").unwrap().services.clear();
     let mut play = showing(view, ScreenId::Tasks);
-    play.down().enter().shows("no task used it then");
-    play.shows("finished within 9 s. The managers still keep v1.");
+    play.down().enter().shows("no task was using it");
+    play.shows("finished within 9 s. The managers still store v1.");
 }
 
 #[test]
@@ -228,7 +228,7 @@ fn a_leak_draws_who_had_the_value_when() {
     let mut view = with_monitoring();
     // Without older records to read, the report is there at once.
     view.audit.clear();
-    let act = |play: &mut Play| _ = play.open(ScreenId::Secrets).select("session_seed").act("it leaked");
+    let act = |play: &mut Play| _ = play.open(ScreenId::Secrets).select("session_seed").act("trace leak");
     looks("leak_time_line", &view, act);
     let mut play = showing(view, ScreenId::Secrets);
     act(&mut play);
@@ -308,7 +308,7 @@ fn without_a_receiver_or_a_backup_the_screens_say_what_to_do() {
     view.monitoring = Some(Monitoring::default());
     let mut play = showing(view, ScreenId::Alerts);
     play.shows("Where alerts can go");
-    play.shows("every manager answers");
+    play.shows("every manager is reachable");
     play.open(ScreenId::Backups).shows("nothing to restore");
     play.shows("n create");
 }

@@ -102,7 +102,7 @@ fn a_page_is_built_again_when_its_secret_gets_another_value() {
         rotate_elsewhere(&mut play);
         let index = play.model.cluster.index + 1;
         play.feed(watch_message::Body::Changes(wardroom_api::v1::Changes::default()), index).plan();
-        play.shows("db_password has changed, so this is a new page");
+        play.shows("db_password has changed, so this page was reloaded");
         play.shows("[ ] erase v5");
         assert_eq!(shell(&play), "wardroom secret rotate db_password -");
         assert_eq!(play.keys("yy").changes(), 0);
@@ -139,7 +139,7 @@ fn the_plan_of_a_rotation_draws_the_versions_before_and_after() {
 fn a_value_that_is_not_checked_yet_has_no_good_mark() {
     let mut play = on(ScreenId::Secrets);
     play.act("new").keys("pw<tab>").paste("hunter2").plan();
-    play.shows("o the value is checked when it runs");
+    play.shows("o the value is checked when the command runs");
 }
 
 #[test]

@@ -222,6 +222,6 @@ fn an_answer_that_is_not_a_token_is_not_shown() {
     play.act("show a join token").confirm();
     let token = Some(Confidential::new(b"SWMTKN\x1b[2J".to_vec()));
     play.respond(Ok(Response::JoinToken(JoinTokenResponse { token, ..Default::default() })));
-    play.shows("the manager's answer is not a token or key");
+    play.shows("the manager's response is not a token or key");
     assert!(matches!(play.model.overlay, Some(Overlay::Shown(_))));
 }

@@ -252,7 +252,7 @@ fn the_arrows_and_the_filter_choose_the_value_and_r_rotates_it() {
 fn the_selected_manager_is_the_one_whose_layers_are_open() {
     let mut play = keys_of(troubled());
     play.shows("Disk key of mgr-1");
-    play.keys("jj").shows("gets a new key, step 4 of 6");
+    play.keys("jj").shows("changing its key, step 4 of 6");
     play.shows("Disk key of mgr-2");
     assert_eq!(shell(play.act("rotate")), "wardroom swarm dek --rotate");
 }

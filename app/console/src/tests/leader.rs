@@ -57,7 +57,7 @@ fn without_a_leader_the_screen_keeps_the_facts_with_their_index_and_age() {
     let next = play.model.next_change_ms(play.now_ms).unwrap();
     assert!(next - play.now_ms > 1000, "and minutes later on");
     elect(&mut play, "id-mgr-1", 42, 412);
-    play.shows("mgr-1 leads instead of mgr-2, after 412ms without a leader");
+    play.shows("mgr-1 replaced mgr-2 as the leader, after 412ms without a leader");
     assert_eq!(body(&mut play), aged, "nothing has flickered");
 }
 
@@ -70,7 +70,7 @@ fn a_leader_change_within_one_frame_is_only_a_message() {
     play.feed(watch_message::Body::Manager(old), 18_842);
     elect(&mut play, "id-mgr-1", 42, 85);
     play.shows("* 3/3 managers");
-    play.shows("mgr-1 leads instead of mgr-2, after 85ms without a leader");
+    play.shows("mgr-1 replaced mgr-2 as the leader, after 85ms without a leader");
     play.hides("no leader,");
     assert_eq!(play.model.messages.len(), 1);
 }
@@ -79,9 +79,9 @@ fn a_leader_change_within_one_frame_is_only_a_message() {
 fn the_problem_list_distinguishes_no_leader_from_no_quorum() {
     let mut play = on(ScreenId::Cluster);
     lose(&mut play, "id-mgr-2");
-    play.shows("no leader: 2 of 3 managers answer and elect one");
+    play.shows("no leader: 2 of 3 managers are reachable and are electing a leader");
     lose(&mut play, "id-mgr-1");
-    play.shows("no quorum: 1 of 3 managers answer, nothing can be changed");
+    play.shows("no quorum: 1 of 3 managers are reachable, so nothing can be changed");
 }
 
 #[test]
@@ -148,7 +148,7 @@ fn a_restored_cluster_is_shown_after_a_while_with_a_message() {
     play.now_ms += 3000;
     play.send(Msg::Tick);
     assert!(!play.screen().contains("smtp_key"));
-    play.shows("this is #18801, before the #18842 shown until now");
+    play.shows("the data went back to change #18801 from #18842");
     assert_eq!(play.model.link, Link::Live);
 }
 

@@ -56,8 +56,8 @@ fn home(view: ClusterView) -> Play {
 fn the_plan_names_the_reader_that_keeps_a_leaked_value() {
     let mut play = home(failing());
     play.keys("4/webhook<enter>r");
-    play.shows("! v1 stays until worker runs");
-    play.shows("fails now: exit code 1");
+    play.shows("! v1 stays until worker is running");
+    play.shows("is already failing: exit code 1");
 }
 
 #[test]

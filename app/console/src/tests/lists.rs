@@ -28,7 +28,7 @@ fn a_text_field_offers_no_letter_as_a_command() {
     }
     let mut play = on(ScreenId::Secrets);
     play.act("rotate").keys("<right><tab>");
-    assert!(last_line(&mut play).contains("enter go on"));
+    assert!(last_line(&mut play).contains("enter continue"));
     play.keys("y");
     play.shows("(1 byte, hidden)");
     assert_eq!(play.changes(), 0);
@@ -160,9 +160,9 @@ fn a_click_on_the_last_line_presses_the_key() {
     play.shows("Rotate db_password");
     play.now_ms += 400;
     click(&mut play, "y rotate it");
-    assert_eq!(play.changes(), 0, "the mouse changes nothing");
+    assert_eq!(play.changes(), 0, "changes cannot be made with the mouse");
     play.shows("press y on the keyboard");
-    click(&mut play, "esc leave");
+    click(&mut play, "esc close");
     assert!(play.model.operation.is_none());
 }
 
@@ -201,7 +201,7 @@ fn a_broken_chain_leads_to_its_fix() {
     play.back();
     play.model.cluster.nodes.get_mut("id-wrk-2").unwrap().state = wardroom_api::v1::NodeState::Down.into();
     play.recount();
-    play.shows("batch.1 breaks at the assignment");
+    play.shows("batch.1 fails at the assignment step");
     play.keys("c");
     assert!(matches!(play.effects.last(), Some(Effect::Copy(copied)) if copied == "wardroom node rm id-wrk-2"));
     play.keys("f");
@@ -223,7 +223,7 @@ fn every_command_of_a_fix_opens_its_screen_or_page() {
     let secret = play.model.cluster.secrets.get_mut("s-db_password").unwrap();
     secret.current = 0;
     play.recount();
-    play.shows("batch breaks at the version");
+    play.shows("batch fails at the version step");
     play.keys("f");
     play.shows("Rotate db_password");
 }
@@ -263,7 +263,7 @@ fn a_key_without_a_meaning_says_where_it_has_one() {
     play.keys("s");
     play.shows("s does nothing here; . lists what you can do");
     play.open(ScreenId::Keys).keys("L");
-    play.shows("L does nothing here; use the menu under . for \"lock\"");
+    play.shows("L does nothing here; use the . menu for \"lock\"");
     play.open(ScreenId::Services).keys("S");
     play.shows("by state");
     play.open(ScreenId::Secrets).keys("y");

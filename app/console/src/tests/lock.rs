@@ -118,9 +118,9 @@ fn the_key_unlocks_the_manager_and_the_previous_screen_returns() {
     assert_eq!(request.key, Some(Confidential::new(KEY.as_bytes().to_vec())));
     assert!(play.model.lock.as_ref().unwrap().input.is_empty(), "it is wiped at once");
     assert_no_canary(&mut play);
-    play.shows("(sent, waiting for the answer)");
+    play.shows("(sent, waiting for a response)");
     respond_with(&mut play, facts(&[]));
-    play.shows("unlocked: the log is being read");
+    play.shows("unlocked: loading the log");
     assert!(matches!(play.effects.last(), Some(Effect::Reconnect)));
     play.send(Msg::Feed(Box::new(FeedEvent::Connected)));
     assert!(play.model.lock.is_none());
@@ -171,7 +171,7 @@ fn after_wrong_keys_the_next_attempt_has_to_wait() {
     let calls = play.changes();
     play.keys("<enter>");
     assert_eq!(play.changes(), calls, "the key is not sent too early");
-    play.shows("the next attempt is not allowed yet");
+    play.shows("it is too early for another attempt");
     assert!(!play.model.lock.as_ref().unwrap().input.is_empty(), "the typed key is kept");
     let end = play.model.next_change_ms(play.now_ms).unwrap();
     assert!(end - play.now_ms > 1000, "one deadline at the end, and none before");
@@ -191,9 +191,9 @@ fn invalid_input_is_neither_shown_nor_sent() {
     let mut play = locked((80, 24));
     let calls = play.changes();
     for (rubbish, words) in [
-        ("c4n4ry", "a key begins with SWMKEY-1-, a share with SWMSHARE-1-"),
-        ("c4n4ry and more", "a single word"),
-        ("c4n4ry\x1b[2J", "a single word"),
+        ("c4n4ry", "keys start with SWMKEY-1-, shares with SWMSHARE-1-"),
+        ("c4n4ry and more", "has only ASCII letters"),
+        ("c4n4ry\x1b[2J", "has only ASCII letters"),
         ("  \r\n", "the paste was empty"),
         (&"c4n4ry".repeat(1000), "too long for an unlock key"),
     ] {
@@ -267,7 +267,7 @@ fn a_manager_that_is_being_unlocked_may_be_gone_for_a_moment() {
     respond_with(&mut play, facts(&[]));
     let gone = FeedEvent::Lost(CallError::Unavailable("connection reset".into()));
     play.send(Msg::Feed(Box::new(gone)));
-    play.shows("unlocked: the log is being read");
+    play.shows("unlocked: loading the log");
     play.send(Msg::Feed(Box::new(FeedEvent::Connected)));
     assert!(play.model.lock.is_none());
 }
@@ -303,7 +303,7 @@ fn managers_with_another_key_are_asked_for_next() {
     play.now_ms += 1000;
     play.keys("<enter>");
     respond_with(&mut play, facts(&["mgr-3"]));
-    play.shows("2 managers unlocked; 1 more need another key");
+    play.shows("2 managers unlocked; 1 more need a different key");
 }
 
 #[test]

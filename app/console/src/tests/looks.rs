@@ -42,7 +42,7 @@ fn every_screen_has_its_look() {
     look("secret", |play| play.open(ScreenId::Secrets).enter());
     look("services", |play| play.open(ScreenId::Services));
     look("service", |play| play.open(ScreenId::Services).enter());
-    look("matrix", |play| play.open(ScreenId::Services).act("matrix of access"));
+    look("matrix", |play| play.open(ScreenId::Services).act("access matrix"));
     look("nodes", |play| play.open(ScreenId::Nodes));
     look("node", |play| play.open(ScreenId::Nodes).last_row().enter());
     look("audit", |play| play.open(ScreenId::Audit(AuditView::People)));
@@ -52,7 +52,7 @@ fn every_screen_has_its_look() {
     look("due", |play| play.command("due"));
     look("join", |play| play.open(ScreenId::Nodes).act("new"));
     look("menu", |play| play.open(ScreenId::Secrets).act("more"));
-    look("leak", |play| play.open(ScreenId::Secrets).act("it leaked"));
+    look("leak", |play| play.open(ScreenId::Secrets).act("trace leak"));
     look("rotate", |play| play.open(ScreenId::Secrets).down().act("rotate"));
     look("value", |play| play.open(ScreenId::Secrets).act("rotate").keys("<right><tab>secret"));
     look("columns", |play| play.open(ScreenId::Secrets).keys("C"));
@@ -166,7 +166,7 @@ fn a_rotation_that_went_back_says_why_and_where_the_tasks_are() {
     play.show(view);
     play.open(ScreenId::Tasks).enter();
     output(&mut play, vec![log(1, "api.1", "FATAL password authentication failed")]);
-    play.shows("What api.1 wrote last");
+    play.shows("Last output of api.1");
     play.shows("FATAL password authentication failed");
 }
 
@@ -271,9 +271,9 @@ fn a_failed_task_is_shown_with_its_last_lines() {
         _ => None,
     });
     assert_eq!(request.map(|it| (it.references, it.follow)), Some((vec!["t-failed".to_owned()], false)));
-    play.shows("What api.1 wrote last");
+    play.shows("Last output of api.1");
     play.shows("FATAL password authentication failed");
-    play.shows("1 ended task");
+    play.shows("1 stopped task");
 }
 
 #[test]
@@ -287,7 +287,7 @@ fn a_drained_node_has_nothing_in_memory() {
     let mut play = sized((80, 24), "");
     play.show(view);
     play.open(ScreenId::Nodes).last_row().enter();
-    play.shows("no secret is in its memory; 9 erased files (latest");
+    play.shows("this node has no secrets in memory; 9 erased files (latest");
     play.hides("db_password");
     play.keys("<enter>");
     play.shows("db_password");
@@ -333,7 +333,7 @@ fn many() -> ClusterView {
 fn hundreds_of_secrets_fit_on_a_screen() {
     looks("cluster_many", &many(), |_| {});
     looks("matrix_many", &many(), |play| {
-        play.open(ScreenId::Services).act("matrix of access").filter("prod_ident");
+        play.open(ScreenId::Services).act("access matrix").filter("prod_ident");
     });
     let mut play = sized((80, 24), "");
     play.show(many());
@@ -345,7 +345,7 @@ fn hundreds_of_secrets_fit_on_a_screen() {
     });
     let mut play = sized((120, 40), "");
     play.show(many());
-    play.open(ScreenId::Services).act("matrix of access").filter("prod_ident");
+    play.open(ScreenId::Services).act("access matrix").filter("prod_ident");
     play.shows("prod_ident_0007_token");
 }
 

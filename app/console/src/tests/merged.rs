@@ -76,7 +76,7 @@ fn the_names_of_former_tabs_lead_to_their_part() {
         play.keys("1").command(line);
         assert_eq!(selection::of(&play.model).team.unwrap().name, "pay", "{line}");
     }
-    play.command("stacks").shows("none is listed here; + creates one");
+    play.command("stacks").shows("none exists yet; press + to create one");
     play.command("refused");
     assert_eq!(*play.model.screen(), ScreenId::Audit(AuditView::Refused));
 }
@@ -173,7 +173,7 @@ fn the_chart_follows_the_selected_record() {
 fn a_leak_and_the_next_tab_are_hinted_at_80_columns() {
     for keys in ["4", "4<enter>", "5<enter><tab>"] {
         let mut play = play(keys);
-        assert!(last_line(&mut play).contains("X it leaked"), "{keys}: {}", play.screen());
+        assert!(last_line(&mut play).contains("X trace leak"), "{keys}: {}", play.screen());
         assert!(matches!(play.keys("X").model.screen(), ScreenId::Leak { .. }), "{keys}");
     }
     for keys in ["1", "4", "5"] {

@@ -21,7 +21,7 @@ fn esc_goes_back_to_the_previous_screen() {
     play.hides("batch");
     play.back();
     assert_eq!(*play.model.screen(), ScreenId::Secrets);
-    play.open(ScreenId::Services).act("matrix of access").act("logs").back();
+    play.open(ScreenId::Services).act("access matrix").act("logs").back();
     assert_eq!(*play.model.screen(), ScreenId::Grants);
 }
 
@@ -59,7 +59,7 @@ fn a_part_of_a_name_finds_the_object() {
 #[test]
 fn a_filtered_matrix_has_no_empty_columns() {
     let mut play = on(ScreenId::Services);
-    play.act("matrix of access").filter("worker");
+    play.act("access matrix").filter("worker");
     play.shows("pay_webhook");
     play.hides("session_seed");
     play.back();

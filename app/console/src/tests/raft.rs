@@ -83,7 +83,7 @@ fn left_and_right_move_the_entry_and_up_and_down_the_manager() {
     play.keys("<down>");
     assert_eq!(play.model.selected(ListId::Managers), Some("id-mgr-3"));
     play.keys("<right><right>").shows("Entry 18,842");
-    play.keys(&"<left>".repeat(12)).shows("a new leader began its term with this entry");
+    play.keys(&"<left>".repeat(12)).shows("a new leader started its term with this entry");
     play.keys(&"<left>".repeat(30)).shows("Entry 18,800");
     play.shows("older than the audit records");
     play.shows("committed 18,842 >");
@@ -120,7 +120,7 @@ fn the_last_entries_of_a_leader_that_was_cut_off_stay_uncommitted() {
     assert!(cells(&mut play, "mgr-2").contains("##|::"));
     play.shows("2 entries of term 40 never committed; last known log, 11:58:09");
     play.shows("not committed, so it has changed nothing");
-    play.shows("mgr-2 was elected after mgr-1 stopped answering");
+    play.shows("mgr-2 was elected after mgr-1 became unreachable");
 }
 
 #[test]
@@ -140,7 +140,7 @@ fn a_leader_that_was_cut_off_after_its_last_report_gets_no_invented_entries() {
     let mut play = showing((120, 40), view);
     assert!(!cells(&mut play, "mgr-1").contains(':'));
     play.shows("13 entries behind; last known log, 11:58:09");
-    play.shows("what it still adds stays uncommitted");
+    play.shows("any entries it adds stay uncommitted");
 }
 
 #[test]

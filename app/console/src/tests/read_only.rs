@@ -45,7 +45,7 @@ const CHANGES: [&str; 20] = [
 #[test]
 fn no_change_is_started() {
     for (read_only, role, words) in [
-        (true, None, "this session was started with --read-only; :rw cannot lift that"),
+        (true, None, "this session was started with --read-only, which :rw cannot override"),
         (false, Some("viewer"), "a viewer cannot change the cluster"),
     ] {
         for keys in CHANGES {
@@ -80,7 +80,7 @@ fn the_help_lists_no_keys_that_change_the_cluster() {
         Some(Overlay::Page(page)) => page.lines.iter().map(crate::widgets::Text::string).collect::<String>(),
         _ => panic!(),
     };
-    let word = "a new value under the same name";
+    let word = "give the secret a new value";
     assert!(shown(&play("4?")).contains(word));
     let mut play = session(true, None);
     play.keys("4?");
@@ -90,7 +90,7 @@ fn the_help_lists_no_keys_that_change_the_cluster() {
 #[test]
 fn read_only_mode_can_be_turned_on_and_off() {
     let mut play = play(":ro<enter>4r");
-    play.shows("this session is read-only; :rw lifts that");
+    play.shows("this session is read-only; type :rw to allow changes");
     play.keys(":rw<enter>r");
     assert!(play.model.operation.is_some());
 }

@@ -49,7 +49,7 @@ fn a_pasted_address_replaces_the_one_before() {
 fn an_edit_needs_no_address() {
     let mut play = with_receiver();
     play.keys("e");
-    play.shows("empty: as before, to chat.example");
+    play.shows("empty: unchanged (chat.example)");
     play.keys("<tab>1h<enter>");
     play.shows("$ wardroom alert add ops slack --replace --heartbeat 1h");
     play.keys("y");

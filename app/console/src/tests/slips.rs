@@ -120,13 +120,13 @@ fn a_rotation_keeps_the_length_of_a_generated_value() {
 fn a_typed_name_chooses_its_service_and_an_unknown_one_grants_nothing() {
     let mut play = with_given("db_password");
     play.keys(":db_password<enter>agateway<enter>y");
-    play.shows("Service: no option has the letters that you typed");
+    play.shows("Service: no option matches what you typed");
     assert_eq!(play.changes(), 0);
     play.keys("<right>edge<enter>");
     assert!(shell(&play).ends_with(" edge"), "{}", shell(&play));
     play.plan();
     play.keys("pay");
-    play.shows("letters go nowhere here");
+    play.shows("no text field is selected");
     assert_eq!(play.changes(), 0);
 }
 
@@ -277,7 +277,7 @@ fn a_line_acts_on_no_other_cluster() {
     for option in ["--context staging", "--host unix:///other.sock", "--read-only"] {
         for command in ["secret rm smtp_key", "team rm shop"] {
             let mut play = play(&format!(":{command} {option}<enter>"));
-            play.shows(if option == "--read-only" { "`:ro`" } else { "open cluster only" });
+            play.shows(if option == "--read-only" { "`:ro`" } else { "only to the current cluster" });
             play.keys("y");
             assert_eq!(play.changes(), 0, "{command} {option}");
         }

@@ -104,7 +104,7 @@ fn no_screen_draws_dockers_copy_as_verified() {
     play.last_row().keys("<up>").shows("shop_web3: complete");
     assert!(is_never_green(play.open(ScreenId::Services).down().enter(), "shop_web"), "the service");
     assert!(is_never_green(play.open(ScreenId::Tasks).enter(), "shop_web"), "the rotation");
-    assert!(is_never_green(play.open(ScreenId::Services).act("matrix of access"), "shop_web"), "the grants");
+    assert!(is_never_green(play.open(ScreenId::Services).act("access matrix"), "shop_web"), "the grants");
 }
 
 #[test]

@@ -52,9 +52,9 @@ pub fn perform(model: &mut Model, action: Action) {
         Action::Fix => match selection::fix(model) {
             Some(line) => command::run(model, &line),
             None if selection::of(model).finding.is_some() => open(model),
-            None => model.show_message(Level::Info, "no command helps with this row; d says more about it"),
+            None => model.show_message(Level::Info, "there is no suggested fix for this row; press d for details"),
         },
-        Action::QuitHint => model.show_message(Level::Info, ":q quits, or ctrl-c twice; esc goes back"),
+        Action::QuitHint => model.show_message(Level::Info, "to quit, type :q or press ctrl-c twice; esc goes back"),
         Action::ProblemsOnly => {
             model.problems_only = !model.problems_only;
             model.needs(Rebuild::Rows);
@@ -79,7 +79,9 @@ pub fn perform(model: &mut Model, action: Action) {
         Action::WhoCanRead => who_can_read(model),
         Action::Checks => navigation::show(model, ScreenId::Checks),
         Action::Start(command) if model.is_first_visit() => model.effects.push(Effect::Start(command)),
-        Action::Start(command) => model.show_message(Level::Info, format!("`wardroom {command}` in a shell starts it")),
+        Action::Start(command) => {
+            model.show_message(Level::Info, format!("run `wardroom {command}` in a shell to start it"))
+        }
         Action::ToggleColumn => grants::toggle_column(model),
         Action::NextAuditView => navigation::next_audit_view(model),
         Action::NextRefused => next_refused(model),
@@ -88,7 +90,7 @@ pub fn perform(model: &mut Model, action: Action) {
         Action::Change(OperationId::RotateUnlockKey)
             if selection::of(model).key == lists::access::keys::layers::MASTER =>
         {
-            model.show_message(Level::Info, "the master key is never rotated; the keys around it are");
+            model.show_message(Level::Info, "the master key is never rotated; only the keys that protect it are");
         }
         Action::Change(OperationId::RotateUnlockKey) => operation::open_selected(model, key_rotation(model)),
         Action::Change(id) => operation::open_selected(model, id),
@@ -134,7 +136,7 @@ pub fn unknown(model: &mut Model, key: Key) {
     let offers = keymap::offers(model, keymap::list_context(model));
     let next = match offers.iter().find(|offer| Some(offer.binding.action) == former) {
         Some(Offer { keys, binding }) => {
-            let now = keys.first().map_or_else(|| "the menu under .".to_owned(), |key| key.name());
+            let now = keys.first().map_or_else(|| "the . menu".to_owned(), |key| key.name());
             format!("use {now} for \"{}\"", binding.word)
         }
         None => ". lists what you can do".to_owned(),
@@ -166,7 +168,7 @@ fn key_rotation(model: &Model) -> OperationId {
 /// Shows the audit records of the selected row. Those of a task or node are mostly deliveries.
 fn history(model: &mut Model) {
     let Some(filter) = selection::history_filter(model) else {
-        return model.show_message(Level::Info, "this row has no records of its own; 7 lists all");
+        return model.show_message(Level::Info, "this row has no audit records of its own; press 7 to see all records");
     };
     let has_receipts = selection::of(model).task.is_some() || selection::of(model).node.is_some();
     let view = if has_receipts { AuditView::Everything } else { AuditView::People };
@@ -189,7 +191,7 @@ fn who_can_read(model: &mut Model) {
 
 fn leak(model: &mut Model) {
     let Some(secret) = selection::secret(model).filter(|secret| !is_config(secret)) else {
-        return model.show_message(Level::Info, "select the secret that has leaked; :leak finds it by its value");
+        return model.show_message(Level::Info, "select the leaked secret, or type :leak to find it by its value");
     };
     match exposed_version(secret, selection::of(model).version.unwrap_or(0)) {
         Ok(version) => navigation::show(model, ScreenId::Leak { secret: secret.name.clone(), version: version.number }),

@@ -102,7 +102,7 @@ fn paste(model: &mut Model, keys: &[Key]) -> usize {
 
 /// Presses the keys, except those that confirm. Returns their number.
 fn type_ahead(model: &mut Model, keys: &[Key]) -> usize {
-    const REFUSED: &str = "keys that arrive together may be a paste: press the key again";
+    const REFUSED: &str = "fast input is treated as a paste: press the key again";
     for key in keys {
         if !confirms(model, *key) {
             super::pressed(model, *key);

@@ -19,7 +19,7 @@ impl Group {
     fn title(self) -> &'static str {
         match self {
             Self::Change => "Change the cluster",
-            Self::Look => "Look closer",
+            Self::Look => "Inspect",
             Self::Find => "Find, sort and mark",
             Self::Move => "Move",
         }
@@ -64,16 +64,16 @@ fn group(binding: &Binding) -> Option<Group> {
 const COMMANDS: [(&str, &str); 6] = [
     (":db_pass", "go to a name"),
     (":scale web 5", "any wardroom command"),
-    (":due :teams", "a list by its name"),
+    (":due :teams", "open a list by name"),
     (":leak", "find a leaked value"),
     (":messages", "earlier messages"),
-    (":ro :rw :ctx", "read-only; other cluster"),
+    (":ro :rw :ctx", "read-only, read-write, switch cluster"),
 ];
 
 const WORDS: [(&str, &str); 4] = [
-    ("verified", "the worker has shown that its file is right"),
+    ("verified", "the worker's file matches the stored value"),
     ("read", "the task's program has opened the file"),
-    ("kept", "an old version to which b can roll back"),
+    ("kept", "an old version that you can roll back to with b"),
     ("behind", "changes that a manager has not stored yet"),
 ];
 
@@ -113,12 +113,12 @@ pub fn open(model: &mut Model) {
         let of_group = offers.iter().filter(|offer| group(offer.binding) == Some(wanted));
         let mut entries: Vec<Entry> = of_group.map(Entry::of_offer).collect();
         if wanted == Group::Move {
-            entries.insert(0, Entry::new(("1 to 9", "the screens on line 2")));
+            entries.insert(0, Entry::new(("1 to 9", "switch between the main screens")));
         }
         sections.push((wanted.title(), entries));
     }
     sections.push(("Commands", COMMANDS.map(Entry::new).into()));
-    sections.push(("Words", WORDS.map(Entry::new).into()));
+    sections.push(("Terms", WORDS.map(Entry::new).into()));
     sections.retain(|(_, entries)| !entries.is_empty());
     let grid = Grid::new(width, sections.iter().flat_map(|(_, entries)| entries));
     let mut lines = Vec::new();
@@ -128,7 +128,7 @@ pub fn open(model: &mut Model) {
         lines.push(Text::default());
     }
     lines.pop();
-    model.overlay = Some(Overlay::Page(TextPage::new("Keys that work here", lines)));
+    model.overlay = Some(Overlay::Page(TextPage::new("Keys for this screen", lines)));
 }
 
 /// The columns that all sections share.

@@ -55,10 +55,7 @@ pub fn open(model: &mut Model, finished: BTreeSet<String>) {
 /// `:learn`, `:learn 5`, `:learn off`.
 pub fn command(model: &mut Model, words: &[&str]) {
     if !model.is_demo || model.read_only() {
-        return model.show_message(
-            Level::Info,
-            "lessons change their cluster: `wardroom learn` in a shell starts one for them",
-        );
+        return model.show_message(Level::Info, "lessons need their own cluster: run `wardroom learn` in a shell");
     }
     let opened = match words {
         // While the commands of a lesson run, another lesson cannot begin.
@@ -76,7 +73,7 @@ pub fn command(model: &mut Model, words: &[&str]) {
     let nodes = || model.cluster.nodes.values().filter(|node| !node.has_left());
     let count = |role: Role| nodes().filter(|node| node.role() == role).count();
     if count(Role::Manager) != MANAGERS || count(Role::Worker) != WORKERS {
-        let text = "lessons need three managers and two workers: `wardroom learn` in a shell starts them";
+        let text = "lessons need three managers and two workers: run `wardroom learn` in a shell";
         return model.show_message(Level::Warn, text);
     }
     let Some(opened) = opened else {
@@ -126,7 +123,10 @@ fn restore_samples(model: &mut Model, key: Key) -> bool {
         running @ DemoReset::Running(_) => running,
         _ if !is_wanted => DemoReset::No,
         DemoReset::No => {
-            model.show_message(Level::Warn, "F4 again removes everything from this demo, and creates its samples anew");
+            model.show_message(
+                Level::Warn,
+                "press F4 again to remove everything from this demo and recreate its samples",
+            );
             DemoReset::Asked
         }
         DemoReset::Asked => {
@@ -144,7 +144,7 @@ fn show(model: &mut Model) {
     let Some(coach) = &mut model.coach else { return };
     let Some(steps) = coach.goal().map(|goal| goal.show.clone()) else { return };
     if steps.is_empty() {
-        return model.show_message(Level::Info, "this goal has no keys that could be shown; its hint says what to do");
+        return model.show_message(Level::Info, "this goal has no keys to demonstrate; its hint says what to do");
     }
     // An open page would take the keys.
     let asks_first = model.operation.as_ref().is_some_and(|page| page.asks_before_leaving());
@@ -256,7 +256,7 @@ pub fn prepared(model: &mut Model, ticket: Ticket, response: Result<u64, Request
     if model.demo_reset == DemoReset::Running(ticket) {
         model.demo_reset = DemoReset::No;
         if response.is_ok() {
-            model.show_message(Level::Good, "the samples are back");
+            model.show_message(Level::Good, "the samples have been restored");
         }
     }
     let waits = model.coach.as_mut().filter(|coach| coach.stage == LessonStage::Preparing(ticket));

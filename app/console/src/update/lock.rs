@@ -57,7 +57,7 @@ pub fn connected(model: &mut Model) {
     model.show_message(Level::Good, "the manager is unlocked");
     match &mut model.link {
         Link::Connecting(reason) => *reason = None,
-        Link::Stale { reason, .. } => "the manager is unlocked and sends the latest data".clone_into(reason),
+        Link::Stale { reason, .. } => "the manager is unlocked and is sending the latest data".clone_into(reason),
         Link::Live => {}
     }
 }
@@ -102,7 +102,7 @@ pub fn key(model: &mut Model, action: Option<Action>, key: Key) {
                 locked.note = pushed.err().map(|_too_long| (Level::Warn, too_long.to_owned()));
             }
             Some(_) => {
-                locked.set_note(Level::Warn, "an unlock key has no spaces and only plain letters, digits and signs");
+                locked.set_note(Level::Warn, "an unlock key has only ASCII letters, digits and symbols, and no spaces");
             }
             None => {}
         },
@@ -186,10 +186,10 @@ fn describe_attempt(locked: &mut Locked, facts: &LockFacts) {
     let before = locked.facts.as_ref().map_or(0, |facts| facts.managers.len());
     let left = facts.managers.len();
     let text = if !facts.locked || left == 0 {
-        "unlocked: the log is being read".to_owned()
+        "unlocked: loading the log".to_owned()
     } else if left < before {
         let opened = format::count(before - left, "manager");
-        format!("{opened} unlocked; {left} more need another key")
+        format!("{opened} unlocked; {left} more need a different key")
     } else if facts.shares_have > 0 {
         format!("share accepted: {} of {}", facts.shares_have, facts.shares_need)
     } else {

@@ -231,7 +231,7 @@ fn paste(model: &mut Model, mut pasted: Confidential) {
 fn always(model: &mut Model, action: Action, armed: bool) {
     match action {
         Action::Suspend if model.options.is_own => {
-            let text = "ctrl-z would also stop the managers, which run in this program. Open another terminal instead";
+            let text = "ctrl-z would also stop the managers, which run in this process. Open another terminal instead";
             model.show_message(Level::Warn, text);
         }
         Action::Suspend => {
@@ -250,7 +250,7 @@ fn always(model: &mut Model, action: Action, armed: bool) {
             model.quit_armed = true;
             let lost = match model.staged.len() {
                 0 => String::new(),
-                count => format!("; {count} marked in the matrix and not sent will be lost"),
+                count => format!("; unapplied changes in the matrix ({count}) will be lost"),
             };
             model.show_message(Level::Info, format!("press ctrl-c again to quit{lost}"));
         }

@@ -56,7 +56,10 @@ fn press(model: &mut Model, key: Key) {
         || (action == Some(Action::Accept)
             && model.operation.as_ref().is_some_and(|page| page.name_to_confirm().is_some()));
     if runs {
-        model.show_message(Level::Info, format!("press {} on the keyboard: the mouse changes nothing", key.name()));
+        model.show_message(
+            Level::Info,
+            format!("press {} on the keyboard: changes cannot be made with the mouse", key.name()),
+        );
         return;
     }
     super::key(model, key);

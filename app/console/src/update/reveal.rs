@@ -34,7 +34,7 @@ pub fn key(model: &mut Model, action: Option<Action>) {
             let call = match shown.what {
                 RevealKind::Token(role) => Call::GetJoinToken(GetJoinTokenRequest { role: role.into() }),
                 RevealKind::UnlockKey => Call::GetUnlockKey(GetUnlockKeyRequest::default()),
-                RevealKind::RunnerToken => return shown.hide("it cannot be shown again"),
+                RevealKind::RunnerToken => return shown.hide("the token cannot be shown again"),
             };
             model.effects.push(Effect::Call(ticket, call));
         }
@@ -71,7 +71,7 @@ pub fn on_response(model: &mut Model, response: Result<Response, CallError>) {
     let Some(shown) = opened(model) else { return };
     let open = |text, address, epoch| match word(text) {
         Some(text) => RevealStage::Open { text, address, epoch, until_ms },
-        None => RevealStage::Hidden("the manager's answer is not a token or key: check the manager's log".to_owned()),
+        None => RevealStage::Hidden("the manager's response is not a token or key: check the manager's log".to_owned()),
     };
     shown.stage = match response {
         Ok(Response::JoinToken(it)) => open(it.token, it.address, 0),

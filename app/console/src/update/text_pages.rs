@@ -195,7 +195,7 @@ pub fn details(model: &mut Model) {
             let lines = wrapped(model, &inspect::readable(&value));
             show(model, title, lines);
         }
-        None => model.show_message(Level::Info, "the list shows all that is known about this row"),
+        None => model.show_message(Level::Info, "there are no further details for this row"),
     }
 }
 

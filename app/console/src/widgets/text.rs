@@ -20,12 +20,12 @@ macro_rules! tones {
 tones!(plain Plain, strong Strong, dim Dim, heading Heading, line Line, accent Accent, key Key, good Good,
        warning Warning, bad Bad);
 
-/// An explanation that names a key after its colon: `there is no secret yet: n creates one`.
+/// An explanation that names a key after its colon: `no secrets yet: press n to create one`.
 pub fn hint(text: &str) -> Text {
-    let parts = text.split_once(": ").and_then(|(state, advice)| Some((state, advice.split_once(' ')?)));
+    let parts = text.split_once(": press ").and_then(|(state, advice)| Some((state, advice.split_once(' ')?)));
     match parts {
         Some((state, (name, effect))) if name.len() == 1 => {
-            dim(format!("{state}: ")) + key(name) + dim(format!(" {effect}"))
+            dim(format!("{state}: press ")) + key(name) + dim(format!(" {effect}"))
         }
         _ => dim(text),
     }

@@ -141,7 +141,7 @@ pub fn readers(view: &ClusterView, secret: &Secret, life: Span, now_ms: i64) -> 
     let complete_since_ms = history.map_or(i64::MAX, |history| history.complete_since_ms);
     for former in former_operators(view).iter().filter(|former| former.removed_at_ms <= complete_since_ms) {
         if let Some(time) = Span::of(0, former.removed_at_ms).common(life).filter(|_| could_read(former, secret)) {
-            add(&former.name, OperatorRole::Unspecified, "", "was removed, or has changed teams".to_owned(), time);
+            add(&former.name, OperatorRole::Unspecified, "", "was removed, or moved to another team".to_owned(), time);
         }
     }
     found.sort_by_key(|reader| reader.time.until_ms);
@@ -158,9 +158,9 @@ pub fn readers(view: &ClusterView, secret: &Secret, life: Span, now_ms: i64) -> 
 /// Says why [`readers`] may lack some for a value that was created at that time.
 pub fn gap(view: &ClusterView, created_at_ms: i64) -> Option<String> {
     match history(view) {
-        None => Some("Until all managers are upgraded, not every access that has ended is on record.".to_owned()),
+        None => Some("The history of past access is incomplete until all managers are upgraded.".to_owned()),
         Some(history) if history.complete_since_ms != 0 && history.complete_since_ms >= created_at_ms => Some(format!(
-            "Access is fully on record only since {}: some who could read it before may be missing.",
+            "The access history is complete only since {}. Operators who had access before then may be missing.",
             time::day_and_minute(history.complete_since_ms)
         )),
         Some(_) => None,

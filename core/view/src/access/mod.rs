@@ -33,11 +33,11 @@ impl Way<'_> {
 
     pub fn reason(&self) -> String {
         match self {
-            Self::Role(OperatorRole::Admin) => "an admin reaches everything".to_owned(),
-            Self::Role(_) => "no team limits this operator".to_owned(),
+            Self::Role(OperatorRole::Admin) => "admins can access everything".to_owned(),
+            Self::Role(_) => "not limited by a team".to_owned(),
             Self::Team(team) => format!("team {team} owns it"),
             Self::Shared(services) => format!("shared through service {}", services.join(", ")),
-            Self::Token => "the runner's token names it".to_owned(),
+            Self::Token => "the runner's token allows it".to_owned(),
         }
     }
 }

@@ -35,7 +35,7 @@ pub fn is_expiring(now_ms: i64, not_before_ms: i64, not_after_ms: i64) -> bool {
 fn future_certificates(view: &ClusterView, now_ms: i64, findings: &mut Findings) {
     let mut report = |name: &str, whose: String, remedy: &str, command: &str, about| {
         let what = format!("the certificate of {whose} is not valid yet");
-        let why = format!("a clock was ahead when it was issued, or this one is behind; {remedy}");
+        let why = format!("either the issuer's clock was ahead or this machine's clock is behind; {remedy}");
         findings.add(Severity::Warning, Check::FutureCertificate.about(name), what, about).why(why).command(command);
     };
     let nodes = view.nodes.values().filter(|node| !node.has_left() && !node.runner);
@@ -46,15 +46,15 @@ fn future_certificates(view: &ClusterView, now_ms: i64, findings: &mut Findings)
     };
     for node in nodes.filter(|node| not_before_ms(node) > now_ms) {
         let remedy = if node.role() == Role::Manager {
-            "the manager replaces it once its clock is right"
+            "the manager replaces the certificate once its clock is correct"
         } else {
-            "if the clocks are right, run `wardroom swarm join` there"
+            "if the clocks are correct, run `wardroom swarm join` on that node"
         };
         report(&node.hostname, node.hostname.clone(), remedy, "wardroom node ls", About::Keys);
     }
     for operator in view.operators.values().filter(|operator| operator.certificate_not_before_ms > now_ms) {
         let whose = format!("{} {}", members::operator_role(operator), operator.name);
-        let remedy = "if the clocks are right, remove and add the operator again";
+        let remedy = "if the clocks are correct, remove the operator and add them again";
         report(&operator.name, whose, remedy, "wardroom operator ls", About::Operators);
     }
 }
@@ -88,7 +88,7 @@ fn certificates(view: &ClusterView, now_ms: i64, findings: &mut Findings) {
     }
     if let Some(cluster) = &view.cluster {
         let life = cluster.created_at_ms..cluster.root_not_after_ms;
-        let what = "the certificate of the root".to_owned();
+        let what = "the root certificate".to_owned();
         ends(Check::Certificate.about("root"), what, life, "wardroom swarm ca --rotate", About::Keys);
     }
 }
@@ -105,7 +105,7 @@ fn roots(view: &ClusterView, cluster: &Cluster, now_ms: i64, findings: &mut Find
     nodes.sort_by(|a, b| a.hostname.cmp(&b.hostname));
     if nodes.is_empty() {
         let operators = format::count(remaining, "operator");
-        let what = format!("{operators} still on an older root, replaced {age} ago");
+        let what = format!("{operators} still using a root CA that was replaced {age} ago");
         let why = "add them again";
         findings
             .add(Severity::Warning, Check::OldRoot, what, About::Operators)
@@ -113,7 +113,7 @@ fn roots(view: &ClusterView, cluster: &Cluster, now_ms: i64, findings: &mut Find
             .command("wardroom operator ls");
         return;
     }
-    let what = format!("{} still on an older root, replaced {age} ago", format::count(nodes.len(), "node"));
+    let what = format!("{} still using a root CA that was replaced {age} ago", format::count(nodes.len(), "node"));
     let down: Vec<&str> =
         nodes.into_iter().filter(|node| members::is_down(node)).map(|node| node.hostname.as_str()).collect();
     let why = if down.is_empty() { String::new() } else { format!("{} is down", down.join(", ")) };
@@ -137,7 +137,7 @@ fn tokens(view: &ClusterView, now_ms: i64, findings: &mut Findings) {
         && facts.max_uses == 0
         && facts.uses >= MANY_USES
     {
-        let what = format!("the worker join token was used {} times and has no limit", facts.uses);
+        let what = format!("the worker join token has been used {} times and has no usage limit", facts.uses);
         let command = "wardroom swarm join-token --rotate worker";
         findings.add(Severity::Notice, Check::JoinToken.about("worker"), what, About::Nodes("")).command(command);
     }
@@ -159,7 +159,7 @@ fn manager_keys(view: &ClusterView, now_ms: i64, findings: &mut Findings) {
     }
     if keys::autolock(view) && !keys::is_unlock_key_active(view) {
         let what = format!("unlock key {} is not confirmed yet", keys::unlock_epoch(view));
-        let why = "it has no effect before";
+        let why = "the key takes effect only after you confirm it";
         findings
             .add(Severity::Warning, Check::UnlockKey, what, About::Keys)
             .why(why)
@@ -175,7 +175,7 @@ fn about_keys(view: &ClusterView, now_ms: i64, manager: &ManagerKeyInfo<'_>, fin
     };
     let due_ms = manager.dek_due_ms();
     if let Some(error) = manager.trouble() {
-        add(Severity::Failure, Check::ManagerKeys, format!("the keys of {name}"), error);
+        add(Severity::Failure, Check::ManagerKeys, format!("{name} has a problem with its keys"), error);
     } else if let Some(epoch) = manager.outdated_unlock_key(view) {
         let down = if manager.silent { ", and is down" } else { "" };
         add(Severity::Warning, Check::UnlockKey, format!("{name} still uses unlock key {epoch}{down}"), "");
@@ -184,7 +184,7 @@ fn about_keys(view: &ClusterView, now_ms: i64, manager: &ManagerKeyInfo<'_>, fin
         let what = format!("{name} is down and stays locked: it needs unlock key {epoch}");
         add(Severity::Warning, Check::UnlockKey, what, "");
     } else if keys::autolock(view) && keys::is_unlock_key_active(view) && manager.is_known() && !manager.locks() {
-        add(Severity::Warning, Check::UnlockKey, format!("{name} does not lock yet"), "");
+        add(Severity::Warning, Check::UnlockKey, format!("autolock is not in effect on {name} yet"), "");
     } else if due_ms > 0 && due_ms <= now_ms && manager.pending().is_none() {
         let age = time::age(now_ms, manager.dek_since_ms());
         add(Severity::Warning, Check::ManagerKeys, format!("the disk key of {name} is {age} old"), "rotate it");

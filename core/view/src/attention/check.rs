@@ -77,7 +77,7 @@ macro_rules! checks {
 
 checks! {
     Quorum "quorum" Every "the managers have a quorum and a leader";
-    ManagerDown "manager-down" Every "every manager answers";
+    ManagerDown "manager-down" Every "every manager is reachable";
     ManagerLag "manager-lag" Own "no manager is far behind";
     ManagerTrouble "manager-trouble" Own "no manager reports a full disk or a wrong clock";
     SlowDisk "slow-disk" Own "the managers' disks are fast enough";
@@ -85,16 +85,16 @@ checks! {
     NodeDown "node-down" Every "no node is down" {
         Failure "nodes are down" "node ls" About::Nodes("state=down|left");
     };
-    Machine "machine" Own "the machines allow what their tasks need" {
+    Machine "machine" Own "every node has the permissions that its tasks need" {
         Failure "nodes cannot deliver secrets" "status" About::Nodes("");
-        Warning "nodes lack rights that tasks need" "status" About::Nodes("");
+        Warning "nodes do not have the permissions that tasks need" "status" About::Nodes("");
     };
     Upgrade "upgrade" Own "all nodes run the same release";
-    Service "service" Every "every service runs as it should" {
+    Service "service" Every "every service is running normally" {
         Failure "services have failed" "service ls" About::Services("state=failed|paused|rolled");
         Warning "services have failed recently" "service ls" About::Services("");
     };
-    Update "update" Every "no update of a service has failed" {
+    Update "update" Every "no service update has failed" {
         Warning "services have failed updates" "service ls" About::Services("state=paused|rolled");
     };
     EarlierValue "earlier-value" Every "no service is known to use an earlier value" {
@@ -104,57 +104,57 @@ checks! {
     RotationFailed "rotation-failed" Every "the last rotation of each secret has succeeded" {
         Warning "rotations have failed" "rotation ls" About::Secrets("state=rolled");
     };
-    Schedule "schedule" Own "scheduled rotations begin" {
-        Warning "scheduled rotations did not begin" "secret ls" About::Secrets("");
+    Schedule "schedule" Own "scheduled rotations start on time" {
+        Warning "scheduled rotations did not start" "secret ls" About::Secrets("");
     };
     Retire "retire" Own "retire hooks have revoked every replaced value" {
         Warning "secrets have old values that are not retired" "status --all" About::Secrets("");
         Notice "secrets have old values that are about to be retired" "status --all" About::Secrets("");
     };
-    OldCluster "old-cluster" Own "nothing waits after a restore";
-    Source "source" Own "the logins of sources can be renewed";
-    OldValue "old-value" Every "values that a rotation should erase are gone" {
+    OldCluster "old-cluster" Own "nothing is on hold after a restore";
+    Source "source" Own "source credentials can be renewed";
+    OldValue "old-value" Every "rotations have erased old values as requested" {
         Failure "secrets still have an old value" "secret ls" About::Secrets("state=erased");
     };
     Erasure "erasure" Every "the workers have confirmed every erasure" {
         Failure "secrets have unconfirmed erasures" "secret ls" About::Secrets("state=erased");
     };
-    OpenCopies "open-copies" Own "no copy of a value is lost";
-    StoredByDocker "stored-by-docker" DockerSwarm "Docker stores no value that should be gone";
-    SwarmReverted "swarm-reverted" Syncing "no deployment has put a Docker Swarm's service back on an earlier version";
+    OpenCopies "open-copies" Own "no copy of a value is unaccounted for";
+    StoredByDocker "stored-by-docker" DockerSwarm "Docker stores no value that should have been removed";
+    SwarmReverted "swarm-reverted" Syncing "no deployment has reverted a Swarm service to an earlier secret version";
     SecretAge "secret-age" Own "no secret is older than its policy allows";
-    SecretEnds "secret-ends" Monitored "no value with a date ends within 14 days" {
-        Failure "values in use have ended" "secret ls" About::Due;
-        Warning "values have ended or end soon" "secret ls" About::Due;
+    SecretEnds "secret-ends" Monitored "no value is known to expire within 14 days" {
+        Failure "values in use have expired" "secret ls" About::Due;
+        Warning "values have expired or will expire soon" "secret ls" About::Due;
     };
     SecretUnused "secret-unused" Every "every secret is used by a service";
-    LoginEnds "login-ends" Own "no login of a source is known to end within 14 days";
-    Certificate "certificate" Own "no certificate of the cluster is about to end" {
-        Warning "certificates have expired or end soon" "node ls" About::Keys;
+    LoginEnds "login-ends" Own "no source credentials are known to expire within 14 days";
+    Certificate "certificate" Own "no cluster certificate is about to expire" {
+        Warning "certificates have expired or will expire soon" "node ls" About::Keys;
     };
-    FutureCertificate "future-certificate" Own "the certificates of the cluster are valid already" {
+    FutureCertificate "future-certificate" Own "no cluster certificate has a start date in the future" {
         Warning "certificates are not valid yet" "node ls" About::Keys;
     };
-    RunnerToken "runner-token" Own "no runner's token is about to end";
-    OldRoot "old-root" Every "everybody has a certificate from the current root";
+    RunnerToken "runner-token" Own "no runner token is about to expire";
+    OldRoot "old-root" Every "all certificates are from the current root CA";
     JoinToken "join-token" Own "no join token is old or overused";
-    ManagerKeys "manager-keys" Own "the managers' keys are as they should be";
+    ManagerKeys "manager-keys" Own "the managers' keys have no problems";
     UnlockKey "unlock-key" Own "the managers use the current unlock key";
     Backup "backup" Monitored "there is a recent backup";
-    AuditForwarding "audit-forwarding" Leader "no forwarder of audit records is behind";
-    AlertDelivery "alert-delivery" Monitored "no receiver of alerts is failing";
-    Refusals "refusals" Leader "nobody is refused again and again";
-    OutsideHours "outside-hours" Leader "nobody acts outside the hours that an admin has stated";
-    OutsideNetworks "outside-networks" Leader "nobody acts from outside the networks that an admin has stated";
-    ExposedValue "exposed-value" Leader "no password or key was found in a service's variable or in a config";
-    SameValue "same-value" Leader "no password or key was found in two environments";
+    AuditForwarding "audit-forwarding" Leader "no audit log forwarder is behind";
+    AlertDelivery "alert-delivery" Monitored "no alert receiver is failing";
+    Refusals "refusals" Leader "no caller is refused repeatedly";
+    OutsideHours "outside-hours" Leader "there is no activity outside the configured hours";
+    OutsideNetworks "outside-networks" Leader "there is no activity from outside the configured networks";
+    ExposedValue "exposed-value" Leader "no password or key was found in a service variable or a config";
+    SameValue "same-value" Leader "no two environments share a password or key";
     FormerOperator "former-operator" Leader "no removed operator could read a current value";
     UnreadGrant "unread-grant" Monitored "no service has left a secret unread for a day" {
         Advice "services have secrets that they have not read" "status" About::Services("");
     };
     Autolock "autolock" Monitored "autolock protects the managers' disks";
     SingleManager "single-manager" Monitored "there is more than one manager";
-    GroupAdmins "group-admins" Monitored "if Unix users have roles, the socket's group makes nobody an admin";
+    GroupAdmins "group-admins" Monitored "the socket's group does not bypass the roles of Unix users";
     NoAlerts "no-alerts" Monitored "alerts have a receiver";
 }
 

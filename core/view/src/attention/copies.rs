@@ -17,12 +17,12 @@ pub(super) fn add_findings(view: &ClusterView, findings: &mut Findings) {
     for machine in copies::suspect_machines(view).filter(|machine| copies::is_removed(view, machine)) {
         let hostname = &machine.hostname;
         let what = format!(
-            "the removed node {hostname} may have every secret from before {}",
+            "the removed node {hostname} may still have every secret that existed before {}",
             time::day_and_minute(machine.since_ms)
         );
         findings
             .add(Severity::Warning, Check::OpenCopies.about(format!("node/{hostname}")), what, About::Nodes(""))
-            .why(format!("no erasure was confirmed for {}; erase it, or rotate those secrets", machine.place))
+            .why(format!("no erasure was confirmed for {}; erase that data, or rotate the secrets", machine.place))
             .command(format!("wardroom secret write-off --node {hostname}"));
     }
     about_old_templates(view, findings);
@@ -68,7 +68,7 @@ fn about_old_templates(view: &ClusterView, findings: &mut Findings) {
     let templates = revoked.flat_map(|secret| Copies::of(view, &secret.id, 0).old_templates);
     let places = copies::places(view, templates);
     if !places.is_empty() {
-        let what = "templates on workers of an earlier release may contain revoked secrets".to_owned();
+        let what = "templates on workers that run an older release may contain revoked secrets".to_owned();
         findings
             .add(Severity::Warning, Check::OpenCopies.about("upgrade/templates"), what, About::Nodes(""))
             .why(copies::list(&places))

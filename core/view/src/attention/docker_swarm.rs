@@ -74,7 +74,7 @@ fn about_store(view: &ClusterView, secret: &Secret, findings: &mut Findings) {
     }
     let name = &secret.name;
     let what = format!("Docker still stores {name} {}", unwanted.join(", "));
-    let why = "other tools can grant it again";
+    let why = "other tools can still grant it to a service";
     let command = if unwanted.len() == stored.len() {
         format!("wardroom secret rm {name}")
     } else {
@@ -136,6 +136,6 @@ mod tests {
     fn a_revoked_value_is_stored_and_nothing_is_proved() {
         let view = view(Revoked, &[]);
         assert!(secrets::is_sealed(&view, "x", 1));
-        assert_eq!(secrets::proved(&view), "there");
+        assert_eq!(secrets::proved(&view), "present");
     }
 }

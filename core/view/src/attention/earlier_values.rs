@@ -51,7 +51,7 @@ pub(super) fn add_findings(
         } else {
             format!("service {name} still uses a value of {secret}, which is no longer granted")
         };
-        let when = if is_granted { "before the rotation, and not since" } else { "before" };
+        let when = if is_granted { "before the rotation, but not since" } else { "earlier" };
         let why = format!("{names} read it {when}");
         let command = reads::renewal(spec, secret);
         let key = Check::EarlierValue.about(format!("{name}/{secret}"));

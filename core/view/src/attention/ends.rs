@@ -9,8 +9,9 @@ use crate::states::States;
 use crate::time;
 
 pub(super) fn add_findings(view: &ClusterView, states: &States, now_ms: i64, findings: &mut Findings) {
-    let ends =
-        |at_ms: i64| format!("{} {}", if at_ms > now_ms { "ends" } else { "ended" }, time::relative(now_ms, at_ms));
+    let ends = |at_ms: i64| {
+        format!("{} {}", if at_ms > now_ms { "expires" } else { "expired" }, time::relative(now_ms, at_ms))
+    };
     let ending = states.ending_before(now_ms.saturating_add(SOON_MS));
     for (at_ms, secret) in ending.filter_map(|(at_ms, id)| Some((at_ms, view.secrets.get(id)?))) {
         let has_ended = at_ms <= now_ms;
@@ -30,7 +31,8 @@ pub(super) fn add_findings(view: &ClusterView, states: &States, now_ms: i64, fin
             continue;
         };
         let name = source.name();
-        let what = format!("the login of source {name} {}", ends(at_ms));
+        let verb = if at_ms > now_ms { "expire" } else { "expired" };
+        let what = format!("the credentials of source {name} {verb} {}", time::relative(now_ms, at_ms));
         let finding = findings.add(Severity::Warning, Check::LoginEnds.about(name), what, About::Sources);
         finding.command(source.new_login_command());
     }

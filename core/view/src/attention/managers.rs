@@ -14,21 +14,21 @@ pub(super) fn add_findings(view: &ClusterView, findings: &mut Findings) {
     const COMMAND: &str = "wardroom raft status";
     let quorum = Quorum::of(view);
     if quorum.members > 0 && !quorum.holds() {
-        let answering = format!("{} of {} managers answer", quorum.answering, quorum.members);
+        let answering = format!("{} of {} managers are reachable", quorum.answering, quorum.members);
         let has_majority = quorum.answering * 2 > quorum.members;
         let what = if has_majority { "no leader" } else { "no quorum" };
-        let consequence = if has_majority { " and elect one" } else { ", nothing can be changed" };
+        let consequence = if has_majority { " and are electing a leader" } else { ", so nothing can be changed" };
         let why = format!("{answering}{consequence}");
         findings.add(Severity::Failure, Check::Quorum, what, About::Managers).why(why).command(COMMAND);
     } else if quorum.members > 0 && quorum.members.is_multiple_of(2) {
         let survives = format::losses(quorum.members / 2 - 1);
         let what = format!(
-            "{} managers survive {survives}, as {} {}",
+            "{} managers tolerate {survives}, just as {} {}",
             quorum.members,
             quorum.members - 1,
             if quorum.members == 2 { "does" } else { "do" }
         );
-        let why = "promote or demote one";
+        let why = "promote or demote a node to get an odd number";
         findings
             .add(Severity::Notice, Check::EvenManagers, what, About::Nodes(""))
             .why(why)
@@ -40,9 +40,9 @@ pub(super) fn add_findings(view: &ClusterView, findings: &mut Findings) {
         if let Some(reason) = manager.lost {
             // A manager that waits for its unlock key looks like one that is down.
             let locks = keys::of_manager(view, id).is_some_and(|keys| keys.locks());
-            let or = if locks { ", or is locked" } else { "" };
+            let or = if locks { " or locked" } else { "" };
             let command = if locks { "wardroom swarm unlock" } else { COMMAND };
-            let what = format!("{name} does not answer{or}");
+            let what = format!("{name} is unreachable{or}");
             findings
                 .add(Severity::Failure, Check::ManagerDown.about(hostname), what, About::Managers)
                 .why(reason)
@@ -52,10 +52,10 @@ pub(super) fn add_findings(view: &ClusterView, findings: &mut Findings) {
                 .add(
                     Severity::Failure,
                     Check::ManagerLag.about(hostname),
-                    format!("{name} accepts no log entries"),
+                    format!("{name} is not accepting log entries"),
                     About::Managers,
                 )
-                .why("it does not count for the quorum; check whether its disk hangs")
+                .why("it does not count toward the quorum; check whether its disk is hanging")
                 .command(COMMAND);
         } else if manager.lag >= LAG_NOTED {
             let what = format!("{name} is {} entries behind", manager.lag);

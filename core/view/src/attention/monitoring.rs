@@ -21,7 +21,7 @@ pub(super) fn add_findings(view: &ClusterView, monitoring: &Monitoring, now_ms: 
     }
     for receiver in monitoring.receivers.iter().filter(|receiver| !receiver.error.is_empty()) {
         let name = &receiver.name;
-        let what = format!("alerts do not reach {name}");
+        let what = format!("alerts cannot be delivered to {name}");
         let finding = findings.add(Severity::Warning, Check::AlertDelivery.about(name), what, About::Alerts);
         finding.why(&receiver.error).command(format!("wardroom alert test {name}"));
     }
@@ -52,7 +52,10 @@ fn about_schedule(monitoring: &Monitoring, schedule: &BackupSchedule, now_ms: i6
     let (what, why) = if !schedule.error.is_empty() {
         ("the scheduled backup has failed".to_owned(), schedule.error.as_str())
     } else if now_ms > since_ms.saturating_add_unsigned(schedule.every_ms.saturating_mul(2)) {
-        (format!("no scheduled backup was written for {}", time::long(now_ms - since_ms)), "its folder may hang")
+        (
+            format!("no scheduled backup has been written for {}", time::long(now_ms - since_ms)),
+            "the backup directory may not be responding",
+        )
     } else {
         return;
     };
@@ -62,7 +65,7 @@ fn about_schedule(monitoring: &Monitoring, schedule: &BackupSchedule, now_ms: i6
 fn about_last_backup(view: &ClusterView, monitoring: &Monitoring, now_ms: i64, findings: &mut Findings) {
     let is_embedded = view.managers.values().any(|status| status.is_embedded);
     let (severity, what) = match monitoring.backups.last().map(|backup| now_ms.saturating_sub(backup.at_ms)) {
-        None => (Severity::Advice, "no backup is on record".to_owned()),
+        None => (Severity::Advice, "no backup has been recorded".to_owned()),
         Some(..OLD_BACKUP_MS) => return,
         Some(age_ms) => {
             let severity = if is_embedded { Severity::Advice } else { Severity::Warning };

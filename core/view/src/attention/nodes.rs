@@ -24,15 +24,14 @@ pub(super) fn add_findings(view: &ClusterView, now_ms: i64, findings: &mut Findi
         let kept = view.tasks.values().filter(|task| task.node_id == node.id && format::is_active(task)).count();
         if kept > 0 {
             let locks = keys::of_manager(view, &node.id).is_some_and(|keys| keys.locks());
-            let until = if locks { "it is back and unlocked" } else { "it is back" };
-            why =
-                format!("{why}; it keeps {}, whose files cannot be revoked until {until}", format::count(kept, "task"));
+            let until = if locks { "the node is back and unlocked" } else { "the node is back" };
+            why = format!("{why}; the files of its {} cannot be revoked until {until}", format::count(kept, "task"));
         }
         if !node.message.is_empty() {
             why = format!("{}; {why}", node.message);
         }
         let name = format::node_name(view, node);
-        let what = format!("{name} down {}", time::age(now_ms, node.state_since_ms));
+        let what = format!("{name} down for {}", time::age(now_ms, node.state_since_ms));
         // The id, because another node may get the name before the command is typed.
         let command = format!("wardroom node ps {}", node.id);
         findings

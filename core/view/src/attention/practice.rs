@@ -13,26 +13,26 @@ pub(super) fn add_findings(view: &ClusterView, monitoring: &Monitoring, now_ms: 
     if !keys::autolock(view) {
         findings
             .add(Severity::Advice, Check::Autolock, "autolock is off", About::Keys)
-            .why("whoever gets a manager's disk can read every secret")
+            .why("anyone who obtains a manager's disk can read every secret")
             .command("wardroom swarm update --autolock=true");
     }
     if view.nodes.values().filter(|node| node.role() == Role::Manager).count() == 1 {
         findings
             .add(Severity::Advice, Check::SingleManager, "there is only one manager", About::Nodes(""))
-            .why("three survive the loss of one")
+            .why("a cluster with three managers survives the loss of one")
             .command("wardroom help cluster");
     }
     let has_unix_users = view.operators.values().any(|operator| !operator.unix_user.is_empty());
     if has_unix_users && view.cluster.as_ref().is_some_and(|cluster| !cluster.refuses_group_admins) {
         findings
-            .add(Severity::Advice, Check::GroupAdmins, "the socket's group makes its users admins", About::Operators)
-            .why("a user whom no operator names, or names wrongly, may do everything")
+            .add(Severity::Advice, Check::GroupAdmins, "members of the socket's group are admins", About::Operators)
+            .why("a member who has no role, or whose user name is misspelled in the role, has full access")
             .command("wardroom swarm update --group-admins=false");
     }
     if monitoring.receivers.is_empty() {
         findings
             .add(Severity::Advice, Check::NoAlerts, "alerts have no receiver", About::Alerts)
-            .why("a problem reaches only those who look")
+            .why("nobody is notified of problems")
             .command("wardroom alert add");
     }
     for service in view.services.values() {
@@ -62,6 +62,6 @@ fn about_unread(view: &ClusterView, service: &Service, now_ms: i64, findings: &m
     let what = format!("service {name} has not read {}", copies::list(&names));
     findings
         .add(Severity::Advice, Check::UnreadGrant.about(name), what, About::Service(service.id.clone()))
-        .why("its tasks have run for more than a day")
+        .why("its tasks have been running for more than a day")
         .command(format!("wardroom why {name} {first}"));
 }

@@ -25,8 +25,10 @@ pub(super) fn about_old_cluster(view: &ClusterView, findings: &mut Findings) {
         None if holds_alerts => "no alerts are sent yet".to_owned(),
         None => return,
     };
-    let same = if held.is_empty() { "send the same alerts" } else { "change the same logins" };
-    let why = format!("old managers of this cluster may still run and {same}; confirm that they are gone");
+    let same = if held.is_empty() { "send the same alerts" } else { "change the same credentials" };
+    let why = format!(
+        "the managers from before the restore may still be running and {same}; confirm that they are shut down for good"
+    );
     findings
         .add(Severity::Warning, Check::OldCluster, what, About::Managers)
         .why(why)
@@ -38,14 +40,15 @@ pub(super) fn about_paused(view: &ClusterView, findings: &mut Findings) {
         let (why, command) = if let Some(service) = rotations::blocking_service(rotation) {
             (rotation.message.clone(), format!("wardroom service ps --no-trunc {service}"))
         } else if let Some(node) = rotations::blocking_node(view, rotation) {
-            let why = format!("its rollback waits for {}, which is down, to erase v{}", node.hostname, rotation.to);
+            let why =
+                format!("the rollback is waiting for the offline node {} to erase v{}", node.hostname, rotation.to);
             (why, "wardroom node ls".to_owned())
         } else {
             continue;
         };
         let name = &rotation.secret_name;
         let about = About::Rotation { secret_id: rotation.secret_id.clone() };
-        let what = format!("the rotation of {name} cannot go on");
+        let what = format!("the rotation of {name} cannot continue");
         findings.add(Severity::Warning, Check::RotationPaused.about(name), what, about).why(why).command(command);
     }
     let paused = view.rotations.values().filter(|rotation| rotations::is_paused(rotation));
@@ -55,7 +58,7 @@ pub(super) fn about_paused(view: &ClusterView, findings: &mut Findings) {
         let why = format!("{} of {have} have v{}", count.proven, rotation.to);
         let is_paused = if keys::is_docker_swarm(view) {
             // Docker does not show whether another program runs the rotation.
-            "is not over, and does not run here"
+            "is unfinished, and this process is not running it"
         } else {
             "is paused"
         };
@@ -98,19 +101,22 @@ fn why_hook_waits(view: &ClusterView, secret: &Secret, version: u32, now_ms: i64
     let name = &secret.name;
     let rotation = view.rotation_of_secret(&secret.id);
     let (until, command) = if view.cluster.as_ref().is_some_and(|cluster| cluster.outside_held_since_ms > 0) {
-        ("the old cluster is gone".to_owned(), "swarm update --old-cluster-gone".to_owned())
+        ("you confirm that the old cluster is shut down".to_owned(), "swarm update --old-cluster-gone".to_owned())
     } else if rotation.is_some_and(rotations::is_running) {
-        ("the rotation ends".to_owned(), format!("rotation inspect {name}"))
+        ("the rotation finishes".to_owned(), format!("rotation inspect {name}"))
     } else if secret.current == 0 || rotation.map(Rotation::phase) == Some(RotationPhase::Failed) {
         ("a rotation succeeds".to_owned(), format!("rotation inspect {name}"))
     } else if let Some(service) = pinned_before(view, secret, version) {
-        (format!("a rollback of {service} no longer returns to it"), format!("service update --force {service}"))
+        (
+            format!("a rollback of {service} can no longer restore this version"),
+            format!("service update --force {service}"),
+        )
     } else {
         let obstacle = old_values::obstacles(view, secret, version, now_ms).into_iter().next();
-        let until = obstacle.map_or_else(|| "no program can still use it".to_owned(), |it| it.to_string());
+        let until = obstacle.map_or_else(|| "no program can still use this version".to_owned(), |it| it.to_string());
         (until, format!("secret holders {name}"))
     };
-    (format!("the hook waits until {until}"), format!("wardroom {command}"))
+    (format!("the hook will not run until {until}"), format!("wardroom {command}"))
 }
 
 /// A service that pins the version only in its previous spec.

@@ -41,7 +41,7 @@ const STALE: Group = Group {
         let policy = time::span(i64::try_from(secret.max_age_ms).unwrap_or(i64::MAX));
         let services = format::count(view.services_granted(&secret.id).count(), "service");
         let age = time::age(now_ms, secrets::created_at_ms(secret));
-        format!("{} v{} is {age} old, policy {policy}, {services}", secret.name, secret.current)
+        format!("{} v{} is {age} old (maximum {policy}), used by {services}", secret.name, secret.current)
     },
     command: "wardroom secret rotate",
     about_all: "are older than their policy allows",
@@ -52,9 +52,9 @@ const UNUSED: Group = Group {
     check: Check::SecretUnused,
     state: SecretState::Unused,
     severity: Severity::Notice,
-    about_one: |_, secret, _| format!("{} v{} is used by no service", secret.name, secret.current),
+    about_one: |_, secret, _| format!("{} v{} is not used by any service", secret.name, secret.current),
     command: "wardroom secret inspect",
-    about_all: "are used by no service",
+    about_all: "are not used by any service",
     filter: "state=unused",
 };
 
@@ -99,7 +99,7 @@ fn about_unsynced<'a>(view: &'a ClusterView, states: &States, findings: &mut Fin
     for user in swarm::users(view.open_copies.values()) {
         let (id, name) = (&user.holding.secret_id, &user.holding.secret_name);
         if states.in_state(SecretState::Unused).contains(id) && secrets.insert(id.as_str()) {
-            let what = format!("{name} is no longer synced, but Swarm service {} has it", user.service.name);
+            let what = format!("{name} is no longer synced, but Swarm service {} still has it", user.service.name);
             findings
                 .add(Severity::Notice, Check::SecretUnused.about(name), what, About::Secret(id.clone()))
                 .command(format!("wardroom secret holders {name}"));
@@ -183,7 +183,7 @@ fn about_failure(view: &ClusterView, secret: &Secret, findings: &mut Findings) {
         None => About::Secret(secret.id.clone()),
     };
     let why = rotation.map_or_else(String::new, |rotation| rotation.message.clone());
-    let what = format!("the last rotation of {name} {end}, v{current} is current");
+    let what = format!("the last rotation of {name} {end}; v{current} is current");
     let command = format!("wardroom rotation inspect {name}");
     findings.add(Severity::Warning, Check::RotationFailed.about(name), what, about).why(why).command(command);
 }
@@ -201,7 +201,7 @@ fn about_schedules(view: &ClusterView, states: &States, now_ms: i64, findings: &
             let current = secret.current;
             format!("{name} stays at v{current}: its source failed {ago} ago")
         } else {
-            format!("{}: the scheduled rotation did not begin {ago} ago", secret.name)
+            format!("{}: the scheduled rotation failed to start {ago} ago", secret.name)
         };
         let command = format!("wardroom secret inspect {}", secret.name);
         let about = About::Secret(secret.id.clone());
@@ -233,11 +233,11 @@ mod tests {
         let few = attention(&view(2), 0);
         assert_eq!(
             few.iter().map(Attention::text).collect::<Vec<_>>(),
-            ["s0 v1 is used by no service", "s1 v1 is used by no service"]
+            ["s0 v1 is not used by any service", "s1 v1 is not used by any service"]
         );
         let many = attention(&view(2_592), 0);
         assert_eq!(many.len(), 1);
-        assert_eq!(many[0].text(), "2,592 secrets are used by no service");
+        assert_eq!(many[0].text(), "2,592 secrets are not used by any service");
         assert_eq!(many[0].about, About::Secrets("state=unused"));
     }
 }

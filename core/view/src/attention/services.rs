@@ -63,7 +63,7 @@ fn has_mistake(view: &ClusterView, service: &Service, findings: &mut Findings) {
         return;
     };
     let name = &spec.name;
-    let what = format!("service {name} has a wrong setting");
+    let what = format!("service {name} has an invalid setting");
     findings
         .add(
             Severity::Warning,
@@ -87,11 +87,11 @@ fn lacks_files(view: &ClusterView, service: &Service, tasks: &[&Task], findings:
             continue;
         }
         let secret = &grant.secret_name;
-        let what = format!("service {name} runs without {secret}");
+        let what = format!("service {name} is running without {secret}");
         let key = Check::Service.about(format!("{name}/{secret}"));
         findings
             .add(Severity::Warning, key, what, About::Service(service.id.clone()))
-            .why("it is granted, but has no version to deliver")
+            .why("the secret is granted, but has no version to deliver")
             .command(format!("wardroom why {name} {secret}"));
     }
 }
@@ -101,7 +101,7 @@ fn fails_again(service: &Service, tasks: &[&Task], now_ms: i64, findings: &mut F
     let Some((failures, last)) = service_status::repeated_failures(service, tasks, now_ms) else { return };
     let name = format::service_name(service);
     let often = format!("{failures} failures in {} minutes", service_status::FAILURES_WITHIN_MINUTES);
-    let what = format!("service {name} fails repeatedly");
+    let what = format!("service {name} keeps failing");
     let why = format!("{often}; {}: {}", last.name, last.error);
     let command = format!("wardroom service logs {name}");
     let about = About::Service(service.id.clone());

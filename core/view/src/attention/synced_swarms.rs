@@ -52,7 +52,7 @@ fn about_user(view: &ClusterView, synced_by: &Service, user: &SwarmUser<'_>, now
     if reverted_at_ms > 0 && now_ms.saturating_sub(reverted_at_ms) < REVERTED_MS {
         let what = format!("Swarm service {service} was deployed with an earlier version of {name}");
         let why = format!(
-            "it was moved forward to v{version} at {}; deploy its stack with wardroom, which keeps the current version",
+            "the service was updated to v{version} at {}; deploy its stack with wardroom to keep the current version",
             time::day_and_minute(reverted_at_ms)
         );
         findings

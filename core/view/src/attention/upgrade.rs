@@ -10,8 +10,8 @@ use crate::keys;
 const FEATURES: [(u32, &str); 4] = [
     (4, "read receipts and on-change=auto"),
     (5, "runners and shared networks"),
-    (6, "alerts, teams and the record of rendered and lost copies"),
-    (7, "the swarm executor, retire hooks, the on-change of templates and the record of lost managers"),
+    (6, "alerts, teams and the tracking of rendered and lost copies"),
+    (7, "the swarm executor, retire hooks, on-change for templates and the tracking of lost managers"),
 ];
 
 /// Adds one entry for all nodes.
@@ -31,10 +31,12 @@ pub(super) fn add_findings(view: &ClusterView, findings: &mut Findings) {
         return;
     }
     let runs = if behind.len() == 1 { "runs" } else { "run" };
-    let what = format!("{} {runs} an earlier wardroom than {newest}", behind.join(", "));
+    let what = format!("{} {runs} a wardroom release older than {newest}", behind.join(", "));
     let (severity, why) = match waiting_features(view).as_slice() {
         [] => (Severity::Notice, String::new()),
-        features => (Severity::Warning, format!("{} work once every manager is upgraded", features.join("; "))),
+        features => {
+            (Severity::Warning, format!("{} are unavailable until every manager is upgraded", features.join("; ")))
+        }
     };
     findings.add(severity, Check::Upgrade, what, About::Nodes("")).why(why).command("wardroom help upgrade");
 }
@@ -87,9 +89,9 @@ mod tests {
     #[test]
     fn older_nodes_are_reported_with_the_features_that_wait() {
         assert_eq!(found(4, "0.2.0", "0.2.0"), []);
-        let text = "w (0.1.0) runs an earlier wardroom than 0.10.0".to_owned();
+        let text = "w (0.1.0) runs a wardroom release older than 0.10.0".to_owned();
         assert_eq!(found(4, "0.10.0", "0.1.0"), [(Severity::Notice, text.clone())]);
-        let waits = format!("{text}: read receipts and on-change=auto work once every manager is upgraded");
+        let waits = format!("{text}: read receipts and on-change=auto are unavailable until every manager is upgraded");
         assert_eq!(found(0, "0.10.0", "0.1.0"), [(Severity::Warning, waits)]);
     }
 }

@@ -62,8 +62,8 @@ impl Holder {
     /// `erased`, or `2 files on worker-9`.
     pub fn state(&self) -> String {
         match self.remaining.len() {
-            0 if self.is_in_swarm() => "removed, as Docker reports".to_owned(),
-            _ if self.is_in_swarm() => "still there".to_owned(),
+            0 if self.is_in_swarm() => "removed, according to Docker".to_owned(),
+            _ if self.is_in_swarm() => "still present".to_owned(),
             0 if self.has_lost_file => "an erasure was not confirmed".to_owned(),
             0 => "erased".to_owned(),
             files => format!("{} on {}", format::count(files, "file"), machines(&self.remaining.iter().collect())),

@@ -14,7 +14,7 @@ pub enum Knowledge {
 impl Knowledge {
     pub fn words(self) -> &'static str {
         match self {
-            Self::HasSet => "has set it",
+            Self::HasSet => "set the value",
             Self::CouldRead => "could read it",
         }
     }

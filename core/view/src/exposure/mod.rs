@@ -100,9 +100,9 @@ impl Exposure {
     /// What is said in place of an empty list of holders.
     pub fn without_holders(&self) -> &'static str {
         if self.is_docker_swarm {
-            "Unknown: Docker lists no task that has it now."
+            "Unknown: Docker lists no task that currently has the value."
         } else {
-            "No delivery is on record."
+            "No delivery was recorded."
         }
     }
 
@@ -123,52 +123,54 @@ impl Exposure {
     fn others(&self, view: &ClusterView, secret: &Secret, first: &Version) -> Vec<String> {
         let when = when(first.created_at_ms);
         let mut others = vec![match history::who(view, &first.created_by) {
-            _ if first.created_at_ms == 0 => "It is not on record who set the value.".to_owned(),
-            _ if first.generated => format!("The managers generated the value on {when}; nobody has seen it there."),
+            _ if first.created_at_ms == 0 => "There is no record of who set the value.".to_owned(),
+            _ if first.generated => {
+                format!("The managers generated the value on {when}, without showing it to anyone.")
+            }
             "" => format!("The value was set on {when}."),
             who => format!("{who} set the value on {when}."),
         }];
         if !self.readers.is_empty() {
             let readers: Vec<String> = self.readers.iter().map(Reader::text).collect();
-            others.push(format!("These operators could read it through a service: {}.", readers.join(", ")));
+            others.push(format!("These operators could read the value through a service: {}.", readers.join(", ")));
         }
         // A Docker Swarm records no deliveries, but a rotation knows its services.
         let rotations = view.rotations.of(&secret.id).filter(|it| self.versions.contains(&it.from));
         let services: Vec<&str> = rotations.flat_map(|it| &it.services).map(|it| it.service_name.as_str()).collect();
         if keys::is_docker_swarm(view) && !services.is_empty() {
-            others.push(format!("These services had it when it was rotated: {}.", services.join(", ")));
+            others.push(format!("These services had the value when it was rotated: {}.", services.join(", ")));
         }
-        others.extend(self.machines.iter().map(|machine| format!("It may still be in {}.", machine.place)));
+        others.extend(self.machines.iter().map(|machine| format!("The value may still be in {}.", machine.place)));
         others.extend(backups::sentence(&self.backups).map(|sentence| sentence + "."));
         others
     }
 
     fn limits(&self, view: &ClusterView, records: &[&AuditRecord]) -> Vec<String> {
         let mut limits = vec![
-            "The old value works wherever it is accepted, such as at a database, until you change it there.".to_owned(),
-            "A program that has read the value may have kept or passed on a copy. So may root on its machine or on a \
-             manager."
+            "The old value stays valid in other systems, such as a database, until you change it there.".to_owned(),
+            "A program that read the value may have kept or shared a copy. Root on its node or on a manager could \
+             also have copied it."
                 .to_owned(),
         ];
         if keys::is_docker_swarm(view) {
             limits.push(
-                "A Docker Swarm records no deliveries and no erasures: only present tasks are listed.".to_owned(),
+                "A Docker Swarm does not record deliveries or erasures, so only current tasks are listed.".to_owned(),
             );
         } else if view.cluster.is_some() {
             limits.extend(gap(view, self.created_at_ms));
         }
         if self.holders.iter().any(Holder::is_in_swarm) {
             limits.push(
-                "The Docker Swarm reports no reads and confirms no erasure: its managers keep the value in their Raft \
-                 log until that is compacted."
+                "The Docker Swarm does not report reads or confirm erasures. Its managers keep the value in their \
+                 Raft log until the log is compacted."
                     .to_owned(),
             );
         }
         let mut restores = records.iter().filter(|record| record.action == "cluster.force-new");
         if let Some(restore) = restores.find(|record| record.at_ms >= self.created_at_ms) {
             limits.push(format!(
-                "The cluster was restored on {}: the backup or disk that it came from may have the value, and what \
-                 happened after that state is not on record.",
+                "The cluster was restored on {}. The backup or disk used for the restore may contain the value, and \
+                 events between that saved state and the restore are missing.",
                 time::day_and_minute(restore.at_ms)
             ));
         }
@@ -178,8 +180,9 @@ impl Exposure {
             newest.map(|newest| newest[0]).filter(|it| it.sequence > 1 && it.at_ms > self.created_at_ms)
         {
             let since = time::day_and_minute(oldest.at_ms);
-            limits
-                .push(format!("Deliveries are on record only since {since}: tasks that ended before are not listed."));
+            limits.push(format!(
+                "Deliveries have been recorded only since {since}. Tasks that stopped before then are not listed."
+            ));
         }
         let is_write_off = |record: &&&AuditRecord| {
             let Some(Event::WrittenOff { versions, .. }) = record.event() else { return false };

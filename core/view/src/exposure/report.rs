@@ -11,7 +11,7 @@ impl Exposure {
             String::new(),
             format!("Cluster {}, {} UTC. All times are UTC.", escaped(cluster), time::date(now_ms)),
             String::new(),
-            format!("## Who had it, {}", self.period()),
+            format!("## Who had the value, {}", self.period()),
             String::new(),
         ];
         if self.holders.is_empty() {
@@ -26,10 +26,10 @@ impl Exposure {
         lines.push(String::new());
         lines.extend(self.others.iter().map(|sentence| format!("- {}", escaped(sentence))));
         if !self.backups.is_empty() {
-            lines.push("\n## Backups that contain it\n".to_owned());
+            lines.push("\n## Backups that contain the value\n".to_owned());
             lines.extend(self.backups.iter().map(|backup| format!("- {}", escaped(&backup.text()))));
         }
-        lines.push(format!("\n## Steps that close it: {} of {}\n", self.steps_done(), self.steps.len()));
+        lines.push(format!("\n## Steps to close the leak: {} of {}\n", self.steps_done(), self.steps.len()));
         for step in &self.steps {
             let mark = if step.is_done { 'x' } else { ' ' };
             lines.push(format!("- [{mark}] {}: {}", step.goal, escaped(&step.proof)));

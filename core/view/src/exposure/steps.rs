@@ -95,14 +95,14 @@ fn use_in_swarm(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Option<
 }
 
 fn unused(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Step {
-    let goal = "no running program has read it last".to_owned();
+    let goal = "no running program still uses the value".to_owned();
     let is_leaked = |file: &&Holding| file.secret_id == secret.id && leak.versions.contains(&file.version);
     let users: Vec<&Holding> = running(view).flat_map(|task| reads::used(view, task)).filter(is_leaked).collect();
     let services: BTreeSet<&str> = users.iter().map(|file| service_of(&file.task_name)).collect();
     let Some(first) = services.first() else {
         return match use_in_swarm(view, secret, leak) {
             Some(proof) => Step::open(goal, proof, String::new()),
-            None => Step::done(goal, "by the reports of the workers".to_owned()),
+            None => Step::done(goal, "according to the workers".to_owned()),
         };
     };
     let places = format::with_hostnames(view, &copies::list(&copies::places(view, users.iter().copied())));
@@ -116,7 +116,8 @@ fn unused(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Step {
 
 fn destroyed(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Step {
     let is_swarm = keys::is_docker_swarm(view);
-    let goal = if is_swarm { "Docker no longer stores it" } else { "it is destroyed on the managers" }.to_owned();
+    let goal = if is_swarm { "Docker no longer stores the value" } else { "the value is destroyed on the managers" }
+        .to_owned();
     let Some(stored) = leak.versions.iter().find(|number| secrets::is_sealed(view, &secret.id, **number)) else {
         return match leak.destroyed_at_ms {
             None | Some(0) => Step::done(goal, "it is no longer listed".to_owned()),
@@ -136,8 +137,11 @@ fn destroyed(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Step {
 }
 
 fn erased(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Step {
-    let goal =
-        if keys::is_docker_swarm(view) { "no container has it" } else { "every worker has confirmed the erasure" };
+    let goal = if keys::is_docker_swarm(view) {
+        "no container has the value"
+    } else {
+        "every worker has confirmed the erasure"
+    };
     let mut pending = BTreeSet::new();
     let mut lost = BTreeSet::new();
     for number in &leak.versions {
@@ -160,6 +164,6 @@ fn erased(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Step {
         Some(holder) => {
             Step::open(goal.to_owned(), format!("a removed node had it for {}", holder.name), String::new())
         }
-        None => Step::done(goal.to_owned(), "no file with it is left on record".to_owned()),
+        None => Step::done(goal.to_owned(), "no known file still contains it".to_owned()),
     }
 }

@@ -14,16 +14,16 @@ const HAND_OVER_NOTED_MS: i64 = 10_000;
 
 /// The text for each audited action, which is followed by the object.
 const VERBS: &[(&str, &str)] = &[
-    ("alert.add", "stored the receiver"),
+    ("alert.add", "saved the receiver"),
     ("alert.mute", "muted"),
     ("alert.rm", "removed the receiver"),
     ("alert.unmute", "unmuted"),
-    ("alert.update", "changed the alerts of"),
+    ("alert.update", "changed the alert settings of"),
     ("backup.read", "took a backup of"),
     ("backup.schedule", "scheduled the backups of"),
     ("backup.verify", "verified a backup of"),
     ("backup.write", "wrote a backup of"),
-    ("cluster.autolock", "changed autolock of"),
+    ("cluster.autolock", "changed the autolock setting of"),
     ("cluster.bootstrap", "created"),
     ("cluster.time", "set back the time of"),
     ("cluster.update", "changed settings of"),
@@ -31,7 +31,7 @@ const VERBS: &[(&str, &str)] = &[
     ("dek.done", "finished new disk keys,"),
     ("dek.rotate", "requested new disk keys,"),
     ("join-token.read", "read the join token of a"),
-    ("leader.step-down", "handed over to"),
+    ("leader.step-down", "handed leadership to"),
     ("network.create", "created network"),
     ("network.rm", "removed network"),
     ("node.address", "reported a new address of"),
@@ -74,8 +74,8 @@ const VERBS: &[(&str, &str)] = &[
     ("service.create", "created service"),
     ("service.remove", "removed service"),
     ("service.rollback", "rolled back service"),
-    ("service.rollback.done", "finished the roll-back of"),
-    ("service.rollback.pause", "stopped the roll-back of"),
+    ("service.rollback.done", "finished the rollback of"),
+    ("service.rollback.pause", "stopped the rollback of"),
     ("service.update", "changed"),
     ("service.update.done", "finished the update of"),
     ("service.update.pause", "stopped the update of"),
@@ -165,7 +165,7 @@ fn add_facts(view: &ClusterView, sentence: &mut Sentence, event: &Event<'_>) {
                 Receipt::SWARM_STORE => "Docker's store".to_owned(),
                 service => format!("Swarm service {service}"),
             };
-            let preposition = if receipt.kind == ReceiptKind::Erasure { "gone from" } else { "in" };
+            let preposition = if receipt.kind == ReceiptKind::Erasure { "removed from" } else { "in" };
             "reported".clone_into(&mut sentence.verb);
             sentence.rest = format!("{} {preposition} {place}", sentence.rest);
         }
@@ -195,7 +195,7 @@ fn add_facts(view: &ClusterView, sentence: &mut Sentence, event: &Event<'_>) {
         Event::Denied { method, call } => {
             let (verb, object) = match call.forbidden_action() {
                 Some(action) => ("was not allowed to", action),
-                None => ("was refused the call", *method),
+                None => ("was refused a call to", *method),
             };
             verb.clone_into(&mut sentence.verb);
             object.clone_into(&mut sentence.object);
@@ -333,7 +333,7 @@ mod tests {
         let down = Event::NodeState { hostname: "w", from: "ready", to: "down", reason: "" };
         assert_eq!(described(down), "reported w: ready -> down");
         let denied = Event::Denied { method: "List", call: DeniedCall { reason: "no", count: 1 } };
-        assert_eq!(described(denied), "was refused the call List");
+        assert_eq!(described(denied), "was refused a call to List");
         assert_eq!(described(change("new.thing", "x")), "new thing x");
     }
 

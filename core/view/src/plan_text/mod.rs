@@ -131,10 +131,10 @@ impl Affected<'_> {
         let amount = if self.running == self.wanted {
             format::count(self.wanted, "task")
         } else {
-            format!("{} of {} run", self.running, self.wanted)
+            format!("{} of {} running", self.running, self.wanted)
         };
         if let Some(why) = &self.fails {
-            return line(CheckLevel::Warn, self.name, &amount, &format!("fails now: {why}"));
+            return line(CheckLevel::Warn, self.name, &amount, &format!("is already failing: {why}"));
         }
         let ending = if self.running == 1 { "s" } else { "" };
         line(CheckLevel::Ok, self.name, &amount, &format!("{}{ending} {}", self.verb, self.text))
@@ -162,7 +162,7 @@ fn rotation(plan: &Plan, rotated: &Rotated, view: &ClusterView, now_ms: i64) -> 
     affected.sort_by(|a, b| (a.fails.is_none(), a.name).cmp(&(b.fails.is_none(), b.name)));
     let mut lines = Vec::new();
     if let several @ 2.. = found.len() {
-        let erased = if rotated.erases_old { ", and the old one is erased" } else { "" };
+        let erased = if rotated.erases_old { ", and the old value is erased" } else { "" };
         let text = format!("each get a new value{erased}");
         lines.push(line(CheckLevel::Ok, &format!("{} secrets", format::number(several)), "", &text));
     }
@@ -175,7 +175,7 @@ fn rotation(plan: &Plan, rotated: &Rotated, view: &ClusterView, now_ms: i64) -> 
         && one.current > 0
     {
         let text = match &one.retire_hook {
-            Some(hook) => format!("hook {} retires it once nothing uses it; no rollback after that", hook.name),
+            Some(hook) => format!("is retired by hook {} once unused, and then cannot be restored", hook.name),
             None => old_value(plan, secrets::next_version(view, one), rotated.erases_old),
         };
         lines.push(line(CheckLevel::Ok, &format!("v{}", one.current), "", &text));
@@ -256,9 +256,9 @@ fn of_service<'a>(
         let within = seconds(spec.update_or_default().monitor_ms);
         let restart = match may_restart.len() {
             0 => String::new(),
-            1 => format!("; {} restarts unless it reads it within {within}", may_restart[0]),
-            2..=NAMED => format!("; {} restart unless they read it within {within}", may_restart.join(", ")),
-            many => format!("; {many} of them restart unless they read it within {within}"),
+            1 => format!("; {} restarts unless it reads the file within {within}", may_restart[0]),
+            2..=NAMED => format!("; {} restart unless they read the file within {within}", may_restart.join(", ")),
+            many => format!("; {many} of them restart unless they read the file within {within}"),
         };
         ("get", format!("{files}{restart}"))
     };
@@ -309,7 +309,7 @@ fn restarting<'a>(view: &ClusterView, tasks: &[&'a Task], grants: &[&Grant]) -> 
 
 fn old_value(plan: &Plan, next: u32, erases: bool) -> String {
     if !erases {
-        return "stays encrypted, for a roll-back".to_owned();
+        return "is kept encrypted, for a rollback".to_owned();
     }
     let places = match plan.leaves.as_slice() {
         [] => "is erased".to_owned(),
@@ -324,7 +324,7 @@ fn old_value(plan: &Plan, next: u32, erases: bool) -> String {
 pub fn value_warnings(plan: &Plan) -> Vec<String> {
     let warning = |text: &String| {
         if text.starts_with(USED_BEFORE) {
-            Some(format!("{text}; if that one has leaked, rotate again"))
+            Some(format!("{text}; if that value has leaked, rotate again"))
         } else {
             text.starts_with(NEW_VALUE).then(|| text.clone())
         }

@@ -69,8 +69,8 @@ fn a_plan_names_the_service_that_keeps_the_old_value() {
     service(&mut view, "api", "", &["db"], &[Failed, Failed]);
     let (verdict, lines) = described(&view, true);
     assert_eq!(verdict, "v1 stays until api runs");
-    assert_eq!(lines[0], "api|0 of 2 run|fails now: exit code 1");
-    assert_eq!(described(&view, false).0, "api fails now: exit code 1");
+    assert_eq!(lines[0], "api|0 of 2 running|is already failing: exit code 1");
+    assert_eq!(described(&view, false).0, "api is already failing: exit code 1");
 }
 
 #[test]
@@ -84,7 +84,7 @@ fn many_secrets_and_services_are_summed_up() {
     let (verdict, lines) = described(&view, true);
     assert_eq!(verdict, "no problem found");
     let expected =
-        ["125 secrets||each get a new value, and the old one is erased", "40 services|120 tasks|get the new file"];
+        ["125 secrets||each get a new value, and the old value is erased", "40 services|120 tasks|get the new file"];
     assert_eq!(lines, expected);
 }
 

@@ -188,7 +188,7 @@ fn rolling(case: &ServiceContext<'_>, phase: Phase, together: ServiceStatus) -> 
     let (what, span_ms) = match &together {
         ServiceStatus::Waiting(wait) => return ServiceStatus::Waiting(Wait { phase, ..wait.clone() }),
         ServiceStatus::Failed(failure) => (failure.reason.clone(), STEP_MS),
-        _ => ("every task runs".to_owned(), longest_step_ms(case.spec)),
+        _ => ("every task is running".to_owned(), longest_step_ms(case.spec)),
     };
     let until_ms = later(case.moved_ms, span_ms);
     if case.now_ms >= until_ms {
@@ -236,12 +236,12 @@ fn together(case: &ServiceContext<'_>) -> ServiceStatus {
     if let Some(wait) = waits.into_iter().min_by_key(|wait| (wait.phase, wait.until_ms)) {
         return ServiceStatus::Waiting(match wait.phase {
             Phase::Running if !to_come => wait,
-            Phase::Running => Wait { phase: Phase::Starting, what: counted("the others follow"), ..wait },
+            Phase::Running => Wait { phase: Phase::Starting, what: counted("waiting for the others"), ..wait },
             _ => Wait { what: counted(&wait.what), ..wait },
         });
     }
     if to_come {
-        return wait_for(case, Phase::Starting, counted("the others follow"), longest_step_ms(case.spec));
+        return wait_for(case, Phase::Starting, counted("waiting for the others"), longest_step_ms(case.spec));
     }
     match (up, done) {
         (0, 0) if case.spec.global => no_node(case),
@@ -263,7 +263,7 @@ fn no_node(case: &ServiceContext<'_>) -> ServiceStatus {
     let what = if case.spec.constraints.is_empty() {
         "no node is ready for tasks"
     } else {
-        "no node that is ready meets its constraints"
+        "no ready node meets the service's constraints"
     };
     match wait_for(case, Phase::Starting, what.to_owned(), PLACING_MS) {
         ServiceStatus::Failed(_) => ServiceStatus::Failed(case.failure(what.to_owned(), Remedy::Nodes)),

@@ -142,13 +142,14 @@ impl ServiceContext<'_> {
         let Delay { what, until_ms, remedy } = match task.state() {
             _ if task.node_id.is_empty() => {
                 let from_ms = task.created_at_ms.max(self.service.updated_at_ms);
-                let why = problem.unwrap_or_else(|| "it has no node yet".to_owned());
+                let why = problem.unwrap_or_else(|| "not assigned to a node yet".to_owned());
                 Delay { what: why, until_ms: later(from_ms, PLACING_MS), remedy: Remedy::Nodes }
             }
             _ if members::is_unreachable(self.view, task) => {
                 let node = self.view.nodes.get(&task.node_id);
                 let down_since_ms = node.map_or(since_ms, |node| node.state_since_ms);
-                let what = format!("{} is down; the task may still run there", self.view.hostname(&task.node_id));
+                let what =
+                    format!("{} is down; the task may still be running there", self.view.hostname(&task.node_id));
                 Delay { what, until_ms: later(down_since_ms, PLACING_MS), remedy: Remedy::Return }
             }
             TaskState::Running => match self.running_problem(task) {
@@ -158,7 +159,7 @@ impl ServiceContext<'_> {
             TaskState::Starting if !task.health.is_empty() => {
                 let health = self.spec.run.as_ref().and_then(|run| run.health.clone()).unwrap_or_default();
                 let longest_ms = health.longest_start_ms().saturating_add(STEP_MS);
-                let why = problem.unwrap_or_else(|| "waits for its health check".to_owned());
+                let why = problem.unwrap_or_else(|| "waiting for its health check".to_owned());
                 Delay { what: why, until_ms: later(since_ms, longest_ms), remedy: Remedy::Logs }
             }
             // The old program may take any time, up to its stop grace period and longer. Docker's client waits for it,
@@ -250,7 +251,7 @@ impl ServiceContext<'_> {
         if self.spec.is_job() {
             return SlotState::Waiting(Wait {
                 phase: Phase::Running,
-                what: "the job runs".to_owned(),
+                what: "the job is running".to_owned(),
                 until_ms: i64::MAX,
                 failed_before: self.failed_before(task, place),
             });
@@ -260,7 +261,7 @@ impl ServiceContext<'_> {
         }
         SlotState::Waiting(Wait {
             phase: Phase::Running,
-            what: "every task runs and is being monitored".to_owned(),
+            what: "every task is running and being monitored".to_owned(),
             until_ms,
             failed_before: self.failed_before(task, place),
         })
@@ -287,7 +288,7 @@ impl ServiceContext<'_> {
             return SlotState::Done;
         }
         if !failed {
-            let what = format!("{}: its program ends with exit code 0, and is restarted each time", self.name(last));
+            let what = format!("{}: its program keeps exiting with code 0 and being restarted", self.name(last));
             return SlotState::Failed(self.failure(what, Remedy::EndForGood));
         }
         let end = self.describe_end(last);
@@ -299,7 +300,7 @@ impl ServiceContext<'_> {
         let ends = place.iter().filter(|task| task.generation == last.generation && ended_by_itself(task));
         let has_used_up = policy.max_attempts > 0 && ends.count() as u64 > policy.max_attempts;
         if !starts_again || has_used_up {
-            return SlotState::Failed(self.failure(format!("{end}; it is not restarted"), remedy()));
+            return SlotState::Failed(self.failure(format!("{end}; it will not be restarted"), remedy()));
         }
         let failure = self.failure(end, remedy());
         let again_ms = later(last.state_since_ms, policy.delay_ms);
@@ -323,7 +324,7 @@ impl ServiceContext<'_> {
 
     /// `web.1: exit code 3`
     pub(super) fn describe_end(&self, task: &Task) -> String {
-        let why = format::task_problem(task).unwrap_or("it ended without a reason");
+        let why = format::task_problem(task).unwrap_or("it stopped for an unknown reason");
         format!("{}: {why}", self.name(task))
     }
 
@@ -336,23 +337,27 @@ impl ServiceContext<'_> {
         let next = match remedy {
             Remedy::Logs => format!("`wardroom service logs {name}` shows its output"),
             Remedy::Tries => {
-                format!("`wardroom service ps --no-trunc {name}` shows its tasks, `wardroom node ls` the nodes")
+                format!(
+                    "`wardroom service ps --no-trunc {name}` shows its tasks, and `wardroom node ls` shows \
+                    the nodes"
+                )
             }
             Remedy::Nodes => format!(
-                "it starts as soon as a node takes it; `wardroom node ls` shows the nodes, \
-                 `wardroom service inspect --pretty {name}` what it asks for"
+                "the task starts as soon as a suitable node is available; `wardroom node ls` shows the nodes, and \
+                 `wardroom service inspect --pretty {name}` shows the service's requirements"
             ),
             Remedy::Return => {
-                "it goes on when the node is back, unless another node takes it; `wardroom node ls` shows the nodes"
+                "the task continues when the node is back, unless it moves to another node; `wardroom node ls` shows \
+                 the nodes"
                     .to_owned()
             }
             Remedy::EndForGood => {
-                format!("for a job: `wardroom service update --restart-condition on-failure {name}`")
+                format!("if it is a one-time job, run `wardroom service update --restart-condition on-failure {name}`")
             }
             Remedy::Holders(secret) => format!("`wardroom secret holders {secret}` shows which tasks have it"),
             Remedy::Correct => format!(
                 "see what failed with `wardroom service ps --no-trunc {name}` and `wardroom service logs {name}`, \
-                 then update it again"
+                 then update the service again"
             ),
         };
         Failure { reason, next, is_late: false }

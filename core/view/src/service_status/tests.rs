@@ -100,12 +100,12 @@ impl Cluster {
 #[test]
 fn a_service_is_stable_after_its_monitor_time() {
     let cluster = Cluster::new(|_| {}).runs(1).runs(2);
-    assert_eq!(cluster.says(4_999), "running: every task runs and is being monitored");
+    assert_eq!(cluster.says(4_999), "running: every task is running and being monitored");
     let ServiceStatus::Waiting(wait) = cluster.verdict(10) else { panic!("it is monitored") };
     assert_eq!(wait.until_ms, CHANGED + 5_000);
     assert_eq!(cluster.verdict(5_000), ServiceStatus::Settled);
     let half = Cluster::new(|_| {}).runs(1);
-    assert_eq!(half.says(10), "starting: 1 of 2 tasks running; the others follow");
+    assert_eq!(half.says(10), "starting: 1 of 2 tasks running; waiting for the others");
 }
 
 #[test]
@@ -128,11 +128,11 @@ fn the_restart_policy_decides_when_a_job_is_done() {
     }
     assert_eq!(
         ended(Any, TaskState::Complete).says(0),
-        "failed: 0 of 1 task running; web.1: its program ends with exit code 0, and is restarted each time"
+        "failed: 0 of 1 task running; web.1: its program keeps exiting with code 0 and being restarted"
     );
     assert_eq!(
         ended(None, TaskState::Failed).says(0),
-        "failed: 0 of 1 task running; web.1: exit code 3; it is not restarted"
+        "failed: 0 of 1 task running; web.1: exit code 3; it will not be restarted"
     );
 }
 
@@ -173,7 +173,7 @@ fn the_number_of_restarts_can_be_limited() {
     let once = cluster.task(1, TaskState::Failed, 100, |_| {});
     assert!(matches!(once.verdict(100), ServiceStatus::Waiting(_)));
     let twice = once.task(1, TaskState::Failed, 200, |_| {});
-    assert_eq!(twice.says(200), "failed: 0 of 1 task running; web.1: exit code 3; it is not restarted");
+    assert_eq!(twice.says(200), "failed: 0 of 1 task running; web.1: exit code 3; it will not be restarted");
 }
 
 #[test]
@@ -189,7 +189,7 @@ fn a_task_without_a_node_has_a_reason() {
         spec.global = true;
         spec.constraints = vec!["node.labels.zone==x".into()];
     });
-    assert_eq!(global.says(5_000), "failed: no node that is ready meets its constraints");
+    assert_eq!(global.says(5_000), "failed: no ready node meets the service's constraints");
 }
 
 #[test]
@@ -207,7 +207,7 @@ fn a_task_may_become_healthy_within_the_limits_of_its_check() {
     if let Some(spec) = &mut cluster.service.spec {
         spec.run = Some(RunSpec { health: Some(check), ..RunSpec::default() });
     }
-    assert_eq!(cluster.says(18_000), "starting: 0 of 1 task running; web.1: waits for its health check");
+    assert_eq!(cluster.says(18_000), "starting: 0 of 1 task running; web.1: waiting for its health check");
     assert!(matches!(cluster.verdict(27_000), ServiceStatus::Failed(_)), "the worker has not reported for too long");
 }
 
@@ -259,7 +259,7 @@ fn a_service_needs_its_files_and_waits_for_erasures() {
 #[test]
 fn the_leader_decides_how_an_update_ends() {
     let with = |state, message| Cluster::new(|_| {}).runs(1).runs(2).updating(state, message);
-    assert_eq!(with(UpdateState::Updating, "").says(6_000), "updating: every task runs");
+    assert_eq!(with(UpdateState::Updating, "").says(6_000), "updating: every task is running");
     assert_eq!(with(UpdateState::Completed, "").verdict(6_000), ServiceStatus::Settled);
     let old = |task: &mut Task| task.generation = 1;
     let failed = |state, message| with(state, message).task(1, TaskState::Failed, 10, old);
@@ -315,7 +315,7 @@ fn a_job_is_awaited_until_its_end() {
         }
         cluster
     };
-    assert_eq!(job(TaskState::Running).says(3_600_000), "running: the job runs");
+    assert_eq!(job(TaskState::Running).says(3_600_000), "running: the job is running");
     assert_eq!(job(TaskState::Complete).verdict(0), ServiceStatus::Done);
     assert!(matches!(job(TaskState::Failed).verdict(0), ServiceStatus::Failed(_)));
 }

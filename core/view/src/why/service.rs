@@ -82,13 +82,13 @@ fn version(view: &ClusterView, secret: &v1::Secret, grant: &v1::Grant, service: 
         link.command(format!("wardroom service update --secret-rm {name} --secret-add {add} {service}"))
     };
     let number = grants::version(secret, grant);
-    let how = if grant.pinned == 0 { "follows the current version" } else { "is pinned" };
+    let how = if grant.pinned == 0 { "uses the current version" } else { "is pinned" };
     let Some(version) = secret.version(number) else {
         let text = match grant.pinned {
             0 => format!("{name} has no current version"),
-            _ => format!("{name} has no version {number}, to which the grant is pinned"),
+            _ => format!("the grant is pinned to version {number}, which {name} does not have"),
         };
-        return advise(broken(text), "give it one");
+        return advise(broken(text), "give it a value");
     };
     let since = version.state_since_ms;
     match version.state() {
@@ -108,7 +108,7 @@ fn moving(view: &ClusterView, secret: &v1::Secret) -> String {
     let Some(rotation) = view.rotation_of_secret(&secret.id) else { return String::new() };
     let word = match rotation.phase() {
         RotationPhase::Rolling | RotationPhase::Verifying if rotation.paused => "is paused",
-        RotationPhase::Rolling => "is rolling",
+        RotationPhase::Rolling => "is in progress",
         RotationPhase::Verifying => "is being verified",
         RotationPhase::RollingBack => "is being rolled back",
         _ => return String::new(),
@@ -160,7 +160,7 @@ fn no_task(view: &ClusterView, spec: &v1::ServiceSpec, service_id: &str, task_id
             .command(format!("wardroom service scale {name}=1"));
     }
     if let Some(last) = task::last_failure(view, service_id, None) {
-        let text = format!("{name} has no task that should run; the last one, {}, {}", last.name, task::ending(last));
+        let text = format!("{name} has no active task; its last task, {}, {}", last.name, task::ending(last));
         return Link::new(Step::Assignment, StepResult::No, text)
             .command(format!("wardroom service logs {name}"))
             .since(last.state_since_ms);

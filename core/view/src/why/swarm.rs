@@ -48,7 +48,7 @@ pub(super) fn chains(
         let has_version = users.iter().any(|user| user.holding.version == version);
         let advice = format!("`docker service ps --no-trunc {name}` shows its tasks");
         let links = if has_version && (users.len() == 1 || !is_rotated) {
-            let unverified = Link::new(Step::Digest, StepResult::Open, "Docker sends no receipts and reports no reads");
+            let unverified = Link::new(Step::Digest, StepResult::Open, "Docker does not send receipts or report reads");
             vec![Link::yes(Step::Assignment, text).short(DOCKER_SWARM), unverified.short("not verified")]
         } else {
             let holds = if is_rotated { StepResult::NotYet } else { StepResult::No };

@@ -40,9 +40,11 @@ fn ended(view: &ClusterView, spec: &v1::ServiceSpec, task: &v1::Task, grant: &v1
         .since(task.state_since_ms)
         .command(format!("wardroom service logs {}", spec.name));
     let file = if task.files.iter().any(|file| file.secret_id == grant.secret_id) {
-        Link::new(Step::File, StepResult::Yes, "it had its files when it ran".to_owned()).short("until its end")
+        Link::new(Step::File, StepResult::Yes, "the task had its files while it was running".to_owned())
+            .short("until it exited")
     } else {
-        Link::new(Step::File, StepResult::Open, "it ran before this grant was made".to_owned()).short("not granted yet")
+        Link::new(Step::File, StepResult::Open, "the task ran before this grant was created".to_owned())
+            .short("not granted yet")
     };
     vec![
         Link::new(Step::Assignment, StepResult::Yes, format!("{name} ran on {host}")).short(host),
@@ -59,7 +61,7 @@ fn assignment(view: &ClusterView, task: &v1::Task, grant: &v1::Grant, version: u
             .command(format!("wardroom service ps --no-trunc {}", wardroom_api::service_of(name)));
     }
     if task.node_id.is_empty() {
-        return link(StepResult::NotYet, format!("{name} waits for a node{}", because(task)))
+        return link(StepResult::NotYet, format!("{name} is waiting for a node{}", because(task)))
             .next(format!("{NODES}: a node must be ready and active, and meet the service's constraints"))
             .command(NODES);
     }
@@ -69,16 +71,16 @@ fn assignment(view: &ClusterView, task: &v1::Task, grant: &v1::Grant, version: u
     let place = format!("{name} is {} on {}", state(task), view.hostname(&task.node_id));
     let given = task.files.iter().find(|file| file.secret_id == grant.secret_id && file.target == grant.target);
     let Some(given) = given else {
-        let text = format!("{place}, and was created before the grant: another task replaces it");
+        let text = format!("{place}, but was created before the grant, so a new task will replace it");
         return link(StepResult::NotYet, text).command(format!("wardroom service ps {name}"));
     };
     if given.version != version {
-        let text = format!("{place} with v{} in place of v{version}", given.version);
+        let text = format!("{place} with v{} instead of v{version}", given.version);
         return link(StepResult::NotYet, text).command(format!("wardroom rotation ls {}", given.secret_name));
     }
     let before = last_failure(view, &task.service_id, Some(task));
     let after = match before.filter(|_| task.state() < TaskState::Running) {
-        Some(before) => format!("; the one before it {}", ending(before)),
+        Some(before) => format!("; the previous task {}", ending(before)),
         None => String::new(),
     };
     link(StepResult::Yes, format!("{place}, with v{version}{after}")).short(view.hostname(&task.node_id))
@@ -91,7 +93,7 @@ fn problem_of_node(view: &ClusterView, task: &v1::Task) -> Option<Link> {
     let Some(node) = view.nodes.get(&task.node_id) else {
         return Some(
             link(format!("{} is on {host}, which is no longer a node", task.name))
-                .next(format!("another task replaces it; {NODES}"))
+                .next(format!("a new task will replace it; {NODES}"))
                 .command(NODES),
         );
     };
@@ -100,7 +102,7 @@ fn problem_of_node(view: &ClusterView, task: &v1::Task) -> Option<Link> {
         NodeState::Down => {
             let remove = format!("wardroom node rm {}", node.id);
             let down = link(format!("{} is on {host}, which is down", task.name)).since(node.state_since_ms);
-            Some(down.next(format!("start the daemon of {host}, or remove it: {remove}")).command(remove))
+            Some(down.next(format!("start the daemon on {host}, or remove the node: {remove}")).command(remove))
         }
         _ => Some(
             Link::new(
@@ -122,7 +124,7 @@ fn held(view: &ClusterView, spec: &v1::ServiceSpec, task: &v1::Task, grant: &v1:
     });
     let Some(holding) = holding else {
         return vec![
-            Link::new(Step::Delivery, StepResult::NotYet, format!("v{version} was not sent to {host} yet"))
+            Link::new(Step::Delivery, StepResult::NotYet, format!("v{version} not yet sent to {host}"))
                 .next(format!("the leader sends it once the worker is connected: {NODES}"))
                 .command(NODES),
         ];
@@ -150,7 +152,10 @@ fn held(view: &ClusterView, spec: &v1::ServiceSpec, task: &v1::Task, grant: &v1:
             let command = format!("wardroom service inspect --pretty {}", spec.name);
             vec![
                 delivery(StepResult::No, format!("{host} has erased the file: {}", holding.message))
-                    .next("the file returns once that secret has a value and is granted; until then no new task starts")
+                    .next(
+                        "the file is written again once that secret has a value and is granted; until then, no new \
+                        task starts",
+                    )
                     .command(command),
             ]
         }
@@ -164,8 +169,8 @@ fn held(view: &ClusterView, spec: &v1::ServiceSpec, task: &v1::Task, grant: &v1:
         HoldingState::Erased => {
             let text = format!("{host} has erased v{version}{}", remark(holding));
             vec![delivery(StepResult::No, text).next(
-                "its lease has expired or the task has ended: the next task gets it again on a worker that is \
-                 connected",
+                "the lease has expired or the task has stopped; the next task on a connected worker gets the \
+                 secret again",
             )]
         }
         HoldingState::Pending | HoldingState::Unspecified => vec![
@@ -191,7 +196,7 @@ fn file(view: &ClusterView, spec: &v1::ServiceSpec, task: &v1::Task, grant: &v1:
         (Executor::Container, _) => format!("{inside} in the container"),
         (_, true) => inside,
         (Executor::Files, false) => on_host,
-        (_, false) => format!("{inside} of its process, {on_host} on the host"),
+        (_, false) => format!("{inside} in the process, {on_host} on the host"),
     };
     Link::yes(Step::File, place)
 }
@@ -202,8 +207,8 @@ fn digest(task: &v1::Task, holding: &v1::Holding, host: &str) -> Link {
         return Link::yes(Step::Digest, "the file matches the stored value").short("verified").since(since);
     }
     if holding.told {
-        let text = "a Docker Swarm sends no receipt: its container runs, so it has the file";
-        return Link::new(Step::Digest, StepResult::Open, text).short("there").since(since);
+        let text = "a Docker Swarm does not send receipts; the container is running, so it has the file";
+        return Link::new(Step::Digest, StepResult::Open, text).short("present").since(since);
     }
     let text = format!("the file on {host} does not match the stored value{}", remark(holding));
     let drain = format!("wardroom node update --availability drain {}", task.node_id);
@@ -217,7 +222,7 @@ fn digest(task: &v1::Task, holding: &v1::Holding, host: &str) -> Link {
 fn read(view: &ClusterView, task: &v1::Task, spec: &v1::ServiceSpec, holding: &v1::Holding) -> Link {
     let version = holding.version;
     let reader = match spec.executor() {
-        Executor::Files => "a program of the host",
+        Executor::Files => "a program on the host",
         _ => "its program",
     };
     let open = |text: String| Link::new(Step::Read, StepResult::Open, text);
@@ -241,13 +246,13 @@ fn read(view: &ClusterView, task: &v1::Task, spec: &v1::ServiceSpec, holding: &v
             match last.filter(|last| last.secret_id == holding.secret_id) {
                 Some(last) => {
                     let command = reads::renewal(spec, &holding.secret_name);
-                    let next = format!("it gets v{version} when it starts again: {command}");
+                    let next = format!("the program gets v{version} when it restarts: {command}");
                     open(format!("{text}, and uses v{}", last.version)).next(next).command(command)
                 }
                 None => open(text).short("not read yet"),
             }
         }
-        Reading::Unknown => open(format!("it is unknown whether {reader} has read v{version}")).short("not known"),
+        Reading::Unknown => open(format!("it is unknown whether {reader} has read v{version}")).short("unknown"),
     }
 }
 
@@ -273,7 +278,7 @@ fn because(task: &v1::Task) -> String {
 /// `failed: exit 1`
 pub(super) fn ending(task: &v1::Task) -> String {
     let word = match task.state() {
-        TaskState::Complete => "has ended",
+        TaskState::Complete => "has exited",
         TaskState::Failed => "failed",
         TaskState::Rejected => "was rejected",
         TaskState::Orphaned => "was orphaned",

@@ -103,10 +103,10 @@ fn a_successful_check_lists_every_step() {
         texts,
         [
             "grant: web may read db as pw, owner 0:0, mode 0400",
-            "version: the grant follows the current version: v1",
+            "version: the grant uses the current version: v1",
             "assignment: web.1 is running on host, with v1",
             "delivery: host has v1",
-            "file: /run/secrets/pw of its process, /run/w/t/pw on the host",
+            "file: /run/secrets/pw in the process, /run/w/t/pw on the host",
             "digest: the file matches the stored value",
             "read: it is unknown whether its program has read v1",
         ]
@@ -152,12 +152,12 @@ fn a_missing_version_is_reported() {
     };
     let (step, _, text, next) = broken(revoked);
     assert_eq!(step, Step::Version);
-    assert_eq!(text, "the grant follows the current version, and v1 is revoked");
+    assert_eq!(text, "the grant uses the current version, and v1 is revoked");
     assert!(next.contains("secret rotate db"), "{next}");
     let (step, _, text, _) = broken(|view| view.secrets.get_mut("s").unwrap().current = 0);
     assert_eq!((step, text.as_str()), (Step::Version, "db has no current version"));
     let (_, _, text, next) = broken(|view| spec(view).grants[0].pinned = 3);
-    assert_eq!(text, "db has no version 3, to which the grant is pinned");
+    assert_eq!(text, "the grant is pinned to version 3, which db does not have");
     assert!(next.contains("--secret-rm db --secret-add source=db,target=pw"), "{next}");
 }
 
@@ -177,10 +177,10 @@ fn a_running_rotation_is_awaited() {
         };
         view.rotations.insert("r".into(), rotation);
         let why = why(view, "w", "s", None);
-        assert_eq!(why.links[1].text, "the grant follows the current version: v2, and a rotation to v2 is rolling");
+        assert_eq!(why.links[1].text, "the grant uses the current version: v2, and a rotation to v2 is in progress");
     });
     assert_eq!((step, holds), (Step::Assignment, StepResult::NotYet));
-    assert_eq!(text, "web.1 is running on host with v1 in place of v2");
+    assert_eq!(text, "web.1 is running on host with v1 instead of v2");
     assert_eq!(next, "wardroom rotation ls db");
 }
 
@@ -193,14 +193,14 @@ fn tasks_that_do_not_run_have_a_reason() {
         task.error = "no suitable node (node.role==x)".into();
     });
     assert_eq!((step, holds), (Step::Assignment, StepResult::NotYet));
-    assert_eq!(text, "web.1 waits for a node: no suitable node (node.role==x)");
+    assert_eq!(text, "web.1 is waiting for a node: no suitable node (node.role==x)");
     let (_, holds, text, next) = broken(|view| {
         task(view).set_state(TaskState::Failed);
         task(view).set_desired(TaskState::Shutdown);
         task(view).error = "exit 1".into();
     });
     assert_eq!(holds, StepResult::No);
-    assert_eq!(text, "web has no task that should run; the last one, web.1, failed: exit 1");
+    assert_eq!(text, "web has no active task; its last task, web.1, failed: exit 1");
     assert_eq!(next, "wardroom service logs web");
     let (_, _, text, next) = broken(|view| {
         spec(view).replicas = 0;
@@ -227,7 +227,7 @@ fn a_single_task_can_be_checked() {
 fn the_check_stops_at_the_workers_report() {
     let (step, holds, text, _) = broken(|view| view.holdings.clear());
     assert_eq!((step, holds), (Step::Delivery, StepResult::NotYet));
-    assert_eq!(text, "v1 was not sent to host yet");
+    assert_eq!(text, "v1 not yet sent to host");
     let (_, holds, _, _) = broken(|view| holding(view).set_state(HoldingState::Pending));
     assert_eq!(holds, StepResult::NotYet);
     let (step, holds, text, _) = broken(|view| {

@@ -78,7 +78,7 @@ fn mistakes_are_reported_with_line_column_and_what_is_expected() {
         (
             "\"wardroom secret create",
             "\"secret create",
-            "line 3, column 10: expected a command of wardroom: \"wardroom secret create pin pin.txt\"",
+            "line 3, column 10: expected a wardroom command: \"wardroom secret create pin pin.txt\"",
         ),
         ("rm pin\"", "remov pin\"", "line 3, column 48: unrecognized subcommand 'remov'"),
         ("[[goal]]\ntask = \"go", "[goal]\ntask = \"go", "line 11, "),
@@ -86,7 +86,7 @@ fn mistakes_are_reported_with_line_column_and_what_is_expected() {
         (
             "screen = nodes",
             "screen > nodes",
-            "line 7, column 25: this fact is a text, so > cannot compare it: write = or !=",
+            "line 7, column 25: this fact is a string, so > cannot compare it: use = or !=",
         ),
         (
             "console screen = nodes",
@@ -99,7 +99,7 @@ fn mistakes_are_reported_with_line_column_and_what_is_expected() {
             "line 7, column 33: expected secret, service, node, operator, audit, cluster or console, found the end \
              of the text",
         ),
-        ("show = [\"6\"]", "show = \"6\"", "line 8, column 8: expected a list of texts: show = [\"...\", \"...\"]"),
+        ("show = [\"6\"]", "show = \"6\"", "line 8, column 8: expected a list of strings: show = [\"...\", \"...\"]"),
         ("title =", "format = 3\ntitle =", "line 1, column 10: expected format = 1 or format = 2"),
         ("task = \"go back\"\n", "", "line 11, column 1: task is missing: task = \"...\""),
         ("hint = \"Press 6.\"", "hint = Press 6.", "line 9, column 8: "),

@@ -11,7 +11,7 @@ use crate::operations::page::{PassphraseFields, words};
 pub fn token_page(role: Role) -> Page {
     let mut form = Form::default();
     let ttl = form.add(line("Expires after", "").hint("such as 1h or 7d; empty: never"));
-    let max_uses = form.add(line("Machines", "").hint("how many may join with it; empty: any number"));
+    let max_uses = form.add(line("Machines", "").hint("how many may join; empty: no limit"));
     Page::new(form, move |form| {
         let mut line = words(["swarm", "join-token", "--rotate"]);
         for (option, field) in [("--ttl", ttl), ("--max-uses", max_uses)] {
@@ -35,9 +35,9 @@ pub fn backup_page(view: &ClusterView, file: Option<&str>) -> Page {
     let default_file = format!("{}.age", members::cluster_name(view));
     let path = form.add(new_path("File", file.unwrap_or(&default_file)).required().hint("a new file on this machine"));
     let options = [(BackupKey::Passphrase, "a passphrase"), (BackupKey::Recipients, "age recipients")];
-    let key = form.add(choice("Opened by", options));
+    let key = form.add(choice("Encrypt with", options));
     let first = form.add(hidden("Passphrase").only_with(&key, &BackupKey::Passphrase));
-    let repeated = hidden("Once more").hint("a typing mistake would lock it for good");
+    let repeated = hidden("Repeat").hint("a typo would make the backup unreadable");
     let repeated = form.add(repeated.only_with(&key, &BackupKey::Passphrase));
     let recipients = line("Recipients", "")
         .required()

@@ -9,9 +9,8 @@ use crate::operations::Request;
 use crate::operations::{ConsoleChange, EditError, Operation, OperationError, Page};
 
 const HEAD: &str = "\
-# A service as the cluster has it, in the form of a stack file. Change it, save it, and close the editor: \
-nothing happens
-# before you have seen what it would do. Secrets are named here and have no value. $ is a dollar sign.
+# The service's current settings, as a stack file. Edit them, save, and close the editor. Nothing changes until you
+# confirm the plan. Secrets appear only by name, without their values. $ is a literal dollar sign.
 ";
 
 /// The text of a service, and the version of the service from which it was created.

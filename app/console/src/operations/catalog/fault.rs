@@ -15,11 +15,11 @@ const LABEL: &str = "What happens";
 /// The word of the command line, which refusals use too, and what it does.
 type Offer = (&'static str, &'static str);
 
-const STOP: Offer = ("stop", "its process ends");
+const STOP: Offer = ("stop", "its process exits");
 const FREEZE: Offer = ("freeze", "it hangs, and its connections stay open");
 const CUT: Offer = ("cut", "it loses its network");
-const FILL_DISK: Offer = ("fill-disk", "its disk has no more room");
-const START: Offer = ("start", "ends any fault: also thaw, join, free-disk");
+const FILL_DISK: Offer = ("fill-disk", "its disk is full");
+const START: Offer = ("start", "clears any fault (thaw, join, free-disk)");
 
 /// What the cluster knows about a node. It cannot tell why one does not answer.
 #[derive(Clone, Copy, PartialEq, Eq)]

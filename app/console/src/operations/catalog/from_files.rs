@@ -16,9 +16,9 @@ fn name_of_stack(path: &str) -> &str {
 pub fn stack_page(name: &str) -> Page {
     let mut form = Form::default();
     let file = form.add(path("Stack file", "").required());
-    let name = form.add(line("Name", name).hint("of the stack; empty: as the file"));
+    let name = form.add(line("Name", name).hint("the stack's name; empty: from the file name"));
     let prune = form.add(switch("Prune", false, "remove the services that the file no longer has"));
-    let login = form.add(switch("Registry", false, "send this machine's registry login to the workers"));
+    let login = form.add(switch("Registry", false, "send this machine's registry credentials to the workers"));
     let page = Page::new(form, move |form| {
         let prune = if prune.is_on(form) { "--prune" } else { "" };
         let login = if login.is_on(form) { "--with-registry-auth" } else { "" };
@@ -32,7 +32,7 @@ pub fn environment_page() -> Page {
     let mut form = Form::default();
     let name = form.add(line("Environment", "").required().hint("such as prod; its secrets are prod.VARIABLE"));
     let file = form.add(path(".env file", "").required());
-    let meanings = [("", "refuse it"), ("literal", "a plain sign"), ("expand", "a variable")];
+    let meanings = [("", "refuse it"), ("literal", "plain text"), ("expand", "a variable")];
     let dollar = form.add(choice("A $ in a value", meanings));
     let page = Page::new(form, move |form| {
         let mut line = words(["env", "import", name.text(form), file.text(form)]);

@@ -13,7 +13,7 @@ use crate::operations::{ConsoleChange, Operation, Page, PageError, Selected};
 
 /// The effects of a rotation on the tasks with the file.
 const ON_ROTATION: [(OnChange, &str); 4] = [
-    (OnChange::Auto, "restart if read only once"),
+    (OnChange::Auto, "restart unless re-read"),
     (OnChange::Swap, "no restart"),
     (OnChange::Restart, "always restart"),
     (OnChange::Signal, "send a signal"),
@@ -30,7 +30,7 @@ struct FileFields {
 
 impl FileFields {
     fn add(form: &mut Form, grant: &Grant) -> Self {
-        let target = line("File", &grant.target).hint("its name below /run/secrets; empty: the secret's name");
+        let target = line("File", &grant.target).hint("name in /run/secrets; empty: the secret's name");
         let target = form.add(target);
         let mode = form.add(proposal("Mode", &format::mode(grant.mode)).hint("permission bits, such as 0400"));
         let owner = form.add(proposal("Owner", &format!("{}:{}", grant.uid, grant.gid)).hint("uid:gid"));

@@ -8,7 +8,7 @@ use crate::operations::page::words;
 
 pub fn find_page() -> Page {
     let mut form = Form::default();
-    let text = form.add(hidden("Leaked text").hint("the value, or a text that contains it"));
+    let text = form.add(hidden("Leaked text").hint("the value, or any text that contains it"));
     Page::new(form, |_| words(["scan", "-"])).titled("Find a leaked value").with_verb("search").with_value(Some(text))
 }
 

@@ -26,8 +26,8 @@ pub fn role_page(nodes: &Targets<'_, Machine>) -> Page {
 
 pub fn availability_page(nodes: &Targets<'_, Machine>) -> Page {
     let options = [
-        (Availability::Active, "takes tasks"),
-        (Availability::Pause, "keeps its tasks, takes no new ones"),
+        (Availability::Active, "accepts tasks"),
+        (Availability::Pause, "keeps its tasks, accepts no new ones"),
         (Availability::Drain, "its tasks move to other nodes"),
     ];
     // Preselects another availability than the current one.
@@ -46,7 +46,7 @@ pub fn labels_page(node: &Machine) -> Page {
     let (text, shown) = editable(&node.labels);
     let hint = match node.labels.len() - shown.len() {
         0 => "the full list; missing labels are removed".to_owned(),
-        others => format!("{others} more cannot be shown, and stay"),
+        others => format!("{others} more cannot be shown and are kept"),
     };
     let mut form = Form::default();
     let labels = form.add(word_list("Labels", &text).hint(hint));
@@ -86,7 +86,7 @@ pub fn step_down_page(view: &ClusterView, selected: Option<&Machine>) -> Page {
     let others = found.iter().filter(|manager| !manager.leads() && !manager.learns);
     let reference = |node: &Machine| node_reference(node).to_owned();
     let names = others.map(|manager| (Some(reference(manager.node)), manager.node.hostname.as_str()));
-    let options = std::iter::once((None, "the one with the newest log")).chain(names);
+    let options = std::iter::once((None, "the most up-to-date manager")).chain(names);
     let mut form = Form::default();
     let next = form.add(choice("Next leader", options).choose(&selected.map(reference)));
     Page::new(form, move |form| words(["swarm", "step-down", next.chosen(form).as_deref().unwrap_or_default()]))
@@ -94,7 +94,7 @@ pub fn step_down_page(view: &ClusterView, selected: Option<&Machine>) -> Page {
 
 pub fn remove_page(nodes: &Targets<'_, Machine>) -> Page {
     let mut form = Form::default();
-    let force = form.add(switch("Force", false, "even if it is up; better drain it first"));
+    let force = form.add(switch("Force", false, "even if the node is up; draining it first is safer"));
     Page::for_each(form, nodes.map(node_reference).to_vec(), move |form, name| {
         let force = if force.is_on(form) { "--force" } else { "" };
         words(["node", "rm", force, name])

@@ -20,7 +20,7 @@ pub fn write_off_page(view: &ClusterView, names: &Targets<'_, str>) -> Result<Pa
     let machines = std::iter::once((None, "all")).chain(known.map(|hostname| (Some(hostname.to_owned()), hostname)));
     let mut form = Form::default();
     let machine = form.add(choice("Machine", machines));
-    let reason = form.add(line("Reason", "").hint("for the audit chain"));
+    let reason = form.add(line("Reason", "").hint("for the audit log"));
     Ok(Page::for_each(form, names.to_vec(), move |form, name| {
         let mut line = words(["secret", "write-off"]);
         if let Some(hostname) = machine.chosen(form) {

@@ -18,7 +18,7 @@ const NEW_BUNDLE_HINT: &str = "a new file; empty: NAME.bundle";
 /// The names of the teams with their labels, after the empty name for none.
 fn teams(view: &ClusterView) -> Vec<(String, String)> {
     let teams = access::teams(view).iter().map(|team| (team.name.clone(), team.name.clone()));
-    [(String::new(), "none: only the role limits them".to_owned())].into_iter().chain(teams).collect()
+    [(String::new(), "none: limited only by the role".to_owned())].into_iter().chain(teams).collect()
 }
 
 pub fn add_page(view: &ClusterView, name: &str) -> Page {
@@ -28,18 +28,18 @@ pub fn add_page(view: &ClusterView, name: &str) -> Page {
     let has_teams = !access::teams(view).is_empty();
     let team = has_teams.then(|| form.add(choice("Team", teams(view)).only_without(&role, &ADMIN)));
     let ways = [(false, "a certificate"), (true, "a Unix user on the managers")];
-    let is_unix_user = form.add(choice("Comes in with", ways).only_without(&role, &RUNNER));
-    let user = line("Unix user", "").required().hint("the login on every manager");
+    let is_unix_user = form.add(choice("Signs in with", ways).only_without(&role, &RUNNER));
+    let user = line("Unix user", "").required().hint("the user name on every manager");
     let user = form.add(user.only_with(&is_unix_user, &true));
     let file = form.add(new_path("Key file", "").hint(NEW_BUNDLE_HINT).only_with(&is_unix_user, &false));
-    let expiry = line("Expires after", "").hint("such as 30d; empty: as for nodes");
+    let expiry = line("Expires after", "").hint("such as 30d; empty: same as for nodes");
     let expiry = form.add(expiry.only_with(&is_unix_user, &false));
     let secrets = word_list("Secrets", "").required().hint("names or patterns, such as prod.*");
     let secrets = form.add(secrets.only_with(&role, &RUNNER));
     let ttl = form.add(line("Expires after", "").hint("at most 90d; empty: 1d").only_with(&role, &RUNNER));
     let issuer = line("CI system", "").hint("https://...; empty: the token is enough");
     let issuer = form.add(issuer.only_with(&role, &RUNNER));
-    let claims = word_list("Claims", "").hint("that its jobs must have: NAME=PATTERN");
+    let claims = word_list("Claims", "").hint("required of its jobs: NAME=PATTERN");
     let claims = form.add(claims.only_with(&role, &RUNNER));
     let page = Page::new(form, move |form| {
         let role = *role.chosen(form);
@@ -70,7 +70,7 @@ pub fn renew_page(operator: &Operator, now_ms: i64) -> Result<Page, PageError> {
     let is_person = operator.role() != OperatorRole::Runner;
     let title = format!("New {} for {name}", if is_person { "certificate" } else { "token" });
     let mut form = Form::default();
-    let expiry = form.add(line("Expires after", "").hint("such as 30d; empty: as long as before"));
+    let expiry = form.add(line("Expires after", "").hint("such as 30d; empty: same as before"));
     let role = is_person.then(|| form.add(role_of_person(operator)));
     let file =
         is_person.then(|| form.add(new_path("Key file", &new_bundle(&name, now_ms)).required().hint("a new file")));

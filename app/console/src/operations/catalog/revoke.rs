@@ -21,7 +21,7 @@ enum Scope {
 
 /// The option to destroy old copies. A Docker Swarm has no keys that could be destroyed.
 fn shred_field(view: &ClusterView) -> Option<NewField<Switch>> {
-    let shred = switch("Disks", false, "make old logs and snapshots unreadable too");
+    let shred = switch("Disks", false, "also make old logs and snapshots unreadable");
     if keys::is_docker_swarm(view) { None } else { Some(shred) }
 }
 
@@ -66,7 +66,7 @@ fn scope_page(view: &ClusterView, secret: &Secret, first: &Scope) -> Page {
     if secret.current > 0 && !old.is_empty() {
         options.push((Scope::OldVersions, "only old versions".to_owned()));
     }
-    options.extend(old.iter().map(|number| (Scope::Version(*number), format!("v{number}, an old one"))));
+    options.extend(old.iter().map(|number| (Scope::Version(*number), format!("v{number}, an old version"))));
     if secret.current > 0 {
         options.push((Scope::Version(secret.current), format!("v{}{used}", secret.current)));
     }
@@ -86,6 +86,6 @@ fn scope_page(view: &ClusterView, secret: &Secret, first: &Scope) -> Page {
 /// The page to destroy old versions that no task needs.
 pub fn prune_page(names: &Targets<'_, str>) -> Page {
     let mut form = Form::default();
-    let keep = form.add(number("Keep", 1).hint("the number of newest old versions to keep for a roll-back"));
+    let keep = form.add(number("Keep", 1).hint("how many old versions to keep for a rollback"));
     Page::for_each(form, names.to_vec(), move |form, name| words(["secret", "prune", "--keep", keep.text(form), name]))
 }

@@ -222,7 +222,7 @@ pub fn rotate_page(view: &ClusterView, secrets: &Targets<'_, Secret>, old_value:
 fn erase_old_text(view: &ClusterView, secrets: &Targets<'_, Secret>) -> String {
     let old = secrets.common(|secret| secret.current);
     match old.and_then(|old| Some((old, secrets.common(|secret| next_version(view, secret))?))) {
-        Some((old, new)) => format!("erase v{old} everywhere once every task has v{new}; no way back to it"),
+        Some((old, new)) => format!("erase v{old} everywhere once every task has v{new}; no rollback"),
         None => "erase each old value once every task has the new one".to_owned(),
     }
 }

@@ -30,7 +30,7 @@ pub fn create_page(view: &ClusterView) -> Page {
     ];
     let mut form = Form::default();
     let name = form.add(line("Name", "").required());
-    let runs = form.add(choice("It runs", runs));
+    let runs = form.add(choice("Runs", runs));
     let image = form.add(line("Image", "").required().only_with(&runs, &Runs::Container).hint("such as redis:7"));
     let command = form.add(word_list("Command", "").only_with(&runs, &Runs::Process).hint("such as sleep 1000"));
     let replicas = form.add(number("Tasks", 1).only_without(&runs, &Runs::Swarm));

@@ -39,14 +39,15 @@ pub fn add_page(view: &ClusterView, name: &str) -> Page {
     let address = form.add(address.only_with_any(&kind, &WITH_ADDRESS));
     let program = line("Program", known_address).required().hint("a file in the managers' hooks directory");
     let program = form.add(program.only_with(&kind, &"exec"));
-    let region = form.add(line("Region", "").hint("empty: as for aws on this machine").only_with_any(&kind, &AWS));
-    let user = form.add(line("User", "").hint("one who may create users").only_with_any(&kind, &DATABASES));
-    let role = form.add(line("Role id", "").hint("for AppRole; empty: a token").only_with(&kind, &"vault"));
-    let login = hidden("Credentials").hint("token, secret id or password; empty: as on this machine");
+    let region = form.add(line("Region", "").hint("empty: this machine's AWS region").only_with_any(&kind, &AWS));
+    let user = form.add(line("User", "").hint("a user who may create other users").only_with_any(&kind, &DATABASES));
+    let role = form.add(line("Role id", "").hint("for AppRole; empty: use a token").only_with(&kind, &"vault"));
+    let login = hidden("Credentials").hint("token, secret id or password; empty: use this machine's");
     let login = form.add(login.only_with_any(&kind, &WITH_PASSWORD));
-    let ca = form.add(path("CA file", "").hint("empty: the managers' roots").only_with_any(&kind, &WITH_ADDRESS));
+    let ca = form.add(path("CA file", "").hint("empty: the managers' system CAs").only_with_any(&kind, &WITH_ADDRESS));
     let no_tls = form.add(switch("Without TLS", false, "for private networks only").only_with_any(&kind, &DATABASES));
-    let more = form.add(word_list("More options", "").hint("as in a shell").only_with_any(&kind, &WITH_ADDRESS));
+    let more =
+        form.add(word_list("More options", "").hint("as on the command line").only_with_any(&kind, &WITH_ADDRESS));
     let replaces = known.is_some();
     let page = Page::new(form, move |form| {
         let kind = *kind.chosen(form);
@@ -69,13 +70,13 @@ pub fn add_page(view: &ClusterView, name: &str) -> Page {
         line.extend(more.words(form).into_iter().filter(|_| more.is_visible(form)));
         line
     });
-    page.titled(if replaces { "New credentials of a source" } else { "New source" }).with_value(Some(login))
+    page.titled(if replaces { "New credentials for a source" } else { "New source" }).with_value(Some(login))
 }
 
 pub fn import_page(source: &str) -> Page {
     let mut form = Form::default();
-    let below = form.add(line("Path", "").required().hint("such as kv/shop; every value below it"));
-    let prefix = form.add(line("Prefix", "").hint("put before the names of the secrets"));
+    let below = form.add(line("Path", "").required().hint("such as kv/shop; imports every value under it"));
+    let prefix = form.add(line("Prefix", "").hint("added to the start of each secret name"));
     let title = format!("Import from {source}");
     let source = source.to_owned();
     let page = Page::new(form, move |form| {

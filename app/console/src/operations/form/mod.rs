@@ -17,27 +17,27 @@ use search::Search;
 /// Why a form refuses its input.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FormError {
-    #[error("a quote is not closed in {label}")]
+    #[error("unclosed quote in {label}")]
     OpenQuote { label: &'static str },
     #[error("fill in {label}")]
     Missing { label: &'static str },
     #[error("{label}: {cause}")]
     Invalid { label: &'static str, cause: String },
-    #[error("{label}: no option has the letters that you typed; backspace erases them")]
+    #[error("{label}: no option matches what you typed; press backspace to correct it")]
     NoSuchOption { label: &'static str },
     #[error("no field is selected: press tab")]
     NoFocus,
     #[error("this field does not accept pasted text")]
     TakesNoPaste,
-    #[error("several lines were not pasted: a value belongs into the hidden field")]
+    #[error("cannot paste several lines here: paste a secret value into the hidden field")]
     SeveralLines,
     #[error("that is a private key, so it was not pasted; `age-keygen -y FILE` prints its public key")]
     PrivateKey,
-    #[error("nothing is changed yet")]
+    #[error("you have not changed anything yet")]
     Unchanged,
     #[error("a number is expected here")]
     NotANumber,
-    #[error("the text was too long: its end was cut off")]
+    #[error("the text was too long and has been truncated")]
     Truncated,
     #[error(transparent)]
     Hidden(#[from] SecretInputError),

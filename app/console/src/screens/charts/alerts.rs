@@ -29,7 +29,7 @@ const NOTE_WIDTH: usize = 18;
 const GOAL_WIDTH: u16 = 60;
 const RECEIVER_KINDS: [(&str, &str); 4] = [
     ("Slack", "a message in a channel"),
-    ("Alertmanager", "an alert, which its routes pass on"),
+    ("Alertmanager", "an alert, forwarded according to its routes"),
     ("webhook", "an HTTP request with JSON, to any address"),
     ("hook", "your own program, which the leader runs"),
 ];
@@ -80,12 +80,12 @@ fn watched(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let across = usize::from(area.width / GOAL_WIDTH).max(1);
     let rows: Vec<Vec<Text>> = goals.chunks(across).take(usize::from(area.height - 1)).map(<[Text]>::to_vec).collect();
     let note = dim(format!("{} of {}", rows.iter().map(Vec::len).sum::<usize>(), goals.len()));
-    let inner = canvas.section(area, "What the checks watch", note, false);
+    let inner = canvas.section(area, "What is checked", note, false);
     table::draw(canvas, inner, &vec![Column::untitled(); across], &rows);
 }
 
 fn strips(canvas: &mut Canvas<'_>, area: Rect, model: &Model, monitoring: &Monitoring) {
-    let note = dim("the last one, and all since this console started");
+    let note = dim("the latest, and all since this console started");
     let inner = canvas.section(area, "Deliveries", note, false);
     let period = period(model, monitoring);
     let width = usize::from(inner.width).saturating_sub(NAME_WIDTH + NOTE_WIDTH + 8).max(10);
@@ -128,7 +128,7 @@ fn receiver_strip(model: &Model, receiver: &Receiver, mut track: Track) -> Vec<T
     let note = match receiver.waiting as usize {
         0 if !receiver.error.is_empty() => warning(format!("{} failing", sign::WARNING)),
         0 if delivered == 0 => dim("nothing yet"),
-        0 => good("nothing waits"),
+        0 => good("none waiting"),
         count => dots(&[Dots { count, sign: sign::WAITING, tone: Tone::Warning }], WAITING_DOTS) + warning(" waiting"),
     };
     vec![plain(&receiver.name), track.text(), note]

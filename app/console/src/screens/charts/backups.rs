@@ -61,12 +61,12 @@ fn without_backup(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let rest = below(chain(canvas, area, stations), 1);
     let steps = [
         (key("n"), "create", "saves the cluster in an encrypted file"),
-        (key("v"), "verify", "checks that the file opens, and shows what it contains"),
+        (key("v"), "verify", "decrypts the file and shows what it contains"),
         (key("e"), "schedule", "lets the leader write backups regularly"),
         (dim("$"), "restore", "wardroom backup restore FILE, on a machine without a cluster"),
     ];
     let rows = steps.map(|(key, step, effect)| vec![key + plain(format!(" {step}")), dim(effect)]);
-    let inner = canvas.section(rest, "How to protect it", Text::default(), false);
+    let inner = canvas.section(rest, "How to protect the cluster", Text::default(), false);
     table::draw(canvas, inner, &[Column::untitled(), Column::untitled()], &rows);
     let rest = below(inner, extent(rows.len()) + 1);
     uncovered_changes(canvas, Rect { height: rest.height.min(FIRST_CHANGES + 1), ..rest }, model, 0);
@@ -102,7 +102,7 @@ fn time_line(canvas: &mut Canvas<'_>, area: Rect, model: &Model, newest_ms: i64)
     if let Some(selected) = selection::of(model).backup {
         track.mark(selected.at_ms, sign::DOWN, Tone::Accent);
     }
-    let mut legend = warning(sign::UNCOMMITTED) + dim(" in no backup");
+    let mut legend = warning(sign::UNCOMMITTED) + dim(" not backed up");
     legend = legend + good(format!("   {}", sign::GOOD)) + dim(" verified");
     legend = legend + good(format!("   {}", sign::WAITING)) + dim(" not verified");
     legend = legend + accent(format!("   {}", sign::DOWN)) + dim(" selected");
@@ -137,7 +137,7 @@ fn uncovered_changes(canvas: &mut Canvas<'_>, area: Rect, model: &Model, since_m
     let uncovered = changes(model).take_while(|record| record.at_ms > since_ms);
     let rows: Vec<Vec<Text>> = uncovered.take(area.height.saturating_sub(1).into()).map(row).collect();
     if !rows.is_empty() {
-        let inner = canvas.section(area, "Latest changes that are in no backup", Text::default(), false);
+        let inner = canvas.section(area, "Recent changes that are not backed up", Text::default(), false);
         table::draw(canvas, inner, &[Column::untitled(), Column::untitled().optional(1), Column::untitled()], &rows);
     }
 }

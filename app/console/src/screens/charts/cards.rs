@@ -148,7 +148,7 @@ fn facts(model: &Model, node: &Node) -> Vec<Text> {
     }
     let files = model.states.files_of_node(&node.id);
     facts.push(match (files.owed, files.sum()) {
-        (0, 0) => dim("no secret in memory"),
+        (0, 0) => dim("no secrets in memory"),
         (0, all) => plain(format!("{} in memory", format::count(all, "file"))),
         (owed, _) => bad(format!("{} to be erased", format::count(owed, "file"))),
     });

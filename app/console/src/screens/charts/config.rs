@@ -16,8 +16,8 @@ const CONTEXT: usize = 2;
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, config: Option<&Secret>) {
     let Some(config) = config else {
-        let text = "A config is a file for a service that is not secret. It has versions like a secret, and you can \
-                    read and edit its text here.";
+        let text = "A config is a non-sensitive file for a service. It has versions like a secret, and you can read \
+            and edit its text here.";
         canvas.paragraph(area, text, Tone::Dim);
         return;
     };
@@ -27,7 +27,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, config: Option<&
         let inner = canvas.section(area, title, counts(difference), false);
         draw_difference(canvas, inner, difference)
     } else {
-        let inner = canvas.section(area, format!("Text of v{}", config.current), dim("d shows all of it"), false);
+        let inner = canvas.section(area, format!("Text of v{}", config.current), dim("d shows the full text"), false);
         let mut lines = config_lines(model, inner.height.into());
         if text.is_some_and(|text| matches!(text.data, Some(Ok(_)))) {
             lines = (1..).zip(lines).map(|(number, text)| gutter(Some(number)) + text).collect();

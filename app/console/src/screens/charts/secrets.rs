@@ -20,8 +20,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     list::draw(canvas, area, model, ListId::Secrets, "", note);
     let Some(list) = model.list(ListId::Secrets) else { return };
     if model.cluster.secret_count() == 0 {
-        let text = "A secret is stored encrypted on the managers. A service that you grant it to gets it as a file in \
-                    memory.";
+        let text = "A secret is stored encrypted on the managers. When you grant a secret to a service, the service \
+            gets it as an in-memory file.";
         canvas.paragraph(below(area, HEAD), text, Tone::Dim);
     } else if list.sort.is_none() {
         brackets(canvas, below(area, HEAD), model, list);

@@ -18,7 +18,8 @@ const FILE_DOTS: usize = 8;
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, source: Option<&Source<'_>>) {
     let Some(source) = source else {
-        let text = "A source is a store outside the cluster. A secret that follows it gets each new value from there.";
+        let text = "A source is a store outside the cluster. A secret that is synced from a source gets each new \
+            value from it.";
         canvas.paragraph(area, text, Tone::Dim);
         return;
     };
@@ -31,7 +32,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, source: Option<&
     canvas.lines(rest, [dim("checks  ") + checks(model, source, &shown)]);
     rest = below(rest, 1);
     if shown.is_empty() {
-        return canvas.lines(below(rest, 1), [hint("no secret follows it yet: i imports some")]);
+        return canvas.lines(below(rest, 1), [hint("no secret uses this source yet: press i to import secrets")]);
     }
     rest = flow(canvas, rest, model, source, &shown);
     if let Some(newest) = shown.iter().max_by_key(|secret| secrets::created_at_ms(secret)) {

@@ -66,7 +66,7 @@ fn verdict(model: &Model, row: &Selection<'_>) -> Option<(String, Tone)> {
     match Comparison::of(model, row.key) {
         Comparison::Single => None,
         Comparison::Equal(environments) => shared(environments.join(" and ")),
-        Comparison::Different => Some(("No two values are equal: each has another length.".to_owned(), Tone::Dim)),
+        Comparison::Different => Some(("All values differ, because their lengths differ.".to_owned(), Tone::Dim)),
         Comparison::Unknown => Some(("The console cannot tell whether the values are equal.".to_owned(), Tone::Dim)),
     }
 }

@@ -246,7 +246,9 @@ impl<'a> Matrix<'a> {
         dim(match list.keys.get(next) {
             _ if more == 0 => String::new(),
             None => format!("{count} more without a grant; / finds them"),
-            Some(id) if is_complete && !is_granted(self.model, id) => format!("{count} more, granted to no service"),
+            Some(id) if is_complete && !is_granted(self.model, id) => {
+                format!("{count} more, not granted to any service")
+            }
             Some(_) => format!("{count} more"),
         })
     }

@@ -56,14 +56,14 @@ fn describe(model: &Model, service: &Service, secret: &Secret) -> Vec<Text> {
     let delivery = match version {
         _ if is_revoked(secret, version) => bad("the value is revoked"),
         0 => warning("the secret has no value yet"),
-        _ if tasks.is_empty() => dim("no task runs"),
+        _ if tasks.is_empty() => dim("no running task"),
         _ if verified < tasks.len() => warning(delivery),
         _ => plain(delivery),
     };
     let reads = match Reads::of(view, &tasks, &secret.id) {
         Reads::Last(at_ms) => dim("last read ") + plain(time::clock_or_day(model.now_ms, at_ms)),
         Reads::None => warning("no running task has read it"),
-        Reads::Unknown => dim("no read is known"),
+        Reads::Unknown => dim("no known reads"),
     };
     let rotation = if grant.pinned == 0 { service::on_rotation(service, grant) } else { format!("keeps v{version}") };
     vec![delivery, reads, dim("on rotation: ") + plain(rotation)]
@@ -103,7 +103,7 @@ pub fn draw_marks(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
 fn effect(model: &Model, tasks: &[&Task], secret: &Secret, edit: &Edit) -> Text {
     let count = format::count(tasks.len(), "task");
     match (edit, Reads::of(&model.cluster, tasks, &secret.id)) {
-        _ if tasks.is_empty() => dim("no task runs"),
+        _ if tasks.is_empty() => dim("no running task"),
         (Edit::Add(_), _) => dim(format!("a new file in {count}")),
         (Edit::Remove, Reads::Last(at_ms)) => {
             warning(format!("a task read it {}", time::relative(model.now_ms, at_ms.min(model.now_ms))))

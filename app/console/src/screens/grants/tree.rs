@@ -192,7 +192,7 @@ fn task_rows(model: &Model, file: &[Reader<'_>], widths: Widths, tone: Tone) -> 
                 Delivery::of(model, reader, task).state,
                 readers::read(model, reader, task).text,
             ],
-            None => vec![stem + dim("no task runs")],
+            None => vec![stem + dim("no running task")],
         });
     }
     if file.len() == 1 {

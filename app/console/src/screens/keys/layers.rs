@@ -274,7 +274,7 @@ fn closed_disk(disk: &Layer, width: u16) -> Vec<Text> {
     let mut lines = match &disk.alert {
         Some(Alert::Replacing(step)) => {
             let progress = bar(step - 1, keys::STEPS.len() as u64, width.into(), Tone::Accent);
-            vec![toned("gets a new key", Tone::Accent), progress]
+            vec![toned("changing its key", Tone::Accent), progress]
         }
         Some(alert) => wrapped(&alert.text(), width, alert.tone()),
         None => vec![dim("its own disk key"), dim(&disk.note)],
@@ -330,7 +330,7 @@ fn value(secret: &Secret, width: u16) -> Text {
 
 fn why_no_value(model: &Model) -> &'static str {
     if model.cluster.left_out.all > 0 {
-        "the secrets are being read"
+        "loading secrets"
     } else if model.list(ListId::KeyValues).is_some_and(|list| !list.filter.is_empty()) {
         "no secret matches"
     } else {

@@ -92,7 +92,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     if let Some(list) = model.list(focused).filter(|list| is_focused && !list.filter.is_empty()) {
         title = title + "  ".into() + list::condition(list, &[]);
     } else if row_count(model) > usize::from(body.height) {
-        title = title + dim(format!("  {} in all", row_count(model)));
+        title = title + dim(format!("  {} total", row_count(model)));
     }
     let note = if keys::is_docker_swarm(&model.cluster) {
         dim("Docker reports no expiry dates")

@@ -134,13 +134,13 @@ fn checked(model: &Model) -> Vec<(Text, String)> {
     }
     match (model.broken_record, model.cluster.audit.len()) {
         (Some(record), _) => {
-            let text = bad(sign::BAD) + plain(format!(" the audit chain is broken at record {record}"));
+            let text = bad(sign::BAD) + plain(format!(" the audit log's hash chain is broken at record {record}"));
             facts.insert(0, (text, String::new()));
         }
         (None, 0) => {}
         // Changes by Docker's own client are in no chain.
         (None, _) if keys::is_docker_swarm(&model.cluster) => {}
-        (None, records) => facts.push((passed("audit chain has no gap"), format::count(records, "record"))),
+        (None, records) => facts.push((passed("audit log is intact"), format::count(records, "record"))),
     }
     facts
 }

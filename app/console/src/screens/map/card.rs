@@ -194,7 +194,7 @@ fn summary(scene: &Scene<'_>, node: &Node, is_cut: bool, width: u16) -> Text {
             let name = shown(&spread.secret.name);
             let verb =
                 if spread.was_erased_on(&scene.model.cluster, &node.id) { "has erased" } else { "does not have" };
-            (Tone::Dim, vec![format!("{verb} {name}"), format!("{verb} it"), "without it".to_owned()])
+            (Tone::Dim, vec![format!("{verb} {name}"), format!("{verb} it"), "no copy".to_owned()])
         }
         _ if held.sum() == 0 => (Tone::Dim, vec!["no secrets in memory".to_owned(), "no secrets".to_owned()]),
         _ => (Tone::Dim, vec![format!("{files} in memory"), files]),
@@ -217,7 +217,7 @@ fn lit_files<'a>(scene: &Scene<'a>, node: &Node, task: &ShownTask<'_>) -> Vec<Fi
 
 /// What is unusual about a task. `None` while it simply runs.
 fn task_state(scene: &Scene<'_>, shown: &ShownTask<'_>) -> Option<Text> {
-    let Some(task) = task_of(scene, shown) else { return Some(dim("ended")) };
+    let Some(task) = task_of(scene, shown) else { return Some(dim("exited")) };
     match task.state() {
         // Nobody knows what a task on an unreachable worker does.
         _ if scene.model.cluster.nodes.get(&task.node_id).is_some_and(members::is_down) => None,
@@ -225,7 +225,7 @@ fn task_state(scene: &Scene<'_>, shown: &ShownTask<'_>) -> Option<Text> {
         TaskState::Running => None,
         TaskState::Failed | TaskState::Rejected => Some(bad(task.state().word())),
         state if state < TaskState::Running => Some(accent("starting")),
-        _ => Some(dim("ended")),
+        _ => Some(dim("exited")),
     }
 }
 

@@ -190,7 +190,7 @@ fn draw_versions(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>, manager
     let Rect { x, y, width, .. } = area;
     let is_behind = manager.lost.is_some() || manager.lag >= LAG_NOTED;
     if is_behind && log_position(scene.model, manager).stored < secret.version_index {
-        canvas.text((x, y), width, warning("lacks the last change"));
+        canvas.text((x, y), width, warning("missing last change"));
         return;
     }
     let is_stored = |number: &u32| secrets::is_sealed(&scene.model.cluster, &secret.id, *number);

@@ -156,7 +156,7 @@ fn headline(scene: &Scene<'_>, width: u16) -> Text {
         let (verb, tone) = match rotation.phase() {
             RotationPhase::RollingBack => ("rolling back", Tone::Warning),
             _ if rotation.paused => ("paused", Tone::Warning),
-            RotationPhase::Verifying => ("watching", Tone::Accent),
+            RotationPhase::Verifying => ("monitoring", Tone::Accent),
             _ => ("rotating", Tone::Accent),
         };
         let mut count = rotations::count(rotation);
@@ -184,7 +184,7 @@ fn headline(scene: &Scene<'_>, width: u16) -> Text {
     let also = if is_in_swarm && spread.worker_count() > 0 { ", and in a Docker Swarm" } else { "" };
     let place = match spread.in_memory().count() {
         0 if is_in_swarm => "is only in a Docker Swarm".to_owned(),
-        0 => "is on no worker".to_owned(),
+        0 => "is not on any worker".to_owned(),
         files => {
             let all = format::count(machines::workers(model).len(), "worker");
             format!("is in {} on {} of {all}", format::count(files, "file"), format::number(spread.worker_count()))

@@ -63,7 +63,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>) {
         }
     }
     if left_out > 0 {
-        let text = format!("{} on no worker", format::number(left_out));
+        let text = format!("{} not on a worker", format::number(left_out));
         canvas.lines(below(Rect { height, ..area }, rows.height), [dim(text)]);
     }
     let Some(spread) = scene.spread.as_ref().filter(|_| scene.is_roomy) else { return };
@@ -85,7 +85,7 @@ fn facts(model: &Model, spread: &Spread<'_>, width: usize) -> Vec<Text> {
     let fact = |name: &str, value: String| dim(format!("{name:<11}")) + plain(value);
     let readers = model.states.readers(&secret.id);
     lines.push(fact("granted to", if readers.is_empty() { "no service".to_owned() } else { readers }));
-    lines.extend(sources::source_of(secret).map(|source| fact("comes from", source.to_owned())));
+    lines.extend(sources::source_of(secret).map(|source| fact("origin", source.to_owned())));
     lines.extend(renewal(model, secret).map(|(name, value)| fact(name, value)));
     lines
 }
@@ -128,10 +128,10 @@ fn version_line(model: &Model, spread: &Spread<'_>, version: &Version, width: us
 
 fn legend(model: &Model) -> [Text; LEGEND_HEIGHT as usize] {
     // Docker sends no receipts.
-    let done = if keys::is_docker_swarm(&model.cluster) { "reported by Docker" } else { "there and verified" };
+    let done = if keys::is_docker_swarm(&model.cluster) { "reported by Docker" } else { "delivered and verified" };
     [
         (FileState::Verified, done),
-        (FileState::Arriving, "on its way"),
+        (FileState::Arriving, "being delivered"),
         (FileState::Old, "the old version"),
         (FileState::MustBeErased, "must be erased"),
     ]

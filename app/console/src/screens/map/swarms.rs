@@ -106,7 +106,7 @@ fn draw_box(
         lines.extend(services.iter().map(|users| in_one_line(scene, users, width.into())));
     }
     if services.is_empty() {
-        lines.push(Line { left: dim("used by no service"), ..Line::default() });
+        lines.push(Line { left: dim("not used by any service"), ..Line::default() });
     }
     let height = extent(lines.len()).saturating_add(3).max(height_min).min(room.height);
     let area = Rect { height, ..room };

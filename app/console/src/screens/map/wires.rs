@@ -36,7 +36,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, leader_x: Option<u16>, inlets: 
     }
     let across_y = area.bottom() - 2;
     let Some(trunk_x) = leader_x else {
-        let text = "no leader: the workers keep what they have";
+        let text = "no leader: the workers keep their secrets";
         let x = area.x + area.width.saturating_sub(extent(text.len())) / 2;
         return canvas.unfaded(|canvas| _ = canvas.text((x, across_y), area.right() - x, bad(text)));
     };

@@ -48,7 +48,7 @@ struct Grid {
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>) -> Drawn {
     let mut workers = machines::workers(scene.model);
     if workers.is_empty() {
-        let text = "No machine runs tasks yet. 6 n shows how a worker joins.";
+        let text = "There are no workers yet. Press 6, then n, to see how to add one.";
         canvas.paragraph(area, text, Tone::Dim);
         return Drawn { height: 2, has_cards: true, inlets: Vec::new(), rightmost: None };
     }
@@ -111,7 +111,7 @@ fn draw_together(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>, mut wor
         let last = (first + per_page).min(workers.len());
         dim(format!("{} to {}", format::number(first + 1), format::number(last)))
     } else {
-        dim(if is_lit { "those with the secret first" } else { "" })
+        dim(if is_lit { "holders of the secret first" } else { "" })
     };
     let border = Border::Solid(if is_lit { Tone::Accent } else { Tone::Line });
     canvas.boxed(Rect { height, ..area }, border, strong(format::count(workers.len(), "worker")), note);

@@ -58,7 +58,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, page: &Operation
     if end.height < 2 || !page.has_command_line() {
         return;
     }
-    let text = canvas.section(end, "The same from a shell", Text::default(), false);
+    let text = canvas.section(end, "Equivalent shell command", Text::default(), false);
     canvas.lines(text, shell);
 }
 
@@ -205,7 +205,7 @@ fn hint(model: &Model, page: &OperationPage, field: &Field, focused: bool) -> Te
     };
     match found {
         Some(PathFacts { file: Ok(_), .. }) if field.path == Some(PathUse::New) => {
-            bad(sign::BAD) + plain(" exists already")
+            bad(sign::BAD) + plain(" already exists")
         }
         Some(PathFacts { file: Ok(description), .. }) => good(sign::GOOD) + plain(format!(" {description}")),
         Some(PathFacts { names, .. }) if !names.is_empty() => key("tab") + dim(format!(" {}", names.join("  "))),

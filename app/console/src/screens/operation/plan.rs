@@ -18,7 +18,7 @@ pub fn what_happens(page: &OperationPage, width: usize, height: usize) -> (Text,
         let edited = matches!(page.page.console_change, Some(ConsoleChange::Edited(_) | ConsoleChange::Config(_)));
         let mark = if edited { bad(sign::BAD) } else { warning(sign::WAITING) };
         let lines = reason.lines().flat_map(|line| marked(&mark, line, width));
-        let again = edited.then(|| key("e") + dim(" opens the text again"));
+        let again = edited.then(|| key("e") + dim(" reopens the editor"));
         return (Text::default(), lines.chain(again).collect());
     }
     if let Some((_, mistake)) = page.taken_path().filter(|_| page.sent.is_none()) {
@@ -29,7 +29,7 @@ pub fn what_happens(page: &OperationPage, width: usize, height: usize) -> (Text,
     }
     let waits = page.is_plan_outdated && page.plan_waits();
     let Some(text) = page.text.as_ref().filter(|_| !waits) else {
-        let waiting = if waits { "the plan follows when you leave this field" } else { "making the plan ..." };
+        let waiting = if waits { "the plan appears when you leave this field" } else { "preparing the plan ..." };
         return (Text::default(), vec![dim(waiting)]);
     };
     let (checks, steps): (Vec<&PlanLine>, Vec<&PlanLine>) = text.lines.iter().partition(|it| it.subject.is_empty());

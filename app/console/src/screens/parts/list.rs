@@ -44,7 +44,7 @@ pub fn condition(list: &List, columns: &[Column]) -> Text {
     if !list.filter.is_empty() {
         let shown = list.count();
         let all = format::number(list.total);
-        text = text + warning(format!("{shown} of {all} have '{}'", list.filter.text()));
+        text = text + warning(format!("{shown} of {all} match '{}'", list.filter.text()));
     }
     if let Some(SortOrder { by, is_reversed }) = list.sort {
         let arrow = if is_reversed { sign::ASCENDING } else { sign::DESCENDING };
@@ -81,11 +81,11 @@ pub fn draw_spaced(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: ListI
         () if id == ListId::Secrets && is_partial => {
             let read = model.secrets.all.len();
             let all = model.cluster.secret_count();
-            dim(format!("{} of {} read  ", format::number(read), format::number(all))) + condition
+            dim(format!("{} of {} loaded  ", format::number(read), format::number(all))) + condition
         }
         () if model.problems_only => warning("only problems: ! shows all  ") + condition,
         () if condition.width() > 0 => condition,
-        () if note.width() == 0 && is_longer => dim(format!("{} in all", format::number(list.total))),
+        () if note.width() == 0 && is_longer => dim(format!("{} total", format::number(list.total))),
         () => note,
     };
     let focused = is_focused(model, id);
@@ -103,11 +103,11 @@ pub fn draw_body(canvas: &mut Canvas<'_>, inner: Rect, model: &Model, id: ListId
     let is_partial = model.cluster.left_out.all > 0 && search::in_order(model, id).is_some();
     if list.keys.is_empty() {
         let text = if is_partial {
-            "the secrets are being read"
+            "loading secrets"
         } else if !list.filter.is_empty() {
             "no row matches the filter; esc clears it"
         } else if model.problems_only {
-            "no row is a problem; ! shows everything"
+            "no problems; ! shows all rows"
         } else {
             table.empty
         };

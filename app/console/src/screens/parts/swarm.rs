@@ -14,7 +14,7 @@ pub fn height(rows: &[Vec<Text>]) -> Height {
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, rows: &[Vec<Text>]) {
     let shown = rows.len().min(area.height.saturating_sub(2).into());
     let note = if shown < rows.len() { format!("{shown} of {}", rows.len()) } else { String::new() };
-    let inner = canvas.section(area, "In the Docker Swarm, as Docker reports it", dim(note), false);
+    let inner = canvas.section(area, "In the Docker Swarm, according to Docker", dim(note), false);
     if shown > 0 {
         table::draw(canvas, inner, &columns(), &rows[..shown]);
     }

@@ -17,20 +17,20 @@ pub fn of_demo(model: &Model) -> Option<&'static str> {
         return None;
     }
     Some(match model.screen() {
-        ScreenId::Cluster => "Try: r and y rotate the selected secret. :learn starts lessons",
-        ScreenId::Raft => "Try: D and y stop the leader, and another manager takes over",
+        ScreenId::Cluster => "Try: r, then y, rotates the selected secret. :learn starts lessons",
+        ScreenId::Raft => "Try: D, then y, stops the leader, and another manager takes over",
         ScreenId::Keys => "Try: tab, then move down to see what a thief would get",
         ScreenId::People => "Try: n adds a person or a runner. F4 resets the demo",
-        ScreenId::Backups => "Try: n writes a backup, and v checks its file",
-        ScreenId::Secrets => "Try: r and y rotate the selected secret. ] shows configs and more",
-        ScreenId::Secret(_) => "Try: b rolls back to an earlier value, and X shows who had this one",
+        ScreenId::Backups => "Try: n creates a backup, and v verifies it",
+        ScreenId::Secrets => "Try: r, then y, rotates the selected secret. ] shows configs and more",
+        ScreenId::Secret(_) => "Try: b rolls back to an earlier value, and X shows who had this value",
         ScreenId::Configs => "Try: e edits the text, and the plan shows the difference",
         ScreenId::Environments => "Try: ! shows only the variables that are missing somewhere",
         ScreenId::Sources => "Try: t tests the source now",
         ScreenId::Services | ScreenId::Service(_) => {
-            "Try: l on web shows what its programs write when they get a new value"
+            "Try: l on web shows what its programs log when they get a new value"
         }
-        ScreenId::Nodes => "Try: D cuts a worker off; then revoke a secret that it has",
+        ScreenId::Nodes => "Try: D disconnects a worker; then revoke one of its secrets",
         ScreenId::Checks => "Try: z mutes a finding, with a reason and an expiry date",
         ScreenId::Audit(_) => "Try: press / and type who=ben",
         _ => return None,

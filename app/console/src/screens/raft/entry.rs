@@ -26,7 +26,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, logs: &Logs<'_>,
     if records.is_empty() {
         let mut lines = vec![entries::without_record(model, logs, index)];
         if let Some(record) = model.records().rfind(|record| record.index < index) {
-            let entry = format!("before it, in entry {}: ", format::number(record.index));
+            let entry = format!("earlier, in entry {}: ", format::number(record.index));
             lines.push(dim(entry) + entries::sentence(model, record));
         }
         return canvas.lines(inner, lines);

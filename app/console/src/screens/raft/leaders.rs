@@ -39,7 +39,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, logs: &Logs<'_>)
     let Some(timeline) = Timeline::new(&all, area.x + 1 + names, area.width.saturating_sub(names + 2), model.now_ms)
     else {
         let inner = canvas.section(area, "Leaders", Text::default(), false);
-        return canvas.lines(inner, [dim("no election is known yet")]);
+        return canvas.lines(inner, [dim("no known elections yet")]);
     };
     let managers = extent(logs.all.len());
     // The latest cause matters most, then the lines, a line for their times, and the air around them.
@@ -179,7 +179,7 @@ fn cause(model: &Model, term: &LeaderTerm, before: Option<&LeaderTerm>) -> Text 
         None => "was elected".to_owned(),
         Some(before) if before.leader == term.leader => "was elected again".to_owned(),
         Some(before) if term.why == history::FELL_SILENT => {
-            format!("was elected after {} stopped answering", view.hostname(&before.leader))
+            format!("was elected after {} became unreachable", view.hostname(&before.leader))
         }
         Some(before) => format!("took over when {} was asked to step down", view.hostname(&before.leader)),
     };

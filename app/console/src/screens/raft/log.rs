@@ -181,12 +181,12 @@ fn remarks(model: &Model, logs: &Logs<'_>, log: &Log<'_>) -> Vec<Text> {
     if abandoned > 0 {
         let term = logs.term_of(log, last).unwrap_or_default();
         remarks.insert(0, bad(format!("{} of term {term} never committed", entry_count(abandoned as u64))));
-        remarks.push(dim("dropped when it hears from the new leader"));
+        remarks.push(dim("discarded when it reaches the new leader"));
     } else if behind >= LAG_NOTED || (behind > 0 && !manager.answers()) {
         remarks.insert(0, warning(format!("{} behind", entry_count(behind))));
     }
     if abandoned == 0 && logs.is_deposed(log) {
-        remarks.push(dim("it was the leader; what it still adds stays uncommitted"));
+        remarks.push(dim("former leader; any entries it adds stay uncommitted"));
     }
     remarks
 }

@@ -90,7 +90,7 @@ fn draw_without_logs(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let inner = canvas.section(log, "Replicated log", Text::default(), false);
     canvas.lines(inner, [dim(reason)]);
     if model.record_count() > 0 {
-        let inner = canvas.section(changes, "Last changes", Text::default(), false);
+        let inner = canvas.section(changes, "Recent changes", Text::default(), false);
         canvas.lines(inner, model.records().rev().map(|record| entry::record_line(model, record)));
     }
 }

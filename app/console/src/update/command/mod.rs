@@ -93,7 +93,9 @@ fn needs_name(model: &Model, line: &str) -> bool {
 /// Runs a line. If the line is not valid, shows why and does nothing.
 pub fn run(model: &mut Model, line: &str) {
     model.opened_ms = model.now_ms;
-    let Some(mut words) = shlex::split(line) else { return model.show_message(Level::Warn, "a quote is not closed") };
+    let Some(mut words) = shlex::split(line) else {
+        return model.show_message(Level::Warn, "the command has an unclosed quote");
+    };
     if words.first().is_some_and(|word| word == "wardroom") {
         words.remove(0);
     }
@@ -237,7 +239,7 @@ fn shell(model: &mut Model, words: &[String]) {
         Err(_) if meant.is_none() && !is_noun => {
             let next = nearest(model, first).map(|near| format!("did you mean {near}?"));
             let next = next.unwrap_or_else(|| ": lists the commands".to_owned());
-            model.show_message(Level::Warn, format!("nothing has the name '{wanted}', and it is no command; {next}"));
+            model.show_message(Level::Warn, format!("'{wanted}' is not a known name or command; {next}"));
         }
         Err(error) => model.show_message(Level::Warn, error.to_string()),
     }
@@ -281,7 +283,7 @@ fn open_reading_command(model: &mut Model, parts: &[&str]) -> bool {
                 (Some(service), Some(secret)) => {
                     navigation::show(model, ScreenId::Why { pairs: vec![Pair::new(&service, &secret)], task: None });
                 }
-                _ => model.show_message(Level::Warn, "there is no such service, or no such secret"),
+                _ => model.show_message(Level::Warn, "there is no such service or secret"),
             }
         }
         ["service", "logs", name] => {
@@ -345,7 +347,7 @@ fn set_filter(model: &mut Model, list: ListId, text: &str) {
 /// Accepts one line of text. Text with several lines is probably a secret value, so it is refused and not shown.
 pub fn paste(model: &mut Model, text: &str) {
     if text.trim_end().contains(['\r', '\n']) {
-        return model.show_message(Level::Warn, "the text has several lines and was refused");
+        return model.show_message(Level::Warn, "cannot paste several lines here");
     }
     match model.overlay.take() {
         Some(Overlay::Command(mut open)) => {

@@ -31,13 +31,13 @@ struct ConsoleCommand {
 
 const CONSOLE_COMMANDS: [ConsoleCommand; 10] = [
     ConsoleCommand { name: "logs", help: "the output of the selected service or task" },
-    ConsoleCommand { name: "manual", help: "the pages of the manual" },
-    ConsoleCommand { name: "learn", help: "a lesson on this demo" },
+    ConsoleCommand { name: "manual", help: "open the manual" },
+    ConsoleCommand { name: "learn", help: "start a lesson in this demo" },
     ConsoleCommand { name: "messages", help: "earlier messages" },
-    ConsoleCommand { name: "leak", help: "find the secret of a value that has leaked" },
-    ConsoleCommand { name: "sort", help: "the order and the columns of this list" },
-    ConsoleCommand { name: "ctx", help: "another cluster" },
-    ConsoleCommand { name: "ro", help: "read-only from now on" },
+    ConsoleCommand { name: "leak", help: "find which secret a leaked value belongs to" },
+    ConsoleCommand { name: "sort", help: "choose the order and columns of this list" },
+    ConsoleCommand { name: "ctx", help: "switch to another cluster" },
+    ConsoleCommand { name: "ro", help: "make this session read-only" },
     ConsoleCommand { name: "rw", help: "allow changes again" },
     ConsoleCommand { name: "q", help: "quit" },
 ];

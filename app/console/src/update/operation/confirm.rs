@@ -52,7 +52,7 @@ pub fn run_unconfirmed(model: &mut Model, operation: Operation) {
 
 /// Why the change cannot be run now, if it cannot.
 fn refusal(page: &OperationPage, is_read_only: bool, now_ms: i64) -> Option<String> {
-    let Ok(operation) = &page.operation else { return Some("correct that first".to_owned()) };
+    let Ok(operation) = &page.operation else { return Some("correct the error first".to_owned()) };
     if is_read_only && operation.changes {
         return Some("this session is read-only".to_owned());
     }
@@ -60,22 +60,22 @@ fn refusal(page: &OperationPage, is_read_only: bool, now_ms: i64) -> Option<Stri
         return Some(mistake);
     }
     if page.lacks_value() {
-        return Some("type or paste the value first; tab leads to its field".to_owned());
+        return Some("type or paste the value first; press tab to go to its field".to_owned());
     }
     if let Some(problem) = page.page.passphrase_problem() {
         return Some(problem);
     }
     let Some(shown) = page.current_plan() else {
-        return Some("the plan has not arrived yet; read it first".to_owned());
+        return Some("wait for the plan, and read it first".to_owned());
     };
     if page.is_refused() {
-        return Some("this cannot be done now, see the reason below".to_owned());
+        return Some("this cannot be done now; see the reason below".to_owned());
     }
     let name = shown.name();
     match page.confirmation.text().trim() {
         "" if page.needs_name() => Some(format!("type {name}, and press enter")),
         typed if page.needs_name() && typed != name => {
-            Some(format!("that is not the name; type {name}, and press enter"))
+            Some(format!("the name does not match; type {name}, and press enter"))
         }
         _ if now_ms.saturating_sub(page.planned_ms) < READING_MS => {
             Some("the plan has just appeared; read it, then press the key again".to_owned())

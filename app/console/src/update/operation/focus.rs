@@ -22,7 +22,7 @@ pub fn go_on(page: &mut OperationPage) {
 fn return_to_hidden_input(page: &mut OperationPage, before: usize) {
     let value = page.page.value_field().filter(|_| page.lacks_value());
     let (field, problem) = match (value, page.page.wrong_passphrase_field()) {
-        (Some(field), _) => (field, "type or paste it first".to_owned()),
+        (Some(field), _) => (field, "type or paste the value first".to_owned()),
         (None, Some(wrong)) => wrong,
         (None, None) => return,
     };

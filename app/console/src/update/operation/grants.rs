@@ -93,7 +93,7 @@ pub fn drop_outdated_marks(model: &mut Model) {
     if dropped > 0 {
         model.show_message(
             Level::Info,
-            format!("{dropped} of your marks were removed: they are done already, or not possible any more"),
+            format!("{dropped} of your marks were removed: the changes are already applied or no longer possible"),
         );
     }
 }

@@ -127,9 +127,9 @@ fn refuse_stray(page: &mut OperationPage) {
     page.last_key = LastKey::Stray;
     let form = &page.page.form;
     let next = match () {
-        () if form.awaits_value_below() => "tab leads to the field for the value",
-        () if form.takes_digits() => "only digits go here; enter leaves the field",
-        () => "letters go nowhere here; press enter, and then confirm",
+        () if form.awaits_value_below() => "press tab to go to the value field",
+        () if form.takes_digits() => "this field accepts only digits; press enter to leave it",
+        () => "no text field is selected; press enter, and then confirm",
     };
     page.note = Some((Level::Warn, format!("nothing was changed: {next}")));
 }
@@ -138,7 +138,7 @@ fn refuse_stray(page: &mut OperationPage) {
 fn copy(model: &mut Model) {
     let page = model.operation.as_ref().filter(|page| page.has_command_line());
     let Some(lines) = page.map(|page| model.options.advice.complete(&page.page.shell().join("\n"))) else {
-        return refuse(model, "no single command does the same");
+        return refuse(model, "there is no single equivalent command");
     };
     model.show_message(Level::Info, "the command was sent to the terminal's clipboard, if it has one");
     model.effects.push(Effect::Copy(lines));
@@ -159,7 +159,7 @@ pub fn paste(model: &mut Model, text: &str) {
         return;
     }
     let refusal = if page.name_to_confirm().is_some() {
-        Some("type the name: a paste does not confirm".to_owned())
+        Some("type the name to confirm; pasting is not accepted".to_owned())
     } else {
         page.page.paste(text).err().map(|error| error.to_string())
     };

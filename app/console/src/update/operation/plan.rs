@@ -142,7 +142,10 @@ pub fn follow_subjects(model: &mut Model) -> bool {
         // What the user is typing was meant for the old page.
         page.last_key = LastKey::Stray;
     }
-    refuse(model, format!("{name} has changed, so this is a new page: check it, and press tab or enter to go on"));
+    refuse(
+        model,
+        format!("{name} has changed, so this page was reloaded: check it, then press tab or enter to continue"),
+    );
     true
 }
 

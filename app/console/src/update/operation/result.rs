@@ -82,14 +82,14 @@ fn keeps_page(model: &mut Model, transcript: &Transcript) -> bool {
         ([Outcome::Leaks(_)], None) => {
             refuse(
                 model,
-                "no stored value is in this text; destroyed values, and very short or simple ones, cannot be found",
+                "no stored value was found in this text; destroyed, very short or simple values cannot be detected",
             );
         }
         (_, None) => return false,
         (_, Some(_)) if transcript.is_outdated => {
             page.confirmation.clear();
             plan::renew(model);
-            refuse(model, "the cluster has changed meanwhile: this is the new plan; confirm it again");
+            refuse(model, "the cluster has changed: review the new plan and confirm again");
         }
         (_, Some(error)) => {
             if error.exit == Exit::Timeout {
@@ -177,9 +177,9 @@ fn follow(model: &mut Model, changes: Vec<Outcome>, notes: &[Note]) {
 fn offer_unlock_key(model: &mut Model) {
     let mut shown = Reveal::new(RevealKind::UnlockKey);
     shown.hide(if keys::is_docker_swarm(&model.cluster) {
-        "the new key is in force, and managers need it from now on: y shows it"
+        "the new key is active, and managers need it from now on: press y to show it"
     } else {
-        "the new key was created. No disk needs it until you confirm it: y shows it"
+        "the new key takes effect only after you confirm it: press y to show it"
     });
     model.overlay = Some(Overlay::Shown(shown));
 }
@@ -188,7 +188,7 @@ fn show_runner_token(model: &mut Model, token: Confidential) {
     let until_ms = model.now_ms.saturating_add(RUNNER_TOKEN_SHOWN_MS);
     let stage = match word(Some(token)) {
         Some(text) => RevealStage::Open { text, address: String::new(), epoch: 0, until_ms },
-        None => RevealStage::Hidden("the manager's answer is not a token".to_owned()),
+        None => RevealStage::Hidden("the manager's response is not a token".to_owned()),
     };
     model.overlay = Some(Overlay::Shown(Reveal { what: RevealKind::RunnerToken, stage }));
 }
@@ -200,7 +200,7 @@ fn show_leaks(model: &mut Model, found: &[(String, u32)]) {
     }
     let mut all: Vec<String> = found.iter().map(|(name, version)| format!("{name}@{version}")).collect();
     all.dedup();
-    let others = if all.len() > 1 { "; :leak NAME@N opens each" } else { "" };
+    let others = if all.len() > 1 { "; open each one with :leak NAME@N" } else { "" };
     model.show_message(Level::Warn, format!("the text contains the value of {}{others}", all.join(", ")));
 }
 
@@ -234,7 +234,7 @@ fn printed(transcript: &Transcript) -> Vec<Text> {
     let text = String::from_utf8_lossy(&transcript.printed.bytes);
     let mut lines: Vec<Text> = text.lines().take(LINES_MAX).map(|line| plain(line.replace('\t', "    "))).collect();
     if transcript.is_cut || text.lines().count() > LINES_MAX {
-        lines.push(dim("the rest is too long for the console; a shell shows all of it"));
+        lines.push(dim("the output is too long for the console; run the command in a shell to see all of it"));
     }
     lines
 }

@@ -24,7 +24,7 @@ fn host(address: &str) -> Result<String, receiver::AddressError> {
 }
 
 fn address_field() -> NewField<Hidden> {
-    let is_address = |text: &str| host(text).map(drop).map_err(|cause| format!("{cause}; ctrl-u erases it"));
+    let is_address = |text: &str| host(text).map(drop).map_err(|cause| format!("{cause}; ctrl-u clears the field"));
     hidden("Address").checked(is_address).showing(|address| Some(format!("to {}", host(address).ok()?)))
 }
 
@@ -41,9 +41,9 @@ pub fn add_page() -> Page {
     let program = form.add(program_field("").only_with(&kind, &ReceiverKind::Hook));
     let key = path("Key file", "").hint("signs the messages; empty: none");
     let key = form.add(key.only_with(&kind, &ReceiverKind::Webhook));
-    let ca = path("CA file", "").hint("in PEM; empty: the managers' roots");
+    let ca = path("CA file", "").hint("PEM; empty: the managers' system CAs");
     let ca = form.add(ca.only_without(&kind, &ReceiverKind::Hook));
-    let heartbeat = form.add(line("Heartbeat", "").hint("such as 5m, or 0 for none; empty: by kind"));
+    let heartbeat = form.add(line("Heartbeat", "").hint("such as 5m, or 0 for none; empty: the default"));
     let page = Page::new(form, move |form| {
         let mut line = words(["alert", "add", name.text(form), kind.chosen(form).word()]);
         line.extend(option("--url-file", if address.is_visible(form) { "-" } else { "" }));
@@ -51,7 +51,7 @@ pub fn add_page() -> Page {
         line.extend(options.into_iter().flat_map(|(name, field)| option(name, field.text(form))));
         line
     });
-    page.titled("New receiver of alerts").with_value(Some(address))
+    page.titled("New alert receiver").with_value(Some(address))
 }
 
 /// The kind is not offered, because a receiver of another kind keeps no setting.
@@ -59,13 +59,13 @@ pub fn edit_page(known: &Receiver) -> Page {
     let kind = known.kind();
     let is_hook = kind == ReceiverKind::Hook;
     let mut form = Form::default();
-    let address = (!is_hook).then(|| form.add(address_field().hint(format!("empty: as before, to {}", known.target))));
+    let address = (!is_hook).then(|| form.add(address_field().hint(format!("empty: unchanged ({})", known.target))));
     let program = is_hook.then(|| form.add(program_field(&known.target)));
-    let heartbeat = format!("such as 5m, or 0 for none; empty: as before, {}", alerts::heartbeat(known));
+    let heartbeat = format!("such as 5m, or 0 for none; empty: unchanged ({})", alerts::heartbeat(known));
     let heartbeat = form.add(line("Heartbeat", "").hint(heartbeat));
-    let key = path("Key file", "").hint("signs the messages; empty: as before");
+    let key = path("Key file", "").hint("signs the messages; empty: unchanged");
     let key = (kind == ReceiverKind::Webhook).then(|| form.add(key));
-    let ca = (!is_hook).then(|| form.add(path("CA file", "").hint("in PEM; empty: as before")));
+    let ca = (!is_hook).then(|| form.add(path("CA file", "").hint("PEM; empty: unchanged")));
     let name = known.name.clone();
     let page = Page::new(form, move |form| {
         let mut line = words(["alert", "add", &name, kind.word(), "--replace"]);
@@ -99,7 +99,7 @@ pub fn mute_or_unmute_page(finding: &Attention) -> Page {
 
 fn is_end_of_mute(text: &str) -> Result<(), String> {
     match End::parse(text) {
-        Ok(end) if end.at_ms() <= now_ms() => Err("a mute must end, and in the future".to_owned()),
+        Ok(end) if end.at_ms() <= now_ms() => Err("a mute needs an expiry date in the future".to_owned()),
         // The parser of the command line explains the other mistakes.
         _ => Ok(()),
     }
@@ -107,9 +107,9 @@ fn is_end_of_mute(text: &str) -> Result<(), String> {
 
 pub fn mute_page(name: &str) -> Page {
     let mut form = Form::default();
-    let reason = form.add(line("Reason", "").required().hint("others see it, and the audit chain keeps it"));
+    let reason = form.add(line("Reason", "").required().hint("shown to others and kept in the audit log"));
     let until =
-        form.add(proposal("Until", "7d").required().checked(is_end_of_mute).hint("a time such as 7d, or a date"));
+        form.add(proposal("Until", "7d").required().checked(is_end_of_mute).hint("a duration such as 7d, or a date"));
     let title = format!("Mute {name}");
     let name = name.to_owned();
     let line =
@@ -121,7 +121,7 @@ pub fn settings_page(view: &ClusterView) -> Page {
     let known = view.monitoring.clone().unwrap_or_default();
     let mut form = Form::default();
     let delay = proposal("Delay", &duration::short(known.delay_ms)).required();
-    let delay = form.add(delay.hint("how long a finding lasts before it is sent"));
+    let delay = form.add(delay.hint("how long a finding must last before an alert"));
     let hours = form.add(line("Hours", &known.hours).hint("mon-fri 07:00-19:00 Europe/Berlin; empty: any"));
     let networks = form.add(line("Networks", &known.networks.join(",")).hint("such as 10.0.0.0/8; empty: any"));
     let page = Page::new(form, move |form| {
@@ -137,5 +137,5 @@ pub fn settings_page(view: &ClusterView) -> Page {
             or_any(networks.text(form)),
         ])
     });
-    page.titled("Settings of alerts").editing()
+    page.titled("Alert settings").editing()
 }

@@ -20,7 +20,10 @@ pub fn are_recipients(text: &str) -> Result<(), String> {
     if text.split_whitespace().all(is_recipient) {
         return Ok(());
     }
-    Err(format!("each is a public key of {RECIPIENT_LENGTH} characters, age1...; `age-keygen -o backup.key` makes one"))
+    Err(format!(
+        "each recipient is a public key of {RECIPIENT_LENGTH} characters, age1...; `age-keygen -o backup.key` \
+         creates one"
+    ))
 }
 
 pub fn schedule_page(view: &ClusterView) -> Page {
@@ -29,17 +32,17 @@ pub fn schedule_page(view: &ClusterView) -> Page {
     let recipients = word_list("Recipients", &known.map(|it| it.recipients.join(" ")).unwrap_or_default());
     let recipients = form.add(recipients.required().checked(are_recipients).hint("age1..., from age-keygen"));
     let every = proposal("Every", &known.map_or_else(|| "24h".to_owned(), |it| duration::short(it.every_ms)));
-    let every = form.add(every.required().hint("the first is written at once"));
+    let every = form.add(every.required().hint("the first backup is written immediately"));
     let folder = form
         .add(proposal("Directory", known.map_or(BACKUP_FOLDER, |it| &it.folder)).required().hint("on every manager"));
-    let keep = form.add(number("Keep", known.map_or(7, |it| it.keep)).hint("the newest backups"));
+    let keep = form.add(number("Keep", known.map_or(7, |it| it.keep)).hint("number of backups to keep"));
     let page = Page::new(form, move |form| {
         let mut line = words(["backup", "schedule", "--every", every.text(form), "--folder", folder.text(form)]);
         line.extend(option("--keep", keep.text(form)));
         line.extend(recipients.words(form).iter().flat_map(|recipient| option("--recipient", recipient)));
         line
     });
-    page.titled("Schedule of backups")
+    page.titled("Backup schedule")
 }
 
 /// The fields that name a backup and what opens it.
@@ -54,7 +57,7 @@ impl Opening {
     fn add(form: &mut Form, view: &ClusterView, backup: Option<&BackupRecord>) -> Self {
         let default_file = format!("{}.age", members::cluster_name(view));
         let file = form.add(path("File", backup.map_or(&default_file, |backup| &backup.file)).required());
-        let keys = choice("Opened by", [(false, "a passphrase"), (true, "an age identity")]);
+        let keys = choice("Decrypt with", [(false, "a passphrase"), (true, "an age identity")]);
         let has_identity = form.add(keys.choose(&backup.is_some_and(|backup| backup.scheduled)));
         let passphrase = form.add(hidden("Passphrase").only_with(&has_identity, &false));
         let identity = form.add(path("Identity file", "").required().only_with(&has_identity, &true));
@@ -88,7 +91,7 @@ pub fn export_page(view: &ClusterView, backup: Option<&BackupRecord>) -> Page {
     let mut form = Form::default();
     let opening = Opening::add(&mut form, view, backup);
     let passphrase = opening.passphrase;
-    let folder = form.add(line("Into", "").required().hint("a new directory, best below /dev/shm"));
+    let folder = form.add(line("Directory", "").required().hint("a new directory, preferably in /dev/shm"));
     let page = Page::new(form, move |form| {
         [words(["backup", "export"]), opening.words(form), words([folder.text(form)])].concat()
     });

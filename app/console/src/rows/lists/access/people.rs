@@ -39,8 +39,12 @@ pub static PEOPLE: Description = Description {
     },
     details,
     actions: &[
-        Binding::change("new", &[char_key('n')], OperationId::AddOperator).bar("new").help("a person, or a CI runner"),
-        Binding::change("edit", &[char_key('e')], OperationId::EditOperator).bar("edit").help("the role and the team"),
+        Binding::change("new", &[char_key('n')], OperationId::AddOperator)
+            .bar("new")
+            .help("add a person or a CI runner"),
+        Binding::change("edit", &[char_key('e')], OperationId::EditOperator)
+            .bar("edit")
+            .help("change the role or the team"),
         actions::RENEW_OPERATOR,
         actions::REMOVE_OPERATOR,
         Binding::change("new-group", &[char_key('+')], OperationId::CreateTeam)
@@ -154,7 +158,7 @@ pub fn table(model: &Model) -> Table<'_> {
         Column::new("EXPIRES"),
     ];
     let table = Table::new(columns, || rows(model), |key| cells(model, key))
-        .or_empty("nobody has a role yet: n adds a person or a runner");
+        .or_empty("nobody has a role yet: press n to add a person or a runner");
     if access::teams(view).is_empty() {
         return table;
     }
@@ -177,29 +181,29 @@ fn rights(model: &Model, operator: &Operator) -> (String, &'static str) {
     let team = &operator.team;
     match operator.role() {
         OperatorRole::Runner if !team.is_empty() => (
-            format!("get those values of team {team} that match {}", operator.secrets.join(", ")),
+            format!("get the secrets of team {team} that match {}", operator.secrets.join(", ")),
             "see or change anything else",
         ),
         OperatorRole::Operator if !team.is_empty() => (
-            format!("change what team {team} owns, and so read the values of its services"),
+            format!("change what team {team} owns, and therefore read its services' secrets"),
             "change or read what others own; change nodes, keys, people or sources",
         ),
         OperatorRole::Viewer if !team.is_empty() => (
             format!("see names, states and audit records, and the configs and variables of team {team}"),
-            "change anything, or read values or the output of tasks",
+            "change anything, or read secret values or task output",
         ),
         OperatorRole::Runner => (
             format!("get the values of {}, for a program that it runs", operator.secrets.join(", ")),
             "see or change anything else",
         ),
         OperatorRole::Operator => (
-            format!("change {}, and so read any value through a service", everything(model)),
-            "change nodes, keys, people or sources, or make a backup",
+            format!("change {}, and therefore read any value through a service", everything(model)),
+            "change nodes, keys, people or sources, or create a backup",
         ),
         OperatorRole::Admin => ("change everything, and read any value through a service or a backup".to_owned(), ""),
         OperatorRole::Viewer | OperatorRole::Unspecified => (
             "see names, states, configs and audit records".to_owned(),
-            "change anything, or read values or the output of tasks",
+            "change anything, or read secret values or task output",
         ),
     }
 }

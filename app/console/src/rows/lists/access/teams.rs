@@ -34,13 +34,15 @@ pub static TEAMS: Description = Description {
         Binding::change("add-member", &[char_key('a')], OperationId::AddMember)
             .bar("add a member")
             .help("limit a person or runner to this team"),
-        Binding::change("edit", &[char_key('e')], OperationId::EditTeam).bar("edit").help("the names that it owns"),
+        Binding::change("edit", &[char_key('e')], OperationId::EditTeam)
+            .bar("edit")
+            .help("change the names that the team owns"),
         Binding::change("own-node", NO_KEY, OperationId::GiveNodeToTeam)
-            .menu("give it a node")
+            .menu("assign a node")
             .help("a drained worker, where members may run anything"),
         Binding::change("remove", &[char_key('x'), ctrl('d')], OperationId::RemoveTeam)
             .bar("remove")
-            .help("a team without members"),
+            .help("remove a team that has no members"),
     ],
     ..Description::new(people::table)
 };

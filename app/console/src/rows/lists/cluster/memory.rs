@@ -54,7 +54,7 @@ pub static MEMORY: Description = Description {
         actions::USED_BY,
         actions::WHO_CAN_READ,
         actions::BREAK_NODE,
-        Binding { word: "", is_on_bar: false, help: "the next step for the first finding", ..actions::FIX },
+        Binding { word: "", is_on_bar: false, help: "open the fix for the first finding", ..actions::FIX },
         Binding { word: "", is_on_bar: false, help: "mute the first finding", ..actions::MUTE },
         overview::BACK_UP,
         overview::ALL_CHECKS,
@@ -220,7 +220,7 @@ fn table(model: &Model) -> Table<'_> {
         let kind = if secret.name.starts_with(CONFIG) { dim(CONFIG) } else { Text::default() };
         Some(cells![kind + plain(shown(&secret.name)), files_text(model, key).by_number(model.states.files(key).sum())])
     };
-    Table::new([Column::new("SECRET"), Column::new("FILES")], Vec::new, cells).or_empty("none yet: n creates one")
+    Table::new([Column::new("SECRET"), Column::new("FILES")], Vec::new, cells).or_empty("none yet: press n to add")
 }
 
 #[cfg(test)]

@@ -70,19 +70,19 @@ pub static JOINED: Description = Description {
 };
 
 pub const JOIN: Binding =
-    Binding::new("join", &[char_key('n')], Action::Join).writing().bar("new").help("how a machine joins");
+    Binding::new("join", &[char_key('n')], Action::Join).writing().bar("new").help("show how to add a node");
 pub const EDIT_LABELS: Binding = Binding::change("labels", &[char_key('e')], OperationId::EditLabels)
     .bar("edit")
-    .help("the labels that constraints use");
+    .help("change the labels that constraints use");
 pub const REMOVE: Binding = Binding::change("remove", &[char_key('x'), ctrl('d')], OperationId::RemoveNode)
     .bar("remove")
-    .help("remove it; it has to join again to come back");
+    .help("remove the node from the cluster");
 pub const SET_AVAILABILITY: Binding = Binding::change("availability", NO_KEY, OperationId::SetAvailability)
     .menu("drain")
-    .help("or pause it, or let it take tasks again");
+    .help("drain, pause or reactivate the node");
 pub const PROMOTE_OR_DEMOTE: Binding = Binding::change("role", NO_KEY, OperationId::PromoteOrDemoteNode)
     .menu("promote or demote")
-    .help("make it a manager, or a worker");
+    .help("make the node a manager or a worker");
 
 pub fn status_text(model: &Model, node: &Node) -> Text {
     status(model, node).text()
@@ -95,7 +95,7 @@ pub fn status(model: &Model, node: &Node) -> Status {
         // The leader notices later that a manager is down.
         _ if model.cluster.lost_managers.contains_key(&node.id) => Status::new(sign::BAD, Tone::Bad, "unreachable"),
         (NodeState::Ready, Availability::Drain) => Status::new(sign::WAITING, Tone::Warning, "drained"),
-        (NodeState::Ready, Availability::Pause) => Status::new(sign::WAITING, Tone::Warning, "takes no new tasks"),
+        (NodeState::Ready, Availability::Pause) => Status::new(sign::WAITING, Tone::Warning, "no new tasks"),
         (NodeState::Ready, _) => Status::new(sign::GOOD, Tone::Good, "ready"),
         _ => Status::new(sign::WAITING, Tone::Dim, "no status yet"),
     }
@@ -106,7 +106,7 @@ pub fn role_text(model: &Model, node: &Node) -> Text {
     let role = plain(members::role_words(node, "becomes"));
     match members::manager_status(&model.cluster, node) {
         RaftStatus::Leader => role + accent(format!(" {} leader", sign::LEADER)),
-        RaftStatus::Learner | RaftStatus::Waiting => role + warning(", copies the log"),
+        RaftStatus::Learner | RaftStatus::Waiting => role + warning(", copying the log"),
         RaftStatus::Voter | RaftStatus::Unreachable | RaftStatus::Unknown | RaftStatus::Worker => role,
     }
 }
@@ -239,7 +239,7 @@ pub fn files_table<'a>(model: &'a Model, node_id: &str) -> Table<'a> {
     )
     .grouped(task)
     .with_tree("TASK", task)
-    .or_empty("no secret is in its memory")
+    .or_empty("this node has no secrets in memory")
     .folded(Fold { noun: "erased file", is_past: true })
 }
 
@@ -276,7 +276,7 @@ pub fn joined_table<'a>(model: &'a Model) -> Table<'a> {
         let joined = format!(
             "joined at {} as a {}",
             time::clock(node.created_at_ms),
-            members::role_words(node, "and becomes a")
+            members::role_words(node, "and is becoming a")
         );
         vec![plain(&node.hostname), status_text(model, node), plain(joined)]
     };

@@ -40,7 +40,7 @@ pub const LESSONS: Binding = Binding::new("lessons", &[char_key('L')], Action::S
     .bar("lessons")
     .help("thirteen lessons on a temporary cluster");
 pub const ALL_CHECKS: Binding =
-    Binding::new("checks", NO_KEY, Action::Checks).menu("all checks").help("also what is met, or muted");
+    Binding::new("checks", NO_KEY, Action::Checks).menu("all checks").help("include passed and muted checks");
 
 /// The fix of the worst finding. It is one key away while the focus is on the secrets.
 pub fn first_fix(model: &Model) -> Option<String> {

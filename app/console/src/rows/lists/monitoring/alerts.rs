@@ -37,14 +37,14 @@ pub static ALERTS: Description = Description {
             .only_if(|_, row| row.receiver.is_some()),
         Binding::change("edit", &[char_key('e')], OperationId::ReplaceReceiver)
             .bar("edit")
-            .help("a new address or heartbeat")
+            .help("change the address or heartbeat")
             .only_if(|_, row| row.receiver.is_some()),
         Binding::change("remove", &[char_key('x'), ctrl('d')], OperationId::RemoveReceiver)
             .bar("remove")
-            .help("send it nothing more"),
+            .help("stop sending alerts to this receiver"),
         Binding::change("alert-settings", NO_KEY, OperationId::EditAlertSettings)
             .menu("settings")
-            .help("the delay, and when and where people work"),
+            .help("set the delay, and the usual hours and networks"),
     ],
     ..Description::new(table)
 };
@@ -100,23 +100,23 @@ fn table<'a>(model: &'a Model) -> Table<'a> {
         Column::new(STATE.heading),
         Column::new(HEARTBEAT.heading).optional(2),
     ];
-    Table::new(columns, rows, cells).or_empty("nobody gets alerts: n adds a receiver")
+    Table::new(columns, rows, cells).or_empty("no receivers yet: press n to add one")
 }
 
 /// The settings of alerts, and what is muted.
 fn remarks(model: &Model, width: usize) -> Vec<Text> {
     let Some(known) = &model.cluster.monitoring else {
-        return vec![warning("alerts work once all managers are upgraded")];
+        return vec![warning("alerts are unavailable until all managers are upgraded")];
     };
-    let mut lines = vec![format!("A finding is sent once it has lasted {}.", duration::short(known.delay_ms))];
+    let mut lines = vec![format!("An alert is sent when a finding has lasted {}.", duration::short(known.delay_ms))];
     if !known.hours.is_empty() {
-        lines.push(format!("A call outside {} is a finding.", known.hours));
+        lines.push(format!("Activity outside {} is reported as a finding.", known.hours));
     }
     if !known.networks.is_empty() {
-        lines.push(format!("A call from outside {} is a finding.", known.networks.join(", ")));
+        lines.push(format!("Activity from outside {} is reported as a finding.", known.networks.join(", ")));
     }
     if !model.read_only() {
-        lines.push("The menu under . sets the delay, and the usual hours and networks.".to_owned());
+        lines.push("Press . to set the delay, and the usual hours and networks.".to_owned());
     }
     for mute in known.mutes.iter().filter(|mute| mute.until_ms > model.now_ms).take(MUTES_SHOWN) {
         lines.push(format!("Muted: {}, {}", mute.name, alerts::mute(&model.cluster, mute)));
@@ -132,7 +132,7 @@ fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
             ("reported", when(model, forwarder.at_ms)),
             (
                 "to do",
-                plain("start `wardroom audit forward` again if it has stopped; remove it here if it is gone for good"),
+                plain("if `wardroom audit forward` has stopped, restart it; if you no longer need it, remove it here"),
             ),
         ];
         return Some(Details::new(&forwarder.name, facts));
@@ -148,7 +148,7 @@ fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
         ("delivered at", when(model, receiver.delivered_at_ms)),
         ("goes to", plain(format!("{} {}", receiver.kind().word(), receiver.target))),
         ("heartbeat", plain(alerts::heartbeat(receiver))),
-        ("signed", plain(if receiver.signs { "yes, as Standard Webhooks defines it" } else { "" })),
+        ("signed", plain(if receiver.signs { "yes, as specified by Standard Webhooks" } else { "" })),
     ];
     Some(Details::new(&receiver.name, facts))
 }

@@ -35,15 +35,15 @@ pub static AUDIT: Description = Description {
     actions: &[
         Binding::new("audit-view", &[key(Code::Tab)], Action::NextAuditView)
             .bar("next filter")
-            .help("changes, everything, or refused calls"),
+            .help("show changes, everything, or refused calls"),
         Binding::new("filter", &[char_key('/')], Action::Filter)
             .bar("who=ben since=2d")
             .help("or object=NAME, yesterday"),
         Binding::new("refused", &[char_key('n')], Action::NextRefused)
             .bar("next refusal")
-            .help("the next older record of a refused call"),
-        Binding::new("left", &[key(Code::Left)], Action::Left).help("the day before"),
-        Binding::new("right", &[key(Code::Right)], Action::Right).help("the day after"),
+            .help("go to the next older refused call"),
+        Binding::new("left", &[key(Code::Left)], Action::Left).help("previous day"),
+        Binding::new("right", &[key(Code::Right)], Action::Right).help("next day"),
     ],
     ..Description::new(table)
 };
@@ -215,11 +215,8 @@ pub fn table(model: &Model) -> Table<'_> {
         Some(vec![time, who, what, dim(beside)])
     };
     let columns = [Column::untitled(), Column::untitled(), Column::untitled(), Column::untitled().optional(1)];
-    let empty = if *model.screen() == ScreenId::Audit(AuditView::Refused) {
-        "no call was refused"
-    } else {
-        "nothing is on record"
-    };
+    let empty =
+        if *model.screen() == ScreenId::Audit(AuditView::Refused) { "no call was refused" } else { "no audit records" };
     Table::new(columns, Vec::new, cells)
         .grouped(|key| Some(time::day_name(model.now_ms, model.record_of(key)?.at_ms)))
         .or_empty(empty)
@@ -233,7 +230,7 @@ pub fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
     let record = row.record?;
     let who = history::who(&model.cluster, &record.actor);
     if let Some(records) = burst(model, row.key) {
-        let title = format!("{} of {who}", format::count(records.len(), "similar record"));
+        let title = format!("{} by {who}", format::count(records.len(), "similar record"));
         return Some(Details::new(title, labelled("", record_lines(model, records))));
     }
     let sentence = history::sentence(&model.cluster, record);

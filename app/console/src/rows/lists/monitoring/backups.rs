@@ -29,16 +29,16 @@ pub static BACKUPS: Description = Description {
             .help("save the cluster in an encrypted file"),
         Binding::new("verify", &[char_key('v')], Action::Change(OperationId::VerifyBackup))
             .bar("verify")
-            .help("check that a file opens, and what it contains"),
+            .help("decrypt a backup file and show what it contains"),
         Binding::change("edit", &[char_key('e')], OperationId::ScheduleBackups)
             .bar("edit the schedule")
             .help("let the leader write backups"),
         Binding::change("schedule-off", NO_KEY, OperationId::EndBackupSchedule)
-            .menu("end the schedule")
-            .help("the files stay"),
+            .menu("stop the schedule")
+            .help("existing backup files are kept"),
         Binding::change("export", NO_KEY, OperationId::ExportBackup)
             .menu("export")
-            .help("write its values as plain files"),
+            .help("write the backup's values to unencrypted files"),
     ],
     ..Description::new(table)
 };
@@ -90,7 +90,7 @@ fn table(model: &Model) -> Table<'_> {
         Column::new("VERIFIED"),
     ];
     Table::new(columns, rows, cells)
-        .or_empty("no backup is on record, so a lost cluster cannot be restored: n creates one")
+        .or_empty("without a backup, a lost cluster cannot be restored: press n to create one")
 }
 
 /// The schedule.
@@ -98,20 +98,20 @@ fn remarks(model: &Model, width: usize) -> Vec<Text> {
     let schedule = model.cluster.monitoring.as_ref().and_then(|monitoring| monitoring.backup_schedule.as_ref());
     let mut remarks: Vec<Text> = vec![match schedule {
         Some(schedule) => accent(sign::RENEWED) + plain(format!(" {}", backups::schedule(schedule))),
-        None => hint("no backups are scheduled: e sets a schedule"),
+        None => hint("no backups are scheduled: press e to set a schedule"),
     }];
     if let Some(due) = due::of_backups(&model.cluster).filter(|due| due.at_ms > model.now_ms) {
-        remarks.push(dim(format!("  the next one is due {}", time::relative(model.now_ms, due.at_ms))));
+        remarks.push(dim(format!("  the next backup is due {}", time::relative(model.now_ms, due.at_ms))));
     }
     if let Some(schedule) = schedule.filter(|schedule| !schedule.error.is_empty()) {
-        let text = format!("{} the last one has failed: {}", sign::WARNING, schedule.error);
+        let text = format!("{} the last backup failed: {}", sign::WARNING, schedule.error);
         remarks.extend(wrap(&text, width).into_iter().map(warning));
     }
     remarks
 }
 
 fn details(model: &Model, backup: &BackupRecord) -> Details {
-    let unverified = if backup.verified_at_ms == 0 { "; v opens it with its key" } else { "" };
+    let unverified = if backup.verified_at_ms == 0 { "; press v to verify it with its key" } else { "" };
     let facts = vec![
         ("file", plain(backups::place(backup))),
         ("created", when(model, backup.at_ms) + plain(format!(", by {}", by(model, backup)))),
@@ -119,5 +119,5 @@ fn details(model: &Model, backup: &BackupRecord) -> Details {
         ("verified", verified(model, backup) + dim(unverified)),
         ("restore", dim("$ ") + plain("wardroom backup restore FILE") + dim(", on a machine without a cluster")),
     ];
-    Details::new(format!("Backup of {}", time::day_and_minute(backup.at_ms)), facts)
+    Details::new(format!("Backup from {}", time::day_and_minute(backup.at_ms)), facts)
 }

@@ -32,7 +32,7 @@ pub static DUE: Description = Description {
         Binding::new("edit", &[char_key('e')], Action::EditSecret)
             .writing()
             .bar("edit")
-            .help("its expiry date, maximum age and labels")
+            .help("change the expiry date, maximum age and labels")
             .only_if(|_, row| row.secret.is_some()),
         actions::MUTE,
     ],
@@ -151,7 +151,7 @@ pub fn table<'a>(model: &'a Model) -> Table<'a> {
     };
     let heading = |key: &str| {
         let heading = match of_key(model, key)?.renewal {
-            Renewal::ByPerson => "Needs a person",
+            Renewal::ByPerson => "Renewed manually",
             Renewal::Automatic { .. } => "Renewed automatically",
         };
         Some(heading.to_owned())

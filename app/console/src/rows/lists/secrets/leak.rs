@@ -47,10 +47,10 @@ const ACTIONS: &[Binding] = &[
     Binding::new("remedy", &[char_key('f')], Action::Fix)
         .writing()
         .bar("fix")
-        .help("the page of the next command that helps"),
+        .help("open the command for the next step"),
     Binding::new("save-report", &[char_key('S')], Action::Change(OperationId::SaveLeakReport))
         .bar("save the report")
-        .help("write it as a Markdown file, for the ticket"),
+        .help("write the report to a Markdown file"),
 ];
 
 fn gather(model: &Model, gathered: &mut Gathered) {
@@ -106,12 +106,12 @@ pub fn holders_table(model: &Model) -> Table<'_> {
     let cells = move |exposed: &Exposed<'_>| exposed_cells(exposed, Track::new(period.clone(), width));
     let columns = [
         Column::new(WHO.heading),
-        Column::new("TIME LINE").optional(1).time_line(),
+        Column::new("TIMELINE").optional(1).time_line(),
         Column::new("STATE"),
         Column::new(WHERE.heading).optional(2),
         Column::new(WHEN.heading).right_aligned().optional(3),
     ];
-    Table::of(columns, all, row, cells).or_empty("no delivery is on record")
+    Table::of(columns, all, row, cells).or_empty("no delivery was recorded")
 }
 
 fn exposed_cells(exposed: &Exposed<'_>, mut track: Track) -> Vec<Cell> {
@@ -144,7 +144,7 @@ fn exposed_cells(exposed: &Exposed<'_>, mut track: Track) -> Vec<Cell> {
                 track.mark(backup.at_ms, sign::ENTRY, Tone::Warning);
             }
             let who = plain(format::count(exposure.backups.len(), "backup"));
-            let state = warning(sign::ENTRY) + plain(" written with it");
+            let state = warning(sign::ENTRY) + plain(" contains the value");
             cells![who, track.text(), state, Text::default(), Text::default()]
         }
     }

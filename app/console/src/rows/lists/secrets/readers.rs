@@ -111,7 +111,11 @@ pub fn table<'a>(model: &'a Model, secret_id: &str) -> Table<'a> {
     let row = |it: &Reader<'a>| Row::new(it.key(), format::service_name(it.service));
     let cells = move |it: &Reader<'_>| reader_cells(model, &all, it);
     let has_value = model.cluster.secrets.get(secret_id).is_some_and(|secret| secret.current > 0);
-    let empty = if has_value { "no service may read it: a gives access" } else { "it has no value: r gives it one" };
+    let empty = if has_value {
+        "no service may read this secret: press a to grant access"
+    } else {
+        "this secret has no value: press r to set one"
+    };
     Table::of(columns, found, row, cells).or_empty(empty)
 }
 
@@ -142,7 +146,7 @@ fn reader_cells(model: &Model, all: &[Reader<'_>], reader: &Reader<'_>) -> Vec<C
         let [name, place, has] = swarm_cells(model, user);
         return cells![Text::default(), file + branch + name, place, has + " ".into() + caveat(&model.cluster, user)];
     }
-    let Some(task) = reader.task else { return cells![strong(name), file + dim("   no task runs")] };
+    let Some(task) = reader.task else { return cells![strong(name), file + dim("   no running task")] };
     let view = &model.cluster;
     let delivery = Delivery::of(model, reader, task);
     cells![
@@ -189,7 +193,7 @@ impl Delivery {
         let view = &model.cluster;
         let problem = |state| Self { state, verification: Text::default() };
         let Some(file) = task.files.iter().find(|file| file.target == reader.grant.target) else {
-            return problem(warning(sign::WAITING) + " waits for it".into());
+            return problem(warning(sign::WAITING) + " waiting".into());
         };
         if file.version == 0 {
             return problem(bad(format!("{} revoked", sign::BAD)));

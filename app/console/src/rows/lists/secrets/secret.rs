@@ -58,14 +58,14 @@ pub static CONFIGS: Description = Description {
         actions::OPEN,
         Binding::change("new", &[char_key('n')], OperationId::CreateConfig)
             .bar("new")
-            .help("a new config, from a file"),
+            .help("create a config from a file"),
         Binding::new("edit", &[char_key('e')], Action::EditSecret)
             .writing()
             .bar("edit")
-            .help("its text, in your $EDITOR"),
+            .help("change the text in your $EDITOR"),
         Binding::change("rotate", &[char_key('r')], OperationId::RotateSecret)
             .menu("rotate")
-            .help("a new text from a file"),
+            .help("replace the text with a file's contents"),
         actions::GRANT_TO_SERVICE,
         actions::ROLL_BACK_SECRET,
         Binding::change("remove", &[char_key('x'), ctrl('d')], OperationId::RemoveSecret)
@@ -128,7 +128,7 @@ impl SecretColumn {
             Self::Name => Column::new("SECRET"),
             Self::Version => Column::new("VERSION"),
             Self::State => Column::new("STATE"),
-            Self::Origin => Column::new("COMES FROM").optional(4),
+            Self::Origin => Column::new("ORIGIN").optional(4),
             Self::Due => Column::new("DUE").optional(1).unknown_to_docker(),
             Self::InMemory => Column::new("IN MEMORY").optional(2),
             Self::UsedBy => Column::new("USED BY").optional(3),
@@ -140,19 +140,19 @@ impl SecretColumn {
 }
 
 pub fn table(model: &Model) -> Table<'_> {
-    with_columns(model, &SecretColumn::ALL).or_empty("there is no secret yet: n creates one")
+    with_columns(model, &SecretColumn::ALL).or_empty("no secrets yet: press n to create one")
 }
 
 pub fn configs_table(model: &Model) -> Table<'_> {
     use SecretColumn::{Age, InMemory, Labels, Name, Size, State, UsedBy, Version};
     let mut table = with_columns(model, &[Name, Version, State, InMemory, UsedBy, Age, Size, Labels]);
     table.columns[0] = Column::new("CONFIG");
-    table.or_empty("there is no config yet: n creates one")
+    table.or_empty("no configs yet: press n to create one")
 }
 
 /// Where the next value comes from, and whether that works.
 fn origin(secret: &Secret) -> Text {
-    let failed = |what: &str| warning(format!("{} {what} fails", sign::WARNING));
+    let failed = |what: &str| warning(format!("{} {what} failing", sign::WARNING));
     match (secret.schedule.as_ref().and_then(|schedule| schedule.source.as_ref()), secret.schedule_error.is_empty()) {
         (Some(Source::Follow(follow)), true) => good(sign::GOOD) + plain(format!(" {}", follow.from)),
         (Some(Source::Follow(_)), false) => failed(sources::source_of(secret).unwrap_or_default()),
@@ -249,8 +249,8 @@ fn with_columns<'a>(model: &'a Model, columns: &'static [SecretColumn]) -> Table
 /// The first lines of the selected config's text.
 pub fn config_lines(model: &Model, most: usize) -> Vec<Text> {
     match model.config_text.as_ref().map(|text| &text.data) {
-        None => vec![dim("it has no current version")],
-        Some(None) => vec![dim("the text is being read")],
+        None => vec![dim("this config has no current version")],
+        Some(None) => vec![dim("loading the text")],
         Some(Some(Err(error))) => vec![warning(error)],
         Some(Some(Ok(data))) => match std::str::from_utf8(data) {
             Ok(text) => text.lines().take(most).map(|line| plain(line.replace('\t', "    "))).collect(),

@@ -27,20 +27,20 @@ pub static SOURCES: Description = Description {
     open: |_, row| Some(Destination::Filtered(ScreenId::Secrets, format!("source=={}", row.name?))),
     audit_name: |_, row| Some(row.source.as_ref()?.login.name.clone()),
     actions: &[
-        Binding::new("open", ENTER, Action::Open).bar("its secrets").help("the secrets that follow it"),
-        Binding::change("new", &[char_key('n')], OperationId::AddSource).bar("new").help("a new source"),
+        Binding::new("open", ENTER, Action::Open).bar("its secrets").help("list the secrets synced from this source"),
+        Binding::change("new", &[char_key('n')], OperationId::AddSource).bar("new").help("add a source"),
         Binding::new("test", &[char_key('t')], Action::Test)
             .bar("test")
-            .help("have a manager test its credentials now"),
+            .help("have a manager test the source's credentials now"),
         Binding::change("import", &[char_key('i')], OperationId::ImportFromSource)
             .bar("import")
-            .help("a secret for each value below a path"),
+            .help("create a secret for each value under a path"),
         Binding::change("edit", &[char_key('e')], OperationId::ReplaceLogin)
             .bar("edit")
-            .help("new credentials or a new address"),
+            .help("change the credentials or the address"),
         Binding::change("remove", &[char_key('x'), ctrl('d')], OperationId::RemoveSource)
             .bar("remove")
-            .help("remove a source that no secret follows"),
+            .help("remove a source that no secret uses"),
     ],
     ..Description::new(table)
 };
@@ -66,9 +66,9 @@ fn state(model: &Model, source: &Source<'_>) -> Text {
     let failed = |text: String| warning(format!("{} {text}", sign::WARNING));
     match (source.error(), source.failing_since_ms(), source.checks.last()) {
         (Some(_), Some(since_ms), _) => failed(format!("failing since {}", time::clock_or_day(model.now_ms, since_ms))),
-        (Some(_), None, _) => failed("its credentials fail".to_owned()),
+        (Some(_), None, _) => failed("credentials failing".to_owned()),
         (None, _, Some(last)) => {
-            good(sign::GOOD) + plain(format!(" answered {}", time::clock_or_day(model.now_ms, last.at_ms)))
+            good(sign::GOOD) + plain(format!(" responded {}", time::clock_or_day(model.now_ms, last.at_ms)))
         }
         // Credentials are stored only after a manager has tested them.
         (None, _, None) => {
@@ -110,14 +110,14 @@ fn table<'a>(model: &'a Model) -> Table<'a> {
         Column::new("EXPIRES").optional(2),
     ];
     Table::of(columns, Source::all(&model.cluster), row, cells)
-        .or_empty("there is no source yet: n adds Vault, AWS, Azure, a database or a CA")
+        .or_empty("no sources yet: press n to add Vault, AWS, Azure, a database or a CA")
 }
 
 /// One bar for each check, oldest first, and a sentence that counts them in the same colours.
 pub fn checks(model: &Model, source: &Source<'_>, followers: &[&Secret]) -> Text {
     let shown = &source.checks[source.checks.len().saturating_sub(CHECKS_SHOWN)..];
     let Some(first) = shown.first() else {
-        return dim("none since it was stored or the managers started; t tests it now");
+        return dim("none since the source was saved or the managers started; press t to test it");
     };
     let [low, .., middle, _, _, _, high] = sign::LEVELS.map(String::from);
     let brought_value = |check: &SourceCheck| {
@@ -197,7 +197,8 @@ fn details(model: &Model, source: &Source<'_>) -> Details {
         ("address", plain(source.address())),
         (if source.has_login() { "credentials" } else { "settings" }, plain(stored)),
     ];
-    let none = all.is_empty().then(|| dim("none yet: i imports some, and a new secret can have its value from here"));
+    let none =
+        all.is_empty().then(|| dim("none yet: press i to import secrets, or choose this source for a new secret"));
     let more = (all.len() > shown.len()).then(|| dim(format!("and {} more", format::number(all.len() - shown.len()))));
     facts.extend(labelled("secrets", shown.iter().map(|secret| way(model, secret)).chain(more).chain(none)));
     Details::new(source.name(), facts)

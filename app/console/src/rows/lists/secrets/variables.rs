@@ -26,14 +26,16 @@ pub static VARIABLES: Description = Description {
     fix: create_missing,
     audit_name: |_, row| Some(row.secret?.name.clone()),
     actions: &[
-        Binding::new("right", &[key(Code::Right)], Action::Right).bar("environment").help("the next one"),
+        Binding::new("right", &[key(Code::Right)], Action::Right)
+            .bar("environment")
+            .help("select the next environment"),
         Binding::new("open", ENTER, Action::Open)
             .bar("open")
-            .help("the secret of the selected cell")
+            .help("show the secret in the selected cell")
             .only_if(|_, row| row.secret.is_some()),
         Binding::change("rotate", &[char_key('r')], OperationId::RotateSecret)
             .bar("rotate")
-            .help("a new value in this environment only")
+            .help("set a new value in this environment only")
             .only_if(|_, row| row.secret.is_some()),
         Binding::new("remedy", &[char_key('f')], Action::Fix)
             .writing()
@@ -42,11 +44,11 @@ pub static VARIABLES: Description = Description {
         Binding::new("edit", &[char_key('e')], Action::EditSecret)
             .writing()
             .menu("edit")
-            .help("its settings and labels")
+            .help("change the secret's settings and labels")
             .only_if(|_, row| row.secret.is_some()),
         Binding::change("import", &[char_key('i'), char_key('n')], OperationId::ImportEnvironment)
             .bar("import")
-            .help("a .env file, as an environment"),
+            .help("import a .env file as an environment"),
     ],
     ..Description::new(table)
 };
@@ -145,7 +147,7 @@ pub fn table<'a>(model: &'a Model) -> Table<'a> {
     let columns = columns.chain([Column::new("VALUES").optional(1), Column::new("USED BY").optional(2)]);
     Table::new(columns.collect::<Vec<_>>(), rows, cells)
         .by_name()
-        .or_empty("there is no environment yet: i imports a .env file")
+        .or_empty("no environments yet: press i to import a .env file")
 }
 
 /// The environment of the selected cell.

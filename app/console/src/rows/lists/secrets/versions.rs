@@ -92,7 +92,7 @@ impl VersionPhase {
     fn status(self) -> Status {
         match self {
             Self::ToBeErased => Status::new(sign::BAD, Tone::Bad, "to be erased"),
-            Self::Arriving => Status::new(sign::UNDER_WAY, Tone::Accent, "arriving"),
+            Self::Arriving => Status::new(sign::UNDER_WAY, Tone::Accent, "deploying"),
             Self::Unused => Status::new(sign::WAITING, Tone::Dim, "unused"),
             Self::InUse => Status::new(sign::GOOD, Tone::Good, "in use"),
             Self::Failed => Status::new(sign::BAD, Tone::Bad, "failed"),
@@ -214,9 +214,9 @@ pub fn history_table<'a>(model: &'a Model, secret: &Secret) -> Table<'a> {
     };
     Table::new(vec![Column::untitled(), Column::untitled().optional(1), Column::untitled()], rows, cells).or_empty(
         if keys::is_docker_swarm(&model.cluster) {
-            "no change with wardroom is on record"
+            "no change made with wardroom was recorded"
         } else if model.has_all_records() {
-            "no record is left"
+            "no audit records remain"
         } else {
             "none among the newest records; h shows all"
         },

@@ -15,16 +15,19 @@ pub static LOGS: Description = Description {
     details,
     audit_name: |_, _| None,
     actions: &[
-        Binding::new("hold", &[char_key(' ')], Action::Hold).bar("stop scrolling").help("again: show the new lines"),
-        Binding::new("wrap", &[char_key('W')], Action::Wrap).bar("wrap").help("break long lines; again: cut them"),
+        Binding::new("hold", &[char_key(' ')], Action::Hold)
+            .bar("stop scrolling")
+            .help("press again to show new lines"),
+        Binding::new("wrap", &[char_key('W')], Action::Wrap).bar("wrap").help("wrap or truncate long lines"),
         Binding::new("right", &[key(Code::Right)], Action::Right).help("scroll long lines to the right"),
         Binding::new("left", &[key(Code::Left)], Action::Left).help("scroll back to the left"),
-        Binding::new("filter", &[char_key('/')], Action::Filter).bar("find").help("mark every line that has the text"),
+        Binding::new("filter", &[char_key('/')], Action::Filter)
+            .bar("find")
+            .help("highlight the lines that contain a text"),
         Binding::new("next-hit", &[char_key('n')], Action::NextHit)
-            .bar("next hit")
-            .help("the next older line that has the text"),
-        Binding::new("previous-hit", &[char_key('N')], Action::PreviousHit)
-            .help("the next newer line that has the text"),
+            .bar("next match")
+            .help("go to the next older matching line"),
+        Binding::new("previous-hit", &[char_key('N')], Action::PreviousHit).help("go to the next newer matching line"),
     ],
     ..Description::new(table)
 };
@@ -48,5 +51,5 @@ fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
     let line = line_of(model, row.key)?;
     let facts =
         vec![("task", plain(&line.task)), ("time", plain(time::clock(line.at_ms))), ("text", plain(&line.text))];
-    Some(Details::new("One line", facts))
+    Some(Details::new("Log line", facts))
 }

@@ -31,7 +31,7 @@ pub static SERVICES: Description = Description {
     open: Destination::service,
     actions: &[
         actions::OPEN,
-        Binding::change("new", &[char_key('n')], OperationId::CreateService).bar("new").help("a new service"),
+        Binding::change("new", &[char_key('n')], OperationId::CreateService).bar("new").help("create a service"),
         actions::SERVICE_LOGS,
         actions::SCALE_SERVICE,
         actions::EDIT_SERVICE,
@@ -43,7 +43,7 @@ pub static SERVICES: Description = Description {
         actions::ROLL_BACK_SERVICE,
         Binding::change("remove", &[char_key('x'), ctrl('d')], OperationId::RemoveService)
             .bar("remove")
-            .help("stop its tasks, and erase their files"),
+            .help("stop the service's tasks and erase their files"),
         SHOW_GRANTS,
         actions::MARK,
         actions::MARK_ALL,
@@ -89,7 +89,7 @@ pub static GRANTS: Description = Description {
 };
 
 pub const SHOW_GRANTS: Binding = Binding::new("matrix", &[char_key('m')], Action::Matrix)
-    .menu("matrix of access")
+    .menu("access matrix")
     .help("which service may read which secret");
 
 /// Up to this number, each task is one dot. More tasks are shown as a bar.
@@ -202,7 +202,7 @@ pub fn table(model: &Model) -> Table<'_> {
     Table::new(columns, || rows(model), cells)
         .grouped(heading)
         .with_tree("STACK", parent)
-        .or_empty("there is no service yet: n creates one, and + deploys a stack file")
+        .or_empty("no services yet: press n to create one, or + to deploy a stack file")
 }
 
 /// How many tasks of a service run, and how many should.
@@ -332,7 +332,7 @@ pub fn grants_table<'a>(model: &'a Model, service_id: &str) -> Table<'a> {
         Column::new("ROTATION").optional(1),
         Column::new("MODE").optional(2),
     ];
-    Table::new(columns, rows, cells).or_empty("it reads no secret: a gives access to one")
+    Table::new(columns, rows, cells).or_empty("this service has no secrets: press a to grant one")
 }
 
 /// What happens to a task when its secret gets a new value.

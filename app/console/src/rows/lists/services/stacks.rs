@@ -32,7 +32,7 @@ pub static STACKS: Description = Description {
             .help("deploy a changed file for this stack"),
         Binding::change("remove", &[char_key('x'), ctrl('d')], OperationId::RemoveStack)
             .bar("remove")
-            .help("remove its services, secrets and configs"),
+            .help("remove the stack's services, secrets and configs"),
         service::SHOW_GRANTS,
         actions::MARK_ALL,
     ],

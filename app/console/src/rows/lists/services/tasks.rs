@@ -41,7 +41,7 @@ const FILE_DOTS: usize = 6;
 /// The least width of a task's time line, and the room that the other columns need.
 const TIME_LINE_MIN: u16 = 20;
 const BESIDE_TIME_LINE: u16 = 72;
-pub const TIME_LINE: &str = "TIME LINE";
+pub const TIME_LINE: &str = "TIMELINE";
 /// The place of the time line among the columns.
 const TIME_LINE_COLUMN: usize = 4;
 
@@ -102,8 +102,8 @@ fn table_of<'a>(
         sorted(model, model.cluster.tasks.values().filter(|task| wanted(task))).into_iter().map(row).collect()
     };
     Table::new(columns, rows, move |id: &str| model.cluster.tasks.get(id).map(&cells))
-        .or_empty("no task runs")
-        .folded(Fold { noun: "ended task", is_past: true })
+        .or_empty("no running task")
+        .folded(Fold { noun: "stopped task", is_past: true })
 }
 
 /// The last hour, or the life of a younger cluster.
@@ -252,14 +252,14 @@ pub fn rotation_state(rotation: &Rotation) -> Status {
         RotationPhase::RollingBack => Status::new(sign::WARNING, Tone::Warning, "rolling back"),
         RotationPhase::Failed => Status::new(sign::BAD, Tone::Bad, "failed"),
         _ if rotation.paused => Status::new(sign::WARNING, Tone::Warning, "paused"),
-        RotationPhase::Verifying => Status::new(sign::UNDER_WAY, Tone::Accent, "watched"),
+        RotationPhase::Verifying => Status::new(sign::UNDER_WAY, Tone::Accent, "monitoring"),
         _ => Status::new(sign::UNDER_WAY, Tone::Accent, "rotating"),
     }
 }
 
 /// For a rotation that changes no task. Tasks that were started after it may well use the secret.
 pub fn without_tasks(rotation: &Rotation) -> &'static str {
-    if rotations::is_running(rotation) { "no task reads it" } else { "no task used it then" }
+    if rotations::is_running(rotation) { "no task reads it" } else { "no task was using it" }
 }
 
 pub fn rotations_table<'a>(model: &'a Model) -> Table<'a> {
@@ -300,7 +300,7 @@ pub fn rotations_table<'a>(model: &'a Model) -> Table<'a> {
             Column::new("SECRET"),
             Column::new("TO"),
             Column::new("STATE"),
-            Column::new("HAVE IT"),
+            Column::new("UPDATED"),
             Column::new("BY").optional(2),
             Column::new("STARTED").optional(1),
             Column::new("WHY").optional(3),
@@ -308,7 +308,7 @@ pub fn rotations_table<'a>(model: &'a Model) -> Table<'a> {
         rows,
         cells,
     )
-    .or_empty("no recent rotation: r on a secret starts one")
+    .or_empty("no recent rotations: press r on a secret to start one")
     .folded(Fold { noun: "earlier rotation", is_past: true })
 }
 

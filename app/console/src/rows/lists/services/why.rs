@@ -20,11 +20,8 @@ pub static WHY: Description = Description {
     fix: |model, _| selected_chain(model)?.fix(),
     actions: &[
         actions::OPEN,
-        Binding::new("remedy", &[char_key('f')], Action::Fix)
-            .writing()
-            .bar("fix")
-            .help("the page of the command that helps"),
-        Binding::new("copy", &[char_key('c')], Action::Copy).bar("copy").help("the command that helps"),
+        Binding::new("remedy", &[char_key('f')], Action::Fix).writing().bar("fix").help("open the suggested command"),
+        Binding::new("copy", &[char_key('c')], Action::Copy).bar("copy").help("copy the suggested command"),
     ],
     ..Description::new(table)
 };

@@ -133,7 +133,7 @@ fn joined(group: Vec<Certificate>) -> Option<Certificate> {
 /// What has to be done, or else what the certificate is.
 pub fn remark(certificate: &Certificate) -> Text {
     let problem = match certificate.problem {
-        Some(CertificateProblem::Expiring) => "needs a renewal",
+        Some(CertificateProblem::Expiring) => "needs renewal",
         Some(CertificateProblem::NotValidYet) => "not valid yet",
         Some(CertificateProblem::OlderRoot) => "from an older root",
         None => return dim(purpose(certificate)),

@@ -30,7 +30,7 @@ pub static KEYS: Description = Description {
     actions: &[
         actions::OPEN,
         ROTATE_KEY.only_if(|_, row| row.key != MASTER),
-        Binding::new("next", &[key(Code::Tab)], Action::Next).bar("next part").help("the next list of the screen"),
+        Binding::new("next", &[key(Code::Tab)], Action::Next).bar("next pane").help("the next list on this screen"),
         Binding::new("right", &[key(Code::Right)], Action::Right).help("show the next secret"),
         Binding::new("left", &[key(Code::Left)], Action::Left).help("show the previous secret"),
         Binding::new("filter", &[char_key('/')], Action::Filter).bar("another secret").help("show a secret by name"),
@@ -97,7 +97,7 @@ impl Alert {
 
     pub fn text(&self) -> String {
         match self {
-            Self::Replacing(step) => format!("gets a new key, step {step} of {}", keys::STEPS.len()),
+            Self::Replacing(step) => format!("changing its key, step {step} of {}", keys::STEPS.len()),
             Self::Warning(text) | Self::Failure(text) => text.clone(),
         }
     }
@@ -114,7 +114,7 @@ impl Layer {
 pub fn all(model: &Model) -> Vec<Layer> {
     let mut layers = vec![unlock_key(model)];
     if keys::is_docker_swarm(&model.cluster) {
-        let purpose = "each manager encrypts its log with one";
+        let purpose = "each manager's key encrypts its log";
         let note = "not reported by Docker".to_owned();
         layers.push(Layer { note, ..Layer::new(SWARM_DISKS, "Disk keys", Tone::FirstTask, purpose) });
         return layers;
@@ -139,10 +139,10 @@ fn unlock_key(model: &Model) -> Layer {
     };
     layer.note = match &model.gathered.keys.unlock_key_form {
         _ if !keys::autolock(view) && is_swarm => "none".to_owned(),
-        _ if !keys::autolock(view) => "in clear on each disk".to_owned(),
+        _ if !keys::autolock(view) => "unencrypted on disk".to_owned(),
         _ if layer.is_broken => String::new(),
-        Some(form) if form.contains("shares") => format!("on no disk; last shown {form}"),
-        _ => "on no disk; with the admins".to_owned(),
+        Some(form) if form.contains("shares") => format!("not on disk; last shown {form}"),
+        _ => "not on disk; kept by the admins".to_owned(),
     };
     layer
 }
@@ -197,7 +197,7 @@ fn master_alert(view: &ClusterView) -> Option<Alert> {
     if mismatched.is_empty() {
         return None;
     }
-    Some(Alert::Failure(format!("{} has another key: restore it", mismatched.join(", "))))
+    Some(Alert::Failure(format!("{} has a different key: restore it", mismatched.join(", "))))
 }
 
 fn version_key(secret: Option<&Secret>) -> Layer {
@@ -208,7 +208,7 @@ fn version_key(secret: Option<&Secret>) -> Layer {
     };
     let number = version.number;
     let purpose = format!("XChaCha20-Poly1305, {}", format::size(version.size.into()));
-    Layer { note: format!("for v{number} alone"), ..layer(&format!("Key of v{number}"), &purpose) }
+    Layer { note: format!("only for v{number}"), ..layer(&format!("Key of v{number}"), &purpose) }
 }
 
 fn gather(model: &Model, gathered: &mut Gathered) {
@@ -245,16 +245,16 @@ fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
     let explain = |title: &str, text: &str| Details::new(title, vec![("", plain(text))]);
     match row.key {
         UNLOCK => Some(unlock_key_details(model)),
-        SWARM_DISKS => Some(explain("Disk keys", "A Docker Swarm reports nothing about the keys of its disks.")),
+        SWARM_DISKS => Some(explain("Disk keys", "A Docker Swarm does not report anything about its disk keys.")),
         MASTER => Some(explain(
             "Master key",
-            "It encrypts the key of each version, and is never rotated. Every manager stores it, encrypted by the \
-             unlock key.",
+            "The master key encrypts the key of each version, and is never rotated. Every manager stores it, \
+             encrypted with the unlock key.",
         )),
         VERSION => Some(explain(
             "Version key",
-            "Each version of a secret has a key of its own, which is erased when the version is destroyed. Rotating \
-             the secret creates a new version with a new key.",
+            "Each version of a secret has its own key, which is erased when the version is destroyed. Rotating the \
+             secret creates a new version with a new key.",
         )),
         _ => raft::manager_details(model, row),
     }
@@ -271,7 +271,7 @@ fn unlock_key_details(model: &Model) -> Details {
         facts.extend([
             (
                 "generation",
-                plain(format!("{}; each rotation of this key adds one", keys::unlock_epoch(&model.cluster))),
+                plain(format!("{}; increases with each rotation of this key", keys::unlock_epoch(&model.cluster))),
             ),
             ("created", when(model, cluster_keys.unlock_key_since_ms)),
             ("confirmed", when(model, cluster_keys.unlock_key_kept_at_ms)),

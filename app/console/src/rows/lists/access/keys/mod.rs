@@ -26,12 +26,12 @@ use crate::rows::binding::{Action, Binding, NO_KEY};
 
 const ROTATE_KEY: Binding = Binding::change("unlock-key", &[char_key('r')], OperationId::RotateUnlockKey)
     .bar("rotate")
-    .help("the selected disk key or secret; else the unlock key");
+    .help("the selected disk key or secret, or else the unlock key");
 const SHOW_UNLOCK_KEY: Binding =
     Binding::new("show-unlock-key", NO_KEY, Action::ShowUnlockKey).menu("show the unlock key").help("for 30 seconds");
 const AUTOLOCK: Binding = Binding::change("autolock", NO_KEY, OperationId::ToggleAutolock)
     .menu("autolock")
-    .help("require the unlock key at every start, or not");
+    .help("set whether managers need the unlock key to start");
 const LOCK: Binding =
     Binding::change("lock", NO_KEY, OperationId::Lock).menu("lock").help("lock the managers on the connected machine");
 const ROTATE_DISK_KEYS: Binding = Binding::change("disk-keys", NO_KEY, OperationId::RotateDiskKeys)

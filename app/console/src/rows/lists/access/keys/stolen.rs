@@ -93,7 +93,7 @@ fn answer(opens: Opens, all: usize, has_noun: bool) -> Text {
     let words = match opens {
         Opens::Nothing | Opens::Exactly(0) | Opens::UpTo(0) => "nothing".to_owned(),
         Opens::Unknown => "unknown".to_owned(),
-        Opens::Backup(None | Some(0)) if has_noun => "all secrets in it".to_owned(),
+        Opens::Backup(None | Some(0)) if has_noun => "all its secrets".to_owned(),
         Opens::Backup(None | Some(0)) => "all in it".to_owned(),
         Opens::Exactly(count) | Opens::Backup(Some(count)) if has_noun => secrets(count),
         Opens::Exactly(count) | Opens::Backup(Some(count)) => format!("{} of {}", secrets(count), secrets(all)),
@@ -124,7 +124,7 @@ fn table<'a>(model: &'a Model) -> Table<'a> {
     let has_noun = model.size.width >= WIDE;
     let row = |it: &'a Theft| Row::new(key_of(&it.item), &it.name).problem(tone(it.opens) != Tone::Good);
     let columns = if has_noun {
-        vec![Column::new("STOLEN"), Column::new("OPENS"), Column::untitled().optional(1)]
+        vec![Column::new("STOLEN"), Column::new("EXPOSES"), Column::untitled().optional(1)]
     } else {
         vec![Column::new("STOLEN"), Column::new("SECRETS")]
     };
@@ -159,7 +159,7 @@ fn open(model: &Model, row: &Selection<'_>) -> Option<Destination> {
 fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
     let theft = of_key(model, row.key)?;
     let facts = vec![
-        ("opens", answer(theft.opens, model.gathered.keys.secrets, true)),
+        ("exposes", answer(theft.opens, model.gathered.keys.secrets, true)),
         ("why", plain(&theft.reason)),
         (if theft.fix.is_preventive { "to prevent it" } else { "afterwards" }, plain(theft.fix.steps)),
         ("first step", plain(theft.fix.command.as_deref().unwrap_or_default())),

@@ -113,7 +113,7 @@ fn disk(protection: &Protection) -> Theft {
         ),
         Protection::Lacking(names) => (
             Opens::Everything,
-            format!("Autolock is not in effect on {} yet. The disk there still holds its key.", copies::list(names)),
+            format!("Autolock is not in effect on {} yet, so the key is still on the disk.", copies::list(names)),
             Fix::beforehand("Check that every manager is running.", "wardroom raft status"),
         ),
         Protection::Unknown => (
@@ -123,10 +123,10 @@ fn disk(protection: &Protection) -> Theft {
         ),
         Protection::Full => (
             Opens::Nothing,
-            "Autolock is on, so a thief also needs the unlock key. A copy of the disk from before autolock still opens."
+            "Autolock is on, so a thief also needs the unlock key. Disk copies made before autolock are still readable."
                 .to_owned(),
             Fix::afterwards(
-                "Rotate the unlock key and destroy the old one. Remove that manager.",
+                "Rotate the unlock key and destroy the old one. Remove the affected manager.",
                 ROTATE_UNLOCK_KEY,
             ),
         ),
@@ -135,9 +135,10 @@ fn disk(protection: &Protection) -> Theft {
 }
 
 fn unlock_key(view: &ClusterView) -> Theft {
-    let reason = "The key, or enough shares of it, is useless without a manager's disk or a copy of one.".to_owned();
+    let reason =
+        "The unlock key and its shares are useless without a manager's disk or a copy of that disk.".to_owned();
     let fix = if keys::autolock(view) {
-        Fix::afterwards("Rotate the unlock key. Older copies of disks still open with the old one.", ROTATE_UNLOCK_KEY)
+        Fix::afterwards("Rotate the unlock key. The old key can still decrypt older disk copies.", ROTATE_UNLOCK_KEY)
     } else {
         Fix::autolock()
     };
@@ -145,10 +146,10 @@ fn unlock_key(view: &ClusterView) -> Theft {
 }
 
 fn disk_and_key(view: &ClusterView) -> Theft {
-    let reason = "The unlock key opens the disk, which has every stored version of every secret.".to_owned();
+    let reason = "The unlock key decrypts the disk, which holds every stored version of every secret.".to_owned();
     let fix = if keys::autolock(view) {
         Fix::afterwards(
-            "Rotate the unlock key, remove that manager, then rotate the root and every secret.",
+            "Rotate the unlock key, remove the manager, then rotate the root CA and every secret.",
             ROTATE_UNLOCK_KEY,
         )
     } else {
@@ -162,24 +163,26 @@ fn backup() -> Theft {
         item: Item::Backup,
         name: "a backup".to_owned(),
         opens: Opens::Nothing,
-        reason: "A backup is encrypted before it leaves the manager. Only its passphrase or age key opens it."
+        reason: "A backup is encrypted before it leaves the manager. Only its passphrase or age key can decrypt it."
             .to_owned(),
-        fix: Fix::afterwards("Use another passphrase or age key for new backups.", "wardroom backup create"),
+        fix: Fix::afterwards("Use a different passphrase or age key for new backups.", "wardroom backup create"),
     }
 }
 
 fn backup_and_key(view: &ClusterView, secrets_in_backup: Option<usize>) -> Theft {
     let counted = match newest_backup(view) {
-        Some(backup) => format!("The count is of current values in that of {}.", time::day_and_minute(backup.at_ms)),
-        None => "No backup is on record.".to_owned(),
+        Some(backup) => {
+            format!("The number counts the current values in the backup from {}.", time::day_and_minute(backup.at_ms))
+        }
+        None => "No backup has been recorded.".to_owned(),
     };
     Theft {
         item: Item::BackupAndKey,
         name: "a backup and its key".to_owned(),
         opens: Opens::Backup(secrets_in_backup),
-        reason: format!("A backup has every secret and key of its time, and needs no unlock key. {counted}"),
+        reason: format!("A backup contains all secrets and keys, and does not need the unlock key. {counted}"),
         fix: Fix::afterwards(
-            "Rotate the root, which also replaces the join tokens, then every secret.",
+            "Rotate the root CA, which also replaces the join tokens. Then rotate every secret.",
             "wardroom swarm ca --rotate",
         ),
     }
@@ -189,17 +192,17 @@ fn join_token(view: &ClusterView, role: Role, now_ms: i64) -> Theft {
     let is_spent = members::join_token(view, role).is_some_and(|facts| tokens::is_spent(facts, now_ms));
     let (opens, reason) = match role {
         _ if is_spent => (Opens::Nothing, "The token has expired or is used up, so no machine can join with it."),
-        Role::Manager => (Opens::Everything, "Its holder can join as a manager, and a manager gets everything."),
+        Role::Manager => (Opens::Everything, "Anyone with this token can join as a manager and get every secret."),
         _ => (
             Opens::UpTo(granted_secrets(view)),
-            "Its holder can join as a worker, and then gets the secrets of the tasks that are placed there.",
+            "Anyone with this token can join as a worker and get the secrets of the tasks placed on that worker.",
         ),
     };
     let fix = if is_spent {
-        Fix::advice("Remove the nodes that you do not know.")
+        Fix::advice("Remove any nodes that you do not recognize.")
     } else {
         Fix::afterwards(
-            "Rotate the token, and remove the nodes that you do not know.",
+            "Rotate the token, and remove any nodes that you do not recognize.",
             format!("wardroom swarm join-token --rotate {}", role.word()),
         )
     };
@@ -233,9 +236,9 @@ fn workers(view: &ClusterView) -> Vec<Theft> {
 fn worker(node: &Node, secret_names: &[&str]) -> Theft {
     let names: Vec<String> = secret_names.iter().map(|name| (*name).to_owned()).collect();
     let reason = if names.is_empty() {
-        "It has no secret now, but gets those of any task that is placed there.".to_owned()
+        "This node has no secrets now, but it gets the secrets of any task placed on it.".to_owned()
     } else {
-        format!("Root on it can read the secrets of its own tasks: {}.", copies::list(&names))
+        format!("Root on this node can read the secrets of the node's tasks: {}.", copies::list(&names))
     };
     let command = format!("wardroom node rm --force {}", quoted(node_reference(node)));
     Theft {
@@ -259,7 +262,7 @@ fn operators(model: &Model) -> Vec<Theft> {
 fn operator<'a>(model: &Model, operator: &'a Operator, of_teams: &mut BTreeMap<&'a str, usize>) -> Theft {
     let has_expired = (1..=model.now_ms).contains(&members::operator_life(operator).1);
     let (opens, reason) = match (operator.role(), access::team_of(&model.cluster, operator)) {
-        _ if has_expired => (Opens::Nothing, "It has expired, so the managers refuse it.".to_owned()),
+        _ if has_expired => (Opens::Nothing, "This credential has expired, so the managers refuse it.".to_owned()),
         (OperatorRole::Runner, _) => runner(model, operator),
         (OperatorRole::Admin, _) => {
             (Opens::Everything, "An admin can read every value, through a service or a backup.".to_owned())
@@ -272,17 +275,20 @@ fn operator<'a>(model: &Model, operator: &'a Operator, of_teams: &mut BTreeMap<&
                 let shared = access::services(&model.cluster, team).into_iter().flat_map(access::granted);
                 readable(model, operator, &team.patterns, shared.collect())
             });
-            let reason = format!("A member can read what team {} owns, and what its services are granted.", team.name);
+            let reason = format!(
+                "A member can read the secrets that team {} owns and the secrets granted to its services.",
+                team.name
+            );
             (Opens::Exactly(count), reason)
         }
         (OperatorRole::Viewer | OperatorRole::Unspecified, _) => {
-            (Opens::Nothing, "A viewer sees names, states and audit records, but no value of a secret.".to_owned())
+            (Opens::Nothing, "A viewer can see names, states and audit records, but not secret values.".to_owned())
         }
     };
     let (what, steps) = if operator.role() == OperatorRole::Runner {
-        ("token", "Renew the token, which revokes the old one. Rotate what it could read.")
+        ("token", "Renew the token, which revokes the old one. Rotate the secrets it could read.")
     } else {
-        ("certificate", "Renew the certificate, which revokes the old one. Rotate what it could read.")
+        ("certificate", "Renew the certificate, which revokes the old one. Rotate the secrets it could read.")
     };
     Theft {
         item: Item::Operator(operator.id.clone()),
@@ -298,10 +304,13 @@ fn runner(model: &Model, runner: &Operator) -> (Opens, String) {
         return (Opens::Nothing, "The cluster refuses all runners.".to_owned());
     }
     if runner.identity.is_some() {
-        let reason = format!("The token alone is refused. Only {} can use it.", members::comes_in_with(runner));
+        let reason = format!("The token is not enough by itself. Only {} can use it.", members::comes_in_with(runner));
         return (Opens::Nothing, reason);
     }
-    let reason = format!("Its holder gets the secrets that match {}, and nothing else.", copies::list(&runner.secrets));
+    let reason = format!(
+        "Anyone with this token can get the secrets that match {}, but nothing else.",
+        copies::list(&runner.secrets)
+    );
     (Opens::Exactly(readable(model, runner, &runner.secrets, BTreeSet::new())), reason)
 }
 

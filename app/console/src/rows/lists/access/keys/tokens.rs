@@ -24,7 +24,7 @@ pub static TOKENS: Description = Description {
         Binding::new("open", ENTER, Action::ShowToken).bar("show the token").help("for 30 seconds"),
         Binding::change("new", &[char_key('r'), char_key('n')], OperationId::RotateJoinToken)
             .bar("rotate")
-            .help("a new token; the old one is refused at once"),
+            .help("create a new token; the old one stops working"),
     ],
     ..Description::new(table)
 };
@@ -46,7 +46,7 @@ pub fn needs_rotation(model: &Model, facts: &JoinTokenFacts) -> bool {
 pub fn remark(model: &Model, facts: &JoinTokenFacts) -> Text {
     match facts.uses {
         _ if keys::is_docker_swarm(&model.cluster) => Text::default(),
-        _ if needs_rotation(model, facts) => warning(format!("{} needs a rotation", sign::WARNING)),
+        _ if needs_rotation(model, facts) => warning(format!("{} needs rotation", sign::WARNING)),
         0 => dim("never used"),
         _ => dim(format!("used {}", uses(facts))),
     }
@@ -82,8 +82,8 @@ fn table(model: &Model) -> Table<'_> {
 fn details(_: &Model, row: &Selection<'_>) -> Option<Details> {
     let role = row.token_role?;
     let text = match role {
-        Role::Manager => "Its holder can add managers, and a manager gets every secret.",
-        _ => "Its holder can add machines that run tasks and get their secrets.",
+        Role::Manager => "Anyone with this token can add a manager, which gets every secret.",
+        _ => "Anyone with this token can add workers, which get their tasks' secrets.",
     };
     Some(Details::new(format!("Join token for {}s", role.word()), vec![("", plain(text))]))
 }

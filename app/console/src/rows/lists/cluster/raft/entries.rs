@@ -51,7 +51,7 @@ pub fn without_record(model: &Model, logs: &Logs<'_>, index: u64) -> Text {
     if index > logs.committed {
         warning("not committed, so it has changed nothing")
     } else if logs.starts_term(index) {
-        dim("a new leader began its term with this entry")
+        dim("a new leader started its term with this entry")
     } else if is_too_old {
         dim("older than the audit records that the console has loaded")
     } else {
@@ -89,7 +89,7 @@ fn table(model: &Model) -> Table<'_> {
         Column::new("STORED ON").optional(1),
         Column::new("WHAT"),
     ];
-    Table::new(columns, rows, cells).or_empty("no entry is known")
+    Table::new(columns, rows, cells).or_empty("no known entries")
 }
 
 /// One sign for each manager.

@@ -28,7 +28,7 @@ pub static MANAGERS: Description = Description {
     actions: &[
         Binding::change("step-down", NO_KEY, OperationId::StepDown)
             .menu("step down")
-            .help("let the selected manager lead, or the best one"),
+            .help("hand leadership to the selected or best manager"),
         OLDER_ENTRY,
         NEWER_ENTRY,
         actions::BREAK_NODE,
@@ -70,8 +70,8 @@ pub fn state_text(manager: &Manager<'_>) -> Text {
         None => dim("no status yet"),
         Some(_) if manager.lacks_quorum() => warning("no quorum"),
         Some(status) if manager.leads() && status.term == 0 => dim("leads"),
-        Some(status) if manager.leads() => dim(format!("leads, term {}", status.term)),
-        Some(_) if manager.learns => accent("copies the log"),
+        Some(status) if manager.leads() => dim(format!("leader, term {}", status.term)),
+        Some(_) if manager.learns => accent("copying the log"),
         Some(_) if manager.lag >= LAG_NOTED => warning(format!("{} behind", manager.lag)),
         Some(_) if manager.lag > 0 => dim(format!("{} behind", manager.lag)),
         Some(status) if status.term == 0 => dim("reachable"),
@@ -188,7 +188,7 @@ pub fn fault_tolerance(view: &ClusterView) -> Text {
     let quorum = Quorum::of(view);
     let Quorum { answering, members, .. } = quorum;
     if !quorum.holds() {
-        return bad(format!("{} {answering} of {members} managers answer: nothing can be changed", sign::BAD));
+        return bad(format!("{} {answering} of {members} managers reachable: nothing can be changed", sign::BAD));
     }
     match quorum.tolerates() {
         0 if members == 1 => dim("the only manager: if it fails, changes stop"),

@@ -46,20 +46,21 @@ const ACTIONS: &[Binding] = &[
     Binding::new("toggle", &[char_key(' ')], Action::Toggle)
         .writing()
         .bar("add or remove")
-        .help("mark this grant to be added or removed; again: no mark"),
-    Binding::new("plan", &[char_key('y')], Action::Plan).writing().bar("plan").help("send the marks as one change"),
+        .help("mark this grant for adding or removal, or unmark it"),
+    Binding::new("plan", &[char_key('y')], Action::Plan)
+        .writing()
+        .bar("plan")
+        .help("show the plan for all marked changes"),
     Binding::change("grant", &[char_key('e'), char_key('a')], OperationId::GrantSecret)
         .bar("file and mode")
-        .help("a grant with file, mode, owner and rotation"),
-    Binding::new("why", &[char_key('w')], Action::Why).bar("why").help("each step from the grant to the program"),
+        .help("set a grant's file, mode, owner and rotation"),
+    Binding::new("why", &[char_key('w')], Action::Why).bar("why").help("trace each step from the grant to the program"),
     Binding::new("mark-all", &[char_key('*')], Action::ToggleColumn)
         .writing()
         .bar("whole row")
-        .help("mark this secret for every service that is listed"),
-    Binding::new("filter", &[char_key('/')], Action::Filter)
-        .bar("filter")
-        .help("by the name of a service or of a secret"),
-    Binding::new("undo", NO_KEY, Action::Undo).menu("remove the mark").help("of this pair"),
+        .help("mark this secret for every listed service"),
+    Binding::new("filter", &[char_key('/')], Action::Filter).bar("filter").help("by service name or secret name"),
+    Binding::new("undo", NO_KEY, Action::Undo).menu("remove the mark").help("from the selected cell"),
     Binding::new("right", &[key(Code::Right)], Action::Right).help("next service"),
     Binding::new("left", &[key(Code::Left)], Action::Left).help("previous service"),
 ];
