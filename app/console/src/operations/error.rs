@@ -102,8 +102,10 @@ pub enum OperationError {
     Outdated(String),
     #[error("type a command")]
     NoCommand,
-    #[error("the marked objects need different changes, {}: mark only objects that need the \
-        same change", verbs.join(" and "))]
+    #[error(
+        "the marked objects need different changes, {}: mark only objects that need the same change",
+        verbs.join(" and ")
+    )]
     MixedChanges { verbs: Vec<String> },
 }
 

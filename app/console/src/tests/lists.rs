@@ -64,7 +64,7 @@ fn a_chosen_command_asks_for_its_object() {
 fn q_says_how_to_quit() {
     let mut play = on(ScreenId::Secrets);
     play.keys("q");
-    play.shows(":q quits");
+    play.shows("to quit, type :q");
     assert!(play.effects.is_empty());
 }
 
@@ -121,7 +121,7 @@ fn numbers_in_names_are_sorted_by_value() {
 
 #[test]
 fn a_filter_searches_all_secrets_after_the_list_had_only_problems() {
-    on(ScreenId::Secrets).keys("!/s<enter>!/e").shows(" of 6 have 'e'");
+    on(ScreenId::Secrets).keys("!/s<enter>!/e").shows(" of 6 match 'e'");
 }
 
 #[test]
@@ -293,7 +293,7 @@ fn many_equal_problems_are_one_line_that_opens_their_list() {
     let mut play = play("");
     play.show(view);
     play.keys("<tab>G<enter>");
-    play.shows("6 of 11 have 'state=unused'");
+    play.shows("6 of 11 match 'state=unused'");
     play.back();
     assert_eq!(*play.model.screen(), ScreenId::Cluster);
 }

@@ -55,7 +55,7 @@ fn a_locked_manager_shows_which_key_it_needs() {
 
 
     |This manager is locked -------------------------------------------------------
-     It cannot serve until you enter its unlock key, or enough shares.
+     It cannot serve requests until you enter its unlock key or enough shares.
 
                 mgr-1 needs unlock key 7  check 9f2c11aa
 
@@ -74,7 +74,7 @@ fn a_locked_manager_shows_which_key_it_needs() {
 
 
      ! the connected manager is locked
-     enter unlock  esc empty the field
+     enter unlock  esc clear the field
     ");
     insta::assert_snapshot!(locked((40, 10)).screen(), @r"
      wardroom  unix:///run/w.sock  x locked
@@ -86,7 +86,7 @@ fn a_locked_manager_shows_which_key_it_needs() {
 
 
      ! the connected manager is locked
-     enter unlock  esc empty the field
+     enter unlock  esc clear the field
     ");
 }
 

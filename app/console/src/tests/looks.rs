@@ -232,9 +232,9 @@ fn every_line_of_output_has_its_time_and_task() {
     looks("logs_search", &cluster(), show("/timeout<enter>"));
     let mut play = sized((80, 24), "");
     show("/timeout<enter>")(&mut play);
-    play.shows("hit 2 of 2");
+    play.shows("match 2 of 2");
     play.keys("n");
-    play.shows("hit 1 of 2");
+    play.shows("match 1 of 2");
     play.keys("<right><right>");
     play.shows("12:03:16");
     play.hides("ERROR");

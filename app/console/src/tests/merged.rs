@@ -145,7 +145,7 @@ fn an_import_is_one_row_until_it_is_opened() {
 fn other_audit_records_are_a_filter_that_keeps_the_search() {
     let mut play = play("47/who=jo<enter><tab>");
     play.shows("* everything");
-    play.shows("have 'who=jo'");
+    play.shows("match 'who=jo'");
     play.keys("<tab>").shows("* refused");
     play.back().back();
     assert_eq!(*play.model.screen(), ScreenId::Secrets);

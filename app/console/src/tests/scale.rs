@@ -128,19 +128,19 @@ fn all_secrets_are_counted_once_for_a_new_view() {
 #[test]
 fn a_filter_is_applied_to_all_rows_before_another_key_uses_them() {
     let mut play = shown(large(3_000, 0), "4/secret");
-    play.shows("200+ of 3,006 have 'secret'");
+    play.shows("200+ of 3,006 match 'secret'");
     play.keys("<enter>");
-    play.shows("3,000 of 3,006 have 'secret'");
+    play.shows("3,000 of 3,006 match 'secret'");
     let mut play = shown(large(3_000, 0), "4/");
     play.burst("secret<enter>");
-    play.shows("3,000 of 3,006 have 'secret'");
+    play.shows("3,000 of 3,006 match 'secret'");
     let mut play = shown(large(3_000, 0), "4/");
     play.burst("secret_0001");
     assert_eq!(play.model.rebuild, Rebuild::Filter(ListId::Secrets), "the rows wait for the frame");
     play.buffer();
     assert_eq!(play.model.list(ListId::Secrets).unwrap().keys.len(), 10);
     play.keys("<ctrl-w>version=v2");
-    play.shows("1 of 3,006 have 'version=v2'");
+    play.shows("1 of 3,006 match 'version=v2'");
 }
 
 #[test]
@@ -148,12 +148,12 @@ fn the_first_letters_of_a_filter_are_searched_only_in_as_many_records_as_are_sho
     let mut play = shown(large(0, 1_000), "7<tab>/");
     for letter in ["d", "e"] {
         play.keys(letter);
-        play.shows("200+ of 1,005 have");
+        play.shows("200+ of 1,005 match");
     }
     play.keys("<enter>");
-    play.shows(" of 1,005 have 'de'");
+    play.shows(" of 1,005 match 'de'");
     play.keys("/secret_99");
-    play.shows("11 of 1,005 have");
+    play.shows("11 of 1,005 match");
 }
 
 #[test]
@@ -258,7 +258,7 @@ fn secrets_that_a_summary_leaves_out_are_read_page_by_page() {
         play.respond(Ok(Response::Listed(ListResponse { index: 7, objects, next: next.into(), left_out: None })));
     };
     page(&mut play, 0..15, "secret_14");
-    play.shows("16 of 40 read");
+    play.shows("16 of 40 loaded");
     assert_eq!(play.model.selected(ListId::Secrets), Some("s00"));
     play.command("secret inspect secret_33").shows("secret_33 has not been loaded yet");
     play.open(ScreenId::Cluster).shows("40 secrets are not used by any service");

@@ -56,7 +56,7 @@ fn the_text_is_the_same_without_colours() {
 fn a_version_that_no_service_uses_is_not_in_use() {
     let mut console = on(ScreenId::Secrets);
     console.last_row().enter();
-    console.shows("no service may read it");
+    console.shows("no service may read this secret");
     console.shows("unused");
     console.hides("in use");
 }

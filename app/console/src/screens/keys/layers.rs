@@ -274,7 +274,7 @@ fn closed_disk(disk: &Layer, width: u16) -> Vec<Text> {
     let mut lines = match &disk.alert {
         Some(Alert::Replacing(step)) => {
             let progress = bar(step - 1, keys::STEPS.len() as u64, width.into(), Tone::Accent);
-            vec![toned("changing its key", Tone::Accent), progress]
+            vec![toned("changing key", Tone::Accent), progress]
         }
         Some(alert) => wrapped(&alert.text(), width, alert.tone()),
         None => vec![dim("its own disk key"), dim(&disk.note)],

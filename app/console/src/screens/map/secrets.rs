@@ -128,7 +128,7 @@ fn version_line(model: &Model, spread: &Spread<'_>, version: &Version, width: us
 
 fn legend(model: &Model) -> [Text; LEGEND_HEIGHT as usize] {
     // Docker sends no receipts.
-    let done = if keys::is_docker_swarm(&model.cluster) { "reported by Docker" } else { "delivered and verified" };
+    let done = if keys::is_docker_swarm(&model.cluster) { "reported by Docker" } else { "verified" };
     [
         (FileState::Verified, done),
         (FileState::Arriving, "being delivered"),

@@ -26,7 +26,7 @@ use crate::rows::binding::{Action, Binding, NO_KEY};
 
 const ROTATE_KEY: Binding = Binding::change("unlock-key", &[char_key('r')], OperationId::RotateUnlockKey)
     .bar("rotate")
-    .help("the selected disk key or secret, or else the unlock key");
+    .help("the selected disk key or secret, or the unlock key");
 const SHOW_UNLOCK_KEY: Binding =
     Binding::new("show-unlock-key", NO_KEY, Action::ShowUnlockKey).menu("show the unlock key").help("for 30 seconds");
 const AUTOLOCK: Binding = Binding::change("autolock", NO_KEY, OperationId::ToggleAutolock)
