@@ -68,7 +68,7 @@ pub(crate) fn other_tasks_are_replaced(m1: &Machine, w1: &Machine) {
     m1.ok(&format!("echo damaged > {RECORD_OF_APP}"));
     crash(m1);
     assert_ne!(unit(), before, "the daemon has stopped the unit before it was ready");
-    m1.wait_until("wardroom service ps --no-trunc app | grep 'record of the task is damaged'");
+    m1.wait_until("wardroom service ps --no-trunc app | grep 'task record is damaged'");
 
     m1.wait_until(&format!("test -e {RECORD_OF_APP}"));
     m1.ok("wardroom secret update --lease 1h app_key");
