@@ -57,18 +57,14 @@ impl Table {
         self.rows.push(cells.into_iter().map(|cell| sanitize(cell.as_ref()).into_owned()).collect());
     }
 
-    /// Each row as an object whose fields are named after the headings, plus the field names that Docker uses.
+    /// Each row as an object whose fields are named after the headings, with their aliases.
     pub(super) fn documents(&self) -> impl Iterator<Item = Value> {
         let (headings, rows) = self.rows.split_first().map_or((&[][..], &[][..]), |(first, rows)| (first, rows));
         let fields: Vec<String> = headings.iter().map(|heading| field(heading)).collect();
         rows.iter().map(move |row| {
             let cells = fields.iter().zip(row).flat_map(|(field, cell)| {
-                let docker = match field.as_str() {
-                    "Created" | "Updated" => Some(format!("{field}At")),
-                    "Version" => Some("EngineVersion".to_owned()),
-                    _ => None,
-                };
-                docker.into_iter().chain([field.clone()]).map(|field| (field, Value::from(cell.as_str())))
+                let names = alias(field).into_iter().chain([field.as_str()]);
+                names.map(|name| (name.to_owned(), Value::from(cell.as_str())))
             });
             Value::Object(cells.collect())
         })
@@ -131,6 +127,20 @@ fn field(heading: &str) -> String {
     heading.split([' ', '-']).filter(|part| !part.is_empty()).map(word).collect()
 }
 
+/// Another name that templates may use for a field: Docker's, or the one of earlier releases.
+fn alias(field: &str) -> Option<&'static str> {
+    match field {
+        "Created" => Some("CreatedAt"),
+        "Updated" => Some("UpdatedAt"),
+        "Version" => Some("EngineVersion"),
+        "Expires" => Some("Ends"),
+        "Verified" => Some("Proven"),
+        "Secrets" => Some("FollowedBy"),
+        "Address" => Some("At"),
+        _ => None,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
@@ -154,5 +164,13 @@ mod tests {
     fn each_heading_has_a_field_name() {
         let fields = ["ID", "NAME", "DESIRED STATE", "TLS STATUS"].map(field);
         assert_eq!(fields, ["ID", "Name", "DesiredState", "TLSStatus"]);
+    }
+
+    #[test]
+    fn templates_of_earlier_releases_find_the_renamed_columns() {
+        let mut table = Table::new(&["EXPIRES", "VERIFIED", "SECRETS", "ADDRESS"]);
+        table.row(["a", "b", "c", "d"]);
+        let shown = render("{{.Ends}}{{.Proven}}{{.FollowedBy}}{{.At}} {{.Expires}}", table.documents());
+        assert_eq!(shown.ok(), Some(vec!["abcd a".to_owned()]));
     }
 }

@@ -118,7 +118,7 @@ pub async fn list(list: &RotationLs, session: &mut Session) -> Result<(), Report
 
 /// A Docker Swarm proves no versions. It lists the tasks that run with them.
 fn table(rotations: &[v1::Rotation], now_ms: i64, is_swarm: bool) -> Table {
-    let tasks = if is_swarm { "RUNNING" } else { "PROVEN" };
+    let tasks = if is_swarm { "RUNNING" } else { "VERIFIED" };
     let mut table = Table::new(&["ID", "SECRET", "VERSIONS", "PHASE", tasks, "STARTED", "CAUSE", "BY", "MESSAGE"]);
     for rotation in rotations {
         let from = match rotation.from {

@@ -191,7 +191,8 @@ fn list_json(secret: &v1::Secret) -> Value {
 
 fn list_table(secrets: &[v1::Secret], is_swarm: bool, now_ms: i64) -> Table {
     let no_end = if is_swarm { "unknown" } else { "" };
-    let mut table = Table::new(&["ID", "NAME", "VERSION", "STATE", "DRIVER", "CREATED", "UPDATED", "ROTATES", "ENDS"]);
+    let mut table =
+        Table::new(&["ID", "NAME", "VERSION", "STATE", "DRIVER", "CREATED", "UPDATED", "ROTATES", "EXPIRES"]);
     for secret in secrets {
         let version = if secret.current == 0 { "-".to_owned() } else { format!("v{}", secret.current) };
         table.row([

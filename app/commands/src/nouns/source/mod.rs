@@ -347,7 +347,7 @@ pub async fn list(list: &List, session: &mut Session) -> Result<(), Report> {
         })
     };
     let table = || {
-        let mut table = Table::new(&["NAME", "KIND", "AT", "FOLLOWED BY"]);
+        let mut table = Table::new(&["NAME", "KIND", "ADDRESS", "SECRETS"]);
         for source in &sources {
             table.row([
                 sources::name(source),
