@@ -220,9 +220,8 @@ pub async fn update(update: &SecretUpdate, session: &mut Session) -> Result<(), 
     for (what, span) in
         [("maximum age", update.max_age), ("old versions are kept for", update.keep_for), ("lease", update.lease)]
     {
-        if let Some(span_ms) = span.and_then(|span| i64::try_from(span.as_millis()).ok()).filter(|span_ms| *span_ms > 0)
-        {
-            session.output.info(&format!("{what}: {}", wardroom_view::time::long(span_ms)));
+        if let Some(span) = span.filter(|span| !span.is_zero()) {
+            session.output.info(&format!("{what}: {}", days(u64::try_from(span.as_millis()).unwrap_or(u64::MAX))));
         }
     }
     if update.lease.is_some() {
