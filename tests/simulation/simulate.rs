@@ -1,5 +1,5 @@
 //! Simulates a cluster under random faults, and checks its invariants. One seed is three or five managers, two workers
-//! and a node that changes its role, all in one thread with simulated time. `assets/manual/simulation.md` describes the
+//! and a node that changes its role, all in one thread with simulated time. `tests/simulation/README.md` describes the
 //! options.
 //!
 //! Each seed runs in a process of its own, because mad-turmoil replaces the clock and the randomness of the whole
@@ -60,7 +60,7 @@ usage: cargo sim [--seeds COUNT] [--from SEED] [--scenario SCENARIO] [--jobs COU
        cargo sim --seed SEED [--scenario SCENARIO] [--drill DRILL] [--plant BUG]
        cargo sim --seeds once-failed [--jobs COUNT]
        cargo sim --plant all [--jobs COUNT]
-`wardroom help simulation` lists the scenarios, drills and bugs.";
+tests/simulation/README.md lists the scenarios, drills and bugs.";
 
 /// What the command line asks for.
 enum Task {

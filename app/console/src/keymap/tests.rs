@@ -106,7 +106,7 @@ fn the_manual_has_the_letters_of_the_table() {
         }
     }
     let row = |((writes, letter), words): (&(bool, char), &Vec<&str>)| {
-        format!("| `{letter}` | {} | {} |", if *writes { "yes, after its plan" } else { "no" }, words.join(", "))
+        format!("| `{letter}` | {} | {} |", if *writes { "yes" } else { "no" }, words.join(", "))
     };
     let table = words.iter().map(row).collect::<Vec<_>>().join("\n");
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../assets/manual/console.md");

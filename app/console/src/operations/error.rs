@@ -59,7 +59,7 @@ pub enum PageError {
     NothingKept(String),
     #[error(
         "Docker never returns a value, so rotate with a file that contains the earlier value: {}",
-        wardroom_api::not_on_docker_swarm("rollback of secrets")
+        wardroom_api::not_on_docker_swarm("secret rollback")
     )]
     ValueNotReadable,
     #[error("this action works on only one row: press esc to remove the marks")]
