@@ -33,7 +33,7 @@ const NOT_RUN: &[(&str, &str)] = &[
 ];
 
 /// These pages need machines with systemd, or other programs; tests/booted and [`recipes`] follow them.
-const ON_MACHINES: [&str; 4] = ["install", "machines", "recipes", "recovery"];
+const ON_MACHINES: [&str; 6] = ["image", "install", "machines", "recipes", "recovery", "webapp"];
 
 /// The console needs a terminal; tests/console has one.
 const CONSOLE: &str = "wardroom";

@@ -3,6 +3,8 @@
 
 use std::fmt::Write;
 
+use super::Section;
+
 /// The width of a console page on a terminal of 80 columns.
 pub const WIDTH: usize = 76;
 /// The space between two columns of a table.
@@ -11,19 +13,18 @@ const GAP: usize = 2;
 const NO_BREAK: char = '\u{a0}';
 
 /// Marks around text with a style. They have no width, and are removed or replaced by colours before a line is shown.
-/// The character after `LINKS` with the number of a page begins a link to that page.
+/// A link starts with a character of the private plane at `LINKS`, whose last two bytes are its page and heading.
 const CODE: char = '\u{e000}';
 const STRONG: char = '\u{e001}';
 const END: char = '\u{e002}';
-const LINKS: char = '\u{e100}';
+const LINKS: u8 = 0xf;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Style {
     Plain,
     Strong,
     Code,
-    /// A link to the page with this number.
-    Link(usize),
+    Link(Section),
 }
 
 fn style(mark: char) -> Option<Style> {
@@ -31,9 +32,27 @@ fn style(mark: char) -> Option<Style> {
         CODE => Some(Style::Code),
         STRONG => Some(Style::Strong),
         END => Some(Style::Plain),
-        LINKS..='\u{e1ff}' => usize::try_from(u32::from(mark) - u32::from(LINKS)).ok().map(Style::Link),
-        _ => None,
+        _ => match u32::from(mark).to_be_bytes() {
+            [0, LINKS, page, heading] => Some(Style::Link(Section { page, heading })),
+            _ => None,
+        },
     }
+}
+
+fn link_mark(section: Section) -> char {
+    let mark = u32::from_be_bytes([0, LINKS, section.page, section.heading]);
+    char::from_u32(mark).expect("every number in a private plane is a character")
+}
+
+/// The anchor of each heading, as web sites that render Markdown derive it.
+pub fn anchors(markdown: &str) -> Vec<String> {
+    let outside_code = markdown.split("\n```").step_by(2);
+    let headings = outside_code.flat_map(str::lines).filter(|line| line.starts_with('#'));
+    let anchor = |heading: &str| {
+        let text = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
+        text.chars().filter(|character| character.is_alphanumeric() || "-_".contains(*character)).collect()
+    };
+    headings.map(anchor).collect()
 }
 
 /// The number of columns without the marks. The manual is in ASCII.
@@ -41,12 +60,12 @@ fn width(text: &str) -> usize {
     text.chars().filter(|character| style(*character).is_none()).count()
 }
 
-pub fn lines(markdown: &str) -> Vec<String> {
-    Renderer { width: WIDTH, styled: false }.lines(markdown)
+pub fn lines(page: &'static str, markdown: &str) -> Vec<String> {
+    Renderer { page, width: WIDTH, styled: false }.lines(markdown)
 }
 
-pub fn styled_lines(markdown: &str, width: usize) -> Vec<Vec<(String, Style)>> {
-    let lines = Renderer { width, styled: true }.lines(markdown).into_iter();
+pub fn styled_lines(page: &'static str, markdown: &str, width: usize) -> Vec<Vec<(String, Style)>> {
+    let lines = Renderer { page, width, styled: true }.lines(markdown).into_iter();
     lines
         .map(|line| {
             let mut parts = vec![(String::new(), Style::Plain)];
@@ -64,6 +83,8 @@ pub fn styled_lines(markdown: &str, width: usize) -> Vec<Vec<(String, Style)>> {
 }
 
 struct Renderer {
+    /// The name of the page, for links to its own sections.
+    page: &'static str,
     width: usize,
     styled: bool,
 }
@@ -128,22 +149,38 @@ impl Renderer {
         plain
     }
 
-    /// Replaces `[text](target)` by `text`.
+    /// Replaces `[text](destination)` by `text`.
     fn links(&self, text: &str) -> String {
         let mut plain = String::new();
         let mut rest = text;
         while let Some((before, link)) = rest.split_once('[') {
-            let Some((name, (target, after))) =
-                link.split_once("](").and_then(|(name, target)| Some((name, target.split_once(')')?)))
+            let Some((name, (destination, after))) =
+                link.split_once("](").and_then(|(name, destination)| Some((name, destination.split_once(')')?)))
             else {
                 break;
             };
-            let page = super::PAGES.iter().position(|page| target.strip_suffix(".md") == Some(page.name));
-            let mark = page.and_then(|page| char::from_u32(u32::from(LINKS) + u32::try_from(page).ok()?));
-            plain = plain + before + &mark.map_or_else(|| name.to_owned(), |mark| self.marked(mark, name));
+            plain = plain + before + &self.link(name, destination);
             rest = after;
         }
         plain + rest
+    }
+
+    fn link(&self, text: &str, destination: &str) -> String {
+        let section = match destination.split_once('#') {
+            Some(("", anchor)) => Section::find(self.page, Some(anchor)),
+            Some((file, anchor)) => Section::find(file, Some(anchor)),
+            None => Section::find(destination, None),
+        };
+        let Some(section) = section else { return text.to_owned() };
+        let page = section.page().name;
+        if self.styled {
+            self.marked(link_mark(section), text)
+        } else if page == self.page || text.to_lowercase().contains(page) {
+            text.to_owned()
+        } else {
+            // Plain text cannot be clicked, so the reader needs the name to type after `wardroom help`.
+            format!("{text} (see{NO_BREAK}{page})")
+        }
     }
 
     /// Makes each column as wide as its widest cell. If the table is too wide, wraps the widest column.
@@ -275,13 +312,25 @@ Secrets
   code               meaning
   0                  done
   wardroom run, run  `a` or b";
-        assert_eq!(lines(source).join("\n"), expected);
+        assert_eq!(lines("secrets", source).join("\n"), expected);
+    }
+
+    #[test]
+    fn a_plain_link_names_its_page_unless_its_text_does() {
+        let shown = lines("secrets", "[Keys](keys.md), [autolock](keys.md), [above](#secrets), [code](../x.md)");
+        assert_eq!(shown, ["  Keys, autolock (see keys), above, code"]);
+    }
+
+    #[test]
+    fn comments_in_code_are_not_headings() {
+        let source = "# A page\n\n```sh\n# a comment\n```\n\n## Import `.env` files, by hand\n";
+        assert_eq!(anchors(source), ["a-page", "import-env-files-by-hand"]);
     }
 
     #[test]
     fn styles_go_on_in_the_next_line() {
-        let shown = styled_lines("See [the page about keys](keys.md), `a b` and **this**.", 20);
-        let keys = super::super::PAGES.iter().position(|page| page.name == "keys").unwrap_or_default();
+        let shown = styled_lines("secrets", "See [the page about keys](keys.md), `a b` and **this**.", 20);
+        let keys = Section::find("keys.md", None).expect("the manual has this page");
         let line = |parts: &[(&str, Style)]| -> Vec<(String, Style)> {
             parts.iter().map(|(text, style)| ((*text).to_owned(), *style)).collect()
         };
@@ -302,7 +351,7 @@ Secrets
     #[test]
     fn the_widest_column_of_a_table_wraps() {
         let long = "word ".repeat(30);
-        let shown = lines(&format!("| a | {long} | z |"));
+        let shown = lines("secrets", &format!("| a | {long} | z |"));
         assert_eq!(shown.len(), 3, "{shown:#?}");
         assert!(shown.iter().all(|line| line.len() <= WIDTH), "{shown:#?}");
         assert!(shown[0].ends_with("  z"), "{shown:#?}");

@@ -2,51 +2,89 @@
 
 mod markdown;
 
+use std::fmt::Write;
+
 pub use markdown::Style;
 
 #[derive(Debug)]
 pub struct Page {
     pub name: &'static str,
+    pub kind: Kind,
     markdown: &'static str,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// The page that a new user reads first.
+    Introduction,
+    /// Follows one job from start to finish.
+    Guide,
+    /// Lists facts to look up.
+    Reference,
+}
+
+impl Kind {
+    /// The heading above the pages of this kind.
+    pub fn heading(self) -> &'static str {
+        match self {
+            Self::Introduction => "Start here",
+            Self::Guide => "Guides",
+            Self::Reference => "Reference",
+        }
+    }
+}
+
 macro_rules! pages {
-    ($($name:literal),+ $(,)?) => {
+    ($($kind:ident: $($name:literal),+;)+) => {
         /// Every page, in the order in which a new user needs them.
-        pub const PAGES: &[Page] = &[$(Page {
+        pub const PAGES: &[Page] = &[$($(Page {
             name: $name,
+            kind: Kind::$kind,
             markdown: include_str!(concat!("../../../../assets/manual/", $name, ".md")),
-        }),+];
+        }),+),+];
     };
 }
 
-pages!(
-    "start",
-    "secrets",
-    "rotations",
-    "sources",
-    "services",
-    "programs",
-    "machines",
-    "stacks",
-    "recipes",
-    "docker",
-    "install",
-    "cluster",
-    "teams",
-    "keys",
-    "backups",
-    "monitoring",
-    "recovery",
-    "upgrade",
-    "console",
-    "lessons",
-    "scripting",
-    "limits",
-    "security",
-    "simulation",
-    "scope",
-);
+pages! {
+    Introduction: "start";
+    Guide: "webapp", "sources", "programs", "ci", "leaks", "machines", "stacks", "docker", "recipes", "install", "image",
+        "cluster", "teams", "keys", "backups", "monitoring", "upgrade", "recovery", "lessons";
+    Reference: "secrets", "rotations", "services", "console", "scripting", "limits", "security", "simulation", "scope";
+}
+
+/// The section that a link leads to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Section {
+    /// The index in [`PAGES`].
+    page: u8,
+    /// The index among the page's headings. The title is 0.
+    heading: u8,
+}
+
+impl Section {
+    /// Resolves the destination of a Markdown link, such as `keys.md` or `keys.md#rotate-keys`.
+    pub fn find(file: &str, anchor: Option<&str>) -> Option<Self> {
+        let page = PAGES.iter().position(|page| page.name == file.trim_end_matches(".md"))?;
+        let heading = match anchor {
+            Some(anchor) => markdown::anchors(PAGES[page].markdown).iter().position(|known| known == anchor)?,
+            None => 0,
+        };
+        Some(Self { page: page.try_into().ok()?, heading: heading.try_into().ok()? })
+    }
+
+    pub fn page(self) -> &'static Page {
+        &PAGES[usize::from(self.page)]
+    }
+
+    /// The line of the section's heading, when the page has this width.
+    pub fn line(self, width: usize) -> usize {
+        // Everything but a heading is indented.
+        let is_heading = |parts: &Vec<(String, Style)>| parts.first().is_some_and(|(text, _)| !text.starts_with(' '));
+        let lines = self.page().styled_lines(width);
+        let mut headings = (0..lines.len()).filter(|number| is_heading(&lines[*number]));
+        headings.nth(usize::from(self.heading)).unwrap_or(0)
+    }
+}
 
 pub fn page(name: &str) -> Option<&'static Page> {
     PAGES.iter().find(|page| page.name == name)
@@ -61,18 +99,29 @@ impl Page {
 
     /// The page as a terminal of 80 columns shows it.
     pub fn lines(&self) -> Vec<String> {
-        markdown::lines(self.markdown)
+        markdown::lines(self.name, self.markdown)
     }
 
     pub fn styled_lines(&self, width: usize) -> Vec<Vec<(String, Style)>> {
-        markdown::styled_lines(self.markdown, width.min(markdown::WIDTH))
+        markdown::styled_lines(self.name, self.markdown, width.min(markdown::WIDTH))
     }
+}
+
+/// The pages in groups of one kind.
+pub fn groups() -> impl Iterator<Item = (Kind, &'static [Page])> {
+    PAGES.chunk_by(|one, next| one.kind == next.kind).map(|pages| (pages[0].kind, pages))
 }
 
 /// The names and summaries of all pages, for the help of the command line.
 pub fn contents() -> String {
-    let line = |page: &Page| format!("  {:<10}  {}\n", page.name, page.summary());
-    PAGES.iter().map(line).collect()
+    let mut text = String::new();
+    for (kind, pages) in groups() {
+        let _ = writeln!(text, " {}:", kind.heading());
+        for page in pages {
+            let _ = writeln!(text, "  {:<10}  {}", page.name, page.summary());
+        }
+    }
+    text
 }
 
 #[cfg(test)]
@@ -80,6 +129,7 @@ mod tests {
     #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
     use std::collections::BTreeSet;
+    use std::path::Path;
 
     use super::*;
     use crate::nouns::grammar;
@@ -115,6 +165,40 @@ mod tests {
         for page in PAGES {
             let row = format!("| [{0}](assets/manual/{0}.md) | {1} |", page.name, page.summary());
             assert!(readme.contains(&row), "README has no row: {row}");
+        }
+    }
+
+    #[test]
+    fn every_link_leads_to_a_page_and_a_section_that_exist() {
+        let root = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."));
+        let readme = std::fs::read_to_string(root.join("README.md")).unwrap();
+        let texts = PAGES.iter().map(|page| (page.name, page.markdown, root.join("assets/manual")));
+        let mut broken = Vec::new();
+        for (name, text, directory) in texts.chain([("README", readme.as_str(), root.to_owned())]) {
+            for link in text.split("](").skip(1).filter_map(|rest| Some(rest.split_once(')')?.0)) {
+                let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
+                let linked = match file {
+                    "" => Ok(text.to_owned()),
+                    file => std::fs::read_to_string(directory.join(file)),
+                };
+                let has_anchor = |text: String| markdown::anchors(&text).iter().any(|known| known == anchor);
+                if !linked.is_ok_and(|text| anchor.is_empty() || has_anchor(text)) {
+                    broken.push(format!("{name}: {link}"));
+                }
+            }
+        }
+        assert!(broken.is_empty(), "{broken:#?}");
+    }
+
+    #[test]
+    fn every_section_is_found_at_its_heading() {
+        for page in PAGES {
+            let lines = page.styled_lines(60);
+            for anchor in markdown::anchors(page.markdown) {
+                let line = Section::find(page.name, Some(&anchor)).unwrap().line(60);
+                let heading: String = lines[line].iter().map(|(text, _)| text.as_str()).collect();
+                assert_eq!(markdown::anchors(&format!("# {heading}")), [anchor], "{}", page.name);
+            }
         }
     }
 

@@ -70,8 +70,7 @@ pub struct Link {
     pub line: usize,
     pub column: usize,
     pub width: usize,
-    /// The page of the manual.
-    pub page: &'static str,
+    pub section: wardroom_commands::manual::Section,
 }
 
 impl TextPage {

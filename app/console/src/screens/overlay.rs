@@ -16,7 +16,10 @@ use crate::widgets::{Text, accent, below, dim, extent, plain, warning};
 
 pub fn page(canvas: &mut Canvas<'_>, area: Rect, page: &TextPage) {
     let target = page.link.and_then(|at| page.links.get(at));
-    let note = target.map_or_else(|| dim("esc back"), |link| dim(format!("enter opens {}", link.page)));
+    let note = match target {
+        Some(link) => dim(format!("enter opens {}", link.section.page().name)),
+        None => dim("esc back"),
+    };
     let inner = canvas.section(area, &page.title, note, true);
     let height = usize::from(inner.height);
     let top = page.top.min(page.lines.len().saturating_sub(height));

@@ -1,7 +1,7 @@
 //! Opens text pages: manual, messages, details and explanations.
 
 use wardroom_commands::inspect;
-use wardroom_commands::manual::{self, Style};
+use wardroom_commands::manual::{self, Section, Style};
 use wardroom_view::time;
 
 use super::{command, navigation};
@@ -50,8 +50,10 @@ pub fn key(model: &mut Model, action: Option<Action>) {
             return next_link(page, action == Some(Action::Next));
         }
         Some(Action::Open) => {
-            let target = page.link.and_then(|at| page.links.get(at)).map(|link| link.page);
-            return target.map_or((), |target| self::manual(model, target));
+            if let Some(section) = page.link.and_then(|at| page.links.get(at)).map(|link| link.section) {
+                follow_link(model, section);
+            }
+            return;
         }
         Some(Action::Back) if page.title != MANUAL && manual::page(&page.title).is_some() => {
             return self::manual(model, "");
@@ -117,20 +119,41 @@ fn wrapped(model: &Model, text: &str) -> Vec<Text> {
 
 const MANUAL: &str = "manual";
 
+fn manual_width(model: &Model) -> usize {
+    usize::from(model.size.width.saturating_sub(2))
+}
+
+/// Opens a page of the manual, with the heading of the section at the top.
+fn follow_link(model: &mut Model, section: Section) {
+    let heading = section.line(manual_width(model));
+    manual(model, section.page().name);
+    if let Some(Overlay::Page(page)) = &mut model.overlay {
+        page.top = heading;
+    }
+}
+
+/// The list of the manual's pages.
+fn contents() -> Vec<Vec<(String, Style)>> {
+    let mut lines = Vec::new();
+    for (kind, pages) in manual::groups() {
+        lines.push(vec![(kind.heading().to_owned(), Style::Strong)]);
+        for page in pages {
+            let spacing = " ".repeat(12_usize.saturating_sub(page.name.len()));
+            lines.push(vec![
+                ("  ".to_owned(), Style::Plain),
+                (page.name.to_owned(), Section::find(page.name, None).map_or(Style::Plain, Style::Link)),
+                (format!("{spacing}{}", page.summary()), Style::Plain),
+            ]);
+        }
+    }
+    lines
+}
+
 /// Shows a page of the manual, or the list of pages.
 pub fn manual(model: &mut Model, name: &str) {
-    let (title, styled) = if let Some(page) = manual::page(name) {
-        (name, page.styled_lines(usize::from(model.size.width.saturating_sub(2))))
-    } else {
-        let summary = |(at, page): (usize, &manual::Page)| {
-            let spacing = " ".repeat(12_usize.saturating_sub(page.name.len()));
-            vec![
-                ("  ".to_owned(), Style::Plain),
-                (page.name.to_owned(), Style::Link(at)),
-                (format!("{spacing}{}", page.summary()), Style::Plain),
-            ]
-        };
-        (MANUAL, manual::PAGES.iter().enumerate().map(summary).collect())
+    let (title, styled) = match manual::page(name) {
+        Some(page) => (name, page.styled_lines(manual_width(model))),
+        None => (MANUAL, contents()),
     };
     let mut links = Vec::new();
     let mut shown = Vec::new();
@@ -139,8 +162,8 @@ pub fn manual(model: &mut Model, name: &str) {
         for (text, style) in parts {
             let column = line.width();
             let text = SafeText::from(text);
-            if let Style::Link(page) = style {
-                links.push(Link { line: number, column, width: text.width(), page: manual::PAGES[page].name });
+            if let Style::Link(section) = style {
+                links.push(Link { line: number, column, width: text.width(), section });
             }
             line = line
                 + match style {
