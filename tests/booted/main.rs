@@ -109,7 +109,7 @@ fn the_first_five_minutes_work_from_the_files_of_a_release() {
         machine.ok("! command -v cargo");
         let console = machine.terminal("HOME=/root exec wardroom");
         console.shows("2 of 2 workers");
-        Manual::open("README").follow(machine, "alias");
+        Manual::open("start").follow_except(machine, "wardroom");
         assert!(machine.ok("./wardroom-client-*-x86_64 audit ls").contains("secret.revoke"));
     }
 }

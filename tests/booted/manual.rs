@@ -62,6 +62,14 @@ impl Manual {
         }
     }
 
+    /// Follows every example in order, except the one that consists of this line.
+    #[track_caller]
+    pub(crate) fn follow_except(&self, machine: &Machine, skipped: &str) {
+        for block in self.page.blocks.iter().filter(|block| first_line(block) != skipped) {
+            self.follow(machine, first_line(block));
+        }
+    }
+
     #[track_caller]
     pub(crate) fn skip(&self, beginning: &str) {
         self.find(beginning);

@@ -3,6 +3,7 @@
 //! An example is a block of `sh`. A script, or a block of another language, whose first comment is a name is that file.
 //! Every page removes what it created, so that a reader can begin with any page.
 
+mod first_page;
 mod page;
 mod picture;
 pub(crate) mod recipes;
@@ -19,8 +20,6 @@ use page::{Block, Page};
 
 /// Lines that are not run, by their beginning, with the reason.
 const NOT_RUN: &[(&str, &str)] = &[
-    ("cargo ", "it builds this repository"),
-    ("alias ", "the test has a path to the program"),
     ("wardroom daemon", "the test has started the daemons, on loopback"),
     ("wardroom build ", "it needs a Dockerfile and BuildKit; tests/cli/run.rs has both"),
     ("vault ", "the test's Vault is logged in to by a variable"),
@@ -61,13 +60,17 @@ impl Reader {
         replaced.fold(written.to_owned(), |text, (written, meant)| text.replace(written, meant))
     }
 
+    /// The value of `PATH` with which a shell finds the binary under test.
+    fn path(&self) -> String {
+        format!("{}:{}", self.folder.join("bin").display(), std::env::var("PATH").unwrap())
+    }
+
     /// Runs a line in a shell, for at most 60 seconds.
     fn run(&self, host: &str, line: &str) -> CommandOutput {
-        let path = format!("{}:{}", self.folder.join("bin").display(), std::env::var("PATH").unwrap());
         Command::new("timeout")
             .args(["60", "sh", "-c", &self.meant(line)])
             .current_dir(&self.folder)
-            .env("PATH", path)
+            .env("PATH", self.path())
             .env("HOME", &self.folder)
             .env_remove("XDG_CONFIG_HOME")
             .env("WARDROOM_HOST", host)
@@ -137,7 +140,8 @@ fn every_example_of_the_manual_works() {
         ]);
     }
     let has_sources = vault.is_some() && database.is_some();
-    for page in page::all().iter().filter(|page| page.name != "README" && !ON_MACHINES.contains(&&*page.name)) {
+    let is_tested_elsewhere = |name: &str| first_page::PAGES.contains(&name) || ON_MACHINES.contains(&name);
+    for page in page::all().iter().filter(|page| !is_tested_elsewhere(&page.name)) {
         if page.name == "sources" && !has_sources {
             continue;
         }
@@ -147,14 +151,4 @@ fn every_example_of_the_manual_works() {
         };
         reader.read(&host, page);
     }
-}
-
-/// README's examples are the first ones of the manual's start page, so they are run only there.
-#[test]
-fn the_examples_of_the_readme_are_the_first_of_the_manual() {
-    let pages = page::all();
-    let lines = |name: &str| pages.iter().find(|page| page.name == name).unwrap().lines(is_run);
-    let readme = lines("README");
-    let start = lines("start");
-    assert!(!readme.is_empty() && start.starts_with(&readme), "{readme:#?}\n{start:#?}");
 }

@@ -9,6 +9,15 @@ pub(crate) struct Page {
     /// The file name without its extension.
     pub(crate) name: String,
     pub(crate) blocks: Vec<Block>,
+    /// The commands of all `console` blocks. They are in `blocks` too, without their output.
+    pub(crate) transcript: Vec<Exchange>,
+}
+
+/// A command, and what the terminal shows after it.
+#[derive(Debug, PartialEq)]
+pub(crate) struct Exchange {
+    pub(crate) command: String,
+    pub(crate) output: Vec<String>,
 }
 
 pub(crate) enum Block {
@@ -35,6 +44,7 @@ impl Page {
     fn parse(name: &str, text: &str) -> Self {
         let mut lines = text.lines();
         let mut blocks = Vec::new();
+        let mut transcript = Vec::new();
         while let Some(line) = lines.next() {
             let Some(kind) = line.strip_prefix("```") else { continue };
             let inside: Vec<&str> = lines.by_ref().take_while(|line| *line != "```").collect();
@@ -48,19 +58,16 @@ impl Page {
             match (kind, file_name) {
                 (_, Some(name)) => blocks.push(Block::File { name: name.to_owned(), text: inside.join("\n") + "\n" }),
                 ("sh", None) => blocks.push(Block::Lines(joined(&inside))),
+                ("console", None) => {
+                    let exchanges = exchanges(&inside);
+                    blocks.push(Block::Lines(exchanges.iter().map(|exchange| exchange.command.clone()).collect()));
+                    transcript.extend(exchanges);
+                }
                 ("text", None) => {}
                 _ => panic!("{name}: a block of {kind:?} is neither an example nor plain text"),
             }
         }
-        Self { name: name.to_owned(), blocks }
-    }
-
-    pub(crate) fn lines(&self, is_wanted: impl Fn(&str) -> bool) -> Vec<&str> {
-        let lines = self.blocks.iter().flat_map(|block| match block {
-            Block::Lines(lines) => lines.as_slice(),
-            Block::File { .. } => &[],
-        });
-        lines.map(String::as_str).filter(|line| is_wanted(line)).collect()
+        Self { name: name.to_owned(), blocks, transcript }
     }
 }
 
@@ -72,6 +79,18 @@ pub(crate) fn all() -> Vec<Page> {
     let names = text.lines().filter_map(|line| line.strip_prefix("| [")?.split_once(']'));
     let manual = names.map(|(name, _)| root.join("assets/manual").join(format!("{name}.md")));
     std::iter::once(readme).chain(manual).map(|path| Page::read(&path)).collect()
+}
+
+/// Splits a `console` block at its prompts.
+fn exchanges(lines: &[&str]) -> Vec<Exchange> {
+    let mut exchanges: Vec<Exchange> = Vec::new();
+    for line in joined(lines) {
+        match line.strip_prefix("$ ") {
+            Some(command) => exchanges.push(Exchange { command: command.to_owned(), output: Vec::new() }),
+            None => exchanges.last_mut().expect("a block starts with a command").output.push(line),
+        }
+    }
+    exchanges
 }
 
 /// Joins lines that end in a backslash or a pipe with the next one.

@@ -143,8 +143,12 @@ mod tests {
             let summary = source.next().unwrap();
             assert!(summary.ends_with('.') && summary.len() < 66, "{}: {summary}", page.name);
             assert_eq!(source.next(), Some(""), "{}: one line sums it up", page.name);
+            // What a command prints is shown as it is, however wide.
+            let transcripts = page.markdown.split("```").filter(|block| block.starts_with("console"));
+            let printed: Vec<&str> = transcripts.flat_map(str::lines).filter(|line| !line.starts_with('$')).collect();
             for line in page.lines() {
-                assert!(line.len() <= markdown::WIDTH, "{}: too wide: {line}", page.name);
+                let fits = line.len() <= markdown::WIDTH || printed.contains(&line.trim_start());
+                assert!(fits, "{}: too wide: {line}", page.name);
                 assert!(line.is_ascii(), "{}: a plain terminal cannot show: {line}", page.name);
             }
         }

@@ -1,0 +1,89 @@
+//! Types the commands of the manual's first page into a terminal, and compares the screen with the page.
+
+use std::fs;
+use std::path::Path;
+
+use harness::process::Demo;
+use harness::terminal::Terminal;
+use harness::until::until;
+
+use super::Reader;
+use super::page::{self, Block, Exchange, Page};
+use crate::binary;
+
+/// The pages whose examples this file tests.
+pub(super) const PAGES: [&str; 2] = ["README", "start"];
+/// The lengths of a whole ID, and of the short one in the name of a task.
+const ID_LENGTHS: [usize; 2] = [25, 12];
+
+fn open(name: &str) -> Page {
+    page::all().into_iter().find(|page| page.name == name).unwrap()
+}
+
+/// Removes what differs between two runs: IDs, ages, the widths of columns, and the order of the tasks' lines.
+fn comparable<'a>(lines: impl Iterator<Item = &'a str>) -> Vec<String> {
+    let mut lines: Vec<String> = lines.map(comparable_line).filter(|line| !line.is_empty()).collect();
+    lines.sort();
+    lines
+}
+
+fn comparable_line(line: &str) -> String {
+    let mut cells = Vec::new();
+    for cell in line.split("  ").map(str::trim).filter(|cell| !cell.is_empty()) {
+        if cell.ends_with(" ago") {
+            cells.push("AGE".to_owned());
+        } else {
+            cells.push(cell.split_inclusive([' ', '.', '@']).map(without_id).collect());
+        }
+    }
+    cells.join("  ")
+}
+
+fn without_id(word: &str) -> String {
+    let bare = word.trim_end_matches([' ', '.', '@']);
+    let is_id = ID_LENGTHS.contains(&bare.len()) && bare.bytes().all(|byte| byte.is_ascii_alphanumeric());
+    if is_id { word.replace(bare, "ID") } else { word.to_owned() }
+}
+
+/// What a terminal shows after the command has succeeded.
+fn screen_after(command: &str, reader: &Reader, host: &str) -> Vec<String> {
+    let script = format!("cd {}; {command}", reader.folder.display());
+    let environment = [("PATH", &*reader.path()), ("WARDROOM_HOST", host)];
+    let mut terminal = Terminal::open(Path::new("/bin/sh"), &["-c", &script], &environment, 24, 200);
+    assert_eq!(terminal.ended(), 0, "{command}\n{}", terminal.contents());
+    comparable(terminal.contents().lines())
+}
+
+#[test]
+fn every_command_of_the_first_page_prints_what_the_page_shows() {
+    let scratch = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
+    let demo = Demo::at(&binary(), &scratch.path().join("d"), &["--empty", "--managers", "1", "--workers", "2"]);
+    let reader = Reader::new(scratch.path(), Vec::new());
+    let page = open("start");
+    for block in &page.blocks {
+        if let Block::File { name, text } = block {
+            fs::write(scratch.path().join(name), text).unwrap();
+        }
+    }
+    assert!(page.transcript.len() > 5, "the page shows its commands with their output");
+    for Exchange { command, output } in &page.transcript {
+        let expected = comparable(output.iter().map(String::as_str));
+        let shown = || screen_after(command, &reader, &demo.host());
+        if command.starts_with("wardroom service logs") {
+            // This test types faster than a reader, so the script may not have printed its next line yet.
+            until(&format!("`{command}` prints {expected:?}"), || (shown() == expected).then_some(()));
+        } else {
+            assert_eq!(shown(), expected, "{command}");
+        }
+    }
+}
+
+#[test]
+fn the_example_of_the_readme_is_from_the_first_page() {
+    let [readme, start] = PAGES.map(open);
+    assert!(readme.transcript.iter().any(|exchange| exchange.command.contains("secret rotate")));
+    let mut remaining = start.transcript.iter();
+    for exchange in &readme.transcript {
+        assert!(remaining.any(|original| original == exchange), "{exchange:#?}");
+    }
+}
