@@ -271,8 +271,8 @@ impl Outcome {
             session.output.line_or_json(&self.text(typed), &self.document)?;
             if !self.readers.is_empty() {
                 session.output.info(
-                    "restart a service with `wardroom service update --force SERVICE`; restart a `run` program on the \
-                     machine where it was started",
+                    "restart these programs to clear their memory (for a service: `wardroom service update --force \
+                     SERVICE`)",
                 );
             }
             return Ok(());
