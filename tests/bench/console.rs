@@ -31,9 +31,9 @@ pub(crate) fn report() {
     rotation_on_the_map();
 }
 
-/// Whether the list of secrets is shown, and its title no longer counts those that were read.
+/// Whether the list of secrets is shown, and its title no longer counts the loaded secrets.
 pub(crate) fn has_all_secrets(screen: &str) -> bool {
-    screen.lines().any(|line| line.contains("Secrets  Configs") && !line.contains(" read"))
+    screen.lines().any(|line| line.contains("Secrets  Configs") && !line.contains(" loaded"))
 }
 
 /// The time from a key to the beginning of its frame. Zero if it draws nothing, as a step in an empty list does.
@@ -57,7 +57,7 @@ pub(crate) fn slowest_on_every_screen(terminal: &mut Terminal, step: &str) -> Du
 /// Counts the bytes that the map sends to a terminal of 80x24 in the busiest second of a rotation.
 fn rotation_on_the_map() {
     let mut terminal = Terminal::open(&binary(), &["demo"], &[], 24, 80);
-    terminal.shows("Try: r and y");
+    terminal.shows("Try: r, then y");
     terminal.is_quiet_for(SETTLED);
     terminal.keys("r");
     terminal.shows("y rotate it");

@@ -27,7 +27,7 @@ fn a_cluster_runs_beside_a_docker_swarm() {
 
     let engine = format!("unix://{}", engines[0].socket().display());
     let checks = CommandOutput::from(m1.command(&["doctor"]).env("DOCKER_HOST", engine).output().unwrap()).out;
-    assert!(checks.contains("Docker Swarm of this machine") && checks.contains("2378"), "{checks}");
+    assert!(checks.contains("this machine's Docker Swarm") && checks.contains("2378"), "{checks}");
     m1.run(&["swarm", "init", "--advertise-addr", "10.77.0.1:2377"]).refused(2, &["2377 is in use", "--listen-addr"]);
     let said = m1.run(&["swarm", "init", "--advertise-addr", "10.77.0.1"]);
     assert_eq!(said.err, "note: port 2377 is in use, so this node uses port 2378\n");
@@ -35,9 +35,9 @@ fn a_cluster_runs_beside_a_docker_swarm() {
 
     let token = machines.token("worker");
     let join = |token: &str, to| w1.run(&["swarm", "join", "--token", token, to]);
-    join(&token, "10.77.0.1").refused(7, &["a Docker Swarm listens there"]);
-    join(&dockers_token, "10.77.0.1:2377").refused(7, &["a Docker Swarm listens there"]);
-    join(&dockers_token, "10.77.0.1:2378").refused(7, &["token of a Docker Swarm"]);
+    join(&token, "10.77.0.1").refused(7, &["this address belongs to a Docker Swarm"]);
+    join(&dockers_token, "10.77.0.1:2377").refused(7, &["this address belongs to a Docker Swarm"]);
+    join(&dockers_token, "10.77.0.1:2378").refused(7, &["A Docker Swarm token looks the same"]);
     let said = join(&token, "10.77.0.1:2378");
     assert_eq!((said.code, said.err.as_str()), (0, ""));
 

@@ -19,7 +19,7 @@ fn a_secret_is_created_granted_rotated_and_revoked_by_keys() {
 
     // Create a secret with a typed value.
     terminal.keys("4");
-    terminal.shows("there is no secret yet");
+    terminal.shows("no secrets yet: press n");
     terminal.keys("n");
     terminal.shows("New secret");
     terminal.keys("pin\t");
@@ -34,7 +34,7 @@ fn a_secret_is_created_granted_rotated_and_revoked_by_keys() {
 
     // Grant the secret to a new service, and wait for the files in memory.
     terminal.keys("5");
-    terminal.shows("there is no service yet");
+    terminal.shows("no services yet: press n");
     terminal.keys("n");
     terminal.shows("New service");
     terminal.keys("shop\t\t");
@@ -43,7 +43,7 @@ fn a_secret_is_created_granted_rotated_and_revoked_by_keys() {
     terminal.shows("-- sleep 1000");
     terminal.keys("4\t");
     terminal.press_until(RIGHT, "--secret pin");
-    terminal.press_until("y", "shop: every task runs and has its files");
+    terminal.press_until("y", "shop: every task is running and has its files");
     let paths = until("four tasks run", || Some(demo.files("shop", "pin")).filter(|files| files.len() == 4));
     for path in &paths {
         assert_eq!(std::fs::read(path).unwrap(), TYPED.as_bytes());
@@ -61,7 +61,7 @@ fn a_secret_is_created_granted_rotated_and_revoked_by_keys() {
     terminal.keys("\t\t ");
     terminal.shows("--erase-old");
     terminal.press_until("y", "Rotation to v2");
-    terminal.shows("that reads it (4), v1 is erased everywhere");
+    terminal.shows("that reads it (4); v1 is erased everywhere");
     // Without root, this test's reads may count as reads by the programs. The tasks are then replaced, and their paths
     // change.
     let paths = until("four tasks have 32 generated characters", || {

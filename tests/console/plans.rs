@@ -60,7 +60,8 @@ fn the_plan_of_a_removal_names_what_stops_what_is_destroyed_and_what_stays() {
     demo.line("service create --detach --name other --secret shop_db -- sleep 1000").ok();
     plan_shows(&demo, "stack rm shop", &["shop_db is in use by other"]);
     let printed = demo.line("stack rm --plan shop").ok();
-    assert!(printed.contains("shop_db is in use by other: the rest is removed, and then the command fails"));
+    let warning = "shop_db is in use by other: everything else will be removed, and then the command will fail";
+    assert!(printed.contains(warning), "{printed}");
     demo.line("stack rm --yes shop").refused(7, &["everything else was removed"]);
     assert_eq!(demo.line("service ls --format {{.Name}}").ok(), "other\n");
     demo.line("secret inspect shop_db").ok();
@@ -81,10 +82,10 @@ fn a_plan_refuses_what_the_command_would() {
         demo.line(line).ok();
     }
     for (line, reason) in [
-        ("source rm ca", "followed by tls"),
+        ("source rm ca", "synced from the source: tls"),
         ("team rm shop", "still has members: ci"),
         ("team create other shop_a*", "overlaps shop_* of team shop"),
-        ("secret create tls --generate 8", "the name tls is taken"),
+        ("secret create tls --generate 8", "the name tls is already in use"),
         ("secret create a:b --generate 8", "invalid name"),
         ("alert add ops webhook --url https://127.0.0.1:9", "receiver ops already exists"),
         ("service scale api=many", "many"),

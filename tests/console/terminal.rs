@@ -62,7 +62,7 @@ fn an_editor_has_the_terminal_until_it_ends() {
     terminal.shows("3/3 managers");
     terminal.keys(":service create --name web --update-monitor 0s -- sleep 1000\r");
     terminal.shows("New service web");
-    terminal.press_until("y", "web: every task runs and has its files");
+    terminal.press_until("y", "web: every task is running and has its files");
     terminal.keys("e");
     terminal.shows("how many?");
     assert!(!terminal.alternate_screen());
@@ -81,7 +81,7 @@ fn ctrl_z_without_a_shell_does_not_freeze_the_console() {
     let demo = Demo::reused(&binary());
     let mut terminal = console(&demo, 24, 80);
     terminal.keys("\u{1a}");
-    terminal.press_until("4", "there is no secret yet");
+    terminal.press_until("4", "no secrets yet: press n");
 }
 
 #[test]
@@ -96,7 +96,7 @@ fn a_change_to_marked_secrets_is_finished_after_a_hangup() {
     terminal.shows(&format!("1 of {SECRETS}"));
     terminal.keys("*r");
     terminal.shows("What will happen");
-    terminal.until("the plan is complete", |screen| !screen.contains("making the plan"));
+    terminal.until("the plan is complete", |screen| !screen.contains("preparing the plan"));
     let rotated = || demo.line("secret ls --format {{.Version}}").ok().matches("v2").count();
     harness::until::until("the first secret is rotated", || {
         terminal.keys("y");
@@ -113,7 +113,7 @@ fn a_paste_that_the_terminal_does_not_mark_arrives_whole() {
     demo.feed(&["secret", "create", "key", "-"], b"old").ok();
     let mut terminal = console(&demo, 24, 80);
     terminal.keys(":secret rotate key\r");
-    terminal.shows("stays encrypted");
+    terminal.shows("kept encrypted");
     terminal.keys(&"yMIIEvQc\r".repeat(1_000));
     terminal.shows("(8.7 KiB in 1,000 lines, hidden)");
     assert_eq!(demo.line("secret ls --format {{.Version}}").ok().trim(), "v1");
