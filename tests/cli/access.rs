@@ -72,7 +72,7 @@ fn operators_connect_with_a_certificate_and_have_its_role() {
     let folder = tempfile::tempdir().unwrap();
     let vera = add(&demo, folder.path(), "vera", "viewer");
     assert_eq!(mode(Path::new(&vera)), 0o600);
-    demo.run(&["operator", "add", "vera", "--role", "admin", "--out", &vera]).refused(7, &["exists already", "--out"]);
+    demo.run(&["operator", "add", "vera", "--role", "admin", "--out", &vera]).refused(7, &["already exists", "--out"]);
     let other = folder.path().join("other");
     demo.run(&["operator", "add", "VERA", "--role", "admin", "--out", other.to_str().unwrap()])
         .refused(7, &["already exists"]);
@@ -87,8 +87,8 @@ fn operators_connect_with_a_certificate_and_have_its_role() {
     person.run(&["secret", "rm", "nothing"]).refused(3, &["secret nothing not found"]);
     person.run(&["secret", "create", "x", &vera]).refused(4, &["Permission denied", "vera"]);
     person.run(&["swarm", "join-token", "worker"]).refused(4, &["Permission denied"]);
-    person.run(&["backup", "create", "-"]).refused(2, &["cannot ask for"]);
-    person.run(&["swarm", "leave", "--force"]).refused(2, &["only the daemon of this machine", "wardroom://"]);
+    person.run(&["backup", "create", "-"]).refused(2, &["cannot prompt for"]);
+    person.run(&["swarm", "leave", "--force"]).refused(2, &["works only on this machine's daemon", "wardroom://"]);
 
     // Connects as an administrator, with `--host` and `--bundle`.
     let ada = add(&demo, folder.path(), "ada", "admin");
@@ -122,7 +122,7 @@ fn a_renewal_replaces_a_certificate_or_token_and_keeps_the_limits() {
     demo.line("team create shop shop_*").ok();
     demo.line(&format!("operator add ben --role viewer --team shop --expiry 9d --out {old}")).ok();
     demo.line(&format!("operator renew -y ben --role runner --out {new}")).refused(2, &["person into a runner"]);
-    demo.line(&format!("operator renew -y ben --out {old}")).refused(7, &["exists already"]);
+    demo.line(&format!("operator renew -y ben --out {old}")).refused(7, &["already exists"]);
     let host = managers(&demo);
     let person = Person::new();
     let with = |bundle: &str, line: &[&str]| person.run(&[line, &["--host", &host, "--bundle", bundle]].concat());
@@ -175,11 +175,11 @@ fn a_connection_needs_a_bundle_and_the_right_cluster() {
     ask(&one_of_ours, &vera).ok();
 
     std::fs::set_permissions(&vera, std::fs::Permissions::from_mode(0o644)).unwrap();
-    ask(&host, &vera).refused(1, &["others can read", "chmod 600"]);
+    ask(&host, &vera).refused(1, &["other users can read", "chmod 600"]);
     let rubbish = folder.path().join("rubbish");
     std::fs::write(&rubbish, "rubbish").unwrap();
     std::fs::set_permissions(&rubbish, std::fs::Permissions::from_mode(0o600)).unwrap();
-    ask(&host, rubbish.to_str().unwrap()).refused(1, &["not an operator's bundle"]);
+    ask(&host, rubbish.to_str().unwrap()).refused(1, &["not an operator bundle"]);
     ask(&host, "/nonexistent/bundle").refused(1, &["/nonexistent/bundle"]);
 }
 
@@ -225,7 +225,7 @@ fn contexts_are_created_used_and_removed() {
     person.run(&["context", "create", "lab", "--host", "unix:///x"]).ok();
     let file = person.folder().join("contexts.json");
     std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o666)).unwrap();
-    person.run(&["secret", "ls"]).refused(1, &["written by others", "chmod"]);
+    person.run(&["secret", "ls"]).refused(1, &["writable by other users", "chmod"]);
     until("the file is private again", || std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o600)).ok());
     assert!(person.run(&["context", "ls", "-q"]).ok().contains("lab"));
 }
@@ -242,7 +242,7 @@ fn an_operator_changes_no_source_and_every_refusal_is_recorded() {
         let words: Vec<&str> = ["--host", &host, "--bundle", &bundle].into_iter().chain(line.split(' ')).collect();
         person.run(&words).refused(4, &["may not change or remove a source"]);
     }
-    demo.line("secret revoke source/ca --yes").refused(7, &["is the login of source ca", "source rm ca"]);
+    demo.line("secret revoke source/ca --yes").refused(7, &["holds the credentials of source ca", "source rm ca"]);
     demo.line("secret create tls --max-age 30d --from ca:a.example.org").ok();
     demo.line("swarm update --refuse-env").ok();
     demo.line("run --env A=tls -- true").refused(7, &["does not allow secrets in environment variables"]);

@@ -25,7 +25,7 @@ fn a_backup_is_complete_and_encrypted_and_is_not_overwritten() {
     let bytes = std::fs::read(&file).unwrap();
     assert!(bytes.starts_with(b"age-encryption.org/v1\n"));
     assert_eq!(Canary::new(VALUE).found_in(&bytes), None);
-    demo.feed(&create, PASSPHRASE).refused(7, &["exists already"]);
+    demo.feed(&create, PASSPHRASE).refused(7, &["already exists"]);
     assert_eq!(std::fs::read(&file).unwrap(), bytes);
 
     let verify =
@@ -83,10 +83,10 @@ fn a_passphrase_is_typed_twice_and_never_echoed() {
     let mut terminal = open();
     terminal.shows("Passphrase for the backup:");
     terminal.keys(&format!("{secret}\r"));
-    terminal.shows("Once more:");
+    terminal.shows("Enter it again:");
     terminal.keys("another one altogether\r");
     // Wait for the last message before the end of the program, because the terminal lags behind it.
-    terminal.shows("the two inputs differ");
+    terminal.shows("the two entries do not match");
     assert_eq!(terminal.ended(), 2);
 
     let mut terminal = open();
@@ -98,7 +98,7 @@ fn a_passphrase_is_typed_twice_and_never_echoed() {
     let mut terminal = open();
     terminal.shows("Passphrase for the backup:");
     terminal.keys(&format!("{secret}\r"));
-    terminal.shows("Once more:");
+    terminal.shows("Enter it again:");
     terminal.keys(&format!("{secret}\r"));
     assert_eq!(terminal.ended(), 0, "{}", terminal.contents());
     let seen = terminal.bytes();
@@ -116,7 +116,7 @@ fn demoting_a_manager_on_a_terminal_asks_for_its_name() {
     let arguments = ["node", "demote", "manager-3"];
     let mut terminal = Terminal::open(&binary(), &arguments, &[("WARDROOM_HOST", &host)], 30, 120);
     let page = terminal.shows("Type manager-3 to demote it:");
-    assert!(page.contains("Cluster: unix://") && page.contains("tolerates 0 lost"), "{page}");
+    assert!(page.contains("Cluster: unix://") && page.contains("can lose 0"), "{page}");
     terminal.keys("manager-2\r");
     assert_eq!(terminal.ended(), 1);
     assert!(terminal.contents().contains("cancelled, nothing was changed"));

@@ -103,7 +103,7 @@ fn a_unique_id_prefix_is_accepted_and_an_ambiguous_one_refused() {
     let said = demo.run(&["secret", "revoke", long, "--yes"]);
     assert!(said.out.starts_with("s0: revoked"), "{}{}", said.out, said.err);
     let said = demo.run(&["secret", "rm", long]);
-    assert_eq!((said.code, said.err), (0, format!("note: {long} begins the id of secret s0\n")));
+    assert_eq!((said.code, said.err), (0, format!("note: {long} is an id prefix of secret s0\n")));
 }
 
 #[test]
@@ -126,7 +126,7 @@ fn an_unlock_key_as_an_argument_is_refused_and_not_printed() {
     let key = "SWMKEY-1-AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA";
     let said = demo.run(&["swarm", "unlock", key]);
     assert!(!said.err.contains("AAAA") && said.out.is_empty(), "{}", said.err);
-    said.refused(2, &["unlock keys cannot be given on the command line", "--key-file"]);
+    said.refused(2, &["an unlock key cannot be passed as an argument", "--key-file"]);
     demo.run(&["swarm", "unlock", "--key-file", "a", "--key-fd", "3"]).refused(2, &["--key-fd"]);
     demo.run(&["swarm", "unlock", "--key-file", "/nonexistent/file"]).refused(1, &["/nonexistent/file"]);
     for line in [
@@ -148,7 +148,7 @@ fn an_unlock_key_as_an_argument_is_refused_and_not_printed() {
     let host = format!("wardroom://{}", manager.local_addr().unwrap());
     for verb in ["unlock", "lock"] {
         demo.run(&["swarm", verb, "--host", &host, "--bundle", "ada.pem"])
-            .refused(2, &["over the socket of their machine", "on that machine"]);
+            .refused(2, &["only through its local socket", "on that machine"]);
     }
     assert_eq!(manager.accept().unwrap_err().kind(), ErrorKind::WouldBlock, "nothing connected");
 }

@@ -53,7 +53,7 @@ fn secrets_follow_aws_and_azure() {
         let words = ["source", "add", name, kind, "--endpoint", &url, "--region", "eu-west-1"];
         CommandOutput::from(login(id, key, demo.command(&words)).output().unwrap())
     };
-    add("aws", "aws-sm", "wrong").refused(4, &["the login is refused", "the source was not added"]);
+    add("aws", "aws-sm", "wrong").refused(4, &["the credentials were rejected", "the source was not added"]);
     add("aws", "aws-sm", key).ok();
     add("ssm", "aws-ssm", key).ok();
     demo.run(&["secret", "create", "db", "--from", "aws:shop/db#password"]).ok();

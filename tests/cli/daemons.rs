@@ -117,7 +117,7 @@ fn a_second_daemon_for_a_directory_or_socket_is_refused() {
     };
     let other = folder.path().join("other.sock");
     second(&first.state_dir, &other).refused(7, &[&first.pid().to_string(), "--state-dir"]);
-    second(&folder.path().join("m2"), &first.socket).refused(1, &["another process listens", "--socket"]);
+    second(&folder.path().join("m2"), &first.socket).refused(1, &["another process is listening", "--socket"]);
     first.run(&["swarm", "info"]).ok();
 }
 

@@ -25,7 +25,7 @@ fn rotate(demo: &Demo) {
     until("the next login can be made", || {
         let said = demo.run(&["secret", "rotate", "db", "--yes"]);
         if said.code == 7 {
-            assert!(said.err.contains("try again") || said.err.contains("may still use"), "{}", said.err);
+            assert!(said.err.contains("try again") || said.err.contains("may still be using"), "{}", said.err);
             return None;
         }
         said.ok();
@@ -70,7 +70,7 @@ fn passwords_of_postgresql_change_without_a_failed_query() {
     demo.run(&["secret", "create", "db", "--from", "pg:app#service"]).refused(2, &["maximum age"]);
     demo.run(&["secret", "create", "db", "--from", "pg:app#service", "--max-age", "30d"]).ok();
     demo.line("secret create other --from PG:app --max-age 30d")
-        .refused(7, &["secret db already has the logins of PG:app"]);
+        .refused(7, &["secret db already holds the credentials from PG:app"]);
 
     let folder = tempfile::tempdir().unwrap();
     let out = folder.path().display();
@@ -157,10 +157,12 @@ fn a_restored_cluster_changes_no_login_while_the_old_one_may_run() {
     restored.feed(&restore, passphrase).ok();
     let accounts = || server.sql("SELECT rolname, rolcanlogin, rolpassword FROM pg_authid WHERE rolname LIKE 'app_%'");
     let before = accounts();
-    restored.run(&["secret", "rotate", "db", "--yes"]).refused(7, &["old managers of this cluster may still run"]);
-    restored.run(&["secret", "rm", "db"]).refused(7, &["old managers of this cluster may still run"]);
+    restored
+        .run(&["secret", "rotate", "db", "--yes"])
+        .refused(7, &["this cluster's old managers may still be running"]);
+    restored.run(&["secret", "rm", "db"]).refused(7, &["this cluster's old managers may still be running"]);
     let listed = restored.run(&["source", "ls"]);
-    assert!(listed.err.contains("pg changes no logins yet"), "{}", listed.err);
+    assert!(listed.err.contains("pg will not change any credentials yet"), "{}", listed.err);
     assert_eq!(accounts(), before);
 
     let status = restored.run(&["status"]).out;

@@ -112,7 +112,7 @@ fn dockers_client_deploys_a_stack_and_runs_commands_in_it() {
     let ended = docker(&format!("echo in | docker exec -i {} sh -c 'cat; exit 3'", container("kiosk_look")));
     assert_eq!((ended.out.as_str(), ended.code), ("in\n", 3));
     assert!(demo.run(&["audit", "ls"]).out.contains("task.enter"));
-    docker("docker kill $(docker ps -q)").refused(1, &["containers here are tasks of services"]);
+    docker("docker kill $(docker ps -q)").refused(1, &["containers in this cluster are tasks of services"]);
     docker("docker stack rm kiosk").ok();
     assert!(!docker("docker network ls").ok().contains("kiosk_"));
 }

@@ -118,7 +118,7 @@ fn a_rotation_in_a_docker_swarm_changes_all_services_or_none() {
     let plan = swarm.run(&["secret", "rotate", "db", &file(folder.path(), "two"), "--plan"]).ok();
     assert!(plan.contains("service web") && plan.contains("no health check"), "{plan}");
     let rotated = swarm.run(&["secret", "rotate", "db", &file(folder.path(), "two"), "--yes"]).ok();
-    assert!(rotated.contains("version 2 is current (db_v2), there in 3 tasks"), "{rotated}");
+    assert!(rotated.contains("version 2 is current (db_v2), present in 3 tasks"), "{rotated}");
     assert_eq!(swarm.held(), ["two"; 3]);
 
     // One service fails with the new value, so both return to the old one.
@@ -173,7 +173,7 @@ fn a_rotation_in_a_docker_swarm_changes_all_services_or_none() {
         .run(&["secret", "create", "new", "--generate", "8", "--max-age", "9d"])
         .refused(7, &["a Docker Swarm has no schedules", "wardroom help docker"]);
     for line in ["alert ls", "team ls", "backup create -", "run --secret db true", "service create --name a -- true"] {
-        swarm.run(&line.split(' ').collect::<Vec<_>>()).refused(7, &["a wardroom cluster beside it"]);
+        swarm.run(&line.split(' ').collect::<Vec<_>>()).refused(7, &["a wardroom cluster does, and can sync"]);
     }
 }
 
@@ -229,7 +229,7 @@ fn a_stack_gets_changed_secrets_which_can_be_moved_to_wardroom() {
     let rotated = read();
     assert!(rotated.len() == 11 && rotated.ends_with("two"), "{rotated}");
     let said = deploy(&[]).err;
-    assert!(said.contains("the file still has the value of version 2, which was replaced since"), "{said}");
+    assert!(said.contains("the file still has the value of version 2, which has since been replaced"), "{said}");
     assert_eq!(read(), rotated);
     swarm.docker(&["secret", "rm", "app_page_v2"]).ok();
     let said = deploy(&[]).err;
@@ -295,7 +295,7 @@ fn no_deployment_brings_back_a_rotated_or_revoked_value() {
     };
     deploy(&[]).ok();
     swarm.run(&["secret", "rotate", "ext", "--generate", "8", "--yes"]).ok();
-    swarm.run(&["service", "rollback", "--detach", "app_web"]).refused(7, &["which a rotation has replaced"]);
+    swarm.run(&["service", "rollback", "--detach", "app_web"]).refused(7, &["which was replaced by a rotation"]);
     swarm.run(&["secret", "rotate", "app_db", "--generate", "8", "--erase-old", "--yes"]).ok();
     deploy(&[]).ok();
     assert_eq!(granted(), "db=app_db_v2 ext=ext_v2");

@@ -27,7 +27,7 @@ fn a_kept_value_comes_back_and_a_destroyed_one_does_not() {
     });
 
     demo.line("secret revoke db@2 --yes").ok();
-    demo.line("secret rollback db --to 2 --yes").refused(7, &["version 2 of db", "cannot come back"]);
+    demo.line("secret rollback db --to 2 --yes").refused(7, &["version 2 of db", "cannot be restored"]);
     assert_eq!(demo.line("secret ls --format {{.Version}}").ok().trim(), "v3");
 }
 

@@ -98,7 +98,7 @@ fn a_restarted_cluster_is_locked_until_the_unlock_key_is_given() {
 
     scene.restart();
     scene.unlock("hunter2").refused(2, &["invalid key string"]);
-    scene.unlock("").refused(2, &["no unlock key was given"]);
+    scene.unlock("").refused(2, &["no unlock key was entered"]);
     let other = format!("SWMKEY-1-{}", "A".repeat(43));
     for _ in 0..3 {
         scene.unlock(&other).refused(4, &[WRONG, "of epoch 2"]);
@@ -126,7 +126,7 @@ fn the_refusal_of_an_old_unlock_key_names_the_current_epoch() {
         let line = format!("{manager}: DEK epoch ");
         assert!(said.err.contains(&line), "{}", said.err);
     }
-    assert!(said.err.contains("opens with the unlock key of epoch 3"), "{}", said.err);
+    assert!(said.err.contains("requires the unlock key of epoch 3"), "{}", said.err);
     let said = said.ok();
     let key = key(&said);
     assert!(
@@ -147,7 +147,7 @@ fn the_refusal_of_an_old_unlock_key_names_the_current_epoch() {
     assert!(audit.contains("unlock-key.read"), "{audit}");
     let verified = scene.demo.run(&["audit", "verify"]).ok();
     for words in
-        ["chain: unbroken, 1 to ", "all since the cluster was created", "newest 10000", "wardroom audit forward"]
+        ["chain: unbroken, 1 to ", "complete since the cluster was created", "newest 10000", "wardroom audit forward"]
     {
         assert!(verified.contains(words), "{verified}");
     }
@@ -167,7 +167,7 @@ fn shares_given_one_by_one_unlock_the_cluster() {
 
     scene.restart();
     scene.unlock(shares[4]).refused(5, &["share 1 of 3 accepted", "1 of 3 shares were accepted"]);
-    scene.unlock(shares[4]).refused(5, &["this share was accepted before"]);
+    scene.unlock(shares[4]).refused(5, &["this share was already accepted"]);
     scene.unlock(&shares[1][..40]).refused(2, &["share"]);
     scene.unlock(shares[1]).refused(5, &["share 2 of 3 accepted"]);
     assert_eq!(scene.unlock(shares[2]).ok(), "");
@@ -231,7 +231,7 @@ fn an_operator_can_lock_the_cluster() {
 fn a_cluster_without_autolock_opens_after_a_restart() {
     let mut scene = Scene::new();
     let said = scene.demo.run(&["swarm", "update", "--autolock=false"]);
-    assert!(said.err.contains("manager-1: DEK epoch 2, opens without a key"), "{}", said.err);
+    assert!(said.err.contains("manager-1: DEK epoch 2, requires no unlock key"), "{}", said.err);
     assert_eq!(said.ok(), "Swarm updated.\n");
     scene.demo.run(&["swarm", "unlock-key"]).refused(7, &["no unlock key is set"]);
     scene.demo.line("swarm unlock-key --rotate").refused(7, &["cannot rotate because autolock is not turned on"]);

@@ -38,21 +38,21 @@ fn a_manager_that_was_down_gets_the_new_keys_after_its_return() {
     assert_eq!(third.stop(), 0);
     until("the third manager is reported as down", || {
         let state = managers(&first)?[2]["state"].as_str()?.to_owned();
-        state.starts_with("does not answer").then_some(())
+        state.starts_with("unreachable").then_some(())
     });
     first
         .run(&["swarm", "dek", "--rotate"])
-        .refused(124, &["is not finished: m3 is down", "opens with the unlock key of epoch 2", "m1: DEK epoch"]);
+        .refused(124, &["is not finished: m3 is down", "requires the unlock key of epoch 2", "m1: DEK epoch"]);
     first
         .run(&["secret", "revoke", "--shred", "--yes", "db"])
         .refused(124, &["makes old records of db unreadable", "m3 is down"]);
     let rotated = first.run(&["swarm", "unlock-key", "--rotate"]);
-    let left = "when they are back: m3 is down: DEK epoch";
+    let left = "when they are back online: m3 is down: DEK epoch";
     assert!(rotated.err.contains(left), "{}", rotated.err);
     let new = key(&rotated.ok());
     let status = first.run(&["status"]).ok();
     for text in [
-        "m3 does not answer, or is locked",
+        "m3 is unreachable or locked",
         "m3 still uses unlock key 2, and is down",
         "m3 is down and still needs: new unlock key",
         "m3 is down and still needs: shred db v1",

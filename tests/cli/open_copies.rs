@@ -13,7 +13,7 @@ fn a_copy_on_a_removed_node_is_named_until_an_admin_writes_it_off() {
     demo.feed(&["secret", "create", "db", "-"], b"one").ok();
     let on_worker = ["--constraint", "node.hostname==worker-1", "--executor", "files", "--secret", "db"];
     demo.run(&[&["service", "create", "--name", "web"][..], &on_worker].concat()).ok();
-    demo.run(&["secret", "write-off", "db", "--yes"]).refused(3, &["no such copy"]);
+    demo.run(&["secret", "write-off", "db", "--yes"]).refused(3, &["no matching copy"]);
     demo.run(&["node", "rm", "--force", "worker-1"]).ok();
     demo.run(&["service", "rm", "web"]).ok();
 
@@ -47,7 +47,7 @@ fn a_rendered_file_is_erased_while_it_is_watched_and_named_otherwise() {
     let (watched, file) = job("watched");
     let mut watching = demo.command(&["render", "--watch", &watched]).stderr(Stdio::null()).spawn().unwrap();
     until("the file is rendered", || file.exists().then_some(()));
-    demo.run(&["secret", "write-off", "watched", "--yes"]).refused(3, &["until its `render` ends"]);
+    demo.run(&["secret", "write-off", "watched", "--yes"]).refused(3, &["until its `render` command exits"]);
     let rotated = demo.feed(&["secret", "rotate", "watched", "-", "--erase-old", "--yes"], b"two").ok();
     assert!(rotated.contains("v1 is erased"), "{rotated}");
     assert_eq!(std::fs::read_to_string(&file).unwrap(), "two");
@@ -96,5 +96,6 @@ fn the_removal_of_a_stack_warns_of_a_rendered_file() {
     std::fs::write(path("template"), r#"{{ secret "shop_db" }}"#).unwrap();
     demo.run(&["render", &format!("{}:{}", path("template"), path("rendered"))]).ok();
     until("the service of `render` is gone", || demo.line("service ls -q").ok().is_empty().then_some(()));
-    demo.line("stack rm shop").refused(0, &["shop_db is removed, but its erasure is not confirmed", &path("rendered")]);
+    demo.line("stack rm shop")
+        .refused(0, &["shop_db was removed, but its erasure is not confirmed", &path("rendered")]);
 }

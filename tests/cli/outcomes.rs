@@ -47,7 +47,8 @@ fn a_finished_job_is_not_reported_as_a_problem() {
     // A busy machine may have other problems, such as a slow disk.
     let is_reported = status.lines().any(|line| line.starts_with("Attention:") && line.contains("job"));
     assert!(!is_reported, "{status}");
-    create(&demo, "broken", "--restart-condition none", "exit 7").refused(1, &["broken.1: ", "it is not restarted"]);
+    create(&demo, "broken", "--restart-condition none", "exit 7")
+        .refused(1, &["broken.1: ", "it will not be restarted"]);
 }
 
 /// Failures of the previous spec do not count for the new one.

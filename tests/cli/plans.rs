@@ -32,7 +32,7 @@ fn a_service_without_its_revoked_version_is_a_finding() {
     demo.line("secret create db --generate 8").ok();
     demo.line("service create --name web --update-monitor 1s --secret db -- sleep 1000").ok();
     demo.line("secret revoke db@1 --yes").ok();
-    until("the finding", || demo.line("status").out.contains("service web runs without db").then_some(()));
+    until("the finding", || demo.line("status").out.contains("service web is running without db").then_some(()));
 }
 
 #[test]
@@ -43,7 +43,7 @@ fn an_import_warns_of_a_revoked_value() {
     import(b"A=second").ok();
     demo.line("secret revoke p.A@1 --yes").ok();
     let said = import(b"A=first").err;
-    assert!(said.contains("version 1 again, which was revoked"), "{said}");
+    assert!(said.contains("set back to the value of version 1, which was revoked"), "{said}");
 }
 
 #[test]

@@ -64,7 +64,7 @@ fn the_old_key_is_retired_after_a_rotation_and_the_new_one_after_a_rollback() {
     let script = "case $(cat $WARDROOM_SECRETS_DIR/key) in alpha|bravo) exec sleep 1000;; esac; exit 3";
     demo.run(&service.split(' ').chain([script]).collect::<Vec<_>>()).ok();
     let plan = demo.line("secret rotate key --plan").ok();
-    assert!(plan.contains("hook drop retires"), "{plan}");
+    assert!(plan.contains("is retired by hook drop"), "{plan}");
 
     rotate(&demo, "bravo").ok();
     await_destroyed(&demo, 1);
@@ -93,7 +93,7 @@ fn a_failing_hook_is_a_finding_and_is_retried_until_it_succeeds() {
     fs::write(demo.dir.join("down"), "").unwrap();
     demo.line("secret update --keep 0 key").ok();
     demo.feed(&["secret", "rotate", "key", "-", "--yes", "--erase-old"], b"bravo")
-        .refused(124, &["stays until the retire hook drop succeeds"]);
+        .refused(124, &["is kept until the retire hook drop succeeds"]);
     let found = await_finding(&demo, 1, "the provider is down");
     assert!(found.contains("warning") && !found.contains("alpha"), "{found}");
     assert_eq!(state(&demo, 1), "superseded");

@@ -44,7 +44,7 @@ fn a_finished_rotation_can_be_listed_and_inspected() {
     let demo = Demo::reused(&binary());
     create_strict_service(&demo);
     let said = demo.feed(&["secret", "rotate", "db", "-", "--yes"], b"better").ok();
-    assert!(said.contains("version 2 is current") && said.contains("proven in 2 tasks"), "{said}");
+    assert!(said.contains("version 2 is current") && said.contains("verified in 2 tasks"), "{said}");
     let done = &listed(&demo)[0];
     assert_eq!((&done["phase"], &done["from"], &done["to"]), (&"done".into(), &1.into(), &2.into()));
     assert_eq!(done["services"][0]["proven"], 2);
@@ -81,7 +81,7 @@ fn a_value_with_which_tasks_fail_is_rolled_back() {
     let demo = Demo::reused(&binary());
     create_strict_service(&demo);
     demo.feed(&["secret", "rotate", "db", "-", "--yes"], b"wrong")
-        .refused(1, &["the rotation of db to version 2 ended rolled back", "rotation inspect"]);
+        .refused(1, &["the rotation of db to version 2 did not complete (rolled back)", "rotation inspect"]);
     let secret = demo.run(&["secret", "inspect", "db"]).json();
     assert_eq!((&secret[0]["Current"], &secret[0]["Versions"][1]["State"]), (&1.into(), &"failed".into()));
     let tasks = until("both tasks run with the previous value", || {

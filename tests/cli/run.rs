@@ -147,7 +147,9 @@ fn a_missing_program_returns_the_exit_code_of_a_shell() {
         .unwrap();
     CommandOutput::from(missing).refused(127, &["cannot run no-such-program", "--image no-such-program"]);
     let folder = tempfile::tempdir().unwrap();
-    for (name, text, cause) in [("a", "#!/bin/sh\r\n", "ends with CR"), ("b", "#!/no/sh\n", "names /no/sh")] {
+    for (name, text, cause) in
+        [("a", "#!/bin/sh\r\n", "has a Windows line ending"), ("b", "#!/no/sh\n", "specifies /no/sh")]
+    {
         let script = folder.path().join(name);
         std::fs::write(&script, text).unwrap();
         std::fs::set_permissions(&script, PermissionsExt::from_mode(0o700)).unwrap();
@@ -168,7 +170,7 @@ fn secrets_in_variables_cause_a_warning_and_can_be_forbidden() {
     let said = demo.run(&show);
     assert_eq!((said.out.as_bytes(), said.code), (VALUE, 0));
     assert_eq!(said.err.lines().count(), 1, "{}", said.err);
-    assert!(said.err.starts_with("warning: environments leak: PASSWORD"), "{}", said.err);
+    assert!(said.err.starts_with("warning: environment variables can leak: PASSWORD"), "{}", said.err);
     demo.run(&["swarm", "update", "--refuse-env=true"]).ok();
     demo.run(&show).refused(7, &["does not allow secrets in environment variables", "--refuse-env=false"]);
     demo.run(&["run", "--secret", "db", "--", "true"]).ok();

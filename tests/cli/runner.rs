@@ -127,7 +127,7 @@ fn a_killed_or_ended_runner_leaves_no_file() {
     drop(ended.process.stdin.take());
     exit_of(&mut ended.process);
     nothing_left(&demo);
-    run(&token, &["run", "--secret", "prod.db", "--", "true"]).refused(4, &["does not know this runner's token"]);
+    run(&token, &["run", "--secret", "prod.db", "--", "true"]).refused(4, &["does not recognize this runner token"]);
 }
 
 #[test]
@@ -153,11 +153,12 @@ fn a_job_proves_its_identity_instead_of_a_stored_secret() {
     };
     for typo in ["/typo", "/"] {
         add(&format!("{}{typo}", issuer.url), "repository=org/app")
-            .refused(7, &["cannot read the keys of", "says that"]);
+            .refused(7, &["cannot fetch the signing keys of", "identifies itself as"]);
     }
     let key = issuer.private_key();
-    add(&issuer.url, &format!("repository=org/app --ca-file {}", key.display())).refused(2, &["no private key"]);
-    add(&issuer.url, "ref=refs/heads/main").refused(2, &["no claim fixes the owner"]);
+    add(&issuer.url, &format!("repository=org/app --ca-file {}", key.display()))
+        .refused(2, &["must not contain a private key"]);
+    add(&issuer.url, "ref=refs/heads/main").refused(2, &["no claim restricts the owner"]);
     nothing_left(&demo);
 }
 
@@ -174,12 +175,12 @@ fn a_refusal_names_the_cause_and_the_next_step() {
     get(&token, "prod.none").refused(3, &["secret not found: prod.none"]);
     let variables = run(&token, &["run", "--env-prefix", "prod.", "--", "sh", "-c", "printf %s \"$DB\""]);
     assert_eq!((variables.out.as_bytes(), variables.code), (VALUE, 0), "{}", variables.err);
-    run(&token, &["run", "--env-prefix", "test.", "--", "true"]).refused(3, &["no secret name begins with test."]);
+    run(&token, &["run", "--env-prefix", "test.", "--", "true"]).refused(3, &["no secret name starts with test."]);
 
     demo.feed(&["secret", "create", "--template-driver", "golang", "prod.t", "-"], b"{{secret `no`}}").ok();
     get(&token, "prod.t").refused(1, &["cannot provide the secrets", "template"]);
     get("", "prod.db").refused(2, &["WARDROOM_TOKEN", "it is empty", "operator add"]);
-    get(&token[..token.len() - 3], "prod.db").refused(2, &["WARDROOM_TOKEN", "cut off or changed", "operator add"]);
+    get(&token[..token.len() - 3], "prod.db").refused(2, &["WARDROOM_TOKEN", "truncated or modified", "operator add"]);
     let ours = token.rsplitn(3, '-');
     let theirs = add(&other, "ci", &[]);
     let secret = ours.take(2).collect::<Vec<_>>();

@@ -45,7 +45,7 @@ fn a_value_is_found_in_a_git_history_and_in_a_log() {
         "{}",
         said.out
     );
-    assert!(!said.out.contains(VALUE) && said.err.contains("too simple to search for: plain"), "{}", said.err);
+    assert!(!said.out.contains(VALUE) && said.err.contains("too short or too simple: plain"), "{}", said.err);
 
     let encoded = base64(format!("user:{VALUE}").as_bytes());
     let log = format!("{}\nGET / Authorization: Basic {encoded}\n", "an innocent line\n".repeat(100_000));
@@ -91,8 +91,8 @@ fn what_was_left_out_is_named() {
     std::os::unix::fs::symlink(".git", at("clone/inside")).unwrap();
     let said = demo.run(&["scan", &at("clone")]);
     assert!(said.code == 0 && said.err.contains("a shallow clone"), "{}", said.err);
-    assert!(said.err.contains("outside: it is a link") && !said.err.contains("inside"), "{}", said.err);
-    demo.run(&["scan", &at("clnoe")]).refused(1, &["clnoe: no such file or folder", "check the name"]);
+    assert!(said.err.contains("outside: this is a symbolic link") && !said.err.contains("inside"), "{}", said.err);
+    demo.run(&["scan", &at("clnoe")]).refused(1, &["clnoe: no such file or directory", "check the name"]);
 }
 
 #[test]

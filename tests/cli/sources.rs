@@ -63,7 +63,7 @@ fn a_secret_follows_its_source() {
 
     // A failing source changes nothing.
     std::fs::remove_file(&there).unwrap();
-    demo.run(&["secret", "rotate", "db", "--yes"]).refused(7, &["source store: it ended with exit status: 1"]);
+    demo.run(&["secret", "rotate", "db", "--yes"]).refused(7, &["source store: it failed with exit status: 1"]);
     assert_eq!(secret(&demo)["Current"], 2);
     std::fs::write(&there, "good").unwrap();
     let taken = demo.run(&["secret", "rotate", "db", "--yes"]).ok();
@@ -79,7 +79,7 @@ fn a_secret_with_a_source_can_only_be_changed_at_the_source() {
     store(&demo, folder.path());
     demo.run(&["secret", "create", "db", "--from", "store:db"]).ok();
     let tested = demo.run(&["source", "test", "store", "store:db"]).ok();
-    assert_eq!(tested, "store: the login works\nstore:db: 5 bytes\n");
+    assert_eq!(tested, "store: the credentials work\nstore:db: 5 bytes\n");
     std::fs::write(folder.path().join("line"), "\u{feff}there\r\n").unwrap();
     demo.run(&["secret", "create", "line", "--trim", "--from", "store:line"]).ok();
     let follows = demo.run(&["secret", "inspect", "line"]).json()[0]["Schedule"].to_string();
@@ -87,7 +87,7 @@ fn a_secret_with_a_source_can_only_be_changed_at_the_source() {
     assert_eq!(demo.run(&["source", "test", "store:line|trim"]).ok(), "store:line|trim: 5 bytes\n");
     demo.run(&["secret", "update", "--rotate-off", "line"]).ok();
     demo.feed(&["secret", "rotate", "db", "-", "--yes"], b"here")
-        .refused(7, &["db follows store:db; change the value there"]);
+        .refused(7, &["db is synced from store:db; change the value at the source"]);
     demo.run(&["source", "rm", "store"]).refused(7, &["source store is used by db"]);
     // The login of a source is not listed as a secret and cannot be granted.
     demo.line("service create --secret source/store -- sleep 9").refused(2, &["cannot be granted to a service"]);
@@ -136,7 +136,7 @@ fn a_store_that_does_not_answer_has_its_own_exit_code() {
     let endpoint = format!("http://{}", store.local_addr().unwrap());
     std::thread::spawn(move || store.incoming().for_each(drop));
     demo.feed(&["source", "add", "vault", "vault", "--endpoint", &endpoint, "--token-file", "-"], b"s.token")
-        .refused(8, &["source vault: ", "broke off"]);
+        .refused(8, &["source vault: ", "was lost"]);
 }
 
 /// Follows a secret of a real `OpenBao` server, and keeps its last value when the server is gone.

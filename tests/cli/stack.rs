@@ -197,7 +197,7 @@ fn a_refused_file_changes_nothing_and_all_its_errors_are_reported() {
             "the compose file cannot be deployed, for 3 reasons:",
             "compose.yml:19:5: service db: `extends` is not supported; ",
             "compose.yml:21:9: service db: undefined secret \"db_pasword\"; did you mean db_password?",
-            "compose.yml:31:15: service web: secret.mode has to be permission bits like 0440",
+            "compose.yml:31:15: service web: secret.mode must be permission bits like 0440",
         ],
     );
     std::fs::remove_file(shop.folder.path().join("db_password.txt")).unwrap();
@@ -221,7 +221,7 @@ fn the_plan_and_the_deployment_refuse_the_same_before_the_first_step() {
     shop.demo.feed(&["secret", "create", "shop_db_password", "-"], b"not the stack's").ok();
     shop.deploy(&[]).refused(
         2,
-        &["secret shop_db_password exists and does not belong to this stack; write `external: true` to use it"],
+        &["secret shop_db_password exists and does not belong to this stack; set `external: true` to use it"],
     );
     assert_eq!(shop.versions("shop_db_password"), 1);
     shop.run(&["secret", "rm", "shop_db_password"]).ok();
@@ -287,7 +287,7 @@ fn a_rotation_is_undone_only_by_a_changed_file() {
     };
     shop.deploy(&["--detach=false"]).ok();
     shop.run(&["secret", "rotate", "shop_db_password", "--generate", "32", "--erase-old", "--yes"]).ok();
-    let text = "the file still has the value of version 1, which was replaced since; version 2 stays";
+    let text = "the file still has the value of version 1, which has since been replaced; version 2 remains current";
     assert!(shop.deploy(&["--plan"]).ok().contains(text));
     let said = shop.deploy(&[]);
     assert!(said.code == 0 && said.err.contains(text), "{}{}", said.out, said.err);

@@ -211,7 +211,7 @@ fn names_the_services_as_unverified(site: &Site) {
     }
     let exposure = site.line("secret exposure password@2").out;
     let row = exposure.lines().find(|row| row.split_whitespace().any(|word| word == "web"));
-    assert!(row.is_some_and(|row| row.contains("still there")), "{exposure}");
+    assert!(row.is_some_and(|row| row.contains("still present")), "{exposure}");
 }
 
 #[test]
@@ -233,12 +233,12 @@ fn a_sync_changes_only_what_an_admin_has_given_it() {
         site.line("service rm wrong").ok();
     };
     let before = site.state_of_swarm();
-    is_rejected("--secret source=db,target=db-", "Docker refuses the name 'db-'");
+    is_rejected("--secret source=db,target=db-", "Docker does not accept the name 'db-'");
     is_rejected(
         "--secret source=db,target=driven --take-over",
         &format!("the driver {} provides the value", driver.name),
     );
-    is_rejected("--secret db", "db exists in the Docker Swarm already");
+    is_rejected("--secret db", "db already exists in the Docker Swarm");
     assert_eq!(site.state_of_swarm(), before);
 
     site.line(&format!("{CREATE} --name sync --secret db --take-over")).ok();
@@ -261,8 +261,8 @@ fn a_sync_changes_only_what_an_admin_has_given_it() {
     site.line("secret write-off db --yes").refused(3, &["while it is synced"]);
     assert!(site.line("secret write-off free --yes").ok().contains("the Docker Swarm"));
     site.line("service rm sync").ok();
-    site.await_output("status", "db is no longer synced, but Swarm service web has it");
-    site.line("secret rm db").refused(7, &["service web of the Docker Swarm", "write-off db"]);
+    site.await_output("status", "db is no longer synced, but Swarm service web still has it");
+    site.line("secret rm db").refused(7, &["Docker Swarm service web was last reported", "write-off db"]);
     // Nobody is left to remove the value, and the revoke says so.
     site.line("secret revoke db --yes").refused(1, &["the Docker Swarm", "service web"]);
     assert_eq!(site.state_of_swarm(), before);

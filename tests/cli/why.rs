@@ -12,7 +12,7 @@ fn why_names_the_step_that_fails() {
     demo.line("service create --name web --replicas 2 --update-monitor 0s --secret db -- sleep 1000").ok();
 
     let page = demo.run(&["why", "web", "db"]).ok();
-    for text in ["ok       grant", "ok       digest", "complete: 2 files in place and proven"] {
+    for text in ["ok       grant", "ok       digest", "complete: 2 files in place and verified"] {
         assert!(page.contains(text), "{text:?} is not in: {page}");
     }
     let whole = demo.run(&["why", "web", "db", "--format", "json"]).json();
@@ -26,7 +26,7 @@ fn why_names_the_step_that_fails() {
     let broken = demo.run(&["why", "web", "other"]);
     assert_eq!((broken.code, broken.err.as_str()), (1, ""));
     for text in
-        ["broken at the grant: web was not granted other", "Next: wardroom service update --secret-add other web"]
+        ["broken at the grant step: web was not granted other", "Next: wardroom service update --secret-add other web"]
     {
         assert!(broken.out.contains(text), "{text:?} is not in: {}", broken.out);
     }

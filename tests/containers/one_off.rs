@@ -75,7 +75,7 @@ fn wrong_options_are_refused_with_their_cause() {
         ("-v /tmp:/var/run", "would hide the secrets"),
         ("-v /tmp:tmp", "must be absolute"),
         ("-v :/data", "the source is empty"),
-        ("-v a/b:/data", "begin a relative path with ./"),
+        ("-v a/b:/data", "start a relative path with ./"),
         ("-v /tmp:/tmp:readonly", "unknown option 'readonly'"),
         ("-p 80:http", "invalid --publish '80:http'"),
         ("-p localhost:80:80", "expected an IP address"),

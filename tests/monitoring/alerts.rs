@@ -28,7 +28,7 @@ fn a_message_arrives_although_the_leader_is_killed_before_it() {
     receiver.answer_with(503);
     managers[0].feed(&["secret", "create", "tls", "-"], &certificate(3)).ok();
     begins(&managers[0], "secret-ends/tls");
-    assert_eq!(begins(&managers[0], "alert-delivery/pager")["why"], "the server responds with status 503");
+    assert_eq!(begins(&managers[0], "alert-delivery/pager")["why"], "the server responded with status 503");
 
     let name = until("a manager leads", || {
         Some(managers[0].ask(&["raft", "status"])?["leader_hostname"].as_str()?.to_owned())
@@ -54,7 +54,7 @@ fn an_address_is_a_secret_and_is_tested_before_it_is_stored() {
         let words = ["alert", "add", "pager", "webhook", "--url-file", "-", "--key-file", key.to_str().unwrap()];
         manager.feed(&words, address.as_bytes())
     };
-    add(&format!("hooks.example/{TOKEN}")).refused(2, &["this is not an address"]);
+    add(&format!("hooks.example/{TOKEN}")).refused(2, &["invalid address"]);
     manager
         .feed(&["alert", "add", "a", "webhook", "--url", &receiver.url("/"), "--key-file", "-"], b"\n")
         .refused(2, &["empty"]);
@@ -196,7 +196,7 @@ fn a_receiver_is_told_that_it_gets_no_more_alerts() {
     };
     line(manager, &format!("alert add pager webhook --url {}", first.url("/")));
     line(manager, &format!("alert add pager webhook --replace --url {}", second.url("/")));
-    assert!(was_told(&first, "has got a new address"));
+    assert!(was_told(&first, "has a new address"));
     line(manager, "alert rm pager");
     assert!(was_told(&second, "was removed"));
 }

@@ -82,12 +82,12 @@ fn the_values_of_a_backup_are_exported_without_its_cluster() {
     export(&[], "").refused(2, &["in plain text", "--yes"]);
     export(&["-y"], "no identity").refused(1, &["not an age identity"]);
     assert!(!folder.exists());
-    assert!(export(&["-y"], IDENTITY).ok().contains("1 secret, 1 config, 0 logins"));
+    assert!(export(&["-y"], IDENTITY).ok().contains("1 secret, 1 config, 0 sources"));
     assert_eq!(files(&folder.join("secrets")), [folder.join("secrets/db")]);
     assert_eq!(fs::read(folder.join("secrets/db")).unwrap(), b"\0new\xff");
     assert_eq!(fs::read(folder.join("configs/db")).unwrap(), b"text");
     assert_eq!(fs::metadata(&folder).unwrap().permissions().mode() & 0o777, 0o700);
-    export(&["-y"], "").refused(7, &["exists already"]);
+    export(&["-y"], "").refused(7, &["already exists"]);
 }
 
 #[test]

@@ -16,7 +16,7 @@ fn the_end_of_a_value_is_read_set_and_muted() {
     let version = &manager.ask(&["secret", "inspect", "tls"]).unwrap()[0]["Versions"][0];
     assert_eq!(version["CertificateNames"][0], "shop.example");
     let found = begins(manager, "secret-ends/tls");
-    assert!(found["what"].as_str().unwrap().starts_with("the certificate in tls ends in "), "{found}");
+    assert!(found["what"].as_str().unwrap().starts_with("the certificate in tls expires in "), "{found}");
     line(manager, "status --fail-on failure");
     manager.run(&["status", "--fail-on", "warning"]).refused(1, &["secret-ends/tls"]);
 
@@ -30,7 +30,7 @@ fn the_end_of_a_value_is_read_set_and_muted() {
     manager.feed(&["secret", "rotate", "-y", "tls", "-"], &certificate(90)).ok();
     assert_eq!(finding(manager, "secret-ends/tls"), Some(Value::Null));
     line(manager, "secret update --expires 2020-01-01 tls");
-    assert!(finding(manager, "secret-ends/tls").unwrap()["what"].as_str().unwrap().contains(" ended "));
+    assert!(finding(manager, "secret-ends/tls").unwrap()["what"].as_str().unwrap().contains(" expired "));
     line(manager, "secret rotate -y --generate 32 --expires 1000h tls");
     assert!(line(manager, "secret ls").contains("in 42 days"));
     line(manager, "secret rollback -y tls");
@@ -43,7 +43,8 @@ fn a_real_cluster_gets_advice_and_a_demo_does_not() {
     let manager = &cluster(folder.path(), 1)[0];
     line(manager, "secret create --generate 32 db");
     let status = line(manager, "status --fail-on warning");
-    for advice in ["no backup is on record", "autolock is off", "there is only one manager", "alerts have no receiver"]
+    for advice in
+        ["no backup has been recorded", "autolock is off", "there is only one manager", "alerts have no receiver"]
     {
         assert!(status.contains(&format!("Advice:    {advice}")), "{status}");
     }
