@@ -61,12 +61,19 @@ fn main() -> ExitCode {
     let _ = OPEN_BACKUP.set(open_backup::open_backup);
     harden();
     wardroom_cli::completion::answer_shell();
-    let parsed = grammar::parser()
-        .try_get_matches()
+    let parser = grammar::parser();
+    let mut typed = std::env::args_os();
+    let program = typed.next();
+    let translated = match grammar::translate(&parser, &typed.collect::<Vec<_>>()) {
+        Ok(translated) => translated,
+        Err(report) => return refuse(&report),
+    };
+    let parsed = parser
+        .try_get_matches_from(program.into_iter().chain(translated))
         .and_then(|matches| Ok((grammar::from_matches(&matches)?, grammar::change(&matches))));
     let (arguments, change) = match parsed {
         Ok(parsed) => parsed,
-        Err(error) => return explain(&error),
+        Err(error) => return explain(&grammar::without_wrong_tips(error)),
     };
 
     match check_read_only(&arguments, change).and_then(|()| run(&arguments)) {
@@ -93,13 +100,19 @@ fn harden() {
     }
 }
 
+/// Prints why the command line was refused, and returns the exit code.
+fn refuse(report: &Report) -> ExitCode {
+    // Ignores a closed pipe.
+    let _ = writeln!(io::stderr(), "{report}");
+    ExitCode::from(report.exit as u8)
+}
+
 /// Prints help, the version or a usage error, and returns the exit code.
 fn explain(error: &clap::Error) -> ExitCode {
     if error.kind() == clap::error::ErrorKind::DisplayVersion {
         let words: Vec<String> = std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned()).collect();
         if let Err(report) = grammar::check_version_alone(&words) {
-            let _ = writeln!(io::stderr(), "{report}");
-            return ExitCode::from(report.exit as u8);
+            return refuse(&report);
         }
     }
     // Ignores a closed pipe.

@@ -11,6 +11,7 @@ mod deks;
 mod docker_api;
 mod docker_swarm;
 mod failpoints;
+mod habits;
 mod leak;
 mod life;
 mod lock;

@@ -8,17 +8,17 @@ pub struct Command {
     pub verb: &'static str,
     /// The alias, or empty.
     pub alias: &'static str,
-    /// One sentence that begins with a verb, without a full stop, in at most 72 characters.
+    /// One sentence that starts with a verb, without a full stop, in at most 72 characters.
     pub help: &'static str,
-    /// The keys that open it in the console; empty if it has none, and is typed after `:`.
+    /// The keys that open the command in the console. If empty, the command must be typed after `:`.
     pub key: &'static str,
     pub changes: Changes,
     pub review: Review,
-    /// Whether it destroys something for good, so that the console asks for the object's name.
+    /// Whether the command destroys something permanently. If so, the console asks for the object's name.
     pub destroys: bool,
 }
 
-/// How a command lets its change be checked first.
+/// How the user can review a change before the command makes it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Review {
     None,
@@ -90,7 +90,7 @@ impl Command {
 pub struct NounHelp {
     pub noun: &'static str,
     pub about: &'static str,
-    /// The page of the manual that explains it.
+    /// The manual page that explains the noun.
     pub page: &'static str,
 }
 

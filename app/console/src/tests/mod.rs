@@ -8,6 +8,7 @@ mod confirming;
 mod fixture;
 mod fixture_work;
 mod grants;
+mod habits;
 mod hidden;
 mod idle;
 mod keys;

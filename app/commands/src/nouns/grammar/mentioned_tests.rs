@@ -1,16 +1,17 @@
 //! Checks that every `wardroom` command line in messages, hints, help texts, comments, assets and documents parses.
 //!
-//! A command line is any quoted text that begins with `wardroom `, or an unquoted `wardroom` before the name of a
+//! A command line is any quoted text that starts with `wardroom `, or an unquoted `wardroom` before the name of a
 //! command.
 #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
+use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::{LazyLock, Mutex};
 
 use clap::error::ErrorKind;
 
-use super::{options, parser};
+use super::{options, parser, translate};
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 /// Values for placeholders. A line passes if it parses with one of them.
@@ -21,7 +22,7 @@ const FORMATS: [&str; 2] = ["wardroom audit 1", "wardroom operator ada"];
 /// Shared, because building a parser takes longer than parsing a hundred lines.
 static PARSER: LazyLock<Mutex<clap::Command>> = LazyLock::new(|| Mutex::new(parser()));
 
-/// Parses a shell line as the program would. A line that only names a command or one of its options passes, too.
+/// Parses a shell line as the program would. A line that only names a command or one of its options also passes.
 pub fn check(line: &str) -> Result<(), String> {
     let Some(words) = shlex::split(line) else {
         return Err("the line has unbalanced quotes".to_owned());
@@ -30,7 +31,13 @@ pub fn check(line: &str) -> Result<(), String> {
     let is_optional = |word: &String| word.starts_with('[') && word.ends_with(']');
     let words: Vec<String> =
         words.into_iter().take_while(|word| !ends(word)).filter(|word| !is_optional(word)).collect();
-    let parsed = PARSER.lock().unwrap().try_get_matches_from_mut(&words);
+    let mut parser = PARSER.lock().unwrap();
+    let parsed = parser.try_get_matches_from_mut(&words);
+    let arguments: Vec<OsString> = words[1..].iter().map(OsString::from).collect();
+    if parsed.is_ok() && translate(&parser, &arguments).ok() != Some(arguments) {
+        return Err("the table of habits changes or refuses this line".to_owned());
+    }
+    drop(parser);
     let Err(error) = parsed else {
         return Ok(());
     };
@@ -98,7 +105,7 @@ fn mentioned(text: &str) -> Vec<String> {
     found
 }
 
-/// Every text file below these folders, except tests, which contain wrong command lines on purpose.
+/// Every text file in these directories, except tests, which contain wrong command lines on purpose.
 fn texts() -> Vec<(PathBuf, String)> {
     let mut folders: Vec<PathBuf> = ["app/src", "agent/src", "core", "assets", ".github"]
         .iter()

@@ -1,9 +1,12 @@
-//! Builds the parser of the command line from the arguments and the rows of all nouns.
+//! Builds the command line parser from the argument types and the command tables of all nouns.
 
+mod habits;
 mod overview;
 mod table;
+mod translate;
 
 pub use table::{COMMANDS, NOUNS};
+pub use translate::{translate, translate_typed, without_wrong_tips};
 
 use clap::{ArgAction, ArgMatches, CommandFactory, FromArgMatches};
 use clap::{Parser, Subcommand};
@@ -33,25 +36,25 @@ use crate::nouns::swarm::Swarm;
 const EXAMPLES: &str = "\
 Examples:
   wardroom                                          open the console
-  wardroom demo                                     start a temporary cluster with samples
-  wardroom learn                                    learn with lessons on such a cluster
+  wardroom demo                                     start a temporary cluster with sample data
+  wardroom learn                                    take lessons on a temporary cluster
   wardroom swarm init                               create a cluster with this machine's daemon
   wardroom operator add ada --role viewer           create a read-only client certificate
   printf %s \"$PW\" | wardroom secret create db_password -
   wardroom service create --name web --secret db_password -- sleep 1000
   wardroom service create --name web --secret db_password redis:7
   wardroom run --secret db_password -- psql
-  wardroom secret rotate db_password --generate 32
+  wardroom secret rotate session_key --generate 32
   wardroom secret holders db_password --format json";
 
 const WHICH_CLUSTER: &str = "\
-The cluster is taken from the first of these that is set: --host, --context, WARDROOM_HOST (with WARDROOM_BUNDLE), \
-WARDROOM_CONTEXT, the current context, the daemon of this machine, and the local cluster of this user";
+wardroom selects the cluster in this order: --host, --context, WARDROOM_HOST (with WARDROOM_BUNDLE), \
+WARDROOM_CONTEXT, the current context, the daemon on this machine, and your local cluster";
 
-/// Manage secrets for clusters. Without a command: open the console, on a running cluster or a local one.
+/// Manage secrets for clusters. Without a command, wardroom opens the console and starts a local cluster if needed.
 #[derive(Debug, Parser)]
 #[command(name = "wardroom", version, propagate_version = true, disable_help_subcommand = true)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a flag of its own")]
+#[expect(clippy::struct_excessive_bools, reason = "each is a separate flag")]
 pub struct Arguments {
     #[command(flatten)]
     pub selection: Selection,
@@ -60,22 +63,22 @@ pub struct Arguments {
     #[arg(long, global = true, value_parser = Format::parse, default_value = "table", help_heading = GLOBAL_HEADING)]
     pub format: Format,
 
-    /// Refuse every change to the cluster
+    /// Refuse all changes to the cluster
     #[arg(long, help_heading = GLOBAL_HEADING)]
     pub read_only: bool,
 
-    /// Draw the console in ASCII only
+    /// Use only ASCII characters in the console
     #[arg(long)]
     pub ascii: bool,
 
-    /// Draw the console for a dark or a light background
+    /// Use console colors for a dark or light background
     #[arg(long, value_enum, value_name = "BACKGROUND")]
     pub theme: Option<Background>,
 
     #[command(subcommand)]
     pub command: Option<Noun>,
 
-    /// Whether `--stale` accepts answers that may be out of date.
+    /// Whether `--stale` accepts responses that may be out of date.
     #[arg(skip)]
     pub stale: bool,
 
@@ -111,7 +114,7 @@ pub enum Noun {
     Doctor,
     Settings,
     Help {
-        /// Page of the manual, or a command (default: list both)
+        /// Manual page or command (default: list all pages and commands)
         #[arg(value_name = "PAGE|COMMAND")]
         about: Vec<String>,
     },
@@ -119,10 +122,10 @@ pub enum Noun {
     Build(Build),
     Render(Render),
     Scan {
-        /// Files, folders, repositories, local images, or - for stdin
+        /// Files, directories, repositories, local images, or - for stdin
         #[arg(value_name = "PATH|IMAGE|-", required_unless_present = "staged")]
         places: Vec<String>,
-        /// Scan the files staged for the next git commit; warn and pass if no cluster is reachable
+        /// Scan the files staged for the next git commit; only warn if the cluster is unreachable
         #[arg(long, conflicts_with = "places")]
         staged: bool,
     },
@@ -160,21 +163,21 @@ pub enum Noun {
     Alert(Alert),
 }
 
-/// `--read-only` after a noun or a verb. This option is not global as the other common ones are, because Docker's
-/// `--read-only` of a service makes the container's root file system read-only.
+/// `--read-only` after a noun or a verb. Unlike the other common options it is not global, because for a service,
+/// Docker's `--read-only` makes the container's root file system read-only.
 fn read_only_flag() -> clap::Arg {
     clap::Arg::new(READ_ONLY)
         .long("read-only")
         .action(ArgAction::SetTrue)
-        .help("Refuse every change to the cluster")
+        .help("Refuse all changes to the cluster")
         .help_heading(GLOBAL_HEADING)
 }
 
 const READ_ONLY: &str = "read_only";
 
-/// `--stale` of the commands that print objects of the cluster.
+/// `--stale`, for the commands that print cluster objects.
 fn stale_flag() -> clap::Arg {
-    let help = "Answer even without a leader, with data that may be out of date";
+    let help = "Allow possibly outdated data if the cluster has no leader";
     clap::Arg::new("stale").long("stale").action(ArgAction::SetTrue).help(help)
 }
 
@@ -193,18 +196,18 @@ fn prints_objects(command: &Command) -> bool {
     (verbs.contains(&command.verb) && command.noun != "context") || command.path() == "audit verify"
 }
 
-/// `-f` of `inspect` commands.
+/// `-f`, for the `inspect` commands.
 fn format_flag() -> clap::Arg {
     let help = "Set the output format (short for --format)";
     clap::Arg::new("as_format").short('f').value_name("FORMAT").value_parser(Format::parse).help(help)
 }
 
-/// An option that means true without a value.
+/// Makes the value of a boolean option optional. Without a value, the option is true.
 fn with_optional_bool(option: clap::Arg) -> clap::Arg {
     option.num_args(0..=1).require_equals(true).default_missing_value("true").hide_possible_values(true)
 }
 
-/// The arguments, with the options that may be given before or after any word of the command.
+/// Returns the parsed arguments, including the options that may come before or after any word of the command.
 pub fn from_matches(matches: &ArgMatches) -> Result<Arguments, clap::Error> {
     let mut arguments = Arguments::from_arg_matches(matches)?;
     let levels = || std::iter::successors(Some(matches), |&level| Some(level.subcommand()?.1));
@@ -219,15 +222,15 @@ pub fn from_matches(matches: &ArgMatches) -> Result<Arguments, clap::Error> {
     Ok(arguments)
 }
 
-/// Refuses `--version` beside other arguments, because a script would take the printed version for a success.
+/// Refuses `--version` together with other arguments, because a script would mistake the exit code for success.
 pub fn check_version_alone(words: &[String]) -> Result<(), Report> {
     let parser = parser();
     let mut others = words.iter().filter(|word| !["--version", "-V"].contains(&word.as_str()));
     if others.try_fold(&parser, |node, word| node.find_subcommand(word)).is_some() {
         return Ok(());
     }
-    Err(Report::usage("--version only prints the version of wardroom, and takes no other arguments; nothing was done")
-        .hint("name a version of a secret as NAME@N, or with `rollback --to N`"))
+    Err(Report::usage("--version prints the version of wardroom and accepts no other arguments; nothing was done")
+        .hint("to specify a version of a secret, use NAME@N or `rollback --to N`"))
 }
 
 /// The long options of the command at this path.
@@ -255,8 +258,8 @@ pub fn parser() -> clap::Command {
     for command in COMMANDS.iter() {
         let describe = |node: clap::Command| {
             let node = node.about(command.help).args(review_flags(command.review));
-            let means_another = node.get_arguments().any(|option| option.get_long() == Some("read-only"));
-            let node = if means_another { node } else { node.arg(read_only_flag()) };
+            let has_own_option = node.get_arguments().any(|option| option.get_long() == Some("read-only"));
+            let node = if has_own_option { node } else { node.arg(read_only_flag()) };
             let node = if prints_objects(command) { node.arg(stale_flag()) } else { node };
             let node = if command.verb == "inspect" { node.arg(format_flag()) } else { node };
             let node = node.mut_args(|argument| match argument.get_value_names() {
@@ -310,6 +313,8 @@ pub fn change(matches: &ArgMatches) -> Option<&'static Command> {
     }
 }
 
+#[cfg(test)]
+mod habits_tests;
 #[cfg(test)]
 pub mod mentioned_tests;
 #[cfg(test)]

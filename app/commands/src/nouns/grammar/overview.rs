@@ -1,16 +1,16 @@
-//! Lays out the first page of the help, which lists the commands in groups. clap itself has only one list.
+//! Lays out the first page of the help, which lists the commands in groups. clap supports only a single list.
 
 use std::fmt::Write;
 
-/// Each command is in one group; a test checks that.
+/// A test checks that each command is in exactly one group.
 const GROUPS: [(&str, &[&str]); 7] = [
-    ("Start", &["demo", "learn", "help"]),
+    ("Getting started", &["demo", "learn", "help"]),
     ("Secrets", &["secret", "rotation", "config", "env", "source", "scan"]),
-    ("Programs that get them", &["service", "stack", "run", "render", "build"]),
-    ("Watch", &["status", "why", "audit", "alert", "metrics"]),
+    ("Programs and services", &["service", "stack", "run", "render", "build"]),
+    ("Monitoring", &["status", "why", "audit", "alert", "metrics"]),
     ("Cluster", &["daemon", "swarm", "node", "raft", "backup", "doctor", "info"]),
     ("Access", &["operator", "team", "context"]),
-    ("This program", &["settings", "version"]),
+    ("Other", &["settings", "version"]),
 ];
 
 pub(super) fn grouped(parser: clap::Command) -> clap::Command {

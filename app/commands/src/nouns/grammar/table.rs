@@ -1,4 +1,4 @@
-//! Collects the rows of all commands. The parser takes its help texts and aliases from them, and the console its
+//! Collects the rows of all commands. They provide the parser's help texts and aliases, and the console's command
 //! palette and help.
 
 use std::sync::LazyLock;
@@ -32,20 +32,20 @@ pub static COMMANDS: LazyLock<Vec<Command>> = LazyLock::new(|| {
     .concat()
 });
 
-#[rustfmt::skip] // a table reads by its rows
+#[rustfmt::skip] // one row per line is easier to read
 const WITHOUT_NOUN: &[Command] = &[
     command("", "demo", "Start a temporary cluster with sample secrets and services"),
-    command("", "learn", "Learn with lessons on a temporary cluster"),
-    command("demo", "fault", "Cause or end a fault in a node of a running demo").changing(),
-    command("", "daemon", "Run the manager or worker of this machine"),
+    command("", "learn", "Take interactive lessons on a temporary cluster"),
+    command("demo", "fault", "Inject or clear a node fault in a running demo").changing(),
+    command("", "daemon", "Run a manager or worker on this machine"),
     command("", "status", "Show the state of the cluster and what needs attention").key("1"),
     command("", "doctor", "Check this machine: secret files, managers, clock, ports and disk"),
     command("", "metrics", "Print or serve metrics for Prometheus"),
     command("", "version", "Show the client and manager versions"),
     command("", "info", "Show the connected manager and the size of its cluster"),
     command("", "why", "Explain why a service can or cannot read a secret").key("5 w"),
-    command("", "settings", "Show the console's settings and where each is set"),
-    command("", "help", "Show help for a command, or a page of the manual").key("?"),
+    command("", "settings", "Show the console settings and where they come from"),
+    command("", "help", "Show help for a command, or a manual page").key("?"),
     command("", "run", "Run a program or container with secrets").changing().review(Review::None),
     command("", "build", "Build an image with secrets and check its layers for leaks").changing().review(Review::None),
     command("", "render", "Render templates with secrets into files in memory").changing().review(Review::None),
@@ -61,7 +61,7 @@ pub const NOUNS: &[NounHelp] = &[
     NounHelp { noun: "secret", about: "Manage secrets", page: "secrets" },
     NounHelp { noun: "rotation", about: "Manage rotations", page: "rotations" },
     NounHelp { noun: "config", about: "Manage configs", page: "services" },
-    NounHelp { noun: "env", about: "Manage environments of secrets from .env files", page: "programs" },
+    NounHelp { noun: "env", about: "Import and check .env files, and list environments", page: "programs" },
     NounHelp {
         noun: "source",
         about: "Manage secret sources: Vault, AWS, Azure, databases, CAs, programs",
@@ -71,12 +71,12 @@ pub const NOUNS: &[NounHelp] = &[
     NounHelp { noun: "stack", about: "Manage stacks from compose files", page: "stacks" },
     NounHelp { noun: "node", about: "Manage nodes", page: "cluster" },
     NounHelp { noun: "operator", about: "Manage the people and programs that have access", page: "cluster" },
-    NounHelp { noun: "team", about: "Manage teams, which keep secrets and services apart", page: "teams" },
+    NounHelp { noun: "team", about: "Manage teams, which isolate secrets and services", page: "teams" },
     NounHelp { noun: "context", about: "Manage contexts", page: "cluster" },
     NounHelp { noun: "backup", about: "Create, schedule, verify and restore backups", page: "backups" },
     NounHelp { noun: "raft", about: "Show the Raft status of the managers", page: "cluster" },
     NounHelp { noun: "audit", about: "List, verify and forward audit records", page: "security" },
-    NounHelp { noun: "alert", about: "Manage alerts: their receivers, settings and mutes", page: "monitoring" },
+    NounHelp { noun: "alert", about: "Manage alert receivers, settings and mutes", page: "monitoring" },
 ];
 
 #[cfg(test)]

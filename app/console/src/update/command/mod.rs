@@ -216,6 +216,12 @@ fn shell(model: &mut Model, words: &[String]) {
     {
         line = vec!["service".into(), "scale".into(), format!("{name}={count}")];
     }
+    let mut line = match grammar::translate_typed(&line) {
+        Ok(line) => line,
+        Err(_) if words.len() == 1 && open_by_name(model, first, |name, part| name.contains(part)) => return,
+        Err(report) => return model.show_message(Level::Warn, OperationError::from(report).to_string()),
+    };
+    let is_command = is_noun || line.first() != words.first();
     // Every page shows its plan.
     let end_of_options = line.iter().position(|word| word == "--").unwrap_or(line.len());
     if let Some(at) = line[..end_of_options].iter().position(|word| word == "--plan") {
@@ -236,7 +242,7 @@ fn shell(model: &mut Model, words: &[String]) {
         }
         Ok(_) => open_page(model, &line),
         Err(_) if words.len() == 1 && open_by_name(model, first, |name, part| name.contains(part)) => {}
-        Err(_) if meant.is_none() && !is_noun => {
+        Err(_) if meant.is_none() && !is_command => {
             let next = nearest(model, first).map(|near| format!("did you mean {near}?"));
             let next = next.unwrap_or_else(|| ": lists the commands".to_owned());
             model.show_message(Level::Warn, format!("'{wanted}' is not a known name or command; {next}"));
