@@ -1,8 +1,10 @@
-# Puts a static program into an image. The manual's page `install` shows how to build and use it. Another BASE, such as alpine,
-# adds a shell, which the jobs of some CI systems need.
+# Builds a variant of wardroom's image that has no shell. See `wardroom help image`.
+# To add wardroom to another image instead, set BASE to the name of that image.
+ARG IMAGE=wardroom
 ARG BASE=scratch
+FROM $IMAGE AS release
 FROM $BASE
-COPY wardroom /usr/bin/wardroom
-# Without these, a manager trusts no store and no issuer of CI identities.
-COPY ca-certificates.crt /etc/ssl/certs/
+COPY --from=release /usr/bin/wardroom /usr/bin/
+# Without these certificates, a manager cannot verify secret stores or the issuers of CI identities.
+COPY --from=release /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 ENTRYPOINT ["/usr/bin/wardroom"]

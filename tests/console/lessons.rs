@@ -1,15 +1,21 @@
 //! Does every lesson with the keys that a learner presses, one after the other on the cluster of `wardroom learn`.
+//! If Docker is available, the lessons run in the container image.
 
 use std::ops::RangeInclusive;
+use std::process::Command;
 use std::time::Duration;
 
+use harness::process::CommandOutput;
 use harness::terminal::Terminal;
 use harness::until::until;
 use wardroom_console::lesson::file::Lesson;
 use wardroom_console::lesson::{LESSONS, numbered};
 
 use crate::binary;
+use crate::packages::image::Image;
 
+const ROWS: u16 = 40;
+const COLUMNS: u16 = 120;
 const NEXT_LESSON: &str = "\u{1b}OR"; // F3
 const SHOW_ME: &str = "\u{1b}OQ"; // F2
 /// The lesson in which the coach presses the keys.
@@ -115,31 +121,42 @@ fn learn(terminal: &mut Terminal, number: usize, lesson: &Lesson) {
     });
 }
 
-fn learn_all(numbers: RangeInclusive<usize>) {
-    let state = tempfile::tempdir().unwrap();
-    let environment = [("XDG_STATE_HOME", state.path().to_str().unwrap())];
-    let mut terminal = Terminal::open(&binary(), &["learn", &numbers.start().to_string()], &environment, 40, 120);
-    for number in numbers.clone() {
+/// Takes these lessons one after the other, in a terminal that has opened the first of them.
+fn learn_all(mut terminal: Terminal, numbers: RangeInclusive<usize>) {
+    let last = *numbers.end();
+    for number in numbers {
         learn(&mut terminal, number, &numbered(number).unwrap());
-        if number < *numbers.end() {
+        if number < last {
             terminal.keys(NEXT_LESSON);
         }
     }
+    assert!(!terminal.contents().is_ascii(), "the console uses Unicode");
     terminal.keys("\u{3}\u{3}");
     assert_eq!(terminal.ended(), 0);
-    let finished = std::fs::read_dir(state.path().join("wardroom-lessons")).unwrap();
-    assert_eq!(finished.count(), numbers.count(), "progress is kept");
 }
 
-/// The lessons take long, so two tests share them.
-const HALF: usize = LESSONS.len() / 2;
-
-#[test]
-fn the_first_lessons_can_be_done_with_their_keys() {
-    learn_all(1..=HALF);
+/// The lessons take a long time, so two terminals share them. `open` starts the lesson with a number.
+fn learn_in_two_terminals(open: impl Fn(usize) -> Terminal + Sync) {
+    let half = LESSONS.len() / 2;
+    std::thread::scope(|scope| {
+        scope.spawn(|| learn_all(open(1), 1..=half));
+        learn_all(open(half + 1), half + 1..=LESSONS.len());
+    });
 }
 
+/// A container has fewer programs and privileges than this machine, so it is the stricter test.
 #[test]
-fn the_last_lessons_can_be_done_with_their_keys() {
-    learn_all(HALF + 1..=LESSONS.len());
+fn every_lesson_can_be_done_with_its_keys() {
+    let list = if let Some(image) = Image::load_or_skip("the lessons in the container image") {
+        learn_in_two_terminals(|number| image.open_lesson(number, ROWS, COLUMNS));
+        image.list_lessons()
+    } else {
+        let state = tempfile::tempdir().unwrap();
+        let environment = [("XDG_STATE_HOME", state.path().to_str().unwrap())];
+        learn_in_two_terminals(|number| {
+            Terminal::open(&binary(), &["learn", &number.to_string()], &environment, ROWS, COLUMNS)
+        });
+        CommandOutput::from(Command::new(binary()).args(["learn", "--list"]).envs(environment).output().unwrap()).ok()
+    };
+    assert_eq!(list.matches("finished").count(), LESSONS.len(), "progress is kept:\n{list}");
 }

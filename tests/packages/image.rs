@@ -1,12 +1,16 @@
-//! Builds the image with the recipe, and uses it as a CI job, a sidecar, an init container and a manager.
+//! Creates the container image as a release does, and follows the manual's page `image`. Also runs a sidecar and an
+//! init container. tests/console/lessons.rs takes the lessons in the image.
 
 use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use harness::engine::{busybox_image, image_or_skip};
 use harness::process::{CommandOutput, Demo};
 use harness::skip::skipped;
+use harness::terminal::Terminal;
 use harness::until::until;
 
 use super::{ASSETS, copy_libraries, found, run};
@@ -14,18 +18,105 @@ use crate::binary;
 use crate::docs::recipes;
 
 const VALUE: &str = "image-canary-7a03";
+const PAGE: &str = include_str!("../../assets/manual/image.md");
 
 fn docker(arguments: &[&str]) -> CommandOutput {
     Command::new("docker").args(arguments).stdin(Stdio::null()).output().unwrap().into()
 }
 
-/// An image and a container of this test. Removed on drop.
-struct Removed(String);
+/// The image with a shell. Its name is the prefix of the tests' containers and volumes. All are removed on drop.
+pub(crate) struct Image {
+    name: String,
+    /// The working directory of the page's commands.
+    directory: tempfile::TempDir,
+}
 
-impl Drop for Removed {
+impl Image {
+    /// Tests that run at the same time share the image, because creating it takes several seconds of CPU time.
+    pub(crate) fn load_or_skip(test: &str) -> Option<Arc<Self>> {
+        static SHARED: Mutex<Weak<Image>> = Mutex::new(Weak::new());
+        image_or_skip(test)?;
+        if found("strip").is_none() {
+            skipped(test, "packages", "strip");
+            return None;
+        }
+        let mut shared = SHARED.lock().unwrap_or_else(PoisonError::into_inner);
+        let image = shared.upgrade().unwrap_or_else(|| Arc::new(Self::load()));
+        *shared = Arc::downgrade(&image);
+        Some(image)
+    }
+
+    fn load() -> Self {
+        static COUNT: AtomicUsize = AtomicUsize::new(0);
+        let name = format!("wardroom-packages-{}-{}", std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed));
+        let image = Self { name, directory: tempfile::tempdir().unwrap() };
+        let stripped = image.directory.path().join("wardroom");
+        run(Command::new("strip").arg("-o").arg(&stripped).arg(binary()));
+        let mut script = Command::new(format!("{ASSETS}/packages/image"));
+        script.arg(stripped).arg(found("busybox").unwrap()).args(["image.tar", &image.name]);
+        run(script.current_dir(image.directory.path()));
+        run(&mut image.shell(&image.line("docker load")));
+        image
+    }
+
+    /// The page's command that contains `part`, with the names of this test.
+    fn line(&self, part: &str) -> String {
+        let page = PAGE.replace("\\\n", "");
+        let line = page.lines().find(|line| line.starts_with("docker ") && line.contains(part));
+        let name = &self.name;
+        let own_word = |word: &str| match word {
+            "wardroom-image-amd64.tar.gz" => "image.tar".to_owned(),
+            "wardroom-minimal" => format!("{name}-minimal"),
+            // `docker exec` runs the binary, and all other commands use the image.
+            "wardroom" if !part.starts_with("docker exec") => name.clone(),
+            "manager" | "manager:/var/lib/wardroom" | "lessons:/home/learner" => format!("{name}-{word}"),
+            word => word.to_owned(),
+        };
+        let words = line.unwrap_or_else(|| panic!("the page has no command with {part}")).split_whitespace();
+        words.map(own_word).collect::<Vec<_>>().join(" ")
+    }
+
+    fn shell(&self, line: &str) -> Command {
+        let mut shell = Command::new("sh");
+        shell.args(["-c", line]).current_dir(self.directory.path());
+        shell
+    }
+
+    /// Opens a lesson with the page's command.
+    pub(crate) fn open_lesson(&self, number: usize, rows: u16, columns: u16) -> Terminal {
+        let line = format!("exec {} {number}", self.line("-it").replace("--rm", "--rm --network none"));
+        Terminal::open(Path::new("sh"), &["-c", &line], &[], rows, columns)
+    }
+
+    pub(crate) fn list_lessons(&self) -> String {
+        run(&mut self.shell(&self.line("learn --list")))
+    }
+
+    /// Builds the variant without a shell, and returns its name.
+    fn build_minimal(&self) -> String {
+        let base = format!("{}-base", self.name);
+        // The binary of the tests is not static, so the base cannot be empty.
+        assert!(busybox_image(&base, |root| {
+            fs::remove_dir_all(root.join("bin")).unwrap();
+            copy_libraries(&binary(), root);
+        }));
+        fs::copy(format!("{ASSETS}/packages/Dockerfile"), self.directory.path().join("Dockerfile")).unwrap();
+        let line = self.line("docker build");
+        run(&mut self.shell(&format!("{line} --build-arg IMAGE={} --build-arg BASE={base}", self.name)));
+        format!("{}-minimal", self.name)
+    }
+}
+
+impl Drop for Image {
     fn drop(&mut self) {
-        docker(&["rm", "--force", "--volumes", &self.0]);
-        docker(&["image", "rm", "--force", &self.0, &format!("{}-base", self.0)]);
+        let name = &self.name;
+        let containers = docker(&["ps", "--all", "--quiet", "--filter", &format!("ancestor={name}")]).out;
+        for container in containers.lines().chain([format!("{name}-manager").as_str()]) {
+            docker(&["rm", "--force", container]);
+        }
+        docker(&["volume", "rm", "--force", &format!("{name}-manager"), &format!("{name}-lessons")]);
+        let version = format!("{name}:{}", env!("CARGO_PKG_VERSION"));
+        docker(&["image", "rm", "--force", &format!("{name}-minimal"), &format!("{name}-base"), &version, name]);
     }
 }
 
@@ -53,49 +144,41 @@ fn deploy_sidecar(demo: &Demo, folder: &Path, image: &str, busybox: &str) {
     until("the volume is free", || (docker(&["volume", "rm", "shop_config"]).code == 0).then_some(()));
 }
 
+fn run_job(image: &Image, demo: &Demo) {
+    demo.feed(&["secret", "create", "prod.db", "-"], VALUE.as_bytes()).ok();
+    let token = demo.run(&["operator", "add", "ci", "--role", "runner", "--secret", "prod.*"]).ok();
+    let migrate = image.directory.path().join("migrate");
+    fs::write(&migrate, "#!/bin/sh\nexec cat $WARDROOM_SECRETS_DIR/prod.db\n").unwrap();
+    run(Command::new("chmod").arg("755").arg(&migrate));
+    assert_eq!(run(image.shell(&image.line("./migrate")).env("WARDROOM_TOKEN", token.trim())), VALUE);
+}
+
+fn run_manager(image: &Image) {
+    run(&mut image.shell(&image.line(" daemon").replace("--network host", "--network none")));
+    let container = format!("{}-manager", image.name);
+    let manager =
+        |line: &str| docker(&[&["exec", &container, "wardroom"], &line.split(' ').collect::<Vec<_>>()[..]].concat());
+    until("the daemon responds", || (manager("swarm info").code == 0).then_some(()));
+    run(&mut image.shell(&format!("{} --advertise-addr 127.0.0.1", image.line("docker exec"))));
+    manager("secret create session_key --generate 32").ok();
+    docker(&["restart", &container]).ok();
+    until("the manager has its state", || manager("secret ls").out.contains("session_key").then_some(()));
+}
+
 #[test]
 fn a_job_a_sidecar_and_a_manager_run_in_a_container() {
     const NAME: &str = "a_job_a_sidecar_and_a_manager_run_in_a_container";
+    let Some(image) = Image::load_or_skip(NAME) else { return };
     let Some(busybox) = image_or_skip(NAME) else { return };
-    if found("strip").is_none() {
-        return skipped(NAME, "packages", "strip");
-    }
-    let removed = Removed(format!("wardroom-packages-{}", std::process::id()));
-    let name = removed.0.as_str();
-    let base = format!("{}-base", removed.0);
-    // The tests' program is not static, so it needs a base with its libraries.
-    assert!(busybox_image(&base, |root| copy_libraries(&binary(), root)));
-    let context = tempfile::tempdir().unwrap();
-    run(Command::new("strip").arg("-o").arg(context.path().join("wardroom")).arg(binary()));
-    fs::copy("/etc/ssl/certs/ca-certificates.crt", context.path().join("ca-certificates.crt")).unwrap();
-    let recipe = format!("{ASSETS}/packages/Dockerfile");
-    let folder = context.path().display().to_string();
-    docker(&["build", "--tag", name, "--build-arg", &format!("BASE={base}"), "--file", &recipe, &folder]).ok();
+    assert!(run(&mut image.shell(&image.line("--version"))).contains(env!("CARGO_PKG_VERSION")));
+    let minimal = image.build_minimal();
+    docker(&["run", "--rm", "--network", "none", &minimal, "learn", "1"]).refused(1, &["sh, sleep", "help image"]);
+    let as_root = ["run", "--rm", "--network", "none", "--entrypoint", "wardroom", &image.name, "learn", "1"];
+    docker(&as_root).refused(1, &["CAP_SYS_ADMIN", "ordinary user"]);
 
     let demo = Demo::empty(&binary());
-    demo.feed(&["secret", "create", "prod.db", "-"], VALUE.as_bytes()).ok();
-    let token = demo.run(&["operator", "add", "ci", "--role", "runner", "--secret", "prod.*"]).ok();
-    let migrate = context.path().join("migrate");
-    fs::write(&migrate, "#!/bin/sh\nexec cat $WARDROOM_SECRETS_DIR/prod.db\n").unwrap();
-    run(Command::new("chmod").arg("755").arg(&migrate));
-    let mount = format!("{folder}:/job");
-    let job = Command::new("docker")
-        .args(["run", "--rm", "--network", "host", "--volume", &mount, "--workdir", "/job", "--env", "WARDROOM_TOKEN"])
-        .args([name, "run", "--secret", "prod.db", "--", "./migrate"])
-        .env("WARDROOM_TOKEN", token.trim())
-        .output();
-    assert_eq!(CommandOutput::from(job.unwrap()).ok(), VALUE);
-    deploy_sidecar(&demo, context.path(), name, busybox);
-    recipes::an_init_container_goes_first(&demo, name, busybox);
-
-    let options = ["--read-only", "--tmpfs", "/run", "--cap-drop", "ALL", "--cap-add", "IPC_LOCK", "--network", "none"];
-    let state = ["--volume", "/var/lib/wardroom"];
-    docker(&[&["run", "--detach", "--name", name][..], &options, &state, &[name, "daemon"]].concat()).ok();
-    let manager =
-        |line: &str| docker(&[&["exec", name, "wardroom"], &line.split(' ').collect::<Vec<_>>()[..]].concat());
-    until("the daemon answers", || (manager("swarm info").code == 0).then_some(()));
-    manager("swarm init --advertise-addr 127.0.0.1 --availability drain").ok();
-    manager("secret create db --generate 32").ok();
-    docker(&["restart", name]).ok();
-    until("the manager has its state", || manager("secret ls").out.contains("db").then_some(()));
+    run_job(&image, &demo);
+    deploy_sidecar(&demo, image.directory.path(), &minimal, busybox);
+    recipes::an_init_container_goes_first(&demo, &image.name, busybox);
+    run_manager(&image);
 }

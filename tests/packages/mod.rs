@@ -1,7 +1,7 @@
 //! Tests the container image and completion. tests/booted installs the Debian package.
 
 mod completion;
-mod image;
+pub(crate) mod image;
 
 use std::fs;
 use std::path::{Path, PathBuf};
