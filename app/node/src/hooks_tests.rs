@@ -68,7 +68,7 @@ async fn an_error_does_not_contain_the_output() {
     for (script, words) in [
         ("echo c4n4ry >&3; exit 3", "it failed with exit status: 3"),
         ("echo c4n4ry", "it wrote nothing to file descriptor 3"),
-        ("head -c 600000 /dev/zero >&3", "it wrote more than the 511999 bytes"),
+        ("head -c 600000 /dev/zero >&3", "it wrote more than the maximum value size of 511999 bytes"),
     ] {
         let text = Folder::with(script).run("make").await.unwrap_err();
         assert!(text.contains(words) && !text.contains("c4n4ry"), "{text}");

@@ -248,6 +248,6 @@ mod tests {
         let done = view(RotationPhase::Done, VersionState::Superseded);
         assert_eq!(said(&done, NOW), []);
         let later = said(&done, NOW + ERASING_MS);
-        assert!(later[0].1.ends_with("v1 stays until api runs"), "{later:?}");
+        assert!(later[0].1.ends_with("v1 stays until api is running"), "{later:?}");
     }
 }

@@ -405,10 +405,10 @@ mod tests {
         std::fs::write(at("app.tmpl"), "{{ secret \"db\" }}").unwrap();
         std::os::unix::fs::symlink("db", at("link")).unwrap();
         std::os::unix::fs::symlink("gone", at("dangling link")).unwrap();
-        std::fs::create_dir(at("folder")).unwrap();
+        std::fs::create_dir(at("directory")).unwrap();
         rustix::fs::mkfifoat(CWD, at("pipe"), rustix::fs::Mode::RWXU).unwrap();
         let _listener = std::os::unix::net::UnixListener::bind(at("socket")).unwrap();
-        for name in ["link", "dangling link", "folder", "pipe", "socket"] {
+        for name in ["link", "dangling link", "directory", "pipe", "socket"] {
             let files = ["first", name].map(|name| format!("{}:{}", at("app.tmpl").display(), at(name).display()));
             let report = from_files(&render(files.to_vec(), "0400"), dir.path()).await.unwrap_err();
             assert!(report.message.contains(&format!("is a {}", name.replace("dangling ", ""))), "{report:?}");

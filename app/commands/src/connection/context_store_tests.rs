@@ -92,7 +92,7 @@ fn files_that_others_can_write_are_refused() {
     for (path, broken, fixed) in [(folder.join(FILE), 0o620, 0o600), (folder.clone(), 0o702, 0o700)] {
         set_mode(&path, broken);
         let report = Contexts::load(&folder).unwrap_err();
-        assert!(report.message.contains("can be written by others"), "{}", report.message);
+        assert!(report.message.contains("is writable by other users"), "{}", report.message);
         assert!(report.hint.unwrap().contains("chmod"));
         set_mode(&path, fixed);
         Contexts::load(&folder).unwrap();
@@ -114,7 +114,7 @@ fn damaged_and_newer_files_are_reported_and_not_changed() {
     for (text, words) in [
         ("", "JSON"),
         ("[]", "JSON"),
-        ("{\"format\":2}", "newer"),
+        ("{\"format\":2}", "supports only format 1"),
         ("{\"format\":\"x\"}", "format"),
         ("{\"contexts\":[]}", "contexts"),
     ] {

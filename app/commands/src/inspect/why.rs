@@ -89,7 +89,7 @@ mod tests {
         assert_eq!(
             page(&why, 0, &Advice::default()),
             "broken   grant       service w no longer exists\n\
-             broken at the grant: service w no longer exists\n\
+             broken at the grant step: service w no longer exists\n\
              Next: `wardroom service ls` lists all services\n"
         );
         let document = document(&why, &Advice::default());

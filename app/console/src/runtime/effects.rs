@@ -234,7 +234,7 @@ mod tests {
         assert!(!path.exists());
         std::fs::write(&path, b"before").unwrap();
         let refused = back_up().await;
-        assert!(refused.contains("exists already; backups never replace a file"), "{refused}");
+        assert!(refused.contains("already exists; a backup never overwrites a file"), "{refused}");
         assert_eq!(std::fs::read(&path).unwrap(), b"before");
     }
 

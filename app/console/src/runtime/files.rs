@@ -88,7 +88,7 @@ mod tests {
             let found = look_at(&below(typed), 0).await;
             assert!(found.file.is_err() && found.names == names, "{typed}: {found:?}");
         }
-        assert_eq!(look_at(&below("keys/one.txt"), 0).await.file.unwrap(), "5 bytes with a line end");
+        assert_eq!(look_at(&below("keys/one.txt"), 0).await.file.unwrap(), "5 bytes with a trailing newline");
     }
 
     #[tokio::test]

@@ -318,7 +318,7 @@ fn a_service_is_edited_as_text() {
     play.keys("e");
     let wrong = text.replace("replicas:", "replica:");
     play.send(Msg::Edited(Ok(wrong.into_bytes())));
-    play.shows("`replica` is not a key; did you mean");
+    play.shows("`replica` is not a valid key; did you");
     play.shows("e reopens the editor");
     play.keys("ye");
     assert_eq!(play.changes(), 0);

@@ -19,7 +19,7 @@ fn with_receiver() -> Play {
 fn an_address_is_checked_while_it_is_typed() {
     let mut play = with_receiver();
     play.keys("npager<enter>c4n4ry<enter>");
-    play.shows("Address: it must begin with https://");
+    play.shows("Address: it must start with https://");
     assert_no_canary(&mut play);
     play.keys("<ctrl-u>https://pager.example/c4n4ry<enter>y");
     assert_eq!(play.changes(), 1);

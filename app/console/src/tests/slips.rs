@@ -86,7 +86,7 @@ fn a_value_that_was_given_is_neither_replaced_at_random_nor_erased_by_default() 
         assert_eq!(play.changes(), 0, "{keys}");
         assert!(shell(&play).lines().all(|line| line.ends_with(" -")), "{}", shell(&play));
         play.paste("hunter2\n");
-        play.shows("(8 bytes with a line end, hidden)");
+        play.shows("(8 bytes with a trailing newline, hidden)");
     }
 }
 

@@ -375,11 +375,11 @@ mod tests {
             assert!(whole.texts.iter().any(|text| text.contains(expected)), "{expected}: {whole:?}");
         };
         cluster.secret("one");
-        check(&cluster, "one v1 is used by no service");
+        check(&cluster, "one v1 is not used by any service");
         for number in 0..30 {
             cluster.secret(&format!("unused-{number}"));
         }
-        check(&cluster, "31 secrets are used by no service");
+        check(&cluster, "31 secrets are not used by any service");
         cluster.secret("source/vault");
         let policy = |name: &str| {
             let secret = SecretId::new(name);
@@ -398,9 +398,9 @@ mod tests {
             cluster.apply(policy(&format!("unused-{number}")));
         }
         check(&cluster, "22 secrets are older than their policy allows");
-        check(&cluster, "10 secrets are used by no service");
+        check(&cluster, "10 secrets are not used by any service");
         cluster.apply(Command::RevokeSecret { secret: SecretId::new("unused-25"), version: None, expected: None });
-        check(&cluster, "9 secrets are used by no service");
+        check(&cluster, "9 secrets are not used by any service");
         let summary = cluster.state.secret_summary(cluster.now_ms);
         assert!(summary.included.len() < 30 && summary.left_out > 3, "{summary:?}");
     }

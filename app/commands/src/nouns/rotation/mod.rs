@@ -235,8 +235,8 @@ mod tests {
         };
         assert_eq!(
             table(&[rotation], 361_000, false).render(),
-            "ID             SECRET   VERSIONS   PHASE             PROVEN   STARTED         CAUSE   BY       MESSAGE\n\
-             n8kdc5qz2w0x   db       - -> v3    rolling, paused   1/4      6 minutes ago   age     leader\n"
+            "ID             SECRET   VERSIONS   PHASE             VERIFIED   STARTED         CAUSE   BY       MESSAGE\n\
+             n8kdc5qz2w0x   db       - -> v3    rolling, paused   1/4        6 minutes ago   age     leader\n"
         );
     }
 }

@@ -37,7 +37,7 @@ fn the_list_shows_the_current_version_and_its_state() {
     assert_eq!(
         list_table(std::slice::from_ref(&secret), false, 361_000).render(),
         "ID                          NAME          VERSION   STATE     DRIVER   CREATED         UPDATED              \
-         ROTATES       ENDS\n\
+         ROTATES       EXPIRES\n\
          n8kdc5qz2w0x4v6b7m1l3j9fp   db_password   v2        current   golang   6 minutes ago   About a minute ago   \
          90d, manual\n"
     );

@@ -350,7 +350,7 @@ mod tests {
         let mut document = json!({});
         findings::add_json(&mut document, &view, &found, false, &crate::advice::Advice::default());
         let document = &document["needs"][0];
-        assert_eq!((&document["severity"], &document["what"]), (&"failure".into(), &"worker-1 down -".into()));
+        assert_eq!((&document["severity"], &document["what"]), (&"failure".into(), &"worker-1 down for -".into()));
     }
 }
 

@@ -66,7 +66,7 @@ fn turning_autolock_on_encrypts_all_keys_again() {
         [(PlanAction::Create, "unlock key"), (PlanAction::Swap, "3 managers"), (PlanAction::Swap, "3 managers")];
     assert_eq!(steps(&plan), wanted);
     assert!(plan.runnable);
-    assert!(plan.steps[0].detail.starts_with("number 2; "), "{:?}", plan.steps[0]);
+    assert!(plan.steps[0].detail.starts_with("key number 2; "), "{:?}", plan.steps[0]);
     assert!(texts(&plan, CheckLevel::Warn).contains("stays locked until an operator unlocks it"));
 }
 

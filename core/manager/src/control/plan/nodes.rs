@@ -228,7 +228,7 @@ fn tolerates(managers: usize) -> usize {
     managers.saturating_sub(1) / 2
 }
 
-/// Describes the change as `3 managers -> 2: tolerates 0 lost`. Warns if fewer losses are tolerated than before.
+/// Describes the change as `3 managers -> 2: can lose 0`. Warns if fewer losses are tolerated than before.
 fn tolerance_check(before: usize, after: usize) -> v1::PlanCheck {
     let text = format!("{} -> {after}: can lose {}", counted(before, "manager"), tolerates(after));
     let level = if tolerates(after) < tolerates(before) || after < before && tolerates(after) == 0 {

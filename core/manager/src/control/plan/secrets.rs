@@ -131,7 +131,7 @@ fn grant_step(state: &State, service: &Service, grant: &Grant) -> v1::PlanStep {
 }
 
 fn retired(state: &State, secret: &Secret, hook: &str) -> Vec<v1::PlanStep> {
-    let detail = format!("hook {hook} retires it once nothing uses it; no rollback after that");
+    let detail = format!("retired by hook {hook} once unused, and then cannot be restored");
     let versions = secret.current.into_iter().chain(state.unretired(&secret.id));
     versions.map(|number| step(PlanAction::Destroy, format!("version {number}"), detail.clone())).collect()
 }

@@ -136,7 +136,7 @@ fn without_a_quorum_or_a_leader_a_plan_is_blocked() {
     let plan = rotation(&cluster.state, db(&cluster.state), None, false, &health).unwrap().0;
     assert!(!plan.runnable);
     let blocked = texts(&plan, CheckLevel::Blocked);
-    assert!(blocked.contains("0 of 1 manager answer") && blocked.contains("there is no leader"), "{blocked}");
+    assert!(blocked.contains("0 of 1 manager reachable") && blocked.contains("there is no leader"), "{blocked}");
 }
 
 #[test]
@@ -156,7 +156,7 @@ fn a_rotation_names_the_update_for_which_it_will_wait() {
     cluster.update("old", |spec| spec.run.force += 1);
     cluster.round();
     let warnings = texts(&rotate(&cluster, None), CheckLevel::Warn);
-    assert_eq!(warnings, "the rotation waits until the update of service web ends");
+    assert_eq!(warnings, "the rotation waits until the update of service web finishes");
 }
 
 #[test]
