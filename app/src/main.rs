@@ -127,7 +127,7 @@ fn check_read_only(arguments: &Arguments, change: Option<&Command>) -> Result<()
             Exit::Permission,
             format!("`wardroom {}` changes the cluster, which --read-only forbids", command.path()),
         )
-        .hint("leave out --read-only to make the change")),
+        .hint("omit --read-only to make the change")),
         _ => Ok(()),
     }
 }

@@ -188,7 +188,7 @@ fn a_refusal_names_the_cause_and_the_next_step() {
     get(&foreign, "prod.db").refused(4, &["another cluster", "nothing was sent"]);
 
     let short = add(&demo, "brief", &["--ttl", "1ms"]);
-    get(&short, "prod.db").refused(4, &["the token of runner brief has ended", "operator renew brief"]);
+    get(&short, "prod.db").refused(4, &["the token of runner brief has expired", "operator renew brief"]);
     demo.run(&["swarm", "update", "--no-runners"]).ok();
     get(&token, "prod.db").refused(7, &["does not allow runners", "--runners"]);
     demo.run(&["swarm", "update", "--runners"]).ok();

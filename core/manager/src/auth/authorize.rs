@@ -47,10 +47,10 @@ fn admits(callers: Callers, caller: &Identity) -> bool {
 
 fn wrong_role(callers: Callers, caller: &Caller, action: String) -> Denial {
     let requirement = match callers {
-        Callers::Viewers(_) => "only viewers, operators and admins may",
-        Callers::Operators(_) => "only operators and admins may",
-        Callers::Admins => "only admins may",
-        Callers::Machine => "only admins may, at the socket of that machine",
+        Callers::Viewers(_) => "this requires the viewer, operator or admin role",
+        Callers::Operators(_) => "this requires the operator or admin role",
+        Callers::Admins => "this requires the admin role",
+        Callers::Machine => "this requires the admin role, on that machine's local socket",
         Callers::Nodes => "use a node certificate of this cluster",
         Callers::Managers => "use a manager's certificate",
         Callers::Joiners => "only joining nodes may call it",
@@ -135,7 +135,7 @@ mod tests {
         let text = |path: &str, identity| check(path, &caller(identity)).unwrap_err().to_string();
         assert_eq!(
             text("/wardroom.v1.Control/RemoveSecret", operator(OperatorRole::Viewer)),
-            "Permission denied: viewer ada may not remove secrets; only operators and admins may"
+            "Permission denied: viewer ada may not remove secrets; this requires the operator or admin role"
         );
         assert_eq!(
             text("/wardroom.v1.Peer/Follow", Identity::Worker("w1".into())),

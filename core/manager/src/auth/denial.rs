@@ -8,18 +8,18 @@ pub(crate) enum Denial {
     #[error("Permission denied: {caller} may not {action}; {requirement}")]
     WrongRole { caller: String, action: String, requirement: &'static str },
     /// An operator would run a program on a manager, which only administrators may.
-    #[error("{0}; or an admin allows it with `wardroom swarm update --operators-on-managers`")]
+    #[error("{0}; alternatively, an admin can allow it with `wardroom swarm update --operators-on-managers`")]
     OperatorOnManager(#[source] Box<Denial>),
     #[error("Permission denied: {member} may not {action}: {reason}")]
     OutsideTeam { member: String, action: String, reason: String },
     #[error(
-        "Permission denied: Unix user {user} has no role in this cluster; an admin gives one with `wardroom operator \
-         add NAME --role viewer --unix-user USER`"
+        "Permission denied: Unix user {user} has no role in this cluster; an admin can assign one with `wardroom \
+         operator add NAME --role viewer --unix-user USER`"
     )]
     UnixUserWithoutRole { user: String },
     #[error(
-        "Permission denied: this manager does not know the name of the Unix user with {user}, and so not its role; add \
-         the user to /etc/passwd, or use an operator's certificate"
+        "Permission denied: this manager does not know the name of the Unix user with {user}, so it cannot find the \
+         user's role; add the user to /etc/passwd, or use an operator's certificate"
     )]
     UnixUserWithoutName { user: String },
     #[error("Permission denied: manager {id} is not listed here and may not forward calls")]
@@ -56,7 +56,11 @@ mod tests {
     #[test]
     fn clients_find_the_forbidden_action_in_the_record_of_a_denial() {
         let action = || "remove secrets".to_owned();
-        let role = Denial::WrongRole { caller: "viewer ada".into(), action: action(), requirement: "only admins may" };
+        let role = Denial::WrongRole {
+            caller: "viewer ada".into(),
+            action: action(),
+            requirement: "this requires the admin role",
+        };
         let team = Denial::OutsideTeam { member: "ada".into(), action: action(), reason: "db has no team".into() };
         for denial in [Denial::OperatorOnManager(Box::new(role.clone())), role, team] {
             let recorded = DeniedCall { reason: &denial.to_string(), count: 2 }.to_string();

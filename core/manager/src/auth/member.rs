@@ -81,7 +81,7 @@ impl<'a> Member<'a> {
         let owner = self.state.teams().patterns.iter().find(|(_, patterns)| is_owner(patterns));
         let reason = match owner {
             Some((team, _)) => format!("team {team} owns it"),
-            None => format!("the team owns only what matches {}", self.patterns.join(" or ")),
+            None => format!("the team owns only names that match {}", self.patterns.join(" or ")),
         };
         let shown: String = name.escape_default().take(SHOWN_MAX).collect();
         self.denial(format!("{action} {shown}"), reason)

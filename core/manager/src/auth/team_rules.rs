@@ -129,7 +129,7 @@ fn new_network(member: Member<'_>, new: &v1::ClusterNetwork) -> Result<(), Denia
     member.check("create network", &new.name)?;
     let Some(network) = &new.network else { return Ok(()) };
     if !network.subnets.is_empty() {
-        let reason = "it would become a route of the nodes; leave it out, or let an admin create the network";
+        let reason = "it would become a route on the nodes; omit it, or ask an admin to create the network";
         return Err(member.denial(format!("choose the subnet of network {}", new.name), reason));
     }
     member.check_stack(&new.name, &network.labels)

@@ -79,7 +79,7 @@ fn behind(state: &State, before_ms: i64) -> impl Iterator<Item = Finding> {
         let next = forwarder.sequence.checked_add(1).filter(|next| *next <= state.audit_length())?;
         let why = match state.audit_record(next) {
             Some(record) if record.at_ms >= before_ms => return None,
-            Some(record) => format!("records wait since {} UTC", time::date(record.at_ms)),
+            Some(record) => format!("records have been waiting since {} UTC", time::date(record.at_ms)),
             None => format!("record {} is lost, because the cluster no longer has it", format::number(next)),
         };
         let what = format!("the audit forwarder {name} has stopped");

@@ -143,7 +143,7 @@ mod tests {
         script.play(Command::AllowRunners { allowed: true });
         expect(&script.play(add("o2", "CI", 2_000)), "AlreadyExists: operator CI already exists");
         let refused = script.play(admit(&runner("r1"), 9));
-        assert!(refused.starts_with("Precondition: the token of runner ci has ended"), "{refused}");
+        assert!(refused.starts_with("Precondition: the token of runner ci has expired"), "{refused}");
         expect(
             &script.play(add("o2", "CI", 2_000)),
             "-operator o1

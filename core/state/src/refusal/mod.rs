@@ -198,7 +198,10 @@ refusals! {
         VersionGone { secret: String, version: u32 },
         #[error("version {version} of secret '{secret}' cannot be destroyed: {need}")]
         VersionNeeded { secret: String, version: u32, need: String },
-        #[error("the retire hook of secret '{secret}' is revoking the value of version {version}; wait until it ends")]
+        #[error(
+            "the retire hook of secret '{secret}' is revoking the value of version {version}; wait until the hook \
+             finishes"
+        )]
         BeingRetired { secret: String, version: u32 },
         #[error(
             "version {version} of secret '{secret}' is not retired yet; wait for its retire hook, or remove the hook \
@@ -249,7 +252,7 @@ refusals! {
         )]
         RunnersRefused,
         #[error(
-            "the token of runner {name} has ended; ask an administrator for a new one: \
+            "the token of runner {name} has expired; ask an administrator for a new one: \
              `wardroom operator renew {name}`"
         )]
         RunnerEnded { name: String },

@@ -42,8 +42,8 @@ pub(crate) fn limited(
     Err(member.denial(
         format!("give service {} access to its machine by {setting}", spec.name),
         format!(
-            "no node of the team fits it; leave that out, or an admin gives the team a worker with `wardroom node \
-             update --label-add {NODE_LABEL}={} NODE`",
+            "the team has no suitable node; omit that setting, or ask an admin to give the team a worker with \
+             `wardroom node update --label-add {NODE_LABEL}={} NODE`",
             member.team
         ),
     ))
@@ -71,7 +71,7 @@ pub(crate) fn check_shares_stay(
     Err(member.denial(
         format!("deploy without {name}, which an admin has shared"),
         format!(
-            "list it for the service in the stack file, with `external: true` under `{noun}s`, or give it up with \
+            "list it for the service in the stack file, with `external: true` under `{noun}s`, or remove it with \
              `wardroom service update --{noun}-rm {name} {}`",
             spec.name
         ),
@@ -85,7 +85,7 @@ fn check_references(member: Member<'_>, spec: &ServiceSpec, before: Option<&Serv
     };
     for grant in spec.grants.iter().filter(|grant| !had_grant(grant)) {
         let owned = member.check_secret(&format!("let {} read", spec.name), member.state.secret_name(&grant.secret));
-        owned.map_err(|denial| denial.and("only an admin shares it, also if the service had it before"))?;
+        owned.map_err(|denial| denial.and("only an admin can share it, even if the service had it before"))?;
     }
     if before.is_none_or(|before| before.labels.get(STACK_LABEL) != spec.labels.get(STACK_LABEL)) {
         member.check_stack(&spec.name, &spec.labels)?;

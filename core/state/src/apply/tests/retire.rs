@@ -119,7 +119,8 @@ fn nothing_begins_to_use_a_value_while_the_hook_runs() {
     for command in [rotate_back(3, 1), pin(1), set_hook(None)] {
         expect(
             &script.play(command),
-            "Precondition: the retire hook of secret 'db' is revoking the value of version 1; wait until it ends",
+            "Precondition: the retire hook of secret 'db' is revoking the value of version 1; wait until the hook \
+             finishes",
         );
     }
     script.play(rotate("db", 3));
