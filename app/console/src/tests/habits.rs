@@ -13,8 +13,8 @@ fn a_habit_with_the_same_meaning_opens_the_page_of_the_command() {
 #[test]
 fn another_habit_gets_advice() {
     for (line, advice) in [
-        ("secret get db_password", "does not print secret values"),
-        ("compose down", "wardroom stack rm"),
+        ("secret get db_password", "has no command `get`"),
+        ("compose down", "no command `compose down`"),
         ("swarm unlock --dry-run", "has no dry run"),
     ] {
         play(&format!(":{line}<enter>")).shows(advice);

@@ -80,6 +80,10 @@ fn mentioned(text: &str) -> Vec<String> {
     let mut found = Vec::new();
     for (at, _) in text.match_indices("wardroom ") {
         let (before, line) = text.split_at(at);
+        // A database user may have the same name as the program.
+        if before.ends_with("--user ") {
+            continue;
+        }
         let quote = before.chars().next_back().filter(|quote| "`'\"".contains(*quote));
         let end = match quote {
             Some(quote) => line.find([quote, '\n']),
