@@ -13,6 +13,7 @@ use rustix::process::{Pid, PidfdFlags, Signal as Number, kill_process_group, pid
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
+use wardroom_api::host_files::RELOAD_TIMEOUT_MS;
 use wardroom_api::v1::reload::How;
 use wardroom_api::v1::{PidfileSignal, ReloadCommand};
 
@@ -22,8 +23,7 @@ use super::shim::SECRETS_DIR;
 use crate::output::read_end;
 use crate::sandbox::HiddenFolderHint;
 
-/// The time limit. It is long enough for programs that are reloaded by a script.
-const TIMEOUT: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_millis(RELOAD_TIMEOUT_MS);
 /// The search path for host programs, because the command gets no environment.
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 

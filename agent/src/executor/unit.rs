@@ -7,11 +7,12 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
+use wardroom_api::host_files::UNIT_TIMEOUT_MS;
+
 use super::Job;
 use super::reload::{ReloadError, host_command, systemctl};
 
-/// Longer than the 90 s that systemd gives a unit by default to stop or to start.
-const TIMEOUT: Duration = Duration::from_secs(100);
+const TIMEOUT: Duration = Duration::from_millis(UNIT_TIMEOUT_MS);
 
 /// The folder whose paths `wardroom-files@.service` waits for.
 const WATCHED_FOLDER: &str = "/run/wardroom/files";

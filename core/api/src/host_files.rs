@@ -9,6 +9,10 @@ pub const SERVICE_PATHS_FACT: &str = "files.folder";
 /// The message of a running task from before its files change until its reload hook has ended. It does not count as
 /// well meanwhile, because the hook may still fail.
 pub const RELOADING: &str = "reloading";
+/// The time limit of a reload hook. It is long enough for programs that are reloaded by a script.
+pub const RELOAD_TIMEOUT_MS: u64 = 30_000;
+/// The time limit to stop or start a unit. It is longer than the 90 s that systemd allows by default.
+pub const UNIT_TIMEOUT_MS: u64 = 100_000;
 /// The fact that a node reports if its engine is a manager of a Docker Swarm, with the value `true`.
 pub const SWARM_MANAGER_FACT: &str = "engine.swarm.manager";
 /// How the message of a task of the swarm executor begins, from before its files change until the Swarm's tasks run
@@ -82,6 +86,11 @@ impl Reload {
         let Some(reload::How::Command(ReloadCommand { words })) = &self.how else { return None };
         let (unit, command) = words.split_last()?;
         (command == RESTART).then_some(unit.as_str())
+    }
+
+    /// How long a worker may spend on this hook when files change. A restarted unit is stopped and then started.
+    pub fn longest_ms(&self) -> u64 {
+        if self.restarted_unit().is_some() { 2 * UNIT_TIMEOUT_MS } else { RELOAD_TIMEOUT_MS }
     }
 }
 

@@ -353,3 +353,16 @@ fn a_container_may_start_slowly_on_a_busy_engine() {
     let word = |after_ms| of_service(&cluster.view, &cluster.service, CHANGED + after_ms).word();
     assert_eq!([word(13_000), word(200_000)], ["starting", "failed"]);
 }
+
+#[test]
+fn a_step_includes_the_time_limit_of_the_reload_hook() {
+    use wardroom_api::v1::{Reload, reload::How};
+
+    let step_ms = |reload: Option<Reload>| {
+        let run = RunSpec { executor: Executor::Files.into(), reload, ..RunSpec::default() };
+        longest_step_ms(&ServiceSpec { run: Some(run), ..ServiceSpec::default() })
+    };
+    let added_ms = |how| step_ms(Some(Reload { how })) - step_ms(None);
+    assert_eq!(added_ms(Some(How::Unit("nginx".into()))), 30_000);
+    assert_eq!(added_ms(How::restart_unit("app")), 200_000);
+}
