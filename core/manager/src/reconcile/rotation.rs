@@ -18,7 +18,7 @@ use crate::reconcile::decision::Decision;
 use crate::reconcile::restart::Restart;
 use crate::reconcile::settled::is_at_rest;
 use crate::reconcile::slots::has_failed_value;
-use crate::stale_values::may_use_old_value;
+use crate::stale_values::{may_use_old_value, proven_since_ms};
 
 pub(crate) fn decide(state: &State, now_ms: i64) -> Decision {
     let mut decision = Decision::default();
@@ -241,11 +241,13 @@ fn is_filled(change_order: &ChangeOrder<'_>) -> bool {
     })
 }
 
-/// Returns the first failure that the new version caused: a task that ran and then ended by itself, or a file that
-/// could not be written. Rejected tasks do not count, because they never ran with the version.
+/// Returns the first failure that the new version caused: a task that ran and then ended by itself, a failed reload
+/// hook, or a file that could not be written. Rejected tasks do not count, because they never ran with the version.
 fn failure(change_order: &ChangeOrder<'_>, rotation: &Rotation) -> Option<String> {
     change_order.tasks().find_map(|task| {
-        if has_failed_with(change_order, task, rotation) && !change_order.was_failing(task, rotation.started_at_ms) {
+        let has_failed =
+            has_failed_with(change_order, task, rotation) && !change_order.was_failing(task, rotation.started_at_ms);
+        if has_failed || first_reload_failed(change_order, task, rotation) {
             return Some(format!("failure of task {}: {}", task.name, reason(task)));
         }
         undelivered(change_order.state, task, rotation)
@@ -272,6 +274,18 @@ fn has_failed_with(change_order: &ChangeOrder<'_>, task: &Task, rotation: &Rotat
     counts
         && !is_of_update(change_order, task)
         && !task.files.iter().any(|file| is_cause(change_order.state, file, task, rotation))
+}
+
+/// Whether the task started with the new version, and its reload hook failed. No file of a new task has changed, so its
+/// worker reports that failure only as the task's error, and not in a receipt.
+fn first_reload_failed(change_order: &ChangeOrder<'_>, task: &Task, rotation: &Rotation) -> bool {
+    let has_hook = change_order.service.spec.run.reload.is_some();
+    let is_new = task.created_at_ms >= rotation.started_at_ms && !is_of_update(change_order, task);
+    if !has_hook || !is_new || !is_at_rest(task) || task.status.error.is_empty() || !has(task, rotation) {
+        return false;
+    }
+    // If a file is missing, the error is about that file.
+    task.files.iter().all(|file| proven_since_ms(change_order.state, task, file).is_some())
 }
 
 fn has(task: &Task, rotation: &Rotation) -> bool {

@@ -30,12 +30,16 @@ impl TestCluster {
     }
 
     pub(crate) fn report_with_message(&mut self, task: &TaskId, state: TaskState, message: &str) {
+        self.report_with_error(task, state, message, if state == TaskState::Failed { "exit code 1" } else { "" });
+    }
+
+    pub(crate) fn report_with_error(&mut self, task: &TaskId, state: TaskState, message: &str, error: &str) {
         let node = self.state.tasks()[task].node.clone().expect("only placed tasks report");
         let report = TaskReport {
             task: task.clone(),
             state,
             message: message.to_owned(),
-            error: if state == TaskState::Failed { "exit code 1".into() } else { String::new() },
+            error: error.to_owned(),
             exit_code: 0,
             pid: 0,
             secrets_dir: String::new(),

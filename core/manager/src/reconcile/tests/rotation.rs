@@ -6,7 +6,7 @@ use wardroom_state::model::holding::HoldingState;
 use wardroom_state::model::ids::{RotationId, SecretId};
 use wardroom_state::model::rotation::{Rotation, RotationPhase};
 use wardroom_state::model::secret::VersionState;
-use wardroom_state::model::service::{Mode, OnChange};
+use wardroom_state::model::service::{Executor, Mode, OnChange, Reload};
 use wardroom_state::model::task::TaskState;
 
 use crate::reconcile::cluster_fixture::TestCluster;
@@ -312,4 +312,25 @@ fn a_rotation_is_not_done_while_a_reload_hook_runs() {
     cluster.report(&task, TaskState::Running);
     cluster.rounds();
     assert_eq!(cluster.phase(&id), RotationPhase::Done);
+}
+
+#[test]
+fn a_rotation_is_rolled_back_if_the_reload_hook_of_a_new_task_fails() {
+    for (error, phase, version) in [("", RotationPhase::Done, 2), ("reload failed", RotationPhase::RolledBack, 1)] {
+        let mut cluster = running(OnChange::Restart, 1);
+        cluster.update("web", |spec| {
+            spec.run.executor = Executor::Files;
+            spec.run.command.clear();
+            spec.run.reload = Some(Reload::Unit("app".into()));
+            spec.update.monitor_ms = 1_000;
+        });
+        cluster.settle_in_time();
+        let id = cluster.rotate("db");
+        cluster.settle();
+        assert_eq!(cluster.versions("db"), [2]);
+        let task = cluster.live_ids().remove(0);
+        cluster.report_with_error(&task, TaskState::Running, "started", error);
+        cluster.settle_in_time();
+        assert_eq!((cluster.phase(&id), cluster.versions("db")), (phase, vec![version]));
+    }
 }
