@@ -7,6 +7,7 @@ mod first_page;
 mod page;
 mod picture;
 pub(crate) mod recipes;
+mod webapp;
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};

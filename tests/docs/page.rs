@@ -49,7 +49,8 @@ impl Page {
             let Some(kind) = line.strip_prefix("```") else { continue };
             let inside: Vec<&str> = lines.by_ref().take_while(|line| *line != "```").collect();
             let file_name = match (kind, inside.as_slice()) {
-                ("sh", ["#!/bin/sh", comment, ..]) | ("yaml" | "toml" | "ini", [comment, ..]) => {
+                ("sh", ["#!/bin/sh", comment, ..])
+                | ("yaml" | "toml" | "ini" | "python" | "dockerfile" | "nginx", [comment, ..]) => {
                     comment.strip_prefix("# ")
                 }
                 ("groovy", [comment, ..]) => comment.strip_prefix("// "),

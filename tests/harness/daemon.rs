@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use crate::killed::KilledWorkers;
 use crate::netns::Host;
+use crate::own_engine::OwnEngine;
 use crate::ports::reserved_address;
 use crate::process::CommandOutput;
 use crate::until::{exit_of, until};
@@ -49,6 +50,15 @@ impl Daemon {
     pub fn with_engine(binary: &Path, folder: &Path, name: &str, engine: PathBuf) -> Self {
         let mut daemon = Self::new(binary, folder, name, reserved_address(), None);
         daemon.engine = Some(engine);
+        daemon.start();
+        daemon
+    }
+
+    /// Starts a daemon on the host of a test's own Docker Engine, and lets it run containers there.
+    pub fn beside(binary: &Path, folder: &Path, name: &str, engine: &OwnEngine) -> Self {
+        let address = format!("{}:2377", engine.host.address);
+        let mut daemon = Self::new(binary, folder, name, address, Some(engine.host.clone()));
+        daemon.engine = Some(engine.socket());
         daemon.start();
         daemon
     }
@@ -152,6 +162,7 @@ impl Daemon {
 
     fn process(&self) -> Command {
         match &self.host {
+            Some(host) if self.engine.is_some() => host.command_with_shared_mounts(&self.binary),
             Some(host) => host.command(&self.binary),
             None => Command::new(&self.binary),
         }

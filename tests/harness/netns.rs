@@ -103,6 +103,13 @@ impl Host {
         command
     }
 
+    /// Like [`Self::command`], but the program shares this machine's mounts, as a Docker Engine and its worker must.
+    pub fn command_with_shared_mounts(&self, program: impl AsRef<std::ffi::OsStr>) -> Command {
+        let mut command = Command::new("nsenter");
+        command.arg(format!("--net=/run/netns/{}", self.namespace)).arg(program);
+        command
+    }
+
     /// Disconnects the host from the bridge. Its own interface stays up, so its programs are not notified.
     pub fn unplug(&self) {
         ip(&["-n", &self.hub, "link", "set", &self.cable, "nomaster"]);

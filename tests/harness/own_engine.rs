@@ -105,9 +105,8 @@ impl Drop for OwnEngine {
 fn spawn(folder: &Path, host: &Host) -> Child {
     let log = File::options().create(true).append(true).open(folder.join("log")).unwrap();
     let path = |option: &str, name: &str| format!("--{option}={}", folder.join(name).display());
-    Command::new("nsenter")
-        .arg(format!("--net=/run/netns/{}", host.namespace))
-        .args(["dockerd", "--log-level=error", &format!("--host=unix://{}", folder.join("socket").display())])
+    host.command_with_shared_mounts("dockerd")
+        .args(["--log-level=error", &format!("--host=unix://{}", folder.join("socket").display())])
         .args([path("config-file", "daemon.json"), path("data-root", "data"), path("exec-root", "exec")])
         .arg(path("pidfile", "pid"))
         .stdin(Stdio::null())

@@ -99,11 +99,16 @@ fn folder() -> tempfile::TempDir {
     folder
 }
 
-/// Starts the newest `PostgreSQL` on this machine, with the superuser `admin`.
-pub fn postgres_or_skip(test: &str) -> Option<Server> {
+/// The directory with the programs of the newest `PostgreSQL` on this machine.
+pub fn postgres_programs() -> Option<PathBuf> {
     let installed = std::fs::read_dir("/usr/lib/postgresql").into_iter().flatten();
     let programs = installed.filter_map(|entry| Some(entry.ok()?.path().join("bin")));
-    let Some(programs) = programs.filter(|bin| bin.join("initdb").exists()).max() else {
+    programs.filter(|bin| bin.join("initdb").exists()).max()
+}
+
+/// Starts the newest `PostgreSQL` on this machine, with the superuser `admin`.
+pub fn postgres_or_skip(test: &str) -> Option<Server> {
+    let Some(programs) = postgres_programs() else {
         skip::skipped(test, "databases", "PostgreSQL in /usr/lib/postgresql");
         return None;
     };

@@ -1,0 +1,119 @@
+//! Follows the main guide in each of its three ways, with the real programs, and checks that no request fails.
+
+mod client;
+mod images;
+mod site;
+
+use std::process::Command;
+
+use harness::process::CommandOutput;
+use harness::skip::skipped;
+use harness::until::until;
+
+use client::Client;
+use site::Site;
+
+const ON_WARDROOM: &str = "Run it on wardroom";
+const CLEAN_UP: &str = "Clean up";
+const SERIAL: &str = "openssl x509 -noout -serial";
+
+#[test]
+fn no_request_fails_on_wardroom() {
+    let Some(site) = Site::or_skip("webapp::no_request_fails_on_wardroom", 1) else { return };
+    site.prepare();
+    site.follow(ON_WARDROOM);
+    let nginx = site.await_programs();
+    roll_back(&site);
+    rotate(&site);
+    assert_eq!(site.await_programs(), nginx, "nginx was restarted");
+    clean_up(&site, "wardroom stack rm");
+}
+
+#[test]
+fn no_request_fails_with_compose() {
+    const NAME: &str = "webapp::no_request_fails_with_compose";
+    let works = |line: &&str| {
+        let output = Command::new("sh").args(["-c", &format!("{line} version")]).output();
+        output.unwrap().status.success()
+    };
+    let Some(compose) = ["docker compose", "docker-compose"].into_iter().find(works) else {
+        return skipped(NAME, "compose", "Docker Compose");
+    };
+    let Some(mut site) = Site::or_skip(NAME, 1) else { return };
+    site.replace("docker compose", compose);
+    site.prepare();
+    site.follow("Run it with Compose");
+    let nginx = site.await_programs();
+    rotate(&site);
+    assert_eq!(site.await_programs(), nginx, "nginx was restarted");
+
+    // A new task has a new directory, which the running container cannot see.
+    site.ok("wardroom service update --force --update-monitor 500ms proxy");
+    assert_ne!(site.await_programs(), nginx, "nginx has no certificate to reload");
+    clean_up(&site, "docker compose down");
+}
+
+#[test]
+fn no_request_fails_on_a_docker_swarm() {
+    let Some(mut site) = Site::or_skip("webapp::no_request_fails_on_a_docker_swarm", 2) else { return };
+    site.create_swarm();
+    site.replace("shop.example:443:10.0.0.1", "shop.example:443:10.0.0.1,10.0.0.2");
+    site.prepare();
+    site.save_files(ON_WARDROOM);
+    site.follow("Run it on a Docker Swarm");
+    site.await_programs();
+    rotate(&site);
+    clean_up(&site, "docker stack rm");
+    assert_eq!(site.ok("docker secret ls --quiet"), "");
+}
+
+/// Rotates to an account that `PostgreSQL` accepts from wardroom, but not from a container.
+fn roll_back(site: &Site) {
+    let examples = Site::examples("Rotate");
+    let client = Client::start(site, &examples[0]);
+    let rules = "host shop shop_2 10.0.0.1/32 scram-sha-256\\nhost shop shop_2 all reject";
+    site.ok(&format!("sed -i '1i {rules}' $PGDATA/pg_hba.conf; psql -c 'SELECT pg_reload_conf()'"));
+    CommandOutput::from(site.shell(&examples[1]).output().unwrap()).refused(1, &["rolled back"]);
+    client.await_responses("shop_1");
+    site.ok("sed -i 1,2d $PGDATA/pg_hba.conf; psql -c 'SELECT pg_reload_conf()'");
+}
+
+fn rotate(site: &Site) {
+    let [requests, credentials, accounts, certificate] = &Site::examples("Rotate")[..] else {
+        panic!("the section has other examples than this test expects")
+    };
+    let client = Client::start(site, requests);
+    client.await_responses("shop_1");
+
+    site.ok(credentials);
+    client.await_responses("shop_2");
+    until("only the old account is disabled", || {
+        let roles = site.ok(accounts);
+        let mut disabled = roles.lines().filter(|role| role.contains("Cannot login"));
+        (disabled.next()?.contains("shop_1") && disabled.next().is_none()).then_some(())
+    });
+    client.await_responses("shop_2");
+
+    let printed = site.ok(certificate);
+    let current = site.ok(&format!("wardroom run --secret web_tls -- sh -c '{SERIAL} <$WARDROOM_SECRETS_DIR/web_tls'"));
+    assert!(printed.starts_with("serial=") && !printed.starts_with(&current), "{printed}");
+    assert!(printed.ends_with(&current), "nginx does not serve the certificate with {current}:\n{printed}");
+    for address in site.addresses() {
+        assert_eq!(site.ok(&format!("echo | openssl s_client {address}:443 2>&1 | {SERIAL}")), current);
+    }
+    client.await_responses("shop_2");
+    drop(client);
+
+    site.follow("Rotate on a schedule");
+}
+
+/// Types the example that starts with `first`, and then the example that all three ways share.
+fn clean_up(site: &Site, first: &str) {
+    let examples = Site::examples(CLEAN_UP);
+    site.ok(examples.iter().find(|example| example.starts_with(first)).unwrap());
+    site.ok(examples.last().unwrap());
+    for kind in ["secret", "service"] {
+        assert_eq!(site.ok(&format!("wardroom {kind} ls --quiet")), "", "a {kind} is left");
+    }
+    assert_eq!(site.ok("psql -Atc \"SELECT rolname FROM pg_roles WHERE rolname ~ 'shop|wardroom'\""), "");
+}
