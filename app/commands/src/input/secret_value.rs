@@ -102,8 +102,11 @@ fn open(path: &Path, input: &Input) -> Result<(Zeroizing<Vec<u8>>, String), Repo
 /// typed in the wrong place.
 fn shown(path: &Path) -> String {
     let text = path.to_string_lossy();
-    let is_path = path.exists() || text.contains('/') || path.extension().is_some_and(|extension| extension.len() <= 5);
-    if is_path {
+    let has_extension = path.extension().is_some_and(|extension| extension.len() <= 5);
+    let is_in_directory = path.parent().is_some_and(|parent| parent != Path::new("/") && parent.is_dir());
+    // A value in base64 can contain slashes too, but almost always has capital letters.
+    let looks_like_path = text.contains('/') && !text.contains(char::is_uppercase);
+    if path.exists() || has_extension || is_in_directory || looks_like_path {
         sanitize(&text).into_owned()
     } else {
         "the specified file (name hidden in case it is a secret value)".to_owned()
@@ -133,6 +136,16 @@ mod tests {
     use std::io::Write;
 
     use super::*;
+
+    #[test]
+    fn an_argument_that_may_be_a_value_is_not_shown() {
+        for value in ["hunter2", "Zq8v/T2mBx4Kd==", "/q8vT2mBx4Kd"] {
+            assert!(shown(Path::new(value)).contains("hidden"), "{value}");
+        }
+        for path in ["key.pem", "keys/missing", "/etc/Missing", "./Missing"] {
+            assert_eq!(shown(Path::new(path)), path);
+        }
+    }
 
     fn read(source: &Source) -> Result<v1::Value, Report> {
         super::read(source, &Input::Standard, &crate::fixture::output().0)
