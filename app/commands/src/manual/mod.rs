@@ -47,8 +47,8 @@ macro_rules! pages {
 
 pages! {
     Introduction: "start";
-    Guide: "webapp", "sources", "programs", "ci", "leaks", "machines", "stacks", "docker", "recipes", "install", "image",
-        "cluster", "teams", "keys", "backups", "monitoring", "upgrade", "recovery", "lessons";
+    Guide: "webapp", "sources", "programs", "ci", "leaks", "machines", "stacks", "docker", "recipes", "install",
+        "image", "cluster", "teams", "keys", "backups", "monitoring", "upgrade", "recovery", "lessons";
     Reference: "secrets", "rotations", "services", "console", "scripting", "limits", "security", "simulation", "scope";
 }
 
