@@ -31,10 +31,10 @@ const FILES: [(&str, &str); 5] = [
 ];
 
 const SECRETS: [&str; 17] = [
-    "secret create db_password --generate 24 --label team=storage --max-age 30d",
+    "secret create jwt_key --generate 24 --label team=platform --max-age 30d",
     "secret create api_token --generate 40 --label team=platform --max-age 20d --rotate-generate 40",
     "secret create session_key --generate 64 --label team=web --max-age 1m --rotate-generate 64",
-    "secret create smtp_password --generate 20 --label team=web",
+    "secret create tracking_key --generate 20 --label team=web",
     "secret create payment_key --generate 32 --label team=shop",
     "source add services certificate",
     "secret create tls_key --from services:shop.example --max-age 1d --label team=platform",
@@ -45,7 +45,7 @@ const SECRETS: [&str; 17] = [
     "operator add ben --role operator --team shop --expiry 48h --save-context",
     "operator add cleo --role viewer --save-context",
     "operator add ci --role runner --secret staging.* --ttl 30d",
-    "--context ada secret rotate -y db_password --generate 24",
+    "--context ada secret rotate -y jwt_key --generate 24",
     "--context ada env import -y prod prod.env",
     "--context ben env import -y staging staging.env",
 ];
@@ -62,7 +62,7 @@ const SERVICES: [SampleService; 4] = [
         name: "web",
         options: "--replicas 3 --config web_conf",
         grants: &[
-            "source=db_password,on-change=signal,target=db_password",
+            "source=jwt_key,on-change=signal,target=jwt_key",
             "source=session_key,mode=0400,on-change=swap,target=session_key",
         ],
     },
@@ -70,14 +70,14 @@ const SERVICES: [SampleService; 4] = [
         name: "api",
         options: "--replicas 2",
         grants: &[
-            "source=db_password,mode=0440,on-change=signal,target=database/password",
+            "source=jwt_key,mode=0440,on-change=signal,target=jwt/key",
             "source=api_token,mode=0400,on-change=restart,target=token",
         ],
     },
     SampleService {
         name: "mail",
         options: "",
-        grants: &["source=smtp_password,mode=0400,on-change=swap,target=smtp_password"],
+        grants: &["source=tracking_key,mode=0400,on-change=swap,target=tracking_key"],
     },
     SampleService {
         name: "edge",
@@ -95,9 +95,9 @@ pub fn lines() -> Vec<Line> {
     let mut lines: Vec<Line> = SECRETS.iter().map(|text| line(Outcome::Success, text)).collect();
     lines.extend(SERVICES.iter().map(|service| line(Outcome::Success, &service.command())));
     lines.push(line(Outcome::Success, "--context ada stack deploy -c shop.yml shop"));
-    lines.push(line(Outcome::Refusal, "--context cleo secret rm db_password"));
+    lines.push(line(Outcome::Refusal, "--context cleo secret rm jwt_key"));
     // Last, so that it travels to running tasks while a newcomer has the first look at the map.
-    lines.push(line(Outcome::Success, "secret rotate -y db_password --generate 24"));
+    lines.push(line(Outcome::Success, "secret rotate -y jwt_key --generate 24"));
     lines
 }
 
