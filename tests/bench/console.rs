@@ -57,7 +57,7 @@ pub(crate) fn slowest_on_every_screen(terminal: &mut Terminal, step: &str) -> Du
 /// Counts the bytes that the map sends to a terminal of 80x24 in the busiest second of a rotation.
 fn rotation_on_the_map() {
     let mut terminal = Terminal::open(&binary(), &["demo"], &[], 24, 80);
-    terminal.shows("Try: r, then y");
+    terminal.shows("Try: press r, then y");
     terminal.is_quiet_for(SETTLED);
     terminal.keys("r");
     terminal.shows("y rotate it");

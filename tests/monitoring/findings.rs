@@ -43,9 +43,12 @@ fn a_real_cluster_gets_advice_and_a_demo_does_not() {
     let manager = &cluster(folder.path(), 1)[0];
     line(manager, "secret create --generate 32 db");
     let status = line(manager, "status --fail-on warning");
-    for advice in
-        ["no backup has been recorded", "autolock is off", "there is only one manager", "alerts have no receiver"]
-    {
+    for advice in [
+        "no backup has been recorded",
+        "autolock is off",
+        "there is only one manager",
+        "no alert receiver is configured",
+    ] {
         assert!(status.contains(&format!("Advice:    {advice}")), "{status}");
     }
     let demo = Demo::empty(&binary());

@@ -193,7 +193,7 @@ fn owing(view: &ClusterView, number: u64, node_id: &str, wraps: bool) -> NodePro
             format!("disk key {}, step {step} of {}: {}", pending.pending_dek_epoch, keys::STEPS.len(), pending.step);
     } else if found.live().is_some_and(|live| live.dek_order >= number) {
         part.done = part.total - 1;
-        part.words = "done, being recorded".into();
+        part.words = "finishing".into();
     }
     if let Some(trouble) = found.trouble() {
         part.words = format!("{trouble} !");

@@ -91,7 +91,7 @@ pub struct AlertAdd {
     /// Kind of receiver
     #[arg(value_parser = choice(RECEIVER_KINDS))]
     pub kind: ReceiverKind,
-    /// Post to this URL; other users can see arguments, so prefer --url-file
+    /// Post to this URL; other users can see command lines, so prefer --url-file
     #[arg(long, value_name = "URL", conflicts_with = "url_file")]
     pub url: Option<String>,
     /// Read the URL from a file (- for stdin; default: prompt)

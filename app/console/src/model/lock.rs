@@ -88,7 +88,7 @@ impl Locked {
         if self.input.is_empty() {
             Some("type or paste the unlock key, or one of its shares")
         } else if now_ms < self.until_ms {
-            Some("it is too early for another attempt: wait, then press enter")
+            Some("too soon after the last attempt: wait, then press enter")
         } else if !PREFIXES.iter().any(begins) {
             Some("not an unlock key: keys start with SWMKEY-1-, shares with SWMSHARE-1-; the field was cleared")
         } else {

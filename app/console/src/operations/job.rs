@@ -143,7 +143,7 @@ fn needs_shell(command: &Noun) -> Option<&'static str> {
         Noun::Metrics { listen: Some(_) } | Noun::Audit(Audit::Forward(_)) => "it runs until it is stopped",
         Noun::Audit(Audit::Ls(it)) if it.follow => "it runs until it is stopped; screen 7 shows the audit log live",
         Noun::Service(Service::Logs(it)) if it.follow => {
-            "it runs until it is stopped; press l on a service to follow its output"
+            "it runs until it is stopped; press l on a service to follow its logs"
         }
         Noun::Swarm(Swarm::Init(_) | Swarm::Join(_) | Swarm::Leave { .. }) | Noun::Backup(Backup::Restore(_)) => {
             "it changes which cluster this machine belongs to"

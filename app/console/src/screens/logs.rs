@@ -38,9 +38,9 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let service = model.cluster.services.get(service).map_or("a removed service", format::service_name);
     let task = task.as_ref().and_then(|id| model.cluster.tasks.get(id));
     let name = task.map_or_else(|| service.to_owned(), |task| format::with_hostnames(&model.cluster, &task.name));
-    let area = subject(canvas, area, "Services", &name, dim("output"));
+    let area = subject(canvas, area, "Services", &name, dim("logs"));
     let Some(logs) = model.logs.as_deref().filter(|logs| matches!(logs.about, Subject::Screen(_))) else {
-        canvas.section(area, "Output", dim("opening"), true);
+        canvas.section(area, "Logs", dim("opening"), true);
         return;
     };
     let tasks: Vec<Text> = logs.tasks.iter().enumerate().map(|(at, task)| about_task(model, at, task)).collect();
@@ -49,11 +49,11 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let area = below(area, if area.height > 22 && used > 0 { used + 1 } else { used });
     let list = model.list(ListId::Logs).filter(|list| !list.keys.is_empty());
     if let (None, Stream::Broken(reason)) = (list, &logs.stream) {
-        let inner = canvas.section(area, "Output", bad("cannot be read"), true);
+        let inner = canvas.section(area, "Logs", bad("cannot be read"), true);
         canvas.lines(inner, wrap(reason, usize::from(inner.width.saturating_sub(2))).into_iter().map(bad));
         return;
     }
-    let inner = canvas.section(area, "Output", note(logs, list), true);
+    let inner = canvas.section(area, "Logs", note(logs, list), true);
     match list {
         Some(list) => lines(canvas, inner, model, logs, list),
         None => canvas.lines(inner, [dim("no output yet")]),
@@ -72,9 +72,9 @@ fn about_task(model: &Model, at: usize, task: &LoggedTask) -> Text {
 fn note(logs: &Logs, list: Option<&List>) -> Text {
     let state = match &logs.stream {
         Stream::Broken(reason) => bad(format!("interrupted: {reason}")),
-        Stream::Over => dim("end of the output"),
+        Stream::Over => dim("end of the logs"),
         Stream::Open if logs.is_held() => {
-            warning(format!("paused; {} since then, f continues", format::count(logs.unseen(), "line")))
+            warning(format!("paused; {} since then; space resumes", format::count(logs.unseen(), "line")))
         }
         Stream::Open => good("live"),
     };

@@ -130,7 +130,7 @@ pub fn shown(canvas: &mut Canvas<'_>, area: Rect, model: &Model, shown: &Reveal)
                     format!("on the new machine: sudo wardroom swarm join {address}, then paste it")
                 }
                 RevealKind::RunnerToken => "shown only now: store it as WARDROOM_TOKEN in the CI system".to_owned(),
-                RevealKind::UnlockKey => "press y to confirm the key; managers may need it from then on".to_owned(),
+                RevealKind::UnlockKey => "press y once you have saved the key; managers may then require it".to_owned(),
             };
             if y + 1 < text.bottom() {
                 canvas.text((text.x, y), text.width, dim("ignore the line breaks, or press c to copy it"));

@@ -222,7 +222,7 @@ fn f_opens_the_fix_of_a_theft() {
     assert!(fix(cluster(), "jo's certificate").starts_with("wardroom operator renew"));
 
     let mut play = keys_of(cluster());
-    select_theft(play.command("ro"), "wrk-1").hides("starts this");
+    select_theft(play.command("ro"), "wrk-1").hides("opens the fix");
     assert_eq!(selection::fix(&play.model), None);
 }
 

@@ -171,7 +171,7 @@ fn after_wrong_keys_the_next_attempt_has_to_wait() {
     let calls = play.changes();
     play.keys("<enter>");
     assert_eq!(play.changes(), calls, "the key is not sent too early");
-    play.shows("it is too early for another attempt");
+    play.shows("too soon after the last attempt");
     assert!(!play.model.lock.as_ref().unwrap().input.is_empty(), "the typed key is kept");
     let end = play.model.next_change_ms(play.now_ms).unwrap();
     assert!(end - play.now_ms > 1000, "one deadline at the end, and none before");

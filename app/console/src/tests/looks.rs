@@ -287,7 +287,7 @@ fn a_drained_node_has_nothing_in_memory() {
     let mut play = sized((80, 24), "");
     play.show(view);
     play.open(ScreenId::Nodes).last_row().enter();
-    play.shows("this node has no secrets in memory; 9 erased files (latest");
+    play.shows("no secrets in memory; 9 erased files (latest");
     play.hides("db_password");
     play.keys("<enter>");
     play.shows("db_password");

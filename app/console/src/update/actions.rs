@@ -90,7 +90,7 @@ pub fn perform(model: &mut Model, action: Action) {
         Action::Change(OperationId::RotateUnlockKey)
             if selection::of(model).key == lists::access::keys::layers::MASTER =>
         {
-            model.show_message(Level::Info, "the master key is never rotated; only the keys that protect it are");
+            model.show_message(Level::Info, "the master key is never rotated; you can rotate the keys that protect it");
         }
         Action::Change(OperationId::RotateUnlockKey) => operation::open_selected(model, key_rotation(model)),
         Action::Change(id) => operation::open_selected(model, id),

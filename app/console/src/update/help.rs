@@ -74,7 +74,7 @@ const WORDS: [(&str, &str); 4] = [
     ("verified", "the worker's file matches the stored value"),
     ("read", "the task's program has opened the file"),
     ("kept", "an old version that you can roll back to with b"),
-    ("behind", "changes that a manager has not stored yet"),
+    ("behind", "a manager has not stored the latest changes yet"),
 ];
 
 /// The space between two columns.

@@ -190,7 +190,7 @@ pub fn next_hit(model: &mut Model, older: bool) {
         hits.iter().find(|hit| **hit > selected).or(hits.first())
     };
     let Some(next) = next.copied() else {
-        let text = if logs.search().is_empty() { "/ searches the output" } else { "no line contains this text" };
+        let text = if logs.search().is_empty() { "/ searches the logs" } else { "no line contains this text" };
         return model.show_message(Level::Info, text);
     };
     if !logs.is_held() {

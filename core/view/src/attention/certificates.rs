@@ -106,7 +106,7 @@ fn roots(view: &ClusterView, cluster: &Cluster, now_ms: i64, findings: &mut Find
     if nodes.is_empty() {
         let operators = format::count(remaining, "operator");
         let what = format!("{operators} still using a root CA that was replaced {age} ago");
-        let why = "add them again";
+        let why = "add those operators again";
         findings
             .add(Severity::Warning, Check::OldRoot, what, About::Operators)
             .why(why)

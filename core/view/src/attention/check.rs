@@ -155,7 +155,7 @@ checks! {
     Autolock "autolock" Monitored "autolock protects the managers' disks";
     SingleManager "single-manager" Monitored "there is more than one manager";
     GroupAdmins "group-admins" Monitored "the socket's group does not bypass the roles of Unix users";
-    NoAlerts "no-alerts" Monitored "alerts have a receiver";
+    NoAlerts "no-alerts" Monitored "an alert receiver is configured";
 }
 
 /// The name of a finding: `CHECK`, or `CHECK/OBJECT`.

@@ -31,7 +31,7 @@ pub(super) fn add_findings(view: &ClusterView, monitoring: &Monitoring, now_ms: 
     }
     if monitoring.receivers.is_empty() {
         findings
-            .add(Severity::Advice, Check::NoAlerts, "alerts have no receiver", About::Alerts)
+            .add(Severity::Advice, Check::NoAlerts, "no alert receiver is configured", About::Alerts)
             .why("nobody is notified of problems")
             .command("wardroom alert add");
     }

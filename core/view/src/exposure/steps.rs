@@ -71,7 +71,7 @@ fn replaced(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Step {
 }
 
 fn delivered(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Step {
-    let goal = "every running task has another value".to_owned();
+    let goal = "every running task has a different value".to_owned();
     let files = running(view).flat_map(|task| task.files.iter().map(move |file| (task, file)));
     let files: Vec<_> = files.filter(|(_, file)| file.secret_id == secret.id).collect();
     let others = files.iter().filter(|(_, file)| !leak.versions.contains(&file.version));

@@ -138,7 +138,7 @@ fn held(view: &ClusterView, spec: &v1::ServiceSpec, task: &v1::Task, grant: &v1:
         HoldingState::Failed if spec.executor() == Executor::Swarm => {
             let text = format!("the Docker Swarm did not get v{version}: {}", holding.message);
             let retry = format!("wardroom service update --force {}", spec.name);
-            vec![delivery(StepResult::No, text).next(format!("fix that, then try again: {retry}")).command(retry)]
+            vec![delivery(StepResult::No, text).next(format!("fix the cause, then try again: {retry}")).command(retry)]
         }
         HoldingState::Present => {
             let delivered = delivery(StepResult::Yes, format!("{host} has v{version}"));

@@ -38,7 +38,7 @@ pub enum Team {
 
 #[rustfmt::skip] // a table reads by its rows
 pub const COMMANDS: &[Command] = &[
-    command("team", "create", "Create a team that owns names matching patterns").key("9 +").changing(),
+    command("team", "create", "Create a team that owns secrets and services by name").key("9 +").changing(),
     command("team", "ls", "List teams with their patterns, members and nodes").key(":teams").alias("list"),
     command("team", "update", "Add or remove patterns of a team").key(":teams e").changing(),
     command("team", "rm", "Remove teams that have no members").key(":teams x").alias("remove").changing().destroying(),

@@ -24,7 +24,7 @@ pub struct OperatorUpdate {
     /// Limit the operator to this team's secrets and services
     #[arg(long, value_name = "TEAM", conflicts_with = "no_team")]
     pub team: Option<String>,
-    /// Remove the operator from the team, which gives access to what every team owns
+    /// Remove the operator from the team, which gives the operator access to all teams
     #[arg(long)]
     pub no_team: bool,
 }

@@ -41,7 +41,7 @@ pub struct SecretCreate {
     pub expires: Option<End>,
     #[command(flatten)]
     pub next: RotationSchedule,
-    /// Run this hook to revoke replaced values at their provider
+    /// Run this hook to retire (revoke) replaced values at their provider
     #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     pub retire_hook: Option<String>,
 }

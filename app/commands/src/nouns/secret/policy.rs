@@ -49,10 +49,10 @@ pub struct SecretUpdate {
     /// Turn automatic rotation off
     #[arg(long, conflicts_with_all = ["rotate_generate", "rotate_hook", "from"])]
     pub rotate_off: bool,
-    /// Run this hook to revoke replaced values at their provider
+    /// Run this hook to retire (revoke) replaced values at their provider
     #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     pub retire_hook: Option<String>,
-    /// Remove the retire hook; old values that it has not retired stay valid
+    /// Remove the retire hook; old values that are not retired yet stay valid
     #[arg(long, conflicts_with = "retire_hook")]
     pub retire_off: bool,
     /// Erase the secret from a worker that has been disconnected for this long
@@ -68,7 +68,7 @@ pub struct SecretPrune {
     /// Keep the N newest old versions
     #[arg(long, value_name = "N")]
     pub keep: Option<u32>,
-    /// Delete only versions that were replaced more than this long ago, e.g. 30d
+    /// Destroy only versions that were replaced more than this long ago, e.g. 30d
     #[arg(long, value_name = "DURATION", value_parser = duration::parse_positive)]
     pub older_than: Option<Duration>,
     /// Secret ids or names (default: all)

@@ -123,7 +123,7 @@ pub struct SourceAdd {
     /// Vault: set the namespace
     #[arg(long, value_name = "NAME")]
     pub namespace: Option<String>,
-    /// Vault: set the KV engine version, if the credentials do not allow detecting it
+    /// Vault: set the KV engine version, if it cannot be detected with these credentials
     #[arg(long, value_name = "VERSION", value_parser = ["1", "2"])]
     pub kv: Option<String>,
     /// Vault: read the token from a file (- for stdin)

@@ -36,7 +36,7 @@ pub enum Raft {
 
 #[rustfmt::skip] // a table reads by its rows
 pub const RAFT_COMMANDS: &[Command] = &[
-    command("raft", "status", "Show the Raft state of every manager").key("2"),
+    command("raft", "status", "Show the Raft status of every manager").key("2"),
 ];
 
 const SEVERITIES: &[Choice<Severity>] = &[

@@ -53,7 +53,7 @@ pub struct SwarmInit {
 
 #[derive(Debug, Args)]
 pub struct SwarmJoin {
-    /// Join with this token; other users can see arguments, so prefer --token-file
+    /// Join with this token; other users can see command lines, so prefer --token-file
     #[arg(long, value_name = "TOKEN", conflicts_with = "token_file")]
     pub token: Option<String>,
     /// Read the join token from a file (- for stdin)

@@ -41,7 +41,7 @@ pub struct SwarmUpdate {
     /// Refuse or allow `wardroom run --env`; environment variables leak easily
     #[arg(long, value_name = "true|false")]
     pub refuse_env: Option<bool>,
-    /// Allow or refuse operators' processes on managers, where they could take control of the cluster
+    /// Allow or refuse operators' process tasks on managers, where a task could take over the cluster
     #[arg(long, value_name = "true|false")]
     pub operators_on_managers: Option<bool>,
     /// Treat members of the socket's group as admins unless they have been given a role

@@ -32,7 +32,7 @@ pub fn environment_page() -> Page {
     let mut form = Form::default();
     let name = form.add(line("Environment", "").required().hint("such as prod; its secrets are prod.VARIABLE"));
     let file = form.add(path(".env file", "").required());
-    let meanings = [("", "refuse it"), ("literal", "plain text"), ("expand", "a variable")];
+    let meanings = [("", "an error"), ("literal", "plain text"), ("expand", "a variable")];
     let dollar = form.add(choice("A $ in a value", meanings));
     let page = Page::new(form, move |form| {
         let mut line = words(["env", "import", name.text(form), file.text(form)]);

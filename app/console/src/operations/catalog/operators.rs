@@ -32,14 +32,14 @@ pub fn add_page(view: &ClusterView, name: &str) -> Page {
     let user = line("Unix user", "").required().hint("the user name on every manager");
     let user = form.add(user.only_with(&is_unix_user, &true));
     let file = form.add(new_path("Key file", "").hint(NEW_BUNDLE_HINT).only_with(&is_unix_user, &false));
-    let expiry = line("Expires after", "").hint("such as 30d; empty: same as for nodes");
+    let expiry = line("Expires after", "").hint("such as 30d; empty: same as node certificates");
     let expiry = form.add(expiry.only_with(&is_unix_user, &false));
     let secrets = word_list("Secrets", "").required().hint("names or patterns, such as prod.*");
     let secrets = form.add(secrets.only_with(&role, &RUNNER));
     let ttl = form.add(line("Expires after", "").hint("at most 90d; empty: 1d").only_with(&role, &RUNNER));
-    let issuer = line("CI system", "").hint("https://...; empty: the token is enough");
+    let issuer = line("CI system", "").hint("https://...; empty: any job can use the token");
     let issuer = form.add(issuer.only_with(&role, &RUNNER));
-    let claims = word_list("Claims", "").hint("required of its jobs: NAME=PATTERN");
+    let claims = word_list("Claims", "").hint("claims that a job must have: NAME=PATTERN");
     let claims = form.add(claims.only_with(&role, &RUNNER));
     let page = Page::new(form, move |form| {
         let role = *role.chosen(form);

@@ -41,9 +41,9 @@ impl PolicyFields {
         let max_age = form.add(proposal("Maximum age", &age_text(secret)).hint("such as 90d; empty: none"));
         let renewal = match secret.schedule.as_ref().and_then(|schedule| schedule.source.as_ref()) {
             Some(Source::Follow(follow)) => Some(format!("sync from {}", follow.from)),
-            Some(Source::Hook(name)) => Some(format!("run the hook {name} at that age")),
+            Some(Source::Hook(name)) => Some(format!("run the hook {name} at the maximum age")),
             None if !secret.current_version().is_some_and(|version| version.generated) => None,
-            Some(Source::Generate(_)) | None => Some("generate a new value at that age".to_owned()),
+            Some(Source::Generate(_)) | None => Some("generate a new value at the maximum age".to_owned()),
         };
         let is_automatic = renewal.map(|text| form.add(switch("Automatic", secret.schedule.is_some(), text)));
         let keep = form.add(number("Keep", secret.keep_versions).hint("old versions, for a rollback"));

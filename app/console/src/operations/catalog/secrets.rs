@@ -56,7 +56,9 @@ impl ValueFields {
         let source = choice(SOURCE_LABEL, sources.into_iter().chain(at_source)).choose(&default);
         let source = form.add(source);
         let length = form.add(
-            number("Characters", length).hint("generated, and never shown").only_with(&source, &ValueSource::Random),
+            number("Characters", length)
+                .hint("never shown; does not change a password in another system")
+                .only_with(&source, &ValueSource::Random),
         );
         let typed = form.add(hidden("Value").only_with(&source, &ValueSource::Typed));
         let path = form.add(path("File", "").required().only_with(&source, &ValueSource::File));

@@ -35,14 +35,14 @@ pub fn add_page(view: &ClusterView, name: &str) -> Page {
     let mut form = Form::default();
     let name = form.add(line("Name", name).required().hint("such as vault"));
     let kind = form.add(choice("Kind", KINDS).choose(&known_kind));
-    let address = line("Address", known_address).hint("https://HOST:PORT; a database: HOST:PORT");
+    let address = line("Address", known_address).hint("https://HOST:PORT; for a database, HOST:PORT");
     let address = form.add(address.only_with_any(&kind, &WITH_ADDRESS));
     let program = line("Program", known_address).required().hint("a file in the managers' hooks directory");
     let program = form.add(program.only_with(&kind, &"exec"));
     let region = form.add(line("Region", "").hint("empty: this machine's AWS region").only_with_any(&kind, &AWS));
     let user = form.add(line("User", "").hint("a user who may create other users").only_with_any(&kind, &DATABASES));
     let role = form.add(line("Role id", "").hint("for AppRole; empty: use a token").only_with(&kind, &"vault"));
-    let login = hidden("Credentials").hint("token, secret id or password; empty: use this machine's");
+    let login = hidden("Credentials").hint("token, secret id or password; empty: local credentials");
     let login = form.add(login.only_with_any(&kind, &WITH_PASSWORD));
     let ca = form.add(path("CA file", "").hint("empty: the managers' system CAs").only_with_any(&kind, &WITH_ADDRESS));
     let no_tls = form.add(switch("Without TLS", false, "for private networks only").only_with_any(&kind, &DATABASES));

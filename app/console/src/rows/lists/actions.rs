@@ -59,7 +59,7 @@ pub const CANCEL_ROTATION: Binding =
 // services
 pub const SERVICE_LOGS: Binding = Binding::new("logs", &[char_key('l')], Action::Logs)
     .bar("logs")
-    .help("show the output of the selected task or service");
+    .help("show the logs of the selected task or service");
 pub const SCALE_SERVICE: Binding = Binding::change("scale", &[char_key('s')], OperationId::ScaleService)
     .bar("scale")
     .help("change the number of tasks");
@@ -93,7 +93,7 @@ pub const RENEW_OPERATOR: Binding = Binding::change("renew", &[char_key('r')], O
     .help("replace the certificate or token with a new one");
 pub const WHO_CAN_READ: Binding = Binding::new("who-can-read", NO_KEY, Action::WhoCanRead)
     .menu("who can read it")
-    .help("list people and runners, including via services");
+    .help("list people and runners, including indirect access");
 pub const REMOVE_OPERATOR: Binding =
     Binding::change("remove", &[char_key('x'), ctrl('d')], OperationId::RemoveOperator)
         .bar("remove")

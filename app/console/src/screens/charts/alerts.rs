@@ -85,7 +85,7 @@ fn watched(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
 }
 
 fn strips(canvas: &mut Canvas<'_>, area: Rect, model: &Model, monitoring: &Monitoring) {
-    let note = dim("the latest, and all since this console started");
+    let note = dim("the latest one, and all since the console opened");
     let inner = canvas.section(area, "Deliveries", note, false);
     let period = period(model, monitoring);
     let width = usize::from(inner.width).saturating_sub(NAME_WIDTH + NOTE_WIDTH + 8).max(10);

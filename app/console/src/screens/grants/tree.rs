@@ -143,7 +143,7 @@ fn branches(
     }
     if is_cut {
         let hidden = format::number(files.len() + people.len() - files_shown - people_shown);
-        let row = dim(format!("{hidden} more; the details list all"));
+        let row = dim(format!("{hidden} more; the details show the full list"));
         branches.push(Branch { rows: vec![vec![row]], tone: Tone::Line, is_broken: false });
     }
     branches

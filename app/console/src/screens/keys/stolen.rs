@@ -50,7 +50,7 @@ fn explanation(model: &Model, theft: &Theft, width: u16) -> Vec<Text> {
     let width = usize::from(width.saturating_sub(2));
     let mut heading = dim(if theft.fix.is_preventive { "To prevent it" } else { "Afterwards" });
     if model.focused() == ListId::Stolen && stolen::first_step(model, theft).is_some() {
-        heading = heading + dim(": ") + key("f") + dim(" starts this");
+        heading = heading + dim(": ") + key("f") + dim(" opens the fix");
     }
     let mut lines: Vec<Text> = wrap(&theft.reason, width).into_iter().map(plain).collect();
     lines.extend([Text::default(), heading]);

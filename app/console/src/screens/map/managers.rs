@@ -226,8 +226,8 @@ fn draw_together(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>, found: 
     let quorum = Quorum::of(&scene.model.cluster);
     let note = match quorum.tolerates() {
         _ if !quorum.holds() => bad("no quorum"),
-        0 => warning("none may fail"),
-        count => dim(format!("{count} may fail")),
+        0 => warning("cannot lose any"),
+        count => dim(format!("can lose {count}")),
     };
     let count = plain(format::count(found.len(), "manager"));
     let inner = canvas.boxed(Rect { height, ..area }, Border::Solid(Tone::Accent), count, note);

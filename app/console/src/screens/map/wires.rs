@@ -68,7 +68,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, leader_x: Option<u16>, inlets: 
 
 /// Says what the connections are, on the side of the leader's line that has more room.
 fn draw_caption(canvas: &mut Canvas<'_>, area: Rect, trunk_x: u16) {
-    let lines = ["mutual TLS", "only to workers that run a granted task"];
+    let lines = ["mutual TLS", "only to workers whose tasks need it"];
     let left = trunk_x.saturating_sub(area.x + 1);
     let right = area.right().saturating_sub(trunk_x + 2);
     for (y, text) in (area.y..area.bottom()).zip(lines) {

@@ -17,19 +17,17 @@ pub fn of_demo(model: &Model) -> Option<&'static str> {
         return None;
     }
     Some(match model.screen() {
-        ScreenId::Cluster => "Try: r, then y, rotates the selected secret. :learn starts lessons",
-        ScreenId::Raft => "Try: D, then y, stops the leader, and another manager takes over",
-        ScreenId::Keys => "Try: tab, then move down to see what a thief would get",
+        ScreenId::Cluster => "Try: press r, then y, to rotate the selected secret. :learn starts lessons",
+        ScreenId::Raft => "Try: press D, then y, to stop the leader. Another manager takes over",
+        ScreenId::Keys => "Try: press tab, then move down to see what a thief would get",
         ScreenId::People => "Try: n adds a person or a runner. F4 resets the demo",
         ScreenId::Backups => "Try: n creates a backup, and v verifies it",
-        ScreenId::Secrets => "Try: r, then y, rotates the selected secret. ] shows configs and more",
+        ScreenId::Secrets => "Try: press r, then y, to rotate the selected secret. ] shows more tabs",
         ScreenId::Secret(_) => "Try: b rolls back to an earlier value, and X shows who had this value",
         ScreenId::Configs => "Try: e edits the text, and the plan shows the difference",
         ScreenId::Environments => "Try: ! shows only the variables that are missing somewhere",
         ScreenId::Sources => "Try: t tests the source now",
-        ScreenId::Services | ScreenId::Service(_) => {
-            "Try: l on web shows what its programs log when they get a new value"
-        }
+        ScreenId::Services | ScreenId::Service(_) => "Try: press l on web to see its tasks log each new secret version",
         ScreenId::Nodes => "Try: D disconnects a worker; then revoke one of its secrets",
         ScreenId::Checks => "Try: z mutes a finding, with a reason and an expiry date",
         ScreenId::Audit(_) => "Try: press / and type who=ben",

@@ -72,7 +72,7 @@ fn draw_causes(canvas: &mut Canvas<'_>, area: Rect, model: &Model, terms: &[Lead
     let causes: Vec<Text> = shown.map(|at| cause(model, &terms[at], terms[..at].last())).collect();
     let widest = causes.iter().map(Text::width).max().unwrap_or(0);
     let line = |(cause, term): (Text, &LeaderTerm)| {
-        let gap = dim("   no changes for ") + plain(time::precise(term.gap_ms));
+        let gap = dim("   no leader for ") + plain(time::precise(term.gap_ms));
         let fits = widest + gap.width() + 2 <= usize::from(area.width);
         if term.gap_ms > 0 && fits { cause.padded(widest) + gap } else { cause }
     };

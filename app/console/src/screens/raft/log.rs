@@ -181,7 +181,7 @@ fn remarks(model: &Model, logs: &Logs<'_>, log: &Log<'_>) -> Vec<Text> {
     if abandoned > 0 {
         let term = logs.term_of(log, last).unwrap_or_default();
         remarks.insert(0, bad(format!("{} of term {term} never committed", entry_count(abandoned as u64))));
-        remarks.push(dim("discarded when it reaches the new leader"));
+        remarks.push(dim("discarded when this manager reconnects"));
     } else if behind >= LAG_NOTED || (behind > 0 && !manager.answers()) {
         remarks.insert(0, warning(format!("{} behind", entry_count(behind))));
     }

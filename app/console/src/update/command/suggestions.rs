@@ -30,7 +30,7 @@ struct ConsoleCommand {
 }
 
 const CONSOLE_COMMANDS: [ConsoleCommand; 10] = [
-    ConsoleCommand { name: "logs", help: "the output of the selected service or task" },
+    ConsoleCommand { name: "logs", help: "the logs of the selected service or task" },
     ConsoleCommand { name: "manual", help: "open the manual" },
     ConsoleCommand { name: "learn", help: "start a lesson in this demo" },
     ConsoleCommand { name: "messages", help: "earlier messages" },

@@ -64,7 +64,7 @@ pub(super) const ROWS: &[Setting] = &[
         key: "deploy.restart_policy.delay",
         option: "restart-delay",
         value: "DURATION",
-        help: "Set the delay before a restart; doubles on failures (default 5s)",
+        help: "Set the restart delay, which doubles after each failure (default 5s)",
         field: "/TaskTemplate/RestartPolicy/Delay",
         ..Setting::new(Form::Span(|it| &mut restart(it).delay_ms))
     },
@@ -80,7 +80,7 @@ pub(super) const ROWS: &[Setting] = &[
         key: "deploy.restart_policy.window",
         option: "restart-window",
         value: "DURATION",
-        help: "Set the time in which restarts are counted",
+        help: "Set the time window for counting restarts",
         field: "/TaskTemplate/RestartPolicy/Window",
         ..Setting::new(Form::Span(|it| &mut restart(it).window_ms))
     },

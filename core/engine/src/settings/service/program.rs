@@ -59,7 +59,7 @@ pub(super) const ROWS: &[Setting] = &[
         key: "volumes",
         option: "mount",
         value: "MOUNT",
-        help: "Mount type=bind|volume|tmpfs,source=,target=,readonly",
+        help: "Add a mount: type=bind|volume|tmpfs,source=,target=,readonly",
         ..Setting::new(Form::Part(Part::Mounts))
     },
     Setting {

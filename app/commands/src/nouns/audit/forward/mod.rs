@@ -39,7 +39,7 @@ pub struct AuditForward {
     /// Webhook: trust only the CA certificates in this file
     #[arg(long, value_name = "FILE")]
     pub ca_file: Option<PathBuf>,
-    /// Report the position to the cluster under this name (default: host and kind)
+    /// Report the position to the cluster under this name (default: hostname and destination type)
     #[arg(long, value_name = "NAME")]
     pub name: Option<String>,
 }

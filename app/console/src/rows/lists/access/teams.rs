@@ -93,7 +93,10 @@ fn details(model: &Model, team: &Team) -> Details {
         ("members", or_none(access::members(view, team), "none yet")),
     ];
     facts.extend(labelled("access", tree(model, team)));
-    facts.push(("own nodes", or_none(access::nodes(view, team), "none: members run only plain containers")));
+    facts.push((
+        "own nodes",
+        or_none(access::nodes(view, team), "none: members can run containers only without host access"),
+    ));
     Details::new(format!("Team {}", team.name), facts)
 }
 

@@ -239,7 +239,7 @@ pub fn files_table<'a>(model: &'a Model, node_id: &str) -> Table<'a> {
     )
     .grouped(task)
     .with_tree("TASK", task)
-    .or_empty("this node has no secrets in memory")
+    .or_empty("no secrets in memory")
     .folded(Fold { noun: "erased file", is_past: true })
 }
 

@@ -44,7 +44,7 @@ pub static ALERTS: Description = Description {
             .help("stop sending alerts to this receiver"),
         Binding::change("alert-settings", NO_KEY, OperationId::EditAlertSettings)
             .menu("settings")
-            .help("set the delay, and the usual hours and networks"),
+            .help("set the alert delay, working hours and expected networks"),
     ],
     ..Description::new(table)
 };
@@ -116,7 +116,7 @@ fn remarks(model: &Model, width: usize) -> Vec<Text> {
         lines.push(format!("Activity from outside {} is reported as a finding.", known.networks.join(", ")));
     }
     if !model.read_only() {
-        lines.push("Press . to set the delay, and the usual hours and networks.".to_owned());
+        lines.push("Press . to set the alert delay, working hours and expected networks.".to_owned());
     }
     for mute in known.mutes.iter().filter(|mute| mute.until_ms > model.now_ms).take(MUTES_SHOWN) {
         lines.push(format!("Muted: {}, {}", mute.name, alerts::mute(&model.cluster, mute)));
@@ -146,7 +146,7 @@ fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
         ("dropped", warning(count(receiver.dropped))),
         ("last delivered", plain(&receiver.delivered)),
         ("delivered at", when(model, receiver.delivered_at_ms)),
-        ("goes to", plain(format!("{} {}", receiver.kind().word(), receiver.target))),
+        ("destination", plain(format!("{} {}", receiver.kind().word(), receiver.target))),
         ("heartbeat", plain(alerts::heartbeat(receiver))),
         ("signed", plain(if receiver.signs { "yes, as specified by Standard Webhooks" } else { "" })),
     ];

@@ -111,7 +111,7 @@ fn remarks(model: &Model, width: usize) -> Vec<Text> {
 }
 
 fn details(model: &Model, backup: &BackupRecord) -> Details {
-    let unverified = if backup.verified_at_ms == 0 { "; press v to verify it with its key" } else { "" };
+    let unverified = if backup.verified_at_ms == 0 { "; press v to verify it with its passphrase or key" } else { "" };
     let facts = vec![
         ("file", plain(backups::place(backup))),
         ("created", when(model, backup.at_ms) + plain(format!(", by {}", by(model, backup)))),

@@ -117,7 +117,7 @@ fn table<'a>(model: &'a Model) -> Table<'a> {
 pub fn checks(model: &Model, source: &Source<'_>, followers: &[&Secret]) -> Text {
     let shown = &source.checks[source.checks.len().saturating_sub(CHECKS_SHOWN)..];
     let Some(first) = shown.first() else {
-        return dim("none since it was saved or the managers started; press t to test");
+        return dim("none recorded yet; press t to test the source");
     };
     let [low, .., middle, _, _, _, high] = sign::LEVELS.map(String::from);
     let brought_value = |check: &SourceCheck| {

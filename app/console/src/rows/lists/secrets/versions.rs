@@ -218,7 +218,7 @@ pub fn history_table<'a>(model: &'a Model, secret: &Secret) -> Table<'a> {
         } else if model.has_all_records() {
             "no audit records remain"
         } else {
-            "none among the newest records; h shows all"
+            "no recent audit records; press h for older ones"
         },
     )
 }

@@ -94,7 +94,7 @@ fn answer(opens: Opens, all: usize, has_noun: bool) -> Text {
         Opens::Nothing | Opens::Exactly(0) | Opens::UpTo(0) => "nothing".to_owned(),
         Opens::Unknown => "unknown".to_owned(),
         Opens::Backup(None | Some(0)) if has_noun => "all its secrets".to_owned(),
-        Opens::Backup(None | Some(0)) => "all in it".to_owned(),
+        Opens::Backup(None | Some(0)) => "all saved".to_owned(),
         Opens::Exactly(count) | Opens::Backup(Some(count)) if has_noun => secrets(count),
         Opens::Exactly(count) | Opens::Backup(Some(count)) => format!("{} of {}", secrets(count), secrets(all)),
         Opens::UpTo(count) => format!("up to {}", secrets(count)),

@@ -193,8 +193,8 @@ pub fn fault_tolerance(view: &ClusterView) -> Text {
     match quorum.tolerates() {
         0 if members == 1 => dim("the only manager: if it fails, changes stop"),
         0 if answering < members => warning(format!("{} one more failure stops all changes", sign::WARNING)),
-        0 => dim("no manager may fail"),
-        1 => dim("any one manager may fail"),
-        some => dim(format!("any {some} managers may fail")),
+        0 => dim("cannot lose any manager"),
+        1 => dim("can lose any one manager"),
+        some => dim(format!("can lose any {some} managers")),
     }
 }
