@@ -1,8 +1,8 @@
 # Writes a configuration file for a program that does not know wardroom, and updates it when a secret changes. The sidecar needs
 # only wardroom's image (assets/packages/Dockerfile), and no access to the engine. To try it:
 #
-#   wardroom secret create db_password --generate 32
-#   printf 'password={{ secret "db_password" | json }}\n' > app.tmpl
+#   wardroom secret create session_key --generate 32
+#   printf 'key={{ secret "session_key" | json }}\n' > app.tmpl
 #   wardroom stack deploy -c sidecar.yml shop
 #
 # Both services run on every worker. The volume between them is in memory.
@@ -11,7 +11,7 @@ services:
   config:
     image: wardroom
     command: [render, --secrets-dir, /run/secrets, --watch, --mode, "0444", "/app.tmpl:/config/app.conf"]
-    secrets: [db_password]
+    secrets: [session_key]
     configs: [{source: app_tmpl, target: /app.tmpl}]
     volumes: ["config:/config"]
     deploy: {mode: global}
@@ -23,7 +23,7 @@ services:
     deploy: {mode: global}
 
 secrets:
-  db_password: {external: true}
+  session_key: {external: true}
 
 configs:
   app_tmpl: {file: app.tmpl}

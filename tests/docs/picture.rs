@@ -82,7 +82,7 @@ fn the_picture_in_the_readme_matches_the_console() {
     });
     until("the samples' own rotation is done", || {
         let rotations = demo.line("rotation ls --format json").json();
-        let is_last = |it: &&serde_json::Value| it["secret"] == "db_password" && it["to"] == 3;
+        let is_last = |it: &&serde_json::Value| it["secret"] == "jwt_key" && it["to"] == 3;
         (rotations.as_array()?.iter().find(is_last)?["phase"] == "done").then_some(())
     });
     let environment = [("WARDROOM_HOST", demo.host()), ("COLORTERM", "truecolor".to_owned())];
@@ -92,13 +92,13 @@ fn the_picture_in_the_readme_matches_the_console() {
     recording.terminal.shows("3 of 3 managers");
     // After a key, the selection of a demo stays where it is.
     recording.terminal.keys("1");
-    recording.keep("db_password is in 5 files", 4, "The selected secret lights up wherever it is in memory");
+    recording.keep("jwt_key is in 5 files", 4, "The selected secret lights up wherever it is in memory");
     recording.terminal.keys("r");
     recording.keep("y rotate it", 4, "r shows the plan of a rotation");
     recording.terminal.is_quiet_for(STILL);
     recording.terminal.keys("y");
     recording.film("y runs it: the new version travels to the tasks", |screen| {
-        screen.contains("db_password is in 5 files") && screen.contains("v3 · erased")
+        screen.contains("jwt_key is in 5 files") && screen.contains("v3 · erased")
     });
     recording.keep("v3 · erased", 4, "Every worker has verified the new value and erased the old one");
     let titles = recording.titles();

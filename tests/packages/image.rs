@@ -134,11 +134,11 @@ fn deploy_sidecar(demo: &Demo, folder: &Path, image: &str, busybox: &str) {
         run(&mut shell);
     }
     until("the program has read its file", || {
-        demo.run(&["service", "logs", "shop_app"]).out.contains("password=").then_some(())
+        demo.run(&["service", "logs", "shop_app"]).out.contains("key=").then_some(())
     });
     let show = ["run", "--rm", "--volume", "shop_config:/config:ro", busybox, "cat", "/config/app.conf"];
     let before = docker(&show).ok();
-    demo.run(&["secret", "rotate", "db_password", "--generate", "32", "--yes", "--detach"]).ok();
+    demo.run(&["secret", "rotate", "session_key", "--generate", "32", "--yes", "--detach"]).ok();
     until("the file has the new value", || (docker(&show).ok() != before).then_some(()));
     demo.run(&["stack", "rm", "shop"]).ok();
     until("the volume is free", || (docker(&["volume", "rm", "shop_config"]).code == 0).then_some(()));
