@@ -59,7 +59,7 @@ impl Frontend for Terminal {
         let had_progress = self.has_progress.replace(text.is_some());
         let _ = match text {
             Some(text) => write!(io::stderr(), "\r\u{1b}[K{text}"),
-            None if had_progress => writeln!(io::stderr()),
+            None if had_progress => write!(io::stderr(), "\r\u{1b}[K"),
             None => Ok(()),
         };
     }

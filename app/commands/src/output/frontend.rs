@@ -23,7 +23,7 @@ pub trait Frontend {
     /// Whether progress can be shown in one line that changes.
     fn is_live(&self) -> bool;
 
-    /// Replaces the line of progress. `None` ends it.
+    /// Replaces the line of progress. `None` erases it, because it is outdated once the result is shown.
     fn progress(&self, text: Option<&str>);
 
     /// Whether plans are only shown, and no change is made.
