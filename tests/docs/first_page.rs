@@ -20,7 +20,7 @@ fn open(name: &str) -> Page {
     page::all().into_iter().find(|page| page.name == name).unwrap()
 }
 
-/// Removes what differs between two runs: IDs, ages, the widths of columns, and the order of the tasks' lines.
+/// Removes what differs between two runs: IDs, ages, column widths, and which task is on which worker.
 fn comparable<'a>(lines: impl Iterator<Item = &'a str>) -> Vec<String> {
     let mut lines: Vec<String> = lines.map(comparable_line).filter(|line| !line.is_empty()).collect();
     lines.sort();
@@ -36,7 +36,7 @@ fn comparable_line(line: &str) -> String {
             cells.push(cell.split_inclusive([' ', '.', '@']).map(without_id).collect());
         }
     }
-    cells.join("  ")
+    cells.join("  ").replace("worker-2", "worker-1")
 }
 
 fn without_id(word: &str) -> String {

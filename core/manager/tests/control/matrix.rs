@@ -202,7 +202,7 @@ async fn a_denied_caller_gets_the_reason_and_is_recorded() {
     );
     let viewer = denial("viewer", "Control/CreateSecret").await;
     assert!(
-        viewer.starts_with(&format!("Permission denied: viewer viewer-{place} may not create secrets; only ")),
+        viewer.starts_with(&format!("Permission denied: viewer viewer-{place} may not create secrets; this requires ")),
         "{viewer}"
     );
     assert!(denial("none", "Control/List").await.contains("a caller without a certificate"));

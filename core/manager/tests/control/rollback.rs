@@ -35,7 +35,7 @@ async fn a_kept_value_comes_back_and_a_revoked_one_does_not() {
     assert_eq!(listed.versions.iter().map(|version| version.same_as).collect::<Vec<_>>(), [0, 0, 1]);
 
     let again = control.rotate_secret(rotate(v1::Value::earlier(1))).await.unwrap_err();
-    assert!(again.message().contains("has the value of version 1 already"), "{again}");
+    assert!(again.message().contains("already has the value of version 1"), "{again}");
     control.rotate_secret(rotate(bytes("four"))).await.unwrap();
     let revoked = control.revoke_secret(revoke(3)).await.unwrap().into_inner().plan.unwrap();
     assert!(

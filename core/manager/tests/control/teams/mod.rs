@@ -200,11 +200,11 @@ async fn a_member_reaches_no_worker_but_those_of_the_team() {
         (mount(v1::MountKind::Volume, "billing_data"), "use volume billing_data"),
         (mount(v1::MountKind::Volume, "{{\"shop_\"}}"), "use volume"),
         (network("billing_default"), "use network billing_default"),
-        (network("host"), "no node of the team"),
-        (mount(v1::MountKind::Bind, "/run"), "no node of the team"),
+        (network("host"), "the team has no suitable node"),
+        (mount(v1::MountKind::Bind, "/run"), "the team has no suitable node"),
         (subnet, "access to its machine by a subnet of its own"),
         (of_other_stack, "stack billing"),
-        (process(), "no node of the team"),
+        (process(), "the team has no suitable node"),
     ] {
         assert_denied(create(&mut ben, spec).await, words);
     }
