@@ -13,7 +13,7 @@ const CAPACITY: usize = 512_000;
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SecretInputError {
-    #[error("a value can be at most 511999 bytes long")]
+    #[error("a value cannot exceed 511999 bytes")]
     TooLong,
     /// The terminal has replaced bytes that are not text, so the value would differ from the copied one.
     #[error("a binary value cannot be pasted; choose `file` instead")]

@@ -346,7 +346,7 @@ impl Model {
         let text = match self.access {
             Access::Locked => "this session was started with --read-only, which :rw cannot override",
             Access::ReadOnly if !self.is_viewer() => "this session is read-only; type :rw to allow changes",
-            _ => "a viewer cannot change the cluster; an admin can create other operators",
+            _ => "a viewer cannot change the cluster; ask an admin for another role",
         };
         self.show_message(Level::Warn, text);
     }

@@ -39,13 +39,13 @@ pub enum PageError {
     NoServiceSelected,
     #[error("no node is selected")]
     NoNodeSelected,
-    #[error("select an operator: nodes are removed on screen 6")]
+    #[error("select an operator; to remove a node, go to screen 6")]
     NoOperatorSelected,
     #[error("select a team first")]
     NoTeamSelected,
     #[error("{0} is a Unix user, and has no certificate to renew")]
     NothingToRenew(String),
-    #[error("there is no worker without a team")]
+    #[error("no unassigned worker is available")]
     NoFreeWorker,
     #[error("no source is selected")]
     NoSourceSelected,
@@ -55,7 +55,7 @@ pub enum PageError {
     NoFindingSelected,
     #[error("no receiver is selected")]
     NoReceiverSelected,
-    #[error("{0} has no earlier value that is still kept")]
+    #[error("no earlier value of {0} is still stored")]
     NothingKept(String),
     #[error(
         "Docker never returns a value, so rotate with a file that contains the earlier value: {}",
@@ -68,7 +68,7 @@ pub enum PageError {
     NoMarkedRowShown,
     #[error("{secret} is not being rotated")]
     NotRotating { secret: String },
-    #[error("{secret} has no copy to write off")]
+    #[error("{secret} has no unconfirmed copy to write off")]
     NoOpenCopy { secret: String },
     #[error("a grant needs a secret and a service: create them first")]
     NothingToGrant,
@@ -92,7 +92,7 @@ pub enum OperationError {
     NeedsShell(&'static str),
     #[error("commands apply only to the current cluster; `:ctx NAME` switches to another cluster")]
     OtherCluster,
-    #[error("--read-only is for a shell; `:ro` makes this session read-only")]
+    #[error("--read-only works only in a shell; use `:ro` in the console")]
     ReadOnlyOption,
     #[error("all marked secrets would get the same value: choose random values, or rotate them one at a time")]
     OneValueForSeveral,

@@ -152,7 +152,7 @@ fn needs_shell(command: &Noun) -> Option<&'static str> {
         Noun::Swarm(Swarm::JoinToken(it)) if it.rotate => return None,
         Noun::Swarm(Swarm::UnlockKey(it)) if it.rotate && it.shares.is_none() => return None,
         Noun::Swarm(Swarm::Unlock(_) | Swarm::UnlockKey(_) | Swarm::JoinToken(_)) => {
-            "with these options it reads or prints a key, and the console handles keys only on dedicated pages"
+            "these options make it read or print a key, which the console does only on dedicated pages"
         }
         _ => return None,
     })

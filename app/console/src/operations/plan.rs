@@ -76,7 +76,7 @@ impl ShownPlan {
         // A removed node is never accepted again, and the leader's plan says what that means for its files.
         if !effects.stays.is_empty() && operation.command.path() != "node rm" {
             warnings.push(format!(
-                "the old value stays on unreachable nodes until they are back: {}",
+                "the old value stays on unreachable nodes until they reconnect: {}",
                 effects.stays.join(", ")
             ));
         }

@@ -72,7 +72,7 @@ fn of_one(outcome: &Outcome, view: &ClusterView, now_ms: i64) -> Progress {
         Change::Node { id } => node(view, id),
         Change::Root => key_change(&key_changes::root(view), "every node has a certificate from the new root CA"),
         Change::UnlockKey if keys::is_docker_swarm(view) => {
-            Progress::done("managers need the new key from now on; select it and press enter to see it".to_owned())
+            Progress::done("managers now require the new unlock key; select it and press enter to see it".to_owned())
         }
         Change::UnlockKey if !keys::is_unlock_key_active(view) => {
             Progress::under_way("a new unlock key was created: select it, press enter, and store it safely".to_owned())
@@ -139,14 +139,14 @@ fn rotation(view: &ClusterView, secret_id: &str) -> Progress {
     let arrived = match count.tasks {
         _ if is_synced => format!("{name} v{to} is current, and Docker reports it in the Swarm"),
         0 => format!("{name} v{to} is current, and no task reads it"),
-        _ => format!("{name} v{to} is in every task that reads it ({})", format::number(count.tasks)),
+        _ => format!("{name} v{to} has reached every task that reads it ({})", format::number(count.tasks)),
     };
     let old = if rotation.erases_old { Erasure::after_rotation(view, rotation) } else { Erasure::default() };
     let left = old.version_names();
     match rotation.phase() {
-        RotationPhase::Done if old.stored.contains(&to) => Progress::failed(format!(
-            "{arrived}, but its value is the same as the old one, so that value is not erased"
-        )),
+        RotationPhase::Done if old.stored.contains(&to) => {
+            Progress::failed(format!("{arrived}, but the value did not change, so the old value is not erased"))
+        }
         RotationPhase::Done if !old.stored.is_empty() || !old.pending.is_empty() => {
             Progress::under_way(format!("{arrived}; {left} is being erased"))
         }
@@ -219,7 +219,10 @@ fn erasure(view: &ClusterView, id: &str, name: &str, version: u32, shred_order: 
         return Progress::failed(format!("{what} is revoked, but {}", may_remain(left)));
     }
     if !left.is_complete() {
-        return Progress::failed(format!("{what} is destroyed, but the same value stays in {}", left.version_names()));
+        return Progress::failed(format!(
+            "{what} is destroyed, but the same value is still stored in {}",
+            left.version_names()
+        ));
     }
     let text = format!("{what} is destroyed; no worker has it in memory");
     let in_swarm = if was_in_swarm(view, name) { GONE_FROM_SWARM } else { "" };

@@ -85,7 +85,7 @@ impl<'a, S: Screen> EventLoop<'a, S> {
         }
         self.screen.release();
         // The terminal may be gone.
-        let _ = writeln!(io::stderr(), "finishing the change in progress; press ctrl-c to skip the rest");
+        let _ = writeln!(io::stderr(), "finishing the change in progress; press ctrl-c to stop waiting");
         while !changes.is_empty() {
             let msg = tokio::select! {
                 msg = self.inbox.recv() => msg,

@@ -57,7 +57,9 @@ fn chain(model: &Model) -> Text {
     }
     let known = model.record_count();
     match (&model.older_records, older.map_or(0, |read| read.earlier)) {
-        (OlderRecords::Failed(cause), _) => warning(format!("only the newest {}: {cause}", format::number(known))),
+        (OlderRecords::Failed(cause), _) => {
+            warning(format!("only the newest {} loaded: {cause}", format::number(known)))
+        }
         _ if !model.has_all_records() => dim(format!("{} loaded, loading older ones", format::count(known, "record"))),
         _ if keys::is_docker_swarm(&model.cluster) => {
             dim(format!("{}; Docker's admins can change them", format::count(known, "record")))

@@ -53,7 +53,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, name: &str, vers
     axis::over_heading(canvas, holders, ListId::LeakHolders, &period(model));
     if others.len() > usize::from(below_holders.height) {
         others.truncate(usize::from(below_holders.height).saturating_sub(1));
-        others.push(warning(format!("{} more may have it: see the report", sign::MORE)));
+        others.push(warning(format!("{} more possible holders: see the report", sign::MORE)));
     }
     canvas.lines(below_holders, others);
     list::draw(canvas, closing, model, ListId::LeakSteps, "Closing the leak", progress(exposure));

@@ -74,7 +74,7 @@ fn note(logs: &Logs, list: Option<&List>) -> Text {
         Stream::Broken(reason) => bad(format!("interrupted: {reason}")),
         Stream::Over => dim("end of the logs"),
         Stream::Open if logs.is_held() => {
-            warning(format!("paused; {} since then; space resumes", format::count(logs.unseen(), "line")))
+            warning(format!("paused; {} unseen; space resumes", format::count(logs.unseen(), "line")))
         }
         Stream::Open => good("live"),
     };

@@ -39,7 +39,7 @@ pub fn menu(canvas: &mut Canvas<'_>, area: Rect, model: &Model, selected: usize)
     let offers = keymap::menu(model);
     let title = selection::name(model)
         .map_or_else(|| "What you can do here".to_owned(), |name| format!("What you can do with {name}"));
-    let inner = canvas.section(area, title, dim("changes show a plan first"), true);
+    let inner = canvas.section(area, title, dim("you review a plan before any change"), true);
     let height = extent(offers.len()).min(inner.height.saturating_sub(2).max(1));
     let common = keymap::common_offers(model);
     let hint = |offer: &Offer| Some(key(offer.keys.first()?.name()) + plain(format!(" {}", offer.binding.word)));
@@ -93,7 +93,7 @@ pub fn shown(canvas: &mut Canvas<'_>, area: Rect, model: &Model, shown: &Reveal)
     let caution = match shown.what {
         RevealKind::Token(_) => "Anyone with this token can add nodes. It is shown for 30 seconds.",
         RevealKind::RunnerToken => "This token is not stored anywhere. If you lose it, renew the runner.",
-        RevealKind::UnlockKey => "This key decrypts the managers' disks. It is shown for 30 seconds: store it.",
+        RevealKind::UnlockKey => "This key decrypts the managers' disks. Save it now: it is shown for 30 seconds.",
     };
     match &shown.stage {
         RevealStage::Hidden(message) => {

@@ -68,7 +68,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
     }
     if open > 0 {
         let can_write_off = open_copies::needs_write_off(&model.cluster, &secret.name);
-        let note = dim(format!("{open}{}", if can_write_off { "; press . to write them off" } else { "" }));
+        let note = dim(format!("{open}{}", if can_write_off { "; press . (dot) to write them off" } else { "" }));
         list::draw_static(canvas, parts[3], "Copies that no worker will erase", note, &copies_table(model, id));
     }
 }

@@ -106,7 +106,7 @@ fn settings(canvas: &mut Canvas<'_>, area: Rect, model: &Model, service: &Servic
     let variables: Vec<&str> = run.env.iter().filter_map(|variable| variable.split('=').next()).collect();
     let program = match image(service) {
         Some(image) => image.to_owned(),
-        None if run.take_over => "a sync that also takes over existing secrets".to_owned(),
+        None if run.take_over => "a Swarm sync that replaces existing secrets".to_owned(),
         None if copies::swarm::syncs(service) => "a sync into a Docker Swarm".to_owned(),
         None => spec.command().join(" "),
     };
@@ -120,7 +120,7 @@ fn settings(canvas: &mut Canvas<'_>, area: Rect, model: &Model, service: &Servic
         ("last hour", if has_chart { Text::default() } else { last_hour(model, service) }),
     ];
     let details = Details::new("Settings", facts);
-    let note = if model.read_only() { Text::default() } else { dim("e edits all of them") };
+    let note = if model.read_only() { Text::default() } else { dim("press e to edit") };
     let inner = canvas.section(area, &details.title, note, false);
     canvas.lines(inner, details.lines(inner.width.saturating_sub(2).into()));
     if has_chart {

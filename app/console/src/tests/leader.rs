@@ -93,7 +93,7 @@ fn a_manager_without_a_quorum_does_not_lead() {
     lose(&mut play, "id-mgr-3");
     play.shows("x no quorum, 1/3 managers");
     play.shows("#18842, ");
-    play.shows("start more than half of the managers");
+    play.shows("a majority of the managers must be running");
     play.hides("* mgr-2");
     assert_eq!(play.model.problems[0].name, "quorum");
 }
@@ -148,7 +148,7 @@ fn a_restored_cluster_is_shown_after_a_while_with_a_message() {
     play.now_ms += 3000;
     play.send(Msg::Tick);
     assert!(!play.screen().contains("smtp_key"));
-    play.shows("the data went back to change #18801 from #18842");
+    play.shows("the data reverted from change #18842 to #18801");
     assert_eq!(play.model.link, Link::Live);
 }
 

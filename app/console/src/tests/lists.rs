@@ -272,7 +272,7 @@ fn the_keys_and_words_of_another_program_are_understood() {
 fn a_key_without_a_meaning_says_where_it_has_one() {
     let mut play = on(ScreenId::Secrets);
     play.keys("s");
-    play.shows("s does nothing here; . lists what you can do");
+    play.shows("s does nothing here; press . (dot) to list the actions");
     play.open(ScreenId::Keys).keys("L");
     play.shows("L does nothing here; use the . menu for \"lock\"");
     play.open(ScreenId::Services).keys("S");

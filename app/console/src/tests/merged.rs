@@ -76,7 +76,7 @@ fn the_names_of_former_tabs_lead_to_their_part() {
         play.keys("1").command(line);
         assert_eq!(selection::of(&play.model).team.unwrap().name, "pay", "{line}");
     }
-    play.command("stacks").shows("none exists yet; press + to create one");
+    play.command("stacks").shows("nothing here yet; press + to create one");
     play.command("refused");
     assert_eq!(*play.model.screen(), ScreenId::Audit(AuditView::Refused));
 }

@@ -110,7 +110,7 @@ fn held_output_does_not_scroll_when_lines_arrive() {
     play.keys(" ");
     play.send(Msg::Logged(ticket, lines(40, 5040)));
     play.shows("line 39");
-    play.shows("5,000 lines since then");
+    play.shows("5,000 lines unseen");
     play.keys(" ");
     play.shows("line 5039");
 }

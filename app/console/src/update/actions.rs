@@ -139,7 +139,7 @@ pub fn unknown(model: &mut Model, key: Key) {
             let now = keys.first().map_or_else(|| "the . menu".to_owned(), |key| key.name());
             format!("use {now} for \"{}\"", binding.word)
         }
-        None => ". lists what you can do".to_owned(),
+        None => "press . (dot) to list the actions".to_owned(),
     };
     model.show_message(Level::Info, format!("{} does nothing here; {next}", key.name()));
 }
@@ -275,7 +275,7 @@ fn next_refused(model: &mut Model) {
     let refused = |key: &&String| model.record_of(key).is_some_and(|record| record.outcome != "ok");
     match list.keys.iter().skip(from + 1).find(refused).cloned() {
         Some(key) => model.list_mut(ListId::Audit).select(&key),
-        None => model.show_message(Level::Info, "there is no older refusal"),
+        None => model.show_message(Level::Info, "there are no older refused calls"),
     }
 }
 

@@ -109,7 +109,7 @@ fn select_first_group(model: &mut Model, id: ListId) {
     let list = model.list_mut(id);
     match list.keys.iter().position(|key| group_name(key).is_some()) {
         Some(at) => list.select_at(at),
-        None if list.filter.is_empty() => model.show_message(Level::Info, "none exists yet; press + to create one"),
+        None if list.filter.is_empty() => model.show_message(Level::Info, "nothing here yet; press + to create one"),
         None => {}
     }
 }

@@ -81,7 +81,7 @@ pub fn on_response(model: &mut Model, response: Result<Response, CallError>) {
         }
         Ok(Response::UnlockKeyKept) => {
             model.overlay = None;
-            model.show_message(Level::Good, "the unlock key is confirmed: all managers switch to it");
+            model.show_message(Level::Good, "the unlock key is confirmed: all managers will switch to it");
             return;
         }
         Ok(_) => return shown.hide(""),

@@ -5,7 +5,7 @@ use crate::rows::binding::{Action, Binding, ENTER, ESC};
 
 /// The page of a change.
 pub static CHANGE: &[Binding] = &[
-    Binding::new("run", &[char_key('y')], Action::Run).bar("run it").help("run the command after its plan is shown"),
+    Binding::new("run", &[char_key('y')], Action::Run).bar("run it").help("run the command after reviewing its plan"),
     Binding::new("next", &[key(Code::Tab), key(Code::Down)], Action::Next)
         .bar("next field")
         .help("go to the next field, or complete a path"),
@@ -26,9 +26,7 @@ pub static TEXT: &[Binding] = &[
     Binding::new("back", &[key(Code::Esc), char_key('q')], Action::Back).bar("back").help("close this page"),
     Binding::new("help", &[char_key('?')], Action::Help).bar("manual").help("open the manual"),
     Binding::new("command", &[char_key(':')], Action::Command).help("close this page and type a command"),
-    Binding::new("filter", &[char_key('/')], Action::Filter)
-        .bar("find")
-        .help("highlight the lines that contain a text"),
+    Binding::new("filter", &[char_key('/')], Action::Filter).bar("find").help("search and highlight matching lines"),
     Binding::new("next-hit", &[char_key('n')], Action::NextHit).bar("next match").help("go to the next matching line"),
     Binding::new("next", &[key(Code::Tab)], Action::Next)
         .bar("next link")
@@ -82,11 +80,11 @@ pub static SHOWN: &[Binding] = &[
 pub static LINE: &[Binding] = &[
     Binding::new("accept", ENTER, Action::Accept).bar("run").help("run the command, or keep the filter"),
     Binding::new("next", &[key(Code::Tab)], Action::Next).bar("complete").help("complete the word"),
-    Binding::new("back", ESC, Action::Back).bar("close").help("close the line and clear the filter"),
+    Binding::new("back", ESC, Action::Back).bar("close").help("close the prompt and clear the filter"),
     Binding::new("down", &[key(Code::Down)], Action::Down).help("next suggestion"),
     Binding::new("up", &[key(Code::Up)], Action::Up).help("previous suggestion"),
     Binding::new("clear", &[ctrl('u'), ctrl('w')], Action::Clear).help("clear the line"),
-    Binding::new("erase", &[key(Code::Backspace)], Action::Erase).help("delete a character, or close an empty line"),
+    Binding::new("erase", &[key(Code::Backspace)], Action::Erase).help("delete a character, or close an empty prompt"),
 ];
 
 /// A locked manager.

@@ -17,7 +17,7 @@ pub fn stack_page(name: &str) -> Page {
     let mut form = Form::default();
     let file = form.add(path("Stack file", "").required());
     let name = form.add(line("Name", name).hint("the stack's name; empty: from the file name"));
-    let prune = form.add(switch("Prune", false, "remove the services that the file no longer has"));
+    let prune = form.add(switch("Prune", false, "remove services that are no longer in the file"));
     let login = form.add(switch("Registry", false, "send this machine's registry credentials to the workers"));
     let page = Page::new(form, move |form| {
         let prune = if prune.is_on(form) { "--prune" } else { "" };

@@ -45,8 +45,8 @@ pub fn labels_page(node: &Machine) -> Page {
     let name = node_reference(node).to_owned();
     let (text, shown) = editable(&node.labels);
     let hint = match node.labels.len() - shown.len() {
-        0 => "the full list; missing labels are removed".to_owned(),
-        others => format!("{others} more cannot be shown and are kept"),
+        0 => "the full list; omitted labels are removed".to_owned(),
+        others => format!("{others} more cannot be shown and stay unchanged"),
     };
     let mut form = Form::default();
     let labels = form.add(word_list("Labels", &text).hint(hint));

@@ -97,8 +97,9 @@ pub fn update_page(view: &ClusterView, operator: &Operator, now_ms: i64) -> Page
     let team = choice("Team", teams(view)).choose(&operator.team);
     let (team, file) = match &role {
         Some(role) if has_certificate => {
-            let file =
-                new_path("Key file", &new_bundle(&operator.name, now_ms)).required().hint("a new role needs a new key");
+            let file = new_path("Key file", &new_bundle(&operator.name, now_ms))
+                .required()
+                .hint("changing the role creates a new key");
             (
                 form.add(team.only_with(role, &operator.role())),
                 Some(form.add(file.only_without(role, &operator.role()))),
@@ -141,7 +142,7 @@ pub fn own_node_page(view: &ClusterView, team: &Team) -> Result<Page, PageError>
     let node = form.add(choice("Worker", nodes));
     let label = format!("{NODE_LABEL}={}", team.name);
     let page = Page::new(form, move |form| words(["node", "update", "--label-add", &label, node.chosen(form)]));
-    Ok(page.titled(format!("A drained worker for team {}", team.name)))
+    Ok(page.titled(format!("Assign a drained worker to team {}", team.name)))
 }
 
 pub fn member_page(view: &ClusterView, team: &Team) -> Page {

@@ -46,7 +46,7 @@ impl PolicyFields {
             Some(Source::Generate(_)) | None => Some("generate a new value at the maximum age".to_owned()),
         };
         let is_automatic = renewal.map(|text| form.add(switch("Automatic", secret.schedule.is_some(), text)));
-        let keep = form.add(number("Keep", secret.keep_versions).hint("old versions, for a rollback"));
+        let keep = form.add(number("Keep", secret.keep_versions).hint("old versions to keep for rollback"));
         let ends = form.add(proposal("Expires", &end_text(secret)).hint("such as 2027-03-01; empty: unknown"));
         let retire_hook = form.add(proposal("Retire hook", hook_text(secret)).hint("revokes old values; empty: none"));
         Self { max_age, ends, is_automatic, keep, retire_hook }

@@ -103,7 +103,7 @@ impl AgeFields {
             let found = sources::Source::all(view).into_iter().filter(|it| ISSUERS.contains(&it.kind()) == issues);
             found.map(|source| source.name().to_owned()).collect()
         };
-        let optional = || line("Rotate after", "").hint("such as 90d; empty: never automatically");
+        let optional = || line("Rotate after", "").hint("such as 90d; empty: no auto-rotation");
         let required = line("Rotate after", "").required().hint("required, such as 30d");
         let manual = line("Remind after", "").hint("such as 90d; you rotate it manually");
         Self {

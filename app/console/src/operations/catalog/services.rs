@@ -34,7 +34,7 @@ pub fn create_page(view: &ClusterView) -> Page {
     let image = form.add(line("Image", "").required().only_with(&runs, &Runs::Container).hint("such as redis:7"));
     let command = form.add(word_list("Command", "").only_with(&runs, &Runs::Process).hint("such as sleep 1000"));
     let replicas = form.add(number("Tasks", 1).only_without(&runs, &Runs::Swarm));
-    let take_over = switch("Take over", false, "also replace a secret that exists in the Swarm");
+    let take_over = switch("Take over", false, "also replace existing Swarm secrets");
     let take_over = form.add(take_over.only_with(&runs, &Runs::Swarm));
     let secret = form.add(choice("Secret", secrets).hint("more can be granted later"));
     let page = Page::new(form, move |form| {

@@ -28,7 +28,7 @@ pub const EDIT_SECRET: Binding = Binding::new("edit", &[char_key('e')], Action::
     .help("change settings and labels, or a config's text");
 pub const SHOW_LEAK: Binding = Binding::new("leak", &[char_key('X')], Action::Leak)
     .bar("trace leak")
-    .help("show who had this value, and what to do");
+    .help("show who had this value and how to respond");
 pub const FIND_LEAK: Binding = Binding::new("find-leak", NO_KEY, Action::Change(OperationId::FindLeak))
     .menu("find a leaked value")
     .help("paste a value to find its secret");
@@ -98,8 +98,9 @@ pub const REMOVE_OPERATOR: Binding =
     Binding::change("remove", &[char_key('x'), ctrl('d')], OperationId::RemoveOperator)
         .bar("remove")
         .help("revoke this operator's access");
-pub const SHOW_JOIN_TOKEN: Binding =
-    Binding::new("tokens", NO_KEY, Action::ShowToken).menu("show a join token").help("machines need a token to join");
+pub const SHOW_JOIN_TOKEN: Binding = Binding::new("tokens", NO_KEY, Action::ShowToken)
+    .menu("show a join token")
+    .help("needed to add a node to the cluster");
 pub const BREAK_NODE: Binding = Binding::change("fault", &[char_key('D')], OperationId::CauseFault)
     .bar("break a node")
     .help("demo only: stop, freeze or disconnect a node");

@@ -29,8 +29,8 @@ const NOTE_WIDTH: usize = 18;
 const GOAL_WIDTH: u16 = 60;
 const RECEIVER_KINDS: [(&str, &str); 4] = [
     ("Slack", "a message in a channel"),
-    ("Alertmanager", "an alert, forwarded according to its routes"),
-    ("webhook", "an HTTP request with JSON, to any address"),
+    ("Alertmanager", "an alert, routed by Alertmanager"),
+    ("webhook", "a JSON request to any HTTP address"),
     ("hook", "your own program, which the leader runs"),
 ];
 
@@ -85,7 +85,7 @@ fn watched(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
 }
 
 fn strips(canvas: &mut Canvas<'_>, area: Rect, model: &Model, monitoring: &Monitoring) {
-    let note = dim("the latest one, and all since the console opened");
+    let note = dim("latest, and history since the console opened");
     let inner = canvas.section(area, "Deliveries", note, false);
     let period = period(model, monitoring);
     let width = usize::from(inner.width).saturating_sub(NAME_WIDTH + NOTE_WIDTH + 8).max(10);

@@ -62,7 +62,7 @@ fn without_backup(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let steps = [
         (key("n"), "create", "saves the cluster in an encrypted file"),
         (key("v"), "verify", "decrypts the file and shows what it contains"),
-        (key("e"), "schedule", "lets the leader write backups regularly"),
+        (key("e"), "schedule", "has the leader write backups regularly"),
         (dim("$"), "restore", "wardroom backup restore FILE, on a machine without a cluster"),
     ];
     let rows = steps.map(|(key, step, effect)| vec![key + plain(format!(" {step}")), dim(effect)]);

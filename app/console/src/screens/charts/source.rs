@@ -18,8 +18,8 @@ const FILE_DOTS: usize = 8;
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, source: Option<&Source<'_>>) {
     let Some(source) = source else {
-        let text = "A source is a store outside the cluster. A secret that is synced from a source gets each new \
-            value from it.";
+        let text = "A source is a store outside the cluster. A synced secret is updated whenever its value \
+            changes in the source.";
         canvas.paragraph(area, text, Tone::Dim);
         return;
     };

@@ -109,7 +109,7 @@ fn granted_summary(model: &Model, secrets: &List) -> String {
 
 fn why_empty(model: &Model, services: &List, secrets: &List) -> &'static str {
     if model.problems_only {
-        "no secret has a problem; ! shows all"
+        "no secret has a problem; press ! to show all"
     } else if !services.filter.is_empty() {
         "these services have no secrets; esc clears the filter"
     } else if !secrets.filter.is_empty() {

@@ -190,7 +190,7 @@ fn notice(model: &Model) -> Option<(Text, String)> {
     };
     let length = time::counted(model.now_ms.saturating_sub(since));
     if model.cluster.has_lost_quorum() {
-        let text = format!("no quorum for {length}: start more than half of the managers");
+        let text = format!("no quorum for {length}: a majority of the managers must be running");
         return Some((bad(sign::BAD), text));
     }
     let text = format!("no leader for {length}: nothing can be changed until a manager is elected");

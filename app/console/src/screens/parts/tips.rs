@@ -19,7 +19,7 @@ pub fn of_demo(model: &Model) -> Option<&'static str> {
     Some(match model.screen() {
         ScreenId::Cluster => "Try: press r, then y, to rotate the selected secret. :learn starts lessons",
         ScreenId::Raft => "Try: press D, then y, to stop the leader. Another manager takes over",
-        ScreenId::Keys => "Try: press tab, then move down to see what a thief would get",
+        ScreenId::Keys => "Try: press tab, then move down to see what each theft would expose",
         ScreenId::People => "Try: n adds a person or a runner. F4 resets the demo",
         ScreenId::Backups => "Try: n creates a backup, and v verifies it",
         ScreenId::Secrets => "Try: press r, then y, to rotate the selected secret. ] shows more tabs",
@@ -27,7 +27,7 @@ pub fn of_demo(model: &Model) -> Option<&'static str> {
         ScreenId::Configs => "Try: e edits the text, and the plan shows the difference",
         ScreenId::Environments => "Try: ! shows only the variables that are missing somewhere",
         ScreenId::Sources => "Try: t tests the source now",
-        ScreenId::Services | ScreenId::Service(_) => "Try: press l on web to see its tasks log each new secret version",
+        ScreenId::Services | ScreenId::Service(_) => "Try: press l on web; its tasks log each new secret version",
         ScreenId::Nodes => "Try: D disconnects a worker; then revoke one of its secrets",
         ScreenId::Checks => "Try: z mutes a finding, with a reason and an expiry date",
         ScreenId::Audit(_) => "Try: press / and type who=ben",

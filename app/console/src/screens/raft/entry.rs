@@ -37,7 +37,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, logs: &Logs<'_>,
         *last = std::mem::take(last) + dim(format!(", and {} more", format::number(records.len() - shown)));
     }
     if records.iter().any(|record| stores_value(record)) {
-        let long = "the value is encrypted with its own key, and each manager encrypts its log again; ";
+        let long = "the value is encrypted with its own key, and each manager also encrypts its log; ";
         let hint = key("3") + dim(" shows the keys");
         let fits = long.len() + hint.width() + 2 <= usize::from(inner.width);
         lines.push(dim(if fits { long } else { "the value is encrypted; " }) + hint);

@@ -244,7 +244,7 @@ fn shell(model: &mut Model, words: &[String]) {
         Err(_) if words.len() == 1 && open_by_name(model, first, |name, part| name.contains(part)) => {}
         Err(_) if meant.is_none() && !is_command => {
             let next = nearest(model, first).map(|near| format!("did you mean {near}?"));
-            let next = next.unwrap_or_else(|| ": lists the commands".to_owned());
+            let next = next.unwrap_or_else(|| "press : (colon) to list the commands".to_owned());
             model.show_message(Level::Warn, format!("'{wanted}' is not a known name or command; {next}"));
         }
         Err(error) => model.show_message(Level::Warn, error.to_string()),

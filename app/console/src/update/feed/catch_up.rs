@@ -85,7 +85,7 @@ pub fn accept_older_view(model: &mut Model) {
     show(model);
     model.link = Link::Live;
     let text = format!(
-        "the data went back to change #{} from #{shown}: the cluster was restored, or this manager is behind",
+        "the data reverted from change #{shown} to #{}: the cluster was restored, or this manager is behind",
         model.cluster.index
     );
     model.show_message(Level::Warn, text);

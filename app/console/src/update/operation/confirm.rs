@@ -69,7 +69,7 @@ fn refusal(page: &OperationPage, is_read_only: bool, now_ms: i64) -> Option<Stri
         return Some("wait for the plan, and read it first".to_owned());
     };
     if page.is_refused() {
-        return Some("this cannot be done now; see the reason below".to_owned());
+        return Some("this command cannot run now; see the reason below".to_owned());
     }
     let name = shown.name();
     match page.confirmation.text().trim() {

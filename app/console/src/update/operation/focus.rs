@@ -14,7 +14,7 @@ pub fn go_on(page: &mut OperationPage) {
     page.page.form.go_on(may_leave);
     return_to_hidden_input(page, before);
     if page.page.form.focus == before && page.page.form.takes_text() && page.note.is_none() {
-        page.note = Some((Level::Warn, "this cannot be run yet: see the reason below".to_owned()));
+        page.note = Some((Level::Warn, "this command cannot run yet: see the reason below".to_owned()));
     }
 }
 

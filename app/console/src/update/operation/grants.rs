@@ -93,7 +93,7 @@ pub fn drop_outdated_marks(model: &mut Model) {
     if dropped > 0 {
         model.show_message(
             Level::Info,
-            format!("{dropped} of your marks were removed: the changes are already applied or no longer possible"),
+            format!("{dropped} of your marks were cleared: those changes are already applied or no longer possible"),
         );
     }
 }

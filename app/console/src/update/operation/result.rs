@@ -177,7 +177,7 @@ fn follow(model: &mut Model, changes: Vec<Outcome>, notes: &[Note]) {
 fn offer_unlock_key(model: &mut Model) {
     let mut shown = Reveal::new(RevealKind::UnlockKey);
     shown.hide(if keys::is_docker_swarm(&model.cluster) {
-        "the new key is active, and managers need it from now on: press y to show it"
+        "the new key is active, and managers now require it: press y to show it"
     } else {
         "the new key takes effect only after you confirm it: press y to show it"
     });

@@ -49,7 +49,7 @@ pub static PEOPLE: Description = Description {
         actions::REMOVE_OPERATOR,
         Binding::change("new-group", &[char_key('+')], OperationId::CreateTeam)
             .bar("new team")
-            .help("limit people to the names that a team owns"),
+            .help("restrict people to their team's resources"),
         actions::FIX,
         actions::MUTE,
     ],
@@ -185,7 +185,7 @@ fn rights(model: &Model, operator: &Operator) -> (String, &'static str) {
             "see or change anything else",
         ),
         OperatorRole::Operator if !team.is_empty() => (
-            format!("change what team {team} owns, and therefore read its services' secrets"),
+            format!("change team {team}'s resources, and therefore read its services' secrets"),
             "change or read what others own; change nodes, keys, people or sources",
         ),
         OperatorRole::Viewer if !team.is_empty() => (

@@ -30,16 +30,16 @@ pub static TEAMS: Description = Description {
     actions: &[
         Binding::change("new", &[char_key('n'), char_key('+')], OperationId::CreateTeam)
             .bar("new team")
-            .help("limit people to the names that a team owns"),
+            .help("restrict people to their team's resources"),
         Binding::change("add-member", &[char_key('a')], OperationId::AddMember)
             .bar("add a member")
             .help("limit a person or runner to this team"),
         Binding::change("edit", &[char_key('e')], OperationId::EditTeam)
             .bar("edit")
-            .help("change the names that the team owns"),
+            .help("change which names the team owns"),
         Binding::change("own-node", NO_KEY, OperationId::GiveNodeToTeam)
             .menu("assign a node")
-            .help("a drained worker, where members may run anything"),
+            .help("dedicate a drained worker; members may run anything"),
         Binding::change("remove", &[char_key('x'), ctrl('d')], OperationId::RemoveTeam)
             .bar("remove")
             .help("remove a team that has no members"),

@@ -44,7 +44,7 @@ pub static ALERTS: Description = Description {
             .help("stop sending alerts to this receiver"),
         Binding::change("alert-settings", NO_KEY, OperationId::EditAlertSettings)
             .menu("settings")
-            .help("set the alert delay, working hours and expected networks"),
+            .help("set the alert delay and operators' usual hours and networks"),
     ],
     ..Description::new(table)
 };
@@ -108,7 +108,8 @@ fn remarks(model: &Model, width: usize) -> Vec<Text> {
     let Some(known) = &model.cluster.monitoring else {
         return vec![warning("alerts are unavailable until all managers are upgraded")];
     };
-    let mut lines = vec![format!("An alert is sent when a finding has lasted {}.", duration::short(known.delay_ms))];
+    let mut lines =
+        vec![format!("An alert is sent once a finding has persisted for {}.", duration::short(known.delay_ms))];
     if !known.hours.is_empty() {
         lines.push(format!("Activity outside {} is reported as a finding.", known.hours));
     }
@@ -116,7 +117,7 @@ fn remarks(model: &Model, width: usize) -> Vec<Text> {
         lines.push(format!("Activity from outside {} is reported as a finding.", known.networks.join(", ")));
     }
     if !model.read_only() {
-        lines.push("Press . to set the alert delay, working hours and expected networks.".to_owned());
+        lines.push("Press . (dot) to set the alert delay and operators' usual hours and networks.".to_owned());
     }
     for mute in known.mutes.iter().filter(|mute| mute.until_ms > model.now_ms).take(MUTES_SHOWN) {
         lines.push(format!("Muted: {}, {}", mute.name, alerts::mute(&model.cluster, mute)));

@@ -41,7 +41,7 @@ pub static AUDIT: Description = Description {
             .help("or object=NAME, yesterday"),
         Binding::new("refused", &[char_key('n')], Action::NextRefused)
             .bar("next refusal")
-            .help("go to the next older refused call"),
+            .help("go to the next refused call (older)"),
         Binding::new("left", &[key(Code::Left)], Action::Left).help("previous day"),
         Binding::new("right", &[key(Code::Right)], Action::Right).help("next day"),
     ],

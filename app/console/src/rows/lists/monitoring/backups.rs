@@ -32,7 +32,7 @@ pub static BACKUPS: Description = Description {
             .help("decrypt a backup file and show what it contains"),
         Binding::change("edit", &[char_key('e')], OperationId::ScheduleBackups)
             .bar("edit the schedule")
-            .help("let the leader write backups"),
+            .help("have the leader write backups"),
         Binding::change("schedule-off", NO_KEY, OperationId::EndBackupSchedule)
             .menu("stop the schedule")
             .help("existing backup files are kept"),

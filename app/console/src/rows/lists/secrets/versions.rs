@@ -143,7 +143,7 @@ fn version_cells(model: &Model, secret: &Secret, version: &Version, time_line: u
         }
         VersionPhase::ToBeErased => bad(format!("{} not confirmed", format::count(owed, "erasure"))),
         VersionPhase::NotErased if !left.stored.is_empty() => {
-            bad(format!("its value stays in {}", secrets::version_names(left.stored)))
+            bad(format!("value still stored in {}", secrets::version_names(left.stored)))
         }
         VersionPhase::NotErased if left.lost.is_empty() => {
             bad(format!("{} not confirmed", format::count(left.pending.len(), "erasure")))
@@ -214,7 +214,7 @@ pub fn history_table<'a>(model: &'a Model, secret: &Secret) -> Table<'a> {
     };
     Table::new(vec![Column::untitled(), Column::untitled().optional(1), Column::untitled()], rows, cells).or_empty(
         if keys::is_docker_swarm(&model.cluster) {
-            "no change made with wardroom was recorded"
+            "no changes recorded by wardroom"
         } else if model.has_all_records() {
             "no audit records remain"
         } else {

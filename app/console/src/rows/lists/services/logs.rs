@@ -15,19 +15,17 @@ pub static LOGS: Description = Description {
     details,
     audit_name: |_, _| None,
     actions: &[
-        Binding::new("hold", &[char_key(' ')], Action::Hold)
-            .bar("stop scrolling")
-            .help("press again to show new lines"),
+        Binding::new("hold", &[char_key(' ')], Action::Hold).bar("stop scrolling").help("press again to resume"),
         Binding::new("wrap", &[char_key('W')], Action::Wrap).bar("wrap").help("wrap or truncate long lines"),
         Binding::new("right", &[key(Code::Right)], Action::Right).help("scroll long lines to the right"),
         Binding::new("left", &[key(Code::Left)], Action::Left).help("scroll back to the left"),
         Binding::new("filter", &[char_key('/')], Action::Filter)
             .bar("find")
-            .help("highlight the lines that contain a text"),
+            .help("search and highlight matching lines"),
         Binding::new("next-hit", &[char_key('n')], Action::NextHit)
             .bar("next match")
-            .help("go to the next older matching line"),
-        Binding::new("previous-hit", &[char_key('N')], Action::PreviousHit).help("go to the next newer matching line"),
+            .help("go to the next match (older)"),
+        Binding::new("previous-hit", &[char_key('N')], Action::PreviousHit).help("go to the next match (newer)"),
     ],
     ..Description::new(table)
 };

@@ -26,7 +26,7 @@ use crate::rows::binding::{Action, Binding, NO_KEY};
 
 const ROTATE_KEY: Binding = Binding::change("unlock-key", &[char_key('r')], OperationId::RotateUnlockKey)
     .bar("rotate")
-    .help("the selected disk key or secret, or the unlock key");
+    .help("the selected secret, disk key or unlock key");
 const SHOW_UNLOCK_KEY: Binding =
     Binding::new("show-unlock-key", NO_KEY, Action::ShowUnlockKey).menu("show the unlock key").help("for 30 seconds");
 const AUTOLOCK: Binding = Binding::change("autolock", NO_KEY, OperationId::ToggleAutolock)
@@ -36,7 +36,7 @@ const LOCK: Binding =
     Binding::change("lock", NO_KEY, OperationId::Lock).menu("lock").help("lock the managers on the connected machine");
 const ROTATE_DISK_KEYS: Binding = Binding::change("disk-keys", NO_KEY, OperationId::RotateDiskKeys)
     .menu("new disk keys")
-    .help("every manager encrypts its disk with a new key");
+    .help("re-encrypt every manager's disk with a new key");
 const ROTATE_ROOT: Binding = Binding::change("root", NO_KEY, OperationId::RotateRoot)
     .menu("new root")
-    .help("a new root certificate; nobody is disconnected");
+    .help("rotate the root CA without disconnecting anyone");

@@ -172,7 +172,10 @@ fn backup() -> Theft {
 fn backup_and_key(view: &ClusterView, secrets_in_backup: Option<usize>) -> Theft {
     let counted = match newest_backup(view) {
         Some(backup) => {
-            format!("The number counts the current values in the backup from {}.", time::day_and_minute(backup.at_ms))
+            format!(
+                "The number shows how many current values are in the backup from {}.",
+                time::day_and_minute(backup.at_ms)
+            )
         }
         None => "No backup has been recorded.".to_owned(),
     };
@@ -236,7 +239,7 @@ fn workers(view: &ClusterView) -> Vec<Theft> {
 fn worker(node: &Node, secret_names: &[&str]) -> Theft {
     let names: Vec<String> = secret_names.iter().map(|name| (*name).to_owned()).collect();
     let reason = if names.is_empty() {
-        "This node has no secrets now, but it gets the secrets of any task placed on it.".to_owned()
+        "This node holds no secrets now, but will receive those of any task placed on it.".to_owned()
     } else {
         format!("Root on this node can read the secrets of the node's tasks: {}.", copies::list(&names))
     };
@@ -246,7 +249,7 @@ fn worker(node: &Node, secret_names: &[&str]) -> Theft {
         name: node.hostname.clone(),
         opens: Opens::Exactly(names.len()),
         reason,
-        fix: Fix::afterwards("Remove the node, then rotate the secrets that it had.", command),
+        fix: Fix::afterwards("Remove the node, then rotate the secrets it held.", command),
     }
 }
 
@@ -307,10 +310,8 @@ fn runner(model: &Model, runner: &Operator) -> (Opens, String) {
         let reason = format!("The token is not enough by itself. Only {} can use it.", members::comes_in_with(runner));
         return (Opens::Nothing, reason);
     }
-    let reason = format!(
-        "Anyone with this token can get the secrets that match {}, but nothing else.",
-        copies::list(&runner.secrets)
-    );
+    let reason =
+        format!("Anyone with this token can read only the secrets that match {}.", copies::list(&runner.secrets));
     (Opens::Exactly(readable(model, runner, &runner.secrets, BTreeSet::new())), reason)
 }
 

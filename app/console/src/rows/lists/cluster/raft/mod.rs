@@ -28,7 +28,7 @@ pub static MANAGERS: Description = Description {
     actions: &[
         Binding::change("step-down", NO_KEY, OperationId::StepDown)
             .menu("step down")
-            .help("hand leadership to the selected or best manager"),
+            .help("make the selected or best-suited manager leader"),
         OLDER_ENTRY,
         NEWER_ENTRY,
         actions::BREAK_NODE,
@@ -191,8 +191,8 @@ pub fn fault_tolerance(view: &ClusterView) -> Text {
         return bad(format!("{} {answering} of {members} managers reachable: nothing can be changed", sign::BAD));
     }
     match quorum.tolerates() {
-        0 if members == 1 => dim("the only manager: if it fails, changes stop"),
-        0 if answering < members => warning(format!("{} one more failure stops all changes", sign::WARNING)),
+        0 if members == 1 => dim("only one manager: if it fails, changes stop"),
+        0 if answering < members => warning(format!("{} one more failure blocks all changes", sign::WARNING)),
         0 => dim("cannot lose any manager"),
         1 => dim("can lose any one manager"),
         some => dim(format!("can lose any {some} managers")),

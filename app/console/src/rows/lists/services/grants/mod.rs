@@ -46,7 +46,7 @@ const ACTIONS: &[Binding] = &[
     Binding::new("toggle", &[char_key(' ')], Action::Toggle)
         .writing()
         .bar("add or remove")
-        .help("mark or unmark this grant for adding or removal"),
+        .help("mark this grant to be added or removed, or unmark it"),
     Binding::new("plan", &[char_key('y')], Action::Plan)
         .writing()
         .bar("plan")
