@@ -166,10 +166,10 @@ fn a_restored_cluster_changes_no_login_while_the_old_one_may_run() {
     assert_eq!(accounts(), before);
 
     let status = restored.run(&["status"]).out;
-    assert!(status.contains("db cannot get a new value yet"), "{status}");
+    assert!(status.contains("db cannot be rotated yet"), "{status}");
 
     restored.run(&["swarm", "update", "--old-cluster-gone"]).ok();
-    assert!(!restored.run(&["status"]).out.contains("cannot get a new value"));
+    assert!(!restored.run(&["status"]).out.contains("cannot be rotated"));
     restored.run(&["secret", "rotate", "db", "--yes"]).ok();
     assert_ne!(accounts(), before);
 }

@@ -44,7 +44,7 @@ fn a_delivered_version_counts_as_read_only_after_a_read() {
     until("the repeated reader has read v2", || (read(&demo, "again", 2) == true).then_some(()));
     assert_eq!(read(&demo, "once", 2), false, "v2 was delivered, but not read");
     let page = demo.run(&["why", "once", "pw"]).ok();
-    assert!(page.contains("its program has not read v2, and uses v1"), "{page}");
+    assert!(page.contains("its program has not read v2 and still uses v1"), "{page}");
     assert!(page.contains("complete: 1 file in place and verified"), "{page}");
 }
 

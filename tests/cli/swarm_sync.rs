@@ -261,7 +261,7 @@ fn a_sync_changes_only_what_an_admin_has_given_it() {
     site.line("secret write-off db --yes").refused(3, &["while it is synced"]);
     assert!(site.line("secret write-off free --yes").ok().contains("the Docker Swarm"));
     site.line("service rm sync").ok();
-    site.await_output("status", "db is no longer synced, but Swarm service web still has it");
+    site.await_output("status", "db is no longer synced, but Swarm service web still uses it");
     site.line("secret rm db").refused(7, &["Docker Swarm service web was last reported", "write-off db"]);
     // Nobody is left to remove the value, and the revoke says so.
     site.line("secret revoke db --yes").refused(1, &["the Docker Swarm", "service web"]);

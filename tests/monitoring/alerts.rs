@@ -216,7 +216,7 @@ fn a_restored_copy_sends_nothing_until_the_old_cluster_is_gone() {
     copy.feed(&restore, IDENTITY.as_bytes()).ok();
     copy.feed(&["secret", "create", "tls", "-"], &certificate(3)).ok();
     begins(&copy, "secret-ends/tls");
-    assert_eq!(begins(&copy, "old-cluster")["what"], "no alerts are sent yet");
+    assert_eq!(begins(&copy, "old-cluster")["what"], "alerts are on hold");
     copy.run(&["alert", "test", "pager"]).refused(7, &["--old-cluster-gone"]);
     assert_eq!(receiver.accepted().len(), before);
     line(&copy, "swarm update --old-cluster-gone");

@@ -101,7 +101,7 @@ pub fn root(view: &ClusterView) -> KeyChange {
         let words = match (done, away) {
             (true, _) => "has a certificate from the new root",
             (false, true) => "DOWN ! renews when it is back",
-            (false, false) => "still on the older root",
+            (false, false) => "still uses the old root CA",
         };
         NodeProgress { name: node.hostname.clone(), done: u64::from(done), total: 1, away, words: words.to_owned() }
     });

@@ -56,14 +56,14 @@ pub fn reason(view: &ClusterView, rotation: &Rotation, now_ms: i64) -> Option<St
             let secret = view.secrets.get(&rotation.secret_id)?;
             Some(match obstacles(view, secret, from, now_ms).as_slice() {
                 [] => format!("v{from} has not been erased yet"),
-                several => format!("v{from} stays until {}", all(several)),
+                several => format!("v{from} is kept until {}", all(several)),
             })
         }
         _ => Some(format!("v{from} was not erased, because the rotation to v{to} failed{because}")),
     }
 }
 
-/// What keeps the current values of these secrets, if they are rotated with the order to erase them: `v1 stays until
+/// What keeps the current values of these secrets, if they are rotated with the order to erase them: `v1 is kept until
 /// api runs`. `None` if nothing does.
 pub fn stay(view: &ClusterView, secrets: &[&Secret], now_ms: i64) -> Option<String> {
     let current = secrets.iter().filter(|secret| secret.current > 0);
@@ -78,11 +78,11 @@ pub fn stay(view: &ClusterView, secrets: &[&Secret], now_ms: i64) -> Option<Stri
     let until = all(kept.iter().flat_map(|(_, until)| until));
     match (kept.as_slice(), secrets.len()) {
         ([], _) => None,
-        ([(version, _)], 1) => Some(format!("v{version} stays until {until}")),
+        ([(version, _)], 1) => Some(format!("v{version} is kept until {until}")),
         (several, all) => {
             let several = format::number(several.len());
             let all = format::number(all);
-            Some(format!("{several} of {all} old values stay until {until}"))
+            Some(format!("{several} of {all} old values are kept until {until}"))
         }
     }
 }
@@ -248,6 +248,6 @@ mod tests {
         let done = view(RotationPhase::Done, VersionState::Superseded);
         assert_eq!(said(&done, NOW), []);
         let later = said(&done, NOW + ERASING_MS);
-        assert!(later[0].1.ends_with("v1 stays until api is running"), "{later:?}");
+        assert!(later[0].1.ends_with("v1 is kept until api is running"), "{later:?}");
     }
 }

@@ -158,7 +158,7 @@ pub fn readers(view: &ClusterView, secret: &Secret, life: Span, now_ms: i64) -> 
 /// Says why [`readers`] may lack some for a value that was created at that time.
 pub fn gap(view: &ClusterView, created_at_ms: i64) -> Option<String> {
     match history(view) {
-        None => Some("The history of past access is incomplete until all managers are upgraded.".to_owned()),
+        None => Some("The access history is incomplete until all managers are upgraded.".to_owned()),
         Some(history) if history.complete_since_ms != 0 && history.complete_since_ms >= created_at_ms => Some(format!(
             "The access history is complete only since {}. Operators who had access before then may be missing.",
             time::day_and_minute(history.complete_since_ms)

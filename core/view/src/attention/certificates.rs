@@ -106,7 +106,7 @@ fn roots(view: &ClusterView, cluster: &Cluster, now_ms: i64, findings: &mut Find
     if nodes.is_empty() {
         let operators = format::count(remaining, "operator");
         let what = format!("{operators} still using a root CA that was replaced {age} ago");
-        let why = "add those operators again";
+        let why = "add the operators again to issue new certificates";
         findings
             .add(Severity::Warning, Check::OldRoot, what, About::Operators)
             .why(why)
@@ -181,7 +181,7 @@ fn about_keys(view: &ClusterView, now_ms: i64, manager: &ManagerKeyInfo<'_>, fin
         add(Severity::Warning, Check::UnlockKey, format!("{name} still uses unlock key {epoch}{down}"), "");
     } else if manager.locks() && !keys::autolock(view) && manager.silent {
         let epoch = manager.unlock_epoch();
-        let what = format!("{name} is down and stays locked: it needs unlock key {epoch}");
+        let what = format!("{name} is down and still needs unlock key {epoch} to start");
         add(Severity::Warning, Check::UnlockKey, what, "");
     } else if keys::autolock(view) && keys::is_unlock_key_active(view) && manager.is_known() && !manager.locks() {
         add(Severity::Warning, Check::UnlockKey, format!("autolock is not in effect on {name} yet"), "");

@@ -78,7 +78,7 @@ macro_rules! checks {
 checks! {
     Quorum "quorum" Every "the managers have a quorum and a leader";
     ManagerDown "manager-down" Every "every manager is reachable";
-    ManagerLag "manager-lag" Own "no manager is far behind";
+    ManagerLag "manager-lag" Own "no manager lags far behind the leader";
     ManagerTrouble "manager-trouble" Own "no manager reports a full disk or a wrong clock";
     SlowDisk "slow-disk" Own "the managers' disks are fast enough";
     EvenManagers "even-managers" Every "the number of managers is odd";
@@ -95,7 +95,7 @@ checks! {
         Warning "services have failed recently" "service ls" About::Services("");
     };
     Update "update" Every "no service update has failed" {
-        Warning "services have failed updates" "service ls" About::Services("state=paused|rolled");
+        Warning "services failed to update" "service ls" About::Services("state=paused|rolled");
     };
     EarlierValue "earlier-value" Every "no service is known to use an earlier value" {
         Warning "services still use an earlier value" "service ls" About::Services("");
@@ -119,7 +119,7 @@ checks! {
     Erasure "erasure" Every "the workers have confirmed every erasure" {
         Failure "secrets have unconfirmed erasures" "secret ls" About::Secrets("state=erased");
     };
-    OpenCopies "open-copies" Own "no copy of a value is unaccounted for";
+    OpenCopies "open-copies" Own "every copy of a value is accounted for";
     StoredByDocker "stored-by-docker" DockerSwarm "Docker stores no value that should have been removed";
     SwarmReverted "swarm-reverted" Syncing "no deployment has reverted a Swarm service to an earlier secret version";
     SecretAge "secret-age" Own "no secret is older than its policy allows";
@@ -143,12 +143,12 @@ checks! {
     Backup "backup" Monitored "there is a recent backup";
     AuditForwarding "audit-forwarding" Leader "no audit log forwarder is behind";
     AlertDelivery "alert-delivery" Monitored "no alert receiver is failing";
-    Refusals "refusals" Leader "no caller is refused repeatedly";
+    Refusals "refusals" Leader "no client has been refused repeatedly";
     OutsideHours "outside-hours" Leader "there is no activity outside the configured hours";
     OutsideNetworks "outside-networks" Leader "there is no activity from outside the configured networks";
     ExposedValue "exposed-value" Leader "no password or key was found in a service variable or a config";
     SameValue "same-value" Leader "no two environments share a password or key";
-    FormerOperator "former-operator" Leader "no removed operator could read a current value";
+    FormerOperator "former-operator" Leader "no removed operator had access to a current value";
     UnreadGrant "unread-grant" Monitored "no service has left a secret unread for a day" {
         Advice "services have secrets that they have not read" "status" About::Services("");
     };

@@ -17,7 +17,7 @@ pub(super) fn add_findings(view: &ClusterView, findings: &mut Findings) {
     for machine in copies::suspect_machines(view).filter(|machine| copies::is_removed(view, machine)) {
         let hostname = &machine.hostname;
         let what = format!(
-            "the removed node {hostname} may still have every secret that existed before {}",
+            "the removed node {hostname} may still hold every secret that existed before {}",
             time::day_and_minute(machine.since_ms)
         );
         findings

@@ -39,7 +39,7 @@ fn about_service(view: &ClusterView, service: &Service, findings: &mut Findings)
         {
             let name = &secret.name;
             let number = version.number;
-            let what = format!("service {} has {name} v{number}", format::service_name(service));
+            let what = format!("service {} uses {name} v{number}", format::service_name(service));
             let key = Check::EarlierValue.about(format!("{}/{name}/v{number}", format::service_name(service)));
             let about = About::Service(service.id.clone());
             if version.state() == VersionState::Revoked {
@@ -49,7 +49,7 @@ fn about_service(view: &ClusterView, service: &Service, findings: &mut Findings)
                     .command(format!("wardroom secret revoke {name}@{number}"));
             } else if version.state() != VersionState::Current && !is_meant {
                 let what = format!("{what}, which is not current");
-                let why = "deploy its stack with wardroom, or rotate again";
+                let why = "deploy the stack with wardroom, or rotate the secret again";
                 findings
                     .add(Severity::Warning, key, what, about)
                     .why(why)
@@ -123,9 +123,9 @@ mod tests {
         for (first, used, expected) in [
             (Superseded, &[2][..], &[][..]),
             (Superseded, &[1, 2], &[]),
-            (Superseded, &[1], &["service web has db v1, which is not current"]),
+            (Superseded, &[1], &["service web uses db v1, which is not current"]),
             (Revoked, &[2], &[stored]),
-            (Revoked, &[1, 2], &["service web has db v1, which is revoked", stored]),
+            (Revoked, &[1, 2], &["service web uses db v1, which is revoked", stored]),
         ] {
             let found = attention(&view(first, used), 0).into_iter().map(|entry| entry.what);
             assert_eq!(found.filter(|what| what.contains("db v1")).collect::<Vec<_>>(), expected);

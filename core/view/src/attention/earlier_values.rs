@@ -49,7 +49,7 @@ pub(super) fn add_findings(
         let what = if is_granted {
             format!("service {name} still uses an earlier value of {secret}")
         } else {
-            format!("service {name} still uses a value of {secret}, which is no longer granted")
+            format!("service {name} still uses {secret}, although the grant was removed")
         };
         let when = if is_granted { "before the rotation, but not since" } else { "earlier" };
         let why = format!("{names} read it {when}");

@@ -23,12 +23,12 @@ pub(super) fn add_findings(view: &ClusterView, findings: &mut Findings) {
     } else if quorum.members > 0 && quorum.members.is_multiple_of(2) {
         let survives = format::losses(quorum.members / 2 - 1);
         let what = format!(
-            "{} managers tolerate {survives}, just as {} {}",
+            "{} managers tolerate {survives}, the same as {} {}",
             quorum.members,
             quorum.members - 1,
-            if quorum.members == 2 { "does" } else { "do" }
+            if quorum.members == 2 { "manager" } else { "managers" }
         );
-        let why = "promote or demote a node to get an odd number";
+        let why = "promote or demote a node to get an odd number of managers";
         findings
             .add(Severity::Notice, Check::EvenManagers, what, About::Nodes(""))
             .why(why)

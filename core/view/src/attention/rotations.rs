@@ -16,18 +16,18 @@ pub(super) fn about_old_cluster(view: &ClusterView, findings: &mut Findings) {
     let holds_alerts = view.monitoring.iter().flat_map(|it| &it.receivers).any(|receiver| receiver.is_held);
     let secrets = match held {
         [] => None,
-        [only] => Some(format!("{only} cannot get a new value yet")),
-        several => Some(format!("{} secrets cannot get a new value yet", several.len())),
+        [only] => Some(format!("{only} cannot be rotated yet")),
+        several => Some(format!("{} secrets cannot be rotated yet", several.len())),
     };
     let what = match secrets {
-        Some(secrets) if holds_alerts => format!("{secrets}, and no alerts are sent"),
+        Some(secrets) if holds_alerts => format!("{secrets}, and alerts are on hold"),
         Some(secrets) => secrets,
-        None if holds_alerts => "no alerts are sent yet".to_owned(),
+        None if holds_alerts => "alerts are on hold".to_owned(),
         None => return,
     };
     let same = if held.is_empty() { "send the same alerts" } else { "change the same credentials" };
     let why = format!(
-        "the managers from before the restore may still be running and {same}; confirm that they are shut down for good"
+        "the cluster was restored, and the old managers could still {same}; confirm they are permanently shut down"
     );
     findings
         .add(Severity::Warning, Check::OldCluster, what, About::Managers)

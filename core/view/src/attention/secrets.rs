@@ -99,7 +99,7 @@ fn about_unsynced<'a>(view: &'a ClusterView, states: &States, findings: &mut Fin
     for user in swarm::users(view.open_copies.values()) {
         let (id, name) = (&user.holding.secret_id, &user.holding.secret_name);
         if states.in_state(SecretState::Unused).contains(id) && secrets.insert(id.as_str()) {
-            let what = format!("{name} is no longer synced, but Swarm service {} still has it", user.service.name);
+            let what = format!("{name} is no longer synced, but Swarm service {} still uses it", user.service.name);
             findings
                 .add(Severity::Notice, Check::SecretUnused.about(name), what, About::Secret(id.clone()))
                 .command(format!("wardroom secret holders {name}"));

@@ -52,7 +52,7 @@ fn about_user(view: &ClusterView, synced_by: &Service, user: &SwarmUser<'_>, now
     if reverted_at_ms > 0 && now_ms.saturating_sub(reverted_at_ms) < REVERTED_MS {
         let what = format!("Swarm service {service} was deployed with an earlier version of {name}");
         let why = format!(
-            "the service was updated to v{version} at {}; deploy its stack with wardroom to keep the current version",
+            "wardroom updated the service to v{version} on {}; to prevent this, deploy the stack with wardroom",
             time::day_and_minute(reverted_at_ms)
         );
         findings
@@ -67,7 +67,7 @@ fn about_user(view: &ClusterView, synced_by: &Service, user: &SwarmUser<'_>, now
     let has_wanted = others.iter().any(|it| it.service.name == *service && wanted.contains(&it.holding.version));
     let is_rotated = view.rotation_of_secret(&secret.id).is_some_and(rotations::is_running);
     if user.service.tasks > 0 && !wanted.is_empty() && !has_wanted && !is_rotated {
-        let what = format!("Swarm service {service} has {name} v{version}, which is not current");
+        let what = format!("Swarm service {service} uses {name} v{version}, which is not current");
         findings
             .add(Severity::Warning, Check::EarlierValue.about(format!("{service}/{name}/v{version}")), what, about())
             .command(format!("wardroom why {} {name}", user.copy.service));

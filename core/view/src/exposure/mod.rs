@@ -148,8 +148,8 @@ impl Exposure {
     fn limits(&self, view: &ClusterView, records: &[&AuditRecord]) -> Vec<String> {
         let mut limits = vec![
             "The old value stays valid in other systems, such as a database, until you change it there.".to_owned(),
-            "A program that read the value may have kept or shared a copy. Root on its node or on a manager could \
-             also have copied it."
+            "A program that read the value may have kept or shared a copy. Anyone with root on that node or a \
+             manager could also have copied it."
                 .to_owned(),
         ];
         if keys::is_docker_swarm(view) {
@@ -169,8 +169,8 @@ impl Exposure {
         let mut restores = records.iter().filter(|record| record.action == "cluster.force-new");
         if let Some(restore) = restores.find(|record| record.at_ms >= self.created_at_ms) {
             limits.push(format!(
-                "The cluster was restored on {}. The backup or disk used for the restore may contain the value, and \
-                 events between that saved state and the restore are missing.",
+                "The cluster was restored on {}. The backup or disk it was restored from may contain the value. \
+                 Events between the time of that copy and the restore are missing.",
                 time::day_and_minute(restore.at_ms)
             ));
         }

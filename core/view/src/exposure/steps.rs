@@ -59,7 +59,7 @@ fn replaced(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Step {
         None => Step::done(goal, "the secret is revoked".to_owned()),
         Some(current) if is_current(secret, leak) => {
             let command = format!("wardroom secret rotate --erase-old {}", secret.name);
-            Step::open(goal, format!("new tasks still get it, as v{}", current.number), command)
+            Step::open(goal, format!("new tasks still receive it as v{}", current.number), command)
         }
         Some(current) => {
             let when = when(current.created_at_ms);
@@ -77,7 +77,7 @@ fn delivered(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Step {
     let others = files.iter().filter(|(_, file)| !leak.versions.contains(&file.version));
     let proved = others.filter(|(task, file)| secrets::is_proved(view, task, file)).count();
     let proof = match files.len() {
-        0 => "no running task has a file of the secret".to_owned(),
+        0 => "no running task holds the secret".to_owned(),
         all => format!("{proved} of {} {}", format::count(all, "file"), secrets::proved(view)),
     };
     if let Some(proof) = use_in_swarm(view, secret, leak) {
@@ -91,7 +91,7 @@ fn use_in_swarm(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Option<
     let leaked = view.open_copies.of(&secret.id).filter(|copy| leak.versions.contains(&copy.version));
     let users = copies::swarm::users(leaked).filter(|user| user.service.tasks > 0);
     let names: Vec<String> = users.map(|user| user.service.name.clone()).collect();
-    (!names.is_empty()).then(|| format!("the Docker Swarm runs {} with it", copies::list(&names)))
+    (!names.is_empty()).then(|| format!("still used by {} in the Docker Swarm", copies::list(&names)))
 }
 
 fn unused(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Step {
@@ -162,7 +162,7 @@ fn erased(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Step {
     }
     match leak.holders.iter().find(|holder| !holder.is_erased()) {
         Some(holder) => {
-            Step::open(goal.to_owned(), format!("a removed node had it for {}", holder.name), String::new())
+            Step::open(goal.to_owned(), format!("{} held it on a removed node", holder.name), String::new())
         }
         None => Step::done(goal.to_owned(), "no known file still contains it".to_owned()),
     }

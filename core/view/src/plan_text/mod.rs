@@ -175,7 +175,7 @@ fn rotation(plan: &Plan, rotated: &Rotated, view: &ClusterView, now_ms: i64) -> 
         && one.current > 0
     {
         let text = match &one.retire_hook {
-            Some(hook) => format!("is retired by hook {} once unused, and then cannot be restored", hook.name),
+            Some(hook) => format!("is permanently retired by hook {} once nothing uses it", hook.name),
             None => old_value(plan, secrets::next_version(view, one), rotated.erases_old),
         };
         lines.push(line(CheckLevel::Ok, &format!("v{}", one.current), "", &text));
@@ -309,7 +309,7 @@ fn restarting<'a>(view: &ClusterView, tasks: &[&'a Task], grants: &[&Grant]) -> 
 
 fn old_value(plan: &Plan, next: u32, erases: bool) -> String {
     if !erases {
-        return "is kept encrypted, for a rollback".to_owned();
+        return "is kept encrypted for a rollback".to_owned();
     }
     let places = match plan.leaves.as_slice() {
         [] => "is erased".to_owned(),

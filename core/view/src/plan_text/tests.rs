@@ -68,7 +68,7 @@ fn a_plan_names_the_service_that_keeps_the_old_value() {
     assert_eq!(described(&view, true), ("no problem found".to_owned(), well.map(str::to_owned).to_vec()));
     service(&mut view, "api", "", &["db"], &[Failed, Failed]);
     let (verdict, lines) = described(&view, true);
-    assert_eq!(verdict, "v1 stays until api is running");
+    assert_eq!(verdict, "v1 is kept until api is running");
     assert_eq!(lines[0], "api|0 of 2 running|is already failing: exit code 1");
     assert_eq!(described(&view, false).0, "api is already failing: exit code 1");
 }

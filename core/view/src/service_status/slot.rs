@@ -288,7 +288,7 @@ impl ServiceContext<'_> {
             return SlotState::Done;
         }
         if !failed {
-            let what = format!("{}: its program keeps exiting with code 0 and being restarted", self.name(last));
+            let what = format!("{}: the program exits with code 0 and is restarted in a loop", self.name(last));
             return SlotState::Failed(self.failure(what, Remedy::EndForGood));
         }
         let end = self.describe_end(last);
@@ -347,7 +347,7 @@ impl ServiceContext<'_> {
                  `wardroom service inspect --pretty {name}` shows the service's requirements"
             ),
             Remedy::Return => {
-                "the task continues when the node is back, unless it moves to another node; `wardroom node ls` shows \
+                "the task continues when the node is back, unless it is rescheduled first; `wardroom node ls` shows \
                  the nodes"
                     .to_owned()
             }

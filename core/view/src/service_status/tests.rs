@@ -128,7 +128,7 @@ fn the_restart_policy_decides_when_a_job_is_done() {
     }
     assert_eq!(
         ended(Any, TaskState::Complete).says(0),
-        "failed: 0 of 1 task running; web.1: its program keeps exiting with code 0 and being restarted"
+        "failed: 0 of 1 task running; web.1: the program exits with code 0 and is restarted in a loop"
     );
     assert_eq!(
         ended(None, TaskState::Failed).says(0),

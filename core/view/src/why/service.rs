@@ -86,7 +86,7 @@ fn version(view: &ClusterView, secret: &v1::Secret, grant: &v1::Grant, service: 
     let Some(version) = secret.version(number) else {
         let text = match grant.pinned {
             0 => format!("{name} has no current version"),
-            _ => format!("the grant is pinned to version {number}, which {name} does not have"),
+            _ => format!("the grant is pinned to version {number} of {name}, which does not exist"),
         };
         return advise(broken(text), "give it a value");
     };

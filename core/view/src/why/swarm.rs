@@ -24,7 +24,7 @@ pub(super) fn stored(view: &ClusterView, task: &Task, file: &Holding) -> Link {
     } else if names.is_empty() {
         Link::new(Step::File, StepResult::NotYet, format!("Docker does not store v{version} yet")).command(command)
     } else {
-        let text = format!("Docker stores it as {}, which is not verified", names.join(" and "));
+        let text = format!("Docker stores it as {}; the content is not verified", names.join(" and "));
         Link::new(Step::Digest, StepResult::Open, text).short("in Docker")
     }
 }

@@ -153,8 +153,8 @@ fn held(view: &ClusterView, spec: &v1::ServiceSpec, task: &v1::Task, grant: &v1:
             vec![
                 delivery(StepResult::No, format!("{host} has erased the file: {}", holding.message))
                     .next(
-                        "the file is written again once that secret has a value and is granted; until then, no new \
-                        task starts",
+                        "no new task starts until the missing secret has a value and is granted; the file is then \
+                        rewritten",
                     )
                     .command(command),
             ]
@@ -163,14 +163,14 @@ fn held(view: &ClusterView, spec: &v1::ServiceSpec, task: &v1::Task, grant: &v1:
             let text = format!("{host} could not write the file: {}", holding.message);
             vec![
                 delivery(StepResult::No, text)
-                    .next(format!("fix this on {host}; the worker retries with the next task")),
+                    .next(format!("fix the cause on {host}; the worker retries with the next task")),
             ]
         }
         HoldingState::Erased => {
             let text = format!("{host} has erased v{version}{}", remark(holding));
             vec![delivery(StepResult::No, text).next(
-                "the lease has expired or the task has stopped; the next task on a connected worker gets the \
-                 secret again",
+                "the lease has expired or the task has stopped; the secret is delivered again when a task \
+                 starts on a connected worker",
             )]
         }
         HoldingState::Pending | HoldingState::Unspecified => vec![
@@ -246,8 +246,8 @@ fn read(view: &ClusterView, task: &v1::Task, spec: &v1::ServiceSpec, holding: &v
             match last.filter(|last| last.secret_id == holding.secret_id) {
                 Some(last) => {
                     let command = reads::renewal(spec, &holding.secret_name);
-                    let next = format!("the program gets v{version} when it restarts: {command}");
-                    open(format!("{text}, and uses v{}", last.version)).next(next).command(command)
+                    let next = format!("restart the program to load v{version}: {command}");
+                    open(format!("{text} and still uses v{}", last.version)).next(next).command(command)
                 }
                 None => open(text).short("not read yet"),
             }

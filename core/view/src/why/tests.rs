@@ -129,7 +129,7 @@ fn a_delivered_file_may_be_unread() {
     assert_eq!(last(&view), unread);
     let before = v1::Holding { version: 9, reading: Reading::Read.into(), ..holding(&mut view).clone() };
     view.holdings.insert(before.id(), before);
-    assert_eq!(last(&view).1, "its program has not read v1, and uses v9");
+    assert_eq!(last(&view).1, "its program has not read v1 and still uses v9");
     holding(&mut view).set_reading(Reading::Read);
     holding(&mut view).read_at_ms = 77;
     assert_eq!(last(&view), (StepResult::Yes, "its program has read v1".to_owned(), 77));
@@ -157,7 +157,7 @@ fn a_missing_version_is_reported() {
     let (step, _, text, _) = broken(|view| view.secrets.get_mut("s").unwrap().current = 0);
     assert_eq!((step, text.as_str()), (Step::Version, "db has no current version"));
     let (_, _, text, next) = broken(|view| spec(view).grants[0].pinned = 3);
-    assert_eq!(text, "the grant is pinned to version 3, which db does not have");
+    assert_eq!(text, "the grant is pinned to version 3 of db, which does not exist");
     assert!(next.contains("--secret-rm db --secret-add source=db,target=pw"), "{next}");
 }
 
