@@ -452,7 +452,7 @@ fn a_plan_says_in_sentences_what_happens_to_each_service() {
     failed.state = wardroom_api::v1::TaskState::Failed.into();
     failed.error = "exit code 1".into();
     play.keys("<esc>r");
-    play.shows("! v4 stays until batch is running");
+    play.shows("! v4 is kept until batch is running");
     play.shows("batch   0 of 1 running   ! is already failing: exit code 1");
 }
 

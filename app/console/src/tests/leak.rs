@@ -56,13 +56,13 @@ fn home(view: ClusterView) -> Play {
 fn the_plan_names_the_reader_that_keeps_a_leaked_value() {
     let mut play = home(failing());
     play.keys("4/webhook<enter>r");
-    play.shows("! v1 stays until worker is running");
+    play.shows("! v1 is kept until worker is running");
     play.shows("is already failing: exit code 1");
 }
 
 #[test]
 fn a_leaked_value_is_reported_until_it_is_gone_and_its_fix_is_one_key_away() {
-    let message = "x the old value of pay_webhook_sig still exists: v1 stays until worker";
+    let message = "x the old value of pay_webhook_sig still exists: v1 is kept until worker";
     let mut play = home(rotated(VersionState::Superseded));
     play.shows(message);
     play.keys("4/webhook<enter>");
