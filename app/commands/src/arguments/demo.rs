@@ -24,7 +24,7 @@ pub struct Demo {
     /// Do not create sample secrets and services
     #[arg(long)]
     pub empty: bool,
-    /// Derive ids and sample values from this seed; not for real secrets
+    /// Derive ids and sample values from this seed; unsafe for real secrets
     #[arg(long, value_name = "S")]
     pub seed: Option<u64>,
     /// Keep the temporary directory on exit
@@ -51,7 +51,7 @@ const FAULTS: [&str; 8] = ["stop", "start", "freeze", "thaw", "cut", "join", "fi
 
 #[derive(Debug, Args)]
 pub struct DemoFault {
-    /// Fault to cause or to clear
+    /// Fault to inject (stop, freeze, cut, fill-disk), or the action that clears it
     #[arg(value_name = "FAULT", value_parser = FAULTS)]
     pub fault: String,
     /// Name of the node, such as manager-1
@@ -69,13 +69,13 @@ pub struct Daemon {
     /// Do not serve the Docker API on docker.sock
     #[arg(long)]
     pub no_docker_socket: bool,
-    /// Allow users of this group to use the socket
+    /// Allow members of this Unix group to use the control socket
     #[arg(long, value_name = "GROUP")]
     pub group: Option<String>,
     /// Set the node's name (default: the hostname of this machine)
     #[arg(long, value_name = "NAME")]
     pub hostname: Option<String>,
-    /// Set the directory of rotation hooks (default: hooks in the state directory)
+    /// Set the hooks directory (default: hooks/ in the state directory)
     #[arg(long, value_name = "DIR")]
     pub hooks_dir: Option<PathBuf>,
     /// Change the address that other nodes connect to

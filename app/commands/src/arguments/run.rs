@@ -11,7 +11,7 @@ pub struct Run {
     /// Provide a secret: NAME or source=,target=,uid=,gid=,mode= (repeatable)
     #[arg(long = "secret", value_name = "SPEC")]
     pub secrets: Vec<String>,
-    /// Also set an environment variable to a secret's value; less safe than a file (repeatable)
+    /// Set an environment variable to a secret's value; less safe than a file (repeatable)
     #[arg(long = "env", value_name = "VAR=NAME")]
     pub env: Vec<String>,
     /// Set an environment variable to the path of a secret's file (repeatable)
@@ -23,7 +23,7 @@ pub struct Run {
     /// Do not override variables that are already set
     #[arg(long)]
     pub keep_env: bool,
-    /// Restart or signal the program when a secret changes
+    /// Restart (restart) or signal (e.g. signal:HUP) the program when a secret changes
     #[arg(long, value_name = "ACTION")]
     pub on_change: Option<OnChange>,
     /// Set if the program renders templates: see [`Render`].
@@ -35,7 +35,7 @@ pub struct Run {
     /// See [`Build`].
     #[arg(skip)]
     pub allow_unsearched: bool,
-    /// Run the program as this user, who also owns the files: user or user:group
+    /// Run the program as this user or user:group, which will own the secret files
     #[arg(short, long, value_name = "USER")]
     pub user: Option<String>,
     /// Set the working directory
@@ -49,7 +49,7 @@ pub struct Run {
     /// Authenticate with the runner token in this file
     #[arg(long, value_name = "FILE")]
     pub token_file: Option<PathBuf>,
-    /// Program and its arguments, or the command of the container
+    /// Command and arguments to run, on this machine or in the container
     #[arg(value_name = "CMD", trailing_var_arg = true)]
     pub command: Vec<String>,
 }
@@ -69,7 +69,7 @@ pub struct ContainerOptions {
     /// Allocate a terminal for the container
     #[arg(short, long)]
     pub tty: bool,
-    /// Remove the container when it exits (always on)
+    /// Accepted for compatibility with Docker; the container is always removed
     #[arg(long)]
     pub rm: bool,
 }
@@ -98,13 +98,13 @@ pub struct Build {
 
 #[derive(Debug, Default, Args)]
 pub struct Render {
-    /// Template, output file, and command to run after each change
+    /// Template, output file, and optional command to run when the output changes
     #[arg(value_name = "TEMPLATE:FILE[:COMMAND]", required = true)]
     pub files: Vec<String>,
     /// Keep running and render again when a secret changes
     #[arg(long)]
     pub watch: bool,
-    /// Provide a secret under another name: source=,target= (repeatable)
+    /// Make a secret available under another name: source=NAME,target=ALIAS (repeatable)
     #[arg(long = "secret", value_name = "SPEC")]
     pub secrets: Vec<String>,
     /// Set the permissions of the output files

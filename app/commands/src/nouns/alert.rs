@@ -62,7 +62,7 @@ pub const COMMANDS: &[Command] = &[
     command("alert", "rm", "Remove receivers").key(":alerts x").alias("remove").changing().destroying(),
     command("alert", "mute", "Mute a finding for a limited time").key("1 ] z").changing(),
     command("alert", "unmute", "Unmute a finding").key("1 ] z").changing(),
-    command("alert", "update", "Set the alert delay, working hours and expected networks").key(":alerts .").changing(),
+    command("alert", "update", "Set the alert delay and what counts as unusual activity").key(":alerts .").changing(),
 ];
 
 pub async fn dispatch(command: &Alert, session: &mut Session) -> Result<(), Report> {
@@ -91,7 +91,7 @@ pub struct AlertAdd {
     /// Kind of receiver
     #[arg(value_parser = choice(RECEIVER_KINDS))]
     pub kind: ReceiverKind,
-    /// Post to this URL; other users can see command lines, so prefer --url-file
+    /// Post to this URL; prefer --url-file, because other users can see your command line
     #[arg(long, value_name = "URL", conflicts_with = "url_file")]
     pub url: Option<String>,
     /// Read the URL from a file (- for stdin; default: prompt)
@@ -116,13 +116,13 @@ pub struct AlertAdd {
 
 #[derive(Debug, Args)]
 pub struct AlertMute {
-    /// Name of a finding, or name of a check to mute all its findings
+    /// Finding to mute, or a check to mute all of its findings
     #[arg(value_name = "FINDING")]
     pub name: String,
     /// Mute until this date or for this duration, e.g. 7d
     #[arg(long, alias = "for", value_name = "DATE|DURATION", value_parser = End::parse)]
     pub until: End,
-    /// Explain why; shown to other operators and recorded in the audit log
+    /// Show this reason to other operators and record it in the audit log
     #[arg(long, value_name = "TEXT")]
     pub reason: String,
 }
@@ -132,10 +132,10 @@ pub struct AlertUpdate {
     /// Set how long a finding must last before an alert is sent (default 30s)
     #[arg(long, value_name = "DURATION", value_parser = duration::parse_positive)]
     pub delay: Option<Duration>,
-    /// Warn when a person acts outside these hours: 'mon-fri 07:00-19:00 Europe/Berlin', or any
+    /// Warn about user activity outside these hours, e.g. 'mon-fri 07:00-19:00 Europe/Berlin'; 'any' disables this
     #[arg(long, value_name = "HOURS")]
     pub hours: Option<String>,
-    /// Warn when a person acts from outside these networks: 10.0.0.0/8,192.168.1.0/24, or any
+    /// Warn about user activity from outside these networks, e.g. 10.0.0.0/8,192.168.1.0/24; 'any' disables this
     #[arg(long, value_name = "NETWORKS")]
     pub networks: Option<String>,
     /// Stop monitoring this audit forwarder (repeatable)

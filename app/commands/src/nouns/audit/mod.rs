@@ -44,7 +44,7 @@ pub async fn dispatch(command: &Audit, session: &mut Session) -> Result<(), Repo
 
 #[derive(Debug, Args)]
 pub struct AuditLs {
-    /// Follow new records (with --format json: one object per line)
+    /// Follow new records; with --format json, print one object per line
     #[arg(short, long, conflicts_with = "stale")]
     pub follow: bool,
     /// Filter by who=NAME, object=NAME, since=2d, day=2026-12-24 or refused (repeatable)

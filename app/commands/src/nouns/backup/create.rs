@@ -21,7 +21,7 @@ use crate::session::Session;
 
 #[derive(Debug, Args)]
 pub struct BackupCreate {
-    /// Encrypt for this age recipient, age1... (repeatable)
+    /// Encrypt to this age public key, age1... (repeatable)
     #[arg(long = "recipient", short = 'r', value_name = "RECIPIENT", conflicts_with = "passphrase_file")]
     pub recipients: Vec<String>,
     /// Read the passphrase from a file (- for stdin; default: prompt)

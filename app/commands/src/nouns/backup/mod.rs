@@ -33,10 +33,10 @@ pub enum Backup {
 pub const COMMANDS: &[Command] = &[
     command("backup", "create", "Back up the cluster to an encrypted file").key(":backups n").review(Review::Plan),
     command("backup", "schedule", "Schedule automatic backups").key(":backups e").changing(),
-    command("backup", "ls", "List recorded backups").key(":backups").alias("list"),
+    command("backup", "ls", "List the backups that the cluster has recorded").key(":backups").alias("list"),
     command("backup", "verify", "Verify a backup and show what it contains")
         .key(":backups v").changing_with("record").review(Review::None),
-    command("backup", "export", "Export a backup's current values as plain-text files").key(":backups .").asking(),
+    command("backup", "export", "Export current secret values from a backup as plain text").key(":backups .").asking(),
     command("backup", "restore", "Restore a backup as a new cluster on this machine").changing().review(Review::None),
 ];
 

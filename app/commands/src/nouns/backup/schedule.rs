@@ -24,7 +24,7 @@ pub const BACKUP_FOLDER: &str = "/var/backups/wardroom";
 
 #[derive(Debug, Args)]
 pub struct BackupSchedule {
-    /// Encrypt for this age recipient, age1... (repeatable)
+    /// Encrypt to this age public key, age1... (repeatable)
     #[arg(long = "recipient", short = 'r', value_name = "RECIPIENT")]
     pub recipients: Vec<String>,
     /// Set the interval between backups (default 24h)

@@ -72,7 +72,7 @@ pub struct ConfigCreate {
     /// Set a label (repeatable)
     #[arg(short = 'l', long = "label", value_name = "k=v")]
     pub labels: Vec<String>,
-    /// Expand the data as a template for each task: golang
+    /// Render the data as a template for each task; the only driver is golang
     #[arg(long, value_name = "DRIVER")]
     pub template_driver: Option<String>,
 }

@@ -27,15 +27,15 @@ use crate::session::Session;
 /// The target cluster is not an argument here: it comes from the global options `--context` and `--host`.
 #[derive(Debug, Args)]
 pub struct ContextImport {
-    /// Context of a Docker Swarm
+    /// Context that points to the Docker Swarm
     pub name: String,
-    /// Read values from this directory, which has one file named after each secret
+    /// Read values from the files in this directory, each named after its secret
     #[arg(long, value_name = "DIR")]
     pub values: Option<PathBuf>,
-    /// Read missing values with a temporary service on the Swarm
+    /// Run a temporary service on the Swarm to read any missing values
     #[arg(long)]
     pub read_values: bool,
-    /// Set the image of the temporary service; it only needs to contain cat
+    /// Set the image for the temporary service; any image with `cat` works
     #[arg(long, value_name = "IMAGE", default_value = "busybox", requires = "read_values")]
     pub image: String,
 }

@@ -30,7 +30,7 @@ use crate::session::Session;
 pub struct EnvImport {
     /// Name of the environment; its secrets are named NAME.VARIABLE
     pub name: String,
-    /// File with variables, such as .env
+    /// Environment file to import, such as .env
     pub file: PathBuf,
     /// Set how a dollar sign in a value is interpreted
     #[arg(long, value_enum, value_name = "MEANING")]
@@ -41,7 +41,7 @@ pub struct EnvImport {
 pub enum DollarChoice {
     /// As a literal character
     Literal,
-    /// As the start of a variable, as in Compose
+    /// As a variable reference, as in Compose
     Expand,
 }
 

@@ -24,7 +24,7 @@ pub enum Env {
         /// Compare with this template file, which lists every variable
         #[arg(long, value_name = "FILE")]
         template: PathBuf,
-        /// Files with variables, such as .env
+        /// Environment files to check, such as .env
         #[arg(value_name = "FILE", required = true)]
         files: Vec<PathBuf>,
     },

@@ -48,7 +48,7 @@ Examples:
   wardroom secret holders db_password --format json";
 
 const WHICH_CLUSTER: &str = "\
-wardroom selects the cluster in this order: --host, --context, WARDROOM_HOST (with WARDROOM_BUNDLE), \
+wardroom selects the cluster from the first of: --host, --context, WARDROOM_HOST (with WARDROOM_BUNDLE), \
 WARDROOM_CONTEXT, the current context, the daemon on this machine, and your local cluster";
 
 /// Manage secrets for clusters. Without a command, wardroom opens the console and starts a local cluster if needed.
@@ -125,7 +125,7 @@ pub enum Noun {
         /// Files, directories, repositories, local images, or - for stdin
         #[arg(value_name = "PATH|IMAGE|-", required_unless_present = "staged")]
         places: Vec<String>,
-        /// Scan the files staged for the next git commit; only warn if the cluster is unreachable
+        /// Scan the files staged in git; if the cluster is unreachable, warn instead of failing
         #[arg(long, conflicts_with = "places")]
         staged: bool,
     },
@@ -277,7 +277,7 @@ pub fn parser() -> clap::Command {
             });
             let node = match command.key {
                 "" => node,
-                key => node.after_help(format!("In the console: {key}")),
+                key => node.after_help(format!("Console keys: {}", key.replace('.', ". (period)"))),
             };
             if command.alias.is_empty() { node } else { node.visible_alias(command.alias) }
         };

@@ -49,7 +49,7 @@ pub const COMMANDS: &[Command] = &[
     command("node", "update", "Update the availability, labels or role of a node").key("6 .").changing().asking(),
     command("node", "promote", "Promote workers to managers").key("6 .").changing().asking(),
     command("node", "demote", "Demote managers to workers").key("6 .").changing().asking(),
-    command("node", "rm", "Remove nodes that are down from the cluster")
+    command("node", "rm", "Remove offline nodes from the cluster")
         .alias("remove").key("6 x").changing().asking().destroying(),
 ];
 

@@ -54,11 +54,11 @@ pub enum Operator {
 
 #[rustfmt::skip] // a table reads by its rows
 pub const COMMANDS: &[Command] = &[
-    command("operator", "add", "Give a person or program access, with a role").key("9 n").changing(),
+    command("operator", "add", "Give a person or program access to the cluster").key("9 n").changing(),
     command("operator", "ls", "List operators and their certificates").key("9").alias("list"),
     command("operator", "inspect", "Show an operator and the secrets it can read").key("9"),
     command("operator", "update", "Change an operator's team or a Unix user's role").key("9 e").changing(),
-    command("operator", "renew", "Replace a certificate or token and revoke the old one")
+    command("operator", "renew", "Issue a new certificate or token and revoke the old one")
         .key("9 r").changing().asking(),
     command("operator", "rm", "Remove operators and revoke their certificates")
         .key("9 x").alias("remove").changing().asking().destroying(),
@@ -103,7 +103,7 @@ pub struct OperatorAdd {
     /// Limit the operator to this team's secrets and services
     #[arg(long, value_name = "TEAM")]
     pub team: Option<String>,
-    /// Give the role to this Unix user on the managers' local sockets, without a certificate
+    /// Assign the role to this Unix user, who connects through a manager's local socket without a certificate
     #[arg(long, value_name = "USER")]
     #[arg(conflicts_with_all = ["out", "expiry", "save_context", "secrets", "issuer", "ttl"])]
     pub unix_user: Option<String>,
@@ -120,16 +120,16 @@ pub struct OperatorAdd {
     /// Allow a runner to read these secrets; * matches any text (repeatable)
     #[arg(long = "secret", value_name = "PATTERN")]
     pub secrets: Vec<String>,
-    /// Accept the token only from jobs of the CI system at this URL
+    /// Accept the runner token only from CI jobs verified by this OpenID Connect issuer
     #[arg(long, value_name = "URL", requires = "claims")]
     pub issuer: Option<String>,
     /// Also trust the CA in this PEM file when fetching the issuer's keys
     #[arg(long, value_name = "FILE", requires = "issuer")]
     pub ca_file: Option<PathBuf>,
-    /// Set the audience of the jobs' identity tokens
+    /// Require this audience in a CI job's identity token
     #[arg(long, value_name = "NAME", default_value = "wardroom")]
     pub audience: String,
-    /// Accept the token only from jobs with this claim; * matches any text (repeatable)
+    /// Require this claim in a CI job's identity token; * matches any text (repeatable)
     #[arg(long = "claim", value_name = "NAME=PATTERN", requires = "issuer")]
     pub claims: Vec<String>,
     /// Set how long a runner token is valid (default 1d, at most 90d)
@@ -142,7 +142,7 @@ pub struct OperatorRenew {
     /// Id, name or unique id prefix
     #[arg(value_name = "OPERATOR")]
     pub reference: String,
-    /// Change the person's role
+    /// Change the operator's role
     #[arg(long, value_parser = choice(OPERATOR_ROLES))]
     pub role: Option<v1::OperatorRole>,
     /// Write the new key and certificate to this file (default NAME.bundle)

@@ -23,7 +23,7 @@ pub enum Team {
     Create {
         /// Name of the team
         name: String,
-        /// Names that the team owns, such as 'shop_*', or source paths such as 'vault:kv/shop/*'
+        /// Patterns for the names ('shop_*') or source paths ('vault:kv/shop/*') that the team owns
         #[arg(value_name = "PATTERN", required = true)]
         patterns: Vec<String>,
     },
@@ -38,9 +38,9 @@ pub enum Team {
 
 #[rustfmt::skip] // a table reads by its rows
 pub const COMMANDS: &[Command] = &[
-    command("team", "create", "Create a team that owns secrets and services by name").key("9 +").changing(),
+    command("team", "create", "Create a team that owns secrets and services by name pattern").key("9 +").changing(),
     command("team", "ls", "List teams with their patterns, members and nodes").key(":teams").alias("list"),
-    command("team", "update", "Add or remove patterns of a team").key(":teams e").changing(),
+    command("team", "update", "Add or remove a team's name patterns").key(":teams e").changing(),
     command("team", "rm", "Remove teams that have no members").key(":teams x").alias("remove").changing().destroying(),
 ];
 

@@ -24,7 +24,7 @@ pub struct OperatorUpdate {
     /// Limit the operator to this team's secrets and services
     #[arg(long, value_name = "TEAM", conflicts_with = "no_team")]
     pub team: Option<String>,
-    /// Remove the operator from the team, which gives the operator access to all teams
+    /// Remove the operator from its team; an operator without a team can access all teams
     #[arg(long)]
     pub no_team: bool,
 }

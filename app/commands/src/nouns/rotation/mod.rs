@@ -44,7 +44,7 @@ pub const COMMANDS: &[Command] = &[
     command("rotation", "inspect", "Show details of rotations").key("8 enter"),
     command("rotation", "pause", "Pause rotations").key("8 p").changing(),
     command("rotation", "resume", "Resume rotations").key("8 p").changing(),
-    command("rotation", "cancel", "Cancel a rotation and return to the previous version").key("8 x").changing(),
+    command("rotation", "cancel", "Cancel a rotation and restore the previous version").key("8 x").changing(),
 ];
 
 pub async fn dispatch(command: &Rotation, session: &mut Session) -> Result<(), Report> {

@@ -30,18 +30,18 @@ pub struct SecretCreate {
     /// Set a label (repeatable)
     #[arg(short = 'l', long = "label", value_name = "k=v")]
     pub labels: Vec<String>,
-    /// Expand the value as a template for each task: golang
+    /// Render the value as a template for each task; the only driver is golang
     #[arg(long, value_name = "DRIVER")]
     pub template_driver: Option<String>,
     /// Warn or rotate when the current version reaches this age, e.g. 90d
     #[arg(long, value_name = "DURATION", value_parser = duration::parse_positive)]
     pub max_age: Option<Duration>,
-    /// Set when the value expires (default: a certificate's own expiry date)
+    /// Set when the value expires (default for a certificate: its expiry date)
     #[arg(long, value_name = "DATE|DURATION", value_parser = End::parse)]
     pub expires: Option<End>,
     #[command(flatten)]
     pub next: RotationSchedule,
-    /// Run this hook to retire (revoke) replaced values at their provider
+    /// After a rotation, run this hook to revoke the old value with its provider
     #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     pub retire_hook: Option<String>,
 }
@@ -56,10 +56,10 @@ pub struct RotationSchedule {
     /// Set how often the source is checked (default 5m)
     #[arg(long, value_name = "DURATION", value_parser = duration::parse_positive, requires = "from")]
     pub check_every: Option<Duration>,
-    /// At --max-age, rotate to a random value of N characters; this changes only the stored value
+    /// When --max-age is reached, rotate to N random characters; this changes only the stored value
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=511_999))]
     pub rotate_generate: Option<u32>,
-    /// At --max-age, run this hook to get the next value
+    /// When --max-age is reached, run this hook to generate the new value
     #[arg(long, value_name = "NAME", conflicts_with = "rotate_generate")]
     pub rotate_hook: Option<String>,
 }

@@ -74,9 +74,9 @@ pub const COMMANDS: &[Command] = &[
     command("secret", "versions", "List the versions of a secret").key("4 enter"),
     command("secret", "holders", "List the tasks that hold a secret in memory").key("4 enter"),
     command("secret", "access", "List the people and runners who can read a secret").key("4 ."),
-    command("secret", "exposure", "Show who had a leaked value and how to contain the leak").key("4 ."),
+    command("secret", "exposure", "Show who had access to a leaked value, and what to do next").key("4 ."),
     command("secret", "prune", "Destroy old versions that no task uses").key("4 .").changing().asking().destroying(),
-    command("secret", "write-off", "Stop reporting copies that cannot be erased")
+    command("secret", "write-off", "Stop warning about copies of a secret that cannot be erased")
         .key("4 .").changing().asking().destroying(),
 ];
 

@@ -23,10 +23,10 @@ pub struct SecretWriteOff {
     /// Write off only the copies on the machine with this hostname
     #[arg(long, value_name = "HOSTNAME")]
     pub node: Option<String>,
-    /// Explain why; recorded in the audit log
+    /// Record this reason in the audit log
     #[arg(long, value_name = "TEXT")]
     pub reason: Option<String>,
-    /// Secret name, even of a removed secret, or NAME@N for one version (default: every secret on the --node machine)
+    /// Name of an existing or removed secret, or NAME@N for one version (default: all secrets on --node)
     #[arg(required_unless_present = "node")]
     pub name: Option<String>,
 }

@@ -49,10 +49,10 @@ pub struct SecretUpdate {
     /// Turn automatic rotation off
     #[arg(long, conflicts_with_all = ["rotate_generate", "rotate_hook", "from"])]
     pub rotate_off: bool,
-    /// Run this hook to retire (revoke) replaced values at their provider
+    /// After a rotation, run this hook to revoke the old value with its provider
     #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     pub retire_hook: Option<String>,
-    /// Remove the retire hook; old values that are not retired yet stay valid
+    /// Remove the retire hook; old values that it has not yet revoked stay valid
     #[arg(long, conflicts_with = "retire_hook")]
     pub retire_off: bool,
     /// Erase the secret from a worker that has been disconnected for this long

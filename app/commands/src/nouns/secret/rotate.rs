@@ -36,7 +36,7 @@ pub struct SecretRotate {
     /// Destroy the old version after all tasks have received the new one
     #[arg(long)]
     pub erase_old: bool,
-    /// Set when the value expires (default: a certificate's own expiry date)
+    /// Set when the value expires (default for a certificate: its expiry date)
     #[arg(long, value_name = "DATE|DURATION", value_parser = End::parse)]
     pub expires: Option<End>,
     /// Return without waiting for the tasks to confirm
@@ -48,7 +48,7 @@ pub struct SecretRotate {
 pub struct SecretRollback {
     /// Id, name or unique id prefix
     pub name: String,
-    /// Return to this version (default: the previous version)
+    /// Roll back to this version (default: the previous version)
     #[arg(long, value_name = "N", value_parser = version_number)]
     pub to: Option<u32>,
     /// Return without waiting for the tasks to confirm

@@ -27,7 +27,7 @@ pub struct ImageOptions {
     /// Send your registry credentials to the workers
     #[arg(long)]
     pub with_registry_auth: bool,
-    /// Do not resolve the image's tag to a digest; each worker resolves it
+    /// Do not pin the image to a digest; each worker resolves the tag itself
     #[arg(long)]
     pub no_resolve_image: bool,
 }

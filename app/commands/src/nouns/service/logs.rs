@@ -42,7 +42,7 @@ pub struct ServiceLogs {
     /// Show full ids
     #[arg(long)]
     pub no_trunc: bool,
-    /// Print only the lines, without a prefix
+    /// Print log lines without a prefix
     #[arg(long)]
     pub raw: bool,
     /// Also show node and task ids

@@ -74,7 +74,7 @@ pub const COMMANDS: &[Command] = &[
     command("service", "inspect", "Show details of services").key("5 enter"),
     command("service", "update", "Update a service").key("5 a").changing(),
     command("service", "rollback", "Roll a service back to its previous configuration").key("5 b").changing(),
-    command("service", "scale", "Set the number of replicas of services").key("5 s").changing(),
+    command("service", "scale", "Scale one or more services").key("5 s").changing(),
     command("service", "logs", "Show the logs of a service or task").key("5 l"),
     command("service", "rm", "Remove services and erase their secret files")
         .alias("remove").key("5 x").changing().destroying(),
@@ -96,8 +96,8 @@ pub async fn dispatch(command: &Service, session: &mut Session) -> Result<(), Re
 
 const EXECUTORS: &[Choice<Executor>] = &[
     Choice { word: "container", help: "Run a container", value: Executor::Container },
-    Choice { word: "process", help: "Run a program on the worker", value: Executor::Process },
-    Choice { word: "files", help: "Only deliver the files, without running anything", value: Executor::Files },
+    Choice { word: "process", help: "Run a program directly on the worker", value: Executor::Process },
+    Choice { word: "files", help: "Deliver secret and config files without running anything", value: Executor::Files },
     Choice { word: "swarm", help: "Sync the secrets and configs to a Docker Swarm", value: Executor::Swarm },
 ];
 
@@ -127,7 +127,7 @@ pub struct ServiceCreate {
     /// Image and its arguments, as in Docker
     #[arg(value_name = "IMAGE [COMMAND] [ARG...]", allow_hyphen_values = true)]
     pub words: Vec<String>,
-    /// Program to run as a process, and its arguments, after --
+    /// Command to run directly on the worker; put it after --
     #[arg(last = true, value_name = "CMD")]
     pub command: Vec<String>,
 }
@@ -135,19 +135,19 @@ pub struct ServiceCreate {
 /// How programs of the host learn that their files have changed. Only one way can be set.
 #[derive(Clone, Debug, Default, PartialEq, Args)]
 pub struct ReloadHook {
-    /// Files executor: after a change, signal the process whose PID is in this file
+    /// Files executor: when the files change, signal the process in this PID file
     #[arg(long, value_name = "FILE")]
     pub reload_pidfile: Option<String>,
     /// Set the signal for --reload-pidfile (default SIGHUP)
     #[arg(long, value_name = "SIGNAL", requires = "reload_pidfile")]
     pub reload_signal: Option<String>,
-    /// Files executor: after a change, reload this systemd unit
+    /// Files executor: when the files change, reload this systemd unit
     #[arg(long, value_name = "UNIT", conflicts_with = "reload_pidfile")]
     pub reload_unit: Option<String>,
     /// Files executor: stop this systemd unit before the files change, and start it afterwards
     #[arg(long, value_name = "UNIT", conflicts_with_all = ["reload_pidfile", "reload_unit", "reload_cmd"])]
     pub restart_unit: Option<String>,
-    /// Files executor: after a change, run this command
+    /// Files executor: when the files change, run this command
     #[arg(long, value_name = "COMMAND", conflicts_with_all = ["reload_pidfile", "reload_unit"])]
     pub reload_cmd: Option<String>,
 }

@@ -59,19 +59,29 @@ const IGNORED: &[IgnoredOption] = &[
     },
 ];
 const LISTS_WITHOUT_EFFECT: [&str; 2] = ["generic-resource", "placement-pref"];
-/// The help of an `-rm` option that names an element by only a part of it.
+/// The help of an `-rm` option, which often names an element by only a part of it.
 struct RemovalHelp {
     option: &'static str,
     value_name: &'static str,
     help: &'static str,
 }
 
-const REMOVALS: [RemovalHelp; 5] = [
+const REMOVALS: [RemovalHelp; 15] = [
     RemovalHelp { option: "config", value_name: "CONFIG", help: "Remove a config, by name" },
     RemovalHelp { option: "env", value_name: "NAME", help: "Remove an environment variable" },
     RemovalHelp { option: "network", value_name: "NAME", help: "Remove a network" },
     RemovalHelp { option: "mount", value_name: "TARGET", help: "Remove a mount, by its target" },
-    RemovalHelp { option: "publish", value_name: "TARGET", help: "Remove a port, by its target port" },
+    RemovalHelp { option: "publish", value_name: "TARGET", help: "Remove a published port, by its target port" },
+    RemovalHelp { option: "group", value_name: "GROUP", help: "Remove a supplementary group" },
+    RemovalHelp { option: "container-label", value_name: "k", help: "Remove a container label, by its key" },
+    RemovalHelp { option: "label", value_name: "k", help: "Remove a label, by its key" },
+    RemovalHelp { option: "dns", value_name: "ADDRESS", help: "Remove a DNS server" },
+    RemovalHelp { option: "dns-option", value_name: "OPTION", help: "Remove a DNS option" },
+    RemovalHelp { option: "dns-search", value_name: "DOMAIN", help: "Remove a DNS search domain" },
+    RemovalHelp { option: "host-add", value_name: "NAME[:ADDRESS]", help: "Remove an entry from /etc/hosts" },
+    RemovalHelp { option: "sysctl", value_name: "NAME", help: "Remove a kernel parameter" },
+    RemovalHelp { option: "ulimit", value_name: "NAME", help: "Remove a ulimit" },
+    RemovalHelp { option: "constraint", value_name: "KEY==VALUE", help: "Remove a placement constraint" },
 ];
 
 /// One option of a setting, with all its values.

@@ -31,7 +31,7 @@ pub struct ServiceUpdate {
     /// Replace the tasks even if nothing has changed
     #[arg(long)]
     pub force: bool,
-    /// Return to the previous configuration
+    /// Roll back to the previous configuration
     #[arg(long)]
     pub rollback: bool,
     #[command(flatten)]
@@ -75,7 +75,7 @@ pub struct ServiceScale {
     /// Return without waiting for the tasks to start
     #[arg(short, long)]
     pub detach: bool,
-    /// Services, each with its number of replicas
+    /// Service and replica count, e.g. web=3
     #[arg(value_name = "SERVICE=REPLICAS", required = true)]
     pub sizes: Vec<String>,
 }

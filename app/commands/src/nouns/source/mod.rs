@@ -36,6 +36,7 @@ use crate::session::Session;
 pub enum Sources {
     Add(Box<SourceAdd>),
     Ls(List),
+    #[command(mut_arg("references", |it| it.help("Source name, or SOURCE:PATH to test one value")))]
     Test(References),
     Import(SourceImport),
     Ca {
@@ -114,7 +115,7 @@ pub struct SourceAdd {
     #[arg(
         long,
         value_name = "URL|HOST",
-        help = "Set the address: https://vault.example:8200, or a database's HOST:PORT"
+        help = "Set the source's address, e.g. https://vault.example:8200, or HOST:PORT for a database"
     )]
     pub endpoint: Option<String>,
     /// Trust only the CA certificates in this file
@@ -129,7 +130,7 @@ pub struct SourceAdd {
     /// Vault: read the token from a file (- for stdin)
     #[arg(long, value_name = "FILE|-")]
     pub token_file: Option<PathBuf>,
-    /// Vault: log in with AppRole, as this role
+    /// Vault: log in with this AppRole role id
     #[arg(long, value_name = "ID", requires = "secret_id_file")]
     pub role_id: Option<String>,
     /// Vault: read the AppRole secret id from a file (- for stdin)
@@ -144,7 +145,7 @@ pub struct SourceAdd {
     /// AWS: set the region
     #[arg(long, value_name = "REGION")]
     pub region: Option<String>,
-    /// AWS: use the keys of this profile
+    /// AWS: use the access keys from this profile
     #[arg(long, value_name = "NAME")]
     pub profile: Option<String>,
     /// AWS and Azure: use the role of the manager's instance or container
@@ -167,10 +168,10 @@ pub struct SourceAdd {
     /// Databases: connect to this database
     #[arg(long, value_name = "NAME")]
     pub database: Option<String>,
-    /// Databases: connect without TLS, for private networks only
+    /// Databases: connect without TLS; use only on private networks
     #[arg(long, conflicts_with = "ca_file")]
     pub no_tls: bool,
-    /// Exec: run this program
+    /// Exec: run this program from the managers' hooks directory
     #[arg(long, value_name = "NAME")]
     pub program: Option<String>,
     /// Replace the credentials of an existing source

@@ -98,7 +98,7 @@ pub struct Files {
 pub struct StackDeploy {
     #[command(flatten)]
     pub files: Files,
-    /// Remove services and unused secrets that are no longer in the files
+    /// Remove services and unused secrets that the compose files no longer define
     #[arg(long)]
     pub prune: bool,
     /// Return without waiting for the tasks to start; use --detach=false to wait

@@ -40,8 +40,12 @@ pub const RAFT_COMMANDS: &[Command] = &[
 ];
 
 const SEVERITIES: &[Choice<Severity>] = &[
-    Choice { word: "warning", help: "Something will fail or is unsafe; includes failures", value: Severity::Warning },
-    Choice { word: "failure", help: "Something is not working now", value: Severity::Failure },
+    Choice {
+        word: "warning",
+        help: "Something is unsafe or will fail; also matches failures",
+        value: Severity::Warning,
+    },
+    Choice { word: "failure", help: "Something is broken now", value: Severity::Failure },
 ];
 
 #[derive(Debug, Args)]

@@ -25,7 +25,7 @@ pub struct SwarmDek {
     /// Replace every manager's disk encryption key (DEK) and destroy the old one
     #[arg(long)]
     pub rotate: bool,
-    /// Return without waiting for the managers
+    /// Return without waiting for the managers to rotate their keys
     #[arg(short, long, requires = "rotate")]
     pub detach: bool,
 }

@@ -37,23 +37,23 @@ pub struct SwarmInit {
     /// Set the heartbeat interval of workers (default 5s)
     #[arg(long, value_name = "DURATION", value_parser = duration::parse_positive)]
     pub dispatcher_heartbeat: Option<Duration>,
-    /// Set the number of finished tasks kept per slot (default 5)
+    /// Set the number of finished tasks to keep per replica (default 5)
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub task_history_limit: Option<u32>,
-    /// Set the number of log entries between snapshots (default 10000)
+    /// Set the number of Raft log entries between snapshots (default 10000)
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub snapshot_interval: Option<u64>,
     /// Recover a cluster that has lost its quorum, using this manager's state
     #[arg(long)]
     pub force_new_cluster: bool,
-    /// Set the name of the cluster (default: default)
+    /// Set the cluster name (default "default")
     #[arg(long, value_name = "NAME", conflicts_with = "force_new_cluster")]
     pub name: Option<String>,
 }
 
 #[derive(Debug, Args)]
 pub struct SwarmJoin {
-    /// Join with this token; other users can see command lines, so prefer --token-file
+    /// Join with this token; prefer --token-file, because other users can see your command line
     #[arg(long, value_name = "TOKEN", conflicts_with = "token_file")]
     pub token: Option<String>,
     /// Read the join token from a file (- for stdin)

@@ -29,7 +29,7 @@ pub struct SwarmJoinToken {
     /// Print only the token
     #[arg(short, long)]
     pub quiet: bool,
-    /// Role of the machines that join with the token
+    /// Which token to show or rotate
     // A string, because a wrong role gets Docker's error message instead of clap's.
     #[arg(value_name = "worker|manager")]
     pub role: String,

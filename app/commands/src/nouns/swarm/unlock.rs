@@ -20,7 +20,7 @@ use crate::{object, time};
 
 #[derive(Debug, Default, Args)]
 pub struct SwarmUnlock {
-    /// Read the unlock key, or one share per line, from a file (- for stdin)
+    /// Read the unlock key or its shares (one per line) from a file (- for stdin)
     #[arg(long, value_name = "FILE|-", conflicts_with = "key_fd")]
     pub key_file: Option<PathBuf>,
     /// Read the unlock key from this open file descriptor

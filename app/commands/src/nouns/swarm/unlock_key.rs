@@ -22,7 +22,7 @@ pub struct SwarmUnlockKey {
     /// Create a new unlock key for all managers
     #[arg(long, conflicts_with = "epoch")]
     pub rotate: bool,
-    /// Print only the key, or one share per line
+    /// Print only the key or its shares (one per line)
     #[arg(short, long)]
     pub quiet: bool,
     /// Split the key into N shares
@@ -31,7 +31,7 @@ pub struct SwarmUnlockKey {
     /// Set the number of shares required to unlock a manager
     #[arg(long, value_name = "K", requires = "shares", value_parser = clap::value_parser!(u32).range(2..=255))]
     pub threshold: Option<u32>,
-    /// Show the unlock key of this epoch (key number)
+    /// Show the unlock key for epoch N; each key rotation starts a new epoch
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub epoch: Option<u32>,
     /// Return without waiting for all managers to use the new key

@@ -32,25 +32,25 @@ pub struct SwarmUpdate {
     /// Set the heartbeat interval of workers
     #[arg(long, value_name = "DURATION", value_parser = duration::parse_positive)]
     pub dispatcher_heartbeat: Option<Duration>,
-    /// Set the number of finished tasks kept per slot
+    /// Set the number of finished tasks to keep per replica
     #[arg(long, value_name = "N")]
     pub task_history_limit: Option<u32>,
-    /// Set the number of log entries between snapshots
+    /// Set the number of Raft log entries between snapshots
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub snapshot_interval: Option<u64>,
-    /// Refuse or allow `wardroom run --env`; environment variables leak easily
+    /// Forbid `wardroom run --env`, because environment variables leak easily
     #[arg(long, value_name = "true|false")]
     pub refuse_env: Option<bool>,
-    /// Allow or refuse operators' process tasks on managers, where a task could take over the cluster
+    /// Allow the operator role to run process tasks on managers; such tasks could take over the cluster
     #[arg(long, value_name = "true|false")]
     pub operators_on_managers: Option<bool>,
-    /// Treat members of the socket's group as admins unless they have been given a role
+    /// Treat members of the control socket's Unix group as admins unless they have an assigned role
     #[arg(long, value_name = "true|false")]
     pub group_admins: Option<bool>,
-    /// Allow runners, which get secrets with a token
+    /// Allow runners, such as CI jobs, to fetch secrets with a token
     #[arg(long, conflicts_with = "no_runners")]
     pub runners: bool,
-    /// Refuse runners, and stop the ones that are running
+    /// Deny access to all runners, including those that are connected
     #[arg(long)]
     pub no_runners: bool,
     /// After a restore, confirm that the original cluster is no longer running

@@ -8,7 +8,7 @@ pub(super) const ROWS: &[Setting] = &[
         key: "logging.driver",
         option: "log-driver",
         value: "DRIVER",
-        help: "Set the engine's log driver, e.g. json-file",
+        help: "Set the container log driver, e.g. json-file",
         field: "/TaskTemplate/LogDriver/Name",
         container: "/HostConfig/LogConfig/Type",
         ..Setting::new(Form::Text(|it| &mut options(it).log_driver))
@@ -26,7 +26,7 @@ pub(super) const ROWS: &[Setting] = &[
         key: "cpus",
         option: "limit-cpu",
         value: "N",
-        help: "Limit the CPUs of a task, e.g. 0.5",
+        help: "Limit the number of CPUs per task, e.g. 0.5",
         field: "/TaskTemplate/Resources/Limits/NanoCPUs",
         container: "/HostConfig/NanoCpus",
         ..Setting::new(Form::Cpus(|it| &mut options(it).nano_cpus))
@@ -35,7 +35,7 @@ pub(super) const ROWS: &[Setting] = &[
         key: "mem_limit",
         option: "limit-memory",
         value: "SIZE",
-        help: "Limit the memory of a task, e.g. 512M",
+        help: "Limit the memory per task, e.g. 512M",
         field: "/TaskTemplate/Resources/Limits/MemoryBytes",
         container: "/HostConfig/Memory",
         ..Setting::new(Form::Bytes(|it| &mut options(it).memory_bytes))
@@ -44,7 +44,7 @@ pub(super) const ROWS: &[Setting] = &[
         key: "pids_limit",
         option: "limit-pids",
         value: "N",
-        help: "Limit the number of processes of a task",
+        help: "Limit the number of processes per task",
         field: "/TaskTemplate/Resources/Limits/Pids",
         container: "/HostConfig/PidsLimit",
         ..Setting::new(Form::Number(|it| &mut options(it).pids, &(-1..=i64::MAX)))
@@ -62,7 +62,7 @@ pub(super) const ROWS: &[Setting] = &[
         key: "oom_score_adj",
         option: "oom-score-adj",
         value: "N",
-        help: "Set the out-of-memory score of a task, from -1000 to 1000",
+        help: "Adjust each task's OOM score, from -1000 to 1000",
         field: container_spec!("OomScoreAdj"),
         container: "/HostConfig/OomScoreAdj",
         ..Setting::new(Form::Number(|it| tuning(it, "oom_score_adj"), &(-1000..=1000)))
@@ -133,7 +133,7 @@ pub(super) const ROWS: &[Setting] = &[
         key: "sysctls",
         option: "sysctl",
         value: "NAME=VALUE",
-        help: "Set a kernel parameter (sysctl)",
+        help: "Set a kernel parameter",
         field: container_spec!("Sysctls"),
         container: "/HostConfig/Sysctls",
         ..Setting::new(Form::Pairs(|it| &mut options(it).sysctls))

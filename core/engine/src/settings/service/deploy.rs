@@ -18,7 +18,7 @@ pub(super) const ROWS: &[Setting] = &[
         key: "deploy.mode",
         option: "mode",
         value: "MODE",
-        help: "Run tasks on all workers (global), or to completion (job)",
+        help: "Set the service mode; global runs one task per node, and jobs run to completion",
         ..Setting::new(Form::Mode(|it| it))
     },
     Setting {
@@ -48,7 +48,7 @@ pub(super) const ROWS: &[Setting] = &[
         key: "deploy.placement.max_replicas_per_node",
         option: "replicas-max-per-node",
         value: "N",
-        help: "Limit the number of tasks on one node; 0 for no limit",
+        help: "Limit the number of tasks per node; 0 for no limit",
         field: "/TaskTemplate/Placement/MaxReplicas",
         ..Setting::new(Form::Count(|it| &mut it.max_per_node))
     },
@@ -56,7 +56,7 @@ pub(super) const ROWS: &[Setting] = &[
         key: "deploy.restart_policy.condition",
         option: "restart-condition",
         value: "WHEN",
-        help: "Set when a task that exits is restarted (default any)",
+        help: "Set the condition for restarting a task after it exits (default any)",
         field: "/TaskTemplate/RestartPolicy/Condition",
         ..Setting::new(Form::Choice(|it| &mut restart(it).condition, RestartCondition::WORDS))
     },
@@ -72,7 +72,7 @@ pub(super) const ROWS: &[Setting] = &[
         key: "deploy.restart_policy.max_attempts",
         option: "restart-max-attempts",
         value: "N",
-        help: "Limit the restarts of a task within the window; 0 for no limit",
+        help: "Limit how many times a task is restarted within --restart-window; 0 for no limit",
         field: "/TaskTemplate/RestartPolicy/MaxAttempts",
         ..Setting::new(Form::Attempts(|it| &mut restart(it).max_attempts))
     },
@@ -96,7 +96,7 @@ pub(super) const ROWS: &[Setting] = &[
         key: "deploy.update_config.delay",
         option: "update-delay",
         value: "DURATION",
-        help: "Set the delay between two batches of an update",
+        help: "Set the delay between batches of tasks during an update",
         field: "/UpdateConfig/Delay",
         ..Setting::new(Form::Span(|it| &mut update(it).delay_ms))
     },
@@ -104,7 +104,7 @@ pub(super) const ROWS: &[Setting] = &[
         key: "deploy.update_config.failure_action",
         option: "update-failure-action",
         value: "ACTION",
-        help: "Set the action when an update fails (default pause)",
+        help: "Set what happens if an update fails (default pause)",
         field: "/UpdateConfig/FailureAction",
         ..Setting::new(Form::Choice(|it| &mut update(it).on_failure, FailureAction::WORDS))
     },
@@ -112,7 +112,7 @@ pub(super) const ROWS: &[Setting] = &[
         key: "deploy.update_config.monitor",
         option: "update-monitor",
         value: "DURATION",
-        help: "Set how long an updated task is monitored (default 5s)",
+        help: "Set how long to monitor each updated task for failure (default 5s)",
         field: "/UpdateConfig/Monitor",
         ..Setting::new(Form::Span(|it| &mut update(it).monitor_ms))
     },
@@ -120,7 +120,7 @@ pub(super) const ROWS: &[Setting] = &[
         key: "deploy.update_config.max_failure_ratio",
         option: "update-max-failure-ratio",
         value: "RATIO",
-        help: "Set the ratio of updated tasks that may fail, e.g. 0.2",
+        help: "Set the fraction of tasks that may fail during an update, e.g. 0.2",
         field: "/UpdateConfig/MaxFailureRatio",
         ..Setting::new(Form::Ratio(|it| &mut update(it).max_failure_ppm))
     },
@@ -128,7 +128,7 @@ pub(super) const ROWS: &[Setting] = &[
         key: "deploy.update_config.order",
         option: "update-order",
         value: "ORDER",
-        help: "Set the order of stop and start in updates (default stop-first)",
+        help: "Set whether an update stops each task before or after starting its replacement (default stop-first)",
         field: "/UpdateConfig/Order",
         ..Setting::new(Form::Choice(|it| &mut update(it).order, RollOrder::WORDS))
     },
@@ -144,7 +144,7 @@ pub(super) const ROWS: &[Setting] = &[
         key: "deploy.rollback_config.delay",
         option: "rollback-delay",
         value: "DURATION",
-        help: "Set the delay between two batches of a rollback",
+        help: "Set the delay between batches of tasks during a rollback",
         field: "/RollbackConfig/Delay",
         ..Setting::new(Form::Span(|it| &mut rollback(it).delay_ms))
     },
@@ -152,7 +152,7 @@ pub(super) const ROWS: &[Setting] = &[
         key: "deploy.rollback_config.failure_action",
         option: "rollback-failure-action",
         value: "ACTION",
-        help: "Set the action when a rollback fails (default pause)",
+        help: "Set what happens if a rollback fails (default pause)",
         field: "/RollbackConfig/FailureAction",
         ..Setting::new(Form::Choice(|it| &mut rollback(it).on_failure, AFTER_ROLLBACK))
     },
@@ -160,7 +160,7 @@ pub(super) const ROWS: &[Setting] = &[
         key: "deploy.rollback_config.monitor",
         option: "rollback-monitor",
         value: "DURATION",
-        help: "Set how long a rolled-back task is monitored (default 5s)",
+        help: "Set how long to monitor each rolled-back task for failure (default 5s)",
         field: "/RollbackConfig/Monitor",
         ..Setting::new(Form::Span(|it| &mut rollback(it).monitor_ms))
     },
@@ -168,7 +168,7 @@ pub(super) const ROWS: &[Setting] = &[
         key: "deploy.rollback_config.max_failure_ratio",
         option: "rollback-max-failure-ratio",
         value: "RATIO",
-        help: "Set the ratio of rolled-back tasks that may fail, e.g. 0.2",
+        help: "Set the fraction of tasks that may fail during a rollback, e.g. 0.2",
         field: "/RollbackConfig/MaxFailureRatio",
         ..Setting::new(Form::Ratio(|it| &mut rollback(it).max_failure_ppm))
     },
@@ -176,7 +176,7 @@ pub(super) const ROWS: &[Setting] = &[
         key: "deploy.rollback_config.order",
         option: "rollback-order",
         value: "ORDER",
-        help: "Set the order of stop and start in rollbacks (default stop-first)",
+        help: "Set whether a rollback stops each task before or after starting its replacement (default stop-first)",
         field: "/RollbackConfig/Order",
         ..Setting::new(Form::Choice(|it| &mut rollback(it).order, RollOrder::WORDS))
     },

@@ -36,14 +36,14 @@ pub(super) const ROWS: &[Setting] = &[
         key: "configs",
         option: "config",
         value: "SPEC",
-        help: "Grant a config; like --secret, but the target is relative to /",
+        help: "Grant a config; same syntax as for secrets, but the target is relative to /",
         ..Setting::new(Form::Part(Part::Configs))
     },
     Setting {
         key: "environment",
         option: "env",
         value: "NAME=VALUE",
-        help: "Set a variable; NAME alone copies it from your environment",
+        help: "Set an environment variable; omit =VALUE to use the value from your shell",
         field: container_spec!("Env"),
         container: "/Env",
         ..Setting::new(Form::Environment(|it| &mut run(it).env))
@@ -73,7 +73,7 @@ pub(super) const ROWS: &[Setting] = &[
         key: "user",
         option: "user",
         value: "USER",
-        help: "Set the user and group, by name or number: user or user:group",
+        help: "Run as this user or user:group, by name or id",
         field: container_spec!("User"),
         container: "/User",
         ..Setting::new(Form::Text(|it| &mut run(it).user))
@@ -82,7 +82,7 @@ pub(super) const ROWS: &[Setting] = &[
         key: "group_add",
         option: "group",
         value: "GROUP",
-        help: "Add a group to the user, by name or number",
+        help: "Add a supplementary group, by name or id",
         field: container_spec!("Groups"),
         container: "/HostConfig/GroupAdd",
         ..Setting::new(Form::Texts(|it| &mut run(it).groups))
@@ -144,7 +144,7 @@ pub(super) const ROWS: &[Setting] = &[
         key: "stop_grace_period",
         option: "stop-grace-period",
         value: "DURATION",
-        help: "Set the time to wait before a task is killed (default 10s)",
+        help: "Set how long to wait for a task to stop before killing it (default 10s)",
         field: container_spec!("StopGracePeriod"),
         ..Setting::new(Form::OptionalSpan(|it| &mut run(it).stop_grace_ms))
     },
@@ -186,7 +186,7 @@ pub(super) const ROWS: &[Setting] = &[
         key: "healthcheck.start_period",
         option: "health-start-period",
         value: "DURATION",
-        help: "Ignore failed checks for this long after a task starts",
+        help: "Ignore failed health checks for this long after a task starts",
         field: container_spec!("Healthcheck/StartPeriod"),
         container: "/Healthcheck/StartPeriod",
         ..Setting::new(Form::Span(|it| &mut health(it).start_period_ms))
@@ -195,7 +195,7 @@ pub(super) const ROWS: &[Setting] = &[
         key: "healthcheck.start_interval",
         option: "health-start-interval",
         value: "DURATION",
-        help: "Set the time between checks in the start period",
+        help: "Set the time between health checks during the start period",
         field: container_spec!("Healthcheck/StartInterval"),
         container: "/Healthcheck/StartInterval",
         ..Setting::new(Form::Span(|it| &mut health(it).start_interval_ms))
@@ -204,7 +204,7 @@ pub(super) const ROWS: &[Setting] = &[
         key: "healthcheck.retries",
         option: "health-retries",
         value: "N",
-        help: "Set how many failed checks make a task unhealthy (default 3)",
+        help: "Mark a task unhealthy after N consecutive failed checks (default 3)",
         field: container_spec!("Healthcheck/Retries"),
         container: "/Healthcheck/Retries",
         ..Setting::new(Form::Count(|it| &mut health(it).retries))

@@ -27,10 +27,10 @@ use crate::session::Session;
 pub struct AuditForward {
     #[arg(
         value_name = "FILE|syslog|URL",
-        help = "File, syslog://HOST:PORT, webhook URL, or syslog for the local syslog"
+        help = "Destination: a file, a webhook URL, syslog (local) or syslog://HOST:PORT"
     )]
     pub to: String,
-    /// Store the position of the last sent record in this file
+    /// Save progress in this file, so that forwarding resumes after a restart
     #[arg(long, value_name = "FILE")]
     pub position: Option<PathBuf>,
     /// Webhook: sign messages with the key in this file
@@ -39,7 +39,7 @@ pub struct AuditForward {
     /// Webhook: trust only the CA certificates in this file
     #[arg(long, value_name = "FILE")]
     pub ca_file: Option<PathBuf>,
-    /// Report the position to the cluster under this name (default: hostname and destination type)
+    /// Set the name that the cluster uses to track this forwarder (default: hostname/destination type)
     #[arg(long, value_name = "NAME")]
     pub name: Option<String>,
 }
