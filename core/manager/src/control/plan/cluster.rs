@@ -35,8 +35,11 @@ pub(crate) fn cluster_update(
     }
     if let Some(refuse) = request.refuse_runners.filter(|refuse| *refuse != state.refuses_runners()) {
         let running = counted(state.runner_nodes().count(), "runner");
-        let detail =
-            if refuse { format!("refused from now on; {running} will stop") } else { "allowed from now on".to_owned() };
+        let detail = if refuse {
+            format!("refused from now on; {running} will lose access")
+        } else {
+            "allowed from now on".to_owned()
+        };
         plan.step(PlanAction::Swap, "runners", detail);
     }
     if let Some(allowed) = request.group_admins.filter(|allowed| *allowed == state.teams().refuses_group_admins) {

@@ -197,7 +197,7 @@ fn master_alert(view: &ClusterView) -> Option<Alert> {
     if mismatched.is_empty() {
         return None;
     }
-    Some(Alert::Failure(format!("{} has a different key: restore it", mismatched.join(", "))))
+    Some(Alert::Failure(format!("{} has a different key: restore that manager", mismatched.join(", "))))
 }
 
 fn version_key(secret: Option<&Secret>) -> Layer {
