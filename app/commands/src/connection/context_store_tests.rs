@@ -115,7 +115,7 @@ fn damaged_and_newer_files_are_reported_and_not_changed() {
         ("", "JSON"),
         ("[]", "JSON"),
         ("{\"format\":2}", "supports only format 1"),
-        ("{\"format\":\"x\"}", "format"),
+        ("{\"format\":\"x\"}", "invalid type: string"),
         ("{\"contexts\":[]}", "contexts"),
     ] {
         fs::write(&path, text).unwrap();

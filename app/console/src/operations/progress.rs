@@ -114,9 +114,9 @@ fn together(parts: &[Outcome], view: &ClusterView, now_ms: i64) -> Progress {
     };
     let text = match &parts[0] {
         Outcome::Accepted(_, Change::Rotation { .. }) if parts.iter().all(erased) => {
-            format!("{all} secrets are rotated, and their old values are erased")
+            format!("rotated {all} secrets and erased their old values")
         }
-        Outcome::Accepted(_, Change::Rotation { .. }) => format!("{all} secrets are rotated"),
+        Outcome::Accepted(_, Change::Rotation { .. }) => format!("rotated {all} secrets"),
         Outcome::Accepted(_, Change::Erasure { .. }) => {
             format!("{all} secrets are revoked; no worker has them in memory")
         }

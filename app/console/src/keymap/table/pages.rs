@@ -10,7 +10,7 @@ pub static CHANGE: &[Binding] = &[
         .bar("next field")
         .help("go to the next field, or complete a path"),
     Binding::new("previous", &[key(Code::BackTab), key(Code::Up)], Action::Previous).help("previous field"),
-    Binding::new("accept", ENTER, Action::Accept).help("go to the next field, or confirm the typed name"),
+    Binding::new("accept", ENTER, Action::Accept).help("next field; after you type a name to confirm, run the change"),
     Binding::new("back", ESC, Action::Back).bar("close").help("close the form without changing anything"),
     Binding::new("page-down", &[key(Code::PageDown)], Action::PageDown).help("scroll the plan down"),
     Binding::new("page-up", &[key(Code::PageUp)], Action::PageUp).help("scroll the plan up"),

@@ -35,7 +35,7 @@ pub static AUDIT: Description = Description {
     actions: &[
         Binding::new("audit-view", &[key(Code::Tab)], Action::NextAuditView)
             .bar("next filter")
-            .help("show changes, everything, or refused calls"),
+            .help("switch the view: changes, all records, refusals"),
         Binding::new("filter", &[char_key('/')], Action::Filter)
             .bar("who=ben since=2d")
             .help("or object=NAME, yesterday"),
