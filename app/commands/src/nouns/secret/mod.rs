@@ -203,7 +203,7 @@ fn list_table(secrets: &[v1::Secret], is_swarm: bool, now_ms: i64) -> Table {
             if secret.driver.is_empty() { &secret.template_driver } else { &secret.driver },
             &time::ago(secret.created_at_ms, now_ms),
             &time::ago(secret.updated_at_ms, now_ms),
-            &policy::rotates(secret),
+            &policy::rotates_with_interval(secret),
             &ends_at_ms(secret).map_or_else(|| no_end.to_owned(), |at_ms| wardroom_view::time::relative(now_ms, at_ms)),
         ]);
     }

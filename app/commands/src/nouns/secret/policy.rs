@@ -90,6 +90,17 @@ pub fn rotates(secret: &v1::Secret) -> String {
     }
 }
 
+/// The same as [`rotates`] for a stored secret, with the interval at which a database or a CA issues a new value. The
+/// managers do not poll such a source.
+pub fn rotates_with_interval(secret: &v1::Secret) -> String {
+    match secret.schedule.as_ref().and_then(|schedule| schedule.source.as_ref()) {
+        Some(schedule::Source::Follow(follow)) if follow.every_ms == 0 && secret.max_age_ms > 0 => {
+            format!("{}, {}", days(secret.max_age_ms), rotates(secret))
+        }
+        _ => rotates(secret),
+    }
+}
+
 /// `90d`, or Docker's format for durations that are not whole days.
 fn days(milliseconds: u64) -> String {
     const DAY_MS: u64 = 86_400_000;
@@ -268,6 +279,11 @@ mod tests {
             RotationSchedule { from: Some("vault:kv/app#password".to_owned()), ..RotationSchedule::default() };
         secret.schedule = schedule(&made_by);
         assert_eq!(rotates(&secret), "from vault:kv/app#password");
+        for (every_ms, shown) in [(0, "1h0m0s, from source:path"), (300_000, "from source:path")] {
+            let follow = v1::Follow { from: "source:path".to_owned(), every_ms };
+            secret.schedule = Some(v1::Schedule { source: Some(schedule::Source::Follow(follow)) });
+            assert_eq!(rotates_with_interval(&secret), shown);
+        }
         assert_eq!(schedule(&RotationSchedule::default()), None);
     }
 }
