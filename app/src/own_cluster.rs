@@ -108,7 +108,7 @@ fn final_message(kept: Option<&Path>) -> String {
             "The cluster is still on disk. Open it again:\n  wardroom demo --dir {}\n",
             quoted(&dir.display().to_string())
         ),
-        None => "The demo and everything in it were removed.\nFor a persistent cluster:   wardroom\nTo use other \
+        None => "The temporary cluster was removed.\nFor a persistent cluster:   wardroom\nTo use other \
                  terminals:     wardroom demo --headless --dir DIR\n"
             .to_owned(),
     }

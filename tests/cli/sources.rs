@@ -87,7 +87,7 @@ fn a_secret_with_a_source_can_only_be_changed_at_the_source() {
     assert_eq!(demo.run(&["source", "test", "store:line|trim"]).ok(), "store:line|trim: 5 bytes\n");
     demo.run(&["secret", "update", "--rotate-off", "line"]).ok();
     demo.feed(&["secret", "rotate", "db", "-", "--yes"], b"here")
-        .refused(7, &["db is synced from store:db; change the value at the source"]);
+        .refused(7, &["db is synced from store:db; to get its next value"]);
     demo.run(&["source", "rm", "store"]).refused(7, &["source store is used by db"]);
     // The login of a source is not listed as a secret and cannot be granted.
     demo.line("service create --secret source/store -- sleep 9").refused(2, &["cannot be granted to a service"]);

@@ -132,7 +132,7 @@ fn a_synced_swarm_gets_a_rotation_in_all_services_or_none() {
     site.sync_db();
     let rotated = site.feed("secret rotate password - --yes", "two").ok();
     assert_eq!(site.swarm.held(), ["two"; 2]);
-    assert!(rotated.contains("the Docker Swarm runs api") && rotated.contains("(not verified)"), "{rotated}");
+    assert!(rotated.contains("the Docker Swarm runs api") && rotated.contains("(as reported by Docker)"), "{rotated}");
     assert_eq!(site.stored(), ["db", "db_v2"]);
 
     site.feed("secret rotate password - --yes", "bad").refused(1, &["the tasks of web fail with this version"]);

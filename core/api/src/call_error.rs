@@ -225,6 +225,7 @@ impl CallError {
             Self::PermissionDenied(text) if is_of_source(text) => {
                 Some("grant the permission to the source's credentials, or add the source again with other credentials")
             }
+            Self::NotFound(text) if text.contains(" ls` lists") => None,
             _ => self.kind().hint(),
         }
     }

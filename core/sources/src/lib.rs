@@ -202,5 +202,14 @@ fn split(path: &str) -> (&str, Option<&str>) {
 
 /// Formats outside text for a message: one line of limited length.
 fn shown(text: &str) -> String {
-    text.escape_default().take(200).collect()
+    let mut line = String::new();
+    for character in text.chars().take(200) {
+        match character {
+            '"' | '\'' => line.push(character),
+            _ => line.extend(character.escape_default()),
+        }
+    }
+    // Every character is ASCII now, so the text can be cut anywhere.
+    line.truncate(200);
+    line
 }

@@ -143,8 +143,13 @@ impl ClusterEndpoint {
                 if UnixStream::connect(DAEMON_SOCKET)
                     .is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied)
                 {
-                    return Err(Report::failure("this user does not have permission to use this machine's daemon")
-                        .hint("use sudo, or add the user to the group `wardroom` and log in again"));
+                    return Err(Report::failure(
+                        "your local cluster is not running, and you have no permission to use this machine's daemon",
+                    )
+                    .hint(
+                        "to start your local cluster, run `wardroom` in another terminal; to use the daemon, use sudo, \
+                         or add the user to the group `wardroom` and log in again",
+                    ));
                 }
                 Err(Report::failure("no cluster is running here").hint(
                     "start a cluster with `wardroom` or `wardroom demo`, create one on this machine with `wardroom \

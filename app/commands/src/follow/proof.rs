@@ -64,7 +64,7 @@ impl Proof {
             None => String::new(),
             Some([]) => "; the Docker Swarm stores it, and none of its services uses it".to_owned(),
             Some(services) => {
-                format!("; the Docker Swarm runs {} with this version (not verified)", copies::list(services))
+                format!("; the Docker Swarm runs {} with this version (as reported by Docker)", copies::list(services))
             }
         };
         format!(

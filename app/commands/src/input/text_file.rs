@@ -15,7 +15,9 @@ const FILE_BYTES_MAX: usize = 1024 * 1024;
 pub fn read(path: &Path, input: &Input) -> Result<Zeroizing<String>, Report> {
     let shown = path.display();
     let failed = |reason: &str| Report::failure(format!("cannot read {shown}: {reason}")).hint("specify a text file");
-    let bytes = input.read(path, FILE_BYTES_MAX).map_err(|error| failed(&error.to_string()))?;
+    let bytes = input
+        .read(path, FILE_BYTES_MAX)
+        .map_err(|error| failed(&error.to_string()).hint("check the path and the current directory"))?;
     if bytes.len() > FILE_BYTES_MAX {
         return Err(failed("it is larger than 1 MiB"));
     }

@@ -159,7 +159,11 @@ fn mark(coach: &Coach, at: usize) -> Text {
 
 /// A goal with its mark, and its first keys on the right. Many keys get a line of their own.
 fn goal(coach: &Coach, at: usize, goal: &file::Goal, width: usize) -> Vec<Text> {
-    let keys = if at == coach.reached { goal_keys(goal) } else { goal_keys(goal).dimmed() };
+    let keys = if at == coach.reached && !goal.keys.is_empty() {
+        dim("press ") + goal_keys(goal)
+    } else {
+        goal_keys(goal).dimmed()
+    };
     let is_beside = keys.width() * 3 <= width;
     let room = width.saturating_sub(if is_beside { keys.width() + 4 } else { 2 });
     let mut task = wrap(&goal.task, room).into_iter();

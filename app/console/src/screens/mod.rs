@@ -102,7 +102,7 @@ fn screen(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     if let Link::Connecting(reason) = &model.link {
         let text = match reason {
             None => format!("connecting to {} ...", model.address),
-            Some(reason) => format!("{} is not responding yet: {reason}", model.address),
+            Some(reason) => format!("cannot open the cluster at {} yet: {reason}", model.address),
         };
         canvas.paragraph(area, text, Tone::Plain);
         return;

@@ -232,7 +232,10 @@ impl MachineFacts {
         });
         match running {
             Some(memory) => decisions::key_memory("the manager's", memory),
-            None => decisions::key_memory("no manager was queried; this command's", process_hardening::key_memory()),
+            None => decisions::key_memory(
+                "no manager is reachable, so this command checked itself: its",
+                process_hardening::key_memory(),
+            ),
         }
     }
 

@@ -177,6 +177,7 @@ pub(super) const HABITS: &[Habit] = &[
     habit(WITH_VALUE, "--from-env-file|--env-file", See(&["env import"])),
     habit(WITH_FILE, "--from-file|--from-literal|--file|--filename|--data-file|-f",
         Advice("pass the file as the last argument, without an option, or pass - to read standard input")),
+    habit(In(&["secret update"]), "--generate", See(&["secret rotate"])),
     habit(In(&["stack deploy", "stack config"]), "-f|--file|--filename", Same("--compose-file")),
     habit(In(&["service update"]), "-f", Advice("use --force to restart all tasks")),
     habit(In(&["secret rm"]), "-f|--force|-force", Advice("use --yes to skip the confirmation prompt, or \

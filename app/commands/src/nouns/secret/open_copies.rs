@@ -74,7 +74,7 @@ pub fn lost(done: &str, reference: &str, places: &BTreeSet<String>) -> Report {
          confirmed: {places}"
     ))
     .hint(format!(
-        "erase the value there, or treat it as leaked; an admin can then close the record with `wardroom secret \
+        "erase the value there, or treat it as leaked; an admin can then write off the copy with `wardroom secret \
              write-off {reference}`"
     ))
 }

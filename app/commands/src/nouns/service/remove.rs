@@ -14,7 +14,7 @@ use crate::batch;
 use crate::output::{Ask, Plan};
 use crate::session::Session;
 
-const SWARM_KEEPS: &str = "keeps the secrets, but no longer receives new versions or revocations";
+const SWARM_KEEPS: &str = "keeps any secrets that it still has, but no longer receives new versions or revocations";
 
 pub async fn run(references: &[String], session: &mut Session) -> Result<(), Report> {
     batch::change(references, session, async |session, reference| {

@@ -236,8 +236,9 @@ pub async fn add(add: &SourceAdd, session: &mut Session) -> Result<(), Report> {
     let present = all(session).await?;
     let present = present.into_iter().find(|source| sources::name(source) == add.name);
     if present.is_some() && !add.replace {
+        let effect = if matches!(add.kind, Kind::Certificate) { "create a new CA" } else { "change its credentials" };
         return Err(Report::failure(format!("source {} already exists", add.name))
-            .hint("add --replace to change its credentials; its secrets are kept"));
+            .hint(format!("add --replace to {effect}; its secrets are kept")));
     }
     let name = &add.name;
     let plan = if present.is_some() {

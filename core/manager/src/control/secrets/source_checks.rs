@@ -57,8 +57,8 @@ pub(crate) fn check_is_not_followed(secret: &Secret, value: Option<&v1::Value>) 
     match secret.schedule.as_deref() {
         Some(Schedule::Follow { from, .. }) if value.is_some() && !is_from_source => {
             Err(Failure::precondition(format!(
-                "{name} is synced from {from}; change the value at the source, or disconnect the secret with `wardroom \
-                 secret update --rotate-off {name}`",
+                "{name} is synced from {from}; to get its next value from there, run `wardroom secret rotate {name}` \
+                 without a value; to stop syncing, run `wardroom secret update --rotate-off {name}`",
                 name = secret.name
             )))
         }
@@ -95,7 +95,8 @@ pub(crate) fn check_is_unused(state: &State, source: &Secret) -> Result<(), Fail
         return Ok(());
     }
     Err(Failure::precondition(format!(
-        "source {name} is used by {}; disconnect each secret with `wardroom secret update --rotate-off NAME` first",
+        "source {name} is used by {}; first remove each secret with `wardroom secret rm NAME`, or keep its current \
+         value valid with `wardroom secret update --rotate-off NAME`",
         followers.join(", ")
     )))
 }
