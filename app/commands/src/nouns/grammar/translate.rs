@@ -144,7 +144,10 @@ impl<'a> Line<'a> {
     fn read_command(&mut self, word: &str, argument: OsString) -> Result<Flow, Report> {
         if let Some(node) = self.node.find_subcommand(word) {
             self.node = node;
-            self.path = format!("{} {}", self.path, node.get_name()).trim_start().to_owned();
+            if !self.path.is_empty() {
+                self.path.push(' ');
+            }
+            self.path.push_str(node.get_name());
             self.translated.push(argument);
             self.path_end = self.translated.len();
             return Ok(Flow::Continue);

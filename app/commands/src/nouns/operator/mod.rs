@@ -120,7 +120,7 @@ pub struct OperatorAdd {
     /// Allow a runner to read these secrets; * matches any text (repeatable)
     #[arg(long = "secret", value_name = "PATTERN")]
     pub secrets: Vec<String>,
-    /// Accept the runner token only from CI jobs verified by this OpenID Connect issuer
+    /// Accept the runner token only from CI jobs verified by this OIDC issuer
     #[arg(long, value_name = "URL", requires = "claims")]
     pub issuer: Option<String>,
     /// Also trust the CA in this PEM file when fetching the issuer's keys
