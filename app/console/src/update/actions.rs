@@ -80,7 +80,7 @@ pub fn perform(model: &mut Model, action: Action) {
         Action::Checks => navigation::show(model, ScreenId::Checks),
         Action::Start(command) if model.is_first_visit() => model.effects.push(Effect::Start(command)),
         Action::Start(command) => {
-            model.show_message(Level::Info, format!("run `wardroom {command}` in a shell to start it"))
+            model.show_message(Level::Info, format!("run `wardroom {command}` in a shell to start it"));
         }
         Action::ToggleColumn => grants::toggle_column(model),
         Action::NextAuditView => navigation::next_audit_view(model),
