@@ -160,7 +160,7 @@ fn mark(coach: &Coach, at: usize) -> Text {
 /// A goal with its mark, and its first keys on the right. Many keys get a line of their own.
 fn goal(coach: &Coach, at: usize, goal: &file::Goal, width: usize) -> Vec<Text> {
     let keys = if at == coach.reached && !goal.keys.is_empty() {
-        dim("press ") + goal_keys(goal)
+        dim("keys: ") + goal_keys(goal)
     } else {
         goal_keys(goal).dimmed()
     };
