@@ -24,8 +24,8 @@ const SHOWN: usize = 1;
 const READ: Duration = Duration::from_millis(350);
 /// Keys that are further apart than this do not arrive together.
 const BETWEEN_KEYS: Duration = Duration::from_millis(15);
-/// What a page says if a key came too early.
-const EARLY: [&str; 2] = ["press the key again", "has not arrived yet"];
+/// What a page says whenever a key came too early.
+const EARLY: &str = "press the key again";
 
 /// What a terminal sends for a step of a lesson.
 fn typed(step: &str) -> &str {
@@ -63,7 +63,7 @@ fn press(terminal: &mut Terminal, steps: &[String]) -> Option<String> {
             until("the page accepts the key", || {
                 terminal.is_quiet_for(READ);
                 let screen = terminal.contents();
-                let is_early = EARLY.iter().any(|text| screen.contains(text));
+                let is_early = screen.contains(EARLY);
                 if is_early {
                     terminal.keys(typed(step));
                 }
@@ -81,7 +81,7 @@ fn press(terminal: &mut Terminal, steps: &[String]) -> Option<String> {
 
 /// Waits for a screen. If the page has refused the last key because it came too early, presses it again.
 fn wait(terminal: &mut Terminal, what: &str, last: Option<&String>, wanted: impl Fn(&str) -> bool) {
-    let is_early = |screen: &str| last.is_some() && EARLY.iter().any(|text| screen.contains(text));
+    let is_early = |screen: &str| last.is_some() && screen.contains(EARLY);
     until(what, || {
         let screen = terminal.until(what, |screen| wanted(screen) || is_early(screen));
         if wanted(&screen) {

@@ -34,6 +34,17 @@ fn a_y_that_comes_before_the_plan_can_be_read_says_that_nothing_was_changed() {
     assert_eq!(play.changes(), 0);
 }
 
+/// The test of the lessons needs these words on one line, but only sees them on a busy machine.
+#[test]
+fn a_y_that_comes_too_early_must_be_pressed_again() {
+    let mut play = play(OPEN_SECRET);
+    play.burst(ROTATE).burst("y").shows("wait for the plan, then press the key again");
+    play.plan();
+    play.burst("y").shows("read the plan first, then press the key again");
+    assert_eq!(play.changes(), 0);
+    assert_eq!(play.keys("y").changes(), 1);
+}
+
 #[test]
 fn a_y_within_a_text_confirms_nothing_on_any_page() {
     let pages = [":secret rotate db_password", ":service scale api", ":node update wrk-1", ":swarm dek --rotate"];

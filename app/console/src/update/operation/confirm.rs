@@ -66,7 +66,7 @@ fn refusal(page: &OperationPage, is_read_only: bool, now_ms: i64) -> Option<Stri
         return Some(problem);
     }
     let Some(shown) = page.current_plan() else {
-        return Some("wait for the plan, and read it first".to_owned());
+        return Some("wait for the plan, then press the key again".to_owned());
     };
     if page.is_refused() {
         return Some("this command cannot run now; see the reason below".to_owned());
@@ -78,7 +78,7 @@ fn refusal(page: &OperationPage, is_read_only: bool, now_ms: i64) -> Option<Stri
             Some(format!("the name does not match; type {name}, and press enter"))
         }
         _ if now_ms.saturating_sub(page.planned_ms) < READING_MS => {
-            Some("the plan has just appeared; read it, then press the key again".to_owned())
+            Some("read the plan first, then press the key again".to_owned())
         }
         _ => None,
     }
