@@ -16,7 +16,7 @@ use wardroom_state::model::task::{SecretFile, Task, TaskState};
 use crate::reconcile::change_order::ChangeOrder;
 use crate::reconcile::decision::Decision;
 use crate::reconcile::restart::Restart;
-use crate::reconcile::settled::is_at_rest;
+use crate::reconcile::settled::{is_at_rest, is_reloading};
 use crate::reconcile::slots::has_failed_value;
 use crate::stale_values::{may_use_old_value, proven_since_ms};
 
@@ -184,7 +184,8 @@ fn roll_back(state: &State, rotation: &Rotation, turns: &[ChangeOrder<'_>]) -> (
     let is_back = |change_order: &ChangeOrder<'_>| {
         // A service that failed before the rotation may never fill its slots.
         let is_complete = is_filled(change_order) || fails_as_before(change_order, &back).is_some();
-        is_complete && is_moved(change_order, rotation, from)
+        // Until its reload hook has finished, a program may still use the failed version.
+        is_complete && is_moved(change_order, rotation, from) && !change_order.live().any(is_reloading)
     };
     let is_withdrawn = turns.iter().all(is_back)
         && !held.any(|(key, holding)| holding.is_live() && (holding.owed || !stays_with_task(state, key)));

@@ -20,8 +20,13 @@ pub(crate) fn is_well(state: &State, task: &Task) -> bool {
 
 /// Whether the task runs, and is not passing a change of its files on to programs or to a Docker Swarm.
 pub(crate) fn is_at_rest(task: &Task) -> bool {
-    let is_busy = task.status.message == RELOADING || task.status.message.starts_with(SYNCING);
+    let is_busy = is_reloading(task) || task.status.message.starts_with(SYNCING);
     task.is_live() && task.status.state == TaskState::Running && !is_busy
+}
+
+/// Whether the task's reload hook is running.
+pub(crate) fn is_reloading(task: &Task) -> bool {
+    task.status.message == RELOADING
 }
 
 /// Whether the service has a health check.

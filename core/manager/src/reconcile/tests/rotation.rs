@@ -315,6 +315,24 @@ fn a_rotation_is_not_done_while_a_reload_hook_runs() {
 }
 
 #[test]
+fn a_rollback_is_not_finished_while_a_reload_hook_runs() {
+    let mut cluster = running(OnChange::Swap, 1);
+    let id = cluster.rotate("db");
+    cluster.rounds();
+    let task = cluster.live_ids().remove(0);
+    cluster.receipt(&task, "db", 2, HoldingState::Failed);
+    cluster.rounds();
+    cluster.report_with_message(&task, TaskState::Running, wardroom_api::host_files::RELOADING);
+    cluster.receipt(&task, "db", 1, HoldingState::Present);
+    cluster.receipt(&task, "db", 2, HoldingState::Erased);
+    cluster.rounds();
+    assert_eq!((cluster.phase(&id), cluster.versions("db")), (RotationPhase::RollingBack, vec![1]));
+    cluster.report(&task, TaskState::Running);
+    cluster.rounds();
+    assert_eq!(cluster.phase(&id), RotationPhase::RolledBack);
+}
+
+#[test]
 fn a_rotation_is_rolled_back_if_the_reload_hook_of_a_new_task_fails() {
     for (error, phase, version) in [("", RotationPhase::Done, 2), ("reload failed", RotationPhase::RolledBack, 1)] {
         let mut cluster = running(OnChange::Restart, 1);
