@@ -1,4 +1,4 @@
-//! Follows the main guide in each of its three ways, with the real programs, and checks that no request fails.
+//! Follows the web app guide in each of its three ways, with the real programs, and checks that no request fails.
 
 mod client;
 mod images;
