@@ -1,4 +1,4 @@
-# Runs the gate for every change. For a tag such as v0.4.0 it also makes the release, as a draft.
+# Runs the gate for every change. For a tag such as v0.5.0 it also makes the release, as a draft.
 name: ci
 on:
   push:
@@ -28,7 +28,7 @@ jobs:
     if: github.ref_type == 'tag'
     needs: gate
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 150
     permissions:
       contents: write
     steps:
