@@ -7,14 +7,12 @@ use crate::machine::Machine;
 use crate::page::{self, Block, Page};
 
 /// What the manual says, and what is typed in its place.
-const REPLACED: [(&str, &str); 4] = [
+const REPLACED: [(&str, &str); 3] = [
     ("10.0.0.", "10.77.0."),
     // On a real machine the network card is preferred to Docker's bridge. Here both are virtual.
     ("backup restore", "backup restore --advertise-addr eth0"),
     // Debian 12 has only this name, and Debian 13 has both.
     ("docker compose", "docker-compose"),
-    // The default of five seconds would add a minute.
-    ("service create", "service create --update-monitor 2s"),
 ];
 
 pub(crate) struct Manual {
@@ -55,8 +53,7 @@ impl Manual {
             Block::File { name, text } => machine.write(name, text),
             Block::Lines(lines) => {
                 for line in lines {
-                    let line = REPLACED.iter().fold(line.clone(), |line, (said, typed)| line.replace(said, typed));
-                    machine.ok(&format!("cd {directory}; {line}"));
+                    machine.ok(&format!("cd {directory}; {}", as_typed(line)));
                 }
             }
         }
@@ -83,6 +80,15 @@ impl Manual {
         let left: Vec<&str> = left.map(|(_, block)| first_line(block)).collect();
         assert!(left.is_empty(), "examples of {} were not followed: {left:#?}", self.page.name);
     }
+}
+
+fn as_typed(line: &str) -> String {
+    let line = REPLACED.iter().fold(line.to_owned(), |line, (said, typed)| line.replace(said, typed));
+    if line.contains("--update-monitor") {
+        return line;
+    }
+    // The default of five seconds would add a minute.
+    line.replace("service create", "service create --update-monitor 2s")
 }
 
 fn first_line(block: &Block) -> &str {
