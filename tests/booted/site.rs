@@ -60,7 +60,7 @@ impl Site {
 
     /// Where the machines find the package.
     pub(crate) fn package(&self) -> PathBuf {
-        self.shared().join("wardroom_tested.deb")
+        self.shared().join("wardroom_tested_amd64.deb")
     }
 
     /// The folder in which the commands of all machines run.
