@@ -16,8 +16,6 @@ pub(super) struct Retired {
     checked: usize,
     /// The tasks whose programs were seen with a version, and the id of that version.
     readers: BTreeSet<(String, String)>,
-    /// The tasks for which a file could not be written, and the id of its secret.
-    unwritten: BTreeSet<(String, String)>,
 }
 
 impl Check for Retired {
@@ -27,9 +25,6 @@ impl Check for Retired {
             for version in &secret.versions {
                 self.readers.extend(programs_with(world, version).map(|it| (it.task.clone(), version.id.clone())));
             }
-            let files = world.intent.view.holdings_of_secret(&secret.id);
-            let failed = files.filter(|file| file.state() == HoldingState::Failed);
-            self.unwritten.extend(failed.map(|file| (file.task_id.clone(), secret.id.clone())));
         }
         for secret in world.intent.view.secrets.values().filter(|_| world.intent.is_current && world.is_calm()) {
             let pending = secret.retire_hook.iter().flat_map(|hook| &hook.pending);
@@ -65,8 +60,9 @@ impl Retired {
             let has = |version| programs_with(world, version).any(|program| program.task == it.task.id);
             // The test cannot see what their programs have read.
             let is_unknown = it.spec.one_off || it.spec.executor() == Executor::Files;
-            // A worker reports no reads of a template that it could never expand, even after the grant is removed.
-            let was_not_written = self.unwritten.contains(&(it.task.id.clone(), secret.id.clone()));
+            // A worker reports no reads of a template that it could never expand.
+            let mut files = view.holdings_of_secret(&secret.id).filter(|file| file.task_id == it.task.id);
+            let was_not_written = files.any(|file| file.state() == HoldingState::Failed);
             is_unknown
                 || was_not_written
                 || has(version)
