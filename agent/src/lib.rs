@@ -12,7 +12,7 @@
 //! - `host` cleans up after an earlier run, except for the tasks that this one adopts.
 //! - `session` talks to the leader, and [`manager_client`] makes all other calls.
 //! - `assignments` and `values` hold what was received, and `worker` starts and ends a `task` for each assignment.
-//! - [`files`] keeps the plaintext, and `template` expands it with [`template_engine`].
+//! - [`files`] keeps the plaintext, and `template` expands it with [`wardroom_template`].
 //! - [`executor`] runs the workloads, and [`one_off`] the container of `wardroom run --image`.
 //! - [`output`] keeps what they print, [`reads`] finds out which files they have read, and `report` queues the results.
 //! - [`self_test`] and [`sandbox`] find what the machine forbids.
@@ -47,7 +47,6 @@ mod session;
 pub mod simulated;
 mod task;
 mod template;
-pub mod template_engine;
 mod values;
 mod worker;
 

@@ -5,7 +5,7 @@
 //! ```
 //!
 //! Errors contain the template engine's message, in which every value of the task is masked. All templates of a set
-//! of files share the limits of `template_engine`, as do those of a run spec.
+//! of files share the limits of [`wardroom_template`], as do those of a run spec.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -16,10 +16,10 @@ use parking_lot::Mutex;
 use thiserror::Error;
 use wardroom_api::v1::{Executor, RunSpec};
 use wardroom_keys::SecretBytes;
+use wardroom_template::{Budget, LimitedTemplate, binary, name_in_error};
 
 use crate::assignments::AssignedTask;
 use crate::output::masked;
-use crate::template_engine::{Budget, LimitedTemplate, binary, name_in_error};
 use crate::values::Value as Secret;
 
 /// The same limit as for any secret value.

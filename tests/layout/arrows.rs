@@ -38,14 +38,17 @@ fn crates_depend_only_on_the_allowed_crates() {
         ("wardroom-console", &["api", "commands", "keys", "report", "spec", "view"][..]),
         (
             "wardroom-commands",
-            &["agent", "api", "ca", "docker", "engine", "keys", "report", "scan", "sources", "spec", "view"][..],
+            &[
+                "agent", "api", "ca", "docker", "engine", "keys", "report", "scan", "sources", "spec", "template",
+                "view",
+            ][..],
         ),
         ("wardroom-spec", &["api", "docker", "engine", "keys", "report", "view"][..]),
         (
             "wardroom-cli",
             &[
                 "agent", "api", "ca", "commands", "docker", "engine", "keys", "report", "scan", "sources", "spec",
-                "view",
+                "template", "view",
             ][..],
         ),
         (
@@ -55,7 +58,7 @@ fn crates_depend_only_on_the_allowed_crates() {
         ("wardroom-view", &["api"][..]),
         ("wardroom-scan", &["api"][..]),
         ("wardroom-report", &["api"][..]),
-        ("wardroom-agent", &["api", "ca", "docker", "engine", "keys"][..]),
+        ("wardroom-agent", &["api", "ca", "docker", "engine", "keys", "template"][..]),
         ("wardroom-manager", &["api", "state", "keys", "log", "ca", "view"][..]),
         ("wardroom-log", &["keys"][..]),
         // Only tests may depend on it.
@@ -66,6 +69,7 @@ fn crates_depend_only_on_the_allowed_crates() {
         ("wardroom-sources", &["keys"][..]),
         ("wardroom-api", &["records", "text"][..]),
         ("wardroom-api-generator", &[][..]),
+        ("wardroom-template", &[][..]),
         ("wardroom-text", &[][..]),
         ("wardroom-state", &["records", "text"][..]),
         ("wardroom-records", &[][..]),
@@ -102,7 +106,7 @@ fn libraries_are_used_only_by_the_allowed_crates() {
         ("x509-parser", &["wardroom-ca", "wardroom-sources"]),
         // The cluster's own certificates and the trust in outside servers are handled separately.
         ("rustls", &["wardroom-ca", "wardroom-sources", "wardroom-docker", "wardroom-engine"]),
-        ("gotmpl", &["wardroom-agent", "wardroom-cli", "wardroom-commands"]),
+        ("gotmpl", &["wardroom-agent", "wardroom-cli", "wardroom-commands", "wardroom-template"]),
         ("uzers", &["wardroom-agent", "wardroom-cli", "wardroom-manager"]),
     ];
     let direct = direct();

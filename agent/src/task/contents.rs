@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use thiserror::Error;
 use wardroom_keys::{SecretBytes, receipt_digest};
+use wardroom_template::Budget;
 
 use crate::assignments::AssignedFile;
 use crate::files::FilesError;
 use crate::template::{Context, ExpandError, Expanded};
-use crate::template_engine::Budget;
 use crate::values::{Driver, Value, Values};
 
 /// Why a set was not published.

@@ -20,6 +20,7 @@ mod receipts;
 mod record;
 mod supervise;
 mod swarm;
+mod template_reserve;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,6 +33,7 @@ use wardroom_keys::failpoint::is_planted;
 
 use self::lifecycle::{Origin, TaskRunner};
 pub(crate) use self::record::{Adoptable, Leftovers, RecordError};
+use self::template_reserve::Reserve;
 use crate::assignments::{AssignedFile, AssignedTask, FileKey};
 use crate::executor::{Executors, Exit};
 use crate::files::Files;
@@ -40,7 +42,6 @@ use crate::output::Logs;
 use crate::reads::Reads;
 use crate::report::Outbox;
 use crate::template::Node;
-use crate::template_engine::Reserve;
 use crate::values::Values;
 
 /// The grace periods and retry interval of this worker's tasks.

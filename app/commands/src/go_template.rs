@@ -5,8 +5,8 @@ use std::borrow::Borrow;
 
 use gotmpl::{Template, TemplateError, ToValue, Value};
 use serde_json::Value as Json;
-use wardroom_agent::template_engine::{Budget, LimitedTemplate, VALUE_BYTES, binary};
 use wardroom_report::Report;
+use wardroom_template::{Budget, LimitedTemplate, VALUE_BYTES, binary};
 
 /// Renders a template for each row or document. They share the limits, which grow with each row.
 pub fn render<D: Borrow<Json>>(source: &str, documents: impl IntoIterator<Item = D>) -> Result<Vec<String>, Report> {

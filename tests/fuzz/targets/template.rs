@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use gotmpl::{Template, TemplateError, Value, tmap};
-use wardroom_agent::template_engine::{Budget, LimitedTemplate, binary};
+use wardroom_template::{Budget, LimitedTemplate, binary};
 use wardroom_cli::run::template::{expanded, names};
 use wardroom_fuzz::{assert_printable, run_limited};
 

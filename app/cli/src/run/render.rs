@@ -10,12 +10,12 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use rustix::fs::{AtFlags, CWD, MemfdFlags, Timespec, Timestamps, UTIME_NOW, memfd_create, utimensat};
-use wardroom_agent::template_engine::SOURCE_BYTES_MAX;
 use wardroom_api::Backoff;
 use wardroom_commands::arguments::{OnChange, Render, RenderedFile, Run};
 use wardroom_commands::limited_read;
 use wardroom_keys::saved_text;
 use wardroom_report::{Report, sanitize};
+use wardroom_template::SOURCE_BYTES_MAX;
 use zeroize::Zeroizing;
 
 use super::lender::Lender;

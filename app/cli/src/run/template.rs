@@ -10,9 +10,9 @@ use base64::engine::general_purpose::STANDARD;
 use gotmpl::{MissingKey, Template, TemplateError, ToValue, Value};
 use serde_json::Value as Json;
 use serde_json::value::RawValue;
-use wardroom_agent::template_engine::{Budget, LimitedTemplate, SOURCE_BYTES_MAX, binary, name_in_error};
 use wardroom_commands::limited_read;
 use wardroom_report::{lookalike, sanitize};
+use wardroom_template::{Budget, LimitedTemplate, SOURCE_BYTES_MAX, binary, name_in_error};
 use zeroize::Zeroizing;
 
 use wardroom_commands::go_template;

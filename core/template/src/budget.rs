@@ -38,12 +38,13 @@ impl Default for Budget {
 }
 
 impl Budget {
-    pub(super) fn small() -> Self {
+    /// A budget that is enough for usual templates only.
+    pub fn small() -> Self {
         Self(Arc::new(Mutex::new(Left { steps: SMALL_STEPS, bytes: SMALL_BYTES, is_small: true })))
     }
 
     /// How much of a whole budget was used. `None` if a small one was enough.
-    pub(super) fn percent_used_beyond_small(&self) -> Option<u32> {
+    pub fn percent_used_beyond_small(&self) -> Option<u32> {
         let left = self.0.lock();
         let steps = STEPS_MAX.saturating_sub(left.steps);
         let bytes = BYTES_MAX.saturating_sub(left.bytes);
@@ -74,7 +75,7 @@ impl Budget {
         if fits { Ok(()) } else { Err(left.refusal(TOO_MANY_BYTES)) }
     }
 
-    pub(super) fn charge_steps(&self, steps: usize) -> Result<(), TemplateError> {
+    pub fn charge_steps(&self, steps: usize) -> Result<(), TemplateError> {
         let mut left = self.0.lock();
         let fits = steps <= left.steps;
         left.steps = left.steps.saturating_sub(steps);

@@ -12,7 +12,6 @@ mod budget;
 mod metering;
 mod nesting;
 mod printf;
-mod reserve;
 #[cfg(test)]
 mod tests;
 
@@ -23,7 +22,6 @@ use gotmpl::parse::{DefineNode, ListNode, Parser};
 use gotmpl::{Template, TemplateError, Value};
 
 pub use budget::{Budget, VALUE_BYTES};
-pub(crate) use reserve::Reserve;
 
 /// More than the largest config.
 pub const SOURCE_BYTES_MAX: usize = 1024 * 1024;

@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
-
-use super::budget::Budget;
+use wardroom_template::Budget;
 
 /// The time in which the reserve regains one whole budget.
 const REFILL: Duration = Duration::from_secs(2);
