@@ -19,9 +19,7 @@ use wardroom_api::v1::RunSpec;
 use wardroom_engine::objects::Created;
 use wardroom_engine::{Engine as Docker, EngineError, Method, ProgramOutput, escaped, json};
 
-use crate::executor::{
-    ContainerError, Engine, Job, RegistryError, attached_body, images, inspect, kill, remove_container,
-};
+use crate::executor::{ContainerError, Job, LocalEngine, attached_body, images, inspect, kill, remove_container};
 
 /// The limits for input that was typed and not read yet.
 const PIECES_MAX: usize = 16;
@@ -39,23 +37,8 @@ pub struct Attachment {
     pub tty: bool,
 }
 
-/// Adds the registry's digest to an image. `None` if this machine has no engine that can ask.
-pub fn resolve_image<'a>(
-    engine: &'a Engine,
-    image: &'a str,
-    login: Option<&'a [u8]>,
-) -> BoxFuture<'a, Result<Option<String>, RegistryError>> {
-    Box::pin(async move {
-        // Without an engine here, the nodes resolve the image themselves.
-        let Ok(docker) = engine.connect().await else {
-            return Ok(None);
-        };
-        images::resolve(&docker, image, login).await
-    })
-}
-
 /// Pulls an image that this machine does not have.
-pub fn fetch_image<'a>(engine: &'a Engine, image: &'a str) -> BoxFuture<'a, Result<(), ContainerError>> {
+pub fn fetch_image<'a>(engine: &'a LocalEngine, image: &'a str) -> BoxFuture<'a, Result<(), ContainerError>> {
     Box::pin(async move {
         let docker = engine.connect().await?;
         let run = Arc::new(RunSpec { image: image.to_owned(), ..RunSpec::default() });
@@ -67,7 +50,7 @@ pub fn fetch_image<'a>(engine: &'a Engine, image: &'a str) -> BoxFuture<'a, Resu
 /// Runs the container to its end, removes it, and returns its exit code. `signals` are the numbers of those that this
 /// process receives, all of which are passed on.
 pub fn run_attached<'a>(
-    engine: &'a Engine,
+    engine: &'a LocalEngine,
     run: RunSpec,
     attachment: Attachment,
     secrets_dir: PathBuf,

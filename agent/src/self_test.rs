@@ -13,19 +13,18 @@ use rustix::io::Errno;
 use rustix::process::geteuid;
 use tokio::sync::watch;
 use tokio::time::timeout;
+use wardroom_api::host_files::SELF_TEST_CONTENT;
 use wardroom_api::v1::{Ability, Executor as Kind, RunSpec, Trial};
 use wardroom_keys::SecretBytes;
 
 use crate::assignments::AssignedFile;
 use crate::executor::shim::SECRETS_DIR;
-use crate::executor::{Engine, Exit, Job, Processes, SpawnError, read_in_container};
+use crate::executor::{Exit, Job, LocalEngine, Processes, SpawnError, read_in_container};
 use crate::files::{Files, FilesError, NewFile, Reach, RootError, Target, TargetError, TmpfsFiles, lock_root};
 use crate::ids::{SecretId, TaskId, VersionId};
 use crate::reads::{Reading, Reads, TaskReads, Watcher, check_fanotify};
 use crate::sandbox;
 
-/// What the file contains.
-pub const CONTENT: &[u8] = b"the daemon has delivered this file to test itself\n";
 const TARGET: &str = "self-test";
 /// The hidden command that is the program of the test's task.
 const READ_COMMAND: &str = "internal-read";
@@ -66,7 +65,11 @@ pub struct SelfTest {
 impl SelfTest {
     /// `program` implements the hidden commands of the shim and of this test. Containers are tried only with an
     /// `engine`.
-    pub fn run(program: PathBuf, service_paths: Option<PathBuf>, engine: Option<Engine>) -> BoxFuture<'static, Self> {
+    pub fn run(
+        program: PathBuf,
+        service_paths: Option<PathBuf>,
+        engine: Option<LocalEngine>,
+    ) -> BoxFuture<'static, Self> {
         Box::pin(async move {
             match Delivery::new() {
                 Ok(delivery) => Self {
@@ -138,7 +141,7 @@ impl Delivery {
             uid: assigned.uid,
             gid: assigned.gid,
             mode: assigned.mode,
-            value: &SecretBytes::new(CONTENT.to_vec()),
+            value: &SecretBytes::new(SELF_TEST_CONTENT.to_vec()),
             kept_in: None,
         };
         files
@@ -154,7 +157,7 @@ impl Delivery {
         &self,
         program: PathBuf,
         service_paths: Option<PathBuf>,
-        engine: Option<Engine>,
+        engine: Option<LocalEngine>,
     ) -> Vec<Trial> {
         let mut trials = vec![trial(Ability::Files, Ok::<_, TrialError>(()))];
         trials.push(trial(Ability::Host, sandbox::check_host_sees(&self.job.secrets_dir, service_paths.as_deref())));
@@ -206,6 +209,10 @@ impl Delivery {
 pub fn read_if_requested(args: impl IntoIterator<Item = OsString>) -> Option<ExitCode> {
     (args.into_iter().nth(1)? == READ_COMMAND).then(|| {
         let file = PathBuf::from(std::env::var_os(SECRETS_DIR).unwrap_or_default()).join(TARGET);
-        if std::fs::read(file).is_ok_and(|content| content == CONTENT) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+        if std::fs::read(file).is_ok_and(|content| content == SELF_TEST_CONTENT) {
+            ExitCode::SUCCESS
+        } else {
+            ExitCode::FAILURE
+        }
     })
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::net::{UnixListener, UnixStream};
 use tokio::task::{JoinHandle, JoinSet};
-use wardroom_agent::executor::{Containers, Engine, Executor, WorkloadEvent};
+use wardroom_agent::executor::{Containers, Executor, LocalEngine, WorkloadEvent};
 
 use crate::fixture::{TIMEOUT, bench, docker, next, until_line};
 
@@ -52,7 +52,7 @@ async fn a_container_is_followed_again_after_its_engine_was_unreachable() {
     bench.publish(&[("db", "one")]);
     let home = tempfile::tempdir().unwrap();
     let mut way = Way::new(home.path());
-    let engine = Engine::at(way.path.to_str().unwrap());
+    let engine = LocalEngine::at(way.path.to_str().unwrap());
     let containers = Containers::on(engine, "cluster1", &bench.node);
     let job = bench.job("trap '' TERM; echo ready; while :; do sleep 0.01; done");
     containers.prepare(&job).await.unwrap();

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use harness::engine::{IMAGE, image_or_skip};
 use harness::skip::root_or_skip;
 use wardroom_agent::TaskId;
-use wardroom_agent::executor::{Containers, Engine, Executor, Exit, Job, Running, WorkloadEvent};
+use wardroom_agent::executor::{Containers, Executor, Exit, Job, LocalEngine, Running, WorkloadEvent};
 use wardroom_agent::files::{Files, NewFile, Reach, Target, TmpfsFiles, choose_root};
 use wardroom_api::v1::{self, RunSpec};
 use wardroom_keys::SecretBytes;
@@ -38,7 +38,7 @@ impl Bench {
     pub(crate) fn of(node: String) -> Self {
         Self {
             files: TmpfsFiles::new(choose_root(&node).unwrap()),
-            containers: Containers::on(Engine::from_environment(), "cluster1", &node),
+            containers: Containers::on(LocalEngine::from_environment(), "cluster1", &node),
             node,
         }
     }

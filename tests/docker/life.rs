@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use harness::engine::{IMAGE, PARENTS_IMAGE};
-use wardroom_agent::executor::{Containers, Engine, Executor, WorkloadEvent};
+use wardroom_agent::executor::{Containers, Executor, LocalEngine, WorkloadEvent};
 use wardroom_api::v1::{HealthCheck, Port, Protocol};
 
 use crate::fixture::{Bench, TIMEOUT, bench, containers, docker, next, until_line};
@@ -153,7 +153,7 @@ fn a_container_of_a_killed_worker_is_removed_at_its_next_start() {
     let create = ["network", "create", "--label", "wardroom.network", &node].into_iter().chain(owner.split(' '));
     docker(&create.collect::<Vec<_>>());
     let networks = || docker(&["network", "ls", "-q", "--filter", &format!("label={label}")]);
-    let neighbour = Containers::on(Engine::from_environment(), "cluster1", "neighbour");
+    let neighbour = Containers::on(LocalEngine::from_environment(), "cluster1", "neighbour");
     let runtime = tokio::runtime::Runtime::new().unwrap();
     runtime.block_on(neighbour.sweep());
     assert_eq!(containers(&label).len(), 1, "containers of other running workers are kept");
@@ -162,7 +162,7 @@ fn a_container_of_a_killed_worker_is_removed_at_its_next_start() {
     killed.kill().unwrap();
     killed.wait().unwrap();
     assert_eq!(containers(&label).len(), 1, "the container keeps running without its worker");
-    runtime.block_on(Containers::on(Engine::from_environment(), "cluster1", &node).sweep());
+    runtime.block_on(Containers::on(LocalEngine::from_environment(), "cluster1", &node).sweep());
     assert_eq!((containers(&label), images(), networks()), (Vec::<String>::new(), String::new(), String::new()));
     // The files of the killed worker are removed with the test's own.
     let left = Bench::of(node);

@@ -38,10 +38,8 @@ fn crates_depend_only_on_the_allowed_crates() {
         ("wardroom-console", &["api", "commands", "keys", "report", "spec", "view"][..]),
         (
             "wardroom-commands",
-            &[
-                "agent", "api", "ca", "docker", "engine", "keys", "report", "scan", "sources", "spec", "template",
-                "view",
-            ][..],
+            // Not the agent: each change there would rebuild the commands and the console.
+            &["api", "ca", "docker", "engine", "keys", "report", "scan", "sources", "spec", "template", "view"][..],
         ),
         ("wardroom-spec", &["api", "docker", "engine", "keys", "report", "view"][..]),
         (

@@ -22,13 +22,14 @@ use tokio::sync::watch;
 use wardroom_api::v1::{Executor as Kind, RunSpec};
 use wardroom_docker::sync::SwarmSync;
 
-pub use container::{ContainerError, Containers, Engine, LocalEngineError, PullError, RegistryError};
+pub use container::{ContainerError, Containers, PullError};
 pub(crate) use container::{attached_body, images, inspect, kill, read_in_container, remove_container};
 pub use error::ExecutorError;
 pub use files_only::FilesOnly;
 pub use process::{Processes, SignalError, SpawnError};
 pub use reload::{CommandError, PidfileError, ProcessGroup, ReloadError, host_command};
 pub(crate) use unit::stop_bound_units;
+pub use wardroom_engine::LocalEngine;
 
 use crate::assignments::ServiceInfo;
 use crate::files::Reach;

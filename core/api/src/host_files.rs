@@ -18,6 +18,8 @@ pub const SWARM_MANAGER_FACT: &str = "engine.swarm.manager";
 /// How the message of a task of the swarm executor begins, from before its files change until the Swarm's tasks run
 /// with them.
 pub const SYNCING: &str = "syncing";
+/// What the file contains that a daemon delivers to test itself.
+pub const SELF_TEST_CONTENT: &[u8] = b"the daemon has delivered this file to test itself\n";
 /// Managers drop a longer fact. Its name counts, too.
 const FACT_BYTES_MAX: usize = 256;
 /// The abilities that a daemon tests at its start, with the fact that it reports if one is missing.

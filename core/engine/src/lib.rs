@@ -3,6 +3,7 @@
 //!
 //! - `address` finds an engine as Docker's own client does, `client` sends requests to it, and `api_version` chooses
 //!   their version.
+//! - `local` is the engine of this host, and [`registry`] has it resolve image tags.
 //! - [`json`] reads Docker's JSON into structs, and [`objects`] has those that several crates read.
 //! - `program_output` reads the output of a container.
 //! - [`settings`] lists each setting of a service, for options, stack files and Docker's JSON.
@@ -13,11 +14,13 @@ mod bridges;
 mod client;
 mod error;
 pub mod json;
+mod local;
 #[cfg(test)]
 mod mock_engine;
 pub mod objects;
 mod path_stat;
 mod program_output;
+pub mod registry;
 pub mod settings;
 
 pub use address::AddressError;
@@ -25,4 +28,5 @@ pub use bridges::is_bridge_of_engine;
 pub use client::{Editable, Engine, Headers, UNLOCK_KEY, escaped, filters, upgrade};
 pub use error::{EngineError, OUTDATED};
 pub use hyper::Method;
+pub use local::{LocalEngine, LocalEngineError};
 pub use program_output::{FRAME_HEADER_BYTES, ProgramOutput};

@@ -3,9 +3,8 @@
 use std::io;
 
 use wardroom_api::spec::mistakes::Mistake;
-use wardroom_engine::EngineError;
+use wardroom_engine::{EngineError, LocalEngine, LocalEngineError};
 
-use super::engine::{Engine, LocalEngineError};
 use super::routes::Overlap;
 use crate::sandbox::MOUNT_ON_HOST;
 
@@ -46,15 +45,6 @@ pub enum PullError {
     Aborted { message: Option<String> },
 }
 
-/// Why the digest of an image is unknown.
-#[derive(Debug, thiserror::Error)]
-pub enum RegistryError {
-    #[error(transparent)]
-    Engine(#[from] EngineError),
-    #[error("the registry is not responding")]
-    Timeout,
-}
-
 /// A step of a container's creation has failed. Not for users yet, see [`SetUpError::explain`].
 pub(super) enum SetUpError {
     Engine(EngineError),
@@ -79,7 +69,7 @@ impl SetUpError {
         matches!(self, Self::Engine(error) if error.is_not_found() && error.mentions("platform"))
     }
 
-    pub(super) fn explain(self, engine: &Engine) -> ContainerError {
+    pub(super) fn explain(self, engine: &LocalEngine) -> ContainerError {
         match self {
             Self::Engine(error) => engine.explain(error).into(),
             Self::LinkTooLong(error) => ContainerError::LinkTooLong(error),

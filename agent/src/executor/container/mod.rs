@@ -11,7 +11,6 @@
 //! still use its files. So the worker keeps the files and retries until the engine answers.
 
 mod create;
-mod engine;
 mod error;
 pub(crate) mod images;
 mod links;
@@ -31,13 +30,12 @@ use wardroom_api::host_files::SWARM_MANAGER_FACT;
 use wardroom_api::v1::MountKind;
 use wardroom_docker::sync::{Owner, SwarmSync};
 use wardroom_engine::objects::Info;
-use wardroom_engine::{Engine as Docker, escaped};
+use wardroom_engine::{Engine as Docker, LocalEngine, LocalEngineError, escaped};
 
 use self::create::Labels;
 pub(crate) use self::create::attached_body;
-pub use self::engine::{Engine, LocalEngineError};
 use self::error::SetUpError;
-pub use self::error::{ContainerError, PullError, RegistryError};
+pub use self::error::{ContainerError, PullError};
 pub(crate) use self::remove::{kill, remove_container};
 pub(crate) use self::running::inspect;
 use self::running::{Container, Phase};
@@ -50,7 +48,7 @@ use crate::ids::TaskId;
 const SWEEP_TIMEOUT: Duration = Duration::from_secs(20);
 
 pub struct Containers {
-    engine: Engine,
+    engine: LocalEngine,
     labels: Labels,
     /// The engine's description of itself. It is read at the first connection, after old containers were removed.
     info: OnceCell<Info>,
@@ -59,10 +57,10 @@ pub struct Containers {
 impl Containers {
     /// Runs the containers of `node` in `cluster`, on the engine in `DOCKER_HOST` or on the default one.
     pub fn new(cluster: &str, node: &str) -> Self {
-        Self::on(Engine::from_environment(), cluster, node)
+        Self::on(LocalEngine::from_environment(), cluster, node)
     }
 
-    pub fn on(engine: Engine, cluster: &str, node: &str) -> Self {
+    pub fn on(engine: LocalEngine, cluster: &str, node: &str) -> Self {
         Self { engine, labels: Labels::new(cluster, node), info: OnceCell::new() }
     }
 

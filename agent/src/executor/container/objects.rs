@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
-use wardroom_engine::json::{self, AnyObject};
+use wardroom_engine::json;
 
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
@@ -96,33 +96,7 @@ pub(crate) struct Attributes {
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(crate) struct InspectedImage {
-    pub(crate) id: String,
-    /// Each as `REPOSITORY@DIGEST`.
-    pub(crate) repo_digests: Vec<String>,
-    pub(crate) identity: Identity,
     pub(crate) config: Config,
-}
-
-/// How the engine got an image. Older engines do not record that.
-#[derive(Default, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-pub(crate) struct Identity {
-    pub(crate) pull: Option<Vec<AnyObject>>,
-    pub(crate) build: Option<Vec<AnyObject>>,
-}
-
-/// An image in its registry.
-#[derive(Default, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-pub(crate) struct Distribution {
-    pub(crate) descriptor: Descriptor,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-pub(crate) struct Descriptor {
-    #[serde(deserialize_with = "json::optional")]
-    pub(crate) digest: Option<String>,
 }
 
 /// One line of the answer to a pull.

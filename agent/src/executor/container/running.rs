@@ -12,9 +12,8 @@ use tokio::io::AsyncRead;
 use tokio::time::{Duration, Instant, sleep_until, timeout};
 use wardroom_api::Backoff;
 use wardroom_api::v1::RunSpec;
-use wardroom_engine::{Engine as Docker, EngineError, Method, ProgramOutput, filters, json};
+use wardroom_engine::{Engine as Docker, EngineError, LocalEngine, Method, ProgramOutput, filters, json};
 
-use super::engine::Engine;
 use super::error::{ContainerError, SetUpError};
 use super::objects::{Event, InspectedContainer};
 use super::{links, name};
@@ -32,7 +31,7 @@ type Events = BoxStream<'static, Result<Value, EngineError>>;
 /// One container of a task, from before its creation until its removal.
 pub(super) struct Container {
     pub(super) docker: Docker,
-    pub(super) engine: Engine,
+    pub(super) engine: LocalEngine,
     pub(super) name: String,
     log: Arc<Log>,
     run: Arc<RunSpec>,
@@ -75,7 +74,7 @@ struct Watched {
 }
 
 impl Container {
-    pub(super) fn new(docker: Docker, engine: Engine, job: &Job) -> Self {
+    pub(super) fn new(docker: Docker, engine: LocalEngine, job: &Job) -> Self {
         Self {
             docker,
             engine,

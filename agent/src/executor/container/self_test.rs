@@ -6,10 +6,10 @@
 use std::sync::Arc;
 
 use wardroom_api::v1::RunSpec;
-use wardroom_engine::{Engine as Docker, EngineError, Method, escaped};
+use wardroom_engine::{Engine as Docker, EngineError, LocalEngine, Method, escaped};
 
 use super::create::attached_body;
-use super::{ContainerError, Engine, remove_container};
+use super::{ContainerError, remove_container};
 use crate::executor::Job;
 use crate::files::SEEN_AT;
 
@@ -18,7 +18,7 @@ const EMPTY_ARCHIVE: [u8; 1024] = [0; 1024];
 
 /// Returns whether there is an engine to try. `name` is for the image and the container, which are removed again.
 pub(crate) async fn read_in_container(
-    engine: &Engine,
+    engine: &LocalEngine,
     job: &Job,
     name: &str,
     target: &str,

@@ -5,7 +5,7 @@ use std::io::{IsTerminal, stdin, stdout};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
-use wardroom_agent::executor::Engine;
+use wardroom_agent::executor::LocalEngine;
 use wardroom_agent::one_off::{Attachment, fetch_image, run_attached};
 use wardroom_api::v1::{self, MountKind};
 use wardroom_commands::arguments::{ContainerOptions, Run};
@@ -56,7 +56,7 @@ impl Container {
         let Self { mut run, attachment } = self;
         run.env = variables.iter().map(as_text).collect::<Result<_, _>>()?;
         drop(variables);
-        let engine = Engine::from_environment();
+        let engine = LocalEngine::from_environment();
         let fetched = tokio::select! {
             biased;
             // A request to stop counts even if the image has just arrived.

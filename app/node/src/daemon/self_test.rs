@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use tokio::time::timeout;
-use wardroom_agent::executor::Engine;
+use wardroom_agent::executor::LocalEngine;
 use wardroom_agent::sandbox;
 use wardroom_agent::self_test::SelfTest;
 use wardroom_api::{Net, v1};
@@ -45,7 +45,7 @@ pub async fn on_request(
     connections: Option<Connections>,
     service_paths: Option<PathBuf>,
 ) -> (v1::SelfTestResponse, SelfTest) {
-    let test = SelfTest::run(OWN_EXECUTABLE.into(), service_paths, Some(Engine::from_environment())).await;
+    let test = SelfTest::run(OWN_EXECUTABLE.into(), service_paths, Some(LocalEngine::from_environment())).await;
     let mut response = v1::SelfTestResponse {
         trials: test.trials.clone(),
         file: test.file().unwrap_or_default().display().to_string(),

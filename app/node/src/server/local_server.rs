@@ -9,7 +9,7 @@ use tokio::task::JoinHandle;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
-use wardroom_agent::executor::Engine;
+use wardroom_agent::executor::LocalEngine;
 use wardroom_api::channel::ConnectFailure;
 use wardroom_api::{Client, EngineHost};
 use wardroom_docker::api::Access;
@@ -91,7 +91,7 @@ pub fn read_only_socket(socket: &Path) -> PathBuf {
 /// Refuses to start if `DOCKER_HOST` names this cluster's own Docker socket. The cluster would send its requests for
 /// containers to itself, in an endless loop.
 pub fn check_engine(socket: &Path) -> Result<(), Report> {
-    let engine = Engine::from_environment().socket();
+    let engine = LocalEngine::from_environment().socket();
     let is_engine = |own: &PathBuf| engine.as_ref().is_some_and(|engine| is_same(engine, own));
     let Some(own) = [docker_socket(socket), read_only_socket(socket)].into_iter().find(is_engine) else {
         return Ok(());
@@ -115,7 +115,7 @@ async fn serve_docker(
     incoming: mpsc::Sender<LocalConnection>,
     access: Access,
 ) {
-    let engine = Engine::from_environment().socket();
+    let engine = LocalEngine::from_environment().socket();
     let engine = engine.and_then(|path| wardroom_engine::Engine::find(&EngineHost::Socket(path), &|_| None).ok());
     while let Some(local) = clients.recv().await {
         let LocalConnection { stream, mut user } = local;

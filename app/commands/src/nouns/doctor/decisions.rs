@@ -4,7 +4,7 @@ use std::io;
 
 use serde::Deserialize;
 use serde_json::Value;
-use wardroom_agent::executor::LocalEngineError;
+use wardroom_engine::LocalEngineError;
 use wardroom_keys::KeyMemory;
 use wardroom_view::attention::SLOW_WRITE_MS;
 use wardroom_view::attention::certificates::is_expiring;

@@ -16,11 +16,11 @@ use daemon_findings::{SelfTest, SelfTestError, TestFileError};
 use decisions::{Certificate, EngineInfo, ExpectedListener, Finding, StateFile};
 use rustix::fs::statvfs;
 use rustix::process::geteuid;
-use wardroom_agent::executor::Engine;
-use wardroom_agent::self_test;
+use wardroom_api::host_files::SELF_TEST_CONTENT;
 use wardroom_api::v1::{self, Availability, LocalState, Role};
 use wardroom_api::{CallError, Client, ClusterObject, SPARE_PORTS};
 use wardroom_ca::NodeFiles;
+use wardroom_engine::LocalEngine;
 use wardroom_keys::{KeyMemory, process_hardening};
 use wardroom_report::{Exit, Report};
 
@@ -61,7 +61,7 @@ enum StatusError {
 pub async fn run(selection: &Selection, output: &Output) -> Result<(), Report> {
     let facts = MachineFacts::get(selection).await?;
     let folder = facts.state_dir();
-    let engine = Engine::from_environment().info().await;
+    let engine = LocalEngine::from_environment().info().await;
     let engine = engine.map(|info| info.as_ref().map(EngineInfo::from_json));
     let tested = facts.test_daemon().await;
     let mut checks = facts.node(tested.as_ref().ok());
@@ -393,7 +393,7 @@ async fn self_test(socket: &Path) -> Result<SelfTest, SelfTestError> {
     let daemon_user = fs::metadata(socket).map_or(0, |found| found.uid());
     let may_read = geteuid().is_root() || [0, geteuid().as_raw()].contains(&daemon_user);
     let read = || match fs::read(&response.file) {
-        Ok(content) if content == self_test::CONTENT => Ok(()),
+        Ok(content) if content == SELF_TEST_CONTENT => Ok(()),
         Ok(_) => Err(TestFileError::OtherContent),
         Err(error) => Err(TestFileError::Read(error)),
     };

@@ -12,8 +12,8 @@ use base64::engine::general_purpose::STANDARD;
 use clap::Args;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
-use wardroom_agent::one_off::resolve_image;
 use wardroom_api::v1::{self, Confidential, Executor};
+use wardroom_engine::{LocalEngine, registry};
 use wardroom_report::Report;
 
 use crate::connection::endpoint::{self, Variable};
@@ -56,8 +56,8 @@ pub async fn resolve(run: &mut v1::RunSpec, current: &str, login: Option<&v1::Co
     if run.executor() != Executor::Container || run.image.is_empty() {
         return;
     }
-    let engine = wardroom_agent::executor::Engine::from_environment();
-    match resolve_image(&engine, &run.image, login.map(|login| login.bytes.as_slice())).await {
+    let engine = LocalEngine::from_environment();
+    match registry::resolve(&engine, &run.image, login.map(|login| login.bytes.as_slice())).await {
         Ok(Some(image)) => run.image = image,
         Ok(None) => {}
         Err(reason) => {

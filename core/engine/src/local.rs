@@ -1,4 +1,4 @@
-//! Finds the container engine's socket, connects to it, and explains its errors.
+//! Finds the socket of this host's container engine, connects to it, and explains its errors.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -7,7 +7,9 @@ use std::sync::Arc;
 use rustix::fs::{Access, access};
 use serde_json::Value;
 use tokio::time::{Duration, timeout};
-use wardroom_engine::{Engine as Docker, EngineError};
+
+use crate::client::Engine;
+use crate::error::EngineError;
 
 const DEFAULT_SOCKET: &str = "/var/run/docker.sock";
 /// Docker 20.10, the first version with all features of Swarm that services here can use.
@@ -56,7 +58,7 @@ fn without_address(error: &EngineError) -> String {
 
 /// The address of this host's engine, which may not exist.
 #[derive(Clone, Debug)]
-pub struct Engine(Address);
+pub struct LocalEngine(Address);
 
 #[derive(Clone, Debug)]
 enum Address {
@@ -65,7 +67,7 @@ enum Address {
     Remote(Arc<str>),
 }
 
-impl Engine {
+impl LocalEngine {
     /// The engine in `DOCKER_HOST`, or the default socket.
     pub fn from_environment() -> Self {
         match std::env::var("DOCKER_HOST") {
@@ -86,15 +88,15 @@ impl Engine {
     }
 
     /// A client of an engine that may not answer. `None` if the address is no socket.
-    pub(super) fn client(&self) -> Option<Docker> {
-        self.path().ok().map(Docker::for_containers)
+    pub fn client(&self) -> Option<Engine> {
+        self.path().ok().map(Engine::for_containers)
     }
 
     /// Connects to the engine, and checks that it answers and is not too old.
-    pub(crate) async fn connect(&self) -> Result<Docker, LocalEngineError> {
+    pub async fn connect(&self) -> Result<Engine, LocalEngineError> {
         let path = self.path()?;
-        let docker = Docker::for_containers(path);
-        let version = timeout(CONNECT_TIMEOUT, docker.version()).await;
+        let engine = Engine::for_containers(path);
+        let version = timeout(CONNECT_TIMEOUT, engine.version()).await;
         let version = version.map_err(|_elapsed| LocalEngineError::Timeout { path: path.to_owned() })?;
         let version = version.map_err(|error| self.explain(error))?;
         let number =
@@ -102,7 +104,7 @@ impl Engine {
         if number.is_none_or(|number| number < API_MIN) {
             return Err(LocalEngineError::TooOld { path: path.to_owned(), version: version.to_owned() });
         }
-        Ok(docker)
+        Ok(engine)
     }
 
     /// The engine's whole answer to `GET /info`. `None` if there is none, or this user may not use it.
@@ -115,7 +117,7 @@ impl Engine {
     }
 
     /// Adds what is known about the socket to an error without a response.
-    pub(crate) fn explain(&self, source: EngineError) -> LocalEngineError {
+    pub fn explain(&self, source: EngineError) -> LocalEngineError {
         match self.path() {
             _ if source.status().is_some() => LocalEngineError::Response(source),
             Ok(path) if is_denied(&source) => LocalEngineError::Denied { path: path.to_owned(), source },
@@ -141,12 +143,12 @@ mod tests {
 
     #[tokio::test]
     async fn the_error_names_the_socket_of_a_missing_engine() {
-        let error = Engine::at("/no/such/socket").connect().await.err().unwrap().to_string();
+        let error = LocalEngine::at("/no/such/socket").connect().await.err().unwrap().to_string();
         assert_eq!(
             error,
             "no container engine at /no/such/socket: there is no such socket; start it or set DOCKER_HOST"
         );
-        let error = Engine::at("tcp://10.0.0.1:2375").connect().await.err().unwrap().to_string();
+        let error = LocalEngine::at("tcp://10.0.0.1:2375").connect().await.err().unwrap().to_string();
         assert!(error.contains("DOCKER_HOST is tcp://10.0.0.1:2375"), "{error}");
     }
 
@@ -155,7 +157,7 @@ mod tests {
         let home = tempfile::tempdir().unwrap();
         let path = home.path().join("docker.sock");
         drop(std::os::unix::net::UnixListener::bind(&path).unwrap());
-        let error = Engine::at(path.to_str().unwrap()).connect().await.err().unwrap().to_string();
+        let error = LocalEngine::at(path.to_str().unwrap()).connect().await.err().unwrap().to_string();
         assert!(error.contains("refused") && error.contains("set DOCKER_HOST"), "{error}");
     }
 }
