@@ -7,6 +7,7 @@ mod cluster;
 mod console;
 mod containers;
 mod docs;
+mod formats;
 mod monitoring;
 mod packages;
 mod upgrade;

@@ -11,6 +11,9 @@ mod etcd;
 mod growth;
 mod keys;
 mod race;
+#[path = "../../agent/tests/simulated/mod.rs"]
+#[allow(dead_code, unreachable_pub, unused_imports)] // other tests use the rest
+mod simulated;
 mod size;
 mod stacks;
 mod store;
@@ -19,6 +22,7 @@ mod swarm;
 mod teams;
 mod thousand;
 mod turns;
+mod worker_group;
 mod workloads;
 mod writes;
 
@@ -47,8 +51,8 @@ fn binary() -> PathBuf {
 
 fn main() -> ExitCode {
     let mut arguments = std::env::args().skip(1).peekable();
-    if arguments.next_if(|first| first == harness::worker_group::COMMAND).is_some() {
-        harness::worker_group::run(arguments);
+    if arguments.next_if(|first| first == worker_group::COMMAND).is_some() {
+        worker_group::run(arguments);
         return ExitCode::SUCCESS;
     }
     let arguments: Vec<String> = arguments.collect();

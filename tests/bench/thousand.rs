@@ -11,7 +11,6 @@ use std::time::{Duration, Instant};
 use harness::daemon::Daemon;
 use harness::terminal::Terminal;
 use harness::until::{DEADLINE, until};
-use harness::worker_group::{WorkerGroup, raise_descriptors};
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
 use wardroom_api::v1::change::Action;
@@ -20,6 +19,7 @@ use wardroom_api::v1::watch_message::Body;
 use wardroom_api::{Client, FeedEvent, WatchFeed, v1};
 
 use crate::console::{answer_time, cpu, quit, rss_mib, slowest_on_every_screen};
+use crate::worker_group::{WorkerGroup, raise_descriptors};
 use crate::{binary, cluster, keys, ms, percentile, row, workloads};
 
 /// Sets the number of workers.

@@ -7,9 +7,6 @@
 
 mod machine;
 mod manual;
-#[expect(dead_code, reason = "tests/docs uses the rest")]
-#[path = "../docs/page.rs"]
-mod page;
 mod people;
 mod readers;
 mod recipes;

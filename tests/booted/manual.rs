@@ -3,8 +3,9 @@
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
+use harness::page::{self, Block, Page};
+
 use crate::machine::Machine;
-use crate::page::{self, Block, Page};
 
 /// What the manual says, and what is typed in its place.
 const REPLACED: [(&str, &str); 3] = [

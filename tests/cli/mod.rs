@@ -13,7 +13,6 @@ mod docker_swarm;
 mod failpoints;
 mod habits;
 mod leak;
-mod life;
 mod lock;
 mod logs;
 mod lost_machines;

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use harness::change_recorder::{ChangeRecorder, RecordedChange};
 use harness::process::Demo;
 use harness::receiver::Receiver;
 use harness::servers::bao_or_skip;
@@ -13,6 +12,7 @@ use rustix::process::Signal;
 use wardroom_commands::command::{Changes, Command, Review};
 use wardroom_commands::nouns::grammar::COMMANDS;
 
+use super::change_recorder::{ChangeRecorder, RecordedChange};
 use crate::binary;
 use crate::cli::backup::{IDENTITY, RECIPIENT};
 

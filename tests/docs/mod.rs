@@ -3,21 +3,18 @@
 //! An example is a block of `sh`. A script, or a block of another language, whose first comment is a name is that file.
 //! Every page removes what it created, so that a reader can begin with any page.
 
-mod first_page;
-mod page;
 mod picture;
 pub(crate) mod recipes;
 mod webapp;
 
-use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
-
-use crate::binary;
 use harness::daemon::Daemon;
-use harness::process::{CommandOutput, Demo};
+use harness::page::{self, Block, FIRST_PAGES, Page};
+use harness::process::Demo;
+use harness::reader::Reader;
 use harness::receiver::Receiver;
 use harness::servers::{bao_or_skip, postgres_or_skip};
-use page::{Block, Page};
+
+use crate::binary;
 
 /// Lines that are not run, by their beginning, with the reason.
 const NOT_RUN: &[(&str, &str)] = &[
@@ -42,64 +39,22 @@ fn is_run(line: &str) -> bool {
     line != CONSOLE && !NOT_RUN.iter().any(|(begins, _)| line.starts_with(begins))
 }
 
-/// The folder in which the examples run, and the texts that are replaced in them.
-struct Reader {
-    folder: PathBuf,
-    replaced: Vec<(&'static str, String)>,
-}
-
-impl Reader {
-    fn new(folder: &Path, replaced: Vec<(&'static str, String)>) -> Self {
-        let bin = folder.join("bin");
-        std::fs::create_dir_all(&bin).unwrap();
-        std::os::unix::fs::symlink(binary(), bin.join("wardroom")).unwrap();
-        Self { folder: folder.to_owned(), replaced }
-    }
-
-    fn meant(&self, written: &str) -> String {
-        let replaced = self.replaced.iter();
-        replaced.fold(written.to_owned(), |text, (written, meant)| text.replace(written, meant))
-    }
-
-    /// The value of `PATH` with which a shell finds the binary under test.
-    fn path(&self) -> String {
-        format!("{}:{}", self.folder.join("bin").display(), std::env::var("PATH").unwrap())
-    }
-
-    /// Runs a line in a shell, for at most 60 seconds.
-    fn run(&self, host: &str, line: &str) -> CommandOutput {
-        Command::new("timeout")
-            .args(["60", "sh", "-c", &self.meant(line)])
-            .current_dir(&self.folder)
-            .env("PATH", self.path())
-            .env("HOME", &self.folder)
-            .env_remove("XDG_CONFIG_HOME")
-            .env("WARDROOM_HOST", host)
-            .env("NO_COLOR", "1")
-            .env("VAULT_TOKEN", "root")
-            .stdin(Stdio::null())
-            .output()
-            .unwrap()
-            .into()
-    }
-
-    /// Runs the examples of a page. Each must succeed, and the page must leave no secret or service behind.
-    fn read(&self, host: &str, page: &Page) {
-        for block in &page.blocks {
-            match block {
-                Block::File { name, text } => std::fs::write(self.folder.join(name), self.meant(text)).unwrap(),
-                Block::Lines(lines) => {
-                    for line in lines.iter().filter(|line| is_run(line)) {
-                        let said = self.run(host, line);
-                        assert!(said.code == 0, "{}: {line}\n{}{}", page.name, said.out, said.err);
-                    }
+/// Runs the examples of a page. Each must succeed, and the page must leave no secret or service behind.
+fn read(reader: &Reader, host: &str, page: &Page) {
+    for block in &page.blocks {
+        match block {
+            Block::File { name, text } => std::fs::write(reader.folder.join(name), reader.meant(text)).unwrap(),
+            Block::Lines(lines) => {
+                for line in lines.iter().filter(|line| is_run(line)) {
+                    let said = reader.run(host, line);
+                    assert!(said.code == 0, "{}: {line}\n{}{}", page.name, said.out, said.err);
                 }
             }
         }
-        for kind in ["secret", "service"] {
-            let left = self.run(host, &format!("wardroom {kind} ls --quiet")).ok();
-            assert_eq!(left, "", "{} leaves a {kind}", page.name);
-        }
+    }
+    for kind in ["secret", "service"] {
+        let left = reader.run(host, &format!("wardroom {kind} ls --quiet")).ok();
+        assert_eq!(left, "", "{} leaves a {kind}", page.name);
     }
 }
 
@@ -126,7 +81,7 @@ fn every_example_of_the_manual_works() {
         ("service create", "service create --update-monitor 500ms".to_owned()),
         ("x-wardroom:", "deploy: {update_config: {monitor: 500ms}}\n    x-wardroom:".to_owned()),
     ];
-    let mut reader = Reader::new(scratch.path(), replaced);
+    let mut reader = Reader::new(&binary(), scratch.path(), replaced);
     let vault = bao_or_skip("the examples with Vault");
     let database = postgres_or_skip("the examples with a database");
     if let Some((vault, database)) = vault.as_ref().zip(database.as_ref()) {
@@ -141,7 +96,7 @@ fn every_example_of_the_manual_works() {
         ]);
     }
     let has_sources = vault.is_some() && database.is_some();
-    let is_tested_elsewhere = |name: &str| first_page::PAGES.contains(&name) || ON_MACHINES.contains(&name);
+    let is_tested_elsewhere = |name: &str| FIRST_PAGES.contains(&name) || ON_MACHINES.contains(&name);
     for page in page::all().iter().filter(|page| !is_tested_elsewhere(&page.name)) {
         if page.name == "sources" && !has_sources {
             continue;
@@ -150,6 +105,6 @@ fn every_example_of_the_manual_works() {
             "cluster" => format!("unix://{}", first.socket.display()),
             _ => demo.host(),
         };
-        reader.read(&host, page);
+        read(&reader, &host, page);
     }
 }

@@ -7,15 +7,15 @@ use std::sync::{Arc, Mutex};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use harness::issuer::Issuer;
+use harness::page::{Block, Page};
 use harness::ports::{reserved_address, reserved_port};
 use harness::process::{CommandOutput, Demo};
+use harness::reader::Reader;
 use harness::servers::{serve_json, started};
 use harness::skip::skipped;
 use harness::until::until;
 use serde_json::{Value, json};
 
-use super::Reader;
-use super::page::{Block, Page};
 use crate::binary;
 
 /// One section of the page, a cluster, and a folder that stands for the reader's machine.
@@ -29,7 +29,7 @@ struct Recipe<'a> {
 impl<'a> Recipe<'a> {
     fn open(heading: &str, demo: &'a Demo) -> Self {
         let scratch = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
-        let reader = Reader::new(scratch.path(), Vec::new());
+        let reader = Reader::new(&binary(), scratch.path(), Vec::new());
         Self { page: Page::section("recipes", heading), demo, reader, _scratch: scratch }
     }
 

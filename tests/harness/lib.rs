@@ -1,9 +1,10 @@
-//! Helpers for whole-system tests: a demo cluster, daemons on their own hosts, crowds of workers, a terminal, and
-//! searches for planted values in files and process memory.
+//! Helpers for whole-system tests: a demo cluster, daemons on their own hosts, a terminal, the manual's examples,
+//! and searches for planted values in files and process memory.
+//!
+//! This crate uses no crate of the product, so that a change there does not rebuild it.
 #![allow(clippy::unwrap_used, clippy::missing_panics_doc, clippy::must_use_candidate)] // a harness fails loudly
 
 pub mod canary;
-pub mod change_recorder;
 pub mod core_file;
 pub mod daemon;
 pub mod engine;
@@ -14,15 +15,14 @@ mod killed;
 pub mod memory;
 pub mod netns;
 pub mod own_engine;
+pub mod page;
 pub mod process;
+pub mod reader;
 pub mod receiver;
 pub mod servers;
-#[path = "../../agent/tests/simulated/mod.rs"]
-pub mod simulated;
 pub mod small_disk;
 pub mod svg;
 pub mod terminal;
 pub mod until;
-pub mod worker_group;
 
 pub use wardroom_workbench::{ports, skip};

@@ -3,32 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cargo_metadata::{DependencyKind, Metadata, MetadataCommand};
-
-fn metadata() -> Metadata {
-    MetadataCommand::new()
-        .manifest_path(concat!(env!("CARGO_MANIFEST_DIR"), "/../Cargo.toml"))
-        .no_deps() // the members' own dependencies are enough, and need no network
-        .exec()
-        .expect("cargo metadata reads the workspace")
-}
+use crate::cargo::members;
 
 /// The normal dependencies of each member, by package name.
 fn direct() -> BTreeMap<String, BTreeSet<String>> {
-    let metadata = metadata();
-    metadata
-        .workspace_packages()
-        .into_iter()
-        .map(|package| {
-            let names = package
-                .dependencies
-                .iter()
-                .filter(|dependency| dependency.kind == DependencyKind::Normal)
-                .map(|dependency| dependency.name.clone())
-                .collect();
-            (package.name.to_string(), names)
-        })
-        .collect()
+    members().into_iter().map(|member| (member.name, member.dependencies)).collect()
 }
 
 #[test]
@@ -72,10 +51,11 @@ fn crates_depend_only_on_the_allowed_crates() {
         ("wardroom-state", &["records", "text"][..]),
         ("wardroom-records", &[][..]),
         ("wardroom-keys", &[][..]),
+        ("wardroom-tests", &["workbench"][..]),
         ("wardroom-workbench", &[][..]),
     ]);
     for (package, dependencies) in direct() {
-        if package == "wardroom-tests" {
+        if package == "wardroom-simulation" {
             continue;
         }
         let allowed = allowed[package.as_str()];

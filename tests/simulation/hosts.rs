@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt;
-use harness::simulated::{SimulatedFiles, simulated};
 use tokio_stream::wrappers::ReceiverStream;
 use wardroom_agent::files::Files;
 use wardroom_agent::{Agent, AgentConfig, StartError, TaskTimings};
@@ -24,6 +23,7 @@ use crate::node_setup::WorkerMachine;
 use crate::planted_bugs::{PlantedBug, PlantedFiles};
 use crate::programs::Programs;
 use crate::scenario::Scenario;
+use crate::simulated::{SimulatedFiles, simulated};
 use crate::world::{RunningManager, RunningWorker, World};
 use crate::{own_certificate, spare_node, watcher, workload};
 

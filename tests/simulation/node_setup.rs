@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use harness::simulated::SimulatedFiles;
 use wardroom_ca::{Clock, IssueRequest, KeyRequest, NODE_LIFETIME, NodeFiles, NodeTls, Role, Root};
 use wardroom_keys::{
     KeyStore, Keyring, KeyringFile, MemKeyStore, Random, SealingRoot, SecretBytes, SeededRandom, SharedKeyring,
@@ -24,6 +23,7 @@ use crate::key_changes::StoredUnlockKeys;
 use crate::planted_bugs::PlantedBug;
 use crate::run::WORKERS;
 use crate::scenario::Scenario;
+use crate::simulated::SimulatedFiles;
 
 /// The port of every manager. Each simulated host has its own address.
 const PORT: u16 = 2377;

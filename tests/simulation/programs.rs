@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use harness::simulated::{Behaviour, Simulated};
 use tonic::async_trait;
 use wardroom_agent::executor::{Executor, ExecutorError, Job, Running};
 use wardroom_agent::files::Reach;
+
+use crate::simulated::{Behaviour, Simulated};
 
 /// The command of a program that runs.
 pub(crate) const RUNS: &str = "runs";

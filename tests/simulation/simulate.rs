@@ -30,6 +30,9 @@ mod run;
 mod scenario;
 mod schedule;
 mod service_changes;
+#[path = "../../agent/tests/simulated/mod.rs"]
+#[allow(dead_code, unreachable_pub, unused_imports)] // other tests use the rest
+mod simulated;
 mod spare_node;
 mod summary;
 mod trace;

@@ -9,6 +9,7 @@ use std::process::{Command, Stdio};
 use harness::daemon::Daemon;
 use harness::netns::Namespaces;
 use harness::own_engine::{self, OwnEngine};
+use harness::page::{Block, Page};
 use harness::process::CommandOutput;
 use harness::servers::postgres_programs;
 use harness::skip::skipped;
@@ -17,7 +18,6 @@ use tempfile::TempDir;
 
 use super::images;
 use crate::binary;
-use crate::docs::page::{Block, Page};
 
 /// `PostgreSQL` refuses to run as root.
 const AS_NOBODY: &str = "setpriv --reuid=65534 --regid=65534 --clear-groups";

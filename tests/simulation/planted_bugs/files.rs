@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
-use harness::simulated::SimulatedFiles;
 use wardroom_agent::TaskId;
 use wardroom_agent::files::{FileState, Files, FilesError, Leftover, NewFile, Reach, SetName, Target, Written};
 use wardroom_keys::SecretBytes;
 
 use super::PlantedBug;
+
+use crate::simulated::SimulatedFiles;
 
 pub(crate) struct PlantedFiles {
     bug: PlantedBug,

@@ -280,7 +280,7 @@ mod tests {
     #[test]
     fn a_full_or_read_only_disk_is_reported_and_not_changed() {
         const NAME: &str = "a_full_or_read_only_disk_is_reported_and_not_changed";
-        if !harness::skip::root_or_skip(NAME) {
+        if !wardroom_workbench::skip::root_or_skip(NAME) {
             return;
         }
         for (options, hint) in
@@ -288,7 +288,7 @@ mod tests {
         {
             let scratch = tempfile::tempdir().unwrap();
             let Some(mounted) = Mounted::with(scratch.path(), options) else {
-                return harness::skip::skipped(NAME, "mount", "a root that may mount");
+                return wardroom_workbench::skip::skipped(NAME, "mount", "a root that may mount");
             };
             for dir in [scratch.path().to_owned(), scratch.path().join("a/b")] {
                 let report = open_with_one_manager(&dir).err().unwrap();

@@ -47,7 +47,7 @@ fn clock() -> Arc<ManualClock> {
 }
 
 fn address() -> String {
-    harness::ports::reserved_address()
+    wardroom_workbench::ports::reserved_address()
 }
 
 fn home(dir: &Path) -> StateDir {

@@ -3,16 +3,14 @@
 use std::fs;
 use std::path::Path;
 
+use harness::page::{self, Block, Exchange, FIRST_PAGES, Page};
 use harness::process::Demo;
+use harness::reader::Reader;
 use harness::terminal::Terminal;
 use harness::until::until;
 
-use super::Reader;
-use super::page::{self, Block, Exchange, Page};
 use crate::binary;
 
-/// The pages whose examples this file tests.
-pub(super) const PAGES: [&str; 2] = ["README", "start"];
 /// The lengths of a whole ID, and of the short one in the name of a task.
 const ID_LENGTHS: [usize; 2] = [25, 12];
 
@@ -58,7 +56,7 @@ fn screen_after(command: &str, reader: &Reader, host: &str) -> Vec<String> {
 fn every_command_of_the_first_page_prints_what_the_page_shows() {
     let scratch = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
     let demo = Demo::at(&binary(), &scratch.path().join("d"), &["--empty", "--managers", "1", "--workers", "2"]);
-    let reader = Reader::new(scratch.path(), Vec::new());
+    let reader = Reader::new(&binary(), scratch.path(), Vec::new());
     let page = open("start");
     for block in &page.blocks {
         if let Block::File { name, text } = block {
@@ -80,7 +78,7 @@ fn every_command_of_the_first_page_prints_what_the_page_shows() {
 
 #[test]
 fn the_example_of_the_readme_is_from_the_first_page() {
-    let [readme, start] = PAGES.map(open);
+    let [readme, start] = FIRST_PAGES.map(open);
     assert!(readme.transcript.iter().any(|exchange| exchange.command.contains("secret rotate")));
     let mut remaining = start.transcript.iter();
     for exchange in &readme.transcript {

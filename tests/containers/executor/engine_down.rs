@@ -7,7 +7,7 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::task::{JoinHandle, JoinSet};
 use wardroom_agent::executor::{Containers, Executor, LocalEngine, WorkloadEvent};
 
-use crate::fixture::{TIMEOUT, bench, docker, next, until_line};
+use super::fixture::{TIMEOUT, bench, docker, next, until_line};
 
 /// A connection to the engine that can be interrupted.
 struct Way {

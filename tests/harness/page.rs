@@ -3,24 +3,26 @@
 use std::fs;
 use std::path::Path;
 
+/// The pages that show commands with their output.
+pub const FIRST_PAGES: [&str; 2] = ["README", "start"];
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 
-pub(crate) struct Page {
+pub struct Page {
     /// The file name without its extension.
-    pub(crate) name: String,
-    pub(crate) blocks: Vec<Block>,
+    pub name: String,
+    pub blocks: Vec<Block>,
     /// The commands of all `console` blocks. They are in `blocks` too, without their output.
-    pub(crate) transcript: Vec<Exchange>,
+    pub transcript: Vec<Exchange>,
 }
 
 /// A command, and what the terminal shows after it.
 #[derive(Debug, PartialEq)]
-pub(crate) struct Exchange {
-    pub(crate) command: String,
-    pub(crate) output: Vec<String>,
+pub struct Exchange {
+    pub command: String,
+    pub output: Vec<String>,
 }
 
-pub(crate) enum Block {
+pub enum Block {
     /// Shell lines. A line that is continued on the next one is joined with it.
     Lines(Vec<String>),
     File {
@@ -35,7 +37,7 @@ impl Page {
     }
 
     /// The part of a page of the manual below this heading.
-    pub(crate) fn section(name: &str, heading: &str) -> Self {
+    pub fn section(name: &str, heading: &str) -> Self {
         let text = fs::read_to_string(format!("{ROOT}/assets/manual/{name}.md")).unwrap();
         let section = text.split("\n## ").find(|section| section.lines().next() == Some(heading));
         Self::parse(name, section.unwrap_or_else(|| panic!("{name} has no section {heading:?}")))
@@ -73,7 +75,7 @@ impl Page {
 }
 
 /// README, then every page of the manual in the order in which README lists them.
-pub(crate) fn all() -> Vec<Page> {
+pub fn all() -> Vec<Page> {
     let root = Path::new(ROOT);
     let readme = root.join("README.md");
     let text = fs::read_to_string(&readme).unwrap();

@@ -18,7 +18,7 @@ const PREFIX_BYTES: usize = 5;
 
 /// A request for a change.
 #[derive(Clone, PartialEq, Eq)]
-pub struct RecordedChange {
+pub(crate) struct RecordedChange {
     /// The request without its secret values, for messages.
     text: String,
     encoded: Vec<u8>,
@@ -30,15 +30,15 @@ impl std::fmt::Debug for RecordedChange {
     }
 }
 
-pub struct ChangeRecorder {
-    pub host: String,
+pub(crate) struct ChangeRecorder {
+    pub(crate) host: String,
     changes: Arc<Mutex<Vec<RecordedChange>>>,
     _runtime: tokio::runtime::Runtime,
 }
 
 impl ChangeRecorder {
     /// Listens on a new socket, for the manager at `unix://PATH`.
-    pub fn start(socket: &Path, manager: &str) -> Self {
+    pub(crate) fn start(socket: &Path, manager: &str) -> Self {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let changes = Arc::default();
         let entered = runtime.enter();
@@ -53,12 +53,12 @@ impl ChangeRecorder {
         Self { host: format!("unix://{}", socket.display()), changes, _runtime: runtime }
     }
 
-    pub fn has_changes(&self) -> bool {
+    pub(crate) fn has_changes(&self) -> bool {
         !self.changes.lock().unwrap().is_empty()
     }
 
     /// The changes since the last call, oldest first. Each was answered with a refusal.
-    pub fn take(&self) -> Vec<RecordedChange> {
+    pub(crate) fn take(&self) -> Vec<RecordedChange> {
         std::mem::take(&mut self.changes.lock().unwrap())
     }
 }

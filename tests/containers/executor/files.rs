@@ -4,7 +4,7 @@ use wardroom_agent::executor::{Executor, Exit};
 use wardroom_agent::files::Files;
 use wardroom_api::v1::{Mount, MountKind};
 
-use crate::fixture::{TIMEOUT, bench, lines, task, until_line};
+use super::fixture::{TIMEOUT, bench, lines, task, until_line};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn files_have_content_owner_and_mode_and_cannot_be_written() {

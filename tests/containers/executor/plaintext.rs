@@ -4,7 +4,7 @@
 use std::process::Command;
 use std::time::Duration;
 
-use crate::fixture::{CANARY, bench, docker, until_line};
+use super::fixture::{CANARY, bench, docker, until_line};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_engine_stores_no_secret_value() {
@@ -16,7 +16,7 @@ async fn the_engine_stores_no_secret_value() {
     let job = bench.job("cat /run/secrets/db /etc/key; echo; echo printed; while :; do sleep 0.05; done");
     let mut running = bench.start_with(&job, &["/etc/key"]).await;
     until_line(&job, "printed").await;
-    assert!(crate::fixture::lines(&job)[0].contains(CANARY), "the program has printed the secret");
+    assert!(super::fixture::lines(&job)[0].contains(CANARY), "the program has printed the secret");
     let shown = docker(&["inspect", &bench.container()]);
     assert!(shown.contains("/run/secrets") && !shown.contains(CANARY), "{shown}");
     let logs = Command::new("docker").args(["logs", &bench.container()]).output().unwrap();

@@ -9,7 +9,7 @@ use harness::engine::{IMAGE, PARENTS_IMAGE};
 use wardroom_agent::executor::{Containers, Executor, LocalEngine, WorkloadEvent};
 use wardroom_api::v1::{HealthCheck, Port, Protocol};
 
-use crate::fixture::{Bench, TIMEOUT, bench, containers, docker, next, until_line};
+use super::fixture::{Bench, TIMEOUT, bench, containers, docker, next, until_line};
 
 /// Contains the node name in the process that runs as the killed worker.
 const WORKER: &str = "WARDROOM_TEST_WORKER";
@@ -95,7 +95,7 @@ async fn the_container_has_the_settings_of_its_service() {
     });
     let mut running = bench.start(&job).await;
     until_line(&job, "ready").await;
-    assert_eq!(crate::fixture::lines(&job), ["box", "/etc", "good morning", "0 4444", "ready"]);
+    assert_eq!(super::fixture::lines(&job), ["box", "/etc", "good morning", "0 4444", "ready"]);
     let shown = |format: &str| docker(&["inspect", "--format", format, &bench.container()]);
     assert_eq!(shown("{{.HostConfig.LogConfig.Type}} {{.HostConfig.Init}}"), "none true");
     assert_eq!(shown("{{index .Config.Labels \"team\"}} {{index .Config.Labels \"wardroom.task\"}}"), "pay t1");
@@ -133,7 +133,10 @@ fn a_container_of_a_killed_worker_is_removed_at_its_next_start() {
     };
     let node = format!("{}killed", bench.node);
     let mut killed = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "life::a_container_of_a_killed_worker_is_removed_at_its_next_start", "--nocapture"])
+        .args([
+            "containers::executor::life::a_container_of_a_killed_worker_is_removed_at_its_next_start",
+            "--nocapture",
+        ])
         .env(WORKER, &node)
         .env(PARENTS_IMAGE, &*IMAGE)
         .stdout(Stdio::piped())

@@ -38,7 +38,7 @@ use wardroom_keys::OsRandom;
 use crate::simulated::{SimulatedFiles, simulated};
 
 /// The first argument of a process that runs a group.
-pub const COMMAND: &str = "--agents";
+pub(crate) const COMMAND: &str = "--agents";
 /// Agents of one group that join or connect at the same time. A manager accepts 64 connections without a certificate at
 /// once, and all agents share this machine's processors.
 const AT_ONCE: usize = 8;
@@ -51,7 +51,7 @@ const RESTART: &str = "restart";
 const COUNT: &str = "count";
 
 /// A process that runs many agents. It ends when this value is dropped.
-pub struct WorkerGroup {
+pub(crate) struct WorkerGroup {
     child: Child,
     input: Option<ChildStdin>,
     output: BufReader<ChildStdout>,
@@ -59,7 +59,7 @@ pub struct WorkerGroup {
 
 impl WorkerGroup {
     /// Starts `program`, which must call [`run`], with the agents `w<first>` to `w<first + agents - 1>`.
-    pub fn start(program: &Path, first: usize, agents: usize, manager: &str) -> Self {
+    pub(crate) fn start(program: &Path, first: usize, agents: usize, manager: &str) -> Self {
         let mut child = Command::new(program)
             .args([COMMAND, &first.to_string(), &agents.to_string(), manager])
             .stdin(Stdio::piped())
@@ -70,30 +70,30 @@ impl WorkerGroup {
     }
 
     /// Tells the agents to join. [`Self::wait_joined`] waits for them.
-    pub fn join(&mut self, token: &str) {
+    pub(crate) fn join(&mut self, token: &str) {
         self.say(token.trim());
     }
 
-    pub fn wait_joined(&mut self) {
+    pub(crate) fn wait_joined(&mut self) {
         self.hear(JOINED);
     }
 
     /// Tells the agents to open their sessions. [`Self::wait_open`] waits for them.
-    pub fn open(&mut self) {
+    pub(crate) fn open(&mut self) {
         self.say(OPEN);
     }
 
-    pub fn wait_open(&mut self) {
+    pub(crate) fn wait_open(&mut self) {
         self.hear(OPEN);
     }
 
     /// Ends all agents, and starts them again at the same time. [`Self::wait_open`] waits for their sessions.
-    pub fn restart(&mut self) {
+    pub(crate) fn restart(&mut self) {
         self.say(RESTART);
     }
 
     /// How often any agent has received data since its process started.
-    pub fn received(&mut self) -> u64 {
+    pub(crate) fn received(&mut self) -> u64 {
         self.say(COUNT);
         self.line().parse().unwrap()
     }
@@ -122,7 +122,7 @@ impl Drop for WorkerGroup {
 }
 
 /// Raises the limit on open files to the hard limit, for this process and for the crowds and daemons that it starts.
-pub fn raise_descriptors() {
+pub(crate) fn raise_descriptors() {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
     let limit = getrlimit(Resource::Nofile);
     let raised = Rlimit { current: limit.maximum, ..limit };
@@ -130,7 +130,7 @@ pub fn raise_descriptors() {
 }
 
 /// Runs a group. The arguments are those that [`WorkerGroup::start`] passes after [`COMMAND`].
-pub fn run(mut arguments: impl Iterator<Item = String>) {
+pub(crate) fn run(mut arguments: impl Iterator<Item = String>) {
     let mut number = || arguments.next().and_then(|text| text.parse::<usize>().ok()).unwrap();
     let first = number();
     let agents = number();

@@ -2,7 +2,6 @@
 //! the logs in `core/log/tests/vectors/` and a newly written log.
 //!
 //! The script needs python3 with the packages in `requirements.txt`. `.ci/run` puts such a python3 first in `PATH`.
-#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -18,7 +17,7 @@ fn vectors(name: &str) -> PathBuf {
 }
 
 fn read(arguments: &[&Path]) -> Output {
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/formats/log.py");
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/formats/log.py");
     Command::new("python3").arg(script).args(arguments).output().unwrap()
 }
 

@@ -1,0 +1,48 @@
+//! Runs the lines of the manual in a shell, as a reader would.
+
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use crate::process::CommandOutput;
+
+/// The folder in which the examples run, and the texts that are replaced in them.
+pub struct Reader {
+    pub folder: PathBuf,
+    pub replaced: Vec<(&'static str, String)>,
+}
+
+impl Reader {
+    pub fn new(binary: &Path, folder: &Path, replaced: Vec<(&'static str, String)>) -> Self {
+        let bin = folder.join("bin");
+        std::fs::create_dir_all(&bin).unwrap();
+        std::os::unix::fs::symlink(binary, bin.join("wardroom")).unwrap();
+        Self { folder: folder.to_owned(), replaced }
+    }
+
+    pub fn meant(&self, written: &str) -> String {
+        let replaced = self.replaced.iter();
+        replaced.fold(written.to_owned(), |text, (written, meant)| text.replace(written, meant))
+    }
+
+    /// The value of `PATH` with which a shell finds the binary under test.
+    pub fn path(&self) -> String {
+        format!("{}:{}", self.folder.join("bin").display(), std::env::var("PATH").unwrap())
+    }
+
+    /// Runs a line in a shell, for at most 60 seconds.
+    pub fn run(&self, host: &str, line: &str) -> CommandOutput {
+        Command::new("timeout")
+            .args(["60", "sh", "-c", &self.meant(line)])
+            .current_dir(&self.folder)
+            .env("PATH", self.path())
+            .env("HOME", &self.folder)
+            .env_remove("XDG_CONFIG_HOME")
+            .env("WARDROOM_HOST", host)
+            .env("NO_COLOR", "1")
+            .env("VAULT_TOKEN", "root")
+            .stdin(Stdio::null())
+            .output()
+            .unwrap()
+            .into()
+    }
+}
