@@ -210,6 +210,10 @@ const ASCII: &str = "**o~x!#.=-|>||`|>^v++++++~x@_.:-=+*#o*<v>.:'#:%|=";
 /// Replaces the signs of a frame, for a terminal that can only show ASCII.
 pub fn to_ascii(frame: &mut Buffer) {
     for cell in &mut frame.content {
+        // Most cells are blank or text, and need no search.
+        if cell.symbol().is_ascii() {
+            continue;
+        }
         let sign = cell.symbol().chars().next();
         if let Some((_, ascii)) = SIGNS.chars().zip(ASCII.chars()).find(|(known, _)| Some(*known) == sign) {
             cell.set_char(ascii);
