@@ -39,7 +39,11 @@ impl Hours {
         let time = |text: &str| Time::strptime("%H:%M", if text == "24:00" { "00:00" } else { text }).ok();
         let (from, until) =
             times.split_once('-').and_then(|(from, until)| time(from).zip(time(until))).ok_or(HoursError::Form)?;
-        let zone = TimeZone::get(zone).map_err(|_| HoursError::Zone(zone.escape_default().take(64).collect()))?;
+        let zone = match zone {
+            // Known also on a machine without a time zone database.
+            "UTC" => TimeZone::UTC,
+            name => TimeZone::get(name).map_err(|_| HoursError::Zone(name.escape_default().take(64).collect()))?,
+        };
         Ok(Self { days: parse_days(&days.to_lowercase()).ok_or(HoursError::Form)?, from, until, zone })
     }
 
