@@ -31,7 +31,7 @@
 //! | `cluster_time`, `status_table`, `replica` | what this manager knows: the time, the managers, the state |
 //! | [`backup`], `root_ca` | the format of backups; the root's key |
 //! | `auth/`, `wire/` | who may call what; conversion between the state and the protos |
-//! | `config`, `hooks`, `failure`, `entry_limits`, `single_flight` | settings, seams and small shared types |
+//! | `config`, `hooks`, `failure`, `entry_limits`, `single_flight`, `opaque` | settings, seams and small shared types |
 
 mod auth;
 pub mod backup;
@@ -50,6 +50,7 @@ mod manager;
 mod membership;
 mod monitoring;
 mod net;
+mod opaque;
 mod peer;
 mod placement;
 mod propose;

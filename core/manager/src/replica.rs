@@ -17,6 +17,8 @@ use wardroom_state::command::Proposal;
 use wardroom_state::event::{Event, ObjectKey};
 use wardroom_state::refusal::Refusal;
 
+use crate::opaque::Opaque;
+
 /// How many applied entries a subscriber or a client may fall behind before it has to read the whole state again.
 const BACKLOG: usize = 1024;
 
@@ -148,7 +150,7 @@ impl RecentChanges {
 
 /// Cheap to clone. All clones share one state.
 #[derive(Clone)]
-pub struct Replica(Arc<Inner>);
+pub struct Replica(Opaque<Inner>);
 
 struct Inner {
     state: RwLock<State>,
@@ -163,7 +165,7 @@ struct Inner {
 
 impl Replica {
     pub(crate) fn new() -> Self {
-        Self(Arc::new(Inner {
+        Self(Opaque::new(Inner {
             state: RwLock::new(State::default()),
             index: watch::Sender::new(None),
             applied: broadcast::Sender::new(BACKLOG),

@@ -39,13 +39,17 @@ macro_rules! handlers {
             's: 'a,
             Self: 'a,
         {
-            $(
-                let check: fn(&Context, &v1::$request) -> Result<(), Failure> = $check;
-                if let Err(failure) = check(&self.context, request.get_ref()) {
-                    return future::ready(Err(failure.into())).boxed();
-                }
-            )?
-            forward::write(&self.context, request, $here).boxed()
+            // Outside the bounds above, the compiler remembers what it has proven to be `Send`; see `crate::opaque`.
+            fn handle(context: &Context, request: Request<v1::$request>) -> BoxFuture<'_, RpcResult<v1::$request>> {
+                $(
+                    let check: fn(&Context, &v1::$request) -> Result<(), Failure> = $check;
+                    if let Err(failure) = check(context, request.get_ref()) {
+                        return future::ready(Err(failure.into())).boxed();
+                    }
+                )?
+                forward::write(context, request, $here).boxed()
+            }
+            handle(&self.context, request)
         }
     )+};
 }

@@ -19,6 +19,7 @@ use wardroom_ca::{ExpectPeer, HandshakeError, NodeTls};
 
 use crate::net::Peer;
 use crate::net::append_calls::AppendCalls;
+use crate::opaque::Opaque;
 
 /// Number of missed deadlines in a row after which a lane is replaced.
 const MISSED_DEADLINES_MAX: u32 = 3;
@@ -37,7 +38,7 @@ pub(crate) enum Lane {
 
 /// Cheap to clone. All clones share the pool.
 #[derive(Clone)]
-pub(crate) struct ChannelPool(Arc<Inner>);
+pub(crate) struct ChannelPool(Opaque<Inner>);
 
 struct Inner {
     net: Arc<dyn Net>,
@@ -60,7 +61,7 @@ struct Link {
 
 impl ChannelPool {
     pub(crate) fn new(net: Arc<dyn Net>, tls: NodeTls) -> Self {
-        Self(Arc::new(Inner { net, tls, pool: Mutex::default() }))
+        Self(Opaque::new(Inner { net, tls, pool: Mutex::default() }))
     }
 
     /// Returns a channel on which only `peer` can answer, and a guard that counts missed deadlines on it.

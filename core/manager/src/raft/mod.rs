@@ -44,6 +44,7 @@ use self::transport::acknowledgements::Acknowledgements;
 use self::types::{LeaderId, LogId, Proposed, Raft};
 use crate::failure::ManagerFailure;
 use crate::net::Peer;
+use crate::opaque::Opaque;
 use crate::single_flight::SingleFlight;
 
 pub(crate) use self::election::quorum_check::run as check_quorum;
@@ -73,7 +74,7 @@ const CONFIRMATION_RETRY: Duration = Duration::from_millis(20);
 /// This manager's Raft node. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Consensus {
-    raft: Raft,
+    raft: Opaque<Raft>,
     pub(crate) log: LogStore,
     snapshots: Arc<SnapshotStore>,
     /// Reports whether this manager's proposals were committed.

@@ -10,6 +10,7 @@ use wardroom_log::{Cut, Identity, Log, LogOptions, RecoverError, SnapshotError, 
 use crate::config::{ManagerConfig, Seams};
 use crate::failure::ManagerFailure;
 use crate::net::channel_pool::ChannelPool;
+use crate::opaque::Opaque;
 use crate::raft::Consensus;
 use crate::raft::election::quorum_check::Silence;
 use crate::raft::election::timer::Elections;
@@ -110,7 +111,7 @@ pub(crate) async fn open(opening: Opening) -> Result<Consensus, OpenError> {
     let raft = Raft::new(me, Arc::new(config), network, log.clone(), machine).await;
     let raft = raft.map_err(|fatal| OpenError::Storage(fatal.into()))?;
     let consensus = Consensus {
-        raft,
+        raft: Opaque::new(raft),
         log,
         snapshots,
         pending,

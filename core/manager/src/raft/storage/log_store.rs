@@ -27,6 +27,7 @@ use wardroom_api::v1;
 use wardroom_keys::failpoint::is_planted;
 use wardroom_log::{Log, LogError, LogReader, Purged, Record, Spawn, Writer};
 
+use crate::opaque::Opaque;
 use crate::raft::election::timing::AdaptiveTiming;
 use crate::raft::storage::disk_reserve::{DiskReserve, Room};
 use crate::raft::storage::encode;
@@ -43,7 +44,7 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Cheap to clone; all clones share one log.
 #[derive(Clone)]
-pub(crate) struct LogStore(Arc<Inner>);
+pub(crate) struct LogStore(Opaque<Inner>);
 
 struct Inner {
     writer: Writer,
@@ -129,7 +130,7 @@ impl LogStore {
         {
             vote.committed = false;
         }
-        let store = Self(Arc::new(Inner {
+        let store = Self(Opaque::new(Inner {
             writer: Writer::spawn(log, spawn),
             coverage,
             timing,
