@@ -16,10 +16,10 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, ready};
 use futures_util::stream::BoxStream;
-use futures_util::{FutureExt, StreamExt, TryFutureExt};
+use futures_util::{FutureExt, StreamExt};
 use serde_json::{Value, json};
 use tokio::io::DuplexStream;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 use tonic::transport::Server;
 use tonic::{Request, Response, Status};
 use wardroom_api::ClusterObject;
@@ -214,6 +214,19 @@ impl Swarm {
     }
 }
 
+/// Runs a call in its own task, so that a client's timeout does not interrupt a change of several services.
+fn in_own_task<T: Send + 'static>(
+    call: BoxFuture<'static, Result<T, Status>>,
+) -> BoxFuture<'static, Result<Response<T>, Status>> {
+    // The result goes through a channel, because tokio's code for tasks is compiled again for each type of result.
+    let (sender, result) = oneshot::channel();
+    let task = tokio::spawn(call.map(|result| drop(sender.send(result))).boxed());
+    Box::pin(async move {
+        task.await.map_err(|error| Status::internal(error.to_string()))?;
+        result.await.expect("a task that has ended has sent its result").map(Response::new)
+    })
+}
+
 /// Calls the method of the same name, which does not depend on gRPC. Written like the output of `async_trait`, which
 /// does not expand macros.
 macro_rules! supported {
@@ -227,10 +240,7 @@ macro_rules! supported {
             Self: 'a,
         {
             let swarm = self.clone();
-            // Runs in its own task, so that a client's timeout does not interrupt a change of several services.
-            let result = tokio::spawn(async move { Swarm::$method(&swarm, request.into_inner()).await });
-            let result = result.map(|result| result.unwrap_or_else(|error| Err(Status::internal(error.to_string()))));
-            result.map_ok(Response::new).boxed()
+            in_own_task(async move { Swarm::$method(&swarm, request.into_inner()).await }.boxed())
         }
     )+};
 }
