@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 mod arrows;
+mod builds;
 mod cargo;
 mod folders;
 mod habits;
