@@ -1,5 +1,5 @@
-//! Runs the `wardroom` program as its users do. One program has all of these tests, so that those that wait run side by
-//! side.
+//! Runs the `wardroom` program as its users do, for `cargo test-system`. One program has all of these tests, so that
+//! those that wait run side by side.
 #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 mod cli;

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use harness::engine::IMAGE;
 use harness::netns::Namespaces;
-use harness::own_engine::{OwnEngine, lacks};
+use harness::own_engine::{OwnEngine, own_engine_or_skip};
 use harness::until::until;
 use serde_json::json;
 use tokio::runtime::Runtime;
@@ -31,8 +31,8 @@ pub(crate) fn socket(folder: &Path, manager: usize) -> PathBuf {
 impl Swarm {
     /// Starts a swarm. Returns why that is not possible.
     pub(crate) fn start(folder: &Path, managers: usize) -> Result<Self, String> {
-        if let Some(lacked) = lacks() {
-            return Err(format!("it needs {lacked}"));
+        if !own_engine_or_skip("the comparison with Docker Swarm") {
+            return Err("this machine cannot run an engine of its own".to_owned());
         }
         let namespaces = Namespaces::new(managers);
         let start = |number| OwnEngine::start(folder.join(format!("docker{number}")), namespaces.host(number).clone());

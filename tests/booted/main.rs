@@ -1,7 +1,7 @@
 //! Follows the manual on three booted Debian machines, with the package, its unit, systemd and a Docker Engine.
 //!
 //! ```text
-//! WARDROOM_DEBIAN_ROOT=$(.ci/debian-root) cargo test --test booted
+//! WARDROOM_DEBIAN_ROOT=$(.ci/debian-root) cargo test --features system-tests --test booted
 //! ```
 #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 

@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::thread::scope;
 
-use harness::netns::Namespaces;
+use harness::netns::{Namespaces, namespaces_or_skip};
 use harness::process::{CommandOutput, binary};
-use harness::skip::{root_or_skip, skipped};
+use harness::skip::{installed_or_skip, skipped};
 
 use crate::machine::Machine;
 use crate::manual::Manual;
@@ -36,13 +36,20 @@ pub(crate) struct Site {
 impl Site {
     /// `None` if the test is skipped.
     pub(crate) fn boot(test: &str) -> Option<Self> {
-        if !root_or_skip(test) {
+        if !namespaces_or_skip(test) {
             return None;
         }
         let Some(debian) = std::env::var_os(DEBIAN_ROOT).map(PathBuf::from) else {
             skipped(test, "booted", &format!("{DEBIAN_ROOT}=$(.ci/debian-root)"));
             return None;
         };
+        if !installed_or_skip(
+            test,
+            "booted",
+            &["systemd-nspawn", "dpkg-deb", "readelf", "strip", debian.to_str().unwrap()],
+        ) {
+            return None;
+        }
         let scratch = tempfile::Builder::new().prefix("wr-").tempdir_in("/var/tmp").unwrap();
         fs::create_dir(scratch.path().join("shared")).unwrap();
         let namespaces = Namespaces::new(3);

@@ -6,6 +6,7 @@ use std::os::unix::net::UnixListener;
 use std::process::{Command, Stdio};
 
 use harness::process::{CommandOutput, Demo};
+use harness::skip::installed_or_skip;
 use serde_json::Value;
 
 use crate::binary;
@@ -68,8 +69,8 @@ fn with_cluster() -> (Demo, Developer) {
 
 #[test]
 fn pre_commit_stops_the_commit_that_adds_a_value_and_passes_the_one_that_removes_it() {
-    if Command::new("pre-commit").arg("--version").output().is_err() {
-        return harness::skip::skipped("the hook for pre-commit", "pre-commit", "pre-commit");
+    if !installed_or_skip("the hook for pre-commit", "pre-commit", &["git", "pre-commit"]) {
+        return;
     }
     let (_demo, developer) = with_cluster();
     let hooks = concat!(env!("CARGO_MANIFEST_DIR"), "/../.pre-commit-hooks.yaml");
@@ -95,6 +96,9 @@ fn pre_commit_stops_the_commit_that_adds_a_value_and_passes_the_one_that_removes
 #[test]
 fn the_index_is_searched_and_not_the_work_tree_or_the_history() {
     const NONE: [&str; 0] = [];
+    if !installed_or_skip("the_index_is_searched_and_not_the_work_tree_or_the_history", "tools", &["git"]) {
+        return;
+    }
     let (_demo, developer) = with_cluster();
     assert_eq!(developer.leaks_after("mkdir sub; echo a > sub/a; git add .; cp ~/leak.env sub/a"), NONE);
     assert_eq!(developer.leaks_after("git add .; echo a > sub/a"), ["sub/a"], "before the first commit");
@@ -117,6 +121,9 @@ fn the_index_is_searched_and_not_the_work_tree_or_the_history() {
 
 #[test]
 fn odd_names_and_files_that_cannot_be_searched() {
+    if !installed_or_skip("odd_names_and_files_that_cannot_be_searched", "tools", &["git"]) {
+        return;
+    }
     let (_demo, developer) = with_cluster();
     developer.run("printf 'PK\\3\\4' > a.zip; git add .").ok();
     let said = developer.run("wardroom scan --staged");
@@ -137,6 +144,9 @@ fn odd_names_and_files_that_cannot_be_searched() {
 
 #[test]
 fn without_a_cluster_the_commit_passes_with_a_warning() {
+    if !installed_or_skip("without_a_cluster_the_commit_passes_with_a_warning", "tools", &["git"]) {
+        return;
+    }
     let developer = Developer::new(String::new());
     developer.run("cp ~/leak.env .; git add .").ok();
     let _never_answers = UnixListener::bind(developer.home.path().join("silent")).unwrap();
@@ -153,6 +163,9 @@ fn without_a_cluster_the_commit_passes_with_a_warning() {
 
 #[test]
 fn env_import_warns_of_a_file_that_can_be_committed() {
+    if !installed_or_skip("env_import_warns_of_a_file_that_can_be_committed", "tools", &["git"]) {
+        return;
+    }
     let (_demo, developer) = with_cluster();
     let warning = |script: &str, file: &str| {
         let said = developer.run(&format!("{script}\nwardroom env import prod {file} --plan"));

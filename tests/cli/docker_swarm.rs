@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 
 use harness::engine::busybox_image_with;
 use harness::netns::Namespaces;
-use harness::own_engine::{self, OwnEngine};
+use harness::own_engine::{OwnEngine, own_engine_or_skip};
 use harness::process::{CommandOutput, Demo};
 use harness::skip;
 use harness::until::until;
@@ -27,15 +27,14 @@ pub(crate) struct Swarm {
 
 impl Swarm {
     pub(crate) fn or_skip(test: &str) -> Option<Self> {
-        let swarm = Self::start();
-        swarm.map_err(|lacked| skip::skipped(test, "docker", &lacked)).ok()
+        if !own_engine_or_skip(test) {
+            return None;
+        }
+        Self::start().map_err(|lacked| skip::skipped(test, "docker", &lacked)).ok()
     }
 
     /// Returns what is lacking if it fails.
     fn start() -> Result<Self, String> {
-        if let Some(lacked) = own_engine::lacks() {
-            return Err(lacked.to_owned());
-        }
         let folder = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
         let network = Namespaces::new(1);
         let mut engine = OwnEngine::start(folder.path().to_owned(), network.host(0).clone());

@@ -1,9 +1,10 @@
 //! Checks what commands report for services that fail and for jobs: the command, `ps`, `ls` and `status` agree.
 
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use harness::process::{CommandOutput, Demo};
 use harness::until::until;
+use rustix::process::{Pid, Signal, kill_process};
 
 use crate::binary;
 
@@ -95,8 +96,7 @@ fn an_interrupted_command_reports_that_the_change_continues() {
     until("the task waits for its health check", || {
         demo.line("service ps slow").out.contains("Starting").then_some(())
     });
-    let killed = Command::new("kill").args(["-INT", &child.id().to_string()]).status();
-    assert!(killed.unwrap().success());
+    kill_process(Pid::from_child(&child), Signal::INT).unwrap();
     let said: CommandOutput = child.wait_with_output().unwrap().into();
     said.refused(130, &["interrupted; the change was accepted and continues", "wardroom service ps"]);
 }

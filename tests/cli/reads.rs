@@ -2,7 +2,7 @@
 //! root, and that a rotation does not disturb programs that still read the old version.
 
 use harness::process::Demo;
-use harness::skip::{python_or_skip, root_or_skip};
+use harness::skip::{installed_or_skip, root_or_skip};
 use harness::until::until;
 use serde_json::Value;
 
@@ -74,7 +74,7 @@ fn a_program_that_uses_the_old_value_is_restarted_although_its_child_has_read_th
 
 #[test]
 fn a_program_reads_its_open_file_until_it_is_restarted_or_the_file_is_revoked() {
-    if !python_or_skip("a_program_reads_its_open_file_until_it_is_restarted_or_the_file_is_revoked") {
+    if !installed_or_skip("a program that keeps its file open", "tools", &["/usr/bin/python3"]) {
         return;
     }
     let demo = Demo::reused(&binary());

@@ -11,6 +11,7 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 use harness::canary::Canary;
 use harness::memory::scan;
 use harness::process::{CommandOutput, Demo};
+use harness::skip::installed_or_skip;
 use harness::skip::{root_or_skip, skipped};
 use harness::until::{DEADLINE, exit_of, until};
 use rustix::io::ioctl_fionread;
@@ -118,8 +119,8 @@ fn a_program_of_another_user_gets_that_users_variables_and_not_the_callers_files
 /// busybox's `cat` gives the pipe the memory of the file, which must not be erased before it was read.
 #[test]
 fn a_slow_reader_gets_the_output_unchanged() {
-    if Command::new("busybox").stdout(Stdio::null()).status().is_err() {
-        return skipped("a slow reader", "docker", "busybox");
+    if !installed_or_skip("a slow reader", "docker", &["busybox"]) {
+        return;
     }
     let demo = demo();
     let show = "exec busybox cat $WARDROOM_SECRETS_DIR/db";
@@ -348,8 +349,11 @@ fn a_program_receives_a_signal_for_a_new_version() {
 
 /// Finds a `docker` client with `BuildKit`, which builds with secrets need. The first one in `PATH` may lack it.
 fn builder() -> Option<&'static str> {
+    let without_plugins = tempfile::tempdir().unwrap();
     let built = |docker: &&str| {
-        let help = std::process::Command::new(docker).args(["build", "--help"]).env("DOCKER_BUILDKIT", "1").output();
+        let mut help = Command::new(docker);
+        help.args(["build", "--help"]).env("DOCKER_BUILDKIT", "1").env("DOCKER_CONFIG", without_plugins.path());
+        let help = help.output();
         help.is_ok_and(|help| String::from_utf8_lossy(&help.stdout).contains("--secret"))
     };
     ["docker", "/usr/bin/docker"].iter().copied().find(built)
@@ -359,7 +363,7 @@ fn builder() -> Option<&'static str> {
 fn a_build_secret_is_in_no_layer_of_the_image() {
     let image = harness::engine::image_or_skip("a build with secrets");
     let Some(image) = image else { return };
-    let Some(docker) = builder() else { return harness::skip::skipped("a build with secrets", "buildkit", "BuildKit") };
+    let Some(docker) = builder() else { return skipped("a build with secrets", "buildkit", "BuildKit") };
     let demo = demo();
     let folder = tempfile::tempdir().unwrap();
     let build = |step: &str| {

@@ -6,6 +6,7 @@ use std::process::{Child, ChildStdout, Command, Stdio};
 
 use harness::issuer::Issuer;
 use harness::process::{CommandOutput, Demo};
+use harness::skip::installed_or_skip;
 use harness::until::{exit_of, until};
 
 use crate::binary;
@@ -132,6 +133,9 @@ fn a_killed_or_ended_runner_leaves_no_file() {
 
 #[test]
 fn a_job_proves_its_identity_instead_of_a_stored_secret() {
+    if !installed_or_skip("a_job_proves_its_identity_instead_of_a_stored_secret", "tools", &["openssl"]) {
+        return;
+    }
     let demo = demo();
     let issuer = Issuer::start();
     let options = ["--role", "runner", "--secret", "prod.*", "--issuer", &issuer.url, "--claim", "repository=org/*"];

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::process::Command;
 
 use harness::process::Demo;
+use harness::skip::installed_or_skip;
 
 use crate::binary;
 
@@ -24,6 +25,9 @@ fn git(folder: &Path, arguments: &[&str]) {
 
 #[test]
 fn a_value_is_found_in_a_git_history_and_in_a_log() {
+    if !installed_or_skip("a_value_is_found_in_a_git_history_and_in_a_log", "tools", &["git"]) {
+        return;
+    }
     let demo = demo();
     demo.feed(&["secret", "create", "plain", "-"], b"docker").ok();
     let folder = tempfile::tempdir().unwrap();
@@ -79,6 +83,9 @@ fn only_the_password_of_a_login_is_searched_for() {
 
 #[test]
 fn what_was_left_out_is_named() {
+    if !installed_or_skip("what_was_left_out_is_named", "tools", &["git"]) {
+        return;
+    }
     let demo = demo();
     let folder = tempfile::tempdir().unwrap();
     let at = |name: &str| folder.path().join(name).display().to_string();

@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use std::process::Stdio;
 use std::time::Duration;
 
-use harness::skip::root_or_skip;
+use harness::netns::namespaces_or_skip;
 use harness::until::until;
 
 use crate::cluster::namespaces::Machines;
@@ -18,7 +18,7 @@ fn index(machines: &Machines) -> u64 {
 
 #[test]
 fn an_invalid_join_token_is_refused_with_the_reason() {
-    if !root_or_skip("an_invalid_join_token_is_refused_with_the_reason") {
+    if !namespaces_or_skip("an_invalid_join_token_is_refused_with_the_reason") {
         return;
     }
     let machines = Machines::alone(&["m1", "other", "w1"]);
@@ -69,7 +69,7 @@ fn an_invalid_join_token_is_refused_with_the_reason() {
 
 #[test]
 fn connections_without_a_certificate_do_not_disturb_the_cluster() {
-    if !root_or_skip("connections_without_a_certificate_do_not_disturb_the_cluster") {
+    if !namespaces_or_skip("connections_without_a_certificate_do_not_disturb_the_cluster") {
         return;
     }
     let machines = Machines::cluster(&["m1", "m2", "w1"]);
@@ -106,7 +106,7 @@ fn connections_without_a_certificate_do_not_disturb_the_cluster() {
 
 #[test]
 fn a_manager_survives_garbage_on_its_local_socket() {
-    if !root_or_skip("a_manager_survives_garbage_on_its_local_socket") {
+    if !namespaces_or_skip("a_manager_survives_garbage_on_its_local_socket") {
         return;
     }
     let machines = Machines::cluster(&["m1"]);
@@ -121,7 +121,7 @@ fn a_manager_survives_garbage_on_its_local_socket() {
 
 #[test]
 fn a_join_sends_no_token_to_a_cluster_with_another_root() {
-    if !root_or_skip("a_join_sends_no_token_to_a_cluster_with_another_root") {
+    if !namespaces_or_skip("a_join_sends_no_token_to_a_cluster_with_another_root") {
         return;
     }
     // The impostor has its own cluster, and answers in place of the real manager.
@@ -142,7 +142,7 @@ fn a_join_sends_no_token_to_a_cluster_with_another_root() {
 
 #[test]
 fn the_port_refuses_connections_without_tls() {
-    if !root_or_skip("the_port_refuses_connections_without_tls") {
+    if !namespaces_or_skip("the_port_refuses_connections_without_tls") {
         return;
     }
     let folder = tempfile::tempdir().unwrap();

@@ -1,6 +1,6 @@
 //! Runs a cluster on machines where a real Docker Swarm has port 2377.
 
-use harness::own_engine::{self, OwnEngine};
+use harness::own_engine::{OwnEngine, own_engine_or_skip};
 use harness::process::CommandOutput;
 use harness::skip;
 use harness::until::until;
@@ -9,9 +9,9 @@ use super::namespaces::Machines;
 
 #[test]
 fn a_cluster_runs_beside_a_docker_swarm() {
-    let skipped = |lacked: &str| skip::skipped("a cluster beside a Docker Swarm", "docker", lacked);
-    if let Some(lacked) = own_engine::lacks() {
-        return skipped(lacked);
+    const NAME: &str = "a cluster beside a Docker Swarm";
+    if !own_engine_or_skip(NAME) {
+        return;
     }
     let mut machines = Machines::alone(&["m1", "w1"]);
     let mut engines = [0, 1].map(|number| {
@@ -19,7 +19,7 @@ fn a_cluster_runs_beside_a_docker_swarm() {
         OwnEngine::start(folder, machines.namespaces.host(number).clone())
     });
     if let Err(error) = engines.iter_mut().try_for_each(OwnEngine::answers) {
-        return skipped(&format!("a Docker Engine that starts ({error})"));
+        return skip::skipped(NAME, "docker", &format!("a Docker Engine that starts ({error})"));
     }
     engines[0].enter_swarm("init", &[]);
     let dockers_token = engines[0].docker(&["swarm", "join-token", "-q", "manager"]);

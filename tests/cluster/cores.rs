@@ -13,8 +13,9 @@ use harness::canary::Canary;
 use harness::core_file::{CoreFiles, abort_with_core, found_in};
 use harness::holder::Holder;
 use harness::memory::scan;
+use harness::netns::namespaces_or_skip;
 use harness::process::Demo;
-use harness::skip::root_or_skip;
+use harness::skip::{root_or_skip, skipped};
 use harness::until::until;
 use wardroom_keys::process_hardening;
 
@@ -32,8 +33,12 @@ fn core_folder_or_skip(test: &str) -> Option<(CoreFiles, tempfile::TempDir)> {
     let files = CoreFiles::to_working_directory(test)?;
     let folder = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
     let mut holder = Holder::in_folder(VALUE, folder.path());
-    assert!(abort_with_core(holder.pid()), "the limit of an unprotected process can be removed");
+    let is_unlimited = abort_with_core(holder.pid());
     holder.ended();
+    if !is_unlimited {
+        skipped(test, "root", "the right to write core files of any size");
+        return None;
+    }
     let cores = found_in(folder.path());
     assert_eq!(cores.len(), 1, "the unprotected process leaves a core file");
     assert_eq!(Canary::new(VALUE).found_below(folder.path()).len(), 1, "the core file contains the value");
@@ -84,6 +89,9 @@ fn each_protection_alone_prevents_core_files() {
 
 #[test]
 fn a_worker_that_holds_a_value_leaves_no_core_file() {
+    if !namespaces_or_skip("a_worker_that_holds_a_value_leaves_no_core_file") {
+        return;
+    }
     let Some((_files, _folder)) = core_folder_or_skip("a_worker_that_holds_a_value_leaves_no_core_file") else {
         return;
     };

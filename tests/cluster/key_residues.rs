@@ -9,7 +9,7 @@ use harness::daemon::Daemon;
 use harness::holder::Holder;
 use harness::keyring::Keys;
 use harness::memory;
-use harness::skip::root_or_skip;
+use harness::netns::namespaces_or_skip;
 use harness::until::until;
 
 use crate::cluster::namespaces::Machines;
@@ -19,7 +19,7 @@ const VALUE: &[u8] = b"canary-of-keys-71c0d2";
 
 #[test]
 fn a_managers_keys_are_in_protected_memory_only() {
-    if !root_or_skip("a_managers_keys_are_in_protected_memory_only") {
+    if !namespaces_or_skip("a_managers_keys_are_in_protected_memory_only") {
         return;
     }
     let machines = Machines::cluster(&["m1", "m2", "m3", "w1"]);
@@ -40,7 +40,7 @@ fn a_managers_keys_are_in_protected_memory_only() {
 /// The token is created, shown by a follower, and used to join. No process may keep it in a buffer.
 #[test]
 fn a_join_token_is_erased_from_memory_after_use() {
-    if !root_or_skip("a_join_token_is_erased_from_memory_after_use") {
+    if !namespaces_or_skip("a_join_token_is_erased_from_memory_after_use") {
         return;
     }
     let machines = Machines::alone(&["m1", "m2", "w1"]);
@@ -62,7 +62,7 @@ fn a_join_token_is_erased_from_memory_after_use() {
 /// The leader creates the unlock key. A follower shows it and is later unlocked with it. No disk contains the key.
 #[test]
 fn a_locked_manager_has_no_keys_and_an_unlocked_one_protects_them() {
-    if !root_or_skip("a_locked_manager_has_no_keys_and_an_unlocked_one_protects_them") {
+    if !namespaces_or_skip("a_locked_manager_has_no_keys_and_an_unlocked_one_protects_them") {
         return;
     }
     let mut machines = Machines::cluster(&["m1", "m2"]);

@@ -3,8 +3,8 @@
 
 use std::time::{Duration, Instant};
 
+use harness::netns::namespaces_or_skip;
 use harness::process::CommandOutput;
-use harness::skip::root_or_skip;
 use harness::until::until;
 
 use crate::cluster::namespaces::Machines;
@@ -23,7 +23,7 @@ fn names(machines: &Machines) -> String {
 
 #[test]
 fn a_killed_leader_is_replaced_and_can_return() {
-    if !root_or_skip("a_killed_leader_is_replaced_and_can_return") {
+    if !namespaces_or_skip("a_killed_leader_is_replaced_and_can_return") {
         return;
     }
     let mut machines = Machines::cluster(&["m1", "m2", "m3", "w1"]);
@@ -47,7 +47,7 @@ fn a_killed_leader_is_replaced_and_can_return() {
 
 #[test]
 fn only_the_majority_side_of_a_partition_accepts_writes() {
-    if !root_or_skip("only_the_majority_side_of_a_partition_accepts_writes") {
+    if !namespaces_or_skip("only_the_majority_side_of_a_partition_accepts_writes") {
         return;
     }
     let machines = Machines::cluster(&["m1", "m2", "m3"]);
@@ -83,7 +83,7 @@ fn only_the_majority_side_of_a_partition_accepts_writes() {
 
 #[test]
 fn a_surviving_manager_creates_a_new_cluster_with_all_data() {
-    if !root_or_skip("a_surviving_manager_creates_a_new_cluster_with_all_data") {
+    if !namespaces_or_skip("a_surviving_manager_creates_a_new_cluster_with_all_data") {
         return;
     }
     let mut machines = Machines::cluster(&["m1", "m2", "m3", "w1"]);
@@ -120,7 +120,7 @@ fn a_surviving_manager_creates_a_new_cluster_with_all_data() {
 
 #[test]
 fn the_tasks_of_a_failed_worker_are_replaced_on_another() {
-    if !root_or_skip("the_tasks_of_a_failed_worker_are_replaced_on_another") {
+    if !namespaces_or_skip("the_tasks_of_a_failed_worker_are_replaced_on_another") {
         return;
     }
     let mut machines = Machines::cluster(&["m1", "w1", "w2"]);

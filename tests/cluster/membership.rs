@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use harness::skip::root_or_skip;
+use harness::netns::namespaces_or_skip;
 use harness::until::until;
 
 use crate::cluster::namespaces::Machines;
@@ -12,7 +12,7 @@ const VALUE: &[u8] = b"canary-of-membership-5d1e";
 
 #[test]
 fn nodes_can_join_change_roles_and_leave() {
-    if !root_or_skip("nodes_can_join_change_roles_and_leave") {
+    if !namespaces_or_skip("nodes_can_join_change_roles_and_leave") {
         return;
     }
     let machines = Machines::cluster(&["m1", "m2", "m3", "w1", "w2"]);
@@ -92,7 +92,7 @@ fn drain_and_remove(machines: &Machines) {
 
 #[test]
 fn a_removed_node_is_refused_and_erases_its_files() {
-    if !root_or_skip("a_removed_node_is_refused_and_erases_its_files") {
+    if !namespaces_or_skip("a_removed_node_is_refused_and_erases_its_files") {
         return;
     }
     let machines = Machines::cluster(&["m1", "w1"]);
@@ -111,7 +111,7 @@ fn a_removed_node_is_refused_and_erases_its_files() {
 
 #[test]
 fn a_leader_can_step_down_but_the_last_manager_cannot_be_demoted() {
-    if !root_or_skip("a_leader_can_step_down_but_the_last_manager_cannot_be_demoted") {
+    if !namespaces_or_skip("a_leader_can_step_down_but_the_last_manager_cannot_be_demoted") {
         return;
     }
     let machines = Machines::cluster(&["m1", "m2", "m3"]);

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use harness::canary::Canary;
 use harness::daemon::Daemon;
 use harness::memory::{self, Hit};
-use harness::skip::root_or_skip;
+use harness::netns::namespaces_or_skip;
 use harness::until::until;
 use serde_json::Value;
 
@@ -24,7 +24,7 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
 
 #[test]
 fn a_revoked_value_is_erased_from_all_memory_and_disks() {
-    if !root_or_skip("a_revoked_value_is_erased_from_all_memory_and_disks") {
+    if !namespaces_or_skip("a_revoked_value_is_erased_from_all_memory_and_disks") {
         return;
     }
     let machines = Machines::cluster(&["m1", "m2", "m3", "w1", "w2"]);

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use harness::canary::Canary;
-use harness::skip::root_or_skip;
+use harness::netns::namespaces_or_skip;
 use harness::until::{StopOnDrop, until};
 
 use crate::cluster::namespaces::Machines;
@@ -15,7 +15,7 @@ const PASSPHRASE: &[u8] = b"correct horse battery staple\n";
 
 #[test]
 fn a_backup_taken_under_load_restores_everything_acknowledged() {
-    if !root_or_skip("a_backup_taken_under_load_restores_everything_acknowledged") {
+    if !namespaces_or_skip("a_backup_taken_under_load_restores_everything_acknowledged") {
         return;
     }
     let machines = Machines::cluster(&["m1", "m2", "m3"]);

@@ -1,7 +1,7 @@
 //! Checks that a rotation of the root certificate disconnects no node, not even one that was down meanwhile, and that
 //! operators can connect with their own certificates.
 
-use harness::skip::root_or_skip;
+use harness::netns::namespaces_or_skip;
 use harness::until::until;
 use serde_json::Value;
 
@@ -16,7 +16,7 @@ fn fingerprint(machines: &Machines) -> String {
 
 #[test]
 fn a_root_rotation_disconnects_no_node() {
-    if !root_or_skip("a_root_rotation_disconnects_no_node") {
+    if !namespaces_or_skip("a_root_rotation_disconnects_no_node") {
         return;
     }
     let mut machines = Machines::cluster(&["m1", "m2", "m3", "w1", "w2"]);
@@ -50,7 +50,7 @@ fn a_root_rotation_disconnects_no_node() {
 
 #[test]
 fn an_operators_certificate_grants_the_rights_of_its_role() {
-    if !root_or_skip("an_operators_certificate_grants_the_rights_of_its_role") {
+    if !namespaces_or_skip("an_operators_certificate_grants_the_rights_of_its_role") {
         return;
     }
     let machines = Machines::cluster(&["m1", "m2"]);

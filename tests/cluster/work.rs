@@ -1,7 +1,7 @@
 //! Checks that a new worker receives its tasks, that a disconnected one erases secrets whose lease has expired, and
 //! that a paused one receives no new tasks.
 
-use harness::skip::root_or_skip;
+use harness::netns::namespaces_or_skip;
 use harness::until::until;
 
 use crate::cluster::namespaces::Machines;
@@ -10,7 +10,7 @@ const VALUE: &[u8] = b"canary-of-work-e4d909c2";
 
 #[test]
 fn a_new_worker_receives_its_tasks_and_secrets() {
-    if !root_or_skip("a_new_worker_receives_its_tasks_and_secrets") {
+    if !namespaces_or_skip("a_new_worker_receives_its_tasks_and_secrets") {
         return;
     }
     let machines = Machines::alone(&["m1", "w1"]);
@@ -26,7 +26,7 @@ fn a_new_worker_receives_its_tasks_and_secrets() {
 
 #[test]
 fn a_disconnected_worker_erases_a_secret_when_its_lease_expires() {
-    if !root_or_skip("a_disconnected_worker_erases_a_secret_when_its_lease_expires") {
+    if !namespaces_or_skip("a_disconnected_worker_erases_a_secret_when_its_lease_expires") {
         return;
     }
     let machines = Machines::cluster(&["m1", "w1"]);
@@ -50,7 +50,7 @@ fn a_disconnected_worker_erases_a_secret_when_its_lease_expires() {
 
 #[test]
 fn a_paused_node_receives_no_new_tasks() {
-    if !root_or_skip("a_paused_node_receives_no_new_tasks") {
+    if !namespaces_or_skip("a_paused_node_receives_no_new_tasks") {
         return;
     }
     let machines = Machines::cluster(&["m1", "w1", "w2"]);

@@ -13,6 +13,7 @@ use harness::process::Demo;
 use harness::reader::Reader;
 use harness::receiver::Receiver;
 use harness::servers::{bao_or_skip, postgres_or_skip};
+use harness::skip::installed_or_skip;
 
 use crate::binary;
 
@@ -83,7 +84,10 @@ fn every_example_of_the_manual_works() {
     ];
     let mut reader = Reader::new(&binary(), scratch.path(), replaced);
     let vault = bao_or_skip("the examples with Vault");
-    let database = postgres_or_skip("the examples with a database");
+    let mut database = None;
+    if installed_or_skip("the examples with a database", "databases", &["psql"]) {
+        database = postgres_or_skip("the examples with a database");
+    }
     if let Some((vault, database)) = vault.as_ref().zip(database.as_ref()) {
         assert!(vault.bao(&["secrets", "enable", "-path=kv", "kv-v2"]));
         assert!(vault.bao(&["kv", "put", "kv/app", "password=Zq8vT2mB"]));

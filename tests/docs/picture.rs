@@ -2,7 +2,7 @@
 //! animation has the titles of today's console. This command records it again:
 //!
 //! ```sh
-//! WARDROOM_TAKE_PICTURE=1 cargo test --test program docs::picture
+//! WARDROOM_TAKE_PICTURE=1 cargo test --features system-tests --test program docs::picture
 //! ```
 
 use std::fs;

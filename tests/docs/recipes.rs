@@ -12,7 +12,7 @@ use harness::ports::{reserved_address, reserved_port};
 use harness::process::{CommandOutput, Demo};
 use harness::reader::Reader;
 use harness::servers::{serve_json, started};
-use harness::skip::skipped;
+use harness::skip::{find, installed_or_skip, skipped};
 use harness::until::until;
 use serde_json::{Value, json};
 
@@ -72,10 +72,6 @@ impl<'a> Recipe<'a> {
     }
 }
 
-fn works(program: &str, arguments: &[&str]) -> bool {
-    Command::new(program).args(arguments).output().is_ok_and(|output| output.status.success())
-}
-
 /// Removes the containers of a recipe on drop.
 struct Project<'a>(Recipe<'a>);
 
@@ -88,11 +84,9 @@ impl Drop for Project<'_> {
 /// Called by tests/packages, which has built wardroom's `image`.
 pub(crate) fn an_init_container_goes_first(demo: &Demo, image: &str, busybox: &str) {
     let mut recipe = Recipe::open("An init container with plain Compose", demo);
-    let compose = if works("docker", &["compose", "version"]) {
-        "docker compose"
-    } else if works("docker-compose", &["version"]) {
-        "docker-compose"
-    } else {
+    // Asked as the recipe is run, with a home directory that has none of the user's plugins.
+    let works = |compose: &&str| recipe.run(&format!("{compose} version")).code == 0;
+    let Some(compose) = ["docker compose", "docker-compose"].into_iter().find(works) else {
         return skipped("an_init_container_goes_first", "compose", "Docker Compose");
     };
     let memory = tempfile::tempdir_in("/dev/shm").unwrap();
@@ -125,6 +119,9 @@ pub(crate) fn an_init_container_goes_first(demo: &Demo, image: &str, busybox: &s
 
 #[test]
 fn jobs_of_jenkins_and_circleci_prove_their_identity() {
+    if !installed_or_skip("jobs_of_jenkins_and_circleci_prove_their_identity", "tools", &["openssl"]) {
+        return;
+    }
     let demo = Demo::empty(&binary());
     let jenkins = Issuer::like_jenkins();
     let circleci = Issuer::start();
@@ -185,9 +182,8 @@ const NEW_CERTIFICATE: &str = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen
 
 #[test]
 fn certbot_rotates_a_key_with_its_certificate() {
-    const NAME: &str = "certbot_rotates_a_key_with_its_certificate";
-    if !works("sh", &["-c", "command -v certbot && command -v pebble"]) {
-        return skipped(NAME, "certbot", "certbot, and the ACME server pebble");
+    if !installed_or_skip("certbot_rotates_a_key_with_its_certificate", "certbot", &["certbot", "pebble", "openssl"]) {
+        return;
     }
     let demo = Demo::reused(&binary());
     let mut recipe = Recipe::open("A certificate from certbot", &demo);
@@ -250,12 +246,14 @@ fn kubernetes(data: Arc<Mutex<Value>>) -> String {
 
 #[test]
 fn a_secret_follows_a_certificate_in_kubernetes() {
-    if !works("kubectl", &["version", "--client"]) {
-        return skipped("a_secret_follows_a_certificate_in_kubernetes", "kubectl", "kubectl");
+    if !installed_or_skip("a_secret_follows_a_certificate_in_kubernetes", "kubectl", &["kubectl", "openssl"]) {
+        return;
     }
     let demo = Demo::empty(&binary());
     let mut recipe = Recipe::open("A certificate from cert-manager", &demo);
     recipe.replace("/var/lib/wardroom", demo.dir.display().to_string());
+    // Hooks do not get the caller's `PATH`.
+    recipe.replace("exec kubectl", format!("exec {}", find("kubectl").unwrap().display()));
     let options = format!("{} --cache-dir {}", recipe.path("kubeconfig"), recipe.path("cache"));
     recipe.replace("/etc/wardroom/kubeconfig", options);
     let data = Arc::default();

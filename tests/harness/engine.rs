@@ -1,6 +1,7 @@
 //! Provides a container image for tests, if a container engine is available. Uses the engine of `DOCKER_HOST` or of the
 //! default socket. The image is built from this machine's static busybox, so no registry is needed.
 
+use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -52,11 +53,18 @@ const APPLETS: [&str; 26] = [
 /// or fails if `WARDROOM_TEST_REQUIRE` contains `docker`.
 pub fn image_or_skip(test: &str) -> Option<&'static str> {
     static REMOVER: LazyLock<Option<Child>> = LazyLock::new(|| busybox_image(&IMAGE, |_| {}).then(start_remover));
-    if REMOVER.is_some() {
+    if has_local_engine() && REMOVER.is_some() {
         return Some(&IMAGE);
     }
-    skip::skipped(test, "docker", "a container engine, the docker command and a static busybox");
+    skip::skipped(test, "docker", "a local container engine, the docker command and a static busybox");
     None
+}
+
+/// Whether a worker finds an engine. Docker's client also finds those of its contexts and of other machines.
+fn has_local_engine() -> bool {
+    let host = std::env::var("DOCKER_HOST").unwrap_or_default();
+    let socket = if host.is_empty() { "/var/run/docker.sock" } else { host.trim_start_matches("unix://") };
+    UnixStream::connect(socket).is_ok()
 }
 
 /// The pipe to this process closes when the test program ends, however it ends.
@@ -114,7 +122,7 @@ fn import(mut docker: Command, root: &Path, name: &str) -> bool {
 }
 
 /// Finds a busybox without shared libraries.
-fn static_busybox() -> Option<PathBuf> {
+pub fn static_busybox() -> Option<PathBuf> {
     let candidates = ["/bin/busybox", "/usr/bin/busybox", "/usr/local/bin/busybox"];
     candidates.into_iter().map(PathBuf::from).find(|path| {
         let bytes = std::fs::read(path).unwrap_or_default();

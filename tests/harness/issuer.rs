@@ -1,4 +1,5 @@
 //! Stands in for a CI system that signs the identity tokens of its jobs (OIDC), and publishes its key on loopback.
+//! Needs `openssl`.
 
 use std::path::PathBuf;
 use std::process::Command;

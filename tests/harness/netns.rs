@@ -5,6 +5,13 @@
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use crate::skip::{installed_or_skip, root_or_skip};
+
+/// Returns whether this machine can create such hosts. Skips the test otherwise.
+pub fn namespaces_or_skip(test: &str) -> bool {
+    root_or_skip(test) && installed_or_skip(test, "tools", &["ip", "nsenter"])
+}
+
 /// Hosts on one bridge. The bridge has its own namespace, so the machine's network stays unchanged.
 pub struct Namespaces {
     hub: String,

@@ -5,9 +5,10 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-use rustix::process::{Pid, Signal, geteuid, kill_process};
+use rustix::process::{Pid, Signal, kill_process};
 
-use crate::netns::Host;
+use crate::netns::{Host, namespaces_or_skip};
+use crate::skip::installed_or_skip;
 use crate::until::until;
 
 /// The engine ends when this value is dropped.
@@ -17,14 +18,9 @@ pub struct OwnEngine {
     pub process: Child,
 }
 
-/// What this machine lacks to run such an engine.
-pub fn lacks() -> Option<&'static str> {
-    let is_there = |program: &&str| {
-        let asked = Command::new(program).arg("-V").stdout(Stdio::null()).stderr(Stdio::null()).status();
-        asked.is_ok()
-    };
-    let needed = ["dockerd", "docker", "ip", "nsenter"];
-    if geteuid().is_root() { needed.into_iter().find(|program| !is_there(program)) } else { Some("root") }
+/// Returns whether this machine has what such an engine needs. Skips the test otherwise.
+pub fn own_engine_or_skip(test: &str) -> bool {
+    namespaces_or_skip(test) && installed_or_skip(test, "docker", &["dockerd", "docker"])
 }
 
 impl OwnEngine {

@@ -99,17 +99,18 @@ fn folder() -> tempfile::TempDir {
     folder
 }
 
-/// The directory with the programs of the newest `PostgreSQL` on this machine.
+/// The directory of the newest `PostgreSQL` on this machine that has both its server and its client.
 pub fn postgres_programs() -> Option<PathBuf> {
     let installed = std::fs::read_dir("/usr/lib/postgresql").into_iter().flatten();
     let programs = installed.filter_map(|entry| Some(entry.ok()?.path().join("bin")));
-    programs.filter(|bin| bin.join("initdb").exists()).max()
+    let needed = ["initdb", "postgres", "pg_ctl", "pg_isready", "psql"];
+    programs.filter(|bin| needed.iter().all(|name| bin.join(name).exists())).max()
 }
 
 /// Starts the newest `PostgreSQL` on this machine, with the superuser `admin`.
 pub fn postgres_or_skip(test: &str) -> Option<Server> {
     let Some(programs) = postgres_programs() else {
-        skip::skipped(test, "databases", "PostgreSQL in /usr/lib/postgresql");
+        skip::skipped(test, "databases", "the server and the client of PostgreSQL in /usr/lib/postgresql");
         return None;
     };
     let folder = folder();
@@ -146,11 +147,11 @@ pub fn postgres_or_skip(test: &str) -> Option<Server> {
 
 /// Starts `MariaDB`, with the account `admin` that has all privileges.
 pub fn mariadb_or_skip(test: &str) -> Option<Server> {
-    let programs = PathBuf::from("/usr/sbin");
-    if !programs.join("mariadbd").exists() {
-        skip::skipped(test, "databases", "MariaDB in /usr/sbin");
+    let needed = ["/usr/sbin/mariadbd", "mariadb-install-db", "mariadb-admin", "mariadb"];
+    if !skip::installed_or_skip(test, "databases", &needed) {
         return None;
     }
+    let programs = PathBuf::from("/usr/sbin");
     let folder = folder();
     let port = reserved_port();
     let data = format!("--datadir={}", folder.path().join("data").display());

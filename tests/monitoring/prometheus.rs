@@ -8,7 +8,7 @@ use std::process::Command;
 use harness::ports::reserved_port;
 use harness::receiver::Receiver;
 use harness::servers::{Server, started};
-use harness::skip::skipped;
+use harness::skip::installed_or_skip;
 use harness::until::until;
 
 use super::{begins, certificate, cluster, line, operator};
@@ -16,13 +16,8 @@ use crate::cli::daemons::scratch;
 
 const RULES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../assets/packages/prometheus-rules.yml");
 
-fn installed_or_skip(test: &str) -> bool {
-    let runs = |program| Command::new(program).arg("--version").output().is_ok();
-    let is_installed = runs("promtool") && runs("prometheus-alertmanager");
-    if !is_installed {
-        skipped(test, "prometheus", "Debian's prometheus and prometheus-alertmanager");
-    }
-    is_installed
+fn prometheus_or_skip(test: &str) -> bool {
+    installed_or_skip(test, "prometheus", &["promtool", "prometheus-alertmanager"])
 }
 
 fn succeeds(promtool: &mut Command) {
@@ -32,7 +27,7 @@ fn succeeds(promtool: &mut Command) {
 
 #[test]
 fn promtool_accepts_the_metrics_and_the_rules_fire_for_them() {
-    if !installed_or_skip("promtool_accepts_the_metrics_and_the_rules_fire_for_them") {
+    if !prometheus_or_skip("promtool_accepts_the_metrics_and_the_rules_fire_for_them") {
         return;
     }
     let folder = scratch();
@@ -88,7 +83,7 @@ fn alertmanager(folder: &Path, receiver: &Receiver) -> Server {
 #[test]
 fn each_finding_reaches_alertmanager_once_and_is_resolved() {
     const NAMES: [&str; 3] = ["manager-down/m3", "secret-ends/tls", "refusals/cleo"];
-    if !installed_or_skip("each_finding_reaches_alertmanager_once_and_is_resolved") {
+    if !prometheus_or_skip("each_finding_reaches_alertmanager_once_and_is_resolved") {
         return;
     }
     let folder = scratch();
@@ -124,7 +119,7 @@ fn each_finding_reaches_alertmanager_once_and_is_resolved() {
 
 #[test]
 fn two_clusters_with_one_name_share_no_alert() {
-    if !installed_or_skip("two_clusters_with_one_name_share_no_alert") {
+    if !prometheus_or_skip("two_clusters_with_one_name_share_no_alert") {
         return;
     }
     let folders = [scratch(), scratch()];

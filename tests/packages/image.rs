@@ -7,13 +7,14 @@ use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
+use harness::engine::static_busybox;
 use harness::engine::{busybox_image, image_or_skip};
 use harness::process::{CommandOutput, Demo};
-use harness::skip::skipped;
+use harness::skip::installed_or_skip;
 use harness::terminal::Terminal;
 use harness::until::until;
 
-use super::{ASSETS, copy_libraries, found, run};
+use super::{ASSETS, copy_libraries, run};
 use crate::binary;
 use crate::docs::recipes;
 
@@ -36,8 +37,7 @@ impl Image {
     pub(crate) fn load_or_skip(test: &str) -> Option<Arc<Self>> {
         static SHARED: Mutex<Weak<Image>> = Mutex::new(Weak::new());
         image_or_skip(test)?;
-        if found("strip").is_none() {
-            skipped(test, "packages", "strip");
+        if !installed_or_skip(test, "packages", &["strip", "readelf", "/etc/ssl/certs/ca-certificates.crt"]) {
             return None;
         }
         let mut shared = SHARED.lock().unwrap_or_else(PoisonError::into_inner);
@@ -53,7 +53,7 @@ impl Image {
         let stripped = image.directory.path().join("wardroom");
         run(Command::new("strip").arg("-o").arg(&stripped).arg(binary()));
         let mut script = Command::new(format!("{ASSETS}/packages/image"));
-        script.arg(stripped).arg(found("busybox").unwrap()).args(["image.tar", &image.name]);
+        script.arg(stripped).arg(static_busybox().unwrap()).args(["image.tar", &image.name]);
         run(script.current_dir(image.directory.path()));
         run(&mut image.shell(&image.line("docker load")));
         image

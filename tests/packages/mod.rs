@@ -4,7 +4,7 @@ mod completion;
 pub(crate) mod image;
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Stdio};
 
 use harness::process::CommandOutput;
@@ -15,14 +15,6 @@ const ASSETS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../assets");
 fn run(command: &mut Command) -> String {
     let output = command.stdin(Stdio::null()).output().unwrap();
     CommandOutput::from(output).ok()
-}
-
-/// The path of a program on this machine.
-fn found(program: &str) -> Option<PathBuf> {
-    ["/usr/sbin", "/usr/bin", "/sbin", "/bin"]
-        .iter()
-        .map(|folder| Path::new(folder).join(program))
-        .find(|it| it.exists())
 }
 
 /// Copies the libraries of a program into a root folder.

@@ -48,7 +48,7 @@ fn a_fixed_seed_deploys_what_is_synced_into_a_docker_swarm() {
 /// Few seeds restart a daemon that has a container, a service of the files executor and a template.
 #[test]
 fn programs_survive_restarts_of_their_daemons() {
-    let powers = Powers::of_this_machine();
+    let Some(powers) = Powers::of_this_machine() else { return };
     let value =
         |verb: &str, name: &str, text: &str| Step::wardroom(format!("secret {verb} {name} -")).with_value(name, text);
     let mut steps = vec![
@@ -94,7 +94,7 @@ struct Campaign {
 
 impl Campaign {
     fn run(&self) {
-        let powers = Powers::of_this_machine();
+        let Some(powers) = Powers::of_this_machine() else { return };
         let seeds = Mutex::new(self.seeds.clone());
         let next_seed = || seeds.lock().unwrap().next();
         let failed = Mutex::new(Vec::new());

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 
-use harness::{engine, own_engine, skip};
+use harness::{engine, netns, own_engine, skip};
 
 use crate::actions;
 use crate::random_choices::Dice;
@@ -22,14 +22,18 @@ pub(crate) struct Powers {
 }
 
 impl Powers {
-    pub(crate) fn of_this_machine() -> Self {
-        let is_root = skip::root_or_skip("network cuts and containers in the whole-product test");
-        let image = if is_root { engine::image_or_skip("containers in the whole-product test") } else { None };
-        let lacked = image.and_then(|_| own_engine::lacks());
-        if let Some(lacked) = lacked {
-            skip::skipped("a Docker Swarm in the whole-product test", "docker", lacked);
+    /// `None` if the test is skipped: as root, the machines of a lab must have networks of their own.
+    pub(crate) fn of_this_machine() -> Option<Self> {
+        if !rustix::process::geteuid().is_root() {
+            skip::skipped("network cuts and containers in the whole-product test", "root", "root");
+            return Some(Self { cuts_networks: false, image: None, starts_engines: false });
         }
-        Self { cuts_networks: is_root, image, starts_engines: image.is_some() && lacked.is_none() }
+        if !netns::namespaces_or_skip("the whole-product test") {
+            return None;
+        }
+        let image = engine::image_or_skip("containers in the whole-product test");
+        let starts_engines = image.is_some() && own_engine::own_engine_or_skip("a Swarm in the whole-product test");
+        Some(Self { cuts_networks: true, image, starts_engines })
     }
 }
 

@@ -201,7 +201,7 @@ fn simulated_programs_read_at_once() {
     assert!(matches!(reading, Reading::Read(_)));
 }
 
-/// `cargo test -p wardroom -p wardroom-agent --lib what_watching_costs -- --ignored --nocapture`, as root or not.
+/// `cargo test -p wardroom-agent --lib what_watching_costs -- --ignored --nocapture`, as root or not.
 #[test]
 #[ignore = "a measurement"]
 #[allow(clippy::print_stdout)] // its result

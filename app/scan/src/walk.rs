@@ -299,6 +299,10 @@ mod tests {
         encoder.finish().unwrap()
     }
 
+    fn has_git(test: &str) -> bool {
+        wardroom_workbench::skip::installed_or_skip(test, "tools", &["git"])
+    }
+
     fn git(folder: &Path, arguments: &[&str]) {
         let identity = ["-c", "user.name=t", "-c", "user.email=t@example.org", "-c", "commit.gpgsign=false"];
         let done = Command::new("git").args(identity).args(arguments).current_dir(folder).output().unwrap();
@@ -307,6 +311,9 @@ mod tests {
 
     #[test]
     fn a_value_in_a_compressed_file_of_a_history_is_found() {
+        if !has_git("a_value_in_a_compressed_file_of_a_history_is_found") {
+            return;
+        }
         let folder = tempfile::tempdir().unwrap();
         git(folder.path(), &["init", "-q"]);
         for (name, bytes) in [("dump.gz", gzipped(VALUE)), ("other.gz", gzipped(b"nothing")), ("empty", Vec::new())] {
@@ -390,6 +397,9 @@ mod tests {
 
     #[test]
     fn the_history_of_a_submodule_or_worktree_is_searched_where_it_is() {
+        if !has_git("the_history_of_a_submodule_or_worktree_is_searched_where_it_is") {
+            return;
+        }
         let folder = tempfile::tempdir().unwrap();
         let at = |name: &str| folder.path().join(name);
         git(folder.path(), &["init", "-q", "lib"]);

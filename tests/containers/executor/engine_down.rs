@@ -29,7 +29,7 @@ impl Way {
             let mut connections = JoinSet::new();
             while let Ok((mut near, _)) = listener.accept().await {
                 connections.spawn(async move {
-                    let mut far = UnixStream::connect("/var/run/docker.sock").await?;
+                    let mut far = UnixStream::connect(LocalEngine::from_environment().socket().unwrap()).await?;
                     tokio::io::copy_bidirectional(&mut near, &mut far).await
                 });
             }

@@ -33,7 +33,9 @@ const IMPORT: &str = r#"
 /// Whether this machine has the programs of both images.
 pub(super) fn are_possible() -> bool {
     let psycopg2 = format!("{PYTHON_PACKAGES}/psycopg2");
-    ["/usr/sbin/nginx", "/usr/bin/gunicorn", "/usr/bin/curl", &psycopg2].iter().all(|path| Path::new(path).exists())
+    ["/usr/sbin/nginx", "/usr/bin/gunicorn", "/usr/bin/curl", "/usr/bin/openssl", &psycopg2]
+        .iter()
+        .all(|path| Path::new(path).exists())
 }
 
 /// Creates `nginx`, and a `debian:stable-slim` that already has the packages that the guide's Dockerfile installs.

@@ -33,7 +33,8 @@ fn no_request_fails_on_wardroom() {
 fn no_request_fails_with_compose() {
     const NAME: &str = "webapp::no_request_fails_with_compose";
     let works = |line: &&str| {
-        let output = Command::new("sh").args(["-c", &format!("{line} version")]).output();
+        // The guide is followed without the plugins in the user's home directory.
+        let output = Command::new("sh").args(["-c", &format!("{line} version")]).env("HOME", "/nonexistent").output();
         output.unwrap().status.success()
     };
     let Some(compose) = ["docker compose", "docker-compose"].into_iter().find(works) else {

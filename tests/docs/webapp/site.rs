@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 
 use harness::daemon::Daemon;
 use harness::netns::Namespaces;
-use harness::own_engine::{self, OwnEngine};
+use harness::own_engine::{OwnEngine, own_engine_or_skip};
 use harness::page::{Block, Page};
 use harness::process::CommandOutput;
 use harness::servers::postgres_programs;
@@ -35,12 +35,11 @@ pub(super) struct Site {
 
 impl Site {
     pub(super) fn or_skip(test: &str, machines: usize) -> Option<Self> {
-        if let Some(missing) = own_engine::lacks() {
-            skipped(test, "docker", missing);
+        if !own_engine_or_skip(test) {
             return None;
         }
         let Some(postgres) = postgres_programs().filter(|_| images::are_possible()) else {
-            skipped(test, "webapp", "Debian's postgresql, nginx-light, gunicorn, python3-psycopg2 and curl");
+            skipped(test, "webapp", "Debian's postgresql, nginx-light, gunicorn, python3-psycopg2, openssl and curl");
             return None;
         };
         let scratch = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();

@@ -3,18 +3,44 @@
 
 use std::fs::File;
 use std::io::Write;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+
+use rustix::thread::{CapabilitySet, capabilities};
 
 /// The variable with the file of that list. `.cargo/runner` gives each run of cargo a file of its own.
 pub const LIST: &str = "WARDROOM_TEST_SKIPPED";
 
-/// Returns whether the test runs as root. Skips it otherwise.
+/// Returns whether the test runs as a root that may mount, create networks and read the memory of other processes. The
+/// root of a plain container may not. Skips the test otherwise.
 pub fn root_or_skip(test: &str) -> bool {
-    let is_root = rustix::process::geteuid().is_root();
-    if !is_root {
+    let needed = CapabilitySet::SYS_ADMIN | CapabilitySet::NET_ADMIN | CapabilitySet::SYS_PTRACE;
+    if !rustix::process::geteuid().is_root() {
         skipped(test, "root", "root");
+        return false;
     }
-    is_root
+    if !capabilities(None).is_ok_and(|sets| sets.effective.contains(needed)) {
+        skipped(test, "root", "CAP_SYS_ADMIN, CAP_NET_ADMIN and CAP_SYS_PTRACE");
+        return false;
+    }
+    true
+}
+
+/// Finds a program in `PATH`, or any file by its absolute path.
+pub fn find(name: impl AsRef<Path>) -> Option<PathBuf> {
+    let directories = std::env::var_os("PATH")?;
+    std::env::split_paths(&directories).map(|directory| directory.join(&name)).find(|path| path.exists())
+}
+
+/// Returns whether [`find`] finds everything that the test runs or reads. Otherwise skips the test, and names what is
+/// missing. A package is no proof: distributions split a server, its client and its tools into several.
+pub fn installed_or_skip(test: &str, requirement: &str, names: &[impl AsRef<Path>]) -> bool {
+    let missing: Vec<String> =
+        names.iter().filter(|name| find(name).is_none()).map(|name| name.as_ref().display().to_string()).collect();
+    if !missing.is_empty() {
+        skipped(test, requirement, &missing.join(", "));
+    }
+    missing.is_empty()
 }
 
 /// Returns whether the `python3` in `PATH` has the packages in `tests/formats/requirements.txt`; `.ci/run` puts such a
