@@ -10,6 +10,8 @@ use rustix::process::{Pid, PidfdFlags, pidfd_open};
 
 /// Far longer than any successful wait.
 pub const DEADLINE: Duration = Duration::from_secs(60);
+const SHORTEST_PAUSE: Duration = Duration::from_millis(20);
+const LONGEST_PAUSE: Duration = Duration::from_millis(150);
 
 /// Calls `look` until it returns a value. Panics with `what` after [`DEADLINE`].
 pub fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
@@ -19,7 +21,8 @@ pub fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
             return found;
         }
         assert!(started.elapsed() < DEADLINE, "timed out after {DEADLINE:?}: {what}");
-        std::thread::park_timeout(Duration::from_millis(20));
+        // Most looks start a command, which takes 30 ms of processor time from the other tests.
+        std::thread::park_timeout((started.elapsed() / 5).clamp(SHORTEST_PAUSE, LONGEST_PAUSE));
     }
 }
 
