@@ -68,6 +68,8 @@ pub enum Key {
     Database,
     /// Set if the connection to a database does not use TLS.
     Plain,
+    /// Set if the database refuses a password after twice the secret's maximum age.
+    ExpireAccounts,
 }
 
 /// Whether the address has the form `USER:PASSWORD@HOST`. Every viewer can see the address of a source.

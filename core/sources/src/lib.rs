@@ -6,16 +6,14 @@
 
 mod aws;
 mod azure;
-mod database_accounts;
+mod database;
 mod definition;
 mod error;
 mod field;
 mod http_client;
 mod instance_role;
 pub mod job_identity;
-mod mariadb;
 mod masking;
-mod postgres;
 mod proxy;
 #[cfg(test)]
 mod server_tests;
@@ -29,6 +27,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use wardroom_keys::{SecretBytes, saved_text};
 
+pub use database::{account_in, accounts, disable_sql, end_sessions_sql};
 pub use definition::{Definition, DefinitionError, Key, Kind, has_login};
 pub use error::SourceError;
 use http_client::Web;
@@ -58,8 +57,14 @@ pub struct Sources {
 
 pub struct SourceValue {
     pub value: SecretBytes,
-    /// A problem at the source that needs action soon, such as a token that expires.
+    /// A problem at the source that needs action soon, such as a token that expires. One problem on each line.
     pub remark: String,
+}
+
+pub struct NewValue {
+    pub value: SecretBytes,
+    /// When the database begins to refuse the password, in Unix milliseconds. A certificate contains its own date.
+    pub expires_at_ms: Option<i64>,
 }
 
 pub struct NewValueRequest<'a> {
@@ -111,7 +116,10 @@ impl Sources {
                 Kind::Vault => vault::read(&request, place, field).await?,
                 Kind::AwsSm | Kind::AwsSsm => aws::read(&request, place, field).await?,
                 Kind::AzureKv => azure::read(&request, place, field).await?,
-                Kind::Postgres | Kind::Mariadb => database_accounts::check(&request, path).await?,
+                Kind::Postgres | Kind::Mariadb => {
+                    let remark = database::check(&request, path).await?.join("\n");
+                    return Ok(SourceValue { value: SecretBytes::default(), remark });
+                }
                 Kind::Certificate => service_ca::check(path)?,
                 Kind::Exec => return Err("a program cannot be called over the network".into()),
             };
@@ -157,39 +165,56 @@ impl Sources {
         })
     }
 
-    /// Creates a new value, which is valid at once. The previous one stays valid until [`Sources::close`].
+    /// Creates a new value, which is valid at once. The previous one stays valid: a certificate until it expires, a
+    /// login until [`Sources::disable_account`].
     pub fn make<'a>(
         &'a self,
         definition: &'a Definition,
         path: &'a str,
         order: &'a NewValueRequest<'a>,
-    ) -> BoxFuture<'a, Result<SecretBytes, SourceError>> {
+    ) -> BoxFuture<'a, Result<NewValue, SourceError>> {
         Box::pin(async move {
             let request = self.request(definition)?;
             match definition.kind {
-                Kind::Postgres | Kind::Mariadb => database_accounts::make(&request, path, order).await,
-                Kind::Certificate => service_ca::issue(definition, path, order.max_age),
+                Kind::Postgres | Kind::Mariadb => database::make(&request, path, order).await,
+                Kind::Certificate => {
+                    Ok(NewValue { value: service_ca::issue(definition, path, order.max_age)?, expires_at_ms: None })
+                }
                 _ => Err("this kind of source cannot create values".into()),
             }
         })
     }
 
-    /// Closes the login before `current`, which is no longer used. Without `current`, closes all logins of the path.
-    pub fn close<'a>(
+    /// Makes the database refuse new logins of one of the path's [`accounts`], and removes its password. Open sessions
+    /// continue. Succeeds without a change if the account does not exist, or if wardroom has not created it.
+    pub fn disable_account<'a>(
         &'a self,
         definition: &'a Definition,
         path: &'a str,
-        current: Option<&'a SecretBytes>,
+        account: &'a str,
     ) -> BoxFuture<'a, Result<(), SourceError>> {
-        Box::pin(async move {
-            match definition.kind {
-                Kind::Postgres | Kind::Mariadb => {
-                    database_accounts::close(&self.request(definition)?, path, current).await
-                }
-                // A certificate expires by itself.
-                _ => Ok(()),
-            }
-        })
+        Box::pin(async move { database::disable(&self.request(definition)?, path, account).await })
+    }
+
+    /// Ends the sessions of a disabled account, waits until they are gone, and returns their number. Fails if the
+    /// account can log in, or if a session may be left.
+    pub fn end_sessions<'a>(
+        &'a self,
+        definition: &'a Definition,
+        path: &'a str,
+        account: &'a str,
+    ) -> BoxFuture<'a, Result<u32, SourceError>> {
+        Box::pin(async move { database::end_sessions(&self.request(definition)?, path, account).await })
+    }
+
+    /// Whether the database accepts the credentials in a value. Fails if the database does not tell.
+    pub fn can_log_in<'a>(
+        &'a self,
+        definition: &'a Definition,
+        path: &'a str,
+        value: &'a SecretBytes,
+    ) -> BoxFuture<'a, Result<bool, SourceError>> {
+        Box::pin(async move { database::can_log_in(&self.request(definition)?, path, value).await })
     }
 }
 
