@@ -111,8 +111,9 @@ async fn check_may_be_ended(own: &mut Connection, role: &str, name: &str) -> Res
 }
 
 async fn list(own: &mut Connection, account: &str) -> Result<Listed, SourceError> {
-    // A definer with a fixed host looks like a client from that host.
-    let definers = own.rows("SELECT DISTINCT definer FROM mysql.proc WHERE security_type = 'DEFINER'").await?;
+    // A definer with a fixed host looks like a client from that host. Any account can be one, because wardroom does
+    // not see every trigger.
+    let definers = own.rows("SELECT CONCAT(User, '@', Host) FROM mysql.global_priv").await?;
     let query = "SELECT id, user, host, command FROM information_schema.processlist WHERE id <> CONNECTION_ID()";
     let mut listed = Listed::default();
     for [id, user, address, command] in own.rows(query).await? {
@@ -151,7 +152,8 @@ async fn is_alone(own: &mut Connection) -> Result<bool, SourceError> {
 fn unidentified(account: &str, ids: &BTreeSet<u64>) -> SourceError {
     let statements: Vec<String> = ids.iter().map(|id| format!("KILL CONNECTION {id};")).collect();
     SourceError::unavailable(format!(
-        "a session that is logging in or runs a stored program may belong to {account}; if it stays, run: {}",
+        "a session that is logging in or runs a stored program may belong to {account}; if it stays, look at it with \
+         SHOW PROCESSLIST, and to end it, run: {}",
         statements.join(" ")
     ))
 }
