@@ -14,7 +14,9 @@ use crate::{Key, SourceError, SourceRequest, http_client, shown};
 const TLS_REQUEST: [u8; 8] = [0, 0, 0, 8, 4, 210, 22, 47];
 /// The role often owns the database, and so can change its defaults, and create functions that hide the catalog's.
 const OWN_SETTINGS: &str = "SET search_path = pg_catalog, pg_temp; SET default_transaction_read_only = off; \
-     SET default_transaction_isolation = 'read committed'; SET statement_timeout = '15s'; SET lock_timeout = '2s'";
+     SET default_transaction_isolation = 'read committed'; SET statement_timeout = '15s'; SET lock_timeout = '2s'; \
+     SELECT set_config('role', 'none', false) FROM pg_roles \
+     WHERE rolname = current_user AND NOT (rolsuper OR rolcreaterole)";
 
 /// A connection, which is closed when this is dropped, even during a request.
 pub(super) struct Connection {
