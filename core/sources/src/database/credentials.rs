@@ -32,8 +32,8 @@ impl<'a> Place<'a> {
         let (role, form) = split(path);
         let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"_-".contains(&byte);
         if role.is_empty() || role.len() > LONGEST_ROLE || !role.bytes().all(fits) {
-            let rule = format!("use at most {LONGEST_ROLE} letters, digits, - and _");
-            return Err(format!("{} is not a valid role; {rule}", shown(role)).into());
+            let hint = format!("use at most {LONGEST_ROLE} letters, digits, - and _");
+            return Err(format!("{} is not a valid role; {hint}", shown(role)).into());
         }
         let form = match (form, engine) {
             (None, _) => Form::Json,

@@ -9,6 +9,8 @@ mod credentials;
 mod mariadb;
 mod postgres;
 mod server;
+#[cfg(test)]
+mod tests;
 
 use std::fmt::Write as _;
 use std::io::ErrorKind;
@@ -26,7 +28,7 @@ const SESSIONS_END_WITHIN: Duration = Duration::from_secs(4);
 /// Neither server announces the end of a session.
 const SESSIONS_POLL: Duration = Duration::from_millis(50);
 /// The clock of `MariaDB` 10 ends in 2038.
-const LONGEST_LIFETIME: Duration = Duration::from_hours(5 * 365 * 24);
+const LONGEST_LIFETIME: Duration = Duration::from_secs(5 * 365 * 24 * 3600);
 
 #[derive(Clone, Copy, PartialEq)]
 enum Engine {

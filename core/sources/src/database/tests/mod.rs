@@ -1,0 +1,167 @@
+//! Tests database accounts against real servers, with a source that has only the privileges that the manual requires.
+//! Each kind of server starts once, and each case has its own role.
+#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
+
+mod mariadb;
+mod postgres;
+mod servers;
+
+use std::time::Duration;
+
+use wardroom_keys::SecretBytes;
+use zeroize::Zeroizing;
+
+use super::credentials::login_in;
+use crate::{Definition, Key, NewValue, NewValueRequest, SourceError, Sources, account_in};
+use servers::{Client, PASSWORD, TestServer, until};
+
+/// A secret of a database source.
+struct Secret<'a> {
+    server: &'a TestServer,
+    source: Definition,
+    role: &'a str,
+    max_age: Duration,
+    current: Option<SecretBytes>,
+    rotations: u8,
+}
+
+impl<'a> Secret<'a> {
+    fn new(server: &'a TestServer, user: &str, role: &'a str) -> Self {
+        let mut source = Definition::new(server.kind);
+        let address = format!("127.0.0.1:{}", server.port);
+        let with = [(Key::Endpoint, &*address), (Key::User, user), (Key::Password, PASSWORD), (Key::Database, "shop")];
+        for (key, value) in with {
+            source.set(key, Zeroizing::new(value.to_owned()));
+        }
+        Self { server, source, role, max_age: Duration::from_secs(24 * 3600), current: None, rotations: 0 }
+    }
+
+    fn expiring(mut self) -> Self {
+        self.source.set(Key::ExpireAccounts, Zeroizing::new("yes".to_owned()));
+        self
+    }
+
+    async fn test(&self) -> Result<String, SourceError> {
+        Ok(Sources::default().read(&self.source, self.role).await?.remark)
+    }
+
+    async fn try_rotate(&mut self) -> Result<NewValue, SourceError> {
+        self.rotations += 1;
+        let fresh = [self.rotations; 20];
+        let order = NewValueRequest { current: self.current.as_ref(), fresh: &fresh, max_age: self.max_age };
+        let made = Sources::default().make(&self.source, self.role, &order).await?;
+        self.current = Some(SecretBytes::new(made.value.expose().to_vec()));
+        Ok(made)
+    }
+
+    async fn rotate(&mut self) -> SecretBytes {
+        self.try_rotate().await.unwrap().value
+    }
+
+    async fn refusal(&mut self) -> String {
+        self.try_rotate().await.err().expect("the rotation is refused").text
+    }
+
+    fn account(&self) -> String {
+        account_in(&self.source, self.role, self.current.as_ref().unwrap()).unwrap()
+    }
+
+    /// Logs in as a program does.
+    async fn program(&self) -> Client {
+        let (account, password) = login_in(self.current.as_ref().unwrap()).unwrap();
+        self.server.connect(account, password, "shop").await.unwrap()
+    }
+
+    async fn can_log_in(&self, value: &SecretBytes) -> bool {
+        Sources::default().can_log_in(&self.source, self.role, value).await.unwrap()
+    }
+
+    async fn disable(&self, account: &str) -> Result<(), SourceError> {
+        Sources::default().disable_account(&self.source, self.role, account).await
+    }
+
+    async fn end_sessions(&self, account: &str) -> Result<u32, SourceError> {
+        Sources::default().end_sessions(&self.source, self.role, account).await
+    }
+}
+
+/// The statements at the end of the line of a message that has these words.
+fn fix<'t>(message: &'t str, words: &str) -> &'t str {
+    let line = message.lines().find(|line| line.contains(words));
+    line.and_then(|line| line.split_once("run: ")).unwrap_or_else(|| panic!("no fix for {words}: {message}")).1
+}
+
+/// The source's user may not end sessions before this case, and may afterward.
+async fn a_disabled_account_loses_its_password_and_its_sessions(mut secret: Secret<'_>, admin: &mut Client) {
+    let old = secret.rotate().await;
+    let first = secret.account();
+    let mut intruder = secret.program().await;
+    let new = secret.rotate().await;
+    let mut program = secret.program().await;
+    assert!(secret.end_sessions(&first).await.unwrap_err().text.contains("can log in"));
+    assert!(secret.disable("admin").await.unwrap_err().text.contains("not one of the two accounts"));
+
+    assert!(secret.can_log_in(&old).await);
+    secret.disable(&first).await.unwrap();
+    assert!(!secret.can_log_in(&old).await);
+    let (_, password) = login_in(&old).unwrap();
+    intruder.run(&secret.server.own_password_sql(password)).await;
+
+    let refusal = secret.end_sessions(&first).await.unwrap_err().text;
+    let warning = Sources::default().read(&secret.source, "").await.unwrap().remark;
+    assert_eq!(fix(&refusal, "may not end"), fix(&warning, "may not end"));
+    admin.run(fix(&refusal, "may not end")).await;
+    assert_eq!(secret.end_sessions(&first).await, Ok(1));
+    assert!(intruder.ask("SELECT 1").await.is_err());
+    assert_eq!(program.run("SELECT 1").await, "1");
+    assert_eq!(secret.end_sessions(&first).await, Ok(0));
+
+    admin.run(&secret.server.enable_sql(&first)).await;
+    assert!(!secret.can_log_in(&old).await, "the password is gone, too");
+    admin.run(&crate::disable_sql(&secret.source, &first)).await;
+
+    // A backup has the value of the disabled account, while programs use the other one.
+    secret.current = Some(old);
+    secret.rotate().await;
+    assert_eq!(secret.account(), first);
+    assert!(secret.can_log_in(&new).await);
+
+    let mut session = secret.program().await;
+    admin.run(&crate::end_sessions_sql(&secret.source, &first)).await;
+    until("the statement for admins ends the session", async || session.ask("SELECT 1").await.is_err()).await;
+}
+
+/// The role's second account belongs to somebody else.
+async fn a_foreign_account_is_left_alone(mut secret: Secret<'_>) {
+    let name = format!("{}_2", secret.role);
+    let mut session = secret.server.connect(&name, PASSWORD, "shop").await.unwrap();
+    secret.disable(&format!("{}_1", secret.role)).await.unwrap();
+    secret.disable(&name).await.unwrap();
+    assert_eq!(secret.end_sessions(&name).await, Ok(0));
+    assert!(secret.test().await.unwrap_err().text.contains("rename it"));
+    secret.rotate().await;
+    assert!(secret.refusal().await.contains("rename it"));
+    session.run("SELECT 1").await;
+    assert!(secret.server.connect(&name, PASSWORD, "shop").await.is_ok());
+}
+
+/// Returns with an expiry on both accounts.
+async fn a_password_is_refused_from_its_expiry_on(secret: &mut Secret<'_>) {
+    let now_ms = || jiff::Timestamp::now().as_millisecond();
+    let (before, made) = (now_ms(), secret.try_rotate().await.unwrap());
+    let lifetime_ms = 2 * 24 * 3_600_000;
+    assert!((before..=now_ms() + 1000).contains(&(made.expires_at_ms.unwrap() - lifetime_ms)));
+
+    secret.max_age = Duration::from_secs(1);
+    let short = secret.try_rotate().await.unwrap();
+    let (account, password) = login_in(&short.value).unwrap();
+    // A busy machine may be too late for this.
+    if let Ok(mut session) = secret.server.connect(account, password, "shop").await {
+        session.run(&secret.server.own_password_sql(password)).await;
+    }
+    until("the password expires, although it was set again", async || !secret.can_log_in(&short.value).await).await;
+    assert!(now_ms() >= short.expires_at_ms.unwrap());
+    assert!(secret.can_log_in(&made.value).await);
+    secret.max_age = Duration::from_secs(24 * 3600);
+    secret.rotate().await;
+}
