@@ -9,6 +9,8 @@ pub const SERVICE_PATHS_FACT: &str = "files.folder";
 /// The message of a running task from before its files change until its reload hook has ended. It does not count as
 /// well meanwhile, because the hook may still fail.
 pub const RELOADING: &str = "reloading";
+/// The message of a task of `wardroom run` after it has said that its program works with the task's present files.
+pub const RELOADED: &str = "reloaded";
 /// The time limit of a reload hook. It is long enough for programs that are reloaded by a script.
 pub const RELOAD_TIMEOUT_MS: u64 = 30_000;
 /// The time limit to stop or start a unit. It is longer than the 90 s that systemd allows by default.

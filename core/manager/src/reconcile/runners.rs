@@ -1,14 +1,20 @@
 //! Removes runners: those that have left or were lost, and those whose token has ended or is not accepted any more.
 //!
-//! A runner that still answers first erases its files, so that their erasure is proven.
+//! A runner that still answers first erases its files, so that their erasure is proven. A runner cannot call
+//! `ConfirmErasure`, so the copies in its rendered files are closed here, by the reports of its task.
 
+use wardroom_api::host_files::RELOADED;
 use wardroom_state::State;
 use wardroom_state::command::Command;
+use wardroom_state::model::holding::HoldingKey;
 use wardroom_state::model::ids::NodeId;
 use wardroom_state::model::node::{Node, NodeState};
+use wardroom_state::model::open_copy::{Closure, Holder};
 use wardroom_state::model::service::Service;
+use wardroom_state::model::task::Task;
 
 use crate::reconcile::decision::Decision;
+use crate::reconcile::settled::is_well;
 use crate::runner::{heartbeats_ms, service_name};
 
 /// How long a runner that is down may come back, in heartbeats.
@@ -19,6 +25,10 @@ const HEARTBEATS_ERASING_MAX: u64 = 60;
 pub(crate) fn decide(state: &State, now_ms: i64) -> Decision {
     let mut decision = Decision::default();
     for node in state.runner_nodes() {
+        let copies: Vec<HoldingKey> = state.tasks_on(&node.id).flat_map(|task| replaced_copies(state, task)).collect();
+        if !copies.is_empty() {
+            decision.commands.push(Command::CloseCopies { copies, closure: Closure::Erased });
+        }
         let ends_at_ms = state.runner_ends_at_ms(node);
         let late_at_ms = ends_at_ms.saturating_add_unsigned(heartbeats_ms(state, HEARTBEATS_ERASING_MAX));
         let lost_at_ms = lost_at_ms(state, node).map_or(late_at_ms, |at_ms| at_ms.min(late_at_ms));
@@ -34,6 +44,21 @@ pub(crate) fn decide(state: &State, now_ms: i64) -> Decision {
         }
     }
     decision
+}
+
+/// The copies of versions that the task no longer has, once `render --watch` has rewritten its files and their commands
+/// have succeeded.
+fn replaced_copies(state: &State, task: &Task) -> Vec<HoldingKey> {
+    if task.status.message != RELOADED || !task.status.error.is_empty() || !is_well(state, task) {
+        return Vec::new();
+    }
+    let holdings = || state.holdings_of_task(&task.id);
+    let is_rendered =
+        |key: &HoldingKey| state.open_copy(key).is_some_and(|copy| matches!(copy.holder, Holder::RenderedFiles { .. }));
+    let is_held = |copy: &HoldingKey| {
+        holdings().any(|(key, holding)| key.secret == copy.secret && key.version == copy.version && holding.is_live())
+    };
+    holdings().map(|(key, _)| key).filter(|key| is_rendered(key) && !is_held(key)).cloned().collect()
 }
 
 /// When a node that is down counts as lost.

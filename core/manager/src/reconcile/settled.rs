@@ -77,11 +77,8 @@ impl ChangeOrder<'_> {
         if task.status.state != TaskState::Running || !state.has_proven_rotation(service, task, rotation) {
             return None;
         }
-        if self.runs_nothing() {
-            return Some(0);
-        }
-        if state.syncs_swarm(task) {
-            // The task has watched the Swarm's services for their own monitor times.
+        if self.runs_nothing() || state.syncs_swarm(task) {
+            // The task itself watches the program of `wardroom run`, or the Swarm's services, for their monitor times.
             return is_at_rest(task).then_some(0);
         }
         let monitor_ms = service.spec.update.monitor_ms;
@@ -105,7 +102,7 @@ impl ChangeOrder<'_> {
         }
     }
 
-    /// Whether a change of the files cannot affect any program: the service runs none, and notifies none.
+    /// Whether the service has no program for the leader to watch: it runs none, and has no reload hook.
     fn runs_nothing(&self) -> bool {
         let run = &self.service.spec.run;
         run.executor == Executor::Files && run.reload.is_none()
