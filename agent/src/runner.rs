@@ -14,11 +14,11 @@ use wardroom_keys::{OsRandom, SecretBytes};
 
 use crate::agent::{Agent, AgentSeams, StartError};
 use crate::config::AgentConfig;
-use crate::executor::{Executors, FilesOnly};
+use crate::executor::{Executors, FilesOnly, HeldFiles};
 use crate::files::erase_after_kill::Eraser;
 use crate::files::{RootError, TmpfsFiles, choose_root};
 use crate::manager_client::{self, CallFailure};
-use crate::reads::Watcher;
+use crate::reads::{Watcher, started_at};
 use crate::task::TaskTimings;
 
 /// How long a runner that leaves waits for a manager. Without one, the cluster removes it after some heartbeats.
@@ -46,7 +46,7 @@ pub struct Runner {
     agent: Agent,
     tls: NodeTls,
     managers: Vec<String>,
-    secrets_dir: watch::Receiver<Option<PathBuf>>,
+    held: watch::Receiver<Option<HeldFiles>>,
     eraser: Eraser,
 }
 
@@ -77,8 +77,10 @@ impl Runner {
             let mut managers = token.managers;
             managers.extend(node.managers);
             let eraser = Eraser::start(&node.node_id).map_err(RunnerError::Eraser)?;
-            let holder = Arc::new(FilesOnly::default());
-            let secrets_dir = holder.secrets_dir.subscribe();
+            let pid = std::process::id();
+            let process = format!("{pid}:{}", started_at(pid).unwrap_or_default());
+            let holder = Arc::new(FilesOnly { runner: Some(process), ..FilesOnly::default() });
+            let held = holder.held.subscribe();
             let seams = AgentSeams {
                 random: Arc::new(OsRandom),
                 net: Arc::new(TcpNet),
@@ -97,7 +99,7 @@ impl Runner {
                 facts: [].into(),
             };
             let agent = Agent::start(config, tls.clone(), seams)?;
-            Ok(Self { agent, tls, managers, secrets_dir, eraser })
+            Ok(Self { agent, tls, managers, held, eraser })
         })
     }
 
@@ -105,12 +107,12 @@ impl Runner {
         manager_client::call(&TcpNet, &self.tls, &self.managers, message).await
     }
 
-    /// Waits until all files are complete, and returns their directory. The error is why they cannot be written.
-    pub async fn secrets_dir(&mut self) -> Result<PathBuf, RunnerError> {
-        let complete = async { self.secrets_dir.wait_for(Option::is_some).await.ok()?.clone() };
+    /// Waits until all files are complete. The error is why they cannot be written.
+    pub async fn files(&mut self) -> Result<HeldFiles, RunnerError> {
+        let complete = async { self.held.wait_for(Option::is_some).await.ok()?.clone() };
         tokio::select! {
             biased;
-            Some(dir) = complete => Ok(dir),
+            Some(files) = complete => Ok(files),
             error = self.agent.task_failure() => Err(RunnerError::TaskFailed { error }),
         }
     }

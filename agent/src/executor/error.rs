@@ -1,6 +1,7 @@
 //! Why an executor cannot prepare, start or notify a workload. Each text is for users, as the error of a task.
 
 use super::container::ContainerError;
+use super::feedback::FeedbackError;
 use super::files_only::FOR_PROCESS;
 use super::process::{SignalError, SpawnError};
 use super::reload::ReloadError;
@@ -41,4 +42,6 @@ pub enum ExecutorError {
     NoProcess,
     #[error(transparent)]
     Reload(#[from] ReloadError),
+    #[error(transparent)]
+    Feedback(#[from] FeedbackError),
 }

@@ -2,7 +2,7 @@
 //! and other programs of the host that read the files. The task runs until it is stopped.
 //!
 //! `wardroom run` uses this executor, too. Its task ends with the process that it was created for, which the variable
-//! [`FOR_PROCESS`] names.
+//! [`FOR_PROCESS`] names. That process takes the place of a reload hook, if it gives [feedback](super::feedback).
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -13,21 +13,31 @@ use rustix::process::Pid;
 use tokio::io::unix::AsyncFd;
 use tokio::sync::watch;
 
+use super::feedback::{Answer, Feedback};
 use super::process::end_of;
 use super::reload::ReloadError;
 use super::{Executor, ExecutorError, Exit, Job, Running, WorkloadEvent, reload, unit};
 use crate::files::Reach;
 use crate::files::service_paths::{ServicePath, ServicePaths};
-use crate::reads::started_at;
+use crate::reads::{TaskReads, started_at};
 use crate::sandbox;
 
 /// Ties a task to a process, as `PID:STARTED`: the process id and the 22nd field of its `/proc/PID/stat`.
 pub(super) const FOR_PROCESS: &str = "WARDROOM_RUN_PID";
 
-#[derive(Debug, Default)]
+/// The complete files of a task.
+#[derive(Clone)]
+pub struct HeldFiles {
+    pub dir: PathBuf,
+    pub reads: Arc<TaskReads>,
+}
+
+#[derive(Default)]
 pub struct FilesOnly {
-    /// The directory of the last task whose files are complete.
-    pub secrets_dir: watch::Sender<Option<PathBuf>>,
+    /// The files of the last task that has started. Only kept for a runner.
+    pub held: watch::Sender<Option<HeldFiles>>,
+    /// This process as `PID:STARTED`, if it is a `wardroom run` with a worker inside.
+    pub runner: Option<String>,
     /// Where each service gets a path that stays.
     pub service_paths: Option<Arc<ServicePaths>>,
 }
@@ -49,8 +59,14 @@ impl Executor for FilesOnly {
         let lifetime = process.map_or(Ok(Lifetime::UntilStopped), watch)?;
         let paths = self.service_paths.as_ref().filter(|_| process.is_none());
         let path = paths.map(|paths| paths.add(&job.service.name, &job.secrets_dir)).transpose()?;
-        self.secrets_dir.send_replace(Some(job.secrets_dir.clone()));
-        Ok(Box::new(WithoutProcess { job: job.clone(), lifetime, path }))
+        let feedback = match process.or(self.runner.as_deref()) {
+            Some(process) => Feedback::of(process).await,
+            None => None,
+        };
+        if self.runner.is_some() {
+            self.held.send_replace(Some(HeldFiles { dir: job.secrets_dir.clone(), reads: Arc::clone(&job.reads) }));
+        }
+        Ok(Box::new(WithoutProcess { job: job.clone(), lifetime, path, feedback }))
     }
 
     fn can_adopt(&self) -> bool {
@@ -67,7 +83,12 @@ impl Executor for FilesOnly {
             // The path led to another task of the service, which was not adopted.
             hand_over(job).await;
         }
-        Ok(Box::new(WithoutProcess { job: job.clone(), lifetime: Lifetime::UntilStopped, path: Some(path) }))
+        Ok(Box::new(WithoutProcess {
+            job: job.clone(),
+            lifetime: Lifetime::UntilStopped,
+            path: Some(path),
+            feedback: None,
+        }))
     }
 }
 
@@ -75,6 +96,7 @@ struct WithoutProcess {
     job: Job,
     lifetime: Lifetime,
     path: Option<ServicePath>,
+    feedback: Option<Feedback>,
 }
 
 impl WithoutProcess {
@@ -147,7 +169,16 @@ impl Running for WithoutProcess {
         }
     }
 
+    fn gives_feedback(&self) -> bool {
+        self.feedback.is_some()
+    }
+
     async fn changed(&mut self, _absolute: &[String]) -> Result<(), ExecutorError> {
+        if let Some(feedback) = &self.feedback
+            && matches!(feedback.ask().await?, Answer::Ended)
+        {
+            self.feedback = None;
+        }
         self.path.as_ref().map_or(Ok(()), ServicePath::update)?;
         let restarts = self.job.run.reload.as_ref().is_some_and(|hook| hook.restarted_unit().is_some());
         // Of several tasks on one node, only one restarts the unit.

@@ -5,6 +5,7 @@
 
 mod container;
 mod error;
+pub mod feedback;
 mod files_only;
 mod health;
 mod process;
@@ -25,7 +26,7 @@ use wardroom_docker::sync::SwarmSync;
 pub use container::{ContainerError, Containers, PullError};
 pub(crate) use container::{attached_body, images, inspect, kill, read_in_container, remove_container};
 pub use error::ExecutorError;
-pub use files_only::FilesOnly;
+pub use files_only::{FilesOnly, HeldFiles};
 pub use process::{Processes, SignalError, SpawnError};
 pub use reload::{CommandError, PidfileError, ProcessGroup, ReloadError, host_command};
 pub(crate) use unit::stop_bound_units;
@@ -142,7 +143,8 @@ pub trait Executor: Send + Sync {
 }
 
 /// A running workload. It is killed if this is dropped without [`Running::stop`]. The future of [`Running::next`] can
-/// be cancelled at any await point and requested again. All other futures must run to their end.
+/// be cancelled at any await point and requested again. So can that of [`Running::changed`], if the workload keeps
+/// copies or gives feedback. All other futures must run to their end.
 #[tonic::async_trait]
 pub trait Running: Send {
     /// The process id, or 0 if there is no process.
@@ -172,6 +174,11 @@ pub trait Running: Send {
     /// Removes those copies, before the files change. [`Running::changed`] has them made again.
     async fn remove_copies(&mut self) -> Result<(), ExecutorError> {
         Ok(())
+    }
+
+    /// Whether [`Running::changed`] waits until the program of `wardroom run` works with the new files.
+    fn gives_feedback(&self) -> bool {
+        false
     }
 
     /// Notifies programs that the files have changed, as the service specifies. Some files are also visible at the

@@ -10,7 +10,7 @@ use rustix::fd::{BorrowedFd, OwnedFd};
 use rustix::io::Errno;
 use tokio::time::Instant;
 
-use super::kernel_events::{Events, raise_thread_priority};
+use super::kernel_events::{Events, id, raise_thread_priority};
 use super::processes::{Proc, Process, ProcessEnds, ProcessTable};
 use super::values_in_use::SavedReads;
 use super::watched_files::{FileId, Opened, Report, Watched};
@@ -70,6 +70,15 @@ impl EventThread {
                 files.report(keys.into_iter().map(|key| (key, so_far)));
             }
             Err(error) => tracing::debug!(%error, ?keys, "cannot watch a file for readers"),
+        }
+    }
+
+    pub(super) fn opened_for_program(&self, file: BorrowedFd<'_>) {
+        // Inotify does not tell who reads, so it reports this process like any other.
+        if let (Events::Fanotify(_), Ok(file)) = (&self.0.events, id(file)) {
+            self.0.files.opened_by(file, Opener::Program, Proc::find(std::process::id()));
+            // Wakes the thread, because it may have to wait for the end of a process.
+            self.0.order(|_| ());
         }
     }
 

@@ -135,7 +135,7 @@ fn take(event: &FanotifyEvent, files: &Files) -> bool {
     files.opened_by(id, by, Proc::find(pid))
 }
 
-fn id(file: BorrowedFd<'_>) -> Result<FileId, Errno> {
+pub(super) fn id(file: BorrowedFd<'_>) -> Result<FileId, Errno> {
     fstat(file).map(|stat| FileId::Inode { device: stat.st_dev, inode: stat.st_ino })
 }
 

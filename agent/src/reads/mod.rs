@@ -155,6 +155,14 @@ impl TaskReads {
         }
     }
 
+    /// Notes that this process has opened `file` for the task's program, as a runner does to set a variable. The
+    /// worker's own openings do not count otherwise.
+    pub fn opened_for_program(&self, file: BorrowedFd<'_>) {
+        if let Some(kernel) = self.kernel() {
+            kernel.opened_for_program(file);
+        }
+    }
+
     /// Notes that the program runs, and the id of its first process.
     pub(crate) fn started(&self, pid: u32) {
         self.readers.first_process.store(pid, Ordering::Relaxed);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 use wardroom_api::Backoff;
-use wardroom_api::host_files::RELOADING;
+use wardroom_api::host_files::{RELOADED, RELOADING};
 use wardroom_api::v1::{TaskReport, TaskState};
 
 use super::adoption::Resumed;
@@ -14,7 +14,7 @@ use super::file_changes::{Attempt, PublishOutcome};
 use super::lifecycle::{TaskRunner, at};
 use super::{End, report};
 use crate::assignments::{AssignedFile, AssignedTask, Desired};
-use crate::executor::{Executor, Job, Running, WorkloadEvent};
+use crate::executor::{Executor, ExecutorError, Job, Running, WorkloadEvent};
 
 /// The wait before publishing a set is retried for a running workload. After the minimum, the set before the last one
 /// has been erased and has freed its memory. The maximum is cheap even on a host that stays full.
@@ -93,7 +93,9 @@ impl TaskRunner {
             if !self.file_sets.shows(&wanted.files) {
                 self.remove_record();
             }
-            let has_hook = job.run.reload.is_some();
+            let gives_feedback = running.gives_feedback();
+            let has_hook = job.run.reload.is_some() || gives_feedback;
+            let has_work = !self.file_sets.shows(&wanted.files) || problems.unnotified.is_some();
             if has_hook && attempt == Attempt::First && !self.file_sets.shows(&wanted.files) {
                 // Before the receipts of the new files, so that the leader never takes them for a success of the hook.
                 self.report_if_changed(
@@ -103,12 +105,16 @@ impl TaskRunner {
             }
             self.change_files(executor, &mut *running, &wanted, attempt, &mut problems).await;
             report.error = problems.summary();
+            let is_done = self.file_sets.shows(&wanted.files) && problems.unnotified.is_none();
+            if gives_feedback && has_work {
+                let message = if is_done && running.gives_feedback() { RELOADED } else { "started" };
+                message.clone_into(&mut report.message);
+            }
             if !problems.is_interrupted() {
                 self.report_if_changed(report.clone(), &mut last_report);
             }
             self.send_withdrawn_receipts();
             self.receipts.end_file_change();
-            let is_done = self.file_sets.shows(&wanted.files) && problems.unnotified.is_none();
             if is_done {
                 self.save_record(executor, &report, &problems.unsignalled);
             }
@@ -209,6 +215,27 @@ impl TaskRunner {
         }
     }
 
+    /// Waits until the program works with the `files`, unless an order ends the task or changes them first: a rollback
+    /// or a revocation must not wait for a program. Replaced files are erased meanwhile.
+    async fn await_feedback(
+        &mut self,
+        running: &mut dyn Running,
+        files: &[AssignedFile],
+    ) -> Option<Result<(), ExecutorError>> {
+        let mut orders = self.orders.clone();
+        let stays = |wanted: &AssignedTask| wanted.desired != Desired::Stopped && wanted.files == files;
+        let changes = async { drop(orders.wait_for(|order| !order.as_ref().is_some_and(stays)).await) };
+        let absolute = self.file_sets.absolute();
+        let answer = async {
+            tokio::select! {
+                biased;
+                () = changes => None,
+                answer = running.changed(&absolute) => Some(answer),
+            }
+        };
+        self.complete(answer).await
+    }
+
     /// Changes the files of a running workload, and notifies it. If the new set cannot be published, the files of the
     /// old set that are still wanted stay.
     async fn change_files(
@@ -243,7 +270,7 @@ impl TaskRunner {
         problems.files = self.file_sets.withheld().iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
         let Some(unnotified) = problems.unnotified.take() else { return };
         let had_failed = !problems.notification.is_empty();
-        let Some(failure) = self.notify(running, &unnotified).await else {
+        let Some(failure) = self.notify(running, &unnotified, &wanted.files).await else {
             problems.unnotified = Some(unnotified);
             return;
         };
@@ -264,7 +291,12 @@ impl TaskRunner {
 
     /// Notifies the program by the signals of the grants, then as the service specifies. Returns why that failed, or
     /// `None` if a new order has interrupted it.
-    async fn notify(&mut self, running: &mut dyn Running, changed: &[AssignedFile]) -> Option<String> {
+    async fn notify(
+        &mut self,
+        running: &mut dyn Running,
+        changed: &[AssignedFile],
+        all: &[AssignedFile],
+    ) -> Option<String> {
         let signals: BTreeSet<&String> = changed.iter().filter_map(|file| file.signal.as_ref()).collect();
         let mut failures = Vec::new();
         for signal in signals {
@@ -274,6 +306,8 @@ impl TaskRunner {
             let absolute = self.file_sets.absolute();
             let notified = if running.keeps_copies() {
                 self.unless_files_change(running.changed(&absolute)).await?
+            } else if running.gives_feedback() {
+                self.await_feedback(running, all).await?
             } else {
                 self.complete(running.changed(&absolute)).await
             };

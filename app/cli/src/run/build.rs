@@ -194,7 +194,7 @@ mod tests {
         let folder = tempfile::tempdir().expect("a folder");
         let write = |name: &str, bytes: &[u8]| std::fs::write(folder.path().join(name), bytes).expect("a file");
         write("db", b"Zq8vT2mBx4Kd");
-        let files = SecretFiles { dir: folder.path().to_owned(), is_mounted: false };
+        let files = SecretFiles { dir: folder.path().to_owned(), is_mounted: false, reads: None };
         let grants = [v1::Grant { target: "db".into(), ..v1::Grant::default() }];
         // An engine that prints the file `image` for `save ID`.
         let command = ["sh", "-c", "cat \"$0\"/image", &folder.path().to_string_lossy(), "build"].map(str::to_owned);

@@ -9,30 +9,16 @@ use rustix::process::{
 };
 use rustix::termios::{tcgetpgrp, tcsetpgrp};
 use tokio::sync::mpsc;
-use tokio::time::{Duration, Instant};
-use wardroom_commands::arguments::OnChange;
 use wardroom_report::Report;
 
+use super::grants::EnvVariable;
 use super::signals::{CaughtSignal, Signals, Termination};
 use super::start_program::ProgramLaunch;
-use super::watch_secrets::SecretWatcher;
-
-/// The time in which a program must exit after SIGTERM, as with `docker stop`.
-const GRACE: Duration = Duration::from_secs(10);
-/// INT, QUIT, TERM.
-const ENDING_SIGNALS: [i32; 3] = [2, 3, 15];
-const HUP: i32 = 1;
 
 pub struct Child {
     pid: Pid,
     mode: TerminalMode,
-}
-
-pub enum ChildExit {
-    /// The program exited or was killed by another process.
-    Itself(Termination),
-    /// This process ended the program, to restart it with newer secrets.
-    ToRestart,
+    events: mpsc::UnboundedReceiver<ChildEvent>,
 }
 
 /// How the program is connected to the terminal.
@@ -69,63 +55,45 @@ enum ChildEvent {
 }
 
 impl Child {
-    pub fn start(launch: &ProgramLaunch, program: &[String]) -> Result<Self, Report> {
+    pub fn start(launch: &ProgramLaunch, program: &[String], variables: &[EnvVariable]) -> Result<Self, Report> {
         let mode = TerminalMode::here();
-        let started = launch.start(program, mode != TerminalMode::Shared)?;
-        let child = Self { pid: Pid::from_child(&started), mode };
+        let started = launch.start(program, variables, mode != TerminalMode::Shared)?;
+        let pid = Pid::from_child(&started);
+        let child = Self { pid, mode, events: Self::events(pid) };
         child.move_to_foreground();
         Ok(child)
     }
 
-    pub async fn wait(self, signals: &mut Signals, changes: &mut SecretWatcher) -> Result<ChildExit, Report> {
-        let mut events = self.events();
-        let mut killed_at = None;
-        let mut is_to_end = false;
+    pub fn pid(&self) -> Pid {
+        self.pid
+    }
+
+    /// Passes signals on to the program until it ends.
+    pub async fn wait(mut self, signals: &mut Signals) -> Result<Termination, Report> {
         loop {
-            let ended = |status| {
-                if killed_at.is_some() { ChildExit::ToRestart } else { ChildExit::Itself(status) }
-            };
             tokio::select! {
-                event = events.recv() => match event {
-                    Some(ChildEvent::Ended(status)) => {
-                        self.reclaim_terminal();
-                        return Ok(ended(status));
-                    }
-                    Some(ChildEvent::Stopped(signal)) => self.stop_with_program(signal),
-                    None => {
-                        self.reclaim_terminal();
-                        return Err(Report::failure("the state of the program is unknown"));
-                    }
-                },
-                caught = signals.any() => {
-                    if !self.has_received(caught) {
-                        self.forward(caught.number);
-                    }
-                    let number = caught.number;
-                    if signals.ignored.contains(&number) {
-                        continue;
-                    }
-                    // After a signal that ends the program, the program is not restarted, however long it takes to
-                    // exit.
-                    is_to_end |= ENDING_SIGNALS.contains(&number);
-                    if is_to_end || number == HUP {
-                        killed_at = None;
-                    }
-                }
-                change = changes.next(), if killed_at.is_none() => match change {
-                    OnChange::Signal(number) => self.forward(number),
-                    OnChange::Restart if is_to_end => {}
-                    OnChange::Restart => {
-                        self.forward(Signal::TERM.as_raw());
-                        killed_at = Some(Instant::now() + GRACE);
-                    }
-                },
-                () = tokio::time::sleep_until(killed_at.unwrap_or_else(Instant::now)), if killed_at.is_some() => {
-                    // Ignore errors: the program may have just exited, which is reported next.
-                    let _ = kill_process(self.pid, Signal::KILL);
-                    killed_at = Some(Instant::now() + GRACE);
-                }
+                status = self.end() => return status,
+                caught = signals.any() => self.pass_on(caught),
             }
+        }
+    }
+
+    /// Waits for the end of the program, and stops and continues with it meanwhile. The future can be dropped.
+    pub async fn end(&mut self) -> Result<Termination, Report> {
+        let status = loop {
+            match self.events.recv().await {
+                Some(ChildEvent::Stopped(signal)) => self.stop_with_program(signal),
+                Some(ChildEvent::Ended(status)) => break Ok(status),
+                None => break Err(Report::failure("the state of the program is unknown")),
+            }
+        };
+        self.reclaim_terminal();
+        status
+    }
+
+    pub fn pass_on(&self, caught: CaughtSignal) {
+        if !self.has_received(caught) {
+            self.send(caught.number);
         }
     }
 
@@ -138,7 +106,7 @@ impl Child {
         self.mode == TerminalMode::Shared && is_for_group
     }
 
-    fn forward(&self, number: i32) {
+    pub fn send(&self, number: i32) {
         if let Some(signal) = Signal::from_named_raw(number) {
             // Ignore errors: the program may have just exited, which is reported next.
             let _ = kill_process(self.pid, signal);
@@ -174,9 +142,8 @@ impl Child {
     }
 
     /// Waits in a thread, because only a blocking call reports stops. The thread ends with the program.
-    fn events(&self) -> mpsc::UnboundedReceiver<ChildEvent> {
+    fn events(pid: Pid) -> mpsc::UnboundedReceiver<ChildEvent> {
         let (sender, receiver) = mpsc::unbounded_channel();
-        let pid = self.pid;
         std::thread::spawn(move || {
             loop {
                 let events = match waitid(WaitId::Pid(pid), WaitIdOptions::EXITED | WaitIdOptions::STOPPED) {

@@ -3,6 +3,7 @@
 //! wipes them after the program has started.
 
 use std::ffi::OsString;
+use std::io::Read;
 use std::os::unix::ffi::OsStringExt;
 
 use wardroom_api::v1;
@@ -166,8 +167,8 @@ fn fill(variable: &Variable, files: &SecretFiles, is_container: bool) -> Result<
     if variable.is_path {
         return Ok(EnvVariable { name: name.clone(), value: files.seen_by_program(target, is_container).into() });
     }
-    let bytes = std::fs::read(files.path(target)).map(Zeroizing::new);
-    let mut bytes = bytes.map_err(|error| {
+    let mut bytes = Zeroizing::new(Vec::new());
+    files.open(target).and_then(|mut file| file.read_to_end(&mut bytes)).map_err(|error| {
         Report::failure(format!("cannot read the file {target} for {name}: {error}"))
             .hint("run the command as the owner of the files, or as root")
     })?;

@@ -2,9 +2,11 @@
 //! runner's token has admitted.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use wardroom_agent::manager_client::{CallFailure, Obstacle};
+use wardroom_agent::reads::TaskReads;
 use wardroom_agent::runner::{Runner, RunnerError};
 use wardroom_api::v1::{self, Kind};
 use wardroom_api::{CallError, CallKind, Cause, MONITORING_FORMAT, NO_LEADER, RENDERED_FILES_LABEL};
@@ -17,7 +19,7 @@ use wardroom_report::{Exit, Report, sanitize};
 
 use super::grants::{self, RequiredSecrets};
 use super::note;
-use super::rendered_copies::{self, RenderedCopies};
+use super::render::copies::{self, RenderedCopies};
 use super::temporary_service::{self, TemporaryService};
 use super::user::User;
 use wardroom_commands::session::Session;
@@ -54,6 +56,8 @@ pub struct SecretFiles {
     pub dir: PathBuf,
     /// Whether programs see it at `/run/secrets`, too.
     pub is_mounted: bool,
+    /// Set for a runner, whose worker cannot tell the reads of this process from its own.
+    pub reads: Option<Arc<TaskReads>>,
 }
 
 /// The runner's token from `--token-file` or the environment. The cluster that other options name comes before the
@@ -113,7 +117,7 @@ impl<'a> Lender<'a> {
                              revoke will not list them",
                         );
                     }
-                    spec.labels.insert(RENDERED_FILES_LABEL.to_owned(), rendered_copies::paths(&arguments.renders));
+                    spec.labels.insert(RENDERED_FILES_LABEL.to_owned(), copies::paths(&arguments.renders));
                 }
                 let service = temporary_service::lend(spec, wanted.exposes_env(), session).await?;
                 Ok((wanted, Lent::Machine(service, session)))
@@ -176,7 +180,7 @@ async fn request_secrets(
         exposes_env: wanted.exposes_env(),
         program: program.rsplit('/').next().unwrap_or_default().to_owned(),
         prefix: None,
-        rendered_files: rendered_copies::paths(&arguments.renders),
+        rendered_files: copies::paths(&arguments.renders),
     };
     runner.call(&message).await.map_err(refused)?;
     Ok(wanted)
@@ -188,12 +192,12 @@ impl Lent<'_> {
         match self {
             Self::Machine(service, session) => {
                 let dir = service.proven(session).await?.secrets_dir.into();
-                Ok(SecretFiles { dir, is_mounted: rustix::process::geteuid().is_root() })
+                Ok(SecretFiles { dir, is_mounted: rustix::process::geteuid().is_root(), reads: None })
             }
             Self::Runner(runner) => {
                 let removed = runner.removed();
-                let dir = tokio::select! {
-                    dir = runner.secrets_dir() => dir.map_err(|reason| {
+                let held = tokio::select! {
+                    held = runner.files() => held.map_err(|reason| {
                         Report::failure(format!("cannot provide the secrets: {}", clean_lines(&reason.to_string())))
                     })?,
                     () = removed => return Err(Report::failure("the cluster has stopped this runner").hint(NEW_TOKEN)),
@@ -208,16 +212,20 @@ impl Lent<'_> {
                     removed.await;
                     note("the cluster has stopped this runner, so its secrets were erased; the program keeps running");
                 });
-                Ok(SecretFiles { dir, is_mounted: false })
+                Ok(SecretFiles { dir: held.dir, is_mounted: false, reads: Some(held.reads) })
             }
         }
     }
 
     /// What confirms the erasure of rendered files. `None` without such files, and for a runner, which cannot.
-    pub fn rendered_copies<'f>(&self, files: &'f [RenderedFile]) -> Option<RenderedCopies<'f>> {
+    pub fn rendered_copies<'f>(
+        &self,
+        files: &'f [RenderedFile],
+        reloaded: &'f [PathBuf],
+    ) -> Option<RenderedCopies<'f>> {
         match self {
             Self::Machine(service, session) if !files.is_empty() => {
-                Some(RenderedCopies::new(files, &session.client, service.service_id.clone(), service.index))
+                Some(RenderedCopies::new(files, reloaded, &session.client, service.service_id.clone(), service.index))
             }
             _ => None,
         }

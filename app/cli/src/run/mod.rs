@@ -5,12 +5,14 @@
 pub mod build;
 mod child;
 mod container;
+mod descendants;
 mod grants;
 pub mod lender;
+mod outcomes;
 pub mod render;
-mod rendered_copies;
 mod signals;
 mod start_program;
+mod supervisor;
 pub mod template;
 mod temporary_service;
 #[cfg(test)]
@@ -18,23 +20,32 @@ mod tests;
 mod unread_output;
 mod user;
 mod watch_secrets;
+use std::fs::File;
 use std::io::Write;
+use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 
-use child::{Child, ChildExit};
+use child::Child;
 use container::Container;
-use grants::RequiredSecrets;
+use grants::{EnvVariable, RequiredSecrets};
 use lender::{Lender, Lent, SecretFiles};
+use outcomes::Outcomes;
+use render::Rendering;
+use render::outcome_pipe::OutcomeReader;
 use rustix::stdio::{stderr, stdout};
 use signals::{Signals, Termination};
 use start_program::ProgramLaunch;
+use supervisor::Supervisor;
 use wardroom_commands::arguments::{OnChange, Run};
 use wardroom_report::Report;
-use watch_secrets::SecretWatcher;
 
 /// Returns the exit code of the program. If a signal has ended the program, it ends this process, too, once the files
 /// are erased.
 pub async fn run(arguments: &Run, lender: Lender<'_>) -> Result<u8, Report> {
+    run_for(arguments, &Rendering::default(), lender).await
+}
+
+async fn run_for(arguments: &Run, rendering: &Rendering, lender: Lender<'_>) -> Result<u8, Report> {
     let container = Container::of(arguments)?;
     check(arguments)?;
     let user = match &arguments.image {
@@ -43,13 +54,16 @@ pub async fn run(arguments: &Run, lender: Lender<'_>) -> Result<u8, Report> {
     };
     // From here on, signals no longer end this process, so that the files are always erased.
     let mut signals = Signals::begin()?;
+    let outcomes =
+        if arguments.on_change.is_some() || rendering.watches { Outcomes::listen() } else { Outcomes::default() };
     let what = arguments.image.as_ref().or(arguments.command.first()).map_or("", String::as_str);
     let (wanted, mut lent) = tokio::select! {
         lent = lender.lend(arguments, &user, what) => lent?,
         number = signals.next() => return Ok(Termination::Signalled(number).pass_to_caller()),
     };
-    let copies = lent.rendered_copies(&arguments.renders);
-    let running = with_secrets(arguments, container, &wanted, user, &mut lent, &mut signals);
+    let copies = lent.rendered_copies(&arguments.renders, &rendering.with_command);
+    let running =
+        with_secrets(arguments, Program { container, user, outcomes, rendering }, &wanted, &mut lent, &mut signals);
     let Some(mut copies) = copies else {
         let ended = running.await;
         lent.remove().await;
@@ -68,11 +82,18 @@ pub async fn run(arguments: &Run, lender: Lender<'_>) -> Result<u8, Report> {
     ended.map(Termination::pass_to_caller)
 }
 
+/// What is prepared for a program before its secrets are requested.
+struct Program<'a> {
+    container: Option<Container>,
+    user: user::User,
+    outcomes: Outcomes,
+    rendering: &'a Rendering,
+}
+
 async fn with_secrets(
     arguments: &Run,
-    container: Option<Container>,
+    Program { container, user, mut outcomes, rendering }: Program<'_>,
     wanted: &RequiredSecrets,
-    user: user::User,
     lent: &mut Lent<'_>,
     signals: &mut Signals,
 ) -> Result<Termination, Report> {
@@ -94,13 +115,12 @@ async fn with_secrets(
         Some((words, building)) => (words, Some(building)),
         None => (command.clone(), None),
     };
-    let mut changes = SecretWatcher::watch(&files.dir, arguments.on_change)?;
-    let mut launch = ProgramLaunch {
+    outcomes.serve(&files.dir);
+    let launch = ProgramLaunch {
         secrets_dir: files.dir.clone(),
         is_mounted: files.is_mounted,
         user,
         dir: arguments.workdir.clone(),
-        variables: Vec::new(),
         // A shell cannot trap a signal that is ignored at its start, as `nohup` leaves SIGHUP.
         ignored_signals: signals
             .ignored
@@ -109,24 +129,29 @@ async fn with_secrets(
             .filter(|it| arguments.on_change != Some(OnChange::Signal(*it)))
             .collect(),
     };
-    loop {
-        changes.seen();
-        launch.variables = grants::variables(wanted, &files, false)?;
-        launch.variables.extend(building.as_ref().and_then(|_| build::variable()));
-        let child = Child::start(&launch, &words)?;
-        launch.variables.clear();
-        match child.wait(signals, &mut changes).await? {
-            ChildExit::Itself(status) => {
-                let secrets: Vec<PathBuf> = wanted.grants.iter().map(|grant| files.path(&grant.target)).collect();
-                unread_output::wait(&[stdout(), stderr()], &secrets, signals).await;
-                if let Some(building) = building.filter(|_| status == Termination::Exited(0)) {
-                    building.check(command, &wanted.grants, &files, arguments.allow_unsearched)?;
-                }
-                return Ok(status);
-            }
-            ChildExit::ToRestart => note("a secret has a new version, so the program is being restarted"),
+    let start = |more: Option<EnvVariable>| {
+        let mut variables = grants::variables(wanted, &files, false)?;
+        variables.extend(more);
+        Child::start(&launch, &words, &variables)
+    };
+    let status = if let Some(on_change) = arguments.on_change {
+        Supervisor::new(on_change, wanted, &files, signals, &outcomes)?.run(|| start(None)).await?
+    } else if rendering.watches {
+        let reader = OutcomeReader::new()?;
+        let child = start(Some(reader.variable()))?;
+        tokio::select! {
+            status = child.wait(signals) => status?,
+            never = reader.pass_on(&outcomes, &files, wanted) => match never {},
         }
+    } else {
+        start(building.as_ref().and_then(|_| build::variable()))?.wait(signals).await?
+    };
+    let secrets: Vec<PathBuf> = wanted.grants.iter().map(|grant| files.path(&grant.target)).collect();
+    unread_output::wait(&[stdout(), stderr()], &secrets, signals).await;
+    if let Some(building) = building.filter(|_| status == Termination::Exited(0)) {
+        building.check(command, &wanted.grants, &files, arguments.allow_unsearched)?;
     }
+    Ok(status)
 }
 
 fn check(arguments: &Run) -> Result<(), Report> {
@@ -166,6 +191,23 @@ fn warn(wanted: &RequiredSecrets) {
 impl SecretFiles {
     fn path(&self, target: &str) -> PathBuf {
         self.dir.join(target.trim_start_matches('/'))
+    }
+
+    /// Opens a file for the program, which then counts as using that version.
+    fn open(&self, target: &str) -> std::io::Result<File> {
+        let file = File::open(self.path(target))?;
+        if let Some(reads) = &self.reads {
+            reads.opened_for_program(file.as_fd());
+        }
+        Ok(file)
+    }
+
+    /// Lets the present versions count as those in use, unless a process still has another one.
+    fn mark_as_read(&self, wanted: &RequiredSecrets) {
+        for grant in &wanted.grants {
+            // After an error, the earlier version keeps counting as in use, which is safe.
+            let _ = self.open(&grant.target);
+        }
     }
 
     /// The path of the same file as the program sees it. Containers find their files at `/run/secrets`.

@@ -1,12 +1,17 @@
 //! Catches the signals that `wardroom run` forwards to its program. Signals that the kernel sends because of this
 //! process's own children or pipes are not forwarded.
 
-use signal_hook::consts::{SIGCHLD, SIGCONT, SIGPIPE, SIGWINCH};
+use std::fmt;
+
+use signal_hook::consts::{SIGCHLD, SIGCONT, SIGHUP, SIGINT, SIGPIPE, SIGQUIT, SIGTERM, SIGWINCH};
 use signal_hook::iterator::SignalsInfo;
 use signal_hook::iterator::exfiltrator::WithRawSiginfo;
 use tokio::sync::mpsc;
 use wardroom_commands::arguments::FORWARDED_SIGNALS;
 use wardroom_report::Report;
+
+/// The signals with which a user ends a program. SIGHUP may also ask it to reload.
+pub const ENDING_SIGNALS: [i32; 3] = [SIGINT, SIGQUIT, SIGTERM];
 
 #[derive(Clone, Copy)]
 pub struct CaughtSignal {
@@ -52,6 +57,16 @@ impl Signals {
         }
     }
 
+    /// Waits for a request to end. Used between two runs of a program, for which the other signals are meant.
+    pub async fn next_ending(&mut self) -> i32 {
+        loop {
+            let number = self.not_ignored().await;
+            if number == SIGHUP || ENDING_SIGNALS.contains(&number) {
+                return number;
+            }
+        }
+    }
+
     pub async fn not_ignored(&mut self) -> i32 {
         loop {
             let number = self.any().await.number;
@@ -81,6 +96,15 @@ fn ignored(status: &str) -> Vec<i32> {
 pub enum Termination {
     Exited(u8),
     Signalled(i32),
+}
+
+impl fmt::Display for Termination {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Exited(code) => write!(formatter, "exited with code {code}"),
+            Self::Signalled(number) => write!(formatter, "was killed by signal {number}"),
+        }
+    }
 }
 
 impl Termination {

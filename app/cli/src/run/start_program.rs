@@ -26,14 +26,13 @@ pub struct ProgramLaunch {
     pub is_mounted: bool,
     pub user: User,
     pub dir: Option<String>,
-    pub variables: Vec<EnvVariable>,
     /// The signals that the caller of this process has ignored.
     pub ignored_signals: Vec<i32>,
 }
 
 impl ProgramLaunch {
     /// Starts the program, in its own process group if `own_group` is set.
-    pub fn start(&self, program: &[String], own_group: bool) -> Result<Child, Report> {
+    pub fn start(&self, program: &[String], variables: &[EnvVariable], own_group: bool) -> Result<Child, Report> {
         let (errors, errors_of_child) = io::pipe().map_err(|error| cannot("make a pipe", &error))?;
         // Not closed at exec, because the helper process uses this descriptor as the program's standard input.
         let stdin =
@@ -45,7 +44,7 @@ impl ProgramLaunch {
             .env_remove(lender::TOKEN_FILE)
             .env_remove(lender::ID_TOKEN)
             .envs(self.user.variables.iter().cloned())
-            .envs(self.variables.iter().map(|variable| (&variable.name, &variable.value)))
+            .envs(variables.iter().map(|variable| (&variable.name, &variable.value)))
             .stdin(Stdio::from(errors_of_child));
         if own_group {
             command.process_group(0);

@@ -9,7 +9,7 @@ use rustix::fd::OwnedFd;
 use rustix::fs::inotify::{CreateFlags, Reader, WatchFlags, add_watch, init};
 use rustix::io::Errno;
 use tokio::io::unix::AsyncFd;
-use wardroom_commands::arguments::OnChange;
+use tokio::time::{Instant, sleep_until};
 use wardroom_report::Report;
 
 /// The link whose target identifies the current set of files.
@@ -17,15 +17,21 @@ const SET: &str = "..data";
 /// Secrets that rotate together change shortly after each other. Changes within this time notify the program only once.
 const DEBOUNCE: Duration = Duration::from_secs(1);
 
-/// The changes of the files of one run. There are none without `--on-change`.
+/// The name of one set of files. Empty if there is none.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FileSet(pub String);
+
+/// The changes of the files of one run.
 pub struct SecretWatcher {
-    watched: Option<(AsyncFd<OwnedFd>, OnChange)>,
+    inotify: AsyncFd<OwnedFd>,
     dir: PathBuf,
-    set: Option<PathBuf>,
+    seen: FileSet,
+    /// When a change that was noticed is reported.
+    due: Option<Instant>,
 }
 
 impl SecretWatcher {
-    pub fn watch(dir: &Path, on_change: Option<OnChange>) -> Result<Self, Report> {
+    pub fn watch(dir: &Path) -> Result<Self, Report> {
         let failed = |error: std::io::Error| {
             Report::failure(format!("cannot watch the secrets for changes: {error}"))
                 .hint("run the command without --on-change, or raise fs.inotify.max_user_instances")
@@ -34,44 +40,51 @@ impl SecretWatcher {
             deprecated,
             reason = "its successor is unsafe; what is deprecated concerns types that close early, an OwnedFd does not"
         )]
-        let watch = |on_change| {
+        let watch = || {
             let inotify = init(CreateFlags::CLOEXEC | CreateFlags::NONBLOCK)?;
             add_watch(&inotify, dir, WatchFlags::CREATE | WatchFlags::MOVED_TO)?;
-            Ok((AsyncFd::new(inotify)?, on_change))
+            AsyncFd::new(inotify)
         };
-        Ok(Self { watched: on_change.map(watch).transpose().map_err(failed)?, set: set(dir), dir: dir.to_owned() })
+        Ok(Self { inotify: watch().map_err(failed)?, seen: visible_set(dir), dir: dir.to_owned(), due: None })
     }
 
     /// Marks the current files as known, because the program starts with them.
-    pub fn seen(&mut self) {
-        self.set = set(&self.dir);
+    pub fn mark_seen(&mut self) {
+        self.seen = visible_set(&self.dir);
+        self.due = None;
+    }
+
+    /// The last set that was marked or reported.
+    pub fn seen(&self) -> FileSet {
+        self.seen.clone()
+    }
+
+    /// Whether there is a change that was not reported yet.
+    pub fn is_pending(&self) -> bool {
+        let now = visible_set(&self.dir);
+        !now.0.is_empty() && now != self.seen
     }
 
     /// Waits for the next change. The future can be dropped: the next call reports the change.
-    pub async fn next(&mut self) -> OnChange {
-        let Some((inotify, on_change)) = &self.watched else {
-            return std::future::pending().await;
-        };
+    pub async fn next(&mut self) {
         loop {
-            let now = set(&self.dir);
-            if now.is_some() && now != self.set {
-                tokio::time::sleep(DEBOUNCE).await;
-                self.set = set(&self.dir);
-                return *on_change;
+            if self.is_pending() {
+                sleep_until(*self.due.get_or_insert_with(|| Instant::now() + DEBOUNCE)).await;
+                return self.mark_seen();
             }
-            let Ok(mut ready) = inotify.readable().await else {
+            let Ok(mut ready) = self.inotify.readable().await else {
                 return std::future::pending().await;
             };
             let mut buffer = [MaybeUninit::uninit(); 4096];
-            let mut events = Reader::new(inotify.get_ref(), &mut buffer);
+            let mut events = Reader::new(self.inotify.get_ref(), &mut buffer);
             while !matches!(events.next(), Err(Errno::AGAIN)) {}
             ready.clear_ready();
         }
     }
 }
 
-fn set(dir: &Path) -> Option<PathBuf> {
-    std::fs::read_link(dir.join(SET)).ok()
+pub fn visible_set(dir: &Path) -> FileSet {
+    FileSet(std::fs::read_link(dir.join(SET)).unwrap_or_default().display().to_string())
 }
 
 #[cfg(test)]
@@ -86,17 +99,17 @@ mod tests {
     async fn a_new_set_of_files_is_reported_once() {
         let dir = tempfile::tempdir().unwrap();
         symlink("..one", dir.path().join(SET)).unwrap();
-        let mut changes = SecretWatcher::watch(dir.path(), Some(OnChange::Restart)).unwrap();
+        let mut changes = SecretWatcher::watch(dir.path()).unwrap();
         for set in ["..two", "..three"] {
             symlink(set, dir.path().join("..new")).unwrap();
             std::fs::rename(dir.path().join("..new"), dir.path().join(SET)).unwrap();
         }
-        assert_eq!(changes.next().await, OnChange::Restart);
+        changes.next().await;
         let more = tokio::time::timeout(Duration::from_secs(60), changes.next()).await;
         assert!(more.is_err(), "nothing has changed since");
         symlink("..four", dir.path().join("..new")).unwrap();
         std::fs::rename(dir.path().join("..new"), dir.path().join(SET)).unwrap();
-        changes.seen();
+        changes.mark_seen();
         let more = tokio::time::timeout(Duration::from_secs(60), changes.next()).await;
         assert!(more.is_err(), "the program started with these files");
     }

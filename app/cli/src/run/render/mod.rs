@@ -1,23 +1,29 @@
 //! `wardroom render`: writes configuration files from templates and secrets, in memory by default. Each file is
 //! replaced as a whole. If a template fails, the previous file remains.
 
+pub(super) mod copies;
+pub(super) mod outcome_pipe;
+mod watch;
+
+use std::cell::Cell;
 use std::fmt::Display;
 use std::fs::{File, Metadata, Permissions};
 use std::io::Write;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime};
+use std::process::ExitStatus;
+use std::time::SystemTime;
 
 use rustix::fs::{AtFlags, CWD, MemfdFlags, Timespec, Timestamps, UTIME_NOW, memfd_create, utimensat};
-use wardroom_api::Backoff;
-use wardroom_commands::arguments::{OnChange, Render, RenderedFile, Run};
+use wardroom_commands::arguments::{Render, RenderedFile, Run};
 use wardroom_commands::limited_read;
 use wardroom_keys::saved_text;
 use wardroom_report::{Report, sanitize};
 use wardroom_template::SOURCE_BYTES_MAX;
 use zeroize::Zeroizing;
 
+use super::descendants::RunningCommand;
 use super::lender::Lender;
 use super::signals::Signals;
 use super::template::{expanded, names};
@@ -29,8 +35,20 @@ use wardroom_commands::batch;
 const IN_MEMORY: [u64; 2] = [0x0102_1994, 0x8584_58f6];
 /// The name prefix of temporary files.
 const UNFINISHED: &str = ".wardroom-render-";
-/// The pauses before a failed command is run again.
-const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
+
+/// What `wardroom run` needs to know if its program is `render`.
+#[derive(Default)]
+pub(super) struct Rendering {
+    pub(super) watches: bool,
+    /// The rendered files that have a command.
+    pub(super) with_command: Vec<PathBuf>,
+}
+
+/// A file that was not written, or whose command has not succeeded.
+struct Failure<'a> {
+    job: &'a Job,
+    report: Report,
+}
 
 /// `TEMPLATE:FILE[:COMMAND]`.
 struct Job {
@@ -60,10 +78,10 @@ impl Job {
         RenderedFile { template: self.template.clone(), file: folder.join(self.file.file_name().unwrap_or_default()) }
     }
 
-    /// The files in `dir` that the template names.
-    fn secrets_in(&self, dir: &Path) -> Vec<PathBuf> {
+    /// The paths in `dir` of the secrets that the template names.
+    fn secrets(&self, dir: &Path) -> Vec<PathBuf> {
         let names = text(&self.template).map(|text| names(&text)).unwrap_or_default();
-        names.iter().map(|name| dir.join(name)).filter(|file| file.exists()).collect()
+        names.iter().map(|name| dir.join(name)).collect()
     }
 
     fn argument(&self) -> String {
@@ -140,7 +158,8 @@ pub async fn lent(render: &Render, lender: Lender<'_>) -> Result<u8, Report> {
     command.extend(jobs.iter().map(Job::argument));
     let renders = jobs.iter().map(Job::rendered_file).collect();
     let run = Run { secrets, renders, command, ..Run::default() };
-    Box::pin(super::run(&run, lender)).await
+    let with_command = jobs.iter().filter(|job| job.command.is_some()).map(|job| job.rendered_file().file).collect();
+    Box::pin(super::run_for(&run, &Rendering { watches: render.watch, with_command }, lender)).await
 }
 
 /// Renders the templates with the files in a directory, without a cluster.
@@ -148,67 +167,31 @@ pub async fn from_files(render: &Render, dir: &Path) -> Result<(), Report> {
     let jobs = jobs(render)?;
     let access = access(render)?;
     if !render.watch {
-        return batch::combine_errors(write_all(&jobs, &access, dir).await);
+        let mut failures = write_all(&jobs, &access, dir);
+        failures.extend(run_commands(&jobs, &Cell::new(false)).await);
+        return batch::combine_errors(failures.into_iter().map(|failure| failure.report).collect());
     }
     // Signals are handled explicitly, because the first process of a container receives only those.
     let mut signals = Signals::begin()?;
-    let changes = SecretWatcher::watch(dir, Some(OnChange::Restart))?;
+    let changes = SecretWatcher::watch(dir)?;
     tokio::select! {
-        () = watch_files(&jobs, &access, dir, changes) => {}
+        () = watch::keep_up_to_date(&jobs, &access, dir, changes) => {}
         _ = signals.next() => {}
     }
     Ok(())
 }
 
-/// Writes the files and runs the commands of those that have changed. A failure does not stop the others.
-async fn write_all(jobs: &[Job], access: &Access, dir: &Path) -> Vec<Report> {
-    let unwritten = jobs.iter().filter_map(|job| {
-        Some(write(job, access, dir).err()?.after(format!("{} was not changed", job.file.display())))
+/// Writes the files that have changed. A failure does not stop the others.
+fn write_all<'a>(jobs: &'a [Job], access: &Access, dir: &Path) -> Vec<Failure<'a>> {
+    let failures = jobs.iter().filter_map(|job| {
+        let report = write(job, access, dir).err()?.after(format!("{} was not changed", job.file.display()));
+        Some(Failure { job, report })
     });
-    let mut failed: Vec<Report> = unwritten.collect();
-    failed.extend(run_commands(jobs).await);
-    failed
-}
-
-/// Writes the files again whenever a secret changes. Failed files are retried until they succeed.
-async fn watch_files(jobs: &[Job], access: &Access, dir: &Path, mut changes: SecretWatcher) {
-    let mut backoff = BACKOFF;
-    let mut used: Vec<Vec<PathBuf>> = jobs.iter().map(|_| Vec::new()).collect();
-    loop {
-        for (job, used) in jobs.iter().zip(&mut used) {
-            remove_if_revoked(job, used, dir);
-            *used = job.secrets_in(dir);
-        }
-        let failed = write_all(jobs, access, dir).await;
-        let pause = backoff.pause();
-        for report in &failed {
-            // Ignore errors: a warning must not end the watch.
-            let _ = writeln!(std::io::stderr(), "warning: {}; retrying in {} s", report.message, pause.as_secs());
-        }
-        tokio::select! {
-            _ = changes.next() => backoff.reset(),
-            () = tokio::time::sleep(pause), if !failed.is_empty() => {
-                backoff.fail();
-            }
-        }
-    }
-}
-
-/// Removes the file if a secret that it has used is gone, and it cannot be written without that secret.
-fn remove_if_revoked(job: &Job, used: &[PathBuf], dir: &Path) {
-    if used.iter().all(|secret| secret.exists()) || contents(&job.template, dir).is_ok() {
-        return;
-    }
-    let file = job.file.display();
-    match std::fs::remove_file(&job.file) {
-        Ok(()) => super::note(&format!("{file} was removed, because one of its secrets was withdrawn")),
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
-        Err(error) => super::note(&format!("{file} contains a withdrawn secret, and cannot be removed: {error}")),
-    }
+    failures.collect()
 }
 
 /// Expands the template with the secrets in the folder.
-pub(super) fn contents(template: &Path, dir: &Path) -> Result<Zeroizing<Vec<u8>>, Report> {
+fn contents(template: &Path, dir: &Path) -> Result<Zeroizing<Vec<u8>>, Report> {
     expanded(&text(template)?, dir)
         .map_err(|reason| Report::failure(format!("cannot expand {}: {reason}", template.display())))
 }
@@ -268,16 +251,19 @@ fn remove_leftovers(folder: &Path) {
     }
 }
 
-/// Runs the commands of the files that have changed. Returns the failures.
-async fn run_commands(jobs: &[Job]) -> Vec<Report> {
+/// Runs the commands of the files that have changed. Returns the failures. Once `is_overtaken` is set, the files
+/// have changed again, and the command that runs has not seen that.
+async fn run_commands<'a>(jobs: &'a [Job], is_overtaken: &Cell<bool>) -> Vec<Failure<'a>> {
     let mut failed = Vec::new();
     for job in jobs {
         let Some(command) = &job.command else { continue };
-        let dated = std::fs::metadata(&job.file).and_then(|file| file.modified());
-        if !dated.is_ok_and(|at| at == SystemTime::UNIX_EPOCH) {
+        if !is_pending(&job.file) {
             continue;
         }
-        let ended = tokio::process::Command::new("sh").args(["-c", command]).status().await;
+        let ended = run_command(command).await;
+        if is_overtaken.get() {
+            break;
+        }
         let reason = match ended {
             Ok(status) if status.success() => match touch(&job.file) {
                 Ok(()) => continue,
@@ -286,9 +272,19 @@ async fn run_commands(jobs: &[Job]) -> Vec<Report> {
             Ok(status) => format!("was written, but `{}` failed with {status}", sanitize(command)),
             Err(error) => format!("was written, but its command cannot be run: {error}"),
         };
-        failed.push(Report::failure(format!("{} {reason}", job.file.display())));
+        failed.push(Failure { job, report: Report::failure(format!("{} {reason}", job.file.display())) });
     }
     failed
+}
+
+async fn run_command(command: &str) -> std::io::Result<ExitStatus> {
+    let shell = tokio::process::Command::new("sh").args(["-c", command]).env_remove(outcome_pipe::PIPE).spawn()?;
+    RunningCommand(shell).0.wait().await
+}
+
+/// Whether the command of the file has not succeeded since the file was written.
+fn is_pending(file: &Path) -> bool {
+    std::fs::metadata(file).and_then(|file| file.modified()).is_ok_and(|at| at == SystemTime::UNIX_EPOCH)
 }
 
 fn touch(file: &Path) -> rustix::io::Result<()> {
@@ -383,7 +379,7 @@ mod tests {
         let watching = Render { watch: true, ..once };
         let written = async |name: &str| {
             while !at(name).exists() {
-                tokio::time::sleep(BACKOFF.pause()).await;
+                tokio::time::sleep(watch::BACKOFF.pause()).await;
             }
         };
         let corrected = async {
