@@ -17,6 +17,7 @@ mod lock;
 mod logs;
 mod lost_machines;
 mod manager_down;
+mod on_change;
 mod open_copies;
 mod outcomes;
 mod plans;
