@@ -12,6 +12,8 @@
 //!
 //! Format 7 added `Command::WriteOffMachines` and the commands after it, `Delivery::Refused`, `Executor::Swarm`, the
 //! holdings of values that templates insert, and [`crate::store::Format7`].
+//!
+//! Format 8 added `Command::Credential` and the commands after it, and [`crate::store::Format8`].
 
 pub(crate) mod bytes;
 pub(crate) mod text;
@@ -19,7 +21,7 @@ pub(crate) mod text;
 use serde::Serialize;
 
 /// The newest format of proposals and states that this program reads and writes.
-pub const FORMAT: u8 = 7;
+pub const FORMAT: u8 = 8;
 /// The oldest format that this program reads. Managers that do not report a format use it.
 pub const OLDEST_FORMAT: u8 = 3;
 

@@ -55,6 +55,7 @@ pub fn newest_format(version: &str) -> u8 {
         "0.2.0" => 4,
         "0.3.0" => 5,
         "0.4.0" => 6,
+        "0.5.0" => 7,
         _ => FORMAT,
     }
 }
