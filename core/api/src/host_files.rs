@@ -32,7 +32,8 @@ const PROBLEM_FACTS: [(Ability, &str); 5] = [
     (Ability::User, "problem.user"),
     (Ability::Reads, "problem.reads"),
 ];
-const RESTART: [&str; 3] = ["systemctl", "restart", "--"];
+/// The command of a hook that restarts a unit, without the unit.
+pub const RESTART: [&str; 3] = ["systemctl", "restart", "--"];
 
 impl Ability {
     /// What a worker does with it, in words that follow "cannot".

@@ -60,6 +60,10 @@ pub const SOURCE: &str = "source/";
 pub const CONFIG: &str = "config/";
 /// The format of the state from which a cluster has a [`v1::Monitoring`] and [`v1::Teams`].
 pub const MONITORING_FORMAT: u32 = 6;
+/// The format of the state from which a cluster has [`v1::Credential`]s and hours for rotations.
+pub const CREDENTIALS_FORMAT: u32 = 8;
+/// The label of a service of `wardroom run` that restarts its program for every new value.
+pub const RESTARTS_LABEL: &str = "wardroom.restarts";
 /// The fewest characters of the passphrase of a backup.
 pub const PASSPHRASE_MIN: usize = 12;
 /// The label of a service whose program renders its secrets into other files. The managers record those files as

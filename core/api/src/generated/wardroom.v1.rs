@@ -509,6 +509,9 @@ pub struct Cluster {
     pub refuses_group_admins: bool,
     #[prost(message, repeated, tag = "40")]
     pub suspect_machines: ::prost::alloc::vec::Vec<SuspectMachine>,
+    /// of removed secrets, until they are closed
+    #[prost(message, repeated, tag = "41")]
+    pub removed_credentials: ::prost::alloc::vec::Vec<Credential>,
 }
 /// A machine that may have a copy of every value that was created until since_ms, although no holding says so: a former
 /// manager that has not deleted its state, or a worker that has not reported since the cluster was restored.
@@ -832,6 +835,73 @@ pub struct Secret {
     /// absent: replaced values are not revoked at their provider
     #[prost(message, optional, tag = "18")]
     pub retire_hook: ::core::option::Option<RetireHook>,
+    /// oldest first
+    #[prost(message, repeated, tag = "19")]
+    pub credentials: ::prost::alloc::vec::Vec<Credential>,
+    /// when it may be rotated for its age: `mon-fri 02:00-05:00 Europe/Berlin`; empty: always
+    #[prost(string, tag = "20")]
+    pub rotate_hours: ::prost::alloc::string::String,
+    /// when its schedule next creates a value; 0: never, or not known
+    #[prost(int64, tag = "21")]
+    pub due_at_ms: i64,
+}
+/// A value that works at another system until wardroom withdraws it there: a database account, or a key with a retire hook.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Credential {
+    #[prost(string, tag = "1")]
+    pub secret_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub secret_name: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "3")]
+    pub version: u32,
+    /// empty for a key
+    #[prost(string, repeated, tag = "4")]
+    pub accounts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// of a key; empty if the hook was removed since
+    #[prost(string, tag = "5")]
+    pub hook: ::prost::alloc::string::String,
+    #[prost(enumeration = "CredentialStage", tag = "6")]
+    pub stage: i32,
+    /// of the stage
+    #[prost(int64, tag = "7")]
+    pub since_ms: i64,
+    /// the programs that use it are not waited for
+    #[prost(bool, tag = "8")]
+    pub revoked: bool,
+    /// why the next step waits; at most a few
+    #[prost(message, repeated, tag = "9")]
+    pub uses: ::prost::alloc::vec::Vec<CredentialUse>,
+    /// absent: the last attempt has not failed
+    #[prost(message, optional, tag = "10")]
+    pub failure: ::core::option::Option<CredentialFailure>,
+    /// the version is revoked, but the managers keep its value for the retire hook
+    #[prost(bool, tag = "11")]
+    pub value_kept: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CredentialUse {
+    /// service web pins it
+    #[prost(string, tag = "1")]
+    pub text: ::prost::alloc::string::String,
+    /// that ends the use or shows more; may be empty
+    #[prost(string, tag = "2")]
+    pub command: ::prost::alloc::string::String,
+    #[prost(enumeration = "CredentialUseEnd", tag = "3")]
+    pub end: i32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CredentialFailure {
+    #[prost(string, tag = "1")]
+    pub error: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub count: u32,
+    #[prost(int64, tag = "3")]
+    pub first_at_ms: i64,
+    #[prost(int64, tag = "4")]
+    pub retry_at_ms: i64,
+    /// that does the step by hand; empty for a hook
+    #[prost(string, tag = "5")]
+    pub sql: ::prost::alloc::string::String,
 }
 /// The hook that revokes the replaced values of a secret at their provider. A retired version is destroyed.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1851,6 +1921,85 @@ impl NodeState {
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
+pub enum CredentialStage {
+    Unspecified = 0,
+    InUse = 1,
+    Unused = 2,
+    /// the account cannot log in, but its sessions may be open
+    Disabled = 3,
+    /// its sessions have ended, or the retire hook has succeeded
+    Closed = 4,
+    /// an admin has given up on the remaining steps
+    WrittenOff = 5,
+}
+impl CredentialStage {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "CREDENTIAL_STAGE_UNSPECIFIED",
+            Self::InUse => "CREDENTIAL_STAGE_IN_USE",
+            Self::Unused => "CREDENTIAL_STAGE_UNUSED",
+            Self::Disabled => "CREDENTIAL_STAGE_DISABLED",
+            Self::Closed => "CREDENTIAL_STAGE_CLOSED",
+            Self::WrittenOff => "CREDENTIAL_STAGE_WRITTEN_OFF",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "CREDENTIAL_STAGE_UNSPECIFIED" => Some(Self::Unspecified),
+            "CREDENTIAL_STAGE_IN_USE" => Some(Self::InUse),
+            "CREDENTIAL_STAGE_UNUSED" => Some(Self::Unused),
+            "CREDENTIAL_STAGE_DISABLED" => Some(Self::Disabled),
+            "CREDENTIAL_STAGE_CLOSED" => Some(Self::Closed),
+            "CREDENTIAL_STAGE_WRITTEN_OFF" => Some(Self::WrittenOff),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum CredentialUseEnd {
+    Unspecified = 0,
+    /// within seconds, or with the running rotation
+    Soon = 1,
+    /// after some hours
+    Timed = 2,
+    /// the current version has the same key or account
+    NextRotation = 3,
+    ByPerson = 4,
+}
+impl CredentialUseEnd {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "CREDENTIAL_USE_END_UNSPECIFIED",
+            Self::Soon => "CREDENTIAL_USE_END_SOON",
+            Self::Timed => "CREDENTIAL_USE_END_TIMED",
+            Self::NextRotation => "CREDENTIAL_USE_END_NEXT_ROTATION",
+            Self::ByPerson => "CREDENTIAL_USE_END_BY_PERSON",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "CREDENTIAL_USE_END_UNSPECIFIED" => Some(Self::Unspecified),
+            "CREDENTIAL_USE_END_SOON" => Some(Self::Soon),
+            "CREDENTIAL_USE_END_TIMED" => Some(Self::Timed),
+            "CREDENTIAL_USE_END_NEXT_ROTATION" => Some(Self::NextRotation),
+            "CREDENTIAL_USE_END_BY_PERSON" => Some(Self::ByPerson),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
 pub enum VersionState {
     Unspecified = 0,
     Current = 1,
@@ -2424,6 +2573,9 @@ pub struct LendSecretsRequest {
     /// the paths into which the program renders the secrets
     #[prost(string, tag = "5")]
     pub rendered_files: ::prost::alloc::string::String,
+    /// the program is restarted for every new value
+    #[prost(bool, tag = "6")]
+    pub restarts: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LendSecretsResponse {
@@ -4529,6 +4681,9 @@ pub struct CreateSecretRequest {
     /// empty: none
     #[prost(string, tag = "8")]
     pub retire_hook: ::prost::alloc::string::String,
+    /// empty: always
+    #[prost(string, tag = "9")]
+    pub rotate_hours: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateSecretResponse {
@@ -4589,6 +4744,9 @@ pub struct RevokeSecretRequest {
     /// also rotate every manager's DEK, so that old logs and snapshots cannot be read
     #[prost(bool, tag = "5")]
     pub shred: bool,
+    /// the caller watches Secret.credentials; otherwise the call waits, and fails while one still works
+    #[prost(bool, tag = "6")]
+    pub follows_credentials: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RevokeSecretResponse {
@@ -5009,6 +5167,9 @@ pub struct UpdateSecretRequest {
     /// empty: removes it
     #[prost(string, optional, tag = "11")]
     pub retire_hook: ::core::option::Option<::prost::alloc::string::String>,
+    /// empty: always
+    #[prost(string, optional, tag = "12")]
+    pub rotate_hours: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UpdateSecretResponse {

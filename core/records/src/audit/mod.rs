@@ -52,6 +52,19 @@ pub enum Event<'a> {
         place: &'a str,
         reason: &'a str,
     },
+    /// The retire hook has revoked the key of a version at its provider.
+    Retired {
+        secret: &'a str,
+        version: u32,
+        hook: &'a str,
+    },
+    /// The database accounts of a version are disabled, and have no sessions.
+    Disconnected {
+        secret: &'a str,
+        version: u32,
+        accounts: Vec<&'a str>,
+        note: &'a str,
+    },
     ServiceUpdated {
         service: &'a str,
         changes: Vec<ServiceChange>,
@@ -142,6 +155,12 @@ impl<'a> Event<'a> {
             Self::WrittenOff { versions, place, reason } => {
                 ("secret.write-off", versions.to_string(), format!("{place}: {reason}"))
             }
+            Self::Retired { secret, version, hook } => {
+                ("secret.retire", secret.to_string(), format!("v{version}, by hook {hook}"))
+            }
+            Self::Disconnected { secret, version, accounts, note } => {
+                ("secret.disconnect", secret.to_string(), format!("v{version}, {}: {note}", accounts.join(" and ")))
+            }
             Self::ServiceUpdated { service, changes } => {
                 ("service.update", service.to_string(), ServiceChange::join(changes))
             }
@@ -183,6 +202,16 @@ impl<'a> Event<'a> {
             "secret.write-off" => {
                 let (place, reason) = split(detail, ": ");
                 Self::WrittenOff { versions: Versions::parse(object), place, reason }
+            }
+            "secret.retire" => {
+                let (version, hook) = detail.strip_prefix('v')?.split_once(", by hook ")?;
+                Self::Retired { secret: object, version: version.parse().ok()?, hook }
+            }
+            "secret.disconnect" => {
+                let (version, rest) = detail.strip_prefix('v')?.split_once(", ")?;
+                let (accounts, note) = split(rest, ": ");
+                let accounts = accounts.split(" and ").collect();
+                Self::Disconnected { secret: object, version: version.parse().ok()?, accounts, note }
             }
             "service.update" => Self::ServiceUpdated { service: object, changes: ServiceChange::parse_all(detail) },
             "operator.add" => {

@@ -181,6 +181,8 @@ fn dispatch(step: &mut Transaction<'_>, command: &Command) -> Result<(), Refusal
             suspect_machine::write_off(step, nodes, values.as_ref(), reason);
         }
         Command::Retire { secret, change } => secret::retire::apply(step, secret, change)?,
+        Command::Credential(change) => secret::credential::apply(step, change)?,
+        Command::SetRotateHours { secret, hours } => secret::set_rotate_hours(step, secret, hours.as_deref())?,
     }
     Ok(())
 }

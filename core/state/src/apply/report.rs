@@ -116,6 +116,11 @@ fn present(step: &mut Transaction<'_>, key: &HoldingKey) {
     if holding.state == HoldingState::Present && holding.proven {
         return;
     }
+    // A worker that cannot watch files says nothing, so what was known while there was no file no longer holds.
+    let is_expanded_at_last = holding.state == HoldingState::Failed && step.state.is_template(&key.secret);
+    if is_expanded_at_last && step.state.format() >= 8 && step.state.reading(key) == Some(Reading::Watched) {
+        step.set_reading(key, None);
+    }
     change(step, key, HoldingState::Present, "");
     step.audit_receipt(ReceiptKind::Delivery, key, Outcome::Ok, &format!("{}, proven", describe_target(key)));
     erase_undelivered(step, key);
@@ -130,6 +135,11 @@ fn failed(step: &mut Transaction<'_>, key: &HoldingKey, message: &str) {
     let is_known = holding.state == HoldingState::Failed && holding.message == message;
     if is_known || ended_without {
         return;
+    }
+    // A template that was never expanded has no file, so its worker will report no reads of it.
+    let was_never_written = holding.state == HoldingState::Pending && step.state.is_template(&key.secret);
+    if was_never_written && step.state.format() >= 8 && step.state.reading(key).is_none() {
+        step.set_reading(key, Some(Reading::Watched));
     }
     change(step, key, HoldingState::Failed, message);
     let detail = format!("{}: {message}", describe_target(key));

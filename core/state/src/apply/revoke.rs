@@ -5,7 +5,7 @@ use wardroom_records::audit::{Event, Versions};
 
 use super::audit::counted;
 use super::rotation::end;
-use super::secret::retire;
+use super::secret::{credential, retire};
 use super::transaction::Transaction;
 use super::{check_unchanged, holding, manager_keys, open_copy, version};
 use crate::model::holding::HoldingKey;
@@ -47,6 +47,7 @@ pub(super) fn shred(
     let name = secret.name.to_string();
     let versions = version.map_or_else(|| secret.versions.keys().copied().collect(), |number| vec![number]);
     let description = version_list(&versions);
+    credential::mark_shredded(step, id, &versions);
     let order = manager_keys::give(step, OrderReason::Shred { secret: id.clone(), name: name.clone(), versions });
     let detail = format!("{description}: DEK order {order}, {}", manager_keys::owed(step.state, order));
     step.audit("secret.shred", name, detail);
@@ -72,6 +73,7 @@ fn revoke_all(step: &mut Transaction<'_>, id: &SecretId) -> Result<(), Refusal> 
             }
         });
     }
+    credential::include_other_account(step, id);
     let owed = withdraw(step, id, &live, |_| true);
     let note = format!("every version, cut from {}, {owed}", counted(services.len(), "service"));
     step.audit_event(&Event::Revoked { versions: Versions::all(&name), note: &note });
@@ -123,6 +125,7 @@ fn withdraw(step: &mut Transaction<'_>, id: &SecretId, live: &[u32], is_affected
         open_copy::swarm::revoke(step, key);
     }
     retire::note_lost(step, id, |number| live.contains(&number), "revoked");
+    credential::revoke(step, id, &is_affected);
     let now_ms = step.now_ms;
     step.edit(id, |secret| {
         for number in live {

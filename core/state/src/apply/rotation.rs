@@ -10,6 +10,7 @@ use super::secret::{check_size, version_of};
 use super::transaction::Transaction;
 use super::version::prune;
 use crate::command::RotateSecret;
+use crate::event::ObjectKey;
 use crate::model::ids::{RotationId, SecretId};
 use crate::model::rotation::{Rotation, RotationPhase, RotationProgress, RotationSteer};
 use crate::model::secret::{Secret, VersionState};
@@ -26,7 +27,7 @@ pub(super) fn rotate(step: &mut Transaction<'_>, command: &RotateSecret) -> Resu
     let secret = step.state.known(id)?;
     check_unchanged(secret.version_index, command.expected)?;
     check_size(&secret.name, new)?;
-    step.state.check_is_not_being_retired(secret, new.fingerprint)?;
+    step.state.check_is_not_withdrawn(secret, new.fingerprint)?;
     let (number, name) = step.state.next_version(secret)?;
     if secret.versions.values().any(|version| version.id == new.id) {
         return Err(Refusal::IdTaken { noun: Noun::Secret, id: new.id.to_string() });
@@ -142,9 +143,17 @@ pub(super) fn advance(
         record(step, &before, phase, &message);
         if phase.is_final() {
             prune(step, &before.secret);
+            announce_next_rotation(step, &before.secret);
         }
     }
     Ok(())
+}
+
+/// Clients see in the secret when it is due, which depends on how its last rotation has ended.
+fn announce_next_rotation(step: &mut Transaction<'_>, id: &SecretId) {
+    if step.state.secrets().get(id).is_some_and(|secret| secret.schedule.is_some()) {
+        step.put(ObjectKey::Secret(id.clone()));
+    }
 }
 
 fn check_step(state: &State, rotation: &Rotation, to: RotationPhase) -> Result<(), Refusal> {

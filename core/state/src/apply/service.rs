@@ -89,7 +89,7 @@ fn canonical(state: &State, spec: &ServiceSpec, before: &[Grant]) -> Result<Serv
 fn check_live(state: &State, grant: &Grant) -> Result<(), Refusal> {
     let secret = state.known(&grant.secret)?;
     if let Some(pinned) = grant.pinned.and_then(|number| secret.versions.get(&number)) {
-        state.check_is_not_being_retired(secret, pinned.fingerprint)?;
+        state.check_is_not_withdrawn(secret, pinned.fingerprint)?;
     }
     if state.version_wanted(grant).is_some() {
         return Ok(());

@@ -6,7 +6,9 @@ use std::collections::BTreeSet;
 use wardroom_records::audit::{Event, Versions};
 
 use super::audit::counted;
+use super::secret::credential;
 use super::transaction::Transaction;
+use crate::model::credential::{Credential, Kind};
 use crate::model::holding::{HoldingKey, HoldingState, Reading};
 use crate::model::ids::{NodeId, SecretId, VersionId};
 use crate::model::secret::{Secret, ValueEnd, VersionState};
@@ -74,10 +76,10 @@ pub(super) fn destroy_if_unneeded(step: &mut Transaction<'_>, secret: &SecretId,
     }
 }
 
-/// Destroys a revoked version once every erasure is confirmed.
+/// Destroys a revoked version once every erasure is confirmed, and its retire hook no longer needs the value.
 pub(super) fn finish_revoked(step: &mut Transaction<'_>, secret: &SecretId, number: u32) {
     let holdings = || step.state.holdings_of_version(secret, number);
-    if holdings().any(|(_, holding)| holding.owed) {
+    if holdings().any(|(_, holding)| holding.owed) || step.state.keeps_revoked_value(secret, number) {
         return;
     }
     let unconfirmed = holdings().filter(|(_, holding)| holding.state == HoldingState::Unconfirmed);
@@ -121,6 +123,7 @@ pub(super) fn forget_oldest(step: &mut Transaction<'_>, id: &SecretId) {
     let surplus: BTreeSet<u32> = surplus.filter(|number| !step.state.is_referred_to(id, *number)).collect();
     if !surplus.is_empty() {
         step.edit(id, |secret| secret.versions.retain(|version| !surplus.contains(&version.number)));
+        credential::forget(step, id, |key, _| surplus.contains(&key.version));
     }
 }
 
@@ -134,8 +137,16 @@ fn destroy(step: &mut Transaction<'_>, id: &SecretId, number: u32, why: &str) {
 impl State {
     /// Why the version's value is still needed; `None` if it can be destroyed.
     pub fn reason_to_keep(&self, id: &SecretId, number: u32) -> Option<String> {
-        let is_owed = || self.unretired(id).contains(&number).then(|| "its retire hook has not retired it".to_owned());
-        self.use_of(id, number).or_else(is_owed)
+        if let Some(reason) = self.use_of(id, number) {
+            return Some(reason);
+        }
+        if !self.awaits_withdrawal(id, number) {
+            return None;
+        }
+        if self.credential_of(id, number, Kind::Account).is_some_and(Credential::works) {
+            return Some("its database account is not disabled yet".to_owned());
+        }
+        Some("its retire hook has not retired it".to_owned())
     }
 
     /// What uses the version, or may return to it.

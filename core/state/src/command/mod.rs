@@ -1,5 +1,6 @@
 //! Defines every command that can change the state. Random values and times are part of the command.
 
+mod credential;
 mod encoding;
 mod group;
 mod monitoring;
@@ -9,6 +10,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::credential::{CredentialChange, StepResult};
 pub use self::encoding::{decode_proposal, encode_proposal};
 pub use self::monitoring::{FindingChanges, MonitoringChange};
 pub use self::team::TeamChange;
@@ -227,8 +229,14 @@ pub enum Command {
         inventory: bool,
         swarms: Vec<SwarmReport>,
     },
-    /// Sets the retire hook of a secret, or records a run of it.
+    /// Sets the retire hook of a secret. In format 7, also records a run of it.
     Retire { secret: SecretId, change: RetireChange },
+    /// The commands from here on belong to format 8. They are proposed only once every manager supports it.
+    ///
+    /// Moves a database account, or a key with a retire hook, through its life cycle.
+    Credential(CredentialChange),
+    /// Limits rotations by age to these hours, as an operator has written them. `None` allows any time.
+    SetRotateHours { secret: SecretId, hours: Option<String> },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -72,8 +72,16 @@ fn check_secret(state: &State, secret: &Secret, broken: &mut Vec<String>) {
         unless!(broken, fits, "{name} v{number} is {state_now:?} but its sealed value does not match");
         // Without an unconfirmed erasure, nothing would ever mark a revoked version as destroyed.
         let mut holdings = state.holdings_of_version(&secret.id, number);
-        let owed = version.state != VersionState::Revoked || holdings.any(|(_, holding)| holding.owed);
+        let is_awaited = holdings.any(|(_, holding)| holding.owed) || state.keeps_revoked_value(&secret.id, number);
+        let owed = version.state != VersionState::Revoked || is_awaited;
         unless!(broken, owed, "{name} v{number} is revoked but no erasure is unconfirmed");
+    }
+    for (key, credential) in state.credentials_of(&secret.id) {
+        let number = key.version;
+        unless!(broken, secret.versions.contains_key(&number), "{name} has a credential of no version: v{number}");
+        let may_be_current = credential.works() && !credential.is_running && !credential.is_revoked;
+        unless!(broken, may_be_current || secret.current != Some(number), "{name} v{number} is current, but withdrawn");
+        unless!(broken, credential.works() || credential.kept.is_none(), "{name} v{number} keeps a withdrawn value");
     }
     let known = secret.current.is_none_or(|number| secret.versions.contains_key(&number));
     unless!(broken, known, "{name} has no version {:?}, its current one", secret.current);

@@ -7,6 +7,7 @@ pub mod audit;
 mod audit_records;
 pub mod cluster;
 pub mod constraint;
+pub mod credential;
 pub mod holding;
 pub mod ids;
 pub mod keys;

@@ -192,13 +192,13 @@ pub struct ValueEnd {
 
 /// The hook that revokes the replaced values of a secret at their provider. Since format 7.
 ///
-/// What it still has to do is not stored: a retired value is destroyed, so every old one that is left is owed.
+/// A retired value is destroyed, so every old one that is left is owed to it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RetireHook {
     pub name: String,
     /// The versions that had been replaced before the secret got a hook.
     pub exempt: BTreeSet<u32>,
-    /// The last run of the hook for each version.
+    /// The last run of the hook for each version, in format 7.
     pub attempts: BTreeMap<u32, RetireAttempt>,
 }
 

@@ -1,10 +1,12 @@
 //! Derives answers from the state. Each file adds the methods for one subject to [`crate::State`].
 
+mod credentials;
 mod grant_resolution;
 mod insertions;
 mod keys;
 mod lookup;
 mod open_copies;
 mod outside;
+mod renewal;
 mod runners;
 pub(crate) mod secret_summary;

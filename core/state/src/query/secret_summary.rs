@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::model::credential::CredentialKey;
 use crate::model::ids::SecretId;
 use crate::model::secret::{Schedule, Secret};
 use crate::store::State;
@@ -38,6 +39,8 @@ impl State {
 
         let has_service = |id: &SecretId| indexes.services_by_secret.contains_key(id);
         let past_age = indexes.secrets.aging.range(..(now_ms, SecretId::new(""))).map(|(_, id)| id);
+        // One that waits for its hours is not too old, so it cannot be counted with the others.
+        included.extend(past_age.clone().filter(|id| self.rotate_hours(id).is_some()));
         let past_age: Vec<&SecretId> = past_age.filter(|id| !included.contains(id) && !logins.contains(id)).collect();
         // Neither past their age nor without a value.
         let mut others: BTreeSet<&SecretId> = included.union(&logins).copied().collect();
@@ -91,7 +94,11 @@ impl State {
             previous.filter(|secret| !service.spec.grants.iter().any(|grant| grant.secret == **secret))
         });
         let unretired = self.retire_hooks().keys().filter(|id| !self.unretired(id).is_empty());
-        let others = rotations.chain(owed).chain(copied).chain(dropped).chain(unretired);
+        let is_current =
+            |key: &CredentialKey| self.secrets().get(&key.secret).is_some_and(|it| it.current == Some(key.version));
+        let withdrawn = self.credentials().filter(move |(key, credential)| credential.is_open() && !is_current(key));
+        let withdrawn = withdrawn.map(|(key, _)| &key.secret);
+        let others = rotations.chain(owed).chain(copied).chain(dropped).chain(unretired).chain(withdrawn);
         self.indexes.secrets.with_problems.iter().chain(others)
     }
 }

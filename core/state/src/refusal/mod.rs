@@ -209,6 +209,22 @@ refusals! {
         )]
         NotRetired { secret: String, version: u32 },
         #[error(
+            "the key in version {version} of secret '{secret}' is not retired, and may still work at its provider; to \
+             retire it, run `wardroom secret revoke {secret}`, or to keep it working, run `wardroom secret update \
+             --retire-off {secret}`"
+        )]
+        KeyStillWorks { secret: String, version: u32 },
+        #[error(
+            "this is the key of version {version} of secret '{secret}', which was revoked or retired at its provider; \
+             use a new key"
+        )]
+        Retired { secret: String, version: u32 },
+        #[error(
+            "the database account in version {version} of secret '{secret}' was disabled; get new credentials from \
+             the secret's source"
+        )]
+        AccountDisabled { secret: String, version: u32 },
+        #[error(
             "Docker Swarm service {service} was last reported to use secret '{secret}'; to remove the secret anyway, \
              first run `wardroom secret write-off {secret}`"
         )]

@@ -6,7 +6,7 @@ use sha2::{Digest, Sha256};
 
 use crate::encoding::{USUAL, encode};
 use crate::model::audit::EarlierChanges;
-use crate::store::{Facts, Format5, Format6, Format7, State};
+use crate::store::{Facts, Format5, Format6, Format7, Format8, State};
 
 impl State {
     /// SHA-256 of the format and the content. Since format 5, the objects count by
@@ -47,6 +47,7 @@ impl State {
         } = &self.format5;
         let Format6 { open_copies: _, issuer_cas: _, value_ends: _, monitoring: _, teams: _, refusals } = &self.format6;
         let Format7 { suspect_machines: _, access: _, retire_hooks: _ } = &self.format7;
+        let Format8 { credentials: _, removed_with_credentials: _, rotate_hours: _ } = &self.format8;
         let EarlierChanges { records: _, base, head } = earlier_changes;
         let policies = (operators_on_managers, outside_held_since_ms, runners_refused_since_ms);
         let settings = (cluster, retired_raft_ids, keys, policies);

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::encoding::{Damage, DecodeError, OLDEST_FORMAT, check_end, check_format, damaged};
 use crate::snapshot::pieces::{PIECE, Reader, Writer};
 use crate::store::indexes::{Indexes, hash_of};
-use crate::store::{Facts, Format4, Format5, Format6, Format7, State};
+use crate::store::{Facts, Format4, Format5, Format6, Format7, Format8, State};
 
 const WHAT: &str = "snapshot";
 
@@ -85,6 +85,9 @@ impl State {
         if self.format() >= 7 {
             self.format7.serialize(&mut *out)?;
         }
+        if self.format() >= 8 {
+            self.format8.serialize(&mut *out)?;
+        }
         Ok(())
     }
 
@@ -103,8 +106,10 @@ impl State {
             let format5 = if format >= 5 { Format5::deserialize(&mut source)? } else { Format5::default() };
             let format6 = if format >= 6 { Format6::deserialize(&mut source)? } else { Format6::default() };
             let format7 = if format >= 7 { Format7::deserialize(&mut source)? } else { Format7::default() };
+            let format8 = if format >= 8 { Format8::deserialize(&mut source)? } else { Format8::default() };
             let indexes = Indexes::of(&facts);
-            Ok(Self { index, raised_by: format - OLDEST_FORMAT, facts, format4, format5, format6, format7, indexes })
+            let raised_by = format - OLDEST_FORMAT;
+            Ok(Self { index, raised_by, facts, format4, format5, format6, format7, format8, indexes })
         };
         let read = read().and_then(|state| Ok((state, source.finalize()?)));
         let (mut state, rest) = read.map_err(|error| damaged(WHAT, Damage::Malformed(error)))?;
@@ -123,6 +128,7 @@ impl State {
             format5: self.format5.clone(),
             format6: self.format6.clone(),
             format7: self.format7.clone(),
+            format8: self.format8.clone(),
             indexes: Indexes::default(),
         })
     }

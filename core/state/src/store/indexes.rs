@@ -102,7 +102,7 @@ impl Indexes {
 
 /// The hash of all objects and of the entries of other maps that grow.
 pub(crate) fn hash_of(state: &State) -> SetHash {
-    let State { facts, format4, format5, format6, format7, .. } = state;
+    let State { facts, format4, format5, format6, format7, format8, .. } = state;
     let mut hash = SetHash::default();
     hash_all(&mut hash, NodeId::MAP, &facts.nodes);
     hash_all(&mut hash, OperatorId::MAP, &facts.operators);
@@ -127,6 +127,9 @@ pub(crate) fn hash_of(state: &State) -> SetHash {
     hash_all(&mut hash, OPEN_ACCESS, &format7.access.open);
     hash_all(&mut hash, ENDED_ACCESS, &format7.access.ended);
     hash_part(&mut hash, ACCESS_SINCE, &format7.access.complete_since_ms, true);
+    hash_all(&mut hash, CREDENTIALS, &format8.credentials);
+    hash_all(&mut hash, REMOVED_WITH_CREDENTIALS, &format8.removed_with_credentials);
+    hash_all(&mut hash, ROTATE_HOURS, &format8.rotate_hours);
     hash_all(&mut hash, ERASE_OLD, format4.erase_old.iter().map(|rotation| (rotation, &())));
     hash
 }
@@ -155,6 +158,9 @@ pub(crate) const OPEN_COPIES: &str = "open_copies";
 pub(crate) const ISSUER_CAS: &str = "issuer_cas";
 pub(crate) const VALUE_ENDS: &str = "value_ends";
 pub(crate) const RETIRE_HOOKS: &str = "retire_hooks";
+pub(crate) const CREDENTIALS: &str = "credentials";
+pub(crate) const REMOVED_WITH_CREDENTIALS: &str = "removed_with_credentials";
+pub(crate) const ROTATE_HOURS: &str = "rotate_hours";
 pub(crate) const MONITORING: &str = "monitoring";
 pub(crate) const TEAMS: &str = "teams";
 pub(crate) const OPEN_ACCESS: &str = "open_access";

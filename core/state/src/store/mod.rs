@@ -17,6 +17,7 @@ use crate::encoding::OLDEST_FORMAT;
 use crate::model::access::AccessHistory;
 use crate::model::audit::{AuditRecord, AuditRecords, EarlierChanges};
 use crate::model::cluster::{Cluster, JoinToken};
+use crate::model::credential::{Credential, CredentialKey};
 use crate::model::holding::{Holding, HoldingKey, Reading};
 use crate::model::ids::{NodeId, OperatorId, RotationId, SecretId, ServiceId, TaskId};
 use crate::model::keys::KeyFacts;
@@ -46,6 +47,7 @@ pub struct State {
     pub(crate) format5: Format5,
     pub(crate) format6: Format6,
     pub(crate) format7: Format7,
+    pub(crate) format8: Format8,
     pub(crate) indexes: Indexes,
 }
 
@@ -128,6 +130,16 @@ pub(crate) struct Format7 {
     pub(crate) retire_hooks: BTreeMap<SecretId, RetireHook>,
 }
 
+/// The part of the state that format 8 added. It keeps its default until every manager supports that format.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Format8 {
+    pub(crate) credentials: BTreeMap<CredentialKey, Credential>,
+    /// When each secret was removed that still has `credentials`. Clients get those with every change of the cluster.
+    pub(crate) removed_with_credentials: BTreeMap<SecretId, i64>,
+    /// See [`crate::command::Command::SetRotateHours`].
+    pub(crate) rotate_hours: BTreeMap<SecretId, String>,
+}
+
 impl State {
     /// Index of the last applied entry, even if it changed nothing.
     pub fn index(&self) -> u64 {
@@ -189,6 +201,11 @@ impl State {
 
     pub fn retire_hooks(&self) -> &BTreeMap<SecretId, RetireHook> {
         &self.format7.retire_hooks
+    }
+
+    /// The hours in which the secret is rotated for its age; `None`: at any time.
+    pub fn rotate_hours(&self, secret: &SecretId) -> Option<&str> {
+        self.format8.rotate_hours.get(secret).map(String::as_str)
     }
 
     /// The number of calls that were refused since the state has format 6.

@@ -10,7 +10,10 @@ use std::collections::BTreeMap;
 
 use proptest::prelude::*;
 use wardroom_state::State;
-use wardroom_state::command::{Command, CreateSecret, NewTask, RetireChange, RotateSecret, ServiceUpdate, TaskChange};
+use wardroom_state::command::{
+    Command, CreateSecret, CredentialChange, NewTask, RetireChange, RotateSecret, ServiceUpdate, StepResult, TaskChange,
+};
+use wardroom_state::model::credential::{Identity, Kind};
 use wardroom_state::model::ids::{NodeId, RotationId, SecretId, ServiceId, TaskId};
 use wardroom_state::model::node::{Availability, NodeState};
 use wardroom_state::model::rotation::{RotationCause, RotationPhase};
@@ -147,18 +150,39 @@ impl Op {
         }
     }
 
+    /// Tracks the current version, as the leader does, or makes the next step of an old one.
+    fn on_credential(&self, state: &State, secret: SecretId) -> CredentialChange {
+        let found = &state.secrets()[&secret];
+        if let Some(current) = found.current.and_then(|number| found.versions.get(&number))
+            && state.credential_of(&secret, current.number, Kind::Key).is_none()
+        {
+            let identity = Identity::Key(current.fingerprint);
+            return CredentialChange::Track { secret, version: current.id.clone(), identity };
+        }
+        let Some(key) = nth(state.old_credentials(&secret).map(|(key, _)| key), self.other) else {
+            return CredentialChange::Retry { secret };
+        };
+        if !state.credential(&key).is_some_and(|credential| credential.is_running) {
+            return CredentialChange::Begin { key };
+        }
+        match self.other % 4 {
+            0 => CredentialChange::End {
+                key,
+                result: StepResult::StillWorks { error: "503".to_owned(), sql: String::new() },
+            },
+            1 => CredentialChange::WriteOff { keys: vec![key], reason: "gone".to_owned() },
+            _ => CredentialChange::End { key, result: StepResult::Closed { sessions: 0 } },
+        }
+    }
+
     fn on_retire_hook(&self, state: &State) -> Command {
         let Some(secret) = nth(state.secrets().keys(), self.pick).filter(|_| state.format() >= 7) else {
             return note();
         };
-        let is_running = |version| state.retire_attempt(&secret, version).is_some_and(|attempt| attempt.is_running);
-        let change = match nth(state.unretired(&secret).iter(), self.other) {
+        let change = match state.retire_hooks().get(&secret) {
             _ if self.other < 4 => RetireChange::SetHook(None),
-            Some(version) if is_running(version) => {
-                RetireChange::End { version, error: self.other.is_multiple_of(3).then(|| "it failed".to_owned()) }
-            }
-            Some(version) => RetireChange::Begin { version },
-            None => RetireChange::SetHook(Some("retire".to_owned())),
+            Some(_) if state.format() >= 8 => return Command::Credential(self.on_credential(state, secret)),
+            _ => RetireChange::SetHook(Some("retire".to_owned())),
         };
         Command::Retire { secret, change }
     }

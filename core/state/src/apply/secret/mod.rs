@@ -1,6 +1,7 @@
 //! Creates and removes secrets, and changes how they are kept: labels, ages, lease, old versions, and how new values
 //! are made.
 
+pub(super) mod credential;
 pub(super) mod retire;
 
 use std::collections::BTreeSet;
@@ -10,11 +11,13 @@ use super::transaction::Transaction;
 use super::version::{discard, forget_ends, prune};
 use super::{check_unchanged, holding};
 use crate::command::{CreateSecret, NewVersion, UpdateRetention, UpdateSecret};
+use crate::model::credential::{Kind, is_same_role};
 use crate::model::ids::{SecretId, ServiceId, TaskId};
 use crate::model::secret::{Schedule, Secret, Version, VersionState, Versions};
 use crate::model::service::{Service, ServiceSpec, UpdateState, UpdateStatus};
 use crate::refusal::{Noun, Refusal};
 use crate::store::State;
+use crate::store::indexes::ROTATE_HOURS;
 use crate::validate;
 
 /// The number of superseded versions that a new secret keeps for a rollback.
@@ -79,7 +82,7 @@ pub(super) fn version_of(step: &Transaction<'_>, new: &NewVersion, number: u32, 
 
 /// Removes a secret. Refused while a spec uses it, while a running update may return to a spec that does, or while a
 /// task still runs with such a spec. Services whose update is over lose their previous spec if it has the secret, so
-/// that a later rollback is refused as a whole. Also refused while an old value waits for the retire hook.
+/// that a later rollback is refused as a whole. Also refused while a key has not been retired by its hook.
 pub(super) fn remove(step: &mut Transaction<'_>, id: &SecretId) -> Result<(), Refusal> {
     let secret = step.state.known(id)?;
     let name = secret.name.to_string();
@@ -100,7 +103,11 @@ pub(super) fn remove(step: &mut Transaction<'_>, id: &SecretId) -> Result<(), Re
     }
     let owing = keep_unconfirmed_holdings(step, id, &name);
     forget_ends(step, id);
+    step.set_entry(ROTATE_HOURS, |state| &mut state.format8.rotate_hours, id, None);
+    credential::include_other_account(step, id);
+    credential::revoke(step, id, |_| true);
     step.remove(id);
+    credential::keep_open_ones(step, id);
     let owed = if owing == 0 { String::new() } else { format!(", {} owed", counted(owing, "erasure receipt")) };
     step.audit("secret.remove", name, format!("{}{owed}{lost}", counted(versions, "version")));
     Ok(())
@@ -195,6 +202,14 @@ pub(super) fn update_retention(step: &mut Transaction<'_>, new: &UpdateRetention
         check_schedule(schedule, secret.max_age_ms)?;
     }
     let schedule = new.schedule.as_ref().filter(|schedule| schedule.as_ref() != secret.schedule.as_deref());
+    if schedule.is_some_and(|schedule| !has_same_accounts(secret, schedule.as_ref())) {
+        let running = step.state.running_rotation(&new.secret);
+        let stays_valid = [secret.current, running.and_then(|rotation| rotation.from)];
+        credential::forget(step, &new.secret, |key, _| {
+            key.kind == Kind::Account && stays_valid.contains(&Some(key.version))
+        });
+    }
+    let secret = step.state.known(&new.secret)?;
     let origin = schedule.map(|schedule| schedule.as_ref().map_or_else(|| "nobody".to_owned(), describe_schedule));
     let details = [
         changed_setting("old versions kept for", secret.keep_ms, new.keep_ms, time_or_none),
@@ -207,6 +222,24 @@ pub(super) fn update_retention(step: &mut Transaction<'_>, new: &UpdateRetention
             secret.schedule_failure = None;
         }
     });
+    Ok(())
+}
+
+fn has_same_accounts(secret: &Secret, schedule: Option<&Schedule>) -> bool {
+    match (secret.schedule.as_deref(), schedule) {
+        (Some(Schedule::Follow { from: before, .. }), Some(Schedule::Follow { from, .. })) => {
+            is_same_role(before, from)
+        }
+        _ => false,
+    }
+}
+
+pub(super) fn set_rotate_hours(step: &mut Transaction<'_>, id: &SecretId, hours: Option<&str>) -> Result<(), Refusal> {
+    step.state.known(id)?;
+    if step.state.rotate_hours(id) != hours {
+        step.set_entry(ROTATE_HOURS, |state| &mut state.format8.rotate_hours, id, hours.map(str::to_owned));
+        record(step, id, [Some(format!("rotation hours {}", shorten(hours.unwrap_or("any"), 200)))], |_| {});
+    }
     Ok(())
 }
 

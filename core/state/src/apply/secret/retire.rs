@@ -1,16 +1,20 @@
-//! Decides which old values a secret's retire hook has to revoke at their provider, and records its runs.
+//! Sets and removes retire hooks, and says which old values they are owed.
 //!
-//! The leader records the beginning of a run before it starts the hook. That is refused while anything may use the
-//! value, and from then on nothing can begin to use it. So the hook never gets a value that is in use.
+//! Format 7 records the runs of a hook here. Logs of that format must give the same state as ever, so its rules stay,
+//! but no leader proposes such a run any more: since format 8, runs are steps of [`super::credential`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use wardroom_records::audit::Event;
+
+use super::credential;
 use crate::apply::audit::{Outcome, shorten};
 use crate::apply::revoke;
 use crate::apply::transaction::Transaction;
 use crate::apply::version::{discard, prune};
 use crate::command::RetireChange;
 use crate::event::ObjectKey;
+use crate::model::credential::{Credential, Kind};
 use crate::model::holding::{HoldingKey, Reading};
 use crate::model::ids::SecretId;
 use crate::model::open_copy::OpenCopy;
@@ -33,15 +37,23 @@ impl State {
         if let Some(current) = secret.current.and_then(|number| secret.versions.get(&number)) {
             by_value.remove(&current.fingerprint);
         }
-        by_value.into_values().collect()
+        let is_owed = |number: &u32| self.credential_of(id, *number, Kind::Key).is_none_or(Credential::is_open);
+        by_value.into_values().filter(is_owed).collect()
     }
 
-    pub fn retire_attempt(&self, id: &SecretId, number: u32) -> Option<&RetireAttempt> {
+    /// Whether the version has to stay until its account is disabled or its hook has run. Its holdings say which
+    /// programs use it.
+    pub(in crate::apply) fn awaits_withdrawal(&self, id: &SecretId, number: u32) -> bool {
+        let works = |kind| self.credential_of(id, number, kind).is_some_and(Credential::works);
+        works(Kind::Account) || works(Kind::Key) || self.unretired(id).contains(&number)
+    }
+
+    fn retire_attempt(&self, id: &SecretId, number: u32) -> Option<&RetireAttempt> {
         self.retire_hooks().get(id)?.attempts.get(&number)
     }
 
-    /// Whether the hook may run for this version now.
-    pub fn may_retire(&self, id: &SecretId, number: u32) -> bool {
+    /// Whether format 7 lets the hook run for this version now.
+    pub(in crate::apply) fn may_retire(&self, id: &SecretId, number: u32) -> bool {
         let Some(secret) = self.secrets().get(id) else { return false };
         if self.outside_held_since_ms().is_some() || !self.unretired(id).contains(&number) {
             return false;
@@ -83,11 +95,13 @@ impl State {
         running.filter_map(|(number, _)| secret.versions.get(number)).filter(|version| version.is_old())
     }
 
-    pub(in crate::apply) fn check_is_not_being_retired(
+    /// Refuses a value that no longer works, or that is being retired.
+    pub(in crate::apply) fn check_is_not_withdrawn(
         &self,
         secret: &Secret,
         fingerprint: [u8; 32],
     ) -> Result<(), Refusal> {
+        self.check_value_works(secret, fingerprint)?;
         let same = self.being_retired(secret).find(|version| version.fingerprint == fingerprint);
         same.map_or(Ok(()), |it| Err(Refusal::BeingRetired { secret: secret.name.to_string(), version: it.number }))
     }
@@ -103,6 +117,7 @@ pub(in crate::apply) fn apply(step: &mut Transaction<'_>, id: &SecretId, change:
     match change {
         RetireChange::SetHook(Some(name)) => set_hook(step, id, name),
         RetireChange::SetHook(None) => remove_hook(step, id),
+        _ if step.state.format() >= 8 => Err(Refusal::OutOfSequence),
         RetireChange::Begin { version } if step.state.may_retire(id, *version) => {
             edit_attempt(step, id, *version, |attempt| attempt.is_running = true);
             Ok(())
@@ -128,6 +143,7 @@ fn set_hook(step: &mut Transaction<'_>, id: &SecretId, name: &str) -> Result<(),
     });
     name.clone_into(&mut hook.name);
     hook.attempts.retain(|_, attempt| attempt.is_running);
+    credential::retry(step, id);
     if store(step, id, Some(hook)) {
         step.audit("secret.update", step.state.secret_name(id).to_owned(), format!("retire hook {name}"));
     }
@@ -138,17 +154,31 @@ fn remove_hook(step: &mut Transaction<'_>, id: &SecretId) -> Result<(), Refusal>
     let secret = step.state.known(id)?;
     let name = secret.name.to_string();
     // In a restored cluster the run is that of the old one, and would not end here.
-    let running = step.state.being_retired(secret).next().filter(|_| step.state.outside_held_since_ms().is_none());
-    if let Some(version) = running {
-        return Err(Refusal::BeingRetired { secret: name, version: version.number });
+    if let Some(version) = running_version(step.state, secret)
+        && step.state.outside_held_since_ms().is_none()
+    {
+        return Err(Refusal::BeingRetired { secret: name, version });
     }
     let current = secret.current;
-    note_lost(step, id, |number| Some(number) != current, "given up");
+    let revoked = step.state.old_credentials(id).filter(|(_, credential)| credential.kept.is_some());
+    let lost = step.state.unretired(id).into_iter().chain(revoked.map(|(key, _)| key.version));
+    let lost = lost.filter(|number| Some(*number) != current).collect();
+    record_lost(step, id, lost, "given up");
+    credential::forget(step, id, |key, credential| key.kind == Kind::Key && credential.is_open());
     if store(step, id, None) {
         step.audit("secret.update", name, "no retire hook");
         prune(step, id);
     }
     Ok(())
+}
+
+/// The version for which the hook runs now.
+fn running_version(state: &State, secret: &Secret) -> Option<u32> {
+    if state.format() < 8 {
+        return state.being_retired(secret).next().map(|version| version.number);
+    }
+    let mut credentials = state.credentials_of(&secret.id);
+    credentials.find(|(key, credential)| key.kind == Kind::Key && credential.is_running).map(|(key, _)| key.version)
 }
 
 fn end(step: &mut Transaction<'_>, id: &SecretId, number: u32, error: Option<&str>) -> Result<(), Refusal> {
@@ -166,7 +196,7 @@ fn end(step: &mut Transaction<'_>, id: &SecretId, number: u32, error: Option<&st
         });
         return Ok(());
     }
-    step.audit("secret.retire", name, format!("v{number}, by hook {}", hook.name));
+    step.audit_event(&Event::Retired { secret: &name, version: number, hook: &hook.name });
     // First, so that these versions do not count as lost below.
     hook.exempt.extend(&same);
     store(step, id, Some(hook.clone()));
@@ -190,6 +220,7 @@ fn end(step: &mut Transaction<'_>, id: &SecretId, number: u32, error: Option<&st
 
 /// Refuses to remove a secret with old values that are not retired.
 pub(super) fn remove_with_secret(step: &mut Transaction<'_>, id: &SecretId) -> Result<(), Refusal> {
+    credential::check_keys_are_retired(step, id)?;
     if let Some(version) = step.state.unretired(id).pop_first() {
         return Err(Refusal::NotRetired { secret: step.state.secret_name(id).to_owned(), version });
     }
@@ -203,10 +234,17 @@ pub(in crate::apply) fn note_lost(step: &mut Transaction<'_>, id: &SecretId, is_
     let Some(secret) = step.state.secrets().get(id).filter(|_| step.state.retire_hooks().contains_key(id)) else {
         return;
     };
-    let name = secret.name.to_string();
-    for number in step.state.unretired(id).into_iter().chain(secret.current).filter(|number| is_lost(*number)) {
+    let owed = step.state.unretired(id).into_iter().chain(secret.current);
+    // The record of a credential keeps its value for the hook.
+    let lost = owed.filter(|number| is_lost(*number) && step.state.credential_of(id, *number, Kind::Key).is_none());
+    let lost = lost.collect();
+    record_lost(step, id, lost, how);
+}
+
+fn record_lost(step: &mut Transaction<'_>, id: &SecretId, versions: Vec<u32>, how: &str) {
+    for number in versions {
         let detail = format!("v{number}: {how} before it was retired, and may still be valid at its provider");
-        step.audit_outcome(FAILED, name.clone(), Outcome::Failed, detail);
+        step.audit_outcome(FAILED, step.state.secret_name(id).to_owned(), Outcome::Failed, detail);
     }
 }
 

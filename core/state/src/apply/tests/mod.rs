@@ -6,6 +6,7 @@ mod autolock;
 mod bootstrap;
 mod cluster_settings;
 mod cost;
+mod credentials;
 mod dek_order;
 mod format4;
 mod format5;

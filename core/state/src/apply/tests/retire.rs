@@ -1,4 +1,5 @@
-//! Tests which values a retire hook gets and when, and that none is lost without a record.
+//! Tests the runs of a retire hook as logs of format 7 have them: which values it gets and when, and that none is lost
+//! without a record.
 
 use crate::command::{Command, RetireChange, UpdateSecret};
 use crate::model::rotation::RotationPhase::{self, Done, Failed, RolledBack, RollingBack};

@@ -1,0 +1,369 @@
+//! Moves credentials through their life cycle, and records each step at the other system.
+//!
+//! The leader decides what still uses a credential. It records the beginning of a step before it asks the other system,
+//! and from then on nothing can begin to use the value. A step whose end is not recorded is repeated.
+
+use wardroom_records::audit::Event;
+
+use crate::apply::audit::{Outcome, counted, shorten};
+use crate::apply::transaction::Transaction;
+use crate::apply::version::{self, discard};
+use crate::apply::{manager_keys, revoke};
+use crate::command::{CredentialChange, StepResult};
+use crate::event::ObjectKey;
+use crate::model::credential::{Credential, CredentialKey, Identity, KeptValue, Kind, Stage, StepFailure, Use};
+use crate::model::ids::{SecretId, VersionId};
+use crate::model::keys::OrderReason;
+use crate::model::secret::Version;
+use crate::refusal::Refusal;
+use crate::store::indexes::{CREDENTIALS, REMOVED_WITH_CREDENTIALS};
+
+pub(in crate::apply) fn apply(step: &mut Transaction<'_>, change: &CredentialChange) -> Result<(), Refusal> {
+    match change {
+        CredentialChange::Track { secret, version, identity } => track(step, secret, version, identity)?,
+        CredentialChange::CheckNotRetired { secret, key } => step.state.check_key_works(secret, *key)?,
+        CredentialChange::Wait { key, uses } => wait(step, key, uses)?,
+        CredentialChange::Begin { key } => begin(step, key)?,
+        CredentialChange::End { key, result } => end(step, key, result)?,
+        CredentialChange::Retry { secret } => retry(step, secret),
+        CredentialChange::WriteOff { keys, reason } => keys.iter().for_each(|key| write_off(step, key, reason)),
+    }
+    Ok(())
+}
+
+fn track(step: &mut Transaction<'_>, id: &SecretId, version: &VersionId, identity: &Identity) -> Result<(), Refusal> {
+    let secret = step.state.known(id)?;
+    let version = secret.versions.values().find(|known| known.id == *version).ok_or(Refusal::OutOfSequence)?;
+    let key = CredentialKey { secret: id.clone(), version: version.number, kind: identity.kind() };
+    let has_no_hook = key.kind == Kind::Key && !step.state.retire_hooks().contains_key(id);
+    if has_no_hook || step.state.credential(&key).is_some() {
+        return Ok(());
+    }
+    let credential = Credential {
+        secret_name: secret.name.to_string(),
+        identity: identity.clone(),
+        stage: Stage::InUse,
+        since_ms: step.now_ms,
+        uses: Vec::new(),
+        is_revoked: secret.current.is_none() && version.sealed.is_none(),
+        is_running: false,
+        failure: None,
+        kept: None,
+    };
+    if key.kind == Kind::Account && secret.current == Some(key.version) {
+        move_to_other_account(step, id, identity);
+    }
+    store(step, &key, Some(credential));
+    Ok(())
+}
+
+/// A new version gets the account of the one that it replaces only after a restore, when the database has shown that
+/// the old cluster had moved on to the other account. That one is then left to be disabled.
+fn move_to_other_account(step: &mut Transaction<'_>, id: &SecretId, issued: &Identity) {
+    for key in keys_where(step, id, |_, earlier| earlier.works() && issued.covers(&earlier.identity)) {
+        edit(step, &key, |earlier| {
+            if let Identity::Account { names, others, .. } = &mut earlier.identity {
+                std::mem::swap(names, others);
+            }
+        });
+    }
+}
+
+fn open_credential<'a>(step: &'a Transaction<'_>, key: &CredentialKey) -> Result<&'a Credential, Refusal> {
+    step.state.credential(key).filter(|credential| credential.is_open()).ok_or(Refusal::OutOfSequence)
+}
+
+fn wait(step: &mut Transaction<'_>, key: &CredentialKey, uses: &[Use]) -> Result<(), Refusal> {
+    open_credential(step, key)?;
+    let now_ms = step.now_ms;
+    edit(step, key, |credential| {
+        credential.uses = uses.to_vec();
+        // A value whose hook has failed can be pinned again.
+        if credential.stage == Stage::Unused && !credential.is_running && !credential.is_revoked {
+            credential.stage = Stage::InUse;
+            credential.since_ms = now_ms;
+        }
+    });
+    Ok(())
+}
+
+fn begin(step: &mut Transaction<'_>, key: &CredentialKey) -> Result<(), Refusal> {
+    let identity = open_credential(step, key)?.identity.clone();
+    // The leader has checked much more. These are the uses that can have begun since.
+    let is_needed = |other: &CredentialKey, credential: &Credential| {
+        let is_waited_for = credential.works() && !credential.is_revoked && !credential.is_running;
+        is_waited_for
+            && identity.overlaps(&credential.identity)
+            && step.state.use_of(&key.secret, other.version).is_some()
+    };
+    if step.state.outside_held_since_ms().is_some() || !keys_where(step, &key.secret, is_needed).is_empty() {
+        return Err(Refusal::OutOfSequence);
+    }
+    let now_ms = step.now_ms;
+    for covered in keys_where(step, &key.secret, |_, other| other.is_open() && identity.covers(&other.identity)) {
+        edit(step, &covered, |credential| {
+            credential.is_running = true;
+            credential.uses.clear();
+            if credential.stage == Stage::InUse {
+                credential.stage = Stage::Unused;
+                credential.since_ms = now_ms;
+            }
+        });
+    }
+    Ok(())
+}
+
+fn end(step: &mut Transaction<'_>, key: &CredentialKey, result: &StepResult) -> Result<(), Refusal> {
+    let attempted = open_credential(step, key)?.clone();
+    if !attempted.is_running {
+        return Err(Refusal::OutOfSequence);
+    }
+    let covered =
+        keys_where(step, &key.secret, |_, other| other.is_running && attempted.identity.covers(&other.identity));
+    for covered_key in &covered {
+        match result {
+            StepResult::StillWorks { error, sql } => fail(step, covered_key, error, sql),
+            StepResult::SessionsRemain { error, sql } => {
+                reach(step, covered_key, Stage::Disabled, 0);
+                fail(step, covered_key, error, sql);
+            }
+            StepResult::Closed { sessions } => reach(step, covered_key, Stage::Closed, *sessions),
+        }
+    }
+    if matches!(result, StepResult::Closed { .. }) {
+        narrow_to_other_account(step, &key.secret, &attempted.identity);
+    }
+    if !matches!(result, StepResult::StillWorks { .. }) {
+        for covered_key in &covered {
+            release_value(step, covered_key);
+            destroy_version(step, covered_key)?;
+        }
+    }
+    Ok(())
+}
+
+/// A revoked credential whose sessions could not be ended stands for both accounts. Once later versions use them, their
+/// sessions end one after the other.
+fn narrow_to_other_account(step: &mut Transaction<'_>, id: &SecretId, closed: &Identity) {
+    let is_partly_closed =
+        |_: &CredentialKey, it: &Credential| it.stage == Stage::Disabled && closed.overlaps(&it.identity);
+    for key in keys_where(step, id, is_partly_closed) {
+        edit(step, &key, |credential| {
+            if let Identity::Account { names, .. } = &mut credential.identity {
+                names.retain(|name| !closed.accounts().contains(&name.as_str()));
+            }
+        });
+    }
+}
+
+fn fail(step: &mut Transaction<'_>, key: &CredentialKey, error: &str, sql: &str) {
+    let Some(before) = step.state.credential(key).cloned() else { return };
+    let error = shorten(error, 500);
+    // A database that is down for a day must not fill the audit log.
+    if before.failure.as_ref().is_none_or(|failure| failure.error != error) {
+        let (action, subject) = match key.kind {
+            Kind::Key => ("secret.retire.failed", format!("hook {}", hook_name(step, key))),
+            Kind::Account if before.works() => ("secret.disable.failed", before.identity.accounts().join(" and ")),
+            Kind::Account => ("secret.disconnect.failed", before.identity.accounts().join(" and ")),
+        };
+        let detail = format!("v{}: {subject}: {error}", key.version);
+        step.audit_outcome(action, before.secret_name, Outcome::Failed, detail);
+    }
+    let (count, first_at_ms) = before.failure.map_or((0, step.now_ms), |failure| (failure.count, failure.first_at_ms));
+    let failure = StepFailure {
+        count: count.saturating_add(1),
+        first_at_ms,
+        last_at_ms: step.now_ms,
+        error,
+        sql: shorten(sql, 500),
+    };
+    edit(step, key, |credential| {
+        credential.is_running = false;
+        credential.failure = Some(failure);
+    });
+}
+
+fn reach(step: &mut Transaction<'_>, key: &CredentialKey, stage: Stage, sessions: u32) {
+    let Some(before) = step.state.credential(key).filter(|before| before.stage < stage).cloned() else { return };
+    let (secret, version) = (before.secret_name.as_str(), key.version);
+    let accounts = before.identity.accounts();
+    if key.kind == Kind::Key {
+        step.audit_event(&Event::Retired { secret, version, hook: &hook_name(step, key) });
+    } else {
+        if before.works() {
+            step.audit("secret.disable", secret, format!("v{version}, {}", accounts.join(" and ")));
+        }
+        if stage == Stage::Closed {
+            let note = format!("{} ended", counted(usize::try_from(sessions).unwrap_or(usize::MAX), "session"));
+            step.audit_event(&Event::Disconnected { secret, version, accounts, note: &note });
+        }
+    }
+    let now_ms = step.now_ms;
+    edit(step, key, |credential| {
+        credential.stage = stage;
+        credential.since_ms = now_ms;
+        credential.is_running = false;
+        credential.failure = None;
+    });
+}
+
+fn hook_name(step: &Transaction<'_>, key: &CredentialKey) -> String {
+    step.state.retire_hooks().get(&key.secret).map(|hook| hook.name.clone()).unwrap_or_default()
+}
+
+/// Deletes the copy of a revoked value that was kept for the hook.
+fn release_value(step: &mut Transaction<'_>, key: &CredentialKey) {
+    let Some(credential) = step.state.credential(key).cloned() else { return };
+    let Some(kept) = credential.kept else { return };
+    edit(step, key, |credential| credential.kept = None);
+    version::finish_revoked(step, &key.secret, key.version);
+    if kept.is_shredded {
+        let name = credential.secret_name;
+        let reason = OrderReason::Shred { secret: key.secret.clone(), name: name.clone(), versions: vec![key.version] };
+        let order = manager_keys::give(step, reason);
+        let owed = manager_keys::owed(step.state, order);
+        step.audit("secret.shred", name, format!("v{}: DEK order {order}, {owed}", key.version));
+    }
+}
+
+/// Destroys a value that no longer works, so that nobody can return to it.
+fn destroy_version(step: &mut Transaction<'_>, key: &CredentialKey) -> Result<(), Refusal> {
+    let CredentialKey { secret, version, kind } = key;
+    let is_old = step.state.version(secret, *version).is_some_and(Version::is_old);
+    if !is_old || step.state.awaits_withdrawal(secret, *version) {
+        return Ok(());
+    }
+    // A worker may have reported the file again meanwhile.
+    if step.state.use_of(secret, *version).is_some() {
+        return revoke::apply(step, secret, Some(*version), None);
+    }
+    let why = match kind {
+        Kind::Account => "its database account is disabled",
+        Kind::Key => "retired at its provider",
+    };
+    discard(step, secret, *version, why);
+    Ok(())
+}
+
+pub(super) fn retry(step: &mut Transaction<'_>, id: &SecretId) {
+    for key in keys_where(step, id, |_, credential| credential.is_open()) {
+        edit(step, &key, |credential| credential.failure = None);
+    }
+}
+
+fn write_off(step: &mut Transaction<'_>, key: &CredentialKey, reason: &str) {
+    let Some(credential) = step.state.credential(key).filter(|credential| credential.is_open()) else { return };
+    let name = credential.secret_name.clone();
+    step.audit("secret.give-up", name, format!("v{}: {}", key.version, shorten(reason, 500)));
+    release_value(step, key);
+    let now_ms = step.now_ms;
+    edit(step, key, |credential| {
+        credential.stage = Stage::WrittenOff;
+        credential.since_ms = now_ms;
+        credential.is_running = false;
+        credential.uses.clear();
+        credential.failure = None;
+    });
+    version::prune(step, &key.secret);
+}
+
+/// Stops waiting for the programs that use these versions. Called while the versions still have their values.
+pub(in crate::apply) fn revoke(step: &mut Transaction<'_>, id: &SecretId, is_revoked: impl Fn(u32) -> bool) {
+    for key in keys_where(step, id, |key, credential| credential.is_open() && is_revoked(key.version)) {
+        let version = step.state.version(id, key.version).filter(|_| key.kind == Kind::Key);
+        let kept = version.and_then(|version| {
+            Some(KeptValue { version: version.id.clone(), sealed: version.sealed.clone()?, is_shredded: false })
+        });
+        edit(step, &key, |credential| {
+            credential.is_revoked = true;
+            credential.uses.clear();
+            credential.failure = None;
+            if kept.is_some() {
+                credential.kept = kept;
+            }
+        });
+    }
+}
+
+/// Makes the newest credential stand for both accounts, because a rotation that was never stored leaves the other one
+/// enabled.
+pub(in crate::apply) fn include_other_account(step: &mut Transaction<'_>, id: &SecretId) {
+    let Some(current) = step.state.secrets().get(id).and_then(|secret| secret.current) else { return };
+    edit(step, &CredentialKey { secret: id.clone(), version: current, kind: Kind::Account }, |credential| {
+        if let Identity::Account { names, others, .. } = &mut credential.identity {
+            names.append(others);
+        }
+    });
+}
+
+pub(in crate::apply) fn mark_shredded(step: &mut Transaction<'_>, id: &SecretId, versions: &[u32]) {
+    for key in keys_where(step, id, |key, _| versions.contains(&key.version)) {
+        edit(step, &key, |credential| credential.kept.iter_mut().for_each(|kept| kept.is_shredded = true));
+    }
+}
+
+/// Refuses to remove a secret whose keys still work. Unlike a database account, a key cannot be issued again, so only
+/// a revoke passes the current one to the hook.
+pub(super) fn check_keys_are_retired(step: &Transaction<'_>, id: &SecretId) -> Result<(), Refusal> {
+    let mut credentials = step.state.credentials_of(id);
+    let Some((key, credential)) = credentials.rfind(|(key, credential)| key.kind == Kind::Key && credential.is_open())
+    else {
+        return Ok(());
+    };
+    let (secret, version) = (credential.secret_name.clone(), key.version);
+    if credential.is_revoked {
+        return Err(Refusal::NotRetired { secret, version });
+    }
+    Err(Refusal::KeyStillWorks { secret, version })
+}
+
+/// Keeps the records of a removed secret that still have a step to do.
+pub(super) fn keep_open_ones(step: &mut Transaction<'_>, id: &SecretId) {
+    for key in keys_where(step, id, |_, _| true) {
+        let credential = step.state.credential(&key).cloned();
+        store(step, &key, credential);
+    }
+}
+
+/// Stops managing the credentials that `is_meant` selects. They keep working.
+pub(in crate::apply) fn forget(
+    step: &mut Transaction<'_>,
+    id: &SecretId,
+    is_meant: impl Fn(&CredentialKey, &Credential) -> bool,
+) {
+    for key in keys_where(step, id, is_meant) {
+        release_value(step, &key);
+        store(step, &key, None);
+    }
+}
+
+fn keys_where(
+    step: &Transaction<'_>,
+    id: &SecretId,
+    is_meant: impl Fn(&CredentialKey, &Credential) -> bool,
+) -> Vec<CredentialKey> {
+    let meant = step.state.credentials_of(id).filter(|(key, credential)| is_meant(key, credential));
+    meant.map(|(key, _)| key.clone()).collect()
+}
+
+fn edit(step: &mut Transaction<'_>, key: &CredentialKey, change: impl FnOnce(&mut Credential)) {
+    let Some(mut credential) = step.state.credential(key).cloned() else { return };
+    change(&mut credential);
+    if step.state.credential(key) != Some(&credential) {
+        store(step, key, Some(credential));
+    }
+}
+
+/// The secret's `version_index` stays, so that a retry does not invalidate the plan that an operator is reading.
+fn store(step: &mut Transaction<'_>, key: &CredentialKey, credential: Option<Credential>) {
+    let id = &key.secret;
+    if step.state.secrets().contains_key(id) {
+        step.set_entry(CREDENTIALS, |state| &mut state.format8.credentials, key, credential);
+        return step.put(ObjectKey::Secret(id.clone()));
+    }
+    step.set_entry(CREDENTIALS, |state| &mut state.format8.credentials, key, credential.filter(Credential::is_open));
+    let removed_ms = step.state.format8.removed_with_credentials.get(id).copied().unwrap_or(step.now_ms);
+    let entry = step.state.credentials_of(id).next().map(|_| removed_ms);
+    step.set_entry(REMOVED_WITH_CREDENTIALS, |state| &mut state.format8.removed_with_credentials, id, entry);
+    step.put(ObjectKey::Cluster);
+}

@@ -1,0 +1,87 @@
+//! Finds the records of credentials, and the values that must not be used again.
+
+use crate::model::credential::{Credential, CredentialKey, Identity, Kind, Stage};
+use crate::model::ids::SecretId;
+use crate::model::secret::Secret;
+use crate::refusal::Refusal;
+use crate::store::State;
+
+impl State {
+    pub fn credential(&self, key: &CredentialKey) -> Option<&Credential> {
+        self.format8.credentials.get(key)
+    }
+
+    pub fn credential_of(&self, secret: &SecretId, version: u32, kind: Kind) -> Option<&Credential> {
+        self.credential(&CredentialKey { secret: secret.clone(), version, kind })
+    }
+
+    pub fn credentials(&self) -> impl Iterator<Item = (&CredentialKey, &Credential)> {
+        self.format8.credentials.iter()
+    }
+
+    pub fn credentials_of_removed_secrets(&self) -> impl Iterator<Item = (&CredentialKey, &Credential)> {
+        self.format8.removed_with_credentials.keys().flat_map(|id| self.credentials_of(id))
+    }
+
+    /// Oldest first. The secret may be removed.
+    pub fn credentials_of<'a>(
+        &'a self,
+        secret: &SecretId,
+    ) -> impl DoubleEndedIterator<Item = (&'a CredentialKey, &'a Credential)> + use<'a> {
+        let first = CredentialKey { secret: secret.clone(), version: 0, kind: Kind::Account };
+        let last = CredentialKey { secret: secret.clone(), version: u32::MAX, kind: Kind::Key };
+        self.format8.credentials.range(first..=last)
+    }
+
+    /// The credentials of the secret that have a step to do, and are not those of its current version.
+    pub fn old_credentials<'a>(
+        &'a self,
+        secret: &SecretId,
+    ) -> impl DoubleEndedIterator<Item = (&'a CredentialKey, &'a Credential)> + use<'a> {
+        let current = self.secrets().get(secret).and_then(|secret| secret.current);
+        self.credentials_of(secret)
+            .filter(move |(key, credential)| credential.is_open() && Some(key.version) != current)
+    }
+
+    /// Whether the retire hook still needs the value of this revoked version.
+    pub(crate) fn keeps_revoked_value(&self, secret: &SecretId, version: u32) -> bool {
+        self.credential_of(secret, version, Kind::Key).is_some_and(|credential| credential.kept.is_some())
+    }
+
+    /// Refuses a value that wardroom has withdrawn, or is withdrawing now.
+    pub fn check_value_works(&self, secret: &Secret, fingerprint: [u8; 32]) -> Result<(), Refusal> {
+        for (key, credential) in self.credentials_of(&secret.id).rev() {
+            if secret.versions.get(&key.version).is_some_and(|version| version.fingerprint == fingerprint) {
+                check_not_withdrawn(key, credential)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The same by [`Identity::Key`].
+    pub fn check_key_works(&self, secret: &SecretId, trimmed: [u8; 32]) -> Result<(), Refusal> {
+        for (key, credential) in self.credentials_of(secret).rev() {
+            if credential.identity == Identity::Key(trimmed) {
+                check_not_withdrawn(key, credential)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn check_not_withdrawn(key: &CredentialKey, credential: &Credential) -> Result<(), Refusal> {
+    let secret = credential.secret_name.clone();
+    let version = key.version;
+    // A revoked credential is withdrawn as soon as the other system answers, whatever uses it by then.
+    let is_withdrawn = match credential.stage {
+        Stage::Disabled | Stage::Closed => true,
+        Stage::InUse | Stage::Unused => credential.is_revoked,
+        Stage::WrittenOff => false,
+    };
+    match key.kind {
+        Kind::Key if is_withdrawn => Err(Refusal::Retired { secret, version }),
+        Kind::Key if credential.is_running => Err(Refusal::BeingRetired { secret, version }),
+        Kind::Account if is_withdrawn || credential.is_running => Err(Refusal::AccountDisabled { secret, version }),
+        _ => Ok(()),
+    }
+}
