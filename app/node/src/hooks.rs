@@ -22,7 +22,9 @@ use tokio::task::JoinHandle;
 use wardroom_agent::executor::{ProcessGroup, host_command};
 use wardroom_agent::output::{excerpt, read_end};
 use wardroom_keys::SecretBytes;
-use wardroom_manager::{AlertError, AlertRequest, Hooks, JobIssuer, OldValue, SourceOperation, SourceReply};
+use wardroom_manager::{
+    AccountStep, AlertError, AlertRequest, Hooks, JobIssuer, OldValue, SourceOperation, SourceReply,
+};
 use wardroom_sources::job_identity::{Issuer, Issuers};
 use wardroom_sources::{Definition, Key, Kind, NewValueRequest, SourceError, Sources, TRIMMED, Webhook, trimmed};
 use zeroize::Zeroizing;
@@ -106,10 +108,18 @@ impl FolderHooks {
             SourceOperation::Make { current, fresh, max_age_ms } => {
                 let order =
                     NewValueRequest { current: current.as_ref(), fresh, max_age: Duration::from_millis(max_age_ms) };
-                answer.value = self.in_time(Box::pin(self.sources.make(source, path, &order))).await?;
+                let new = self.in_time(self.sources.make(source, path, &order)).await?;
+                answer.value = new.value;
+                answer.value_ends_at_ms = new.expires_at_ms;
             }
-            SourceOperation::Close(current) => {
-                self.in_time(Box::pin(self.sources.close(source, path, current.as_ref()))).await?;
+            SourceOperation::Withdraw(AccountStep::Disable, account) => {
+                self.in_time(self.sources.disable_account(source, path, account)).await?;
+            }
+            SourceOperation::Withdraw(AccountStep::EndSessions, account) => {
+                answer.sessions_ended = self.in_time(self.sources.end_sessions(source, path, account)).await?;
+            }
+            SourceOperation::TestLogin(value) => {
+                answer.is_refused = !self.in_time(self.sources.can_log_in(source, path, &value)).await?;
             }
         }
         Ok(answer)
@@ -117,7 +127,7 @@ impl FolderHooks {
 
     async fn read(&self, source: &Definition, path: &str) -> io::Result<SourceReply> {
         if source.kind != Kind::Exec {
-            let found = self.sources.read(source, path).await?;
+            let found = self.in_time(self.sources.read(source, path)).await?;
             return Ok(SourceReply { value: found.value, remark: found.remark, ..SourceReply::default() });
         }
         let program = source.need(Key::Program).map_err(io::Error::other)?;
@@ -172,6 +182,22 @@ impl Hooks for FolderHooks {
 
     fn makes(&self, source: &SecretBytes) -> bool {
         Definition::from_bytes(source).is_ok_and(|source| source.kind.makes())
+    }
+
+    fn accounts(&self, source: &SecretBytes, path: &str) -> Option<[String; 2]> {
+        wardroom_sources::accounts(&Definition::from_bytes(source).ok()?, path.trim_end_matches(TRIMMED)).ok()
+    }
+
+    fn account_in(&self, source: &SecretBytes, path: &str, value: &SecretBytes) -> Option<String> {
+        wardroom_sources::account_in(&Definition::from_bytes(source).ok()?, path.trim_end_matches(TRIMMED), value)
+    }
+
+    fn sql_for(&self, source: &SecretBytes, step: AccountStep, account: &str) -> String {
+        let Ok(source) = Definition::from_bytes(source) else { return String::new() };
+        match step {
+            AccountStep::Disable => wardroom_sources::disable_sql(&source, account),
+            AccountStep::EndSessions => wardroom_sources::end_sessions_sql(&source, account),
+        }
     }
 
     fn check_issuer<'a>(&'a self, issuer: JobIssuer<'a>) -> BoxFuture<'a, io::Result<()>> {

@@ -130,7 +130,7 @@ async fn a_request_to_a_database_that_stops_responding_times_out() {
         let _ = stream.read_to_end(&mut Vec::new()).await;
     });
     let hooks = FolderHooks { timeout: Duration::from_secs(1), ..Folder::new().hooks() };
-    let answer = hooks.ask(source.to_bytes(), "app", SourceOperation::Close(None)).await;
+    let answer = hooks.ask(source.to_bytes(), "app", SourceOperation::Withdraw(AccountStep::Disable, "app_1")).await;
     assert_eq!(answer.err().unwrap().to_string(), "it did not finish within 1 seconds");
     server.await.unwrap();
 }

@@ -26,6 +26,21 @@ pub trait Hooks: Send + Sync {
     /// Whether the source generates a new value for each request, as a database does. Other sources store one value.
     fn makes(&self, source: &SecretBytes) -> bool;
 
+    /// The two accounts of the role at this path, if the source is a database.
+    fn accounts(&self, _source: &SecretBytes, _path: &str) -> Option<[String; 2]> {
+        None
+    }
+
+    /// Which of the [`Self::accounts`] a value logs in to.
+    fn account_in(&self, _source: &SecretBytes, _path: &str, _value: &SecretBytes) -> Option<String> {
+        None
+    }
+
+    /// The statement with which an admin can do a step by hand.
+    fn sql_for(&self, _source: &SecretBytes, _step: AccountStep, _account: &str) -> String {
+        String::new()
+    }
+
     /// Sends a request about a path to the source with this definition.
     fn ask<'a>(
         &'a self,
@@ -137,8 +152,17 @@ pub enum SourceOperation<'a> {
         /// How long the new value will be used.
         max_age_ms: u64,
     },
-    /// Revokes the values before this one, because they are no longer used. `None` revokes all of them.
-    Close(Option<SecretBytes>),
+    /// Withdraws one of the role's two database accounts.
+    Withdraw(AccountStep, &'a str),
+    /// Finds out whether the database accepts these credentials.
+    TestLogin(SecretBytes),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AccountStep {
+    Disable,
+    /// Fails unless the account is disabled.
+    EndSessions,
 }
 
 /// A source's answer.
@@ -152,6 +176,11 @@ pub struct SourceReply {
     pub renew_after: Option<Duration>,
     /// When a login ends that cannot be renewed for ever, in Unix milliseconds. 0 if that is not known.
     pub login_ends_at_ms: i64,
+    /// From when on the source refuses the value that it has created, in Unix milliseconds.
+    pub value_ends_at_ms: Option<i64>,
+    pub sessions_ended: u32,
+    /// Whether the credentials of [`SourceOperation::TestLogin`] were refused.
+    pub is_refused: bool,
 }
 
 /// Refuses every request, for managers without hooks, as in a simulation.

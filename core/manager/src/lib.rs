@@ -70,7 +70,9 @@ mod wire;
 mod worklist;
 
 pub use config::{ManagerConfig, Seams, Timing};
-pub use hooks::{AlertError, AlertRequest, Hooks, JobIssuer, NoHooks, OldValue, SourceOperation, SourceReply};
+pub use hooks::{
+    AccountStep, AlertError, AlertRequest, Hooks, JobIssuer, NoHooks, OldValue, SourceOperation, SourceReply,
+};
 pub use manager::{Manager, StartError};
 pub use net::Peer;
 pub use net::local_socket::{LocalConnection, LocalUser, SocketGroup};

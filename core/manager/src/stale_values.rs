@@ -5,7 +5,6 @@
 
 use wardroom_state::State;
 use wardroom_state::model::holding::{HoldingKey, HoldingState, Reading};
-use wardroom_state::model::ids::SecretId;
 use wardroom_state::model::secret::VersionState;
 use wardroom_state::model::service::{Executor, OnChange, Service};
 use wardroom_state::model::task::{SecretFile, Task, TaskState};
@@ -83,26 +82,6 @@ pub(crate) fn replace_at_ms(state: &State, service: &Service, task: &Task, file:
     }
     let since_ms = proven_since_ms(state, task, file)?.max(task.status.running_since_ms);
     Some(since_ms.saturating_add_unsigned(service.spec.update.monitor_ms))
-}
-
-/// A reachable task whose program uses a value of the secret other than the current one, or may do so.
-pub(crate) fn user_of_earlier<'a>(state: &'a State, secret: &SecretId) -> Option<&'a Task> {
-    let current = state.secrets().get(secret)?.current;
-    let mut live = state.tasks_with(secret).filter(|task| task.is_placed_and_live() && !state.is_unreachable(task));
-    live.find(|task| {
-        let mut files = task.files.iter().filter(|file| file.secret == *secret);
-        files.any(|file| {
-            let uses_old = state.with_insertions(task, file).iter().any(|copy| may_be_stale(state, task, copy));
-            uses_old || Some(file.version) != current
-        })
-    })
-}
-
-/// A service of a Docker Swarm whose containers run with another version than the current one, as last reported.
-pub(crate) fn swarm_user_of_earlier<'a>(state: &'a State, secret: &'a SecretId) -> Option<&'a str> {
-    let current = state.secrets().get(secret)?.current;
-    let mut earlier = state.swarm_copies_of(secret).filter(|(key, _)| Some(key.version) != current);
-    earlier.find_map(|(_, copy)| copy.running_service())
 }
 
 /// Whether the program uses a version whose rotation was rolled back.

@@ -9,9 +9,9 @@ use wardroom_agent::manager_client::{CallFailure, Obstacle};
 use wardroom_agent::reads::TaskReads;
 use wardroom_agent::runner::{Runner, RunnerError};
 use wardroom_api::v1::{self, Kind};
-use wardroom_api::{CallError, CallKind, Cause, MONITORING_FORMAT, NO_LEADER, RENDERED_FILES_LABEL};
+use wardroom_api::{CallError, CallKind, Cause, MONITORING_FORMAT, NO_LEADER, RENDERED_FILES_LABEL, RESTARTS_LABEL};
 use wardroom_ca::RunnerToken;
-use wardroom_commands::arguments::{RenderedFile, Run, Selection};
+use wardroom_commands::arguments::{OnChange, RenderedFile, Run, Selection};
 use wardroom_commands::connection::endpoint::Variable;
 use wardroom_keys::{SecretBytes, saved_text};
 use wardroom_report::sanitize::clean_lines;
@@ -119,6 +119,9 @@ impl<'a> Lender<'a> {
                     }
                     spec.labels.insert(RENDERED_FILES_LABEL.to_owned(), copies::paths(&arguments.renders));
                 }
+                if restarts(arguments) {
+                    spec.labels.insert(RESTARTS_LABEL.to_owned(), "true".to_owned());
+                }
                 let service = temporary_service::lend(spec, wanted.exposes_env(), session).await?;
                 Ok((wanted, Lent::Machine(service, session)))
             }
@@ -181,9 +184,15 @@ async fn request_secrets(
         program: program.rsplit('/').next().unwrap_or_default().to_owned(),
         prefix: None,
         rendered_files: copies::paths(&arguments.renders),
+        restarts: restarts(arguments),
     };
     runner.call(&message).await.map_err(refused)?;
     Ok(wanted)
+}
+
+/// Whether no connection of the program outlives a rotation. The command of `render` may only reload its program.
+fn restarts(arguments: &Run) -> bool {
+    arguments.on_change == Some(OnChange::Restart) && arguments.renders.is_empty()
 }
 
 impl Lent<'_> {

@@ -82,7 +82,8 @@ impl Swarm {
         if known.as_ref().is_some_and(|secret| secret.stored().next().is_some()) {
             return Err(Status::already_exists(format!("secret {name} already exists")));
         }
-        if request.schedule.is_some() || request.max_age_ms > 0 || !request.retire_hook.is_empty() {
+        let has_schedule = request.schedule.is_some() || request.max_age_ms > 0 || !request.rotate_hours.is_empty();
+        if has_schedule || !request.retire_hook.is_empty() {
             return Err(unsupported_by_docker("schedules"));
         }
         if request.ends_at_ms != 0 {

@@ -12,7 +12,7 @@ use wardroom_state::model::monitoring::{Finding, Severity};
 use wardroom_view::attention::{Check, FindingName};
 use wardroom_view::{format, time};
 
-use super::hours::Hours;
+use crate::wire::hours::Hours;
 
 /// The records of so many delays are looked at. A forwarder may be behind for as long.
 const WINDOW_DELAYS: u64 = 10;

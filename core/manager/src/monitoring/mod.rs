@@ -15,7 +15,6 @@ pub(crate) mod backups;
 mod bodies;
 pub(crate) mod delivery;
 mod findings;
-pub(crate) mod hours;
 mod outbox;
 mod tracker;
 mod unrecorded;

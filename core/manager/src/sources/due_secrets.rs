@@ -1,20 +1,14 @@
-//! Decides when a secret is due for a new value, by its age or its source. A secret with a maximum age is due
-//! when its current version reaches that age. A secret that follows a source is due when the source should be asked
-//! again. No secret is due while its rotation runs.
-//!
-//! Failures are retried with growing waits. The wait after a failure is as long as the secret has been due, from a
-//! minute to an hour, so the waits double. They are computed from the state alone, so a new leader continues them.
-//! After a rollback the secret is due again only after another full maximum age.
+//! Decides when a secret is due for a new value, by its age or its source. A secret that follows a source is due when
+//! the source should be asked again. No secret is due while its rotation runs.
 
 use std::collections::BTreeMap;
 
 use wardroom_state::State;
 use wardroom_state::model::ids::SecretId;
-use wardroom_state::model::rotation::{Rotation, RotationCause, RotationPhase};
 use wardroom_state::model::secret::{Schedule, Secret};
 
-const SHORTEST_WAIT_MS: i64 = 60_000;
-const LONGEST_WAIT_MS: i64 = 3_600_000;
+use crate::wire::hours::rotation_time_ms;
+
 /// Longest wait before a source is asked again after a failure.
 const RETRY_MS: u64 = 60_000;
 
@@ -23,8 +17,8 @@ pub(crate) type LastRequests = BTreeMap<SecretId, i64>;
 
 /// When the secret is due, in Unix milliseconds; `None` if only a change of the state can make it due. A revoked secret
 /// is never due, because an operator has to rotate it.
-pub(crate) fn due_at(state: &State, secret: &Secret, requests: &LastRequests) -> Option<i64> {
-    if state.held_since_ms(secret.schedule.as_deref()?).is_some() {
+pub(crate) fn due_at(state: &State, secret: &Secret, requests: &LastRequests, now_ms: i64) -> Option<i64> {
+    if state.held_since_ms(secret.schedule.as_deref()?).is_some() || state.running_rotation(&secret.id).is_some() {
         return None;
     }
     if let Schedule::Follow { every_ms: every_ms @ 1.., .. } = secret.schedule.as_deref()? {
@@ -36,27 +30,9 @@ pub(crate) fn due_at(state: &State, secret: &Secret, requests: &LastRequests) ->
             Some(_) => RETRY_MS.min(*every_ms),
             None => *every_ms,
         };
-        let is_idle = state.running_rotation(&secret.id).is_none();
-        return is_idle.then(|| asked_ms.saturating_add_unsigned(wait_ms));
+        return Some(asked_ms.saturating_add_unsigned(wait_ms));
     }
-    let age_ms = i64::try_from(secret.max_age_ms).ok().filter(|age_ms| *age_ms > 0)?;
-    let current = secret.versions.get(&secret.current?)?;
-    if state.running_rotation(&secret.id).is_some() {
-        return None;
-    }
-    let last = state.rotations_of(&secret.id).max_by_key(|rotation| (rotation.started_at_ms, rotation.to));
-    let failed = last.filter(|rotation| is_failed_by_age(rotation));
-    let from_ms = failed.map_or(current.created_at_ms, |rotation| rotation.finished_at_ms.max(current.created_at_ms));
-    let due_ms = from_ms.saturating_add(age_ms);
-    let Some((failed_at_ms, _)) = secret.schedule_failure.as_deref() else {
-        return Some(due_ms);
-    };
-    let wait_ms = failed_at_ms.saturating_sub(due_ms).clamp(SHORTEST_WAIT_MS, LONGEST_WAIT_MS);
-    Some(due_ms.max(failed_at_ms.saturating_add(wait_ms)))
-}
-
-fn is_failed_by_age(rotation: &Rotation) -> bool {
-    rotation.cause == RotationCause::Age && matches!(rotation.phase, RotationPhase::RolledBack | RotationPhase::Failed)
+    rotation_time_ms(state, secret, now_ms)
 }
 
 #[cfg(test)]
@@ -65,7 +41,8 @@ mod tests {
 
     use wardroom_state::command::Command;
     use wardroom_state::model::ids::NodeId;
-    use wardroom_state::model::secret::Schedule;
+    use wardroom_state::model::rotation::{RotationCause, RotationPhase};
+    use wardroom_state::model::secret::{Schedule, ValueEnd};
 
     use super::*;
     use crate::reconcile::cluster_fixture::TestCluster;
@@ -90,7 +67,7 @@ mod tests {
     }
 
     fn when(cluster: &TestCluster) -> Option<i64> {
-        due_at(&cluster.state, &cluster.state.secrets()[&id()], &LastRequests::new())
+        due_at(&cluster.state, &cluster.state.secrets()[&id()], &LastRequests::new(), cluster.now_ms)
     }
 
     fn fail(cluster: &mut TestCluster, at_ms: i64) {
@@ -135,7 +112,7 @@ mod tests {
         follow(&mut cluster, 60_000);
         assert_eq!(when(&cluster), Some(created(&cluster) + 60_000));
         let asked = LastRequests::from([(id(), 7)]);
-        let again = |cluster: &TestCluster| due_at(&cluster.state, &cluster.state.secrets()[&id()], &asked);
+        let again = |cluster: &TestCluster| due_at(&cluster.state, &cluster.state.secrets()[&id()], &asked, 0);
         assert_eq!(again(&cluster), Some(60_007));
         // A shorter interval counts from the last request, not from the end of the longer interval.
         follow(&mut cluster, 10_000);
@@ -159,36 +136,88 @@ mod tests {
         assert_eq!(waits, [1, 1, 2, 4, 8, 16, 32, 60, 60], "in minutes");
     }
 
+    fn roll_back(cluster: &mut TestCluster, cause: RotationCause) {
+        let rotation = cluster.rotate_because("db", cause);
+        cluster.apply(Command::AdvanceRotation {
+            rotation,
+            phase: RotationPhase::RollingBack,
+            progress: Vec::new(),
+            message: "unhealthy".into(),
+        });
+        let running = cluster.state.running_rotation(&id()).map(|rotation| rotation.id.clone());
+        if let Some(rotation) = running {
+            cluster.apply(Command::AdvanceRotation {
+                rotation,
+                phase: RotationPhase::RolledBack,
+                progress: Vec::new(),
+                message: String::new(),
+            });
+        }
+    }
+
     #[test]
     fn after_a_rollback_the_next_value_waits_for_another_maximum_age() {
         let mut cluster = cluster();
-        let finish = |cluster: &mut TestCluster, cause| {
-            let rotation = cluster.rotate_because("db", cause);
-            cluster.apply(Command::AdvanceRotation {
-                rotation,
-                phase: RotationPhase::RollingBack,
-                progress: Vec::new(),
-                message: "unhealthy".into(),
-            });
-            let running = cluster.state.running_rotation(&id()).map(|rotation| rotation.id.clone());
-            if let Some(rotation) = running {
-                cluster.apply(Command::AdvanceRotation {
-                    rotation,
-                    phase: RotationPhase::RolledBack,
-                    progress: Vec::new(),
-                    message: String::new(),
-                });
-            }
-        };
         cluster.now_ms = created(&cluster) + AGE_MS;
         let before = created(&cluster);
-        finish(&mut cluster, RotationCause::Age);
+        roll_back(&mut cluster, RotationCause::Age);
         assert_eq!(created(&cluster), before, "the previous version is current again");
         let last = cluster.state.rotations_of(&id()).max_by_key(|rotation| rotation.to).unwrap();
         assert_eq!(last.phase, RotationPhase::RolledBack);
         assert_eq!(when(&cluster), Some(last.finished_at_ms + AGE_MS), "another full maximum age");
         // After an operator's own rotation failed, the old version is due by its own age.
-        finish(&mut cluster, RotationCause::Operator);
+        roll_back(&mut cluster, RotationCause::Operator);
         assert_eq!(when(&cluster), Some(before + AGE_MS));
+    }
+
+    const HOUR_MS: i64 = AGE_MS / 24;
+
+    /// Lets the current value expire so long after its creation.
+    fn expire_after(cluster: &mut TestCluster, life_ms: i64) -> i64 {
+        let version = cluster.state.secrets()[&id()].versions[&1].id.clone();
+        let at_ms = created(cluster) + life_ms;
+        cluster.apply(Command::SetValueEnd { secret: id(), version, end: Some(ValueEnd { at_ms, names: Vec::new() }) });
+        at_ms
+    }
+
+    #[test]
+    fn a_value_is_renewed_before_its_expiry_whatever_its_maximum_age() {
+        let mut cluster = cluster();
+        expire_after(&mut cluster, 2 * AGE_MS);
+        assert_eq!(when(&cluster), Some(created(&cluster) + AGE_MS));
+        cluster.set_max_age("db", 90 * AGE_MS);
+        assert_eq!(when(&cluster), Some(created(&cluster) + 32 * HOUR_MS));
+    }
+
+    #[test]
+    fn rollbacks_are_retried_with_growing_waits_that_fit_before_the_expiry() {
+        let mut cluster = cluster();
+        cluster.set_max_age("db", 10 * AGE_MS);
+        let end_ms = expire_after(&mut cluster, 20 * AGE_MS);
+        let mut waits = Vec::new();
+        cluster.now_ms = when(&cluster).unwrap();
+        while cluster.now_ms < end_ms {
+            roll_back(&mut cluster, RotationCause::Age);
+            let next_ms = when(&cluster).unwrap();
+            waits.push((next_ms - cluster.now_ms + HOUR_MS / 2) / HOUR_MS);
+            cluster.now_ms = next_ms;
+        }
+        assert_eq!(waits[..7], [1, 1, 2, 4, 8, 16, 24], "in hours");
+        assert_eq!(waits.last(), Some(&1));
+        assert!(waits.len() < 40, "{waits:?}");
+    }
+
+    #[test]
+    fn a_rotation_waits_for_its_hours_unless_the_value_is_about_to_expire() {
+        let mut cluster = cluster();
+        let aged_ms = created(&cluster) + AGE_MS;
+        let hour = (aged_ms / HOUR_MS + 20) % 24;
+        cluster.apply(Command::SetRotateHours { secret: id(), hours: Some(format!("{hour}:00-{hour}:30")) });
+        let begin_ms = (aged_ms / HOUR_MS + 20) * HOUR_MS;
+        assert_eq!(when(&cluster), Some(begin_ms));
+        cluster.now_ms = begin_ms + HOUR_MS;
+        assert_eq!(when(&cluster), Some(begin_ms + AGE_MS), "the hours were missed");
+        expire_after(&mut cluster, 2 * AGE_MS);
+        assert_eq!(when(&cluster), Some(created(&cluster) + 32 * HOUR_MS));
     }
 }

@@ -1,6 +1,6 @@
 //! Gets new values for the secrets that are due, and proposes their rotations. The leader generates a value, runs a
-//! hook on its machine or asks a source. It encrypts and proposes the value like an operator's. It also closes old
-//! database logins and retires old values that no program uses any more.
+//! hook on its machine or asks a source. It encrypts and proposes the value like an operator's. It also withdraws the
+//! old credentials that nothing uses any more.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -9,9 +9,9 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::time::Instant;
-use wardroom_keys::SecretBytes;
-use wardroom_state::command::{Command, RotateSecret};
+use wardroom_state::command::{Command, CredentialChange, RotateSecret};
 use wardroom_state::event::ObjectKey;
+use wardroom_state::model::credential::{CredentialKey, Use};
 use wardroom_state::model::ids::{RotationId, SecretId};
 use wardroom_state::model::rotation::RotationCause;
 use wardroom_state::model::secret::{Schedule, Secret, Version, VersionState};
@@ -19,13 +19,16 @@ use wardroom_state::refusal::Refusal;
 use wardroom_state::{State, validate};
 
 use crate::context::Context;
+use crate::hooks::SourceReply;
 use crate::raft::ProposeError;
 use crate::replica::{Changes, next_change};
 use crate::secret_values;
-use crate::sources::database_logins::{Closed, closable_at_ms, open_login};
 use crate::sources::due_secrets::{LastRequests, due_at};
-use crate::sources::{requests, retirements};
+use crate::sources::identities::{self, NewValue};
+use crate::sources::withdrawals::{self, Next};
+use crate::sources::{accounts, requests};
 use crate::wire::error::Failure;
+use crate::wire::hours::{Hours, HoursError};
 use crate::wire::value_origin::ValueOrigin;
 use crate::worklist::{Scope, Timetable};
 
@@ -34,8 +37,6 @@ use crate::worklist::{Scope, Timetable};
 const CONCURRENT_MAX: usize = 4;
 /// Pause after a proposal that was not confirmed.
 const PAUSE: Duration = Duration::from_millis(500);
-/// Pause before a database is asked again to close a login, after a failure.
-const CLOSE_RETRY: Duration = Duration::from_secs(60);
 /// Shortest pause between two rounds in which sources may renew their logins.
 const RENEWAL_PAUSE_MIN: Duration = Duration::from_secs(1);
 const RENEWAL_PAUSE_MAX: Duration = Duration::from_secs(60);
@@ -67,78 +68,100 @@ async fn renew_logins(context: &Context) {
     }
 }
 
-/// Work for one secret. Each secret has only one at a time, so that a login is not closed while the next one is
-/// created.
+/// Work for one secret. Each secret has only one at a time, so that an account is not disabled while the next one is
+/// issued.
 enum Work {
     Make(SecretId),
-    Retire {
-        secret: SecretId,
-        version: u32,
-    },
-    /// Closes the login before the version with the number `newest`, at the source `from`.
-    Close {
-        secret: SecretId,
-        newest: u32,
-        from: String,
-    },
+    Track(SecretId),
+    Wait(CredentialKey, Vec<Use>),
+    Withdraw(CredentialKey),
 }
 
 impl Work {
     fn secret(&self) -> &SecretId {
         match self {
-            Self::Make(secret) | Self::Retire { secret, .. } | Self::Close { secret, .. } => secret,
+            Self::Make(secret) | Self::Track(secret) => secret,
+            Self::Wait(key, _) | Self::Withdraw(key) => &key.secret,
         }
     }
 
-    async fn is_done(&self, context: &Context) -> bool {
+    /// Returns `false` if a proposal has to be repeated.
+    async fn run(&self, context: &Context) -> bool {
         match self {
             Self::Make(secret) => make(context, secret).await,
-            Self::Retire { secret, version } => retirements::run(context, secret, *version).await,
-            Self::Close { secret, from, .. } => {
-                let closed = requests::close_before(context, secret, from).await;
-                closed
-                    .inspect_err(
-                        |error| tracing::warn!(from, %error, "cannot disable the previous database account yet"),
-                    )
-                    .is_ok()
+            Self::Track(secret) => {
+                let commands = identities::track_stored(context, secret);
+                commands.is_empty() || context.proposer.propose_as_system(Command::All(commands)).await.is_ok()
             }
+            Self::Wait(key, uses) => {
+                withdrawals::record(context, CredentialChange::Wait { key: key.clone(), uses: uses.clone() }).await
+            }
+            Self::Withdraw(key) => withdrawals::withdraw(context, key).await,
+        }
+    }
+
+    /// The source or the hook that does the work. Empty for the leader's own.
+    fn provider(&self, state: &State) -> String {
+        let secret = match self {
+            Self::Make(secret) => state.secrets().get(secret),
+            Self::Withdraw(key) => return withdrawals::provider(state, key),
+            Self::Track(_) | Self::Wait(..) => None,
+        };
+        match secret.and_then(|secret| secret.schedule.as_deref()) {
+            Some(Schedule::Follow { from, .. }) => from.split(':').next().unwrap_or_default().to_lowercase(),
+            Some(Schedule::Hook(name)) => format!("hook {name}"),
+            Some(Schedule::Generate(_)) | None => String::new(),
         }
     }
 }
 
-/// When there is work for each secret with a schedule or a retire hook.
+/// When there is work for each secret with a schedule or a credential.
 #[derive(Default)]
 struct DueWork {
     values: Timetable<SecretId>,
-    logins: Timetable<SecretId>,
-    /// The secrets with old values to retire. They are few, and almost any change may end their wait.
-    unretired: BTreeSet<SecretId>,
+    /// The secrets whose stored values have to be identified.
+    untracked: BTreeSet<SecretId>,
+    /// The secrets with old credentials. They are few, and almost any change may end their wait.
+    withdrawing: BTreeSet<SecretId>,
     requests: LastRequests,
-    closed: Closed,
 }
 
 impl DueWork {
     /// Computes the times of the secrets that the changes may concern.
-    fn update(&mut self, state: &State, changes: &Changes) {
+    fn update(&mut self, state: &State, changes: &Changes, now_ms: i64) {
         if changes.everything {
             self.values = Timetable::default();
-            self.logins = Timetable::default();
-            self.unretired.extend(state.retire_hooks().keys().cloned());
         }
         let mut scope = Scope::default();
         scope.add(state, changes);
         for id in &scope.secrets {
             let secret = state.secrets().get(id);
-            self.values.set(id, secret.and_then(|secret| due_at(state, secret, &self.requests)));
-            self.logins.set(id, secret.and_then(|secret| closable_at_ms(state, &self.closed, secret)));
+            self.values.set(id, secret.and_then(|secret| due_at(state, secret, &self.requests, now_ms)));
+            if secret.is_some_and(|secret| identities::lacks_records(state, secret)) {
+                self.untracked.insert(id.clone());
+            }
+            if state.old_credentials(id).next().is_some() {
+                self.withdrawing.insert(id.clone());
+            }
         }
-        self.unretired.extend(scope.secrets.into_iter().filter(|id| state.retire_hooks().contains_key(id)));
-        self.unretired.retain(|id| !state.unretired(id).is_empty());
+        self.withdrawing.extend(state.credentials_of_removed_secrets().map(|(key, _)| key.secret.clone()));
+        self.withdrawing.retain(|id| state.old_credentials(id).next().is_some());
     }
 
-    fn close(&self, state: &State, id: &SecretId) -> Option<Work> {
-        let (newest, from) = open_login(&self.closed, state.secrets().get(id)?)?;
-        Some(Work::Close { secret: id.clone(), newest, from: from.to_owned() })
+    fn round(&self, state: &State, now_ms: i64) -> Round {
+        let mut work: Vec<Work> = self.untracked.iter().cloned().map(Work::Track).collect();
+        let mut times = Vec::from_iter(self.values.next_ms(now_ms));
+        for id in &self.withdrawing {
+            match withdrawals::next(state, id, now_ms) {
+                Next::Wait(key, uses) => work.push(Work::Wait(key, uses)),
+                Next::Withdraw(key) => work.push(Work::Withdraw(key)),
+                Next::Idle(again_at_ms) => times.extend(again_at_ms),
+            }
+        }
+        let due = self.values.due(now_ms).filter(|id| !withdrawals::is_imminent(state, id));
+        work.extend(due.cloned().map(Work::Make));
+        let work = work.into_iter().map(|work| (work.provider(state), work)).collect();
+        Round { work, again_at_ms: times.into_iter().min(), now_ms }
     }
 }
 
@@ -157,9 +180,8 @@ async fn get_values(context: &Context) {
     let mut corrections = context.time.corrections();
     let mut due = DueWork::default();
     let mut changes = Changes::everything();
-    // The earliest times for the next attempts after a failure.
-    let mut make_at = Instant::now();
-    let mut close_at = Instant::now();
+    // The earliest time for the next attempt after a proposal has failed.
+    let mut resume_at = Instant::now();
     let mut in_flight = FuturesUnordered::new();
     // The hook or source that works for each secret now.
     let mut busy: BTreeMap<SecretId, String> = BTreeMap::new();
@@ -178,47 +200,38 @@ async fn get_values(context: &Context) {
                 // The state's time may have been set back. A request in the future would delay the next one until then.
                 due.requests.values_mut().for_each(|asked_ms| *asked_ms = now_ms.min(*asked_ms));
             }
-            due.update(state, &std::mem::take(&mut changes));
-            let to_make = due.values.due(now_ms).filter(|_| make_at <= now).cloned().map(Work::Make);
-            let to_close = due.logins.due(now_ms).filter(|_| close_at <= now).filter_map(|id| due.close(state, id));
-            let runs = due.unretired.iter().filter_map(|id| Some((id, retirements::next(state, id)?)));
-            let (to_retire, later): (Vec<_>, Vec<_>) = runs.partition(|(_, (at_ms, _))| *at_ms <= now_ms);
-            let to_retire = to_retire.into_iter().filter(|_| make_at <= now);
-            let to_retire = to_retire.map(|(id, (_, version))| Work::Retire { secret: id.clone(), version });
-            // An old key goes first, because many providers allow only two.
-            let work = to_retire.chain(to_make).chain(to_close).map(|work| (provider_of(state, &work), work));
-            let next_ms = [due.values.next_ms(now_ms), due.logins.next_ms(now_ms)].into_iter().flatten();
-            let next_ms = next_ms.chain(later.into_iter().map(|(_, (at_ms, _))| at_ms)).min();
-            Round { work: work.collect(), again_at_ms: next_ms, now_ms }
+            due.update(state, &std::mem::take(&mut changes), now_ms);
+            due.round(state, now_ms)
         });
         for (provider, work) in work {
             let has_room = busy.values().filter(|other| **other == provider).count() < CONCURRENT_MAX;
-            if !has_room || busy.contains_key(work.secret()) {
+            if resume_at > now || !has_room || busy.contains_key(work.secret()) {
                 continue;
             }
             busy.insert(work.secret().clone(), provider);
-            if let Work::Make(secret) = &work {
-                due.requests.insert(secret.clone(), now_ms);
+            match &work {
+                Work::Make(secret) => _ = due.requests.insert(secret.clone(), now_ms),
+                Work::Track(secret) => _ = due.untracked.remove(secret),
+                Work::Wait(..) | Work::Withdraw(_) => {}
             }
-            in_flight.push(async move { (work.is_done(context).await, work) });
+            in_flight.push(async move { (work.run(context).await, work) });
         }
         let next = again_at_ms.map(|at_ms| {
             let wait_ms = u64::try_from(at_ms.saturating_sub(now_ms)).unwrap_or(0).max(1);
             now + Duration::from_millis(wait_ms)
         });
-        let after_failure = [make_at, close_at].into_iter().filter(|at| *at > now);
-        let again = after_failure.chain(next).min();
+        let again = if resume_at > now { Some(resume_at) } else { next };
         tokio::select! {
             biased;
             Some((is_done, work)) = in_flight.next() => {
                 busy.remove(work.secret());
-                // The time of its next work depends on this one, even if the state has not changed.
-                changes.keys.insert(ObjectKey::Secret(work.secret().clone()));
-                match work {
-                    Work::Close { secret, newest, .. } if is_done => drop(due.closed.insert(secret, newest)),
-                    Work::Close { .. } => close_at = Instant::now() + CLOSE_RETRY,
-                    Work::Make(_) | Work::Retire { .. } if is_done => {}
-                    Work::Make(_) | Work::Retire { .. } => make_at = Instant::now() + PAUSE,
+                // The time of its next work depends on this one, even if the state has not changed. But a value that
+                // is no credential would be identified again and again.
+                if !is_done || !matches!(work, Work::Track(_)) {
+                    changes.keys.insert(ObjectKey::Secret(work.secret().clone()));
+                }
+                if !is_done {
+                    resume_at = Instant::now() + PAUSE;
                 }
             }
             open = changes.next(&mut applied) => if !open { return },
@@ -228,28 +241,22 @@ async fn get_values(context: &Context) {
     }
 }
 
-/// The source or the hook that does the work.
-fn provider_of(state: &State, work: &Work) -> String {
-    let secret = work.secret();
-    if let (Work::Retire { .. }, Some(hook)) = (work, state.retire_hooks().get(secret)) {
-        return format!("hook {}", hook.name);
-    }
-    let schedule = state.secrets().get(secret).and_then(|secret| secret.schedule.as_deref());
-    match schedule {
-        Some(Schedule::Follow { from, .. }) => from.split(':').next().unwrap_or_default().to_lowercase(),
-        Some(Schedule::Hook(name)) => format!("hook {name}"),
-        Some(Schedule::Generate(_)) | None => String::new(),
-    }
-}
-
 /// Gets a new value and proposes its rotation, or records why that failed. Returns `false` if the proposal has to be
 /// repeated.
 async fn make(context: &Context, id: &SecretId) -> bool {
-    let Some(secret) = context.replica.read(|state| state.secrets().get(id).cloned()) else {
-        return true;
-    };
+    let found = context.replica.read(|state| {
+        let secret = state.secrets().get(id)?;
+        let now_ms = context.time.now_ms(state);
+        // Its hours may have ended while it waited for its turn.
+        let is_due = copies_source(secret) || due_at(state, secret, &LastRequests::new(), now_ms)? <= now_ms;
+        is_due.then(|| secret.clone())
+    });
+    let Some(secret) = found else { return true };
     let reason = match new_value(context, &secret).await {
-        Ok(Some(value)) => return propose(context, &secret, rotation(context, &secret, &value)).await,
+        Ok(Some(new)) => {
+            let cause = if copies_source(&secret) { RotationCause::Source } else { RotationCause::Age };
+            return propose(context, &secret, one_change(rotation(context, &secret, &new, cause))).await;
+        }
         Ok(None) => String::new(),
         Err(error) => error.to_string(),
     };
@@ -276,6 +283,8 @@ enum NewValueError {
     Hook { name: String, source: io::Error },
     #[error(transparent)]
     Source(Failure),
+    #[error("--rotate-hours: {0}")]
+    Hours(HoursError),
     #[error("the secret no longer has a rotation schedule")]
     NoSchedule,
     #[error(transparent)]
@@ -295,46 +304,64 @@ enum NewValueError {
 }
 
 /// Gets the next value, or `None` if the source still has the current one.
-async fn new_value(context: &Context, secret: &Secret) -> Result<Option<SecretBytes>, NewValueError> {
-    let mut remark = String::new();
-    let value = match secret.schedule.as_deref() {
+async fn new_value(context: &Context, secret: &Secret) -> Result<Option<SourceReply>, NewValueError> {
+    check_hours(context, secret)?;
+    let mut reply = SourceReply::default();
+    match secret.schedule.as_deref() {
         Some(Schedule::Generate(length)) => {
-            wardroom_keys::password(&*context.random, usize::try_from(*length).unwrap_or(usize::MAX))
+            reply.value = wardroom_keys::password(&*context.random, usize::try_from(*length).unwrap_or(usize::MAX));
         }
         Some(Schedule::Hook(name)) => {
             let made = context.hooks.run(name, &secret.name).await;
-            made.map_err(|source| NewValueError::Hook { name: name.clone(), source })?
+            reply.value = made.map_err(|source| NewValueError::Hook { name: name.clone(), source })?;
         }
         Some(Schedule::Follow { from, .. }) => {
-            let answer = requests::next(context, from, Some(&secret.id), secret.max_age_ms).await;
-            let answer = answer.map_err(NewValueError::Source)?;
-            remark = answer.remark;
-            answer.value
+            let answer = accounts::next(context, from, Some(&secret.id), secret.max_age_ms).await;
+            reply = answer.map_err(NewValueError::Source)?;
         }
         None => return Err(NewValueError::NoSchedule),
-    };
-    validate::secret_size(value.len()).map_err(NewValueError::Size)?;
-    secret_values::check_template(secret.template, &value).map_err(NewValueError::Template)?;
+    }
+    validate::secret_size(reply.value.len()).map_err(NewValueError::Size)?;
+    secret_values::check_template(secret.template, &reply.value).map_err(NewValueError::Template)?;
     let root = context.keyring.sealing_root();
-    let fingerprint = root.fingerprint(&context.config.cluster_id, secret.id.as_str(), &value);
+    let fingerprint = root.fingerprint(&context.config.cluster_id, secret.id.as_str(), &reply.value);
     let has_value = |version: &&Version| version.fingerprint == fingerprint;
     if !copies_source(secret) {
         let current = secret.current.and_then(|number| secret.versions.get(&number));
         return match current.filter(has_value) {
             Some(_) => Err(NewValueError::Unchanged),
-            None => Ok(Some(value)),
+            None => Ok(Some(reply)),
         };
     }
     match secret.versions.values().rev().find(has_value) {
-        Some(same) if same.state == VersionState::Current && remark.is_empty() => Ok(None),
+        Some(same) if same.state == VersionState::Current && reply.remark.is_empty() => Ok(None),
         // A new value comes first. A warning of the source is reported with the next answer.
-        Some(same) if same.state == VersionState::Current => Err(NewValueError::Warning { remark }),
+        Some(same) if same.state == VersionState::Current => Err(NewValueError::Warning { remark: reply.remark }),
         // A value that has failed or was destroyed must not come back by itself, so the source has to change it.
         Some(same) if same.state != VersionState::Superseded || secret.current < Some(same.number) => {
             Err(NewValueError::Withdrawn { version: same.name.to_string(), secret: secret.name.to_string() })
         }
-        _ => Ok(Some(value)),
+        _ => Ok(Some(reply)),
     }
+}
+
+/// A leader that does not know the time zone cannot tell whether it may rotate now, which only an expiry outweighs.
+fn check_hours(context: &Context, secret: &Secret) -> Result<(), NewValueError> {
+    context
+        .replica
+        .read(|state| {
+            let is_urgent = state.renewal_urgent_ms(secret).is_some_and(|at_ms| at_ms <= context.time.now_ms(state));
+            match state.rotate_hours(&secret.id) {
+                Some(hours) if !is_urgent && !copies_source(secret) => Hours::parse(hours).map(drop),
+                _ => Ok(()),
+            }
+        })
+        .map_err(NewValueError::Hours)
+}
+
+/// A single command stays in its own format, which older managers understand.
+fn one_change(mut commands: Vec<Command>) -> Command {
+    if commands.len() == 1 { commands.remove(0) } else { Command::All(commands) }
 }
 
 async fn propose(context: &Context, secret: &Secret, command: Command) -> bool {
@@ -352,21 +379,24 @@ async fn propose(context: &Context, secret: &Secret, command: Command) -> bool {
     }
 }
 
-fn rotation(context: &Context, secret: &Secret, value: &SecretBytes) -> Command {
+/// The commands that rotate the secret to a value from its schedule.
+pub(crate) fn rotation(context: &Context, secret: &Secret, new: &SourceReply, cause: RotationCause) -> Vec<Command> {
     let is_generated = matches!(secret.schedule.as_deref(), Some(Schedule::Generate(_)));
     let origin = if is_generated { ValueOrigin::Generated } else { ValueOrigin::Given };
-    let version = secret_values::seal(context, &secret.id, value, origin);
-    let end = secret_values::end_of(context, &secret.id, &version, value, None).unwrap_or_default();
+    let version = secret_values::seal(context, &secret.id, &new.value, origin);
+    let end =
+        secret_values::end_of(context, &secret.id, &version, &new.value, new.value_ends_at_ms).unwrap_or_default();
+    let version_id = version.id.clone();
     let rotation = Command::RotateSecret(RotateSecret {
         secret: secret.id.clone(),
         version,
         rotation: RotationId::new(context.new_id()),
-        cause: if copies_source(secret) { RotationCause::Source } else { RotationCause::Age },
+        cause,
         // An operator's change in between takes precedence.
         expected: Some(secret.version_index),
     });
-    match end {
-        Some(end) => Command::All(vec![rotation, end]),
-        None => rotation,
-    }
+    let value = NewValue { secret: &secret.id, version: &version_id, bytes: &new.value };
+    let mut commands = identities::with_rotation(context, &value, rotation);
+    commands.extend(end);
+    commands
 }

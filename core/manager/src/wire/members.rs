@@ -38,6 +38,7 @@ pub(super) fn cluster(state: &State) -> Option<v1::Object> {
         earlier_changes_head: hex(&state.earlier_changes().head),
         held_secrets: held_secrets(state),
         refusals: state.refusals(),
+        removed_credentials: super::credentials::removed(state),
         refuses_group_admins: state.teams().refuses_group_admins,
         suspect_machines: state.suspect_machines().iter().map(|(id, machine)| suspect_machine(id, machine)).collect(),
     });

@@ -7,8 +7,10 @@ macro_rules! copied {
     };
 }
 
+pub(crate) mod credentials;
 mod enums;
 pub(crate) mod error;
+pub(crate) mod hours;
 pub(crate) mod limits;
 mod members;
 mod monitoring;
@@ -32,6 +34,6 @@ pub(crate) use requests::{
     Reported, check_on_change, checked, grant, granted_reference, report, schedule, service_spec, template,
 };
 pub(crate) use run_spec::{controls_machine, own_networks, registry_login, run, way_out_of_container};
-pub(crate) use secrets::{holding, retire_hook, rotation, secret, secret_without_ends, template_driver, version_named};
+pub(crate) use secrets::{holding, rotation, secret, secret_without_ends, template_driver, version_named};
 pub(crate) use services::{secret_file, service, task};
 pub(crate) use swarm_copies::assigned_swarm_values;

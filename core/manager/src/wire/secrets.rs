@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use wardroom_api::v1;
 use wardroom_keys::hex;
 use wardroom_state::State;
+use wardroom_state::model::credential::Kind;
 use wardroom_state::model::holding::{Holding, HoldingKey, HoldingState, Reading};
 use wardroom_state::model::ids::SecretId;
 use wardroom_state::model::open_copy::{Holder, OpenCopy};
@@ -12,6 +13,7 @@ use wardroom_state::model::rotation::Rotation;
 use wardroom_state::model::secret::{Schedule, Secret, Template, Version};
 
 use super::enums::SameNames;
+use super::{credentials, hours};
 use crate::wire::value_origin::ValueOrigin;
 
 pub(crate) fn secret(state: &State, secret: &Secret) -> v1::Object {
@@ -23,14 +25,21 @@ pub(crate) fn secret(state: &State, secret: &Secret) -> v1::Object {
         }
     }
     shown.retire_hook = retire_hook(state, &secret.id);
+    let credentials = state.credentials_of(&secret.id);
+    shown.credentials = credentials.map(|(key, found)| credentials::credential(state, key, found)).collect();
+    state.rotate_hours(&secret.id).unwrap_or_default().clone_into(&mut shown.rotate_hours);
+    shown.due_at_ms = hours::rotation_time_ms(state, secret, state.at_ms()).unwrap_or(0);
     shown.into()
 }
 
-pub(crate) fn retire_hook(state: &State, id: &SecretId) -> Option<v1::RetireHook> {
+fn retire_hook(state: &State, id: &SecretId) -> Option<v1::RetireHook> {
     let hook = state.retire_hooks().get(id)?;
-    let pending = state.unretired(id).into_iter().map(|number| v1::UnretiredVersion {
-        number,
-        error: hook.attempts.get(&number).map(|attempt| attempt.error.clone()).unwrap_or_default(),
+    let pending = state.unretired(id).into_iter().map(|number| {
+        let error = match state.credential_of(id, number, Kind::Key) {
+            Some(credential) => credential.failure.as_ref().map(|failure| &failure.error),
+            None => hook.attempts.get(&number).map(|attempt| &attempt.error),
+        };
+        v1::UnretiredVersion { number, error: error.cloned().unwrap_or_default() }
     });
     Some(v1::RetireHook { name: hook.name.clone(), pending: pending.collect() })
 }
@@ -49,6 +58,9 @@ pub(crate) fn secret_without_ends(secret: &Secret) -> v1::Secret {
         schedule_error_at_ms: secret.schedule_failure.as_deref().map_or(0, |(at_ms, _)| *at_ms),
         driver: String::new(),
         retire_hook: None,
+        credentials: Vec::new(),
+        rotate_hours: String::new(),
+        due_at_ms: 0,
     })
 }
 

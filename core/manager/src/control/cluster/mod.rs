@@ -6,10 +6,13 @@ pub(crate) mod backups;
 pub(crate) mod key_rotation;
 pub(crate) mod unlock_key;
 
+use futures_util::future::join_all;
 use wardroom_api::v1;
 use wardroom_ca::Root;
 use wardroom_state::command::{Command, RotateRoot, TeamChange, UpdateCluster};
 use wardroom_state::model::node::Role;
+use wardroom_state::model::rotation::RotationCause;
+use wardroom_state::model::secret::Secret;
 use wardroom_state::validate;
 
 use crate::context::Context;
@@ -17,6 +20,7 @@ use crate::control::call::{Call, CallResult};
 use crate::control::issuer::{Issuer, cluster};
 use crate::control::nodes::join_tokens;
 use crate::control::{plan, teams};
+use crate::sources::{self, accounts, scheduled_rotations};
 use crate::wire;
 use crate::wire::error::Failure;
 
@@ -59,9 +63,35 @@ pub(super) async fn update(call: Call, request: v1::UpdateClusterRequest) -> Cal
     let plan_only = request.plan_only;
     let confirmed = !request.plan_basis.is_empty();
     let lock = request.autolock.map(|on| lock.turn(&call, on, confirmed));
-    let commands = lock.into_iter().chain(settings(&request)).chain(policies(request));
+    let is_confirming = request.old_cluster_gone && !plan_only && plan.0.runnable;
+    let rotations = if is_confirming { replace_refused_accounts(&call).await? } else { Vec::new() };
+    let commands = lock.into_iter().chain(settings(&request)).chain(policies(request)).chain(rotations);
     let index = call.carry_out(&plan, plan_only, commands.collect()).await?;
     Ok(v1::UpdateClusterResponse { index, plan: Some(plan.0) })
+}
+
+/// Rotates the restored database secrets that no longer work, in the change that confirms the restore. Otherwise a sync
+/// would first push them into services that work.
+async fn replace_refused_accounts(call: &Call) -> Result<Vec<Command>, Failure> {
+    let secrets: Vec<Secret> = call.replica.read(|state| {
+        let held = state.scheduled_secrets().filter(|_| state.outside_held_since_ms().is_some());
+        held.filter(|secret| sources::database_of(state, secret).is_some()).cloned().collect()
+    });
+    let replies = join_all(secrets.iter().map(|secret| accounts::replace_if_refused(call, secret))).await;
+    let mut commands = Vec::new();
+    for (secret, reply) in secrets.iter().zip(replies) {
+        let name = &secret.name;
+        let reply = reply.map_err(|failure| {
+            Failure::precondition(format!(
+                "cannot make sure that the restored {name} works: {failure}; fix that and confirm again, or run \
+                 `wardroom secret update --rotate-off {name}` first"
+            ))
+        })?;
+        if let Some(reply) = reply {
+            commands.extend(scheduled_rotations::rotation(call, secret, &reply, RotationCause::Operator));
+        }
+    }
+    Ok(commands)
 }
 
 /// The changes that have commands of their own.

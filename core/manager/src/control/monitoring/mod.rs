@@ -17,8 +17,8 @@ use wardroom_view::attention::Check;
 
 use crate::auth::authorize;
 use crate::control::call::{Call, CallResult};
-use crate::monitoring::hours::Hours;
 use crate::wire::error::Failure;
+use crate::wire::hours::Hours;
 
 const DELAYS_MS: RangeInclusive<u64> = 1_000..=3_600_000;
 const MUTE_MAX_MS: i64 = 366 * 86_400_000;
@@ -44,7 +44,7 @@ async fn change(call: &Call, change: MonitoringChange) -> Result<u64, Failure> {
     Ok(call.propose(Command::Monitoring(change)).await?.index)
 }
 
-fn check_text(what: &str, text: &str) -> Result<(), Failure> {
+pub(super) fn check_text(what: &str, text: &str) -> Result<(), Failure> {
     if text.len() > TEXT_MAX || text.contains(char::is_control) {
         return Err(Failure::invalid(format!("{what} must be one line of at most {TEXT_MAX} bytes")));
     }

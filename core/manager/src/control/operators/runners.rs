@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::time::Duration;
 
-use wardroom_api::v1;
+use wardroom_api::{RESTARTS_LABEL, v1};
 use wardroom_ca::JoinToken;
 use wardroom_keys::SecretBytes;
 use wardroom_state::State;
@@ -211,6 +211,9 @@ fn wanted(
     let mut labels = BTreeMap::from([("wardroom.run".to_owned(), program)]);
     if !request.rendered_files.is_empty() {
         labels.insert(RENDERED_FILES_LABEL.to_owned(), request.rendered_files);
+    }
+    if request.restarts {
+        labels.insert(RESTARTS_LABEL.to_owned(), "true".to_owned());
     }
     let spec = v1::ServiceSpec {
         name: service_name(node),

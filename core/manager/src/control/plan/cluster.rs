@@ -9,6 +9,7 @@ use wardroom_state::model::node::{Node, NodeState};
 use wardroom_state::refusal::Refusal;
 
 use crate::control::plan::{Health, Plan, check, counted, parts_of_keys, step};
+use crate::sources::database_of;
 use crate::wire::error::Failure;
 
 pub(crate) fn cluster_update(
@@ -50,6 +51,20 @@ pub(crate) fn cluster_update(
     if request.old_cluster_gone && state.outside_held_since_ms().is_some() {
         let detail = "resume changing credentials; programs in the old cluster would lose access";
         plan.step(PlanAction::Swap, "sources and hooks", detail);
+        if state.scheduled_secrets().any(|secret| database_of(state, secret).is_some()) {
+            let detail = "each is tested, and rotated first if its database refuses it";
+            plan.step(PlanAction::Swap, "database secrets", detail);
+        }
+        if state.services().values().any(|service| service.spec.run.executor.is_swarm()) {
+            plan.step(
+                PlanAction::Swap,
+                "synced Docker Swarms",
+                "get the restored values, and restart services for them",
+            );
+        }
+        if !state.retire_hooks().is_empty() {
+            plan.check(CheckLevel::Warn, "a key that was rotated after the backup is revoked by now; rotate it first");
+        }
         if state.monitoring().receivers.values().any(|receiver| state.holds_alerts_of(receiver)) {
             plan.step(PlanAction::Swap, "alert receivers", "receive alerts and heartbeats from this cluster");
         }

@@ -4,6 +4,7 @@
 //! have changed since, the basis differs and the plan is not executed.
 
 mod cluster;
+mod credentials;
 mod nodes;
 mod open_copies;
 mod secrets;
@@ -28,7 +29,7 @@ use crate::wire::error::Failure;
 pub(crate) use cluster::{cluster_update, dek_rotation, root_rotation, unlock_key_rotation};
 pub(crate) use nodes::{node_removal, node_update};
 pub(crate) use open_copies::{WriteOff, write_off};
-pub(crate) use secrets::{RetentionRule, pruning, revocation, rotation};
+pub(crate) use secrets::{RetentionRule, pruning, repeats_revocation, revocation, rotation};
 pub(crate) use services::{grants, update};
 
 #[derive(Debug)]
@@ -59,6 +60,12 @@ impl Plan {
             .fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3));
         self.0.basis = format!("{hash:016x}");
         self
+    }
+
+    /// Adds checks to a complete plan.
+    pub(crate) fn add_checks(&mut self, checks: impl IntoIterator<Item = v1::PlanCheck>) {
+        self.0.checks.extend(checks);
+        self.0.runnable = self.check_runnable().is_ok();
     }
 
     /// Fails with the first blocking check, if there is one.

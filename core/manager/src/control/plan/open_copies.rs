@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use wardroom_api::v1::{CheckLevel, PlanAction, PlanCheck};
 use wardroom_state::State;
+use wardroom_state::model::credential::CredentialKey;
 use wardroom_state::model::holding::HoldingKey;
 use wardroom_state::model::ids::{NodeId, SecretId};
 use wardroom_state::model::open_copy::SecretValues;
@@ -50,10 +51,11 @@ pub(crate) struct WriteOff {
     pub(crate) machines: Vec<NodeId>,
     /// For which values the machines are written off. `None` for all.
     pub(crate) values: Option<SecretValues>,
+    pub(crate) credentials: Vec<CredentialKey>,
 }
 
 pub(crate) fn write_off(state: &State, selected: &WriteOff, health: &Health) -> Plan {
-    let WriteOff { copies, machines, values } = selected;
+    let WriteOff { copies, machines, values, credentials } = selected;
     let mut plan = Plan::new(state, health);
     let mut in_use = None;
     for key in copies {
@@ -78,9 +80,10 @@ pub(crate) fn write_off(state: &State, selected: &WriteOff, health: &Health) -> 
             format!("{version} is still the current value, and a later revoke will not list these copies"),
         );
     }
-    plan.check(CheckLevel::Warn, "nothing is erased: the cluster only stops reporting these copies");
-    plan.on_basis(
-        "write off",
-        copies.iter().map(|key| format!("{key:?}")).chain(machines.iter().map(NodeId::to_string)),
-    )
+    if !copies.is_empty() || !machines.is_empty() {
+        plan.check(CheckLevel::Warn, "nothing is erased: the cluster only stops reporting these copies");
+    }
+    super::credentials::add_to_write_off(&mut plan, state, copies, credentials);
+    let keys = copies.iter().map(|key| format!("{key:?}")).chain(credentials.iter().map(|key| format!("{key:?}")));
+    plan.on_basis("write off", keys.chain(machines.iter().map(NodeId::to_string)))
 }

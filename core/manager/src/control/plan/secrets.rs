@@ -4,21 +4,20 @@ use std::collections::BTreeSet;
 
 use wardroom_api::v1;
 use wardroom_api::v1::{CheckLevel, PlanAction};
-use wardroom_api::{Insertion, NEW_VALUE, USED_BEFORE};
+use wardroom_api::{Insertion, USED_BEFORE};
 use wardroom_state::State;
 use wardroom_state::model::ids::SecretId;
 use wardroom_state::model::secret::{Secret, Version, VersionState};
 use wardroom_state::model::service::{Grant, OnChange, Service, UpdateState};
 use wardroom_state::model::task::Task;
 use wardroom_state::refusal::Refusal;
-use wardroom_view::secrets::never_retired;
 
 use crate::control::plan::cluster::Managers;
 use crate::control::plan::{
-    Health, Holders, Plan, check, counted, hostnames, nodes_of, parts_of_secret, services, step, swarms, tasks,
+    Health, Holders, Plan, check, counted, credentials, hostnames, nodes_of, parts_of_secret, services, step, swarms,
+    tasks,
 };
-use crate::sources::logins;
-use crate::wire;
+use crate::sources::{database_of, logins};
 use crate::wire::error::Failure;
 
 /// `fingerprint` is that of the new value, if the value is already known. With `erase_old`, the current version is
@@ -60,6 +59,7 @@ pub(crate) fn rotation(
     }
     plan.0.steps.extend(match state.retire_hooks().get(&secret.id) {
         Some(hook) => retired(state, secret, &hook.name),
+        None if database_of(state, secret).is_some() => disabled(secret),
         None => kept_and_destroyed(secret, erase_old),
     });
 
@@ -74,18 +74,10 @@ pub(crate) fn rotation(
     }
     plan.0.checks.extend(running(state, secret));
     plan.0.checks.extend(fingerprint.and_then(|fingerprint| same_value(secret, fingerprint)));
-    let may_be_retired = |version: &Version| {
-        let is_gone = version.sealed.is_none() || state.retire_attempt(&secret.id, version.number).is_some();
-        is_gone && Some(version.fingerprint) == fingerprint
-    };
-    if state.retire_hooks().contains_key(&secret.id) && secret.versions.values().any(may_be_retired) {
-        plan.check(CheckLevel::Warn, format!("{NEW_VALUE}may have been revoked at its provider by the retire hook"));
+    if let Some(fingerprint) = fingerprint {
+        credentials::check_earlier_value(&mut plan, state, secret, fingerprint);
     }
-    if erase_old && state.retire_hooks().contains_key(&secret.id) {
-        let text = "the old value is erased only after its retire hook has run; the hook waits until no program can \
-                    still use the value";
-        plan.check(CheckLevel::Warn, text);
-    }
+    credentials::add_to_rotation(&mut plan, state, secret, erase_old);
     plan.0.leaves = holders.connected;
     plan.0.stays = holders.silent;
     plan.0.arrives = hostnames(state, &arrives);
@@ -134,6 +126,11 @@ fn retired(state: &State, secret: &Secret, hook: &str) -> Vec<v1::PlanStep> {
     let detail = format!("retired by hook {hook} once unused, and then cannot be restored");
     let versions = secret.current.into_iter().chain(state.unretired(&secret.id));
     versions.map(|number| step(PlanAction::Destroy, format!("version {number}"), detail.clone())).collect()
+}
+
+fn disabled(secret: &Secret) -> Vec<v1::PlanStep> {
+    let detail = "once unused, its account is disabled and its sessions are ended";
+    secret.current.iter().map(|number| step(PlanAction::Destroy, format!("version {number}"), detail)).collect()
 }
 
 fn kept_and_destroyed(secret: &Secret, erase_old: bool) -> Vec<v1::PlanStep> {
@@ -244,22 +241,12 @@ pub(crate) fn revocation(
         let detail = "the encrypted value is deleted immediately and cannot be restored";
         plan.step(PlanAction::Destroy, format!("version {}", version.number), detail);
     }
-    if let Some(from) = logins(secret).filter(|_| version.is_none()) {
-        let is_held = secret.schedule.as_deref().is_some_and(|schedule| state.held_since_ms(schedule).is_some());
-        let detail = if is_held {
-            "database accounts stay enabled until an administrator confirms that the old cluster is shut down"
-        } else {
-            "database accounts are disabled; a certificate stays valid until it expires"
-        };
-        plan.step(PlanAction::Cut, from, detail);
-    }
+    credentials::add_to_revocation(&mut plan, state, secret, version);
 
     plan.0.checks.push(holders.check());
     plan.0.checks.extend(unconfirmed);
     plan.0.checks.extend(super::open_copies::check_lost(state, &secret.id, is_revoked));
     plan.0.checks.extend(version.and_then(|number| stays_elsewhere(secret, number)));
-    let shown = v1::Secret { retire_hook: wire::retire_hook(state, &secret.id), ..wire::secret_without_ends(secret) };
-    plan.0.checks.extend(never_retired(&shown, is_revoked).map(|text| check(CheckLevel::Warn, text)));
     if version.is_some() && version == secret.current {
         plan.check(CheckLevel::Warn, "this is the current version, so new tasks wait until the secret is rotated");
     }
@@ -271,8 +258,7 @@ pub(crate) fn revocation(
         plan.0.checks.push(managers.check());
         plan.check(CheckLevel::Warn, "earlier backups still contain the value");
     } else if let Some(text) = nothing_left(state, secret, version, &going)
-        // The secret may be revoked already while its source still has to close the logins.
-        && (version.is_some() || logins(secret).is_none())
+        && !repeats_revocation(state, secret, version)
     {
         plan.check(CheckLevel::Blocked, text);
     }
@@ -281,6 +267,15 @@ pub(crate) fn revocation(
     plan.0.leaves = holders.connected;
     plan.0.stays = holders.silent;
     Ok(plan.on_basis(&subject, parts_of_secret(state, secret)))
+}
+
+/// Whether the value is revoked already, so that another revoke only tries its steps at other systems again.
+pub(crate) fn repeats_revocation(state: &State, secret: &Secret, version: Option<u32>) -> bool {
+    let Ok(going) = going(secret, version) else { return false };
+    let mut open = state.old_credentials(&secret.id);
+    let has_steps = open.any(|(key, _)| version.is_none_or(|number| number == key.version))
+        || (version.is_none() && logins(secret).is_some());
+    has_steps && nothing_left(state, secret, version, &going).is_some()
 }
 
 /// Warns if other versions keep the value of a revoked one, as after a rollback.

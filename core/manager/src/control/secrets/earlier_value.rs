@@ -6,6 +6,7 @@ use wardroom_api::NEW_VALUE;
 use wardroom_api::v1::{self, PlanAction};
 use wardroom_keys::SecretBytes;
 use wardroom_state::State;
+use wardroom_state::model::credential::Kind;
 use wardroom_state::model::ids::SecretId;
 use wardroom_state::model::secret::{Secret, Version};
 use wardroom_state::refusal::Refusal;
@@ -75,7 +76,7 @@ pub(super) fn name_in_plan(mut plan: Plan, state: &State, secret: &Secret, numbe
         let text = format!("{NEW_VALUE}is the same as in version {number}, which the last rollback replaced");
         plan.0.checks.push(v1::PlanCheck { level: v1::CheckLevel::Warn.into(), text });
     }
-    if state.retire_attempt(&secret.id, number).is_some() {
+    if state.credential_of(&secret.id, number, Kind::Key).is_some_and(|key| key.failure.is_some()) {
         let text = format!("{NEW_VALUE}may have been revoked at its provider, even though the retire hook failed");
         plan.0.checks.push(v1::PlanCheck { level: v1::CheckLevel::Warn.into(), text });
     }

@@ -1,11 +1,13 @@
 //! Handles the calls about secrets.
 //!
-//! This file creates, rotates, updates, revokes and removes secrets; values are encrypted before they are proposed.
+//! This file creates, rotates and updates secrets; values are encrypted before they are proposed.
 //!
 //! Plain values are wiped from memory before anything is proposed.
 
 mod earlier_value;
+mod new_value;
 pub(crate) mod open_copies;
+mod revocations;
 pub(crate) mod rotations;
 pub(crate) mod scan;
 pub(crate) mod source_checks;
@@ -19,13 +21,15 @@ use wardroom_state::model::secret::{Schedule, SealedValue, Secret, Template, Val
 use wardroom_state::refusal::{Noun, Refusal, RefusalKind};
 use wardroom_state::{State, validate};
 
+pub(crate) use self::revocations::{remove, revoke};
 use crate::context::Context;
 use crate::control::call::{Call, CallResult};
-use crate::control::cluster::key_rotation::order_at;
 use crate::control::nodes::labels;
 use crate::control::{operator_limits, plan};
-use crate::raft::ProposeError;
+use crate::hooks::SourceReply;
 use crate::secret_values::{check_end, check_template, end_of, open, seal, warnings};
+use crate::sources::accounts;
+use crate::sources::identities::{self, NewValue};
 use crate::wire::error::Failure;
 use crate::wire::value_origin::ValueOrigin;
 use crate::{sources, wire};
@@ -39,16 +43,24 @@ pub(crate) async fn create(call: Call, mut request: v1::CreateSecretRequest) -> 
         return Err(Refusal::ScheduleWithoutAge.into());
     }
     rotations::check_retire_hook(&call, &request.retire_hook)?;
+    rotations::check_hours(&call, &request.rotate_hours, schedule.as_ref())?;
     source_checks::check_may_define(&call, &request.name)?;
     // Check the name first. A source may create a login for this value, which would stay open if the secret cannot be
     // created.
     call.replica.read(|state| check_name_is_free(state, &request.name))?;
     let origin = ValueOrigin::of_request(request.value.as_ref());
-    let value = value(&call, request.value.take(), &request.name, None, request.max_age_ms).await?;
+    let SourceReply { value, value_ends_at_ms, .. } =
+        value(&call, request.value.take(), &request.name, None, request.max_age_ms).await?;
     check_template(template, &value)?;
     let id = SecretId::new(call.new_id());
     let version = seal(&call, &id, &value, origin);
-    let end = end_of(&call, &id, &version, &value, given_end(request.ends_at_ms))?;
+    let end = end_of(&call, &id, &version, &value, value_ends_at_ms.or(given_end(request.ends_at_ms)))?;
+    let from = match &schedule {
+        Some(Schedule::Follow { from, every_ms: 0 }) => Some(from.as_str()),
+        _ => None,
+    };
+    let first = NewValue { secret: &id, version: &version.id, bytes: &value };
+    let tracks = identities::track_first(&call, &first, from, !request.retire_hook.is_empty());
     // Wipe the value before waiting for a quorum.
     drop(value);
     let version_id = version.id.to_string();
@@ -62,7 +74,9 @@ pub(crate) async fn create(call: Call, mut request: v1::CreateSecretRequest) -> 
         version,
     });
     let hook = (!request.retire_hook.is_empty()).then(|| rotations::set_retire_hook(&id, &request.retire_hook));
-    let index = call.propose_all(std::iter::once(command).chain(end).chain(hook).collect()).await?;
+    let hours = (!request.rotate_hours.is_empty()).then(|| rotations::set_hours(&id, &request.rotate_hours));
+    let index =
+        call.propose_all([command].into_iter().chain(end).chain(hook).chain(hours).chain(tracks).collect()).await?;
     Ok(v1::CreateSecretResponse { id: id.to_string(), version_id, index })
 }
 
@@ -121,9 +135,11 @@ pub(crate) async fn rotate(call: Call, mut request: v1::RotateSecretRequest) -> 
         })
     })?;
     check_may_change(&call, &request.reference)?;
+    let mut texts = Vec::new();
+    let mut end_ms = given_end(request.ends_at_ms);
     let value = match (given, earlier) {
         (None, _) if request.plan_only => {
-            sources::check_next(&call, &secret).await?;
+            texts = accounts::check_next(&call, &secret).await?;
             None
         }
         (_, Some(number)) => {
@@ -131,7 +147,11 @@ pub(crate) async fn rotate(call: Call, mut request: v1::RotateSecretRequest) -> 
             origin = kept.origin;
             Some(kept.value)
         }
-        (given, None) => Some(value(&call, given, &name, Some(&secret), max_age_ms).await?),
+        (given, None) => {
+            let reply = value(&call, given, &name, Some(&secret), max_age_ms).await?;
+            end_ms = reply.value_ends_at_ms.or(end_ms);
+            Some(reply.value)
+        }
     };
     value.as_ref().map_or(Ok(()), |value| check_template(template, value))?;
     let root = call.keyring.sealing_root();
@@ -144,15 +164,17 @@ pub(crate) async fn rotate(call: Call, mut request: v1::RotateSecretRequest) -> 
         let kept_ms = call.replica.read(|state| Some(state.value_end(&secret, earlier?)?.at_ms))?;
         check_end(value.as_ref()?, kept_ms).ok().map(|()| kept_ms)
     };
-    let end_ms = given_end(request.ends_at_ms).or_else(kept_end);
+    let end_ms = end_ms.or_else(kept_end);
+    let findings = value.as_ref().map(|new| new_value::judge(&call, &secret, new, request.erase_old));
     let now_ms = call.now_ms();
     let plan = call.plan(&request.plan_basis, |state, health| {
         let secret = state.find_secret(secret.as_str())?;
         // Whoever goes back needs no warning that the value was used before.
         let mut plan =
             plan::rotation(state, secret, fingerprint.filter(|_| earlier.is_none()), request.erase_old, health)?;
-        let texts = value.iter().flat_map(|value| warnings(state, secret, value, end_ms.is_some(), now_ms));
-        plan.0.checks.extend(texts.map(|text| v1::PlanCheck { level: v1::CheckLevel::Warn.into(), text }));
+        texts.extend(value.iter().flat_map(|value| warnings(state, secret, value, end_ms.is_some(), now_ms)));
+        plan.0.checks.extend(texts.into_iter().map(|text| v1::PlanCheck { level: v1::CheckLevel::Warn.into(), text }));
+        plan.add_checks(findings.into_iter().flatten());
         Ok(earlier.into_iter().fold(plan, |plan, number| earlier_value::name_in_plan(plan, state, secret, number)))
     })?;
     let Some(value) = value else {
@@ -161,7 +183,6 @@ pub(crate) async fn rotate(call: Call, mut request: v1::RotateSecretRequest) -> 
 
     let version = seal(&call, &secret, &value, origin);
     let end = end_of(&call, &secret, &version, &value, end_ms)?;
-    drop(value);
     let version_id = version.id.clone();
     let rotation = RotationId::new(call.new_id());
     let command = Command::RotateSecret(RotateSecret {
@@ -173,12 +194,15 @@ pub(crate) async fn rotate(call: Call, mut request: v1::RotateSecretRequest) -> 
         // and an earlier version may be revoked meanwhile.
         expected: (!request.plan_basis.is_empty() || request.if_changed || earlier.is_some()).then_some(expected),
     });
+    let new = NewValue { secret: &secret, version: &version_id, bytes: &value };
+    let commands = identities::with_rotation(&call, &new, command);
+    drop(value);
     let erase = request.erase_old.then(|| Command::EraseOld { rotation: rotation.clone() });
     if erase.is_some() && !call.replica.read(State::has_format_4) {
         let text = "old values can be erased automatically only once every manager runs this release";
         return Err(Failure::precondition(text));
     }
-    let commands = std::iter::once(command).chain(end).chain(erase).collect();
+    let commands = commands.into_iter().chain(end).chain(erase).collect();
     let index = call.carry_out(&plan, request.plan_only, commands).await?;
     if request.plan_only {
         return Ok(v1::RotateSecretResponse { index, plan: Some(plan.0), ..Default::default() });
@@ -214,84 +238,6 @@ pub(super) fn check_size(name: &str, bytes: usize) -> Result<(), Failure> {
         let limit = validate::CONFIG_SIZE_LIMIT;
         Failure::invalid(format!("config data must be larger than 0 and less than {limit} bytes"))
     })
-}
-
-/// The database logins to close once their secret is revoked or removed.
-struct OpenLogins {
-    from: String,
-    /// What has happened to the secret by then, for the error.
-    done: String,
-}
-
-/// What a revocation has read of its secret.
-struct RevokedSecret {
-    secret: SecretId,
-    /// `None` stands for all versions.
-    version: Option<u32>,
-    expected: u64,
-    logins: Option<OpenLogins>,
-}
-
-pub(crate) async fn revoke(call: Call, request: v1::RevokeSecretRequest) -> CallResult<v1::RevokeSecretResponse> {
-    check_may_change(&call, &request.reference)?;
-    let RevokedSecret { secret, version, expected, logins } = call.replica.read(|state| {
-        let secret = state.find_secret(&request.reference)?;
-        let named = wire::version_named(secret, &request.reference);
-        let version = (request.version != 0).then_some(request.version).or(named);
-        source_checks::check_keeps_login(secret, version)?;
-        let logins = sources::logins(secret).filter(|_| version.is_none());
-        let logins =
-            logins.map(|from| OpenLogins { from: from.to_owned(), done: format!("{} is revoked", secret.name) });
-        Ok::<_, Failure>(RevokedSecret { secret: secret.id.clone(), version, expected: secret.version_index, logins })
-    })?;
-    let plan = call.plan(&request.plan_basis, |state, health| {
-        plan::revocation(state, state.find_secret(secret.as_str())?, version, request.shred, health)
-    })?;
-    let expected = (!request.plan_basis.is_empty()).then_some(expected);
-    let command = if request.shred {
-        Command::ShredSecret { secret, version, expected }
-    } else {
-        Command::RevokeSecret { secret, version, expected }
-    };
-    if request.plan_only {
-        // A secret with logins can be revoked again, to close them.
-        if logins.is_none() || request.shred {
-            call.rehearse(&plan, vec![command])?;
-        }
-        return Ok(v1::RevokeSecretResponse { index: plan.0.index, plan: Some(plan.0), order: 0 });
-    }
-    let (index, order) = match call.propose(command).await {
-        // The secret is revoked already, but its source may have failed to close the logins then. Try that again.
-        Err(ProposeError::Refused(Refusal::AlreadyRevoked { .. })) if logins.is_some() => (call.replica.index(), 0),
-        committed => {
-            let index = committed?.index;
-            (index, order_at(&call, index))
-        }
-    };
-    if let Some(OpenLogins { from, done }) = logins {
-        sources::close_all(&call, &from, &done, "revoke it again").await?;
-    }
-    Ok(v1::RevokeSecretResponse { plan: Some(plan.0), index, order })
-}
-
-pub(crate) async fn remove(call: Call, request: v1::RemoveSecretRequest) -> CallResult<v1::RemoveSecretResponse> {
-    check_may_change(&call, &request.reference)?;
-    let (secret, logins) = call.replica.read(|state| {
-        let found = whole_secret(state, &request.reference)?;
-        source_checks::check_is_unused(state, found)?;
-        let logins = sources::logins(found)
-            .map(|from| OpenLogins { from: from.to_owned(), done: format!("{} is removed", found.name) });
-        Ok::<_, Failure>((found.id.clone(), logins))
-    })?;
-    if let Some(OpenLogins { from, .. }) = &logins {
-        // Nobody could close them once the secret is gone.
-        sources::check_may_change(&call, from)?;
-    }
-    let committed = call.propose(Command::RemoveSecret { secret: secret.clone() }).await?;
-    if let Some(OpenLogins { from, done }) = logins {
-        sources::close_all(&call, &from, &done, "disable the accounts manually in the database").await?;
-    }
-    Ok(v1::RemoveSecretResponse { id: secret.to_string(), index: committed.index })
 }
 
 /// What is needed to decrypt a config outside the lock of the state.
@@ -343,10 +289,23 @@ pub(crate) async fn update(call: Call, mut request: v1::UpdateSecretRequest) -> 
     }
     let schedule = schedule(&call, request.schedule.take())?;
     let schedule = schedule.map(Some).or_else(|| request.schedule_off.then_some(None));
+    let stored = call
+        .replica
+        .read(|state| whole_secret(state, &request.reference).map(|it| (it.id.clone(), it.schedule.clone())));
+    let (id, before) = stored?;
+    if let Some(Some(Schedule::Follow { from, .. })) = &schedule {
+        accounts::check_may_follow(&call, &id, from)?;
+    }
+    rotations::check_hours(&call, request.rotate_hours(), schedule.as_ref().map_or(before.as_deref(), Option::as_ref))?;
     loop {
         let SecretUpdate { id, read_at, changes } = call.replica.read(|state| {
             let secret = whole_secret(state, &request.reference)?;
             let mut changes = changes(secret, &request, schedule.clone())?;
+            // Hours that stayed without their schedule would surprise whoever sets the next one.
+            let hours = request.rotate_hours.as_deref().or(request.schedule_off.then_some(""));
+            if let Some(hours) = hours.filter(|hours| *hours != state.rotate_hours(&secret.id).unwrap_or_default()) {
+                changes.push(rotations::set_hours(&secret.id, hours));
+            }
             changes.extend(request.ends_at_ms.map(|at_ms| new_end(state, secret, at_ms)).transpose()?);
             Ok::<_, Failure>(SecretUpdate { id: secret.id.clone(), read_at: secret.version_index, changes })
         })?;
@@ -451,27 +410,37 @@ async fn value(
     name: &str,
     secret: Option<&SecretId>,
     max_age_ms: u64,
-) -> Result<SecretBytes, Failure> {
+) -> Result<SourceReply, Failure> {
     use v1::value::Source;
-    match value.and_then(|mut value| value.source.take()) {
-        None => Err(Failure::invalid("a value is missing; provide bytes, a length to generate, or a path at a source")),
-        Some(Source::Earlier(_)) => Err(Failure::invalid("only a rotation can use the value of an earlier version")),
+    let value = match value.and_then(|mut value| value.source.take()) {
+        None => {
+            return Err(Failure::invalid(
+                "a value is missing; provide bytes, a length to generate, or a path at a source",
+            ));
+        }
+        Some(Source::Earlier(_)) => {
+            return Err(Failure::invalid("only a rotation can use the value of an earlier version"));
+        }
         Some(Source::From(from)) => {
-            let bytes = sources::next(context, &from, secret, max_age_ms).await?.value;
-            validate::secret_size(bytes.len())?;
-            Ok(bytes)
+            if let Some(id) = secret {
+                accounts::free_previous(context, id).await;
+            }
+            let reply = accounts::next(context, &from, secret, max_age_ms).await?;
+            validate::secret_size(reply.value.len())?;
+            return Ok(reply);
         }
         Some(Source::Bytes(bytes)) => {
             let bytes = SecretBytes::new(bytes);
             check_size(name, bytes.len())?;
-            Ok(bytes)
+            bytes
         }
         Some(Source::Generate(generate)) => {
             let length = usize::try_from(generate.length).unwrap_or(usize::MAX);
             validate::secret_size(length)?;
-            Ok(wardroom_keys::password(&*context.random, length))
+            wardroom_keys::password(&*context.random, length)
         }
-    }
+    };
+    Ok(SourceReply { value, ..SourceReply::default() })
 }
 
 #[cfg(test)]

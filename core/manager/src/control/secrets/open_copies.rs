@@ -1,8 +1,8 @@
-//! Closes the records of copies whose erasure no worker will confirm.
+//! Closes the records of copies whose erasure no worker will confirm, and of credentials that cannot be withdrawn.
 
 use wardroom_api::v1;
 use wardroom_state::State;
-use wardroom_state::command::Command;
+use wardroom_state::command::{Command, CredentialChange};
 use wardroom_state::model::holding::HoldingKey;
 use wardroom_state::model::ids::NodeId;
 use wardroom_state::model::open_copy::{Closure, OpenCopy, SecretValues};
@@ -27,8 +27,11 @@ pub(crate) async fn write_off(
     })?;
     let written_off = plan.0.steps.iter().map(|step| format!("{}: {}", step.subject, step.detail)).collect();
     let reason = if request.reason.is_empty() { "no reason given".to_owned() } else { request.reason };
-    let WriteOff { copies, machines, values } = selected;
+    let WriteOff { copies, machines, values, credentials } = selected;
     let mut commands = vec![Command::CloseCopies { copies, closure: Closure::WrittenOff { reason: reason.clone() } }];
+    if !credentials.is_empty() {
+        commands.push(Command::Credential(CredentialChange::WriteOff { keys: credentials, reason: reason.clone() }));
+    }
     if !machines.is_empty() {
         commands.push(Command::WriteOffMachines { nodes: machines, values, reason });
     }
@@ -63,8 +66,17 @@ fn select(state: &State, request: &v1::WriteOffCopiesRequest) -> Result<WriteOff
     let is_meant = |machine| is_every_secret || values.as_ref().is_some_and(|values| state.may_have(machine, values));
     let machines = state.lost_machines().filter(|(_, machine)| is_there(&machine.hostname) && is_meant(machine));
     let machines: Vec<NodeId> = machines.map(|(id, _)| id.clone()).collect();
-    if !copies.is_empty() || !machines.is_empty() {
-        return Ok(WriteOff { copies, machines, values });
+    let mut credentials = Vec::new();
+    // A step that has never failed is not given up by accident, together with a copy.
+    for (key, credential) in state.credentials().filter(|(_, it)| it.failure.is_some() && hostname.is_empty()) {
+        let is_named = Some(&key.secret) == secret || credential.secret_name.eq_ignore_ascii_case(reference);
+        let is_current = state.secrets().get(&key.secret).is_some_and(|it| it.current == Some(key.version));
+        if is_named && !is_current && (*version == 0 || key.version == *version) {
+            credentials.push(key.clone());
+        }
+    }
+    if !copies.is_empty() || !machines.is_empty() || !credentials.is_empty() {
+        return Ok(WriteOff { copies, machines, values, credentials });
     }
     if !is_every_secret && !state.open_copies().any(|(_, copy)| is_named(copy)) {
         state.find_secret(reference)?;

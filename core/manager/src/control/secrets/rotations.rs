@@ -1,19 +1,23 @@
-//! Prunes old versions of secrets, sets their retire hooks, and pauses, resumes or cancels rotations.
+//! Prunes old versions of secrets, sets their retire hooks and their hours, and pauses, resumes or cancels rotations.
 
 use wardroom_api::v1;
 use wardroom_state::State;
 use wardroom_state::command::{Command, RetireChange};
 use wardroom_state::model::ids::{RotationId, SecretId};
 use wardroom_state::model::rotation::{Rotation, RotationSteer};
+use wardroom_state::model::secret::Schedule;
 use wardroom_state::validate::{self, SOURCE};
 
 use crate::auth::authorize;
 use crate::auth::member::Member;
 use crate::control::call::{Call, CallResult};
+use crate::control::monitoring::check_text;
 use crate::control::plan::{self, RetentionRule};
 use crate::control::secrets::{check_may_change, whole_secret};
 use crate::raft::ProposeError;
+use crate::sources::identities;
 use crate::wire::error::Failure;
+use crate::wire::hours::Hours;
 
 /// Destroys the old versions of each secret together. If a secret has started to use one of them again meanwhile, all
 /// its versions stay and are missing from the result.
@@ -80,6 +84,29 @@ pub(super) fn check_retire_hook(call: &Call, name: &str) -> Result<(), Failure> 
 pub(super) fn set_retire_hook(secret: &SecretId, name: &str) -> Command {
     let hook = (!name.is_empty()).then(|| name.to_owned());
     Command::Retire { secret: secret.clone(), change: RetireChange::SetHook(hook) }
+}
+
+/// Checks the hours for a secret with this schedule. Empty ones allow any time.
+pub(super) fn check_hours(call: &Call, hours: &str, schedule: Option<&Schedule>) -> Result<(), Failure> {
+    if hours.is_empty() {
+        return Ok(());
+    }
+    if !call.replica.read(identities::has_records) {
+        return Err(Failure::precondition("hours for rotations can be set only once every manager runs this release"));
+    }
+    check_text("the hours", hours)?;
+    Hours::parse(hours).map_err(|error| Failure::invalid(error.to_string()))?;
+    if !schedule.is_some_and(Schedule::needs_age) {
+        return Err(Failure::invalid(
+            "--rotate-hours limits only rotations by --max-age, and this secret has none; add --rotate-generate, \
+             --rotate-hook, or --from with a database or a CA",
+        ));
+    }
+    Ok(())
+}
+
+pub(super) fn set_hours(secret: &SecretId, hours: &str) -> Command {
+    Command::SetRotateHours { secret: secret.clone(), hours: (!hours.is_empty()).then(|| hours.to_owned()) }
 }
 
 /// Pauses, resumes or cancels a running rotation.

@@ -8,11 +8,13 @@ use wardroom_keys::SecretBytes;
 use wardroom_state::State;
 use wardroom_state::model::secret::{Schedule, Secret};
 use wardroom_state::validate::SOURCE;
+use wardroom_view::credentials;
 
 use crate::auth::member::Member;
 use crate::control::call::Call;
 use crate::hooks::SourceOperation;
 use crate::sources::SourcePath;
+use crate::wire;
 use crate::wire::error::Failure;
 
 /// Tests whether a source answers, with its stored login or with a new definition.
@@ -92,11 +94,26 @@ pub(crate) fn check_is_unused(state: &State, source: &Secret) -> Result<(), Fail
     };
     let followers: Vec<&str> = state.scheduled_secrets().filter(follows).map(|secret| &*secret.name).collect();
     if followers.is_empty() {
-        return Ok(());
+        return check_has_no_steps(state, name);
     }
     Err(Failure::precondition(format!(
         "source {name} is used by {}; first remove each secret with `wardroom secret rm NAME`, or keep its current \
          value valid with `wardroom secret update --rotate-off NAME`",
         followers.join(", ")
     )))
+}
+
+/// Refuses to remove a source that is still needed to disable an account or to end its sessions.
+fn check_has_no_steps(state: &State, source: &str) -> Result<(), Failure> {
+    for (key, credential) in state.credentials().filter(|(_, credential)| credential.is_open()) {
+        let from = credential.identity.source_path().and_then(|from| from.split(':').next());
+        if from.is_some_and(|from| from.eq_ignore_ascii_case(source)) {
+            let problem = credentials::problem(&wire::credentials::credential(state, key, credential));
+            return Err(Failure::precondition(format!(
+                "source {source} is still needed, because {problem}; wait, or give up with `wardroom secret write-off {}`",
+                credential.secret_name
+            )));
+        }
+    }
+    Ok(())
 }

@@ -1,7 +1,8 @@
 //! Tests services of the swarm executor: where their task runs, what rotations wait for, and the records of copies.
 
 use wardroom_api::host_files::{SWARM_MANAGER_FACT, SYNCING};
-use wardroom_state::command::{Actor, Command, Proposal, RetireChange, SwarmReport};
+use wardroom_state::command::{Actor, Command, Proposal, SwarmReport};
+use wardroom_state::model::credential::{Kind, Use};
 use wardroom_state::model::holding::HoldingState;
 use wardroom_state::model::ids::{SecretId, ServiceId, TaskId};
 use wardroom_state::model::node::NodeState;
@@ -12,7 +13,7 @@ use wardroom_state::model::task::TaskState;
 use wardroom_state::refusal::Refusal;
 
 use crate::reconcile::cluster_fixture::{TestCluster, node_id};
-use crate::stale_values::swarm_user_of_earlier;
+use crate::sources::uses;
 use crate::wire::assigned_swarm_values;
 
 /// The service `sync` has `db`. Of two workers, `managers` have an engine that is a manager of the Swarm.
@@ -39,6 +40,14 @@ fn synced() -> (TestCluster, TaskId) {
     let task = cluster.task_on("w2");
     report(&mut cluster, &task, &[(1, 2)], true);
     (cluster, task)
+}
+
+/// The services of the Swarm that keep a version of `db` in use.
+fn swarm_users(cluster: &TestCluster, version: u32) -> Vec<String> {
+    let all = uses::apart_from_rotations(&cluster.state, &SecretId::new("db"), version, Kind::Key, cluster.now_ms);
+    all.into_iter()
+        .filter_map(|reason| if let Use::SwarmService { name } = reason { Some(name) } else { None })
+        .collect()
 }
 
 /// Reports versions, each with the number of the tasks of `app` that have it.
@@ -125,9 +134,9 @@ fn a_copy_is_on_record_from_its_assignment_until_a_complete_report_leaves_it_out
     cluster.settle_in_time();
     report(&mut cluster, &task, &[(1, 1), (2, 1)], true);
     let db = SecretId::new("db");
-    assert_eq!(swarm_user_of_earlier(&cluster.state, &db), Some("app"));
+    assert_eq!(swarm_users(&cluster, 1), ["app"]);
     report(&mut cluster, &task, &[(1, 0), (2, 2)], true);
-    assert_eq!(swarm_user_of_earlier(&cluster.state, &db), None);
+    assert_eq!(swarm_users(&cluster, 1), [""; 0]);
 
     cluster.apply(Command::RevokeSecret { secret: db, version: Some(1), expected: None });
     let is_revoked = |value: wardroom_api::v1::SwarmValue| value.copy.is_some_and(|copy| copy.revoked);
@@ -146,16 +155,14 @@ fn a_copy_is_on_record_from_its_assignment_until_a_complete_report_leaves_it_out
 }
 
 #[test]
-fn a_key_is_retired_only_once_no_container_of_the_swarm_has_it() {
+fn a_version_is_in_use_until_no_service_of_the_swarm_has_it() {
     let (mut cluster, task) = synced();
-    let db = SecretId::new("db");
-    cluster.apply(Command::Retire { secret: db.clone(), change: RetireChange::SetHook(Some("drop".into())) });
     let rotation = cluster.rotate("db");
     cluster.settle_in_time();
     report(&mut cluster, &task, &[(1, 1), (2, 2)], true);
-    assert_eq!((cluster.phase(&rotation), cluster.state.may_retire(&db, 1)), (RotationPhase::Done, false));
+    assert_eq!((cluster.phase(&rotation), swarm_users(&cluster, 1)), (RotationPhase::Done, vec!["app".to_owned()]));
     report(&mut cluster, &task, &[(1, 0), (2, 2)], true);
-    assert!(cluster.state.may_retire(&db, 1));
+    assert_eq!(swarm_users(&cluster, 1), [""; 0]);
 }
 
 #[test]

@@ -86,7 +86,7 @@ async fn a_secret_is_rotated_once_for_each_maximum_age_after_a_clock_was_set_bac
     leader.cluster.set_schedule("db", Some(Schedule::Generate(20)));
     let is_due = |leader: &Leader| {
         let state = &leader.cluster.state;
-        let due_ms = due_at(state, &state.secrets()[&SecretId::new("db")], &LastRequests::new());
+        let due_ms = due_at(state, &state.secrets()[&SecretId::new("db")], &LastRequests::new(), state.at_ms());
         due_ms.is_some_and(|due_ms| due_ms <= leader.cluster.now_ms)
     };
     leader.pass(5_000).await;

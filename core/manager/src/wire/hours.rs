@@ -1,8 +1,10 @@
-//! Reads the hours in which people are expected: `mon-fri 07:00-19:00 Europe/Berlin`.
+//! Reads hours as operators write them, `mon-fri 07:00-19:00 Europe/Berlin`, and fits a rotation into them.
 
 use jiff::Timestamp;
 use jiff::civil::Time;
 use jiff::tz::TimeZone;
+use wardroom_state::State;
+use wardroom_state::model::secret::Secret;
 
 const DAYS: [&str; 7] = ["mon", "tue", "wed", "thu", "fri", "sat", "sun"];
 
@@ -58,6 +60,34 @@ impl Hours {
         }
         has_begun || (self.days[(today + 6) % 7] && at.time() < self.until)
     }
+
+    /// The first time within the hours that is not before `at_ms`.
+    fn next(&self, at_ms: i64) -> Option<i64> {
+        if self.contain(at_ms) {
+            return Some(at_ms);
+        }
+        let today = self.zone.to_datetime(Timestamp::from_millisecond(at_ms).ok()?).date();
+        // Two weeks, because a change to summer time can skip the hours once.
+        for day in today.series(jiff::Span::new().days(1)).take(15) {
+            let begin_ms = self.zone.to_timestamp(day.to_datetime(self.from)).ok()?.as_millisecond();
+            if begin_ms >= at_ms && self.contain(begin_ms) {
+                return Some(begin_ms);
+            }
+        }
+        None
+    }
+}
+
+/// When the secret's schedule creates the next value. A rotation that has missed its hours waits for the next ones,
+/// unless the value is close to its expiry.
+pub(crate) fn rotation_time_ms(state: &State, secret: &Secret, now_ms: i64) -> Option<i64> {
+    let due_ms = state.renewal_due_ms(secret)?;
+    let Some(Ok(hours)) = state.rotate_hours(&secret.id).map(Hours::parse) else { return Some(due_ms) };
+    let in_hours_ms = hours.next(due_ms.max(now_ms)).unwrap_or(due_ms);
+    match state.renewal_urgent_ms(secret) {
+        Some(urgent_ms) => Some(in_hours_ms.min(urgent_ms.max(due_ms))),
+        None => Some(in_hours_ms),
+    }
 }
 
 /// Reads `mon-fri` or `mon,wed-fri`.
@@ -93,6 +123,19 @@ mod tests {
         ] {
             let at_ms = format!("2026-12-{at}Z").parse::<Timestamp>().unwrap().as_millisecond();
             assert_eq!(Hours::parse(hours).unwrap().contain(at_ms), is_inside, "{hours} at {at}");
+        }
+    }
+
+    #[test]
+    fn the_next_hours_may_be_days_away() {
+        let at_ms = |text: &str| format!("2026-12-{text}Z").parse::<Timestamp>().unwrap().as_millisecond();
+        for (hours, at, next) in [
+            ("02:00-05:00", "25T12:00", "26T02:00"),
+            ("02:00-05:00", "25T03:00", "25T03:00"),
+            ("mon-fri 02:00-05:00", "25T05:00", "28T02:00"),
+            ("fri 22:00-06:00", "19T06:00", "25T22:00"),
+        ] {
+            assert_eq!(Hours::parse(hours).unwrap().next(at_ms(at)), Some(at_ms(next)), "{hours} at {at}");
         }
     }
 
