@@ -20,17 +20,8 @@ fn add(demo: &Demo, name: &str, kind: &str, server: &Server) {
     demo.run(&[&source[..], &login[..]].concat()).ok();
 }
 
-/// Rotates the login. Retries until the login before the previous one is unused.
 fn rotate(demo: &Demo) {
-    until("the next login can be made", || {
-        let said = demo.run(&["secret", "rotate", "db", "--yes"]);
-        if said.code == 7 {
-            assert!(said.err.contains("try again") || said.err.contains("may still be using"), "{}", said.err);
-            return None;
-        }
-        said.ok();
-        Some(())
-    });
+    demo.run(&["secret", "rotate", "db", "--yes"]).ok();
 }
 
 /// From version 16 on, the statements include a `GRANT`.
@@ -98,6 +89,7 @@ fn passwords_of_postgresql_change_without_a_failed_query() {
         std::fs::remove_file(folder.path().join(format!("go.{number}"))).unwrap();
         assert!(load.wait().unwrap().success());
     };
+    let open = "SELECT rolname FROM pg_roles WHERE rolname LIKE 'app_%' AND rolcanlogin";
     let mut before = load(0);
     for number in 1..=ROTATIONS {
         rotate(&demo);
@@ -105,19 +97,19 @@ fn passwords_of_postgresql_change_without_a_failed_query() {
         let next = load(number);
         end(number - 1, before);
         before = next;
+        until("the previous account is disabled", || (server.sql(open).lines().count() == 1).then_some(()));
     }
     // This program reads the new login, but may keep connections with the old one.
     rotate(&demo);
     until("the previous login is still in use", || {
         let said = demo.run(&["secret", "rotate", "db", "--yes"]);
-        said.err.contains("12 hours").then_some(())
+        said.err.contains("has not restarted, so it may use the account until").then_some(())
     });
     end(ROTATIONS, before);
     let errors = std::fs::read_to_string(folder.path().join("errors")).unwrap();
     assert!(!folder.path().join("failed").exists(), "{errors}");
 
     // The previous login is disabled once no program uses it.
-    let open = "SELECT rolname FROM pg_roles WHERE rolname LIKE 'app_%' AND rolcanlogin";
     until("one account is open", || (server.sql(open).lines().count() == 1).then_some(()));
     let secret = demo.run(&["secret", "inspect", "db"]).json();
     assert_eq!(secret[0]["Current"], ROTATIONS + 2);
@@ -168,7 +160,13 @@ fn a_restored_cluster_changes_no_login_while_the_old_one_may_run() {
     let status = restored.run(&["status"]).out;
     assert!(status.contains("db cannot be rotated yet"), "{status}");
 
+    // The old cluster moves on, so the restored value is that of a disabled account.
+    rotate(&demo);
+    let open = || server.sql("SELECT rolname FROM pg_roles WHERE rolname LIKE 'app_%' AND rolcanlogin");
+    until("the restored account is disabled", || (open() == "app_2").then_some(()));
     restored.run(&["swarm", "update", "--old-cluster-gone"]).ok();
+    assert_eq!(restored.run(&["secret", "inspect", "db"]).json()[0]["Current"], 2);
+    until("the old cluster's account is disabled", || (open() == "app_1").then_some(()));
     assert!(!restored.run(&["status"]).out.contains("cannot be rotated"));
     restored.run(&["secret", "rotate", "db", "--yes"]).ok();
     assert_ne!(accounts(), before);

@@ -36,6 +36,7 @@ mod swarm;
 mod swarm_sync;
 mod templates;
 mod why;
+mod withdrawals;
 
 /// The last unlock key in a command's output.
 fn key(said: &str) -> String {

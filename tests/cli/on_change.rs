@@ -129,13 +129,13 @@ fn runs(pid: &str) -> bool {
 fn a_restart_and_the_end_stop_all_descendants() {
     let site = Site::new(Worker::Daemon);
     // A child, one in its own session, an orphan, and at first one that ignores SIGTERM.
-    let script = r#"for pid in $(cat pids); do [ -e /proc/$pid ] && echo $pid >>survivors; done
+    let script = r"for pid in $(cat pids); do [ -e /proc/$pid ] && echo $pid >>survivors; done
         : >pids
         sleep 100 & echo $! >>pids
         setsid sleep 100 & echo $! >>pids
         (setsid sleep 100 & echo $! >>pids)
         [ $KEY = one ] && { trap '' TERM; sleep 100 & echo $! >>pids; trap - TERM; }
-        echo $KEY >>started; wait"#;
+        echo $KEY >>started; wait";
     fs::write(site.path("pids"), "").unwrap();
     // `run` inherits a child that is not its program's.
     let start = r#"sleep 100 >&- 2>&- & echo $! >other; exec "$0" run --env KEY=key --on-change restart -- sh -c "$1""#;

@@ -93,17 +93,49 @@ fn a_failing_hook_is_a_finding_and_is_retried_until_it_succeeds() {
     fs::write(demo.dir.join("down"), "").unwrap();
     demo.line("secret update --keep 0 key").ok();
     demo.feed(&["secret", "rotate", "key", "-", "--yes", "--erase-old"], b"bravo")
-        .refused(124, &["is kept until the retire hook drop succeeds"]);
+        .refused(124, &["key v1 is not retired at its provider yet", "the provider is down"]);
     let found = await_finding(&demo, 1, "the provider is down");
-    assert!(found.contains("warning") && !found.contains("alpha"), "{found}");
+    assert!(found.contains("failure") && !found.contains("alpha"), "{found}");
     assert_eq!(state(&demo, 1), "superseded");
-    demo.line("secret rm key").refused(7, &["not retired yet"]);
 
     fs::remove_file(demo.dir.join("down")).unwrap();
     await_destroyed(&demo, 1);
     assert_eq!((retired(&demo).as_str(), finding(&demo, 1).as_str()), ("key v1 alpha\n", ""));
-    let removed = demo.line("secret rm key");
-    assert!(removed.code == 0 && removed.err.contains("hook drop will not retire key v2"), "{}", removed.err);
+}
+
+#[test]
+fn a_revoke_retires_the_current_key_and_a_removal_does_not() {
+    let demo = demo();
+    demo.line("secret rm key").refused(7, &["wardroom secret revoke key", "--retire-off"]);
+    fs::write(demo.dir.join("down"), "").unwrap();
+    let failed = demo.line("secret revoke key --yes");
+    assert!(failed.out.contains("v1 is kept until its retire hook has run"), "{}", failed.out);
+    failed.refused(124, &["key is revoked, but key v1 is not retired at its provider yet"]);
+    assert_eq!(demo.line("secret exposure key@1 --format json").json()["closed"], false);
+
+    fs::remove_file(demo.dir.join("down")).unwrap();
+    demo.line("secret revoke key --shred --yes").ok();
+    assert_eq!(retired(&demo), "key v1 alpha\n");
+    demo.line("secret rm key").ok();
+    let report = demo.line("secret exposure key@1 --report -").ok();
+    assert!(report.contains("- [x] the key is retired at its provider"), "{report}");
+}
+
+#[test]
+fn a_key_is_the_same_without_its_newline_and_never_comes_back() {
+    let demo = demo();
+    demo.feed(&["secret", "rotate", "key", "-", "--yes", "--erase-old"], b"alpha\n").refused(7, &["--trim"]);
+    rotate(&demo, "alpha\n").ok();
+    until("the leader has compared the keys", || {
+        let first = demo.line("secret inspect key").json()[0]["Credentials"][0]["Uses"][0].clone();
+        (first == "the current v2 has the same key").then_some(())
+    });
+    assert_eq!((retired(&demo).as_str(), finding(&demo, 1).as_str()), ("", ""));
+    rotate(&demo, "bravo").ok();
+    await_destroyed(&demo, 1);
+    assert_eq!(retired(&demo), "key v2 alpha\n");
+    rotate(&demo, "alpha\r\n").refused(7, &["revoked or retired at its provider"]);
+    demo.line("secret rotate key --generate 8 --yes").ok();
 }
 
 #[test]
@@ -111,13 +143,13 @@ fn a_pinned_key_waits_and_can_be_given_up() {
     let demo = demo();
     demo.line("service create --name old --secret source=key@1 -- sleep 1000").ok();
     rotate(&demo, "bravo").ok();
-    await_finding(&demo, 1, "until old no longer pins it");
+    await_finding(&demo, 1, "old pins it");
     rotate(&demo, "charlie").ok();
     await_destroyed(&demo, 2);
     assert_eq!(retired(&demo), "key v2 bravo\n");
 
     let plan = demo.line("secret revoke key@1 --plan").ok();
-    assert!(plan.contains("will not retire key v1"), "{plan}");
+    assert!(plan.contains("revokes v1 at its provider, even if programs still use it"), "{plan}");
     let off = demo.line("secret update --retire-off key");
     assert!(off.code == 0 && off.err.contains("hook drop will not retire key v1:"), "{}", off.err);
     assert_eq!(finding(&demo, 1), "");

@@ -1,7 +1,7 @@
 //! Lists what ends or is renewed at a known time: values with an end or a maximum age, certificates, tokens,
 //! logins and backups.
 
-use wardroom_api::v1::{OperatorRole, Role, Secret};
+use wardroom_api::v1::{OperatorRole, Role, Secret, VersionState};
 use wardroom_api::{ClusterView, Word};
 
 use crate::about::About;
@@ -51,9 +51,11 @@ pub fn of_secret(secret: &Secret) -> Option<(i64, Renewal)> {
     by_age(secret).into_iter().chain(end).min_by_key(|(at_ms, _)| *at_ms)
 }
 
-/// Whether the secret's schedule replaces the current value before it ends.
+/// Whether the secret's schedule replaces the current value before it ends. After a failure that is only a hope.
 pub fn is_replaced_in_time(secret: &Secret) -> bool {
-    of_secret(secret).is_some_and(|(_, renewal)| renewal != Renewal::ByPerson)
+    let was_rolled_back = secret.versions.last().is_some_and(|newest| newest.state() == VersionState::Failed);
+    let has_failed = was_rolled_back || !secret.schedule_error.is_empty();
+    !has_failed && of_secret(secret).is_some_and(|(_, renewal)| renewal != Renewal::ByPerson)
 }
 
 /// `certificate` or `value`.
@@ -68,7 +70,10 @@ fn by_age(secret: &Secret) -> Option<(i64, Renewal)> {
     let at_ms = secrets::too_old_from_ms(secret)?;
     let is_copied = sources::followed(secret).is_some_and(|follow| follow.every_ms > 0);
     let is_automatic = secret.schedule.is_some() && !is_copied;
-    Some((at_ms, if is_automatic { Renewal::Automatic { every_ms: age_ms } } else { Renewal::ByPerson }))
+    if is_automatic {
+        return Some((secrets::scheduled_at_ms(secret)?, Renewal::Automatic { every_ms: age_ms }));
+    }
+    Some((at_ms, Renewal::ByPerson))
 }
 
 pub fn calendar(view: &ClusterView) -> Calendar {

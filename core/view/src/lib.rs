@@ -7,6 +7,7 @@ pub mod alerts;
 pub mod attention;
 pub mod backups;
 pub mod copies;
+pub mod credentials;
 pub mod due;
 pub mod environments;
 pub mod exposure;

@@ -6,7 +6,7 @@ use std::fmt;
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{Rotation, RotationPhase, Secret, Task, UpdateState, UpdateStatus};
 
-use crate::{format, members, rotations, secrets, service_status};
+use crate::{credentials, format, members, rotations, secrets, service_status};
 
 /// How long the erasure may take after its rotation is done, before the old value is reported.
 const ERASING_MS: i64 = 30_000;
@@ -87,7 +87,7 @@ pub fn stay(view: &ClusterView, secrets: &[&Secret], now_ms: i64) -> Option<Stri
     }
 }
 
-/// What keeps a version of a secret from being erased. Each has the name of a service, node or hook, and `Display`
+/// What keeps a version of a secret from being erased. Each has the name of a service, node, hook or account, and `Display`
 /// writes what has to happen, as the end of "until".
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Obstacle {
@@ -96,6 +96,7 @@ pub enum Obstacle {
     PausedUpdate(String),
     UnreachableNode(String),
     FailingRetireHook(String),
+    EnabledAccount(String),
 }
 
 impl fmt::Display for Obstacle {
@@ -106,6 +107,7 @@ impl fmt::Display for Obstacle {
             Self::PausedUpdate(service) => write!(f, "the paused update of {service} is resumed"),
             Self::UnreachableNode(node) => write!(f, "{node} is reachable"),
             Self::FailingRetireHook(hook) => write!(f, "the retire hook {hook} succeeds"),
+            Self::EnabledAccount(account) => write!(f, "the account {account} is disabled"),
         }
     }
 }
@@ -145,9 +147,16 @@ pub fn obstacles(view: &ClusterView, secret: &Secret, version: u32, now_ms: i64)
     };
     let silent = view.nodes.values().filter(|node| members::is_down(node) && holds(&node.id));
     found.extend(silent.map(|node| Obstacle::UnreachableNode(format::node_name(view, node))));
-    let has_failed = secrets::unretired(secret).iter().any(|it| it.number == version && !it.error.is_empty());
-    let failing = secret.retire_hook.iter().filter(|_| has_failed);
-    found.extend(failing.map(|hook| Obstacle::FailingRetireHook(hook.name.clone())));
+    for credential in credentials::unfinished(secret) {
+        if credential.version != version || !credentials::works(&credential) {
+            continue;
+        }
+        if !credentials::is_key(&credential) {
+            found.push(Obstacle::EnabledAccount(credential.accounts.join(" and ")));
+        } else if credential.failure.is_some() {
+            found.push(Obstacle::FailingRetireHook(credential.hook));
+        }
+    }
     found
 }
 

@@ -2,8 +2,7 @@
 
 use wardroom_api::v1::schedule::Source;
 use wardroom_api::v1::{
-    Executor, Grant, Holding, HoldingState, Secret, SecretFile, Service, Task, TaskState, UnretiredVersion, Version,
-    VersionState,
+    Executor, Grant, Holding, HoldingState, Secret, SecretFile, Service, Task, TaskState, Version, VersionState,
 };
 use wardroom_api::{ClusterView, Grouped};
 
@@ -59,7 +58,15 @@ impl SecretState {
 pub(crate) fn too_old_from_ms(secret: &Secret) -> Option<i64> {
     let policy = i64::try_from(secret.max_age_ms).unwrap_or(i64::MAX);
     let current = secret.current_version().filter(|_| policy > 0)?;
-    Some(current.created_at_ms.saturating_add(policy).saturating_add(1))
+    let aged_ms = current.created_at_ms.saturating_add(policy);
+    // The policy includes the wait for the secret's hours.
+    let allowed_ms = if secret.rotate_hours.is_empty() { aged_ms } else { aged_ms.max(secret.due_at_ms) };
+    Some(allowed_ms.saturating_add(1))
+}
+
+/// When a schedule creates the next value. Managers of an earlier release do not say, and go by the maximum age.
+pub(crate) fn scheduled_at_ms(secret: &Secret) -> Option<i64> {
+    if secret.due_at_ms > 0 { Some(secret.due_at_ms) } else { too_old_from_ms(secret) }
 }
 
 /// The source of the next value and when it is due; `None` without a schedule.
@@ -75,14 +82,11 @@ pub fn next_value(secret: &Secret, now_ms: i64) -> Option<String> {
         Source::Generate(length) => format!("{length} random characters"),
         Source::Hook(name) => format!("hook {name}"),
     };
-    let age = i64::try_from(secret.max_age_ms).unwrap_or(i64::MAX);
-    let left = created_at_ms(secret).saturating_add(age).saturating_sub(now_ms);
-    let due = if secret.max_age_ms == 0 {
-        "no maximum age is set".to_owned()
-    } else if left <= 0 {
-        "due now".to_owned()
-    } else {
-        time::relative(now_ms, now_ms.saturating_add(left))
+    let due = match scheduled_at_ms(secret) {
+        None if secret.max_age_ms == 0 => "no maximum age is set".to_owned(),
+        None => "not while it is revoked".to_owned(),
+        Some(at_ms) if at_ms <= now_ms => "due now".to_owned(),
+        Some(at_ms) => time::relative(now_ms, at_ms),
     };
     Some(format!("next value: {maker}, {due}"))
 }
@@ -97,20 +101,6 @@ pub fn rollback_target(secret: &Secret) -> Option<&Version> {
     };
     let kept = secret.versions.iter().rev().filter(|version| version.state() == VersionState::Superseded);
     kept.filter(is_other).find(|version| !is_withdrawn(version))
-}
-
-/// The old versions that the secret's retire hook still has to retire.
-pub fn unretired(secret: &Secret) -> &[UnretiredVersion] {
-    secret.retire_hook.as_ref().map_or(&[], |hook| &hook.pending)
-}
-
-/// The warning that the retire hook will not get the versions that are lost, if they are current or wait for it.
-pub fn never_retired(secret: &Secret, is_lost: impl Fn(u32) -> bool) -> Option<String> {
-    let hook = &secret.retire_hook.as_ref()?.name;
-    let numbers = unretired(secret).iter().map(|version| version.number).chain([secret.current]);
-    let lost = version_names(numbers.filter(|number| *number > 0 && is_lost(*number)));
-    let name = &secret.name;
-    (!lost.is_empty()).then(|| format!("hook {hook} will not retire {name} {lost}: revoke it at the provider yourself"))
 }
 
 /// `v1 and v3`.

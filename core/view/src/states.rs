@@ -74,7 +74,7 @@ pub struct States {
     pub(crate) with_old_value: BTreeSet<String>,
     pub(crate) not_begun: BTreeSet<String>,
     /// The secrets with old values that wait for their retire hook.
-    pub(crate) unretired: BTreeSet<String>,
+    pub(crate) withdrawing: BTreeSet<String>,
     /// When the current value of a secret ends, by its id, and the same ordered by time.
     end_of: BTreeMap<String, i64>,
     ends: BTreeSet<(i64, String)>,
@@ -248,7 +248,7 @@ impl States {
             self.settle(view, id);
             self.by_state
                 .values_mut()
-                .chain([&mut self.not_begun, &mut self.unretired])
+                .chain([&mut self.not_begun, &mut self.withdrawing])
                 .for_each(|ids| _ = ids.remove(id));
             if let Some(at_ms) = self.end_of.remove(id) {
                 self.ends.remove(&(at_ms, id.clone()));
@@ -266,8 +266,8 @@ impl States {
         if !secret.schedule_error.is_empty() {
             self.not_begun.insert(id.clone());
         }
-        if !secrets::unretired(secret).is_empty() {
-            self.unretired.insert(id.clone());
+        if !crate::credentials::unfinished(secret).is_empty() {
+            self.withdrawing.insert(id.clone());
         }
         if let Some(at_ms) = secrets::ends_at_ms(secret) {
             self.end_of.insert(id.clone(), at_ms);

@@ -4,7 +4,7 @@ mod client;
 mod images;
 mod site;
 
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use harness::process::CommandOutput;
 use harness::skip::skipped;
@@ -103,9 +103,28 @@ fn rotate(site: &Site) {
         assert_eq!(site.ok(&format!("echo | openssl s_client {address}:443 2>&1 | {SERIAL}")), current);
     }
     client.await_responses("shop_2");
+    drill_leak(site);
+    client.await_responses("shop_1");
     drop(client);
 
     site.follow("Rotate on a schedule");
+}
+
+/// An intruder is logged in with the current credentials, and is out when the report says that the leak is closed.
+fn drill_leak(site: &Site) {
+    let url = site.ok("wardroom run --secret db_url -- sh -c 'cat $WARDROOM_SECRETS_DIR/db_url'");
+    let login = format!("psql '{url}' -c");
+    let mut intruder = site.shell(&format!("{login} 'SELECT pg_sleep(600)'")).stderr(Stdio::null()).spawn().unwrap();
+    let sessions = || site.ok("psql -Atc \"SELECT count(*) FROM pg_stat_activity WHERE query ~ '^SELECT pg_sleep'\"");
+    until("the intruder is logged in", || (sessions() == "1").then_some(()));
+    let version = site.ok("wardroom secret inspect db_url --format '{{.Current}}'");
+
+    site.follow("Respond to a leak");
+    let report = site.ok(&format!("wardroom secret exposure db_url@{version} --report -"));
+    assert!(report.starts_with(&format!("# Leak of db_url v{version}: closed")), "{report}");
+    assert_eq!(sessions(), "0");
+    assert!(!intruder.wait().unwrap().success());
+    assert!(!site.shell(&format!("{login} 'SELECT 1'")).output().unwrap().status.success());
 }
 
 /// Types the example that starts with `first`, and then the example that all three ways share.

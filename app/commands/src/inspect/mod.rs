@@ -34,6 +34,7 @@ pub fn secret(secret: &v1::Secret) -> Value {
         "TemplateDriver": secret.template_driver,
         "Schedule": schedule(secret),
         "RetireHook": secret.retire_hook.as_ref().map(retire_hook),
+        "Credentials": secret.credentials.iter().map(credential).collect::<Value>(),
         "Versions": secret.versions.iter().map(version).collect::<Value>(),
     })
 }
@@ -47,11 +48,35 @@ fn schedule(secret: &v1::Secret) -> Value {
         Some(v1::schedule::Source::Follow(follow)) => json!({ "From": follow.from, "EveryMs": follow.every_ms }),
     };
     let mut value = made_by;
+    if !secret.rotate_hours.is_empty() {
+        value["Hours"] = json!(secret.rotate_hours);
+    }
+    if secret.due_at_ms > 0 {
+        value["DueAt"] = json!(time::rfc3339(secret.due_at_ms));
+    }
     if !secret.schedule_error.is_empty() {
         value["Error"] = json!(secret.schedule_error);
         value["ErrorAt"] = json!(time::rfc3339(secret.schedule_error_at_ms));
     }
     value
+}
+
+fn credential(credential: &v1::Credential) -> Value {
+    let stage = match credential.stage() {
+        v1::CredentialStage::Unspecified | v1::CredentialStage::InUse => "in use",
+        v1::CredentialStage::Unused => "unused",
+        v1::CredentialStage::Disabled => "disabled",
+        v1::CredentialStage::Closed => "closed",
+        v1::CredentialStage::WrittenOff => "written off",
+    };
+    json!({
+        "Number": credential.version,
+        "Accounts": credential.accounts,
+        "Stage": stage,
+        "Since": time::rfc3339(credential.since_ms),
+        "Uses": credential.uses.iter().map(|reason| reason.text.as_str()).collect::<Value>(),
+        "Error": credential.failure.as_ref().map_or("", |failure| &failure.error),
+    })
 }
 
 fn retire_hook(hook: &v1::RetireHook) -> Value {

@@ -8,7 +8,7 @@ use wardroom_commands::output::Change;
 use wardroom_commands::output::Outcome;
 use wardroom_view::copies::{self, Copies, Erasure, swarm};
 use wardroom_view::service_status::{self, ServiceStatus};
-use wardroom_view::{format, key_changes, keys, members, rotations, secrets};
+use wardroom_view::{credentials, format, key_changes, keys, members, rotations, secrets};
 
 use super::catalog::open_copies;
 
@@ -143,6 +143,13 @@ fn rotation(view: &ClusterView, secret_id: &str) -> Progress {
     };
     let old = if rotation.erases_old { Erasure::after_rotation(view, rotation) } else { Erasure::default() };
     let left = old.version_names();
+    if rotation.erases_old
+        && from > 0
+        && rotation.phase() == RotationPhase::Done
+        && let Some(progress) = withdrawal(view, secret_id, from, &format!("{name} v{to} is current"))
+    {
+        return progress;
+    }
     match rotation.phase() {
         RotationPhase::Done if old.stored.contains(&to) => {
             Progress::failed(format!("{arrived}, but the value did not change, so the old value is not erased"))
@@ -193,6 +200,18 @@ fn rotation(view: &ClusterView, secret_id: &str) -> Progress {
     }
 }
 
+/// `None` once the credentials of the version, or of all with 0, no longer work.
+fn withdrawal(view: &ClusterView, secret_id: &str, version: u32, done: &str) -> Option<Progress> {
+    let credential = credentials::unfinished_in(view, secret_id, version).pop()?;
+    Some(if credential.failure.is_some() {
+        Progress::failed(format!("{done}, but {}", credentials::problem(&credential)))
+    } else if credentials::is_held_up(&credential) {
+        Progress::under_way(format!("{done}, but {}", credentials::problem(&credential)))
+    } else {
+        Progress::under_way(format!("{done}; {}", credentials::summary(&credential)))
+    })
+}
+
 fn erasure(view: &ClusterView, id: &str, name: &str, version: u32, shred_order: u64) -> Progress {
     let what = if version == 0 { name.to_owned() } else { format!("{name} v{version}") };
     if keys::is_docker_swarm(view) {
@@ -206,6 +225,9 @@ fn erasure(view: &ClusterView, id: &str, name: &str, version: u32, shred_order: 
             )),
             several => Progress::under_way(format!("{what} is being removed; {} left", format::count(several, "file"))),
         };
+    }
+    if let Some(progress) = withdrawal(view, id, version, &format!("{what} is revoked")) {
+        return progress;
     }
     let left = Erasure::after_revoke(view, id, version);
     if Copies::of(view, id, version).awaited.into_iter().any(|copy| swarm::copy_of(copy).is_some()) {

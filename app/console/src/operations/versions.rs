@@ -31,7 +31,8 @@ impl VersionChange {
             return None;
         }
         let old = Self::of_versions(secret, vec![secret.current], plan, view);
-        let destroys_old = rotated.erases_old || secret.retire_hook.is_some();
+        let has_account = secret.credentials.iter().any(|credential| credential.version == secret.current);
+        let destroys_old = rotated.erases_old || secret.retire_hook.is_some() || has_account;
         Some(Self { destroys_old, new: Some(secrets::next_version(view, secret)), ..old })
     }
 

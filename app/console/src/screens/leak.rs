@@ -1,6 +1,7 @@
 //! Draws a leak: who had the value, the steps that close it, and what wardroom cannot know.
 
 use ratatui::layout::Rect;
+use wardroom_view::credentials;
 use wardroom_view::exposure::Exposure;
 
 use super::Canvas;
@@ -11,13 +12,16 @@ use crate::model::records::OlderRecords;
 use crate::model::{ListId, Model};
 use crate::rows::lists::secrets::leak::{has_secret, period};
 use crate::theme::sign;
-use crate::widgets::{Text, dim, extent, good, key, plain, warning, wrap};
+use crate::widgets::{Text, bad, dim, extent, good, key, plain, warning, wrap};
 
 /// People and backups matter more than the limits, which are the same for every leak.
 const OTHERS_ROWS: u16 = 6;
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, name: &str, version: u32) {
     let leaked = if version == 0 { name.to_owned() } else { format!("{name} v{version}") };
+    if let Some(exposure) = model.gathered.exposure.as_ref().filter(|it| it.credentials.iter().any(|it| it.revoked)) {
+        return draw_revoked(canvas, area, model, &leaked, exposure);
+    }
     let area = subject(canvas, area, "Secrets", &format!("{leaked} has leaked"), Text::default());
     let Some(exposure) = &model.gathered.exposure else {
         let text = match &model.older_records {
@@ -67,6 +71,40 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, name: &str, vers
     let fits = |count: &usize| sentences(&exposure.limits[..*count]).len() <= usize::from(inner.height);
     let whole = (0..=exposure.limits.len()).rfind(fits).unwrap_or_default();
     canvas.lines(inner, sentences(&exposure.limits[..whole]));
+}
+
+/// After the revoke of a credential, the steps come first, with the whole reason for the one that is held up.
+fn draw_revoked(canvas: &mut Canvas<'_>, area: Rect, model: &Model, revoked: &str, exposure: &Exposure) {
+    let unfinished = exposure.credentials.iter().rfind(|credential| credentials::is_open(credential));
+    let verdict = match unfinished {
+        Some(credential) if credentials::works(credential) => bad("it still works"),
+        Some(_) => bad("its sessions may be open"),
+        None => Text::default(),
+    };
+    let area = subject(canvas, area, "Secrets", &format!("{revoked} is revoked"), verdict);
+    let wrapped = |text: &str| wrap(text, area.width.saturating_sub(2).into());
+    let mut lines: Vec<Text> = Vec::new();
+    let mut title = "What wardroom cannot know or do";
+    if let Some(credential) = unfinished.filter(|credential| credentials::is_held_up(credential)) {
+        title = "What is left";
+        lines.extend(wrapped(&credentials::problem(credential)).into_iter().map(plain));
+        lines.push(dim("wardroom keeps trying, also after a restart."));
+        if let Some(sql) = exposure.next_sql() {
+            lines.extend(wrapped(&format!("To do it yourself: {sql}")).into_iter().map(plain));
+        }
+    } else {
+        lines.extend(wrapped(&exposure.limits[0]).into_iter().map(dim));
+    }
+    let steps = list::height_within(model, ListId::LeakSteps, area);
+    let text = extent(lines.len()) + 1;
+    let holders = Height::new(3, height(model, ListId::LeakHolders));
+    let [closing, left, holders] = stack(area, [Height::new(steps, steps), Height::new(text, text), holders]);
+    list::draw(canvas, closing, model, ListId::LeakSteps, "Steps", progress(exposure));
+    let inner = canvas.section(left, title, Text::default(), false);
+    canvas.lines(inner, lines);
+    let title = format!("Who had {}", exposure.version_names());
+    list::draw(canvas, holders, model, ListId::LeakHolders, &title, dim(exposure.period()));
+    axis::over_heading(canvas, holders, ListId::LeakHolders, &period(model));
 }
 
 fn progress(exposure: &Exposure) -> Text {

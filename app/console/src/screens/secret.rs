@@ -6,7 +6,7 @@ use ratatui::layout::Rect;
 use wardroom_api::v1::{Rotation, Secret};
 use wardroom_spec::config_name::shown;
 use wardroom_view::copies::{self, Copies, Erasure};
-use wardroom_view::{format, rotations, secrets, time};
+use wardroom_view::{credentials, format, rotations, secrets, time};
 
 use super::Canvas;
 use super::charts::axis;
@@ -96,10 +96,13 @@ fn facts(model: &Model, secret: &Secret) -> Text {
         (None, 0) => {}
         (None, age) => facts.push(format!("rotate it manually {}", time::every(age))),
     }
+    facts.extend((!secret.rotate_hours.is_empty()).then(|| format!("only {}", secret.rotate_hours)));
     facts.extend(secret.retire_hook.as_ref().map(|hook| format!("hook {} retires old values", hook.name)));
     facts.extend(Some(format::labels(&secret.labels)).filter(|labels| labels != "-"));
     let mut facts = dim(facts.join(", "));
-    let unretired = secrets::version_names(secrets::unretired(secret).iter().map(|version| version.number));
+    let mut unfinished = credentials::unfinished(secret);
+    unfinished.retain(|credential| !credentials::is_current_again(credential));
+    let unretired = secrets::version_names(unfinished.iter().map(|credential| credential.version));
     if !unretired.is_empty() {
         facts = warning(format!("{unretired} not retired yet  ")) + facts;
     }

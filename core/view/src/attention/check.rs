@@ -107,7 +107,8 @@ checks! {
     Schedule "schedule" Own "scheduled rotations start on time" {
         Warning "scheduled rotations did not start" "secret ls" About::Secrets("");
     };
-    Retire "retire" Own "retire hooks have revoked every replaced value" {
+    Retire "retire" Own "old database accounts and keys no longer work" {
+        Failure "revoked values may still work" "status --all" About::Secrets("");
         Warning "secrets have old values that are not retired" "status --all" About::Secrets("");
         Notice "secrets have old values that are about to be retired" "status --all" About::Secrets("");
     };

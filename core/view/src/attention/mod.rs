@@ -6,6 +6,7 @@
 pub mod certificates;
 mod check;
 mod copies;
+mod credentials;
 mod docker_swarm;
 mod earlier_values;
 mod ends;
@@ -96,7 +97,7 @@ pub fn findings(view: &ClusterView, states: &States, now_ms: i64) -> Vec<Attenti
     rotations::about_paused(view, &mut findings);
     services::add_findings(view, now_ms, &mut findings);
     secrets::add_findings(view, states, now_ms, &mut findings);
-    rotations::about_unretired(view, states, now_ms, &mut findings);
+    credentials::add_findings(view, states, now_ms, &mut findings);
     sources::add_findings(view, &mut findings);
     docker_swarm::add_findings(view, &mut findings);
     synced_swarms::add_findings(view, now_ms, &mut findings);

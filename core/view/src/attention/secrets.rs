@@ -10,7 +10,7 @@ use super::{About, Check, Findings, Severity};
 use crate::copies::swarm;
 use crate::secrets::{self, SecretState};
 use crate::states::States;
-use crate::{format, members, old_values, time};
+use crate::{credentials, format, members, old_values, time};
 
 /// The time in which a node that answers confirms an erasure.
 const ERASURE_MS: i64 = 5_000;
@@ -130,6 +130,9 @@ fn about_old_values<'a>(
         let is_current = view.secrets.get(id).is_some_and(|secret| secret.current == version);
         let command = if is_current {
             format!("wardroom secret rotate --erase-old {name}")
+        } else if credentials::unfinished_in(view, id, version).iter().any(credentials::works) {
+            // A revoke would withdraw the credential from the programs that still use it.
+            format!("wardroom secret exposure {name}@{version}")
         } else {
             format!("wardroom secret revoke {name}@{version}")
         };
@@ -149,6 +152,10 @@ fn about_erasure(view: &ClusterView, states: &States, secret: &Secret, now_ms: i
     let owed = states.pending_erasures(view, &secret.id).filter_map(|it| view.nodes.get(&it.node_id));
     let owed: Vec<&Node> = owed.collect();
     let is_revoked = secret.versions.iter().any(|version| version.state() == VersionState::Revoked);
+    // A value that is kept only for its retire hook has the finding of its credential.
+    if owed.is_empty() && secret.credentials.iter().any(|credential| credential.value_kept) {
+        return;
+    }
     // The finding of a node that is down counts its erasures.
     if !is_revoked
         && !owed.is_empty()

@@ -7,11 +7,12 @@ use super::{About, Check, Findings, Severity};
 use crate::keys;
 
 /// The features that each format has added.
-const FEATURES: [(u32, &str); 4] = [
+const FEATURES: [(u32, &str); 5] = [
     (4, "read receipts and on-change=auto"),
     (5, "runners and shared networks"),
     (6, "alerts, teams and the tracking of rendered and lost copies"),
     (7, "the swarm executor, retire hooks, on-change for templates and the tracking of lost managers"),
+    (8, "--rotate-hours, and the withdrawal of old database accounts and keys"),
 ];
 
 /// Adds one entry for all nodes.

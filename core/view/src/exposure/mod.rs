@@ -1,6 +1,7 @@
 //! Tells who had a value that has leaked, which steps close the leak, and what wardroom cannot know. The console, the
 //! command line and the report for a ticket all show this.
 
+mod credential_steps;
 mod holders;
 pub mod known_values;
 mod recorded;
@@ -11,14 +12,14 @@ mod tests;
 
 use wardroom_api::ClusterView;
 use wardroom_api::audit::{Event, Versions};
-use wardroom_api::v1::{AuditRecord, Kind, Secret, SuspectMachine, Version, VersionState};
+use wardroom_api::v1::{AuditRecord, Credential, Kind, Secret, SuspectMachine, Version, VersionState};
 
 pub use self::holders::Holder;
 pub use self::recorded::Leaked;
 pub use self::steps::Step;
 use crate::access::history::{Reader, Span, gap, readers};
 use crate::backups::{self, Containing};
-use crate::{copies, format, history, keys, secrets, time};
+use crate::{copies, credentials, format, history, keys, secrets, time};
 
 /// The objects that [`Leaked::find`] and [`Exposure::of`] need, besides the audit records.
 pub const KINDS: &[Kind] = &[
@@ -51,6 +52,8 @@ pub struct Exposure {
     pub machines: Vec<SuspectMachine>,
     /// Who else may have the value, in sentences.
     pub others: Vec<String>,
+    /// The database accounts or keys in these versions, if wardroom withdraws them.
+    pub credentials: Vec<Credential>,
     pub steps: Vec<Step>,
     /// What wardroom cannot know or do, in sentences.
     pub limits: Vec<String>,
@@ -61,7 +64,11 @@ impl Exposure {
     /// `records` are all that the cluster has, oldest first.
     pub fn of(view: &ClusterView, leaked: &Leaked<'_>, records: &[&AuditRecord], now_ms: i64) -> Self {
         let secret = &*leaked.secret;
-        let same: Vec<&Version> = secret.versions_with_value_of(&leaked.version).collect();
+        let same: Vec<&Version> = if leaked.is_whole {
+            secret.versions.iter().collect()
+        } else {
+            secret.versions_with_value_of(&leaked.version).collect()
+        };
         let is_destroyed = same.iter().all(|version| !secrets::is_sealed(view, &secret.id, version.number));
         let mut exposure = Self {
             secret: secret.name.clone(),
@@ -82,13 +89,20 @@ impl Exposure {
         exposure.backups = backups::containing(view, secret, &exposure.versions, records);
         exposure.machines = machines(view, secret, &same, own);
         exposure.others = exposure.others(view, secret, same[0]);
+        exposure.credentials = credentials::of(secret);
+        exposure.credentials.retain(|credential| exposure.versions.contains(&credential.version));
         exposure.steps = steps::all(view, secret, &exposure);
         exposure.limits = exposure.limits(view, records);
         exposure
     }
 
-    /// `v7`, or `v1 and v3`.
+    /// `v7`, `v1 and v3`, or `v1 to v9`.
     pub fn version_names(&self) -> String {
+        if let [first, _, _, .., last] = self.versions[..]
+            && self.versions.windows(2).all(|pair| pair[0] + 1 == pair[1])
+        {
+            return format!("v{first} to v{last}");
+        }
         self.versions.iter().map(|number| format!("v{number}")).collect::<Vec<_>>().join(" and ")
     }
 
@@ -120,6 +134,11 @@ impl Exposure {
         open.map(|step| step.command.as_str()).find(|command| !command.is_empty())
     }
 
+    /// The statement for the first step that an admin can do at a database.
+    pub fn next_sql(&self) -> Option<&str> {
+        self.steps.iter().map(|step| step.sql.as_str()).find(|sql| !sql.is_empty())
+    }
+
     fn others(&self, view: &ClusterView, secret: &Secret, first: &Version) -> Vec<String> {
         let when = when(first.created_at_ms);
         let mut others = vec![match history::who(view, &first.created_by) {
@@ -147,7 +166,7 @@ impl Exposure {
 
     fn limits(&self, view: &ClusterView, records: &[&AuditRecord]) -> Vec<String> {
         let mut limits = vec![
-            "The old value stays valid in other systems, such as a database, until you change it there.".to_owned(),
+            credential_steps::limit(&self.credentials).to_owned(),
             "A program that read the value may have kept or shared a copy. Anyone with root on that node or a \
              manager could also have copied it."
                 .to_owned(),

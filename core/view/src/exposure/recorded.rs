@@ -4,7 +4,9 @@ use std::borrow::Cow;
 
 use wardroom_api::ClusterView;
 use wardroom_api::audit::Event;
-use wardroom_api::v1::{AuditRecord, Secret, Version, VersionState};
+use wardroom_api::v1::{AuditRecord, Credential, CredentialStage, Secret, Version, VersionState};
+
+use crate::credentials;
 
 /// A secret with one of its versions, whether or not they still exist.
 pub struct Leaked<'a> {
@@ -12,6 +14,8 @@ pub struct Leaked<'a> {
     pub version: Version,
     /// When the whole secret was removed.
     pub removed_at_ms: Option<i64>,
+    /// Whether all versions are meant, because no version was named and the secret's credentials were revoked together.
+    pub is_whole: bool,
 }
 
 impl<'a> Leaked<'a> {
@@ -22,13 +26,15 @@ impl<'a> Leaked<'a> {
         if let Some(secret) = view.secret_named(name) {
             let last = secret.current_version().or(secret.versions.last());
             if let Some(version) = if number == 0 { last } else { secret.version(number) } {
-                return Some(Self { secret: Cow::Borrowed(secret), version: version.clone(), removed_at_ms: None });
+                let is_whole = number == 0 && secret.current == 0 && !secret.credentials.is_empty();
+                let version = version.clone();
+                return Some(Self { secret: Cow::Borrowed(secret), version, removed_at_ms: None, is_whole });
             }
             let own = recorded.pop_if(|newest| newest.removed_at_ms.is_none());
             if let Some(version) = unlisted(view, secret, number, own.as_ref()) {
                 let mut secret = secret.clone();
                 secret.versions.insert(secret.versions.partition_point(|it| it.number < number), version.clone());
-                return Some(Self { secret: Cow::Owned(secret), version, removed_at_ms: None });
+                return Some(Self { secret: Cow::Owned(secret), version, removed_at_ms: None, is_whole: false });
             }
         }
         recorded.into_iter().rev().find_map(|Recorded { mut secret, removed_at_ms }| {
@@ -37,7 +43,11 @@ impl<'a> Leaked<'a> {
             let mut copies = view.holdings.values().chain(view.insertions.values()).chain(view.open_copies.values());
             let left = copies.find(|it| it.secret_name == secret.name && !view.secrets.contains_key(&it.secret_id));
             secret.id = left.map(|copy| copy.secret_id.clone()).unwrap_or_default();
-            Some(Self { secret: Cow::Owned(secret), version, removed_at_ms })
+            let open: Vec<_> =
+                credentials::of_removed(view).filter(|it| it.secret_name == secret.name).cloned().collect();
+            secret.credentials.extend(open);
+            let is_whole = number == 0 && !secret.credentials.is_empty();
+            Some(Self { secret: Cow::Owned(secret), version, removed_at_ms, is_whole })
         })
     }
 }
@@ -79,6 +89,9 @@ fn replay(name: &str, records: &[&AuditRecord]) -> Vec<Recorded> {
                 }
             }
         }
+        if let (Some(closed), Some(newest)) = (closed_by(record, name), all.last_mut()) {
+            newest.secret.credentials.push(closed);
+        }
         let is_change = ["secret.create", "secret.rotate", "secret.remove"].contains(&record.action.as_str());
         if !is_change || !record.object.eq_ignore_ascii_case(name) {
             continue;
@@ -92,6 +105,23 @@ fn replay(name: &str, records: &[&AuditRecord]) -> Vec<Recorded> {
         all.push(newest);
     }
     all
+}
+
+/// The credential of the named secret that the record has closed.
+fn closed_by(record: &AuditRecord, name: &str) -> Option<Credential> {
+    let (secret, version, accounts) = match record.event()? {
+        Event::Retired { secret, version, .. } => (secret, version, Vec::new()),
+        Event::Disconnected { secret, version, accounts, .. } => (secret, version, accounts),
+        _ => return None,
+    };
+    secret.eq_ignore_ascii_case(name).then(|| Credential {
+        secret_name: secret.to_owned(),
+        version,
+        accounts: accounts.into_iter().map(str::to_owned).collect(),
+        stage: CredentialStage::Closed.into(),
+        since_ms: record.at_ms,
+        ..Credential::default()
+    })
 }
 
 impl Recorded {

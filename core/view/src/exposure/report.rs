@@ -33,6 +33,9 @@ impl Exposure {
         for step in &self.steps {
             let mark = if step.is_done { 'x' } else { ' ' };
             lines.push(format!("- [{mark}] {}: {}", step.goal, escaped(&step.proof)));
+            if !step.sql.is_empty() {
+                lines.push(format!("  - To do it yourself: {}", escaped(&step.sql)));
+            }
         }
         lines.push("\n## What wardroom cannot know or do\n".to_owned());
         lines.extend(self.limits.iter().map(|sentence| format!("- {}", escaped(sentence))));

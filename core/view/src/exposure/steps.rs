@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use wardroom_api::ClusterView;
 use wardroom_api::service_of;
-use wardroom_api::v1::{Holding, Secret, Task, TaskState};
+use wardroom_api::v1::{CredentialUse, CredentialUseEnd, Holding, Secret, Task, TaskState};
 
 use super::{Exposure, when};
 use crate::copies::{self, Copies};
-use crate::{format, history, keys, reads, rotations, secrets};
+use crate::{credentials, format, history, keys, reads, rotations, secrets};
 
 #[derive(Debug, PartialEq, Eq)]
 pub struct Step {
@@ -19,15 +19,17 @@ pub struct Step {
     pub proof: String,
     /// The command that does the step. Empty if the cluster does it by itself, or an earlier step does.
     pub command: String,
+    /// The statement with which an admin can do a failed step at a database. Otherwise empty.
+    pub sql: String,
 }
 
 impl Step {
-    fn done(goal: String, proof: String) -> Self {
-        Self { goal, is_done: true, proof, command: String::new() }
+    pub(super) fn done(goal: String, proof: String) -> Self {
+        Self { goal, is_done: true, proof, command: String::new(), sql: String::new() }
     }
 
-    fn open(goal: String, proof: String, command: String) -> Self {
-        Self { goal, is_done: false, proof, command }
+    pub(super) fn open(goal: String, proof: String, command: String) -> Self {
+        Self { goal, is_done: false, proof, command, sql: String::new() }
     }
 }
 
@@ -36,6 +38,7 @@ pub(super) fn all(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Vec<S
     // A Docker Swarm does not know what programs read.
     steps.extend((!keys::is_docker_swarm(view)).then(|| unused(view, secret, leak)));
     steps.extend([destroyed(view, secret, leak), erased(view, secret, leak)]);
+    steps.extend(super::credential_steps::all(view, secret, &leak.credentials));
     steps
 }
 
@@ -96,6 +99,11 @@ fn use_in_swarm(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Option<
 
 fn unused(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Step {
     let goal = "no running program still uses the value".to_owned();
+    // For a credential the leader has looked further, also at programs that may have read it.
+    let lasts = |reason: &&CredentialUse| matches!(reason.end(), CredentialUseEnd::Timed | CredentialUseEnd::ByPerson);
+    if let Some(reason) = leak.credentials.iter().flat_map(|credential| &credential.uses).find(lasts) {
+        return Step::open(goal, reason.text.clone(), reason.command.clone());
+    }
     let is_leaked = |file: &&Holding| file.secret_id == secret.id && leak.versions.contains(&file.version);
     let users: Vec<&Holding> = running(view).flat_map(|task| reads::used(view, task)).filter(is_leaked).collect();
     let services: BTreeSet<&str> = users.iter().map(|file| service_of(&file.task_name)).collect();
@@ -118,6 +126,9 @@ fn destroyed(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Step {
     let is_swarm = keys::is_docker_swarm(view);
     let goal = if is_swarm { "Docker no longer stores the value" } else { "the value is destroyed on the managers" }
         .to_owned();
+    if let Some(kept) = leak.credentials.iter().find(|credential| credential.value_kept) {
+        return Step::open(goal, format!("v{} is kept until its retire hook has run", kept.version), String::new());
+    }
     let Some(stored) = leak.versions.iter().find(|number| secrets::is_sealed(view, &secret.id, **number)) else {
         return match leak.destroyed_at_ms {
             None | Some(0) => Step::done(goal, "it is no longer listed".to_owned()),
@@ -126,6 +137,10 @@ fn destroyed(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Step {
     };
     if !is_current(secret, leak) && is_rotating(view, secret) {
         return Step::open(goal, format!("v{stored} is still stored; wait for the rotation"), String::new());
+    }
+    // A revoke would withdraw the credential from the programs that still use it.
+    if !is_current(secret, leak) && leak.credentials.iter().any(credentials::works) {
+        return Step::open(goal, format!("v{stored} is kept for as long as it works"), String::new());
     }
     let is_revoked = secret.version(*stored).is_some_and(|version| !version.has_value());
     let command = match &secret.name {

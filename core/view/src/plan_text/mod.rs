@@ -176,6 +176,9 @@ fn rotation(plan: &Plan, rotated: &Rotated, view: &ClusterView, now_ms: i64) -> 
     {
         let text = match &one.retire_hook {
             Some(hook) => format!("is permanently retired by hook {} once nothing uses it", hook.name),
+            None if one.credentials.iter().any(|it| it.version == one.current) => {
+                "is destroyed, its account disabled and its sessions ended, once nothing uses it".to_owned()
+            }
             None => old_value(plan, secrets::next_version(view, one), rotated.erases_old),
         };
         lines.push(line(CheckLevel::Ok, &format!("v{}", one.current), "", &text));

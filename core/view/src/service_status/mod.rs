@@ -178,7 +178,9 @@ pub fn longest_step_ms(spec: &ServiceSpec) -> u64 {
     let watched = rolls.map(|roll| roll.monitor_ms.saturating_add(roll.delay_ms));
     let run = spec.run.clone().unwrap_or_default();
     let starts_ms = run.health.as_ref().map_or(0, wardroom_api::v1::HealthCheck::longest_start_ms);
-    let hook_ms = run.reload.as_ref().map_or(0, wardroom_api::v1::Reload::longest_ms);
+    // The worker of `run` or `render` waits for their outcome as for a reload hook.
+    let outcome_ms = if spec.one_off { wardroom_api::host_files::RELOAD_TIMEOUT_MS } else { 0 };
+    let hook_ms = run.reload.as_ref().map_or(outcome_ms, wardroom_api::v1::Reload::longest_ms);
     let spans_ms = [STEP_MS, run.stop_grace_or_default_ms(), starts_ms, hook_ms, watched[0].max(watched[1])];
     spans_ms.into_iter().fold(0, u64::saturating_add)
 }

@@ -62,12 +62,16 @@ pub struct RotationSchedule {
     /// When --max-age is reached, run this hook to generate the new value
     #[arg(long, value_name = "NAME", conflicts_with = "rotate_generate")]
     pub rotate_hook: Option<String>,
+    /// Rotate for --max-age only in these hours, e.g. 'mon-fri 02:00-05:00 Europe/Berlin'; 'any' disables this
+    #[arg(long, value_name = "HOURS", value_parser = NonEmptyStringValueParser::new())]
+    pub rotate_hours: Option<String>,
 }
 
 pub async fn create(create: &SecretCreate, session: &mut Session) -> Result<(), Report> {
     let request = create_request(create)?;
     check_can_expire(create.expires, session).await?;
     check_can_retire(create.retire_hook.is_some(), session).await?;
+    super::check_has_hours(create.next.rotate_hours.as_deref(), session).await?;
     if create.next.from.is_some() && session.target.is_swarm() {
         return Err(Session::not_on_docker_swarm("sources"));
     }
@@ -84,6 +88,9 @@ pub async fn create(create: &SecretCreate, session: &mut Session) -> Result<(), 
         secret_value::note_certificate(value, session.target.is_swarm(), &session.output);
     }
     note_past(create.expires, &session.output);
+    if let Some(text) = super::name_warning(&create.name) {
+        session.output.warn(&text);
+    }
     if !session.approve(Ask::Never, creation_plan(create, &request, session)).await? {
         return Ok(());
     }

@@ -81,8 +81,21 @@ fn print(exposure: &Exposure, output: &Output) -> Result<(), Report> {
         output.text(&holders.render())?;
     }
     exposure.others.iter().try_for_each(|sentence| output.line(&sanitize(sentence)))?;
+    output.text("\n")?;
+    print_steps(exposure, output)?;
+    if let Some(command) = exposure.next_command() {
+        output.line(&format!("Next: {}", output.advice.complete(command)))?;
+    }
+    if let Some(sql) = exposure.next_sql() {
+        output.line(&format!("To do it yourself: {}", sanitize(sql)))?;
+    }
+    output.text("\nWhat wardroom cannot know or do:\n")?;
+    exposure.limits.iter().try_for_each(|sentence| output.line(sentence))
+}
+
+pub(super) fn print_steps(exposure: &Exposure, output: &Output) -> Result<(), Report> {
     output.text(&format!(
-        "\nSteps to contain the leak, {} of {} done:\n",
+        "Steps to contain the leak, {} of {} done:\n",
         exposure.steps_done(),
         exposure.steps.len()
     ))?;
@@ -90,12 +103,12 @@ fn print(exposure: &Exposure, output: &Output) -> Result<(), Report> {
     for step in &exposure.steps {
         steps.row([if step.is_done { "done" } else { "open" }, &step.goal, &step.proof]);
     }
-    output.text(&steps.render())?;
-    if let Some(command) = exposure.next_command() {
-        output.line(&format!("Next: {}", output.advice.complete(command)))?;
-    }
-    output.text("\nWhat wardroom cannot know or do:\n")?;
-    exposure.limits.iter().try_for_each(|sentence| output.line(sentence))
+    output.text(&steps.render())
+}
+
+pub(super) fn steps_json(exposure: &Exposure) -> Value {
+    let step = |step: &Step| json!({ "goal": step.goal, "done": step.is_done, "proof": step.proof, "command": step.command, "sql": step.sql });
+    exposure.steps.iter().map(step).collect()
 }
 
 fn document(exposure: &Exposure) -> Value {
@@ -112,8 +125,6 @@ fn document(exposure: &Exposure) -> Value {
         })
     };
     let machine = |machine: &v1::SuspectMachine| json!({ "hostname": machine.hostname, "place": machine.place });
-    let step =
-        |step: &Step| json!({ "goal": step.goal, "done": step.is_done, "proof": step.proof, "command": step.command });
     json!({
         "secret": exposure.secret,
         "versions": exposure.versions,
@@ -125,7 +136,7 @@ fn document(exposure: &Exposure) -> Value {
         "backups": exposure.backups.iter().map(backup).collect::<Value>(),
         "suspect_machines": exposure.machines.iter().map(machine).collect::<Value>(),
         "others": exposure.others,
-        "steps": exposure.steps.iter().map(step).collect::<Value>(),
+        "steps": steps_json(exposure),
         "limits": exposure.limits,
     })
 }

@@ -2,6 +2,7 @@
 //! `policy`, and `write-off` is in `open_copies`.
 
 pub(crate) mod create;
+mod credentials;
 pub mod exposure;
 pub(crate) mod holders;
 pub mod open_copies;
@@ -119,6 +120,32 @@ async fn check_can_expire(end: Option<time::End>, session: &Session) -> Result<(
 }
 
 /// A Docker Swarm has no hooks, and a manager of an earlier release would ignore this one.
+/// Older managers would ignore the option.
+async fn check_has_hours(hours: Option<&str>, session: &Session) -> Result<(), Report> {
+    if hours.is_some() && session.target.is_swarm() {
+        return Err(Session::not_on_docker_swarm("schedules"));
+    }
+    if hours.is_some() && session.cluster().await?.format < wardroom_api::CREDENTIALS_FORMAT {
+        let text = "--rotate-hours can be set only after every manager has been upgraded to this release";
+        return Err(Report::new(Exit::Conflict, text).hint("`wardroom node ls` shows the release of each node"));
+    }
+    Ok(())
+}
+
+/// The name of a version is the secret's with a suffix such as `_v10`, and has the same limit.
+fn name_warning(name: &str) -> Option<String> {
+    const NAME_MAX: usize = 64;
+    let rotations = match NAME_MAX.checked_sub(name.len())? {
+        0..=2 => "it can never be rotated",
+        3 => "it cannot be rotated after v9",
+        4 => "it cannot be rotated after v99",
+        _ => return None,
+    };
+    Some(format!(
+        "{name} is so long that {rotations}: a version's name has at most {NAME_MAX} characters; use a shorter name"
+    ))
+}
+
 async fn check_can_retire(has_hook: bool, session: &Session) -> Result<(), Report> {
     if has_hook && session.target.is_swarm() {
         return Err(Session::not_on_docker_swarm("hooks"));
@@ -182,7 +209,8 @@ fn list_json(secret: &v1::Secret) -> Value {
         state: state(secret),
         labels, max_age_ms, template_driver, driver,
         rotates: policy::rotates(secret),
-        schedule_error,
+        schedule_error, rotate_hours,
+        next_rotation: time::rfc3339(secret.due_at_ms),
         ends: time::rfc3339(ends_at_ms(secret).unwrap_or(0)),
         created: time::rfc3339(secret.created_at_ms),
         updated: time::rfc3339(secret.updated_at_ms),
@@ -275,9 +303,11 @@ pub async fn versions(reference: &str, session: &mut Session) -> Result<(), Repo
         let ago = time::ago(secret.schedule_error_at_ms, now).to_lowercase();
         session.output.info(&format!("the scheduled rotation did not start ({ago}): {}", secret.schedule_error));
     }
-    for version in wardroom_view::secrets::unretired(&secret) {
-        let error = if version.error.is_empty() { String::new() } else { format!(": {}", version.error) };
-        session.output.info(&format!("v{} is not retired yet{error}", version.number));
+    if !secret.rotate_hours.is_empty() {
+        session.output.info(&format!("rotation hours: {}", secret.rotate_hours));
+    }
+    for credential in wardroom_view::credentials::unfinished(&secret) {
+        session.output.info(&wardroom_view::credentials::problem(&credential));
     }
     if secret.lease_ms > 0 {
         let lease = duration::text(secret.lease_ms);

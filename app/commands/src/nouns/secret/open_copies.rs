@@ -9,7 +9,7 @@ use wardroom_api::v1::{self, Kind};
 use wardroom_api::{CONFIG, ClusterView};
 use wardroom_report::{Exit, Report};
 use wardroom_view::copies::{self, Copies, Erasure};
-use wardroom_view::{old_values, secrets};
+use wardroom_view::{credentials, old_values, secrets};
 
 use crate::follow::wait::{self, Observation};
 use crate::nouns::secret::requests::write_off_request;
@@ -102,14 +102,15 @@ pub struct OldValue {
 }
 
 impl OldValue {
-    /// Waits for the erasure of the value that the finished rotation has replaced.
-    pub async fn await_erasure(rotation: &v1::Rotation, session: &Session) -> Self {
+    /// Waits for the erasure of the value that the finished rotation has replaced. `is_held_up`: the caller knows that
+    /// it will not be erased soon.
+    pub async fn await_erasure(rotation: &v1::Rotation, is_held_up: bool, session: &Session) -> Self {
         let observe = |view: &ClusterView| {
             let old = Self::of(view, rotation);
             if old.waits_for.is_empty() || old.is_current {
                 return Observation::Done(old);
             }
-            let timeout = if old.is_held_up { SHORT_TIMEOUT } else { ERASURE_TIMEOUT };
+            let timeout = if is_held_up || old.is_held_up { SHORT_TIMEOUT } else { ERASURE_TIMEOUT };
             Observation::Pending { progress: old.waits_for, timeout }
         };
         match wait::until_stalled(&session.client, copies::KINDS, rotation.version_index, observe, |_| {}).await {
@@ -128,11 +129,11 @@ impl OldValue {
         let mut obstacles = BTreeSet::new();
         let mut kept = Vec::new();
         if let Some(secret) = view.secrets.get(&rotation.secret_id) {
+            let unfinished = credentials::unfinished(secret);
             for version in secret.versions.iter().filter(|version| version.number < rotation.to) {
                 if left.versions.contains(&version.number) {
                     obstacles.extend(old_values::obstacles(view, secret, version.number, time::now_ms()));
-                } else if version.has_value() && secrets::unretired(secret).iter().all(|it| it.number != version.number)
-                {
+                } else if version.has_value() && unfinished.iter().all(|it| it.version != version.number) {
                     kept.push(version.number);
                 }
             }

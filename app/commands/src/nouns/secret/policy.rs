@@ -11,8 +11,9 @@ use wardroom_report::Report;
 use wardroom_spec::duration;
 use wardroom_view::copies;
 use wardroom_view::copies::Copies;
+use wardroom_view::credentials;
 use wardroom_view::format::count;
-use wardroom_view::secrets::never_retired;
+use wardroom_view::secrets::version_names;
 
 use super::create::RotationSchedule;
 use super::requests::update_request;
@@ -47,7 +48,7 @@ pub struct SecretUpdate {
     #[command(flatten)]
     pub next: RotationSchedule,
     /// Turn automatic rotation off
-    #[arg(long, conflicts_with_all = ["rotate_generate", "rotate_hook", "from"])]
+    #[arg(long, conflicts_with_all = ["rotate_generate", "rotate_hook", "rotate_hours", "from"])]
     pub rotate_off: bool,
     /// After a rotation, run this hook to revoke the old value with its provider
     #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
@@ -195,7 +196,10 @@ fn update_plan(secret: &v1::Secret, request: &v1::UpdateSecretRequest) -> Plan {
         Some("") => plan.step(PlanAction::Swap, "retire hook", "none"),
         Some(name) => plan.step(PlanAction::Swap, "retire hook", format!("{name} revokes each replaced value")),
     }
-    if let Some(text) = given_up(secret, request) {
+    if let Some(hours) = &request.rotate_hours {
+        plan.step(PlanAction::Swap, "rotation hours", wardroom_view::alerts::or_any(hours));
+    }
+    for text in warnings(secret, request) {
         plan.warn(text);
     }
     for (key, value) in &request.label_add {
@@ -208,22 +212,39 @@ fn update_plan(secret: &v1::Secret, request: &v1::UpdateSecretRequest) -> Plan {
     plan
 }
 
-/// The warning about the old values that stay valid because the request removes the retire hook.
-fn given_up(secret: &v1::Secret, request: &v1::UpdateSecretRequest) -> Option<String> {
-    never_retired(secret, |number| request.retire_hook.as_deref() == Some("") && number != secret.current)
+/// Names the old values that stay valid without their retire hook, and a schedule that can never run.
+fn warnings(secret: &v1::Secret, request: &v1::UpdateSecretRequest) -> Vec<String> {
+    let name = &secret.name;
+    let mut warnings = Vec::new();
+    let mut keys = credentials::unfinished(secret);
+    keys.retain(|credential| credentials::is_key(credential) && !credentials::is_current_again(credential));
+    if let (Some(""), Some(first)) = (request.retire_hook.as_deref(), keys.first()) {
+        let versions = version_names(keys.iter().map(|key| key.version));
+        warnings
+            .push(format!("hook {} will not retire {name} {versions}: revoke it at the provider yourself", first.hook));
+    }
+    if request.max_age_ms == Some(0) && secret.due_at_ms > 0 && !request.schedule_off && request.schedule.is_none() {
+        warnings
+            .push(format!("without a maximum age, {name} is never rotated automatically, even if its value expires"));
+    }
+    if request.schedule.is_some() || request.max_age_ms > Some(0) {
+        warnings.extend(super::name_warning(name));
+    }
+    warnings
 }
 
 pub async fn update(update: &SecretUpdate, session: &mut Session) -> Result<(), Report> {
     check_can_expire(update.expires, session).await?;
     check_can_retire(update.retire_hook.is_some(), session).await?;
+    super::check_has_hours(update.next.rotate_hours.as_deref(), session).await?;
     let message = update_request(update)?;
     let secret = whole_secret(&update.reference, session).await?;
     if !session.approve_plan(Ask::Never, update_plan(&secret, &message)).await? {
         return Ok(());
     }
-    let given_up = given_up(&secret, &message);
+    let warnings = warnings(&secret, &message);
     let answer = session.call_about(message, Kind::Secret, &update.reference).await?;
-    if let Some(text) = given_up {
+    for text in warnings {
         session.output.warn(&text);
     }
     session.output.done(format!("updated the settings of {}", secret.name));

@@ -7,8 +7,7 @@ use wardroom_spec::config_name::CONFIG;
 use wardroom_spec::config_name::shown;
 use wardroom_view::copies::{self, Copies};
 use wardroom_view::format::{count, service_name};
-use wardroom_view::secrets::{never_retired, unretired};
-use wardroom_view::{backups, time};
+use wardroom_view::{backups, credentials, time};
 
 use super::open_copies::{self, RemovedSecret};
 use super::whole_secret;
@@ -31,8 +30,9 @@ pub async fn run(references: &[String], session: &mut Session) -> Result<(), Rep
         let message = v1::RemoveSecretRequest { reference: reference.to_owned() };
         let answer = session.call_about(message, Kind::Secret, reference).await?;
         session.output.done(format!("removed {}", secret.name));
-        if let Some(text) = never_retired(&secret, |_| true) {
-            session.output.warn(&text);
+        // Older managers remove a secret whose key still works.
+        if let Some(text) = working_key(&secret).filter(|_| secret.credentials.is_empty()) {
+            session.output.warn(&format!("{text}: revoke it at the provider yourself"));
         }
         if !before.is_empty() {
             session.output.note(&format!(
@@ -71,9 +71,11 @@ pub async fn plan(secret: &v1::Secret, session: &Session) -> Result<Plan, Report
             let command = format!("wardroom secret write-off {}", secret.name);
             plan.refuse(format!("service {service} on the Docker Swarm still uses {name}: run `{command}` first"));
         }
-        if let Some(version) = unretired(secret).first() {
-            let number = version.number;
-            plan.refuse(format!("v{number} is not retired yet: wait for the retire hook, or remove the hook first"));
+        if let Some(text) = working_key(secret) {
+            plan.refuse(format!(
+                "{text}: run `wardroom secret revoke {name}` first, or keep the key with `wardroom secret update \
+                 --retire-off {name}`"
+            ));
         }
     } else {
         let advice = if is_config(secret) {
@@ -107,9 +109,20 @@ pub fn add_to_plan(secret: &v1::Secret, view: &ClusterView, plan: &mut Plan) {
         format!("a secret, {versions}{origin}; {backup}")
     };
     plan.step(PlanAction::Destroy, name, detail);
-    if let Some(text) = never_retired(secret, |number| number == secret.current) {
-        plan.warn(text);
+    if let Some(text) = working_key(secret) {
+        plan.warn(format!("{text}, so {name} cannot be removed yet"));
     }
+    if secret.credentials.iter().any(|it| !credentials::is_key(it) && credentials::is_open(it)) {
+        plan.step(PlanAction::Cut, format!("accounts of {name}"), "are disabled, and their sessions are ended");
+    }
+}
+
+/// Names a key of the secret that its retire hook has not revoked.
+fn working_key(secret: &v1::Secret) -> Option<String> {
+    let hook = secret.retire_hook.as_ref()?;
+    let mut keys = credentials::of(secret).into_iter().filter(|it| credentials::is_key(it) && credentials::is_open(it));
+    let version = keys.next_back().map_or(secret.current, |key| key.version);
+    (version > 0).then(|| format!("hook {} has not retired {} v{version}", hook.name, secret.name))
 }
 
 /// The services that use the secret and are not `removed_too`. They prevent its removal.

@@ -33,6 +33,7 @@ pub fn create_request(create: &SecretCreate) -> Result<v1::CreateSecretRequest, 
         schedule,
         ends_at_ms: create.expires.map_or(0, End::at_ms),
         retire_hook: create.retire_hook.clone().unwrap_or_default(),
+        rotate_hours: hours(&create.next).unwrap_or_default(),
     })
 }
 
@@ -56,16 +57,23 @@ pub fn update_request(update: &SecretUpdate) -> Result<v1::UpdateSecretRequest, 
         schedule_off: update.rotate_off,
         ends_at_ms: update.expires.map(End::at_ms),
         retire_hook: update.retire_hook.clone().or_else(|| update.retire_off.then(String::new)),
+        rotate_hours: hours(&update.next),
     };
     let unchanged = v1::UpdateSecretRequest { reference: update.reference.clone(), ..Default::default() };
     if request == unchanged {
         return Err(Report::usage("nothing to change").hint(
             "specify --label-add, --label-rm, --max-age, --expires, --keep, --keep-for, --from, --rotate-generate, \
-             --rotate-hook, --rotate-off, --retire-hook, --retire-off or --lease; to set a new value, use `secret \
-             rotate`",
+             --rotate-hook, --rotate-hours, --rotate-off, --retire-hook, --retire-off or --lease; to set a new value, \
+             use `secret rotate`",
         ));
     }
     Ok(request)
+}
+
+/// Empty for any time.
+fn hours(schedule: &RotationSchedule) -> Option<String> {
+    let hours = schedule.rotate_hours.as_deref()?;
+    Some(if hours == wardroom_view::alerts::ANY { String::new() } else { hours.to_owned() })
 }
 
 /// The schedule from the options. The parser accepts only one of them.

@@ -1,20 +1,20 @@
 //! `wardroom secret revoke`: shows the plan, asks for confirmation, revokes the secret, and waits for the workers. The
-//! command succeeds once every worker has confirmed the erasure and, with `--shred`, every manager has made its old
-//! records unreadable. Otherwise the error names the nodes that have not.
+//! command succeeds once every worker has confirmed the erasure, the secret's credentials no longer work and, with
+//! `--shred`, every manager has made its old records unreadable. Otherwise the error says what is left.
 
 use std::time::Duration;
 
 use clap::Args;
 use serde_json::{Value, json};
-use wardroom_api::ClusterView;
 use wardroom_api::audit::{DOCKER_SWARM, Event};
 use wardroom_api::v1::{self, HoldingState, Kind, VersionState};
+use wardroom_api::{CREDENTIALS_FORMAT, ClusterView};
 use wardroom_report::{Exit, Report};
 use wardroom_spec::enum_names;
 use wardroom_view::copies::{self, Copies, Erasure, swarm};
 use wardroom_view::reads;
-use wardroom_view::secrets::never_retired;
 
+use super::credentials::{self, Withdrawal};
 use super::{holders, open_copies};
 use crate::follow;
 use crate::follow::keys::{KeyProgress, KeyTarget, ManagerProgress, Stage};
@@ -51,6 +51,8 @@ pub async fn run(arguments: &SecretRevoke, session: &mut Session) -> Result<(), 
     session.check_confirmable()?;
     let mut request =
         v1::RevokeSecretRequest { reference: secret.id.clone(), version, shred: arguments.shred, ..Default::default() };
+    // With --detach, the managers wait for the first attempt.
+    request.follows_credentials = !arguments.detach;
     let verb = if arguments.shred { "revoke and shred it" } else { "revoke it" };
     let what = if version == 0 { secret.name.clone() } else { format!("{} v{version}", secret.name) };
     let caution = if session.target.is_swarm() {
@@ -63,8 +65,10 @@ pub async fn run(arguments: &SecretRevoke, session: &mut Session) -> Result<(), 
         return Ok(());
     }
     let answer = session.call(request).await?;
-    if let Some(text) = never_retired(&secret, |number| version == 0 || number == version) {
-        session.output.warn(&text);
+    if let Some(hook) = &secret.retire_hook
+        && session.cluster().await?.format < CREDENTIALS_FORMAT
+    {
+        session.output.warn(&format!("hook {} will not retire {what}: revoke it at the provider yourself", hook.name));
     }
     session.output.accepted(
         answer.index,
@@ -82,14 +86,22 @@ pub async fn run(arguments: &SecretRevoke, session: &mut Session) -> Result<(), 
         }
         return session.output.line_or_json(&shown, &document);
     }
+    let withdrawal = Withdrawal::wait(&secret, version, answer.index, session).await;
     let mut erasure = await_erasure(&secret, version, answer.index, session).await;
+    if let Some(withdrawal) = withdrawal {
+        erasure.still_works = withdrawal.check(&format!("{shown} is revoked")).err();
+        erasure.document["complete"] = erasure.is_finished().into();
+        erasure.document["steps"] = credentials::report_steps(&secret.name, version, session).await?;
+    }
     erasure.document["backups"] = super::exposure::warn_of_backups(&secret.id, version, session).await;
     if !arguments.shred {
         return erasure.end(&shown, session);
     }
-    let target = KeyTarget { index: answer.index, order: answer.order, ..KeyTarget::default() };
+    // A value that was kept for its retire hook gets a second order once it is deleted.
+    let order = if secret.retire_hook.is_some() { answer.order.max(erasure.newest_order) } else { answer.order };
+    let target = KeyTarget { index: answer.index, order, ..KeyTarget::default() };
     let parts = follow::keys::wait(target, true, session).await;
-    shredded(&shown, erasure, answer.order, &parts, session)
+    shredded(&shown, erasure, order, &parts, session)
 }
 
 struct Outcome {
@@ -108,6 +120,10 @@ struct Outcome {
     written_off: usize,
     /// Whether a service has synced the value into a Docker Swarm.
     was_in_swarm: bool,
+    /// The error about a credential that may still work.
+    still_works: Option<Report>,
+    /// The number of the last order for new DEKs.
+    newest_order: u64,
     document: Value,
 }
 
@@ -119,7 +135,12 @@ async fn await_erasure(secret: &v1::Secret, version: u32, index: u64, session: &
     let observe = |view: &ClusterView| {
         let known = view.secrets.get(&secret.id).map_or(&[][..], |secret| &secret.versions);
         let mut revoked = known.iter().filter(|known| version == 0 || known.number == version);
-        let is_destroyed = !known.is_empty() && revoked.all(|known| known.state() == VersionState::Destroyed);
+        // A value that is kept for its retire hook is reported with its credential.
+        let unfinished = wardroom_view::credentials::unfinished_in(view, &secret.id, version);
+        let is_kept =
+            |number: u32| unfinished.iter().any(|credential| credential.version == number && credential.value_kept);
+        let is_destroyed =
+            !known.is_empty() && revoked.all(|it| it.state() == VersionState::Destroyed || is_kept(it.number));
         match owing(view) {
             none if none.is_empty() && (is_destroyed || is_swarm) => Observation::Done(Box::new(view.clone())),
             some => {
@@ -166,6 +187,7 @@ async fn await_erasure(secret: &v1::Secret, version: u32, index: u64, session: &
         "written_off": written_off,
         "was_in_swarm": was_in_swarm,
     });
+    let orders = view.cluster.iter().flat_map(|cluster| &cluster.keys).flat_map(|keys| &keys.orders);
     Outcome {
         secret: secret.name.clone(),
         is_complete,
@@ -176,6 +198,8 @@ async fn await_erasure(secret: &v1::Secret, version: u32, index: u64, session: &
         readers,
         written_off,
         was_in_swarm,
+        still_works: None,
+        newest_order: orders.map(|order| order.number).max().unwrap_or(0),
         document,
     }
 }
@@ -266,8 +290,20 @@ impl Outcome {
         Report::joined(reports)
     }
 
-    fn end(&self, typed: &str, session: &mut Session) -> Result<(), Report> {
-        if self.is_complete {
+    fn is_finished(&self) -> bool {
+        self.is_complete && self.still_works.is_none()
+    }
+
+    fn errors(mut self, typed: &str) -> Vec<Report> {
+        let mut errors = Vec::from_iter(self.still_works.take());
+        if !self.is_complete {
+            errors.push(self.incomplete_error(typed));
+        }
+        errors
+    }
+
+    fn end(self, typed: &str, session: &mut Session) -> Result<(), Report> {
+        if self.is_finished() {
             session.output.line_or_json(&self.text(typed), &self.document)?;
             if !self.readers.is_empty() {
                 session.output.info(
@@ -280,7 +316,7 @@ impl Outcome {
         if session.output.is_json() {
             session.output.json(&self.document)?;
         }
-        Err(self.incomplete_error(typed))
+        Err(Report::joined(self.errors(typed)))
     }
 }
 
@@ -297,10 +333,11 @@ fn shredded(
             json!({ "order": order, "complete": parts.is_complete(), "managers": parts.json() });
         session.output.json(&erasure.document)?;
     } else {
-        if erasure.is_complete {
+        if erasure.is_finished() {
             session.output.line(&erasure.text(typed))?;
         }
-        for line in parts.done().filter_map(unreadable) {
+        // The managers' newest records may still have the value for its retire hook.
+        for line in parts.done().filter_map(unreadable).filter(|_| erasure.still_works.is_none()) {
             session.output.line(&line)?;
         }
     }
@@ -309,9 +346,7 @@ fn shredded(
         let text = format!("DEK rotation {order}, which makes old records of {typed} unreadable, is not finished");
         owed.push(follow::keys::incomplete_error(&text, parts));
     }
-    if !erasure.is_complete {
-        owed.push(erasure.incomplete_error(typed));
-    }
+    owed.extend(erasure.errors(typed));
     if owed.is_empty() { Ok(()) } else { Err(Report::joined(owed)) }
 }
 
@@ -359,6 +394,8 @@ mod tests {
             cause: String::new(),
             readers: Vec::new(),
             written_off: 0,
+            still_works: None,
+            newest_order: 0,
             document: Value::Null,
         };
         let report = erasure.incomplete_error("db@2");

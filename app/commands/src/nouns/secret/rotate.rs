@@ -11,6 +11,7 @@ use wardroom_view::copies::{self, Erasure};
 use wardroom_view::plan_text::{self, Rotated};
 use wardroom_view::secrets;
 
+use super::credentials::{self, Withdrawal};
 use super::note_past;
 use super::open_copies::{self, OldValue};
 use crate::arguments::Source;
@@ -155,10 +156,15 @@ async fn report(
             }),
         );
     }
-    await_rotation(name, answer, session).await
+    await_rotation(secret, name, answer, session).await
 }
 
-async fn await_rotation(name: &str, response: &v1::RotateSecretResponse, session: &mut Session) -> Result<(), Report> {
+async fn await_rotation(
+    secret: &v1::Secret,
+    name: &str,
+    response: &v1::RotateSecretResponse,
+    session: &mut Session,
+) -> Result<(), Report> {
     let (followed, mut ended) =
         follow::rotation::wait(&response.rotation_id, response.index, ExpectedEnd::Forward, session).await;
     let Some(RotationState { rotation, proof }) = followed else {
@@ -169,8 +175,14 @@ async fn await_rotation(name: &str, response: &v1::RotateSecretResponse, session
     let mut erased = String::new();
     // On a Docker Swarm, the rotation itself removes the old version.
     if ended.is_ok() && rotation.erases_old && rotation.from > 0 && !session.target.is_swarm() {
-        let old = OldValue::await_erasure(&rotation, session).await;
-        ended = old.check(&done);
+        let withdrawal = Withdrawal::wait(secret, rotation.from, rotation.version_index, session).await;
+        let withdrawn = withdrawal.as_ref().map_or(Ok(()), |withdrawal| withdrawal.check(&done));
+        let old = OldValue::await_erasure(&rotation, withdrawn.is_err(), session).await;
+        // The value is kept for as long as it works, so that is the cause to report.
+        ended = withdrawn.and_then(|()| old.check(&done));
+        if withdrawal.is_some() {
+            document["steps"] = credentials::report_steps(&secret.name, rotation.from, session).await?;
+        }
         erased = format!("; v{} is erased", rotation.from);
         document["old_erased"] = json!(ended.is_ok());
         document["never_confirmed"] = json!(old.left.lost);

@@ -123,6 +123,9 @@ fn database(add: &SourceAdd, variable: Variables<'_>, input: &Input, to: &mut De
     if add.no_tls {
         to.set(Key::Plain, Zeroizing::new("yes".to_owned()));
     }
+    if add.expire_accounts {
+        to.set(Key::ExpireAccounts, Zeroizing::new("yes".to_owned()));
+    }
     Ok(())
 }
 

@@ -171,6 +171,9 @@ pub struct SourceAdd {
     /// Databases: connect without TLS; use only on private networks
     #[arg(long, conflicts_with = "ca_file")]
     pub no_tls: bool,
+    /// Databases: make the database refuse a password after twice the secret's --max-age
+    #[arg(long)]
+    pub expire_accounts: bool,
     /// Exec: run this program from the managers' hooks directory
     #[arg(long, value_name = "NAME")]
     pub program: Option<String>,
@@ -265,9 +268,12 @@ pub async fn add(add: &SourceAdd, session: &mut Session) -> Result<(), Report> {
     }
     let bytes = || v1::Value::from_bytes(definition.to_bytes().expose().to_vec());
     let message = v1::TestSourceRequest { definition: Some(bytes()), ..test_request(&add.name) };
-    call_test(message, session)
+    let tested = call_test(message, session)
         .await
         .map_err(|report| report.hint("the source was not added; fix the problem, then add the source again"))?;
+    if definition.kind.makes() {
+        tested.remark.lines().for_each(|warning| session.output.warn(warning));
+    }
     let kind = serde_json::to_value(definition.kind).unwrap_or_default();
     let labels = [
         (KIND_LABEL, kind.as_str().unwrap_or_default().to_owned()),
@@ -380,8 +386,9 @@ async fn tested(from: &str, session: &Session) -> Result<(String, u32), Report> 
         (true, 0) => "a value can be created".to_owned(),
         (true, size) => format!("{size} bytes"),
     };
-    let remark = if answer.remark.is_empty() { String::new() } else { format!("; {}", sanitize(&answer.remark)) };
-    Ok((format!("{from}: {text}{remark}"), answer.size))
+    let mut parts = vec![format!("{from}: {text}")];
+    parts.extend(answer.remark.lines().map(|line| sanitize(line).to_string()));
+    Ok((parts.join("; "), answer.size))
 }
 
 fn test_request(from: &str) -> v1::TestSourceRequest {

@@ -20,6 +20,8 @@ struct PolicyFields {
     ends: FieldRef<Line>,
     /// Only for a secret that has a schedule, or whose value was generated.
     is_automatic: Option<FieldRef<Switch>>,
+    /// Only for a secret that is rotated for its age.
+    hours: Option<FieldRef<Line>>,
     keep: FieldRef<Line>,
     retire_hook: FieldRef<Line>,
 }
@@ -46,10 +48,12 @@ impl PolicyFields {
             Some(Source::Generate(_)) | None => Some("generate a new value at the maximum age".to_owned()),
         };
         let is_automatic = renewal.map(|text| form.add(switch("Automatic", secret.schedule.is_some(), text)));
+        let hours = proposal("Hours", &secret.rotate_hours).hint("mon-fri 02:00-05:00; empty: any");
+        let hours = (secret.due_at_ms > 0).then(|| form.add(hours));
         let keep = form.add(number("Keep", secret.keep_versions).hint("old versions to keep for rollback"));
         let ends = form.add(proposal("Expires", &end_text(secret)).hint("such as 2027-03-01; empty: unknown"));
         let retire_hook = form.add(proposal("Retire hook", hook_text(secret)).hint("revokes old values; empty: none"));
-        Self { max_age, ends, is_automatic, keep, retire_hook }
+        Self { max_age, ends, is_automatic, hours, keep, retire_hook }
     }
 
     /// The options for what the user has changed.
@@ -70,6 +74,9 @@ impl PolicyFields {
             (Some(true), false) => line.extend(words(["--rotate-generate", &length.to_string()])),
             (Some(false), true) => line.extend(words(["--rotate-off"])),
             _ => {}
+        }
+        if let Some(hours) = self.hours.map(|field| field.text(form)).filter(|hours| *hours != secret.rotate_hours) {
+            line.extend(words(["--rotate-hours", wardroom_view::alerts::or_any(hours)]));
         }
         match self.retire_hook.text(form) {
             same if same == hook_text(secret) => {}

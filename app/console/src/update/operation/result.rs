@@ -239,9 +239,19 @@ fn printed(transcript: &Transcript) -> Vec<Text> {
     lines
 }
 
+/// The steps of a revoked credential, which happen at another system and may fail there.
+fn steps_screen(model: &Model, change: &Change) -> Option<ScreenId> {
+    let Change::Erasure { secret_id, secret_name, version, .. } = change else { return None };
+    let is_managed = model.cluster.secrets.get(secret_id).is_some_and(|secret| !secret.credentials.is_empty());
+    is_managed.then(|| ScreenId::Leak { secret: secret_name.clone(), version: *version })
+}
+
 /// The screen that shows the progress of a change.
 fn progress_screen(model: &Model, change: &Change) -> Option<ScreenId> {
     let shows_grants = matches!(model.screen(), ScreenId::Secrets | ScreenId::Secret(_) | ScreenId::Grants);
+    if let Some(steps) = steps_screen(model, change) {
+        return Some(steps).filter(|_| !matches!(model.screen(), ScreenId::Leak { .. }));
+    }
     Some(match change {
         // That screen shows the progress itself.
         _ if matches!(model.screen(), ScreenId::Leak { .. }) => return None,

@@ -187,7 +187,11 @@ fn next_command(model: &Model, _: &Selection<'_>) -> Option<String> {
 fn step_details(model: &Model, row: &Selection<'_>) -> Option<Details> {
     let step = model.gathered.exposure.as_ref()?.steps.iter().find(|step| step.goal == row.key)?;
     let state = if step.is_done { "done" } else { "open" };
-    Some(Details::new(&step.goal, vec![(state, plain(&step.proof)), ("fix", fix_command(&step.command))]))
+    let mut facts = vec![(state, plain(&step.proof)), ("fix", fix_command(&step.command))];
+    if !step.sql.is_empty() {
+        facts.push(("by hand", plain(&step.sql)));
+    }
+    Some(Details::new(&step.goal, facts))
 }
 
 fn holder_details(model: &Model, row: &Selection<'_>) -> Option<Details> {

@@ -1,0 +1,151 @@
+//! Checks against a real `PostgreSQL` that a password which wardroom calls closed no longer works, and that a step which
+//! fails is reported until it is done.
+
+use std::process::{Child, Command, Stdio};
+
+use harness::process::Demo;
+use harness::servers::{Server, postgres_or_skip};
+use harness::until::until;
+use serde_json::Value;
+
+use crate::binary;
+
+/// A cluster with the secret `db`, from a source whose user `keeper` may not end sessions.
+struct Site {
+    demo: Demo,
+    server: Server,
+}
+
+impl Site {
+    fn or_skip(test: &str, options: &str) -> Option<Self> {
+        let server = postgres_or_skip(test)?;
+        let demo = Demo::empty(&binary());
+        let file = server.password_file();
+        let password = std::fs::read_to_string(&file).unwrap();
+        server.sql(&format!(
+            "CREATE ROLE app; CREATE ROLE keeper LOGIN CREATEROLE PASSWORD '{password}'; GRANT app TO keeper WITH ADMIN OPTION"
+        ));
+        let (address, file) = (server.address(), file.display());
+        let added = demo.line(&format!(
+            "source add pg postgres --endpoint {address} --user keeper --password-file {file}{options}"
+        ));
+        assert!(added.code == 0 && added.err.contains("GRANT pg_signal_backend"), "{}", added.err);
+        demo.line("secret create db --from pg:app#url --max-age 30d").ok();
+        Some(Self { demo, server })
+    }
+
+    fn url(&self) -> String {
+        self.demo.run(&["run", "--secret", "db", "--", "sh", "-c", "cat $WARDROOM_SECRETS_DIR/db"]).ok()
+    }
+
+    fn psql(&self, url: &str, statement: &str) -> Command {
+        let mut command = Command::new(self.server.program("psql"));
+        command.args([url, "-c", statement]).stdout(Stdio::null()).stderr(Stdio::null());
+        command
+    }
+
+    fn logs_in(&self, url: &str) -> bool {
+        self.psql(url, "SELECT 1").status().unwrap().success()
+    }
+
+    fn sessions(&self) -> String {
+        self.server.sql("SELECT count(*) FROM pg_stat_activity WHERE usename LIKE 'app_%'")
+    }
+
+    fn open_session(&self, url: &str) -> Child {
+        let session = self.psql(url, "SELECT pg_sleep(600)").spawn().unwrap();
+        until("the session is open", || (self.sessions() == "1").then_some(()));
+        session
+    }
+
+    fn is_closed(&self, version: &str) -> bool {
+        self.demo.line(&format!("secret exposure {version} --format json")).json()["closed"] == true
+    }
+
+    fn finding(&self) -> Value {
+        let status = self.demo.line("status --all --format json").json();
+        status["findings"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .find(|it| it["name"] == "retire/db/v1")
+            .cloned()
+            .unwrap_or_default()
+    }
+}
+
+#[test]
+fn a_session_that_cannot_be_ended_stays_an_open_step_with_its_sql() {
+    let Some(site) = Site::or_skip("sessions of a revoked account", "") else { return };
+    let url = site.url();
+    let mut intruder = site.open_session(&url);
+    let revoked = site.demo.line("secret revoke db --yes");
+    assert!(revoked.out.contains("its database account is disabled"), "{}", revoked.out);
+    revoked.refused(124, &["may still have open sessions", "GRANT pg_signal_backend", "pg_terminate_backend"]);
+    assert!(!site.logs_in(&url) && !site.is_closed("db@1"));
+    assert_eq!(site.finding()["severity"], "failure");
+
+    site.server.sql("GRANT pg_signal_backend TO keeper");
+    site.demo.line("secret revoke db --yes").ok();
+    assert_eq!((site.sessions().as_str(), site.finding()), ("0", Value::Null));
+    assert!(site.is_closed("db@1") && !intruder.wait().unwrap().success());
+}
+
+#[test]
+fn the_accounts_of_a_removed_secret_are_disabled_once_the_database_lets_wardroom_in() {
+    let Some(site) = Site::or_skip("a removal that fails at the database", "") else { return };
+    let url = site.url();
+    site.server.sql("ALTER ROLE keeper NOLOGIN");
+    site.demo.line("secret rm db").refused(7, &["db is removed, but", "can still log in", "NOLOGIN"]);
+    site.demo.line("source rm pg --yes").refused(7, &["still needed", "write-off db"]);
+    assert!(site.logs_in(&url) && !site.is_closed("db@1"));
+    assert_eq!(site.finding()["severity"], "failure");
+
+    site.server.sql("ALTER ROLE keeper LOGIN");
+    until("the retry has succeeded", || site.is_closed("db@1").then_some(()));
+    assert!(!site.logs_in(&url));
+    site.demo.line("source rm pg --yes").ok();
+}
+
+#[test]
+fn erasing_the_old_value_names_the_restart_that_its_account_waits_for() {
+    let Some(site) = Site::or_skip("a leaked password that a program may use", " --expire-accounts") else { return };
+    site.server.sql("GRANT pg_signal_backend TO keeper");
+    let days = "SELECT round(extract(epoch FROM rolvaliduntil - now()) / 86400) FROM pg_roles WHERE rolname = 'app_1'";
+    assert_eq!(site.server.sql(days), "60");
+    let url = site.url();
+    let mut intruder = site.open_session(&url);
+    let service = "service create --name s --update-monitor 1s --secret db -- sh -c";
+    let script = "while read -r url <$WARDROOM_SECRETS_DIR/db || :; do sleep 0.2; done";
+    site.demo.run(&service.split(' ').chain([script]).collect::<Vec<_>>()).ok();
+
+    let rotated = site.demo.line("secret rotate db --erase-old --yes");
+    rotated.refused(124, &["the account app_1 of db v1 can still log in", "wardroom service update --force s"]);
+    assert!(site.logs_in(&url) && !site.is_closed("db@1"));
+    site.demo.line("service update --force s").ok();
+    until("the leak is closed", || site.is_closed("db@1").then_some(()));
+    assert!(!site.logs_in(&url) && !intruder.wait().unwrap().success());
+}
+
+#[test]
+fn a_scheduled_rotation_waits_for_its_hours_and_a_manual_one_does_not() {
+    let demo = Demo::empty(&binary());
+    demo.line("secret create key --generate 8 --rotate-hours 02:00-05:00").refused(2, &["--rotate-generate"]);
+    let create = "secret create key --generate 8 --rotate-generate 8 --max-age 1s --rotate-hours";
+    demo.line(&format!("{create} night")).refused(2, &["write the hours as"]);
+    let now = std::time::SystemTime::UNIX_EPOCH.elapsed().unwrap();
+    let hour = (now.as_secs() / 3_600 + 12) % 24;
+    demo.line(&format!("{create} {hour:02}:00-{hour:02}:30")).ok();
+    // A secret without hours shows that the time has come.
+    demo.line("secret create other --generate 8 --rotate-generate 8 --max-age 1s").ok();
+    let inspect = |name: &str| demo.line(&format!("secret inspect {name}")).json()[0].clone();
+    until("the other secret is rotated twice", || (inspect("other")["Current"].as_u64() > Some(2)).then_some(()));
+    let key = inspect("key");
+    assert_eq!(key["Current"], 1);
+    assert!(key["Schedule"]["DueAt"].as_str().unwrap().contains(&format!("T{hour:02}:00:00")), "{key}");
+    assert!(!demo.line("secret ls --filter state=old --quiet").ok().contains(key["ID"].as_str().unwrap()));
+
+    demo.line("secret rotate key --generate 8 --yes").ok();
+    demo.line("secret update --rotate-hours any key").ok();
+    until("the schedule rotates it", || (inspect("key")["Current"].as_u64() > Some(2)).then_some(()));
+}
