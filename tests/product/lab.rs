@@ -1,13 +1,16 @@
 //! Types lines into a shell that has the functions of `lab.sh`.
 
 use std::io::{BufRead, BufReader, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
 use tempfile::NamedTempFile;
+
+use crate::scenario::Powers;
+use crate::servers::Servers;
 
 const FUNCTIONS: &str = include_str!("lab.sh");
 /// Longer than any command waits.
@@ -43,13 +46,14 @@ pub(crate) struct Lab {
     pub disks: PathBuf,
     /// Has a directory for each machine, with its files in memory.
     pub memory: PathBuf,
+    pub servers: Servers,
     shell: Child,
     exit_codes: Receiver<String>,
     output: NamedTempFile,
 }
 
 impl Lab {
-    pub(crate) fn new(setup: &str, image: Option<&str>) -> Result<Self, Output> {
+    pub(crate) fn new(setup: &str, powers: Powers) -> Result<Self, Output> {
         let mut shell = Command::new("sh")
             .env_clear()
             .envs(
@@ -59,7 +63,9 @@ impl Lab {
                     .flatten(),
             )
             .env("WARDROOM", harness::process::binary(env!("CARGO_BIN_EXE_wardroom")))
-            .env("IMAGE", image.unwrap_or_default())
+            .env("IMAGE", powers.image.unwrap_or_default())
+            .env("POSTGRES", powers.postgres.unwrap_or(Path::new("")))
+            .env("DATABASE_CACHE", env!("CARGO_TARGET_TMPDIR"))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
@@ -69,10 +75,12 @@ impl Lab {
         let lines = BufReader::new(shell.stdout.take().unwrap()).lines();
         std::thread::spawn(move || lines.map_while(Result::ok).try_for_each(|line| sender.send(line)));
         let output = NamedTempFile::new().unwrap();
-        let mut lab = Self { disks: PathBuf::new(), memory: PathBuf::new(), shell, exit_codes, output };
+        let (disks, memory) = (PathBuf::new(), PathBuf::new());
+        let mut lab = Self { disks, memory, servers: Servers::default(), shell, exit_codes, output };
         let started = lab.run(setup);
         lab.disks = lab.run("printf %s \"$LAB\"").text.into();
         lab.memory = lab.run("printf %s \"$MEMORY\"").text.into();
+        lab.servers = Servers::new(lab.disks.join("provider"), lab.run("printf %s \"$DATABASE\"").text.into());
         if started.code == 0 { Ok(lab) } else { Err(started) }
     }
 

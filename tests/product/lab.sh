@@ -6,16 +6,18 @@
 #
 # A lab may have a Docker Engine of its own, which all its machines use, and which is a Docker Swarm of one node.
 #
-# $WARDROOM is the program under test. $IMAGE is a local image with busybox, for containers.
+# $WARDROOM is the program under test. $IMAGE is a local image with busybox, for containers. $POSTGRES is the
+# directory with the programs of PostgreSQL. If $DATABASE_CACHE is set, an empty database is kept there for later labs.
 
 NODES='n1 n2 n3 n4'
 IDENTITY=AGE-SECRET-KEY-1GQ9778VQXMMJVE8SK7J6VT8UJ4HDQAJUVSFCWCM02D8GEWQ72PVQ2Y5J33
 RECIPIENT=age1t7rxyev2z3rw82stdlrrepyc39nvn86l5078zqkf5uasdy86jp6svpy7pa
 
 # What every task runs. It reads its files when it starts and on SIGHUP, and prints them. What it has read is in the
-# environment of its child, where the test can see it.
+# environment of its child, where the test can see it, and logs in for it. It exits if a value or $FAIL is bad.
 PROGRAM='trap "again=1" HUP; trap "kill -9 \$child; exit 0" TERM; cd "${WARDROOM_SECRETS_DIR:-/run/secrets}";'
 PROGRAM="$PROGRAM"' while :; do again=; has=$(grep -s "" /dev/null *); echo "$has";'
+PROGRAM="$PROGRAM"' case $has$FAIL in *Bad*) exit 1;; esac;'
 PROGRAM="$PROGRAM"' HAS=$has sleep 9999 & child=$!;'
 PROGRAM="$PROGRAM"' [ "$again" ] || wait $child; kill -9 $child; done'
 export PROGRAM IMAGE
@@ -65,14 +67,17 @@ new_network() {
 # new_lab MANAGERS [swarm]
 new_lab() {
   MANAGERS=$1
-  LAB=$(mktemp -d) MEMORY=$(mktemp -d /dev/shm/lab.XXXXXX) NETWORK=
+  LAB=$(mktemp -d) MEMORY=$(mktemp -d /dev/shm/lab.XXXXXX) NETWORK= DATABASE=
   LOOPBACK=127.$(($$ / 256 % 255 + 1)).$(($$ % 256))
   export LAB HOME="$LAB"
   trap end_lab EXIT
   trap 'exit 130' INT TERM PIPE
-  cd "$LAB" && mkdir $NODES ci source && (cd "$MEMORY" && mkdir $NODES ci n1/rendered) || return 99
+  cd "$LAB" && mkdir $NODES ci source loaded && (cd "$MEMORY" && mkdir $NODES ci n1/rendered) || return 99
   chmod 711 "$MEMORY"
   echo $IDENTITY >identity
+  new_provider
+  # The command of `render`: its program loads the file, unless the value is bad.
+  RELOAD="! grep -q Bad $MEMORY/n1/rendered/job1 && cp $MEMORY/n1/rendered/job1 $LAB/loaded/job1"
   if is_root; then new_network; fi
   if [ "${2:-}" ]; then new_swarm || return 99; fi
   local node
@@ -93,6 +98,7 @@ end_lab() {
   pids=$(cat "$LAB"/n?/pid "$LAB"/*.network "$LAB"/*.job 2>/dev/null)
   kill -9 $pids 2>/dev/null
   if [ -e "$LAB/swarm" ]; then end_swarm >/dev/null 2>&1; fi
+  if [ "$DATABASE" ]; then stop_database; rm -rf "$DATABASE"; fi >/dev/null 2>&1
   end_programs "LAB=$LAB"
   if [ -e "$LAB/has-containers" ]; then
     docker ps --all --quiet --filter "label=lab=$LAB" | xargs -r docker rm --force
@@ -121,15 +127,21 @@ exec_on() {
 start() {
   local state=$LAB/$1/state
   mkdir -p -m 700 "$state" "$state/hooks"
-  printf '#!/bin/sh\ncat "%s/source/$WARDROOM_SECRET" >&3\n' "$LAB" >"$state/hooks/store"
-  printf '#!/bin/sh\necho "$WARDROOM_SECRET $WARDROOM_SECRET_VERSION $(cat)" >>"%s/retired"\n' "$LAB" \
-    >"$state/hooks/retire"
-  chmod 700 "$state/hooks/store" "$state/hooks/retire"
+  cp -p "$LAB/provider/store" "$LAB/provider/retire" "$state/hooks"
   # With NOTIFY_SOCKET, the daemon takes SIGHUP for a restart by systemd.
   NOTIFY_SOCKET=$LAB/no-systemd exec_on $1 $1 "$WARDROOM" daemon --hostname $1 --state-dir "$state" \
     --socket "$LAB/$1/socket" >>"$LAB/$1/log" 2>&1 &
   echo $! >"$LAB/$1/pid"
-  retry on $1 swarm info
+  retry is_unlocked $1
+}
+
+# A manager that was down may still need an earlier key.
+is_unlocked() {
+  local key
+  for key in "$LAB"/unlock.*; do
+    if [ -e "$key" ] && on $1 swarm unlock --key-file "$key"; then return; fi
+  done
+  on $1 swarm info >"$LAB/info" && ! grep -qi '^Swarm: *locked' "$LAB/info"
 }
 
 # Joins a machine to the cluster.
@@ -141,9 +153,10 @@ enter() {
       "$(address n1)"
 }
 
-# --- Faults. The file `fault` of a machine says what is wrong with it. There is one fault at a time.
+# --- Faults. The file `fault` of a machine says what is wrong with it. There are at most two at a time.
 
-begin_fault() { ! ls "$LAB"/n?/fault >/dev/null 2>&1 && echo $2 >"$LAB/$1/fault"; }
+faults() { cat "$LAB"/n?/fault 2>/dev/null | wc -l; }
+begin_fault() { [ ! -e "$LAB/$1/fault" ] && [ $(faults) -lt 2 ] && echo $2 >"$LAB/$1/fault"; }
 
 signal_daemon() {
   local pid
@@ -164,21 +177,30 @@ crash() {
 
 has_session() { on $1 swarm info | grep -q '^Swarm: *active'; }
 
-# restart_daemon NODE SIGNAL: what systemd does for a restart (HUP), or after a crash (KILL).
+# restart_daemon NODE SIGNAL [read_again]: what systemd does for a restart (HUP), or after a crash (KILL).
 restart_daemon() {
-  ! ls "$LAB"/n?/fault >/dev/null 2>&1 || return 0
+  [ $(faults) = 0 ] || return 0
   signal_daemon $1 $2
   end_programs "MACHINE=$MEMORY/$1"
+  [ -z "${3:-}" ] || read_again $1 || return 99
   start $1 && retry has_session $1 && retry w swarm join-token -q worker
 }
 
 cut_off() { if begin_fault $1 cut; then $NETWORK ip link set $1 nomaster; fi; }
 
+lock() {
+  [ $(faults) = 0 ] || return 0
+  w swarm update --autolock=true >/dev/null && w swarm unlock-key -q >"$(mktemp "$LAB/unlock.XXXXXX")" &&
+    begin_fault $1 locked && retry on $1 swarm lock --yes || return 99
+  : >"$LAB/autolock"
+}
+
 is_worker() { w node ls --format '{{.Hostname}} {{.ManagerStatus}}' | grep -qx "$1 *"; }
 
-# Removes the machine with the fault from the cluster. It keeps all that it has.
+# Removes a machine with a fault from the cluster. It keeps all that it has.
 remove_by_force() {
-  [ -e "$LAB/$1/fault" ] && [ ! -e "$LAB/$1/removed" ] || return 0
+  [ -e "$LAB/$1/fault" ] && [ ! -e n1/fault ] && [ ! -e n2/removed ] && [ ! -e n3/removed ] || return 0
+  [ $MANAGERS = 1 ] || [ ! -e n2/fault ] || [ ! -e n3/fault ] || return 0
   [ $MANAGERS = 1 ] || { w node demote --yes $1; retry is_worker $1; }
   w node rm --force --yes $1 && : >"$LAB/$1/removed"
 }
@@ -203,6 +225,11 @@ heal() {
     if [ -e "$LAB/$node/removed" ]; then wipe $node; fi
     if grep -q cut "$LAB/$node/fault"; then $NETWORK ip link set $node master eth0; fi
     [ -e "$LAB/$node/pid" ] || start $node || return 99
+    if grep -q locked "$LAB/$node/fault"; then retry is_unlocked $node || return 99; fi
+  done
+  retry w swarm join-token -q worker || return 99
+  if [ -e autolock ]; then retry w swarm update --autolock=false && rm autolock || return 99; fi
+  for node in $NODES; do
     if [ -e "$LAB/$node/removed" ]; then
       w secret write-off --node $node --reason 'installed anew' --yes
       enter $node || return 99
@@ -210,6 +237,77 @@ heal() {
     rm -f "$LAB/$node/fault" "$LAB/$node/removed"
   done
   retry w swarm join-token -q worker
+}
+
+# --- The provider of keys. Every value is one of its keys, and works until it is in the file `revoked`.
+
+new_provider() {
+  local start="#!/bin/sh
+[ ! -e '$LAB/provider/down' ] || { echo 'the provider is down' >&2; exit 1; }"
+  mkdir provider
+  # Issues the key that the test has chosen for the secret.
+  printf '%s\ncat "%s/source/$WARDROOM_SECRET" >&3\n' "$start" "$LAB" >provider/store
+  printf '%s\necho "$WARDROOM_SECRET $WARDROOM_SECRET_VERSION $(cat)" >>"%s/provider/revoked"\n' "$start" "$LAB" \
+    >provider/retire
+  chmod 700 provider/store provider/retire
+}
+
+stop_provider() { : >provider/down; }
+
+repair_servers() {
+  rm -f provider/down
+  if [ "$DATABASE" ] && [ -e "$DATABASE/down" ]; then start_database; fi
+}
+
+# --- The database, at the address of n1. The test reaches it through the socket in $DATABASE.
+
+sql() { "$POSTGRES/psql" -X -q -v ON_ERROR_STOP=1 -h "$DATABASE" -U admin -d postgres -c "$1"; }
+database_host() { address n1 | cut -d: -f1; }
+
+new_database() {
+  local cached="${DATABASE_CACHE:-$LAB}/lab-database-$(id -u)-$("$POSTGRES/postgres" --version | cksum | tr -d ' ')"
+  DATABASE=$(mktemp -d) AS_DATABASE=
+  # PostgreSQL refuses to run as root.
+  if is_root; then chown 65534 "$DATABASE"; AS_DATABASE='setpriv --reuid 65534 --regid 65534 --clear-groups'; fi
+  if [ -e "$cached" ]; then
+    cp -a "$cached" "$DATABASE/data"
+  else
+    (cd / && $AS_DATABASE "$POSTGRES/initdb" --no-sync --wal-segsize 1 -A trust -U admin "$DATABASE/data") || return 99
+    cp -a "$DATABASE/data" "$cached.$$" && mv -T "$cached.$$" "$cached" || rm -rf "$cached.$$"
+  fi >/dev/null
+  printf 'local all admin trust\nlocal all all password\nhost all all all password\n' >"$DATABASE/data/pg_hba.conf"
+  echo Lab-2c8f-pw >database.pw
+  start_database &&
+    sql "CREATE ROLE wardroom LOGIN CREATEROLE PASSWORD '$(cat database.pw)' IN ROLE pg_signal_backend;
+      CREATE TABLE orders (at timestamp DEFAULT now())" &&
+    w source add pg postgres --endpoint "$(database_host):5432" --no-tls --user wardroom --password-file database.pw ||
+    return 99
+}
+
+new_role() {
+  [ -e "$DATABASE/down" ] || sql "CREATE ROLE $1; GRANT $1 TO wardroom WITH ADMIN OPTION; GRANT INSERT ON orders TO $1"
+}
+
+# The log shows the test when an account has changed.
+start_database() {
+  (cd / && exec $NETWORK $AS_DATABASE "$POSTGRES/postgres" -D "$DATABASE/data" -k "$DATABASE" -h "$(database_host)" \
+    -p 5432 -F -c shared_buffers=2MB -c max_connections=50 -c autovacuum=off -c dynamic_shared_memory_type=mmap \
+    -c log_statement=ddl -c lc_messages=C) >>"$DATABASE/log" 2>&1 &
+  echo $! >"$LAB/database.pid"
+  retry "$POSTGRES/pg_isready" -h "$DATABASE" -U admin -d postgres && rm -f "$DATABASE/down"
+}
+
+stop_database() {
+  [ ! -e "$DATABASE/down" ] || return 0
+  : >"$DATABASE/down"
+  kill -INT "$(cat "$LAB/database.pid")"
+  wait "$(cat "$LAB/database.pid")"
+}
+
+# print_value SECRET VERSION
+print_value() {
+  (exec_on n1 n1 "$WARDROOM" --host "unix://$LAB/n1/socket" run --secret "source=$1@$2" -- \
+    sh -c 'cat "$WARDROOM_SECRETS_DIR/$0"; echo' $1)
 }
 
 # --- Backups
@@ -255,9 +353,11 @@ end_job() {
   shift
   for number; do
     [ -e $number.job ] || continue
+    # The program that `render` reloads ends with it.
+    rm -f loaded/job$number
     kill -$signal "$(cat $number.job)" 2>/dev/null
     wait "$(cat $number.job)" 2>/dev/null
-    rm -f $number.job $number.out
+    rm -f $number.job $number.out loaded/job$number
   done
 }
 
@@ -267,7 +367,7 @@ add_runner() { w operator add "$@" --role runner >"$1.new" && mv "$1.new" "$1.to
 erase_rendered() {
   end_job TERM 1 2
   rm -f "$MEMORY"/n1/rendered/*
-  w secret write-off "$1" --node n1 --reason 'removed by hand' --yes
+  w secret write-off "$@" --reason 'removed by hand' --yes
 }
 
 # --- Services
@@ -285,11 +385,35 @@ service_of() {
     swarm) set -- "$@" --executor swarm ;;
     container)
       : >"$LAB/has-containers"
-      set -- "$@" --no-resolve-image --container-label "lab=$LAB" --env "LAB=$LAB" "$IMAGE" sh -c "$PROGRAM"
+      set -- "$@" --no-resolve-image --container-label "lab=$LAB" --env "LAB=$LAB" --env 'NODE={{.Node.Hostname}}' \
+        "$IMAGE" sh -c "$PROGRAM"
       ;;
   esac
   if [ $user = admin ]; then w "$@"; else by $user "$@"; fi
 }
+
+# has_read_again PROGRAM FORMER_CHILD. A child that has lost its program belongs to a process that is none.
+has_read_again() {
+  local child
+  grep -qs 'HAS=' "/proc/$1/cmdline" || return 0
+  for child in $(cat "/proc/$1/task/$1/children"); do
+    if [ $child != $2 ] && is_waiting $child; then return; fi
+  done
+  return 1
+}
+
+# read_again [NODE]: makes every program read its files again, or every container of a node. A program does that when
+# its child ends.
+read_again() {
+  local child program
+  for child in $(env -u LAB grep -lszx "LAB=$LAB" /proc/[0-9]*/environ | cut -d/ -f3); do
+    [ -z "${1:-}" ] || grep -qszx "NODE=$1" /proc/$child/environ || continue
+    is_waiting $child && program=$(sed -n 's/^PPid:\s*//p' /proc/$child/status) && kill -9 $child || continue
+    retry has_read_again $program $child || return 99
+  done
+}
+
+is_waiting() { [ "$(tr '\0' ' ' <"/proc/$1/cmdline")" = 'sleep 9999 ' ]; } 2>/dev/null
 
 # stack_file ON_CHANGE VALUE [TEMPLATE]
 stack_file() {

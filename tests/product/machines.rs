@@ -19,10 +19,12 @@ pub(crate) enum Fault {
     Stopped,
     Crashed,
     Cut,
+    Locked,
 }
 
 /// The directory with the files of a task.
 pub(crate) struct TaskDirectory {
+    pub machine: &'static str,
     pub path: PathBuf,
 }
 
@@ -31,6 +33,7 @@ pub(crate) struct TaskDirectory {
 pub(crate) struct Program {
     pub pid: u32,
     pub task: String,
+    pub machine: &'static str,
     /// The contents of its files when it last read them, by target.
     pub has: BTreeMap<String, String>,
 }
@@ -55,22 +58,17 @@ pub(crate) struct Machines {
 
 impl Machines {
     pub(crate) fn of(lab: &Lab) -> Self {
-        let fault = |node| match fs::read_to_string(lab.disks.join(node).join("fault")).ok()?.trim() {
-            "stopped" => Some((node, Fault::Stopped)),
-            "crashed" => Some((node, Fault::Crashed)),
-            _ => Some((node, Fault::Cut)),
-        };
         let mut tasks = BTreeMap::new();
         for machine in NODES.into_iter().chain([CI]) {
             for task in entries(&lab.memory.join(machine).join("wardroom")).flat_map(|root| entries(&root)) {
                 let path = task.join("secrets");
                 if path.is_dir() {
-                    tasks.insert(file_name(&task), TaskDirectory { path });
+                    tasks.insert(file_name(&task), TaskDirectory { machine, path });
                 }
             }
         }
         Self {
-            faults: NODES.into_iter().filter_map(fault).collect(),
+            faults: faults(lab),
             removed: NODES.into_iter().find(|node| lab.disks.join(node).join("removed").exists()),
             tasks,
             disks: lab.disks.clone(),
@@ -119,6 +117,16 @@ impl File {
     }
 }
 
+pub(crate) fn faults(lab: &Lab) -> BTreeMap<&'static str, Fault> {
+    let fault = |node| match fs::read_to_string(lab.disks.join(node).join("fault")).ok()?.trim() {
+        "stopped" => Some((node, Fault::Stopped)),
+        "crashed" => Some((node, Fault::Crashed)),
+        "locked" => Some((node, Fault::Locked)),
+        _ => Some((node, Fault::Cut)),
+    };
+    NODES.into_iter().filter_map(fault).collect()
+}
+
 /// The program whose child is this process.
 fn program(process: &Path, machines: &Machines) -> Option<Program> {
     if fs::read(process.join("cmdline")).ok()? != b"sleep\09999\0" {
@@ -136,8 +144,8 @@ fn program(process: &Path, machines: &Machines) -> Option<Program> {
     // It works in the directory of its task, which may have another path there.
     let inode = |path: &Path| path.metadata().ok().map(|found| (found.dev(), found.ino()));
     let directory = inode(&process.join("cwd"))?;
-    let task = machines.tasks.iter().find(|(_, task)| inode(&task.path) == Some(directory))?.0.clone();
-    is_running(pid).then_some(Program { pid, task, has })
+    let (id, task) = machines.tasks.iter().find(|(_, task)| inode(&task.path) == Some(directory))?;
+    is_running(pid).then(|| Program { pid, task: id.clone(), machine: task.machine, has })
 }
 
 /// Whether this process is still a `$PROGRAM`.

@@ -1,9 +1,10 @@
 //! The whole-product test. From a seed, it types random command lines at real daemons, and after each one compares what
-//! wardroom has said with the files and processes of the machines.
+//! wardroom has said with the files and processes of the machines, and with what their [`servers`] accept.
 //!
 //! - `lab.sh` has the machines, as shell functions. [`lab`] types lines into such a shell.
 //! - [`scenario`] draws the [`step`]s of a seed from the [`actions`].
 //! - [`world`] reads the [`machines`], their Docker [`swarm`], and the [`intent`]: what the users have asked for.
+//! - [`model`] is the test's own record of the commands, against which the intent is checked.
 //! - [`run`] applies the [`checks`] to each step, and [`shrink`] makes a failure short.
 #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
@@ -12,21 +13,27 @@ mod checks;
 mod intent;
 mod lab;
 mod machines;
+mod model;
+mod postgres;
 #[path = "../simulation/random_choices.rs"]
 #[expect(dead_code, reason = "the simulation uses the rest")]
 mod random_choices;
 mod run;
 mod scenario;
+mod servers;
 mod shrink;
 mod step;
 mod swarm;
+mod values;
 mod world;
 
 use std::io::Write;
 use std::ops::Range;
+use std::path::Path;
 use std::sync::Mutex;
 use std::time::Duration;
 
+use crate::actions::services::{new_service, plain_grant};
 use crate::scenario::{Powers, Scenario};
 use crate::step::Step;
 
@@ -39,10 +46,14 @@ fn fixed_seeds_keep_every_promise() {
 
 /// A new action changes what the seeds draw.
 #[test]
-fn a_fixed_seed_deploys_what_is_synced_into_a_docker_swarm() {
-    let powers = Powers { cuts_networks: true, image: Some("any"), starts_engines: true };
-    let mut steps = FIXED.seeds.flat_map(|seed| Scenario::draw(seed, FIXED.steps, powers).steps);
-    assert!(steps.any(|step| step.line().starts_with("deploy_in_swarm")));
+fn the_fixed_seeds_use_a_docker_swarm_a_database_and_a_retire_hook() {
+    let postgres = Some(Path::new("any"));
+    let powers = Powers { cuts_networks: true, image: Some("any"), starts_engines: true, postgres };
+    let steps = FIXED.seeds.flat_map(|seed| Scenario::draw(seed, FIXED.steps, powers).steps);
+    let script: String = steps.map(|step| step.line()).collect();
+    for words in ["deploy_in_swarm", "secret rotate x_login", "--retire-hook", "read_again"] {
+        assert!(script.contains(words), "no fixed seed has `{words}`");
+    }
 }
 
 /// Few seeds restart a daemon that has a container, a service of the files executor and a template.
@@ -57,15 +68,14 @@ fn programs_survive_restarts_of_their_daemons() {
     ];
     let executors = ["files", "process"].into_iter().chain(powers.image.map(|_| "container"));
     for executor in executors {
-        let name = format!("x_{executor}");
-        let options = format!("--name {name} --constraint node.hostname==n2 --secret x_pw --secret x_url");
-        steps.push(Step::new_service(executor, options).about(&name));
+        let grants = vec![plain_grant("x_pw", "auto"), plain_grant("x_url", "auto")];
+        steps.push(new_service(executor, &format!("x_{executor}"), 1, " --constraint node.hostname==n2", grants));
     }
     for (signal, next) in [("HUP", "canary0003Qz"), ("KILL", "canary0004Qz")] {
         steps.push(actions::faults::restart_of("n2", signal));
         steps.push(value("rotate", "x_pw", next).confirmed());
     }
-    let violations = run::run(&Scenario { powers, managers: 1, has_swarm: false, steps });
+    let violations = run::run(&Scenario { powers, managers: 1, has_swarm: false, has_database: false, steps });
     assert!(violations.is_empty(), "{}", violations[0]);
 }
 

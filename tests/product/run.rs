@@ -29,7 +29,7 @@ impl fmt::Display for Violation {
 
 /// Returns the first violation of each check. After a state that never came, the later steps are left out.
 pub(crate) fn run(scenario: &Scenario) -> Vec<Violation> {
-    let lab = match Lab::new(&scenario.setup(), scenario.powers.image) {
+    let lab = match Lab::new(&scenario.setup(), scenario.powers) {
         Ok(lab) => lab,
         Err(output) => return vec![Violation { step: 0, check: "lab", text: output.text }],
     };
@@ -71,10 +71,11 @@ impl Run {
     /// Returns the world once it has settled.
     fn step(&mut self, step: &Step, before: &World) -> Option<World> {
         let started = Instant::now();
-        self.intent.offer(&step.offers);
-        self.checks.iter_mut().for_each(|(_, check)| check.begin(before));
+        self.checks.iter_mut().for_each(|(_, check)| check.begin(step, before));
         let plan = step.plan_line().map(|line| self.lab.run(&line));
-        let output = self.lab.run_watching(&step.line(), || self.checks.iter_mut().for_each(|(_, it)| it.watch()));
+        let watch = || self.checks.iter_mut().for_each(|(_, check)| check.watch(&self.lab));
+        let output = self.lab.run_watching(&step.line(), watch);
+        self.intent.take_step(step, output.code);
         let typed = Typed { step, before, plan, output };
         trace(&format!(
             "$ {}\n{}-> {} after {:.1?}",
@@ -96,18 +97,22 @@ impl Run {
     }
 
     fn settle(&mut self, typed: &Typed<'_>, mut now: World) -> Option<World> {
-        let started = Instant::now();
+        let mut started = Instant::now();
         loop {
             let turn = typed.turn(&self.lab, &now);
             let unmet = self.checks.iter_mut().find_map(|(name, check)| Some((*name, check.eventually(&turn).err()?)));
             let Some((name, text)) = unmet else { return Some(now) };
             if started.elapsed() > patience() {
                 self.note(name, typed, &text);
-                return None;
+                let (_, check) = self.checks.remove(self.checks.iter().position(|check| check.0 == name).unwrap());
+                if check.is_needed_by_others() {
+                    return None;
+                }
+                started = Instant::now();
             }
             // The longer it has taken, the less often it is worth a look.
             std::thread::park_timeout(Duration::from_millis(50) + started.elapsed() / 8);
-            self.checks.iter_mut().for_each(|(_, check)| check.watch());
+            self.checks.iter_mut().for_each(|(_, check)| check.watch(&self.lab));
             now = World::of(&self.lab, &mut self.intent);
         }
     }

@@ -2,16 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
+use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
-use harness::{engine, netns, own_engine, skip};
+use harness::{engine, netns, own_engine, servers, skip};
 
 use crate::actions;
 use crate::random_choices::Dice;
 use crate::run::Violation;
 use crate::step::Step;
-
-/// The beginning of every secret value.
-pub(crate) const MARKER: &str = "canary";
+use crate::values::{MARKER, is_login};
 
 /// What the machine of the test allows.
 #[derive(Clone, Copy)]
@@ -19,22 +19,39 @@ pub(crate) struct Powers {
     pub cuts_networks: bool,
     pub image: Option<&'static str>,
     pub starts_engines: bool,
+    /// The directory with the programs of PostgreSQL.
+    pub postgres: Option<&'static Path>,
 }
 
 impl Powers {
     /// `None` if the test is skipped: as root, the machines of a lab must have networks of their own.
     pub(crate) fn of_this_machine() -> Option<Self> {
+        static POSTGRES: LazyLock<Option<PathBuf>> = LazyLock::new(servers::postgres_programs);
+        let postgres = POSTGRES.as_deref();
+        if postgres.is_none() {
+            skip::skipped("logins in the whole-product test", "databases", "PostgreSQL in /usr/lib/postgresql");
+        }
         if !rustix::process::geteuid().is_root() {
             skip::skipped("network cuts and containers in the whole-product test", "root", "root");
-            return Some(Self { cuts_networks: false, image: None, starts_engines: false });
+            return Some(Self { cuts_networks: false, image: None, starts_engines: false, postgres });
         }
         if !netns::namespaces_or_skip("the whole-product test") {
             return None;
         }
         let image = engine::image_or_skip("containers in the whole-product test");
         let starts_engines = image.is_some() && own_engine::own_engine_or_skip("a Swarm in the whole-product test");
-        Some(Self { cuts_networks: true, image, starts_engines })
+        Some(Self { cuts_networks: true, image, starts_engines, postgres })
     }
+}
+
+/// What a seed does most. The life of a credential takes several steps, which rarely meet if all are equally likely.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Focus {
+    Everything,
+    Keys,
+    /// Keys that come from stack files and `.env` files.
+    Imports,
+    Logins,
 }
 
 #[derive(Clone)]
@@ -42,6 +59,7 @@ pub(crate) struct Scenario {
     pub powers: Powers,
     pub managers: u32,
     pub has_swarm: bool,
+    pub has_database: bool,
     pub steps: Vec<Step>,
 }
 
@@ -49,8 +67,16 @@ impl Scenario {
     pub(crate) fn draw(seed: u64, length: u64, powers: Powers) -> Self {
         let dice = Dice::new(seed, "product");
         let managers = if seed.is_multiple_of(3) { 3 } else { 1 };
-        let has_swarm = powers.starts_engines && seed.is_multiple_of(2);
-        let mut sketch = Sketch::new(powers, managers, has_swarm);
+        let has_swarm = powers.starts_engines && seed.is_multiple_of(4);
+        let focus = match seed % 5 {
+            1 => Focus::Keys,
+            2 => Focus::Logins,
+            3 => Focus::Imports,
+            _ => Focus::Everything,
+        };
+        let has_database = powers.postgres.is_some() && matches!(focus, Focus::Everything | Focus::Logins);
+        let mut scenario = Self { powers, managers, has_swarm, has_database, steps: Vec::new() };
+        let mut sketch = Sketch::new(&scenario, focus);
         let mut steps = Vec::new();
         while (steps.len() as u64) < length {
             let mut changed = sketch.clone();
@@ -66,17 +92,18 @@ impl Scenario {
             steps.push(step);
         }
         steps.push(actions::faults::healing());
-        Self { powers, managers, has_swarm, steps }
+        scenario.steps = steps;
+        scenario
     }
 
     pub(crate) fn setup(&self) -> String {
-        format!("new_lab {}{}", self.managers, if self.has_swarm { " swarm" } else { "" })
+        let swarm = if self.has_swarm { " swarm" } else { "" };
+        format!("new_lab {}{swarm}{}", self.managers, if self.has_database { " && new_database" } else { "" })
     }
 
     /// A script that leads to the violation.
     pub(crate) fn script(&self, violation: &Violation) -> String {
-        let mut script =
-            String::from("# From the top of the repository, with WARDROOM and IMAGE set as lab.sh says.\n");
+        let mut script = String::from("# From the top of the repository, with the variables set as lab.sh says.\n");
         writeln!(script, ". tests/product/lab.sh\n{}", self.setup()).unwrap();
         for step in self.steps.iter().take(violation.step + 1) {
             writeln!(script, "{}", step.line()).unwrap();
@@ -91,7 +118,10 @@ impl Scenario {
 /// The member whose team owns all that a command names.
 fn owner(step: &Step) -> Option<&'static str> {
     let owns = |team| !step.names.is_empty() && step.names.iter().all(|name| team_of(name) == team);
-    [("a", "ann"), ("b", "bob")].into_iter().find(|(team, _)| step.is_command() && owns(*team)).map(|(_, name)| name)
+    [("a", "ann"), ("b", "bob")]
+        .into_iter()
+        .find(|(team, _)| step.is_command() && !step.needs_admin && owns(*team))
+        .map(|(_, name)| name)
 }
 
 /// `a`, `b`, or `x` for what no team owns.
@@ -101,15 +131,20 @@ pub(crate) fn team_of(name: &str) -> &str {
 
 /// What probably exists after the steps so far. It only keeps most steps from being refused; no check relies on it.
 #[derive(Clone)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct Sketch {
+    pub focus: Focus,
     pub powers: Powers,
     pub managers: u32,
     pub has_swarm: bool,
+    pub has_database: bool,
     pub objects: Objects,
     /// The objects when the last backup was made.
     pub backup: Option<Objects>,
-    /// The machine that has a fault.
-    pub fault: Option<&'static str>,
+    /// The machines that have a fault.
+    pub faults: BTreeSet<&'static str>,
+    pub is_database_down: bool,
+    pub is_provider_down: bool,
     values: u32,
 }
 
@@ -119,6 +154,8 @@ pub(crate) struct Objects {
     pub secrets: BTreeMap<String, SketchedSecret>,
     /// The names of each service's secrets and configs.
     pub services: BTreeMap<String, Vec<String>>,
+    /// The services whose programs were told to fail.
+    pub broken: BTreeSet<String>,
     pub has_runner: bool,
     /// The services of the Docker Swarm.
     pub deployed: BTreeSet<&'static str>,
@@ -131,11 +168,30 @@ pub(crate) struct SketchedSecret {
     /// The secret that its template inserts.
     pub input: Option<String>,
     pub follows_source: bool,
+    pub has_retire_hook: bool,
 }
 
 impl Sketch {
-    fn new(powers: Powers, managers: u32, has_swarm: bool) -> Self {
-        Self { powers, managers, has_swarm, objects: Objects::default(), backup: None, fault: None, values: 0 }
+    fn new(scenario: &Scenario, focus: Focus) -> Self {
+        Self {
+            focus,
+            powers: scenario.powers,
+            managers: scenario.managers,
+            has_swarm: scenario.has_swarm,
+            has_database: scenario.has_database,
+            objects: Objects::default(),
+            backup: None,
+            faults: BTreeSet::new(),
+            is_database_down: false,
+            is_provider_down: false,
+            values: 0,
+        }
+    }
+
+    /// Whether `n1` works and has a leader.
+    pub(crate) fn takes_commands(&self) -> bool {
+        let has_quorum = self.managers == 1 || !(self.faults.contains("n2") && self.faults.contains("n3"));
+        has_quorum && !self.faults.contains("n1")
     }
 
     /// A number that was not used before.
@@ -148,10 +204,13 @@ impl Sketch {
         format!("{MARKER}{:04}Qz", self.number())
     }
 
-    /// A secret or config that `fits`. Those that a service has are more likely.
+    /// A secret or config that `fits`. Those that a service has are more likely, and so are keys and logins.
     pub(crate) fn secret(&self, dice: &Dice, fits: impl Fn(&str, &SketchedSecret) -> bool) -> Option<String> {
         let granted = self.objects.services.values().flatten();
-        let names = self.objects.secrets.keys().chain(granted.clone()).chain(granted);
+        let managed = self.objects.secrets.iter().filter(|(name, secret)| secret.has_retire_hook || is_login(name));
+        let weight = if self.focus == Focus::Everything { 1 } else { 8 };
+        let managed = managed.flat_map(|(name, _)| std::iter::repeat_n(name, weight));
+        let names = self.objects.secrets.keys().chain(granted.clone()).chain(granted).chain(managed);
         let is_fit = |name: &&String| self.objects.secrets.get(*name).is_some_and(|secret| fits(name, secret));
         pick(dice, names.filter(is_fit)).cloned()
     }

@@ -5,6 +5,45 @@
 pub(crate) enum Offer {
     Text(String),
     SameAsVersion(u32),
+    /// The managers create a login of the database.
+    Login,
+}
+
+/// What a step asks for. Objects and properties are named as in the [`crate::model`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Effect {
+    /// The secret gets the value of its [`Offer`].
+    Value(String),
+    /// The same, unless the file has not changed since its last import.
+    ValueFromFile(String),
+    /// The secret keeps its value, unless the cancellation comes too late.
+    CancelledValue(String),
+    /// An object, a property, and its value.
+    Set(String, &'static str, Option<String>),
+    Remove(String),
+    /// No command decides the next state of this object.
+    Unknown(String),
+    Grant(String, Granted),
+    /// A service, and the secret that it loses.
+    Ungrant(String, String),
+    RollBack(String),
+    Restart(String),
+    /// A secret, or one of its versions.
+    Revoke(String, Option<u32>),
+    WriteOff(String),
+    Backup,
+    Restore,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Granted {
+    pub secret: String,
+    pub target: String,
+    /// 0 follows the current version.
+    pub pinned: u32,
+    pub on_change: &'static str,
+    /// Whether its mode is 0440.
+    pub is_for_group: bool,
 }
 
 /// The versions of which a command says, by exiting with 0, that they are erased.
@@ -51,7 +90,9 @@ pub(crate) struct Step {
     /// Of the first name.
     pub erases: Option<Erases>,
     pub disturbs: Disturbs,
-    pub is_restore: bool,
+    pub effects: Vec<Effect>,
+    /// No member may type this.
+    pub needs_admin: bool,
     has_plan: bool,
     asks: bool,
 }
@@ -74,9 +115,30 @@ impl Step {
         self
     }
 
+    pub(crate) fn with_effect(mut self, effect: Effect) -> Self {
+        self.effects.push(effect);
+        self
+    }
+
     pub(crate) fn offering(mut self, name: &str, offer: Offer) -> Self {
         self.offers.push((name.to_owned(), offer));
-        self.about(name)
+        self.about(name).with_effect(Effect::Value(name.to_owned()))
+    }
+
+    /// The command takes the secret's value from a stack file or a `.env` file.
+    pub(crate) fn importing(mut self, name: &str, text: String) -> Self {
+        self.offers.push((name.to_owned(), Offer::Text(text)));
+        self.about(name).with_effect(Effect::ValueFromFile(name.to_owned()))
+    }
+
+    /// Like [`Self::with_value`], but with a newline at its end, which the command keeps unless it `trims`.
+    pub(crate) fn with_line(self, name: &str, text: &str, trims: bool) -> Self {
+        let stored = if trims { text.to_owned() } else { format!("{text}\n") };
+        Self { input: format!("echo '{text}' | "), ..self.offering(name, Offer::Text(stored)) }
+    }
+
+    pub(crate) fn by_admin(self) -> Self {
+        Self { needs_admin: true, ..self }
     }
 
     /// Gives the secret's next value to the command on standard input.
@@ -110,6 +172,14 @@ impl Step {
     /// Whether the line is one command of wardroom, whose exit code is the line's.
     pub(crate) fn is_command(&self) -> bool {
         !matches!(self.line, Line::Shell(_))
+    }
+
+    pub(crate) fn is_restore(&self) -> bool {
+        self.effects.contains(&Effect::Restore)
+    }
+
+    pub(crate) fn offer(&self, name: &str) -> &Offer {
+        &self.offers.iter().find(|(offered, _)| offered == name).unwrap().1
     }
 
     pub(crate) fn is_about(&self, name: &str) -> bool {

@@ -80,6 +80,10 @@ impl Swarm {
     }
 }
 
+pub(crate) fn is_running(container: &Container) -> bool {
+    fs::read(format!("/proc/{}/cmdline", container.pid)).is_ok_and(|arguments| !arguments.is_empty())
+}
+
 fn container(process: &Path, lab: &Lab) -> Option<Container> {
     if fs::read(process.join("cmdline")).ok()? != b"sleep\09998\0" {
         return None;

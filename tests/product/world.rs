@@ -60,10 +60,24 @@ impl World {
         })
     }
 
-    /// Whether a service has a reason not to be as its spec says, until a user acts or a fault ends.
+    /// Whether a service has a reason not to be as its spec says, until a user acts or a fault ends. The check
+    /// `setbacks` demands a reason for each pause.
     pub(crate) fn is_stuck(&self, service: &Service) -> bool {
         let spec = service.spec.as_ref().unwrap();
-        is_paused(service) || self.intent.is_impossible(spec) || self.has_no_machine(spec)
+        is_paused(service) || self.cannot_run(spec)
+    }
+
+    pub(crate) fn cannot_run(&self, spec: &ServiceSpec) -> bool {
+        self.intent.is_impossible(spec) || self.intent.fails(spec) || self.has_no_machine(spec)
+    }
+
+    pub(crate) fn has_quorum(&self) -> bool {
+        self.intent.has_quorum(&self.machines.faults.keys().copied().collect())
+    }
+
+    /// Whether `n1` works and has a leader.
+    pub(crate) fn takes_commands(&self) -> bool {
+        self.intent.can_ask(&self.machines.faults.keys().copied().collect())
     }
 
     /// Whether the service has a secret whose rotation has not ended.
@@ -83,9 +97,9 @@ impl World {
         self.machines.works("n1").then_some(running.spec)
     }
 
-    /// No fault, nothing stuck and nothing under way.
-    pub(crate) fn is_calm(&self) -> bool {
-        self.machines.faults.is_empty() && self.intent.specs().all(|(service, _)| self.must_be_exact(service))
+    /// No machine has a fault, and the service is neither stuck nor being changed.
+    pub(crate) fn is_calm(&self, service: &Service) -> bool {
+        self.machines.faults.is_empty() && self.must_be_exact(service)
     }
 }
 

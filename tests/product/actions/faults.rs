@@ -1,55 +1,81 @@
-//! Restarts daemons. Stops, kills, cuts off, drains and removes machines. One machine at a time has a fault.
+//! Restarts daemons. Stops, kills, locks, cuts off, drains and removes machines. Two machines at a time can have a
+//! fault.
 
 use super::Action;
 use crate::random_choices::Dice;
-use crate::scenario::Sketch;
-use crate::step::{Disturbs, Step};
+use crate::scenario::{Sketch, pick};
+use crate::step::{Disturbs, Effect, Step};
 
 pub(super) const ACTIONS: &[(usize, Action)] =
-    &[(7, fail), (8, remove_by_force), (24, heal), (1, drain), (7, restart_daemon)];
+    &[(7, fail), (1, lock), (8, remove_by_force), (24, heal), (1, drain), (7, restart_daemon)];
 
-fn fail(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
-    if sketch.fault.is_some() || sketch.objects.services.is_empty() {
+const FAULTS_MAX: usize = 2;
+
+fn begin(sketch: &mut Sketch, fault: &str, node: &'static str) -> Option<Step> {
+    if sketch.faults.len() >= FAULTS_MAX || sketch.objects.services.is_empty() || !sketch.faults.insert(node) {
         return None;
     }
-    let node = *dice.pick(&["n1", "n1", "n2", "n2", "n3", "n3", "n4"]);
-    let can_be_cut = sketch.powers.cuts_networks && node != "n1";
-    let fault = if can_be_cut && dice.one_in(2) { "cut_off" } else { dice.pick(&["stop", "crash"]) };
-    sketch.fault = Some(node);
     Some(Step::shell(format!("{fault} {node}")).disturbing(Disturbs::Node(node)))
 }
 
-fn restart_daemon(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
-    if sketch.fault.is_some() || sketch.objects.services.is_empty() {
+pub(super) fn fail(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
+    let node = *dice.pick(&["n1", "n1", "n2", "n2", "n3", "n3", "n4"]);
+    let can_be_cut = sketch.powers.cuts_networks && node != "n1";
+    let fault = if can_be_cut && dice.one_in(2) { "cut_off" } else { dice.pick(&["stop", "crash"]) };
+    begin(sketch, fault, node)
+}
+
+fn lock(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
+    let node = if sketch.managers == 1 { "n1" } else { *dice.pick(&["n1", "n2", "n3"]) };
+    if sketch.faults.is_empty() { begin(sketch, "lock", node) } else { None }
+}
+
+pub(super) fn restart_daemon(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
+    if !sketch.faults.is_empty() || sketch.objects.services.is_empty() {
         return None;
     }
-    Some(restart_of(dice.pick::<&str>(&["n2", "n3", "n4"]), dice.pick::<&str>(&["HUP", "KILL"])))
+    let (node, signal) = (*dice.pick(&["n2", "n2", "n3", "n3", "n4"]), *dice.pick(&["HUP", "KILL"]));
+    Some(restart_of(node, &format!("{signal}{}", if dice.one_in(4) { "" } else { " read_again" })))
 }
 
-pub(crate) fn restart_of(node: &'static str, signal: &str) -> Step {
-    Step::shell(format!("restart_daemon {node} {signal}")).disturbing(Disturbs::Daemon(node))
+/// `how` is the signal, and perhaps what happens while the daemon is down.
+pub(crate) fn restart_of(node: &'static str, how: &str) -> Step {
+    Step::shell(format!("restart_daemon {node} {how}")).disturbing(Disturbs::Daemon(node))
 }
 
-fn remove_by_force(_: &Dice, sketch: &mut Sketch) -> Option<Step> {
-    let node = sketch.fault.filter(|node| ["n2", "n3"].contains(node))?;
+fn remove_by_force(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
+    let node = pick(dice, sketch.faults.iter().copied().filter(|node| ["n2", "n3"].contains(node)))?;
     // The machine will join as a new node, which the backup does not know.
     sketch.backup = None;
-    Some(Step::shell(format!("remove_by_force {node}")).disturbing(Disturbs::Node(node)))
+    let step = Step::shell(format!("remove_by_force {node}")).with_effect(Effect::Unknown(format!("node {node}")));
+    Some(step.disturbing(Disturbs::Node(node)))
 }
 
 pub(super) fn heal(_: &Dice, sketch: &mut Sketch) -> Option<Step> {
-    let node = sketch.fault.take()?;
-    Some(Step::shell("heal").disturbing(Disturbs::Node(node)))
+    let disturbs = match std::mem::take(&mut sketch.faults).into_iter().collect::<Vec<_>>()[..] {
+        [] => return None,
+        [node] => Disturbs::Node(node),
+        _ => Disturbs::Everybody,
+    };
+    Some(ending_faults("heal").disturbing(disturbs))
 }
 
 /// The last step of every scenario.
 pub(crate) fn healing() -> Step {
-    Step::shell("heal").about("*").disturbing(Disturbs::Everybody)
+    ending_faults("repair_servers && heal").about("*").disturbing(Disturbs::Everybody)
+}
+
+/// A machine that was removed joins as a new node.
+fn ending_faults(line: &str) -> Step {
+    let step = Step::shell(line).with_effect(Effect::Unknown("node n2".to_owned()));
+    step.with_effect(Effect::Unknown("node n3".to_owned()))
 }
 
 /// Only `n2`, so that the services can still run.
 fn drain(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
     sketch.service(dice)?;
-    let step = Step::wardroom(format!("node update --availability {} n2", dice.pick(&["drain", "active"])));
-    Some(step.planned().disturbing(Disturbs::Node("n2")))
+    let availability = *dice.pick(&["drain", "active"]);
+    let step = Step::wardroom(format!("node update --availability {availability} n2"));
+    let effect = Effect::Set("node n2".to_owned(), "availability", Some(availability.to_owned()));
+    Some(step.with_effect(effect).planned().disturbing(Disturbs::Node("n2")))
 }

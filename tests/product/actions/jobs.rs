@@ -3,10 +3,10 @@
 use super::{Action, any_team, is_plain_secret};
 use crate::random_choices::Dice;
 use crate::scenario::Sketch;
-use crate::step::Step;
+use crate::step::{Effect, Step};
 
 pub(super) const ACTIONS: &[(usize, Action)] =
-    &[(4, run), (2, end), (2, render), (1, render_and_watch), (1, erase_rendered), (2, add_or_remove_runner)];
+    &[(4, run), (2, end), (2, render), (1, render_and_watch), (2, write_off), (2, add_or_remove_runner)];
 
 fn run(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
     let name = sketch.secret(dice, is_plain_secret)?;
@@ -24,26 +24,31 @@ fn template(name: &str, file: &str) -> String {
     format!("printf %s '{{{{secret \"{name}\"}}}}' >{file}.tmpl")
 }
 
-fn render(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
+pub(super) fn render(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
     let name = sketch.secret(dice, is_plain_secret)?;
     let file = dice.pick(&["app.conf", "db.conf"]);
     Some(Step::shell(format!("w render {file}.tmpl:$MEMORY/n1/rendered/{file}")).after(&template(&name, file)))
 }
 
-fn render_and_watch(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
+pub(super) fn render_and_watch(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
     let name = sketch.secret(dice, is_plain_secret)?;
-    let line = "job 1 admin render --watch job1.tmpl:$MEMORY/n1/rendered/job1";
+    let command = if dice.one_in(2) { ":$RELOAD" } else { "" };
+    let line = format!("job 1 admin render --watch \"job1.tmpl:$MEMORY/n1/rendered/job1{command}\"");
     Some(Step::shell(line).after(&format!("end_job TERM 1; {}", template(&name, "job1"))))
 }
 
-fn erase_rendered(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
-    Some(Step::shell(format!("erase_rendered {}", sketch.secret(dice, is_plain_secret)?)))
+/// Without `--node`, it also gives up other copies, and steps that fail.
+fn write_off(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
+    let name = sketch.secret(dice, is_plain_secret)?;
+    let line = format!("erase_rendered {name}{}", if dice.one_in(3) { "" } else { " --node n1" });
+    Some(Step::shell(line).with_effect(Effect::WriteOff(name)))
 }
 
 fn add_or_remove_runner(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
     sketch.objects.has_runner = !sketch.objects.has_runner;
     if sketch.objects.has_runner {
-        return Some(Step::shell(format!("add_runner cid --secret 'x*' --secret '{}_*'", any_team(dice))));
+        let step = Step::shell(format!("add_runner cid --secret 'x*' --secret '{}_*'", any_team(dice)));
+        return Some(step.with_effect(Effect::Set("operator cid".to_owned(), "team", Some(String::new()))));
     }
-    Some(Step::shell("w operator rm cid"))
+    Some(Step::shell("w operator rm cid").with_effect(Effect::Remove("operator cid".to_owned())))
 }

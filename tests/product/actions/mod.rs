@@ -2,19 +2,20 @@
 #![expect(clippy::unnecessary_wraps, reason = "all actions have one type")]
 
 mod backups;
+pub(crate) mod credentials;
 pub(crate) mod faults;
 mod imports;
 mod jobs;
 mod rotations;
 mod secrets;
-mod services;
+pub(crate) mod services;
 mod swarms;
 mod teams;
 
 use wardroom_api::CONFIG;
 
 use crate::random_choices::Dice;
-use crate::scenario::{Sketch, SketchedSecret};
+use crate::scenario::{Focus, Sketch, SketchedSecret};
 use crate::step::Step;
 
 /// Returns a step and notes its effect in the sketch, or `None` if there is nothing to act on.
@@ -27,6 +28,7 @@ const ALL: &[&[(usize, Action)]] = &[
     imports::ACTIONS,
     jobs::ACTIONS,
     teams::ACTIONS,
+    credentials::ACTIONS,
     faults::ACTIONS,
     backups::ACTIONS,
 ];
@@ -34,11 +36,17 @@ const ALL: &[&[(usize, Action)]] = &[
 const ON_CHANGE: &[&str] = &["auto", "auto", "swap", "restart", "signal:HUP"];
 
 pub(crate) fn draw(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
-    // Without the manager at which commands are typed, no other step would do anything.
-    if sketch.fault == Some("n1") {
-        return faults::heal(dice, sketch);
+    // No other step would do anything.
+    if !sketch.takes_commands() {
+        return if dice.one_in(4) { faults::fail(dice, sketch) } else { faults::heal(dice, sketch) };
     }
-    let lists = ALL.iter().copied().chain(sketch.has_swarm.then_some(swarms::ACTIONS));
+    let more = match sketch.focus {
+        Focus::Everything => &[],
+        Focus::Keys => credentials::OF_KEYS,
+        Focus::Imports => credentials::OF_IMPORTS,
+        Focus::Logins => credentials::OF_LOGINS,
+    };
+    let lists = ALL.iter().copied().chain([more]).chain(sketch.has_swarm.then_some(swarms::ACTIONS));
     let lots = lists.flatten().flat_map(|(weight, action)| std::iter::repeat_n(*action, *weight));
     dice.pick(&lots.collect::<Vec<_>>())(dice, sketch)
 }

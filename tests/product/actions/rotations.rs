@@ -1,19 +1,23 @@
 //! Gives secrets and configs new values, or earlier ones, and has their old values retired.
 
-use super::{Action, any_version, is_secret, next_text, noun_and_name};
+use super::credentials::has_retire_hook;
+use super::{Action, any_version, is_plain_secret, is_secret, next_text, noun_and_name};
 use crate::random_choices::Dice;
-use crate::scenario::Sketch;
-use crate::step::{Erases, Offer, Step};
+use crate::scenario::{Sketch, SketchedSecret};
+use crate::step::{Effect, Erases, Offer, Step};
+use crate::values::{BAD, is_login};
 
 pub(super) const ACTIONS: &[(usize, Action)] = &[(16, rotate), (7, roll_back), (1, cancel), (8, set_retire_hook)];
 
-fn rotate(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
+pub(super) fn rotate(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
     let name = sketch.secret(dice, |_, _| true)?;
     let known = sketch.objects.secrets[&name].clone();
-    let text = if dice.one_in(10) {
-        dice.pick(&known.values).clone()
-    } else {
-        next_text(sketch, &name, known.input.as_deref())
+    let is_plain = is_plain_secret(&name, &known);
+    let text = match dice.below(12) {
+        0 => dice.pick(&known.values).clone(),
+        1 if is_plain => known.values.last()?.clone(),
+        2 if is_plain => sketch.new_value() + BAD,
+        _ => next_text(sketch, &name, known.input.as_deref()),
     };
     sketch.objects.secrets.get_mut(&name)?.values.push(text.clone());
     let erases_old = is_secret(&name, &known) && dice.one_in(3);
@@ -23,9 +27,15 @@ fn rotate(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
         false => "",
     };
     let (noun, short) = noun_and_name(&name);
-    let step = if known.follows_source {
+    let step = if is_login(&name) {
+        Step::wardroom(format!("secret rotate {name}{option}")).offering(&name, Offer::Login)
+    } else if known.follows_source {
         let step = Step::wardroom(format!("secret rotate {name}{option}"));
         step.after(&format!("printf %s {text} >source/{name}")).offering(&name, Offer::Text(text))
+    } else if is_plain && dice.one_in(if known.values.contains(&text) { 2 } else { 6 }) {
+        let trims = dice.one_in(3);
+        let trim = if trims { " --trim" } else { "" };
+        Step::wardroom(format!("secret rotate {name} -{trim}{option}")).with_line(&name, &text, trims)
     } else {
         Step::wardroom(format!("{noun} rotate {short} -{option}")).with_value(&name, &text)
     };
@@ -48,12 +58,22 @@ fn cancel(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
     let input = sketch.objects.secrets[&name].input.clone();
     let text = next_text(sketch, &name, input.as_deref());
     sketch.objects.secrets.get_mut(&name)?.values.push(text.clone());
-    let line = format!("w secret rotate {name} - --yes --detach && w rotation cancel {name}");
-    Some(Step::shell(line).with_value(&name, &text))
+    let cancel = format!("--yes --detach && w rotation cancel {name}");
+    let mut step = if is_login(&name) {
+        Step::shell(format!("w secret rotate {name} {cancel}")).offering(&name, Offer::Login)
+    } else {
+        Step::shell(format!("w secret rotate {name} - {cancel}")).with_value(&name, &text)
+    };
+    step.effects = vec![Effect::CancelledValue(name)];
+    Some(step)
 }
 
-fn set_retire_hook(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
-    let name = sketch.secret(dice, is_secret)?;
-    let option = if dice.one_in(8) { "--retire-off" } else { "--retire-hook retire" };
-    Some(Step::wardroom(format!("secret update {option} {name}")).about(&name))
+pub(super) fn set_retire_hook(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
+    let turns_on = !dice.one_in(12);
+    let fits = |name: &str, secret: &SketchedSecret| is_secret(name, secret) && !is_login(name);
+    let name = sketch.secret(dice, |name, secret| fits(name, secret) && secret.has_retire_hook != turns_on)?;
+    sketch.objects.secrets.get_mut(&name)?.has_retire_hook = turns_on;
+    let option = if turns_on { "--retire-hook retire" } else { "--retire-off" };
+    let step = Step::wardroom(format!("secret update {option} {name}")).about(&name);
+    Some(step.with_effect(has_retire_hook(&name, turns_on)).by_admin())
 }

@@ -3,9 +3,10 @@
 use wardroom_api::CONFIG;
 
 use super::{Action, any_team, any_version, is_plain_secret, is_secret, next_text, noun_and_name};
+use crate::model::secret_object;
 use crate::random_choices::Dice;
 use crate::scenario::{Sketch, SketchedSecret, team_of};
-use crate::step::{Erases, Offer, Step};
+use crate::step::{Effect, Erases, Offer, Step};
 
 pub(super) const ACTIONS: &[(usize, Action)] = &[
     (12, create),
@@ -22,7 +23,7 @@ pub(super) const ACTIONS: &[(usize, Action)] = &[
 /// With few objects, steps often meet at the same one.
 const SECRETS_MAX: usize = 6;
 
-fn add(sketch: &mut Sketch, name: &str, mut secret: SketchedSecret) -> Option<String> {
+pub(super) fn add(sketch: &mut Sketch, name: &str, mut secret: SketchedSecret) -> Option<String> {
     let text = next_text(sketch, name, secret.input.as_deref());
     secret.values.push(text.clone());
     sketch.objects.secrets.insert(name.to_owned(), secret);
@@ -58,30 +59,34 @@ fn create_from_source(_: &Dice, sketch: &mut Sketch) -> Option<Step> {
 
 fn set_lease(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
     let name = sketch.secret(dice, is_secret)?;
-    let lease = dice.pick(&["10s", "10s", "10s", "1h", "0"]);
-    Some(Step::wardroom(format!("secret update --lease {lease} {name}")).about(&name))
+    let lease = *dice.pick(&["10s", "10s", "10s", "3600s", "0"]);
+    let effect = Effect::Set(secret_object(&name), "lease", (lease != "0").then(|| lease.to_owned()));
+    Some(Step::wardroom(format!("secret update --lease {lease} {name}")).about(&name).with_effect(effect))
 }
 
 fn set_retention(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
     let name = sketch.secret(dice, is_secret)?;
-    Some(Step::wardroom(format!("secret update --keep {} {name}", dice.below(3))).about(&name))
+    let keep = dice.below(3);
+    let effect = Effect::Set(secret_object(&name), "keep", Some(keep.to_string()));
+    Some(Step::wardroom(format!("secret update --keep {keep} {name}")).about(&name).with_effect(effect))
 }
 
-fn revoke(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
+pub(super) fn revoke(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
     let name = sketch.secret(dice, is_secret)?;
     sketch.objects.services.values_mut().for_each(|grants| grants.retain(|granted| *granted != name));
     if !dice.one_in(4) {
         sketch.objects.secrets.retain(|known, secret| *known != name && secret.input.as_ref() != Some(&name));
     }
     let shred = if dice.one_in(4) { " --shred" } else { "" };
-    Some(Step::wardroom(format!("secret revoke {name}{shred}")).about(&name).confirmed().erasing(Erases::All))
+    let step = Step::wardroom(format!("secret revoke {name}{shred}")).about(&name);
+    Some(step.with_effect(Effect::Revoke(name, None)).confirmed().erasing(Erases::All))
 }
 
-fn revoke_version(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
+pub(super) fn revoke_version(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
     let name = sketch.secret(dice, |name, secret| is_secret(name, secret) && secret.values.len() > 1)?;
     let version = any_version(dice, sketch, &name);
-    let step = Step::wardroom(format!("secret revoke {name}@{version}"));
-    Some(step.about(&name).confirmed().erasing(Erases::Version(version)))
+    let step = Step::wardroom(format!("secret revoke {name}@{version}")).about(&name);
+    Some(step.with_effect(Effect::Revoke(name, Some(version))).confirmed().erasing(Erases::Version(version)))
 }
 
 fn prune(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
@@ -95,5 +100,5 @@ fn remove(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
         sketch.objects.secrets.remove(&name);
     }
     let (noun, short) = noun_and_name(&name);
-    Some(Step::wardroom(format!("{noun} rm {short}")).about(&name))
+    Some(Step::wardroom(format!("{noun} rm {short}")).about(&name).with_effect(Effect::Remove(secret_object(&name))))
 }

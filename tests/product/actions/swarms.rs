@@ -1,7 +1,7 @@
 //! Syncs secrets into the lab's Docker Swarm, and deploys services there with Docker's own client. The actions on
 //! services also change and remove the one that syncs.
 
-use super::services::{grant, with_input};
+use super::services::{grants, new_service, with_input};
 use super::{Action, noun_and_name};
 use crate::random_choices::Dice;
 use crate::scenario::Sketch;
@@ -19,8 +19,7 @@ fn sync(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
     }
     let template = sketch.secret(dice, |_, secret| secret.input.is_some()).filter(|_| dice.one_in(2));
     let granted = with_input(sketch, template.or_else(|| sketch.secret(dice, |_, _| true))?);
-    let grants: String = granted.iter().map(|secret| grant(dice, sketch, SYNC, secret, "")).collect();
-    let mut step = Step::new_service("swarm", format!("--name {SYNC}{grants}")).about(SYNC);
+    let mut step = new_service("swarm", SYNC, 1, "", grants(dice, sketch, SYNC, &granted));
     step.names.extend(granted.iter().cloned());
     sketch.objects.services.insert(SYNC.to_owned(), granted);
     Some(step)

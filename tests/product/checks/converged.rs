@@ -1,5 +1,7 @@
 //! Every update and rotation ends, and every service has its tasks, unless a fault or a user's mistake prevents it.
 
+use std::collections::BTreeSet;
+
 use wardroom_api::v1::{Executor, NodeState, Service, ServiceSpec, TaskState};
 
 use super::{Check, Turn, Verdict};
@@ -11,7 +13,7 @@ pub(super) struct Converged;
 impl Check for Converged {
     fn eventually(&mut self, turn: &Turn<'_>) -> Verdict {
         let world = turn.now;
-        if !world.machines.works("n1") {
+        if !world.takes_commands() {
             return Ok(());
         }
         if !world.intent.is_current {
@@ -66,9 +68,19 @@ fn tasks(world: &World, service: &Service, spec: &ServiceSpec) -> Verdict {
 
 /// A service runs its rotations in order, so one that is stuck holds up those of the other services with its secrets.
 fn rotations(world: &World) -> Verdict {
-    let is_any_blocked = world.intent.specs().any(|(service, spec)| world.is_stuck(service) && world.is_rotating(spec));
-    match world.intent.rotating().first() {
-        Some(id) if !is_any_blocked && world.machines.faults.is_empty() => {
+    let rotating = world.intent.rotating();
+    let mut blocked = BTreeSet::new();
+    // Each round finds at least one more, as long as there is one.
+    for _ in &rotating {
+        for (service, spec) in world.intent.specs() {
+            let own: BTreeSet<&str> = rotating.iter().copied().filter(|id| spec.grants_secret(id)).collect();
+            if world.is_stuck(service) || !own.is_disjoint(&blocked) {
+                blocked.extend(own);
+            }
+        }
+    }
+    match rotating.difference(&blocked).next() {
+        Some(id) if world.machines.faults.is_empty() => {
             Err(format!("the rotation of {} does not end", world.intent.view.secrets[*id].name))
         }
         _ => Ok(()),

@@ -6,7 +6,7 @@ use wardroom_api::v1::TaskState;
 
 use super::{Check, Turn, Verdict};
 use crate::machines::File;
-use crate::scenario::MARKER;
+use crate::values::markers;
 use crate::world::{RunningTask, World, is_paused, is_updating};
 
 pub(super) struct ExactFiles;
@@ -20,7 +20,7 @@ impl Check for ExactFiles {
         for running in world.running().filter(|running| world.must_be_exact(running.service)) {
             exact(world, &running)?;
         }
-        let files = world.machines.files_with(MARKER);
+        let files = world.machines.files().iter();
         files
             .filter(|file| !file.is_rendered() && world.machines.works(file.machine))
             .try_for_each(|it| granted(world, it))
@@ -45,7 +45,7 @@ fn granted(world: &World, file: &File) -> Verdict {
     let ids = task.map(|(id, _)| secrets_of(world, id)).unwrap_or_default();
     let secrets = ids.into_iter().filter_map(|id| world.intent.view.secrets.get(id));
     let allowed: BTreeSet<&str> = secrets.flat_map(|secret| world.intent.stored_markers(secret)).collect();
-    match file.text.split('/').find(|part| part.starts_with(MARKER) && !allowed.contains(part)) {
+    match markers(&file.text).find(|marker| !allowed.contains(marker)) {
         Some(marker) => Err(format!("{} has {marker} without a grant, in {}", file.machine, file.path.display())),
         None => Ok(()),
     }

@@ -3,7 +3,9 @@
 use std::path::PathBuf;
 
 use super::{Check, Turn, Verdict};
+use crate::lab::Lab;
 use crate::machines::is_running;
+use crate::step::Step;
 use crate::world::World;
 
 #[derive(Default)]
@@ -20,7 +22,7 @@ struct Watched {
 }
 
 impl Check for KeptFiles {
-    fn begin(&mut self, before: &World) {
+    fn begin(&mut self, _: &Step, before: &World) {
         self.watched.clear();
         for program in before.machines.programs() {
             let Some(directory) = before.machines.tasks.get(&program.task) else { continue };
@@ -31,7 +33,7 @@ impl Check for KeptFiles {
         }
     }
 
-    fn watch(&mut self) {
+    fn watch(&mut self, _: &Lab) {
         // In this order, because the files of a program that has ended are gone with good reason.
         for file in self.watched.iter_mut().filter(|file| !file.path.exists() && is_running(file.pid)) {
             file.was_missing = true;
@@ -40,11 +42,14 @@ impl Check for KeptFiles {
 
     fn when_settled(&mut self, turn: &Turn<'_>) -> Verdict {
         let (before, now) = (turn.before, turn.now);
-        if !before.is_calm() || !now.machines.faults.is_empty() || turn.has_node_changed() || turn.step.is_restore {
+        if !now.machines.faults.is_empty() || turn.has_node_changed() || turn.step.is_restore() {
             return Ok(());
         }
         for file in self.watched.iter().filter(|file| file.was_missing) {
             let Some(task) = before.intent.view.tasks.get(&file.task) else { continue };
+            if !before.intent.view.services.get(&task.service_id).is_some_and(|service| before.is_calm(service)) {
+                continue;
+            }
             let spec = now.intent.view.services.get(&task.service_id).and_then(|service| service.spec.as_ref());
             if spec.is_some_and(|spec| !spec.one_off && now.intent.files(spec).contains_key(&file.target)) {
                 return Err(format!("the program of {} ran without its file {}", task.name, file.target));

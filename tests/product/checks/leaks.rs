@@ -5,14 +5,14 @@ use std::path::PathBuf;
 
 use super::{Check, Turn, Verdict};
 use crate::machines::{CI, NODES, files_below};
-use crate::scenario::MARKER;
 use crate::step::Disturbs;
+use crate::values::has_value;
 
 pub(super) struct Leaks;
 
 impl Check for Leaks {
     fn at_once(&mut self, turn: &Turn<'_>) -> Verdict {
-        match turn.plan.into_iter().chain([turn.output]).find(|output| output.text.contains(MARKER)) {
+        match turn.plan.into_iter().chain([turn.output]).find(|output| has_value(output.text.as_bytes())) {
             Some(output) => Err(format!("a value is in this output:\n{}", output.text)),
             None => Ok(()),
         }
@@ -24,10 +24,8 @@ impl Check for Leaks {
             return Ok(());
         }
         let disks = NODES.into_iter().chain([CI]).flat_map(|machine| files_below(&turn.lab.disks.join(machine)));
-        let has_value = |path: &PathBuf| {
-            fs::read(path).is_ok_and(|bytes| memchr::memmem::find(&bytes, MARKER.as_bytes()).is_some())
-        };
-        match disks.chain([turn.lab.disks.join("backup.age")]).find(has_value) {
+        let leaks = |path: &PathBuf| fs::read(path).is_ok_and(|bytes| has_value(&bytes));
+        match disks.chain([turn.lab.disks.join("backup.age")]).find(leaks) {
             Some(path) => Err(format!("a value is in {}", path.display())),
             None => Ok(()),
         }

@@ -2,25 +2,28 @@
 
 mod closed_files;
 mod converged;
+mod credentials;
 mod erased;
 mod exact_files;
 mod kept_files;
 mod leaks;
 mod leases;
 mod new_values;
+mod obeyed;
 mod plans;
 mod records;
 mod refusals;
 mod restarts;
-mod retired;
+mod setbacks;
 mod status;
 mod survivors;
 mod synced;
 
-use wardroom_api::v1::Secret;
+use wardroom_api::v1::{Secret, Service, ServiceSpec, Version};
 
+use self::credentials::{logins, retired, unfinished, withdrawn};
 use crate::lab::{Lab, Output};
-use crate::step::Step;
+use crate::step::{Erases, Step};
 use crate::world::World;
 
 /// The error says what is wrong.
@@ -37,7 +40,36 @@ pub(crate) struct Turn<'a> {
     pub now: &'a World,
 }
 
-impl Turn<'_> {
+impl<'a> Turn<'a> {
+    /// The versions of which the command has said that they are erased.
+    fn erased_versions(&self) -> Vec<&'a Version> {
+        // A source without a new value begins no rotation, and the command says so.
+        let has_erased = self.output.code == 0 && !self.output.text.contains("nothing was erased");
+        let (Some(erases), true) = (self.step.erases, has_erased) else { return Vec::new() };
+        let Some(secret) = self.before.intent.view.secret_named(&self.step.names[0]) else { return Vec::new() };
+        let is_meant = |version: &&Version| match erases {
+            Erases::All => true,
+            Erases::Version(named) => version.number == named,
+            Erases::Current => version.number == secret.current,
+        };
+        secret.versions.iter().filter(is_meant).collect()
+    }
+
+    /// Whether the step names the service or one of its secrets, or is about machines.
+    fn concerns(&self, service: &Service) -> bool {
+        let spec = service.spec.as_ref().unwrap();
+        let mut names = spec.grants.iter().map(|grant| &grant.secret_name).chain([&spec.name]);
+        self.step.names.is_empty() || names.any(|name| self.step.is_about(name))
+    }
+
+    /// Whether the step has given one of the service's secrets a value with which programs exit, even for a moment.
+    fn gave_bad_value_to(&self, spec: &ServiceSpec) -> bool {
+        let intent = &self.now.intent;
+        let secrets = spec.grants.iter().filter_map(|grant| intent.view.secrets.get(&grant.secret_id));
+        let mut versions = secrets.flat_map(|secret| &secret.versions);
+        versions.any(|version| intent.is_bad(version) && !self.before.intent.credentials.contains_key(&version.id))
+    }
+
     /// The secrets that the step names, and those of the services that it names. No configs.
     fn secrets(&self) -> impl Iterator<Item = &Secret> {
         let intent = &self.now.intent;
@@ -59,10 +91,10 @@ impl Turn<'_> {
 
 /// The methods are called in this order for each step.
 pub(crate) trait Check {
-    fn begin(&mut self, _before: &World) {}
+    fn begin(&mut self, _step: &Step, _before: &World) {}
 
     /// Called again and again until the step has settled.
-    fn watch(&mut self) {}
+    fn watch(&mut self, _lab: &Lab) {}
 
     /// Must hold as soon as the command has ended.
     fn at_once(&mut self, _turn: &Turn<'_>) -> Verdict {
@@ -74,6 +106,11 @@ pub(crate) trait Check {
         Ok(())
     }
 
+    /// Whether the later steps are left out if [`Self::eventually`] never holds. If not, only this check is.
+    fn is_needed_by_others(&self) -> bool {
+        true
+    }
+
     fn when_settled(&mut self, _turn: &Turn<'_>) -> Verdict {
         Ok(())
     }
@@ -82,7 +119,11 @@ pub(crate) trait Check {
 /// Those that read files come after `new values`, which a read could mislead.
 pub(crate) fn all() -> Vec<(&'static str, Box<dyn Check>)> {
     vec![
+        ("logins", Box::<logins::Logins>::default()),
+        ("withdrawn", Box::<withdrawn::Withdrawn>::default()),
+        ("obeyed", Box::<obeyed::Obeyed>::default()),
         ("converged", Box::new(converged::Converged)),
+        ("setbacks", Box::new(setbacks::Setbacks)),
         ("new values", Box::<new_values::NewValues>::default()),
         ("synced", Box::new(synced::Synced)),
         ("retired", Box::<retired::Retired>::default()),
@@ -96,6 +137,7 @@ pub(crate) fn all() -> Vec<(&'static str, Box<dyn Check>)> {
         ("plans", Box::new(plans::Plans)),
         ("refusals", Box::new(refusals::Refusals)),
         ("status", Box::new(status::Status)),
+        ("unfinished", Box::new(unfinished::Unfinished)),
         ("records", Box::<records::Records>::default()),
         ("leaks", Box::new(leaks::Leaks)),
     ]

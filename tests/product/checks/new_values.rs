@@ -28,7 +28,7 @@ impl Check for NewValues {
 
     fn when_settled(&mut self, turn: &Turn<'_>) -> Verdict {
         self.allowed.extend(outdated(turn.now).into_iter().map(|it| it.held));
-        if turn.step.is_restore {
+        if turn.step.is_restore() {
             // The backup does not know that a program has read a file which it got and lost afterwards.
             for program in turn.now.machines.programs() {
                 let targets = turn.now.machines.tasks[&program.task].targets();
@@ -46,7 +46,11 @@ fn outdated(world: &World) -> Vec<Outdated> {
         for program in world.machines.programs().iter().filter(|program| program.task == running.task.id) {
             for grant in &running.spec.grants {
                 let Some(has) = program.has.get(&target(grant)) else { continue };
-                let Some(wanted) = world.intent.content(running.spec, grant).filter(|it| it != has) else { continue };
+                let Some(wanted) = world.intent.content(running.spec, grant) else { continue };
+                // A program keeps no newline at the end of a value.
+                if wanted.trim_end() == has {
+                    continue;
+                }
                 outdated.push(Outdated {
                     held: (program.pid, has.clone()),
                     is_allowed: grant.on_change() == OnChange::Swap || !world.must_be_exact(running.service),

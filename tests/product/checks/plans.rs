@@ -1,6 +1,7 @@
 //! A plan and its change agree: on a refusal and its exit code, on success, and on the services that restart.
 
 use super::{Check, Turn, Verdict, restarts};
+use crate::values::is_login;
 
 pub(super) struct Plans;
 
@@ -8,22 +9,41 @@ impl Check for Plans {
     fn at_once(&mut self, turn: &Turn<'_>) -> Verdict {
         let (Some(plan), change) = (turn.plan, turn.output) else { return Ok(()) };
         let disagree = |how: &str| Err(format!("{how}; the plan, with exit code {}, was:\n{}", plan.code, plan.text));
-        let is_quiet = turn.before.intent.rotating().is_empty() && !turn.has_node_changed();
-        if is_quiet && (plan.is_refusal() || change.is_refusal()) && plan.code != change.code {
+        let (before, now) = (turn.before, turn.now);
+        let services: Vec<_> = before.intent.specs().filter(|(service, _)| turn.concerns(service)).collect();
+        let rotating = before.intent.rotating();
+        let is_rotating = turn.secrets().any(|secret| rotating.contains(secret.id.as_str()))
+            || services.iter().any(|(_, spec)| before.is_rotating(spec));
+        if is_rotating || turn.has_node_changed() {
+            return Ok(());
+        }
+        // An account becomes free for the next login by itself, shortly after its last use.
+        let has_become_free = plan.code == 7 && turn.step.names.iter().any(|name| is_login(name));
+        if (plan.is_refusal() || change.is_refusal()) && plan.code != change.code && !has_become_free {
             return disagree("the plan and the change do not refuse alike");
         }
-        let was_promised = plan.text.contains("no problem found") && turn.before.is_calm() && is_quiet;
-        if was_promised && change.code != 0 {
+        let is_calm = before.machines.faults.is_empty() && services.iter().all(|(service, _)| before.is_calm(service));
+        // No plan can know what a program does.
+        let mut services = now.intent.specs().filter(|(service, _)| turn.concerns(service));
+        let fails = services.any(|(_, spec)| now.intent.fails(spec) || turn.gave_bad_value_to(spec));
+        if plan.text.contains("no problem found") && is_calm && !fails && !needs_server(turn) && change.code != 0 {
             return disagree("the change has failed");
         }
         Ok(())
     }
 
     fn when_settled(&mut self, turn: &Turn<'_>) -> Verdict {
-        let Some(plan) = turn.plan.filter(|_| !restarts::may_have_other_causes(turn)) else { return Ok(()) };
-        match restarts::ended(turn).find(|it| !plan.has_word(&it.spec.name)) {
+        let Some(plan) = turn.plan else { return Ok(()) };
+        let mut ended = restarts::ended(turn).filter(|running| !restarts::may_have_other_causes(turn, running));
+        match ended.find(|it| !plan.has_word(&it.spec.name)) {
             Some(running) => Err(format!("{} has ended, but is not in the plan:\n{}", running.task.name, plan.text)),
             None => Ok(()),
         }
     }
+}
+
+/// Whether the change depends on a server that is down, or on the end of a credential that programs may still use.
+fn needs_server(turn: &Turn<'_>) -> bool {
+    let mut named = turn.before.intent.credentials.values().filter(|it| turn.step.is_about(&it.secret));
+    named.any(|it| turn.lab.servers.is_down(&it.marker) || (it.is_managed && turn.step.erases.is_some()))
 }

@@ -20,7 +20,7 @@ pub(super) struct Records {
 impl Check for Records {
     fn when_settled(&mut self, turn: &Turn<'_>) -> Verdict {
         let world = turn.now;
-        if turn.step.is_restore {
+        if turn.step.is_restore() {
             // The backup knows nothing of what came after it.
             self.history.clear();
         }

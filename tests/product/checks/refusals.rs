@@ -15,11 +15,12 @@ impl Check for Refusals {
         if !matches!(turn.output.code, 0..=8 | 124) {
             return Err("the manual does not have this exit code".to_owned());
         }
-        // A rotation that runs may roll back or destroy versions by itself.
-        if !turn.output.is_refusal() || !turn.before.is_calm() {
+        if !turn.output.is_refusal() || !turn.before.intent.is_current {
             return Ok(());
         }
-        let (before, now) = (settings(&turn.before.intent), settings(&turn.now.intent));
+        // A rotation that runs may roll back or destroy versions by itself.
+        let rotating = turn.before.intent.rotating();
+        let (before, now) = (settings(&turn.before.intent, &rotating), settings(&turn.now.intent, &rotating));
         match before.symmetric_difference(&now).next() {
             Some(changed) => Err(format!("the command was refused, but has changed {changed}")),
             None => Ok(()),
@@ -28,13 +29,14 @@ impl Check for Refusals {
 }
 
 /// All that commands change, one object in each line.
-fn settings(intent: &Intent) -> BTreeSet<String> {
+fn settings(intent: &Intent, left_out: &BTreeSet<&str>) -> BTreeSet<String> {
     let view = &intent.view;
     let mut lines = BTreeSet::from([format!("{:?}", view.teams.as_ref().map(|all| &all.teams))]);
-    for secret in view.secrets.values() {
+    for secret in view.secrets.values().filter(|secret| !left_out.contains(secret.id.as_str())) {
         let current = secret.current_version().filter(|version| is_stored(version)).map(|version| version.number);
         let newest = secret.versions.last().map(|version| version.number);
-        lines.insert(format!("{} {current:?} {newest:?} {} {}", secret.name, secret.lease_ms, secret.keep_versions));
+        let policy = (secret.lease_ms, secret.keep_versions, secret.retire_hook.is_some());
+        lines.insert(format!("{} {current:?} {newest:?} {policy:?}", secret.name));
     }
     lines.extend(intent.specs().filter(|(_, spec)| !spec.one_off).map(|(_, spec)| format!("{spec:?}")));
     lines.extend(view.operators.values().map(|operator| format!("{} {}", operator.name, operator.team)));

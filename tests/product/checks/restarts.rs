@@ -11,9 +11,9 @@ pub(super) struct Restarts;
 
 impl Check for Restarts {
     fn when_settled(&mut self, turn: &Turn<'_>) -> Verdict {
-        match ended(turn).find(|running| !is_concerned(turn, running)) {
-            Some(running) if !may_have_other_causes(turn) => Err(format!("{} was restarted", running.task.name)),
-            _ => Ok(()),
+        match ended(turn).find(|running| !is_concerned(turn, running) && !may_have_other_causes(turn, running)) {
+            Some(running) => Err(format!("{} was restarted", running.task.name)),
+            None => Ok(()),
         }
     }
 }
@@ -25,13 +25,14 @@ pub(super) fn ended<'a>(turn: &Turn<'a>) -> impl Iterator<Item = RunningTask<'a>
     turn.before.running().filter(move |running| !running.spec.one_off && has_ended(&running.task.id))
 }
 
-/// An earlier change may still be under way, or a busy machine may have missed its heartbeats.
-pub(super) fn may_have_other_causes(turn: &Turn<'_>) -> bool {
+/// An earlier change of its service may still be under way, the program may have exited by itself, or a busy machine
+/// may have missed its heartbeats.
+pub(super) fn may_have_other_causes(turn: &Turn<'_>, running: &RunningTask<'_>) -> bool {
     let before = turn.before;
-    let is_under_way = before.intent.specs().any(|(service, _)| !before.must_be_exact(service));
+    let is_under_way = !before.must_be_exact(running.service) || turn.gave_bad_value_to(running.spec);
     let is_expected = matches!(turn.step.disturbs, Disturbs::Node(_) | Disturbs::Daemon(_));
     // Without a leader, workers keep their tasks only for some heartbeats.
-    let has_no_leader = !before.machines.works("n1") || !turn.now.machines.works("n1");
+    let has_no_leader = !before.takes_commands() || !turn.now.takes_commands();
     is_under_way || has_no_leader || turn.has_node_changed() && !is_expected
 }
 

@@ -1,6 +1,8 @@
 //! `status` and `why` report what is wrong, and nothing else.
 
+use serde_json::Value;
 use wardroom_api::CONFIG;
+use wardroom_api::v1::ServiceSpec;
 
 use super::{Check, Turn, Verdict};
 use crate::lab::Output;
@@ -26,11 +28,21 @@ impl Check for Status {
             return Err(format!("`status` does not name {wrong}: {}", reported.text));
         }
         let mut trouble = serious.filter(|finding| TROUBLE.iter().any(|check| finding["check"] == *check));
-        if let Some(finding) = trouble.next().filter(|_| turn.now.is_calm()) {
+        if let Some(finding) = trouble.find(|finding| !has_cause(turn.now, finding)) {
             return Err(format!("all is well, but `status` says: {finding}"));
         }
         why(turn)
     }
+}
+
+/// Whether a machine has a fault, or the finding names a service that is not in order or one of its secrets.
+fn has_cause(world: &World, finding: &Value) -> bool {
+    let text = finding.to_string();
+    let mut unsettled = world.intent.specs().filter(|(service, _)| !world.must_be_exact(service));
+    let is_named = |spec: &ServiceSpec| {
+        text.contains(&spec.name) || spec.grants.iter().any(|grant| text.contains(&grant.secret_name))
+    };
+    !world.machines.faults.is_empty() || unsettled.any(|(_, spec)| is_named(spec))
 }
 
 /// The machines and services that do not work.

@@ -13,11 +13,13 @@ impl Check for Survivors {
     fn when_settled(&mut self, turn: &Turn<'_>) -> Verdict {
         let Disturbs::Daemon(node) = turn.step.disturbs else { return Ok(()) };
         // On a busy machine the node may have been down for long enough to lose its tasks.
-        if !turn.before.is_calm() || turn.has_node_changed() {
+        if turn.has_node_changed() {
             return Ok(());
         }
         let here = turn.before.running().filter(|running| turn.before.hostname(running.task) == node);
-        for RunningTask { task, .. } in here.filter(|running| survives(turn, running)) {
+        for RunningTask { task, .. } in
+            here.filter(|running| turn.before.is_calm(running.service) && survives(turn, running))
+        {
             let now = turn.now.intent.view.tasks.get(&task.id);
             let runs = now.is_some_and(|now| now.state() == TaskState::Running && now.pid == task.pid);
             if !runs || ended(turn).any(|ended| ended.task.id == task.id) {

@@ -37,7 +37,9 @@ impl Check for Synced {
                 return Err(format!("Docker does not store {content}"));
             }
         }
-        if !turn.before.is_calm() || !step.offers.is_empty() || step.erases.is_some() || step.is_restore {
+        let sync = turn.before.intent.view.service_named(SYNC);
+        let is_calm = turn.before.machines.faults.is_empty() && sync.is_none_or(|sync| turn.before.is_calm(sync));
+        if !is_calm || !step.offers.is_empty() || step.erases.is_some() || step.is_restore() {
             return Ok(());
         }
         // A new sync also removes what was revoked while there was none.

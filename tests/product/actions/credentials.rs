@@ -1,0 +1,104 @@
+//! Creates keys with a retire hook and logins of the database, and takes their servers down. The other actions prefer
+//! these secrets.
+
+use super::{Action, any_team, faults, imports, jobs, rotations, secrets, services};
+use crate::model::secret_object;
+use crate::random_choices::Dice;
+use crate::scenario::{Sketch, SketchedSecret};
+use crate::step::{Effect, Offer, Step};
+use crate::values::is_login;
+
+pub(super) const ACTIONS: &[(usize, Action)] =
+    &[(2, create_key), (4, create_login), (1, stop_provider), (1, stop_database), (20, repair), (2, read_again)];
+
+/// More of what happens to keys, for the seeds that concentrate on them.
+pub(super) const OF_KEYS: &[(usize, Action)] = &[
+    (100, create_key),
+    (60, rotations::rotate),
+    (100, services::create_long_lived),
+    (40, faults::restart_daemon),
+    (8, jobs::render),
+    (8, jobs::render_and_watch),
+    (4, stop_provider),
+    (50, repair),
+];
+
+/// The same for keys from files.
+pub(super) const OF_IMPORTS: &[(usize, Action)] = &[
+    (25, imports::deploy),
+    (40, imports::import),
+    (50, rotations::set_retire_hook),
+    (10, rotations::rotate),
+    (8, jobs::render),
+    (3, stop_provider),
+    (30, repair),
+];
+
+/// The same for logins.
+pub(super) const OF_LOGINS: &[(usize, Action)] = &[
+    (150, create_login),
+    (30, rotations::rotate),
+    (8, services::restart),
+    (5, secrets::revoke),
+    (5, secrets::revoke_version),
+    (8, stop_database),
+    (100, revoke_during_outage),
+    (20, repair),
+];
+
+fn create_key(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
+    if sketch.objects.secrets.values().any(|secret| secret.has_retire_hook) {
+        return None;
+    }
+    let name = format!("{}_pw{}", any_team(dice), sketch.number());
+    let text = secrets::add(sketch, &name, SketchedSecret { has_retire_hook: true, ..SketchedSecret::default() })?;
+    let step = Step::wardroom(format!("secret create --retire-hook retire {name} -")).with_value(&name, &text);
+    Some(step.with_effect(has_retire_hook(&name, true)).by_admin())
+}
+
+pub(crate) fn has_retire_hook(name: &str, has: bool) -> Effect {
+    Effect::Set(secret_object(name), "retire hook", has.then(|| "retire".to_owned()))
+}
+
+fn create_login(_: &Dice, sketch: &mut Sketch) -> Option<Step> {
+    if !sketch.has_database || sketch.is_database_down || sketch.objects.secrets.keys().any(|name| is_login(name)) {
+        return None;
+    }
+    let name = format!("x_login{}", sketch.number());
+    secrets::add(sketch, &name, SketchedSecret::default())?;
+    let step = Step::wardroom(format!("secret create {name} --from 'pg:{name}#url' --max-age 30d"));
+    Some(step.after(&format!("new_role {name}")).offering(&name, Offer::Login))
+}
+
+/// The retire hook and the source's program fail from now on.
+fn stop_provider(_: &Dice, sketch: &mut Sketch) -> Option<Step> {
+    if sketch.is_provider_down || !sketch.objects.secrets.values().any(|secret| secret.has_retire_hook) {
+        return None;
+    }
+    sketch.is_provider_down = true;
+    Some(Step::shell("stop_provider"))
+}
+
+fn stop_database(_: &Dice, sketch: &mut Sketch) -> Option<Step> {
+    if sketch.is_database_down || !sketch.objects.secrets.keys().any(|name| is_login(name)) {
+        return None;
+    }
+    sketch.is_database_down = true;
+    Some(Step::shell("stop_database"))
+}
+
+/// Outages are short, and would otherwise meet few steps that need the server.
+fn revoke_during_outage(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
+    if sketch.is_database_down && dice.one_in(4) { secrets::revoke(dice, sketch) } else { None }
+}
+
+fn repair(_: &Dice, sketch: &mut Sketch) -> Option<Step> {
+    let is_needed = std::mem::take(&mut sketch.is_database_down) | std::mem::take(&mut sketch.is_provider_down);
+    is_needed.then(|| Step::shell("repair_servers"))
+}
+
+/// As programs do on a timer.
+fn read_again(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
+    sketch.service(dice)?;
+    Some(Step::shell("read_again"))
+}

@@ -1,0 +1,186 @@
+//! No program is ever refused by the database or the provider, unless a user has asked for that. The test logs in for
+//! each program with the value that the program has read, whenever that value or a server changes.
+
+use std::collections::BTreeSet;
+use std::fs;
+
+use crate::checks::{Check, Turn, Verdict};
+use crate::lab::Lab;
+use crate::machines::{Machines, entries};
+use crate::model::secret_object;
+use crate::step::{Effect, Step};
+use crate::values::{is_login, markers};
+use crate::world::World;
+
+#[derive(Default)]
+pub(crate) struct Logins {
+    /// Values whose programs may be refused, because a user has revoked them, removed their secret or restored a
+    /// backup.
+    withdrawn: BTreeSet<String>,
+    /// Values of which the cluster has lost track, because their secret was removed or a backup was restored.
+    forgotten: BTreeSet<String>,
+    /// What the running step withdraws, unless it is refused.
+    being_withdrawn: BTreeSet<String>,
+    /// The values that have logged in since the servers had this many changes.
+    accepted: BTreeSet<String>,
+    changes: usize,
+    refusal: Option<String>,
+}
+
+/// Who has a value, and its marker.
+type Holder = (String, String);
+
+impl Check for Logins {
+    fn begin(&mut self, step: &Step, before: &World) {
+        self.being_withdrawn.clear();
+        for effect in &step.effects {
+            let withdrawn = before.intent.credentials.values().filter(|credential| match effect {
+                Effect::Revoke(name, number) => {
+                    credential.secret == *name && number.is_none_or(|number| number == credential.number)
+                }
+                Effect::Remove(object) => *object == secret_object(&credential.secret),
+                Effect::Restore => true,
+                _ => false,
+            });
+            self.being_withdrawn.extend(withdrawn.map(|credential| credential.marker.clone()));
+        }
+    }
+
+    fn watch(&mut self, lab: &Lab) {
+        if lab.servers.changes() != self.changes {
+            self.log_in_for_programs(lab, &Machines::of(lab));
+        }
+    }
+
+    fn at_once(&mut self, turn: &Turn<'_>) -> Verdict {
+        let mut withdrawn = std::mem::take(&mut self.being_withdrawn);
+        if turn.step.is_restore() {
+            self.forgotten.extend(withdrawn.iter().cloned());
+        }
+        for credential in turn.before.intent.credentials.values() {
+            if withdrawn.contains(&credential.marker) && turn.now.intent.view.secret_named(&credential.secret).is_none()
+            {
+                self.forgotten.insert(credential.marker.clone());
+            }
+        }
+        if turn.output.is_refusal() {
+            // A command may make some of its changes before another one is refused.
+            withdrawn.retain(|marker| !turn.now.intent.stores(marker));
+        }
+        self.withdrawn.extend(withdrawn);
+        self.log_in_for_programs(turn.lab, &turn.now.machines);
+        self.refusal.take().map_or(Ok(()), Err)
+    }
+
+    /// A refusal does not pass, so there is nothing to wait for.
+    fn eventually(&mut self, turn: &Turn<'_>) -> Verdict {
+        self.log_in_for_programs(turn.lab, &turn.now.machines);
+        Ok(())
+    }
+
+    fn when_settled(&mut self, turn: &Turn<'_>) -> Verdict {
+        self.refusal.take().map_or(Ok(()), Err)?;
+        self.current_values(turn)?;
+        self.files(turn)?;
+        self.swarm(turn)
+    }
+}
+
+impl Logins {
+    fn log_in_for_programs(&mut self, lab: &Lab, machines: &Machines) {
+        for holder in holders(lab, machines) {
+            let Err(reason) = self.log_in(lab, &holder.1) else { continue };
+            // The program may have ended, or read another value, just before its value was withdrawn.
+            if holders(lab, &Machines::of(lab)).contains(&holder) {
+                self.refusal.get_or_insert(format!("{} is refused with {}: {reason}", holder.0, holder.1));
+            }
+        }
+        self.notice_changes(lab);
+    }
+
+    fn notice_changes(&mut self, lab: &Lab) {
+        let changes = lab.servers.changes();
+        if std::mem::replace(&mut self.changes, changes) != changes {
+            self.accepted.clear();
+        }
+    }
+
+    fn log_in(&mut self, lab: &Lab, marker: &str) -> Verdict {
+        if self.withdrawn.contains(marker) || self.being_withdrawn.contains(marker) {
+            return Ok(());
+        }
+        self.use_value(lab, marker)
+    }
+
+    fn use_value(&mut self, lab: &Lab, marker: &str) -> Verdict {
+        self.notice_changes(lab);
+        if !self.accepted.contains(marker) {
+            let Some(answer) = lab.servers.log_in(marker) else { return Ok(()) };
+            answer?;
+            self.accepted.insert(marker.to_owned());
+        }
+        lab.servers.use_session(marker).unwrap_or(Ok(()))
+    }
+
+    /// The next program to start gets the current value, so that must work even if it was once revoked.
+    fn current_values(&mut self, turn: &Turn<'_>) -> Verdict {
+        let intent = &turn.now.intent;
+        for secret in intent.view.secrets.values().filter(|_| intent.is_current) {
+            let Some(marker) = secret.current_version().and_then(|version| intent.marker(version)) else { continue };
+            let is_replaced_if_dead = turn.step.is_restore() && is_login(&secret.name);
+            if self.forgotten.contains(marker) && !is_replaced_if_dead {
+                continue;
+            }
+            if let Err(reason) = self.use_value(turn.lab, marker) {
+                return Err(format!("{marker}, the current value of {}, is refused: {reason}", secret.name));
+            }
+        }
+        Ok(())
+    }
+
+    /// A program may read its file at any time.
+    fn files(&mut self, turn: &Turn<'_>) -> Verdict {
+        let machines = &turn.now.machines;
+        for file in machines.files().iter().filter(|file| machines.removed != Some(file.machine)) {
+            for marker in markers(&file.text) {
+                let Err(reason) = self.log_in(turn.lab, marker) else { continue };
+                if fs::read_to_string(&file.path).is_ok_and(|text| text.contains(marker)) {
+                    return Err(format!("{marker} in {} is refused: {reason}", file.path.display()));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Without a sync, wardroom cannot know what the Swarm uses. Docker's own client can also deploy a dead value.
+    fn swarm(&mut self, turn: &Turn<'_>) -> Verdict {
+        if turn.before.syncing().is_none() || turn.now.syncing().is_none() {
+            return Ok(());
+        }
+        for container in &turn.now.swarm.containers {
+            for marker in container.files.values().flat_map(|text| markers(text)) {
+                let Err(reason) = self.log_in(turn.lab, marker) else { continue };
+                if turn.before.intent.stores(marker) && crate::swarm::is_running(container) {
+                    return Err(format!("{container:?} in the Docker Swarm is refused with {marker}: {reason}"));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The programs of tasks and jobs, and those that use rendered files. Reads no file of a task, which a worker would
+/// notice. A machine that was removed by force has been given up.
+fn holders(lab: &Lab, machines: &Machines) -> Vec<Holder> {
+    let mut holders = Vec::new();
+    for program in machines.programs().iter().filter(|program| machines.removed != Some(program.machine)) {
+        let name = format!("the program {} of task {} on {}", program.pid, program.task, program.machine);
+        let values = program.has.values().flat_map(|text| markers(text));
+        holders.extend(values.map(|marker| (name.clone(), marker.to_owned())));
+    }
+    for path in entries(&lab.memory.join("n1/rendered")).chain(entries(&lab.disks.join("loaded"))) {
+        let text = fs::read_to_string(&path).unwrap_or_default();
+        holders.extend(markers(&text).map(|marker| (format!("the program of {}", path.display()), marker.to_owned())));
+    }
+    holders
+}

@@ -1,0 +1,216 @@
+//! A replaced key or login stops working once nothing uses it, and the retire hook gets the value of its version.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use wardroom_api::v1::{Executor, RotationPhase, Secret, ServiceSpec, Version};
+
+use crate::checks::{Check, Turn, Verdict};
+use crate::lab::Lab;
+use crate::machines::CI;
+use crate::step::{Disturbs, Effect};
+use crate::values::{is_login, is_password, markers};
+use crate::world::{RunningTask, World};
+
+/// How long wardroom waits after the first failure of a step. Each further wait is twice as long.
+const FIRST_RETRY: Duration = Duration::from_secs(5);
+
+#[derive(Default)]
+pub(crate) struct Retired {
+    /// How many runs of the hook were checked.
+    checked: usize,
+    /// The values that were refused.
+    done: BTreeSet<String>,
+    /// The tasks that were given a version, with the id of that version.
+    given: BTreeSet<(String, String)>,
+    /// The tasks whose programs were seen with a value, with its marker and the target that it came from.
+    readers: BTreeSet<(String, String, String)>,
+    /// The tasks whose programs may have read their files while no daemon watched.
+    unwatched: BTreeSet<String>,
+    /// The values that may be left in places where nobody can confirm an erasure.
+    unconfirmed: BTreeSet<String>,
+    /// What each rendered file had last. Its record outlives the file.
+    rendered: BTreeMap<PathBuf, String>,
+    database: Outage,
+    provider: Outage,
+}
+
+/// The last time that a server was down.
+#[derive(Default)]
+struct Outage {
+    began: Option<Instant>,
+    /// When every step that has failed in it has been tried again.
+    retried_at: Option<Instant>,
+}
+
+impl Outage {
+    fn update(&mut self, is_down: bool) {
+        let now = Instant::now();
+        if is_down {
+            // As the waits double, the next one is at most as long as all earlier ones together, plus the first.
+            let began = *self.began.get_or_insert(now);
+            self.retried_at = Some(now + (now - began) + FIRST_RETRY);
+        } else if !self.delays_steps() {
+            self.began = None;
+        }
+    }
+
+    fn delays_steps(&self) -> bool {
+        self.retried_at.is_some_and(|retried_at| Instant::now() < retried_at)
+    }
+}
+
+impl Check for Retired {
+    fn watch(&mut self, lab: &Lab) {
+        self.database.update(lab.servers.is_database_down());
+        self.provider.update(lab.servers.is_provider_down());
+    }
+
+    fn at_once(&mut self, turn: &Turn<'_>) -> Verdict {
+        self.remember_tasks(turn.now);
+        for task in turn.before.intent.view.tasks.values() {
+            let is_disturbed = match turn.step.disturbs {
+                Disturbs::Nobody => false,
+                Disturbs::Node(node) | Disturbs::Daemon(node) => turn.before.hostname(task) == node,
+                Disturbs::Everybody => true,
+            };
+            if is_disturbed {
+                self.unwatched.insert(task.id.clone());
+            }
+        }
+        if turn.step.is_restore() {
+            self.unconfirmed.extend(turn.before.intent.credentials.values().map(|it| it.marker.clone()));
+        }
+        Ok(())
+    }
+
+    fn eventually(&mut self, turn: &Turn<'_>) -> Verdict {
+        let world = turn.now;
+        self.watch(turn.lab);
+        self.remember_tasks(world);
+        self.remember_files(world);
+        if !world.intent.is_current || !world.machines.faults.is_empty() {
+            return Ok(());
+        }
+        for (id, credential) in world.intent.credentials.iter().filter(|(_, it)| it.is_managed) {
+            let marker = &credential.marker;
+            let outage = if is_password(marker) { &self.database } else { &self.provider };
+            if self.done.contains(marker) || outage.delays_steps() || self.may_wait(world, id, marker) {
+                continue;
+            }
+            match turn.lab.servers.remaining_access(marker) {
+                Some(access) => return Err(format!("nothing uses {credential}, but it {access}")),
+                None => self.done.insert(marker.clone()),
+            };
+        }
+        Ok(())
+    }
+
+    fn is_needed_by_others(&self) -> bool {
+        false
+    }
+
+    fn when_settled(&mut self, turn: &Turn<'_>) -> Verdict {
+        let intent = &turn.now.intent;
+        if let ([Effect::WriteOff(name)], 0) = (&turn.step.effects[..], turn.output.code) {
+            let is_written_off = |text: &str| {
+                intent.credentials.values().any(|it| it.secret == *name && text.contains(it.marker.as_str()))
+            };
+            self.rendered.retain(|path, text| path.exists() || !is_written_off(text));
+        }
+        let runs = turn.lab.servers.revocations();
+        let new = &runs[std::mem::replace(&mut self.checked, runs.len())..];
+        for run in new.iter().filter(|_| intent.is_current && !turn.step.is_restore()) {
+            let expected = intent.credential(&run.secret, run.number).map(|it| it.marker.as_str());
+            if markers(&run.text).next() != expected {
+                return Err(format!("the hook got {} for {} v{}", run.text, run.secret, run.number));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Retired {
+    fn remember_tasks(&mut self, world: &World) {
+        let view = &world.intent.view;
+        for task in view.tasks.values() {
+            for file in &task.files {
+                let version = view.secrets.get(&file.secret_id).and_then(|secret| secret.version(file.version));
+                self.given.extend(version.map(|version| (task.id.clone(), version.id.clone())));
+            }
+        }
+        for program in world.machines.programs() {
+            for (target, text) in &program.has {
+                self.readers
+                    .extend(markers(text).map(|marker| (program.task.clone(), marker.to_owned(), target.clone())));
+            }
+        }
+    }
+
+    fn remember_files(&mut self, world: &World) {
+        for file in world.machines.files() {
+            if file.is_rendered() {
+                self.rendered.insert(file.path.clone(), file.text.clone());
+            } else if file.machine == CI || world.machines.removed == Some(file.machine) {
+                self.unconfirmed.extend(markers(&file.text).map(str::to_owned));
+            }
+        }
+    }
+
+    /// Whether wardroom has a reason to leave the version with this id working.
+    fn may_wait(&self, world: &World, id: &str, marker: &str) -> bool {
+        let intent = &world.intent;
+        let mut secrets = intent.view.secrets.values();
+        let Some(secret) = secrets.find(|secret| secret.versions.iter().any(|version| version.id == id)) else {
+            return false;
+        };
+        // A revocation waits for nothing.
+        if !intent.stores(marker) {
+            return false;
+        }
+        let Some(current) = secret.current_version() else { return true };
+        let phase = intent.view.rotation_of_secret(&secret.id).map(wardroom_api::v1::Rotation::phase);
+        let is_settled = matches!(phase, Some(RotationPhase::Done | RotationPhase::RolledBack));
+        let same: Vec<&Version> = secret.versions.iter().filter(|it| intent.marker(it) == Some(marker)).collect();
+        let pins = |spec: &ServiceSpec| {
+            let mut grants = spec.grants.iter().filter(|grant| grant.secret_id == secret.id);
+            grants.any(|grant| same.iter().any(|version| version.number == grant.pinned))
+        };
+        // Without a sync, nobody learns that the Swarm's services have ended.
+        let may_be_in_swarm = match world.syncing() {
+            Some(_) => world.swarm.container_with(marker).is_some(),
+            None => !world.swarm.list("secrets").is_empty(),
+        };
+        !is_settled
+            || intent.marker(current) == Some(marker)
+            || intent.view.services.values().any(|it| it.spec.iter().chain(&it.previous_spec).any(pins))
+            || intent.view.services_granted(&secret.id).any(|service| world.is_stuck(service))
+            || world.machines.files_with(marker).next().is_some()
+            || self.rendered.values().any(|text| text.contains(marker))
+            || self.unconfirmed.contains(marker)
+            || world.running().any(|running| self.may_use(world, &running, secret, &same))
+            || may_be_in_swarm
+    }
+
+    /// Whether the program of a task has the value of these versions, as far as wardroom can know.
+    fn may_use(&self, world: &World, running: &RunningTask<'_>, secret: &Secret, same: &[&Version]) -> bool {
+        let task = &running.task.id;
+        let marker = world.intent.marker(same[0]).unwrap();
+        let was_given = same.iter().any(|version| self.given.contains(&(task.clone(), version.id.clone())));
+        let reads = self.readers.iter().filter(|(reader, read, _)| reader == task && read == marker);
+        let targets: Vec<&String> = reads.map(|(.., target)| target).collect();
+        if !was_given && targets.is_empty() {
+            return false;
+        }
+        // The test cannot see what these have read.
+        let is_unknown = running.spec.one_off || running.spec.executor() == Executor::Files;
+        // Other processes of the task may keep a login for hours.
+        let lingers = is_login(&secret.name) && running.spec.executor() != Executor::Swarm;
+        // Only a later read of the same file shows that a program has let go of a value.
+        let program = world.machines.programs().iter().find(|program| program.task == *task);
+        let has_replaced =
+            |target: &String| program.and_then(|it| it.has.get(target)).is_some_and(|text| !text.contains(marker));
+        is_unknown || lingers || self.unwatched.contains(task) || !targets.into_iter().all(has_replaced)
+    }
+}

@@ -1,0 +1,30 @@
+//! While a key or login works although wardroom has given up its version, `status` reports the step that is left.
+
+use crate::checks::{Check, Turn, Verdict};
+
+pub(crate) struct Unfinished;
+
+impl Check for Unfinished {
+    fn when_settled(&mut self, turn: &Turn<'_>) -> Verdict {
+        let (intent, servers) = (&turn.now.intent, &turn.lab.servers);
+        let mut status = None;
+        for credential in intent.credentials.values().filter(|it| it.is_managed && intent.is_current) {
+            let marker = &credential.marker;
+            if intent.stores(marker) || servers.remaining_access(marker).is_none() {
+                continue;
+            }
+            let status = status.get_or_insert_with(|| turn.lab.run("w status --all --format json"));
+            if status.text.contains(&format!("retire/{}/v", credential.secret)) {
+                continue;
+            }
+            // The step may have been finished meanwhile.
+            if let Some(access) = servers.remaining_access(marker) {
+                return Err(format!(
+                    "{credential} is gone and {access}, but `status` has no finding: {}",
+                    status.json()["findings"]
+                ));
+            }
+        }
+        Ok(())
+    }
+}
