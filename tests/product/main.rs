@@ -33,7 +33,8 @@ use std::path::Path;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use crate::actions::services::{new_service, plain_grant};
+use crate::actions::credentials::has_retire_hook;
+use crate::actions::services::{new_service, plain_grant, regrant};
 use crate::scenario::{Powers, Scenario};
 use crate::step::Step;
 
@@ -75,6 +76,25 @@ fn programs_survive_restarts_of_their_daemons() {
         steps.push(actions::faults::restart_of("n2", signal));
         steps.push(value("rotate", "x_pw", next).confirmed());
     }
+    let violations = run::run(&Scenario { powers, managers: 1, has_swarm: false, has_database: false, steps });
+    assert!(violations.is_empty(), "{}", violations[0]);
+}
+
+/// No program can have read a file that was never written, although its worker reports nothing about its readers.
+#[test]
+fn a_template_that_was_never_expanded_is_retired() {
+    let Some(powers) = Powers::of_this_machine() else { return };
+    let template = |own: &str| format!("{own}/{{{{secret \"x_missing\"}}}}");
+    let steps = vec![
+        Step::wardroom("secret create x_pw -").with_value("x_pw", "canary0001Qz"),
+        Step::wardroom("secret create --template-driver golang --retire-hook retire x_url -")
+            .with_value("x_url", &template("canary0002Qz"))
+            .with_effect(has_retire_hook("x_url", true)),
+        new_service("process", "x_app", 1, "", vec![plain_grant("x_pw", "auto")]),
+        regrant("x_app", None, vec![plain_grant("x_url", "auto")]),
+        Step::wardroom("secret rotate x_url - --detach").with_value("x_url", &template("canary0003Qz")).confirmed(),
+        regrant("x_app", Some("x_url"), Vec::new()),
+    ];
     let violations = run::run(&Scenario { powers, managers: 1, has_swarm: false, has_database: false, steps });
     assert!(violations.is_empty(), "{}", violations[0]);
 }
