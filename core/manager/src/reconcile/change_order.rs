@@ -1,9 +1,9 @@
 //! Orders a service's changes: its update first, then, one at a time, rotations that restart or signal its tasks.
 //! Rotations that a health check watches also wait for each other. They run in the order in which they started, so that
 //! a failure has one cause. While a rotation waits or is paused, tasks keep their files, and new tasks get the previous
-//! version.
+//! version, unless an update waits because tasks fail with that one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use wardroom_api::RotationMessage;
 use wardroom_state::State;
@@ -25,12 +25,21 @@ pub(crate) struct ChangeOrder<'a> {
     pub(crate) now_ms: i64,
     /// Secrets whose rotation waits here, and the version that new tasks get meanwhile.
     held: BTreeMap<&'a SecretId, u32>,
+    /// Of those, the secrets whose previous version would only make the update fail again.
+    repairing: BTreeSet<&'a SecretId>,
     waiting: BTreeMap<&'a RotationId, String>,
 }
 
 impl<'a> ChangeOrder<'a> {
     pub(crate) fn of(state: &'a State, service: &'a Service, now_ms: i64) -> Self {
-        let mut change_order = Self { state, service, now_ms, held: BTreeMap::new(), waiting: BTreeMap::new() };
+        let mut change_order = Self {
+            state,
+            service,
+            now_ms,
+            held: BTreeMap::new(),
+            repairing: BTreeSet::new(),
+            waiting: BTreeMap::new(),
+        };
         let mut active: Option<&Rotation> = None;
         for rotation in rotations(state, service) {
             if rotation.phase == RotationPhase::RollingBack {
@@ -41,6 +50,9 @@ impl<'a> ChangeOrder<'a> {
                 change_order.hold(rotation, None);
             } else if let Some(update) = change_order.blocking_update(rotation) {
                 change_order.hold(rotation, Some(update));
+                if change_order.has_failed_before(rotation) {
+                    change_order.repairing.insert(&rotation.secret);
+                }
             } else if is_stepwise(state, service, rotation) {
                 match active {
                     Some(first) => {
@@ -77,6 +89,18 @@ impl<'a> ChangeOrder<'a> {
             }
             _ => None,
         }
+    }
+
+    /// Whether a task has failed with the previous version, and another one has run with the new version.
+    fn has_failed_before(&self, rotation: &Rotation) -> bool {
+        let has = |task: &Task, version| {
+            task.files.iter().any(|file| file.secret == rotation.secret && Some(file.version) == version)
+        };
+        let has_failed = |task: &Task| task.status.state == TaskState::Failed;
+        self.tasks().any(|task| has_failed(task) && has(task, rotation.from))
+            && self
+                .tasks()
+                .any(|task| !has_failed(task) && task.status.running_since_ms > 0 && has(task, Some(rotation.to)))
     }
 
     /// Whether a task that has not ended has the rotation's version.
@@ -124,7 +148,7 @@ impl<'a> ChangeOrder<'a> {
     }
 
     fn version_for_new(&self, grant: &Grant) -> Option<&'a Version> {
-        let held = self.held_version(grant);
+        let held = self.held_version(grant).filter(|_| !self.repairing.contains(&grant.secret));
         let before = held.and_then(|from| self.state.version_with_value(&grant.secret, from));
         before.or_else(|| self.state.version_wanted(grant))
     }

@@ -229,7 +229,10 @@ fn a_paused_update_delays_replacements_and_the_rotation_reports_it() {
         message(&cluster, &id),
         "service web still uses the previous version; its tasks are replaced once its paused update is resumed"
     );
-    cluster.update("web", |_| {});
+    cluster.update("web", |spec| spec.run.force = 2);
+    cluster.rounds();
+    cluster.settle();
+    assert_eq!(cluster.versions("db"), [2, 2], "version 1 may be why the update has failed");
     cluster.settle_in_time();
     assert_eq!(cluster.phase(&id), RotationPhase::Done);
 }
