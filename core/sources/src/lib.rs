@@ -15,6 +15,7 @@ mod instance_role;
 pub mod job_identity;
 mod masking;
 mod proxy;
+mod request;
 #[cfg(test)]
 mod server_tests;
 mod service_ca;
@@ -31,6 +32,8 @@ pub use database::{account_in, accounts, disable_sql, end_sessions_sql};
 pub use definition::{Definition, DefinitionError, Key, Kind, has_login};
 pub use error::SourceError;
 use http_client::Web;
+pub use request::{NewValue, NewValueRequest};
+use request::{SourceRequest, shown, split};
 pub use service_ca::authority;
 use token_cache::TokenCache;
 pub use webhook::{Webhook, WebhookError};
@@ -59,29 +62,6 @@ pub struct SourceValue {
     pub value: SecretBytes,
     /// A problem at the source that needs action soon, such as a token that expires. One problem on each line.
     pub remark: String,
-}
-
-pub struct NewValue {
-    pub value: SecretBytes,
-    /// When the database begins to refuse the password, in Unix milliseconds. A certificate contains its own date.
-    pub expires_at_ms: Option<i64>,
-}
-
-pub struct NewValueRequest<'a> {
-    /// The secret's current value.
-    pub current: Option<&'a SecretBytes>,
-    /// Random bytes for the new value.
-    pub fresh: &'a [u8; 20],
-    /// The age at which the value is replaced.
-    pub max_age: Duration,
-}
-
-struct SourceRequest<'a> {
-    definition: &'a Definition,
-    web: Web,
-    logins: &'a TokenCache,
-    /// Whether only the login is tested.
-    is_test: bool,
 }
 
 impl Sources {
@@ -216,25 +196,4 @@ impl Sources {
     ) -> BoxFuture<'a, Result<bool, SourceError>> {
         Box::pin(async move { database::can_log_in(&self.request(definition)?, path, value).await })
     }
-}
-
-fn split(path: &str) -> (&str, Option<&str>) {
-    match path.rsplit_once('#') {
-        Some((path, field)) => (path, Some(field)),
-        None => (path, None),
-    }
-}
-
-/// Formats outside text for a message: one line of limited length.
-fn shown(text: &str) -> String {
-    let mut line = String::new();
-    for character in text.chars().take(200) {
-        match character {
-            '"' | '\'' => line.push(character),
-            _ => line.extend(character.escape_default()),
-        }
-    }
-    // Every character is ASCII now, so the text can be cut anywhere.
-    line.truncate(200);
-    line
 }

@@ -46,6 +46,9 @@ impl Connection {
             Ok(connection) => Ok(Self(connection)),
             Err(Error::Driver(mysql_async::DriverError::NoClientSslFlagFromServer)) => Err(server.no_tls().into()),
             Err(error) if has_code(&error, &LOGIN_REFUSED) => Err(SourceError::denied(words(&error).text)),
+            Err(Error::Io(mysql_async::IoError::Io(error))) => {
+                Err(SourceError::unavailable(format!("{}:{} cannot be reached: {error}", server.host, server.port)))
+            }
             Err(error) => Err(words(&error)),
         };
         Box::pin(server.log_in(session(Some(tls)), session(None))).await
