@@ -114,10 +114,11 @@ impl Secret {
         self.versions.iter().find(|version| version.number == number)
     }
 
-    /// The versions that have the value of this one, itself included, oldest first.
+    /// The versions that have the value of this one, itself included, oldest first. A leak concerns them all, so what
+    /// `--trim` removes makes no difference.
     pub fn versions_with_value_of(&self, version: &Version) -> impl DoubleEndedIterator<Item = &Version> {
-        let first = version.first_with_value();
-        self.versions.iter().filter(move |other| other.first_with_value() == first)
+        let first = version.first_with_trimmed_value();
+        self.versions.iter().filter(move |other| other.first_with_trimmed_value() == first)
     }
 }
 
@@ -125,6 +126,10 @@ impl Version {
     /// The number of the oldest version with the same value.
     pub fn first_with_value(&self) -> u32 {
         if self.same_as == 0 { self.number } else { self.same_as }
+    }
+
+    fn first_with_trimmed_value(&self) -> u32 {
+        if self.same_trimmed_as == 0 { self.first_with_value() } else { self.same_trimmed_as }
     }
 
     /// Whether the managers still store its value.

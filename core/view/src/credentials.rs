@@ -1,5 +1,5 @@
-//! Says how far an old database account, or a key with a retire hook, is withdrawn, and what has to happen next. Errors,
-//! findings and the steps of a leak all use these words.
+//! Says how far an old database account, or a key with a retire hook, is withdrawn, and what has to happen next.
+//! Errors, findings and the steps of a leak all use these words.
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{Credential, CredentialFailure, CredentialStage, CredentialUseEnd, Secret};
@@ -127,6 +127,9 @@ pub fn next_steps(credential: &Credential) -> String {
     let retry = "wardroom keeps trying, and `wardroom status` reports it until then";
     match sql(credential) {
         "" => retry.to_owned(),
-        sql => format!("{retry}; to do it yourself, run: {sql}"),
+        sql if works(credential) => format!("{retry}; to do it yourself, run: {sql}"),
+        sql => {
+            format!("{retry}; that lasts until it can see that no session is left; to end them yourself, run: {sql}")
+        }
     }
 }

@@ -111,6 +111,9 @@ fn add_secrets(view: &ClusterView, calendar: &mut Calendar) {
             what: match (renewal, sources::source_of(secret)) {
                 _ if secrets::ends_at_ms(secret) == Some(at_ms) => format!("the {} expires", kind_of_value(secret)),
                 (Renewal::ByPerson, _) => format!("v{} reaches its maximum age", secret.current),
+                (Renewal::Automatic { every_ms }, _) if !secret.rotate_hours.is_empty() => {
+                    format!("{}, only {}", time::every(every_ms), secret.rotate_hours)
+                }
                 (Renewal::Automatic { every_ms }, Some(source)) => format!("{}, by {source}", time::every(every_ms)),
                 (Renewal::Automatic { every_ms }, None) => time::every(every_ms),
             },

@@ -14,7 +14,6 @@ pub mod exposure;
 pub mod format;
 pub mod grants;
 pub mod history;
-pub mod key_changes;
 pub mod keys;
 pub mod managers;
 pub mod members;
@@ -29,3 +28,5 @@ pub mod sources;
 pub mod states;
 pub mod time;
 pub mod why;
+
+pub use keys::changes as key_changes;

@@ -87,8 +87,8 @@ pub fn stay(view: &ClusterView, secrets: &[&Secret], now_ms: i64) -> Option<Stri
     }
 }
 
-/// What keeps a version of a secret from being erased. Each has the name of a service, node, hook or account, and `Display`
-/// writes what has to happen, as the end of "until".
+/// What keeps a version of a secret from being erased. Each has the name of a service, node, hook or account, and
+/// `Display` writes what has to happen, as the end of "until".
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Obstacle {
     FailingService(String),

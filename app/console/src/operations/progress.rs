@@ -203,13 +203,8 @@ fn rotation(view: &ClusterView, secret_id: &str) -> Progress {
 /// `None` once the credentials of the version, or of all with 0, no longer work.
 fn withdrawal(view: &ClusterView, secret_id: &str, version: u32, done: &str) -> Option<Progress> {
     let credential = credentials::unfinished_in(view, secret_id, version).pop()?;
-    Some(if credential.failure.is_some() {
-        Progress::failed(format!("{done}, but {}", credentials::problem(&credential)))
-    } else if credentials::is_held_up(&credential) {
-        Progress::under_way(format!("{done}, but {}", credentials::problem(&credential)))
-    } else {
-        Progress::under_way(format!("{done}; {}", credentials::summary(&credential)))
-    })
+    // Also after a failure, because the leader tries again.
+    Some(Progress::under_way(format!("{done}; {}", credentials::summary(&credential))))
 }
 
 fn erasure(view: &ClusterView, id: &str, name: &str, version: u32, shred_order: u64) -> Progress {

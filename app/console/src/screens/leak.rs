@@ -1,8 +1,8 @@
 //! Draws a leak: who had the value, the steps that close it, and what wardroom cannot know.
 
 use ratatui::layout::Rect;
-use wardroom_view::credentials;
 use wardroom_view::exposure::Exposure;
+use wardroom_view::{credentials, time};
 
 use super::Canvas;
 use super::charts::axis;
@@ -77,7 +77,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, name: &str, vers
 fn draw_revoked(canvas: &mut Canvas<'_>, area: Rect, model: &Model, revoked: &str, exposure: &Exposure) {
     let unfinished = exposure.credentials.iter().rfind(|credential| credentials::is_open(credential));
     let verdict = match unfinished {
-        Some(credential) if credentials::works(credential) => bad("it still works"),
+        Some(credential) if credentials::is_key(credential) => bad("the key still works"),
+        Some(credential) if credentials::works(credential) => bad("the password still works"),
         Some(_) => bad("its sessions may be open"),
         None => Text::default(),
     };
@@ -88,7 +89,10 @@ fn draw_revoked(canvas: &mut Canvas<'_>, area: Rect, model: &Model, revoked: &st
     if let Some(credential) = unfinished.filter(|credential| credentials::is_held_up(credential)) {
         title = "What is left";
         lines.extend(wrapped(&credentials::problem(credential)).into_iter().map(plain));
-        lines.push(dim("wardroom keeps trying, also after a restart."));
+        if let Some(failure) = &credential.failure {
+            let next = time::relative(model.now_ms, failure.retry_at_ms.max(model.now_ms + 1_000));
+            lines.push(dim(format!("wardroom tries again {next}, also after a restart.")));
+        }
         if let Some(sql) = exposure.next_sql() {
             lines.extend(wrapped(&format!("To do it yourself: {sql}")).into_iter().map(plain));
         }

@@ -984,6 +984,9 @@ pub struct Version {
     /// if the value is a certificate: the names that it is for
     #[prost(string, repeated, tag = "13")]
     pub certificate_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// like same_as, if that version differs in what `--trim` removes; 0: as same_as
+    #[prost(uint32, tag = "14")]
+    pub same_trimmed_as: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Grant {

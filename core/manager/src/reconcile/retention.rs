@@ -18,9 +18,12 @@ fn replaced(state: &State, secret: &Secret) -> Option<Command> {
     let proven =
         erasing().filter(|rotation| rotation.phase == RotationPhase::Done).map(|rotation| rotation.to).max()?;
     let replaced = erasing().filter(|rotation| rotation.to <= proven).filter_map(|rotation| rotation.from);
-    let values: BTreeSet<_> = replaced.filter_map(|from| Some(secret.versions.get(&from)?.fingerprint)).collect();
-    let old =
-        secret.versions.values().filter(|it| it.number < proven && it.is_old() && values.contains(&it.fingerprint));
+    let values: BTreeSet<_> =
+        replaced.filter_map(|from| Some(state.value_identity(&secret.id, secret.versions.get(&from)?))).collect();
+    let old = secret
+        .versions
+        .values()
+        .filter(|it| it.number < proven && it.is_old() && values.contains(&state.value_identity(&secret.id, it)));
     let is_free = |number: &u32| state.reason_to_keep(&secret.id, *number).is_none();
     let versions: Vec<u32> = old.map(|version| version.number).filter(is_free).collect();
     if versions.is_empty() {

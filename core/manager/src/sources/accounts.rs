@@ -49,22 +49,20 @@ pub(crate) async fn check_next(context: &Context, id: &SecretId) -> Result<Vec<S
     if !context.hooks.makes(&place.definition) {
         return place.check(context, SourceOperation::Read).await.map(|_| Vec::new());
     }
-    await_previous(context, id).await;
     check_may_make(context, &place, &from, Some(id), max_age_ms)?;
     let reply = place.check(context, SourceOperation::Read).await?;
     Ok(reply.remark.lines().map(str::to_owned).collect())
 }
 
-/// Prepares an operator's rotation: a previous account that could not be disabled is tried again now.
-pub(crate) async fn free_previous(context: &Context, id: &SecretId) {
-    if context.replica.read(|state| previous(state, id).is_some_and(|credential| credential.failure.is_some())) {
+/// Prepares an operator's rotation. The previous account is disabled a moment after its rotation has ended, which a
+/// script does not wait for. With `retries`, one that could not be disabled is tried again now.
+pub(crate) async fn free_previous(context: &Context, reference: &str, retries: bool) {
+    let Ok(id) = &context.replica.read(|state| state.find_secret(reference).map(|secret| secret.id.clone())) else {
+        return;
+    };
+    if retries && context.replica.read(|state| previous(state, id).is_some_and(|account| account.failure.is_some())) {
         withdrawals::record(context, CredentialChange::Retry { secret: id.clone() }).await;
     }
-    await_previous(context, id).await;
-}
-
-/// The previous account is disabled a moment after its rotation has ended, which a script does not wait for.
-async fn await_previous(context: &Context, id: &SecretId) {
     let is_about_to_be_disabled = |state: &State| {
         let Some(credential) = previous(state, id) else { return false };
         let is_idle = state.running_rotation(id).is_none();
@@ -81,7 +79,7 @@ fn previous<'a>(state: &'a State, id: &SecretId) -> Option<&'a Credential> {
 
 fn check_previous_is_disabled(state: &State, id: &SecretId) -> Result<(), Failure> {
     let Some(credential) = previous(state, id) else { return Ok(()) };
-    let accounts = credential.identity.accounts().join(" and ");
+    let accounts = credential.identity.issued_accounts().join(" and ");
     Err(Failure::precondition(match &credential.failure {
         Some(failure) => format!("the previous account {accounts} could not be disabled yet: {}", failure.error),
         None => format!("the previous account {accounts} is being disabled; try again in a few seconds"),
@@ -185,7 +183,7 @@ pub(crate) async fn close_without_record(context: &Context, from: &str, done: &s
     let problem = match tokio::time::timeout(withdrawals::CALL_TIMEOUT, closing).await {
         Ok(StepResult::Closed { .. }) => return Ok(()),
         Ok(StepResult::StillWorks { error, sql } | StepResult::SessionsRemain { error, sql }) => {
-            format!("{error}; to do it yourself, run: {sql}")
+            format!("{error}; to do it yourself, run: {}", sql.into_values().collect::<Vec<_>>().join(" "))
         }
         Err(_elapsed) => format!("{from} did not respond in time; disable the accounts manually"),
     };
@@ -211,12 +209,16 @@ fn fresh(context: &Context, secret: Option<&SecretId>, current: Option<&SecretBy
         context.random.fill(&mut fresh);
         return fresh;
     };
-    let number = context.replica.read(|state| {
+    let subject = context.replica.read(|state| {
         let newest = state.secrets().get(id).and_then(|secret| secret.versions.keys().next_back().copied());
-        newest.unwrap_or(0)
+        let subject = format!("{id} after v{}", newest.unwrap_or(0));
+        // The old cluster has continued from the same state, and its passwords may have leaked.
+        match state.restore_confirmed_at_ms() {
+            0 => subject,
+            at_ms => format!("{subject}, restored at {at_ms}"),
+        }
     });
-    let root = context.keyring.sealing_root();
-    let drawn = root.fingerprint(&context.config.cluster_id, &format!("{id} after v{number}"), current);
+    let drawn = context.keyring.sealing_root().fingerprint(&context.config.cluster_id, &subject, current);
     fresh.copy_from_slice(&drawn[..20]);
     fresh
 }

@@ -48,8 +48,36 @@ pub(crate) fn with_rotation(context: &Context, new: &NewValue<'_>, rotation: Com
         commands.push(Command::Credential(CredentialChange::CheckNotRetired { secret: new.secret.clone(), key }));
     }
     commands.push(rotation);
+    commands.extend(note_same_value(context, new));
     commands.extend(track_first(context, new, from.as_deref(), has_hook));
     commands
+}
+
+/// The fingerprints of the value itself, and of the same with other line ends. Of a destroyed version, nothing else is
+/// left to compare.
+pub(crate) fn variants_of(context: &Context, id: &SecretId, value: &SecretBytes) -> [[u8; 32]; 4] {
+    let root = context.keyring.sealing_root();
+    let fingerprint = |value: &SecretBytes| root.fingerprint(&context.config.cluster_id, id.as_str(), value);
+    let line = trimmed(value);
+    let ending_in = |end: &[u8]| fingerprint(&SecretBytes::new([line.expose(), end].concat()));
+    [fingerprint(value), ending_in(b""), ending_in(b"\n"), ending_in(b"\r\n")]
+}
+
+/// Links the value to an earlier one that has another line end.
+fn note_same_value(context: &Context, new: &NewValue<'_>) -> Option<Command> {
+    let variants = variants_of(context, new.secret, new.bytes);
+    let own = variants[0];
+    let fingerprint = context.replica.read(|state| {
+        let mut versions = state.secrets().get(new.secret).filter(|_| has_records(state))?.versions.values();
+        let first = versions.find(|version| variants.contains(&version.fingerprint))?;
+        Some(state.value_identity(new.secret, first))
+    })?;
+    let (secret, version) = (new.secret.clone(), new.version.clone());
+    (fingerprint != own).then_some(Command::Credential(CredentialChange::NoteSameValue {
+        secret,
+        version,
+        fingerprint,
+    }))
 }
 
 /// Whether [`track_stored`] may find something.
@@ -137,14 +165,17 @@ fn value_of(context: &Context, id: &SecretId, version: &Version) -> Option<Secre
 
 /// Equal for values that differ only in what `--trim` removes.
 pub(crate) fn key_of(context: &Context, id: &SecretId, value: &SecretBytes) -> [u8; 32] {
+    context.keyring.sealing_root().fingerprint(&context.config.cluster_id, id.as_str(), &trimmed(value))
+}
+
+fn trimmed(value: &SecretBytes) -> SecretBytes {
     let text = saved_text(value.expose());
     let mut bytes = text.as_ref().unwrap_or(value).expose();
     // All of them, as `$(cat)` does, and as `--trim` does in several steps.
     while let [rest @ .., b'\n' | b'\r'] = bytes {
         bytes = rest;
     }
-    let trimmed = SecretBytes::new(bytes.to_vec());
-    context.keyring.sealing_root().fingerprint(&context.config.cluster_id, id.as_str(), &trimmed)
+    SecretBytes::new(bytes.to_vec())
 }
 
 pub(super) fn accounts_at(context: &Context, from: &str) -> Option<[String; 2]> {

@@ -134,6 +134,11 @@ impl DueWork {
         }
         let mut scope = Scope::default();
         scope.add(state, changes);
+        // The scope of a new leader has only the secrets that reconciling concerns.
+        if changes.touches(|key| matches!(key, ObjectKey::Cluster)) {
+            scope.secrets.extend(state.retire_hooks().keys().cloned());
+            scope.secrets.extend(state.credentials().filter(|(_, it)| it.is_open()).map(|(key, _)| key.secret.clone()));
+        }
         for id in &scope.secrets {
             let secret = state.secrets().get(id);
             self.values.set(id, secret.and_then(|secret| due_at(state, secret, &self.requests, now_ms)));
@@ -144,7 +149,6 @@ impl DueWork {
                 self.withdrawing.insert(id.clone());
             }
         }
-        self.withdrawing.extend(state.credentials_of_removed_secrets().map(|(key, _)| key.secret.clone()));
         self.withdrawing.retain(|id| state.old_credentials(id).next().is_some());
     }
 
@@ -399,4 +403,34 @@ pub(crate) fn rotation(context: &Context, secret: &Secret, new: &SourceReply, ca
     let mut commands = identities::with_rotation(context, &value, rotation);
     commands.extend(end);
     commands
+}
+
+#[cfg(test)]
+mod tests {
+    use wardroom_state::command::RetireChange;
+    use wardroom_state::model::credential::Identity;
+    use wardroom_state::model::ids::VersionId;
+
+    use super::*;
+    use crate::reconcile::cluster_fixture::TestCluster;
+
+    fn work_of_new_leader(cluster: &TestCluster) -> Vec<Work> {
+        let mut due = DueWork::default();
+        due.update(&cluster.state, &Changes::everything(), cluster.now_ms);
+        due.round(&cluster.state, cluster.now_ms).work.into_iter().map(|(_, work)| work).collect()
+    }
+
+    #[test]
+    fn a_new_leader_continues_with_secrets_that_no_service_or_schedule_refers_to() {
+        let mut cluster = TestCluster::with_workers(1);
+        let secret = SecretId::new("db");
+        cluster.secret("db");
+        cluster.apply(Command::Retire { secret: secret.clone(), change: RetireChange::SetHook(Some("drop".into())) });
+        assert!(matches!(work_of_new_leader(&cluster)[..], [Work::Track(_)]));
+
+        let (version, identity) = (VersionId::new("db-version-1"), Identity::Key([1; 32]));
+        cluster.apply(Command::Credential(CredentialChange::Track { secret: secret.clone(), version, identity }));
+        cluster.apply(Command::RevokeSecret { secret, version: None, expected: None });
+        assert!(matches!(work_of_new_leader(&cluster)[..], [Work::Withdraw(_)]));
+    }
 }

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use wardroom_state::State;
-use wardroom_state::command::{Command, CredentialChange, StepResult};
+use wardroom_state::command::{Command, CredentialChange, Statements, StepResult};
 use wardroom_state::model::credential::{Credential, CredentialKey, Identity, Kind, Use};
 use wardroom_state::model::ids::SecretId;
 
@@ -85,7 +85,7 @@ pub(super) async fn withdraw(context: &Context, key: &CredentialKey) -> bool {
         Some(from) => close_accounts(context, from, &credential.identity.accounts(), works).await,
         None => match retire(context, key, &credential).await {
             Ok(()) => StepResult::Closed { sessions: 0 },
-            Err(error) => StepResult::StillWorks { error, sql: String::new() },
+            Err(error) => StepResult::StillWorks { error, sql: Statements::new() },
         },
     };
     if let StepResult::StillWorks { error, .. } | StepResult::SessionsRemain { error, .. } = &result {
@@ -140,10 +140,12 @@ async fn for_each(context: &Context, from: &str, accounts: &[&str], step: Accoun
     replies.into_iter().map(|reply| Ok(reply?.sessions_ended)).sum()
 }
 
-fn sql(context: &Context, from: &str, accounts: &[&str], step: AccountStep) -> String {
-    let Ok(place) = SourcePath::of(context, from) else { return String::new() };
-    let statements = accounts.iter().map(|account| context.hooks.sql_for(&place.definition, step, account));
-    statements.collect::<Vec<_>>().join(" ")
+fn sql(context: &Context, from: &str, accounts: &[&str], step: AccountStep) -> Statements {
+    let Ok(place) = SourcePath::of(context, from) else { return Statements::new() };
+    accounts
+        .iter()
+        .map(|account| ((*account).to_owned(), context.hooks.sql_for(&place.definition, step, account)))
+        .collect()
 }
 
 /// Waits for a few seconds until `is_over`.

@@ -1,7 +1,7 @@
 //! Tests when the leader withdraws an old credential, and what it waits for.
 #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
 
-use wardroom_state::command::{Command, CredentialChange, ReadReceipt, RetireChange, StepResult};
+use wardroom_state::command::{Command, CredentialChange, ReadReceipt, RetireChange, Statements, StepResult};
 use wardroom_state::model::credential::{CredentialKey, Identity, Kind, Program, Stage, Use};
 use wardroom_state::model::ids::{RotationId, SecretId};
 use wardroom_state::model::node::NodeState;
@@ -202,6 +202,7 @@ fn a_rendered_file_keeps_its_version_in_use() {
     let mut spec = site.cluster.state.find_service("web").unwrap().spec.clone();
     spec.name = "render".into();
     spec.one_off = true;
+    spec.mode = Mode::Replicated(1);
     spec.labels.insert(RENDERED_FILES_LABEL.into(), "/dev/shm/app.conf".into());
     let id = wardroom_state::model::ids::ServiceId::new("render");
     site.cluster.apply(Command::CreateService { id: id.clone(), spec });
@@ -233,7 +234,7 @@ fn a_revoke_does_not_wait_for_programs() {
 #[test]
 fn sessions_that_remain_are_left_alone_while_their_account_is_current_again() {
     let mut site = Site::new(Kind::Account, OnChange::Restart);
-    let denied = || StepResult::SessionsRemain { error: "denied".into(), sql: "KILL".into() };
+    let denied = || StepResult::SessionsRemain { error: "denied".into(), sql: Statements::new() };
     site.rotate(2);
     site.attempt(1, denied());
     site.rotate(3);
@@ -253,12 +254,12 @@ fn a_cancelled_version_is_retried_with_growing_waits() {
         assert_eq!(site.uses(2), [Use::Rotation]);
         site.settle();
         for doubled in (0..12).map(|failures| 5 << failures) {
-            site.attempt(2, StepResult::StillWorks { error: "503".into(), sql: String::new() });
+            site.attempt(2, StepResult::StillWorks { error: "503".into(), sql: Statements::new() });
             let retry_ms = site.cluster.state.at_ms() + doubled.min(longest) * 1_000;
             assert_eq!(site.next(), Next::Idle(Some(retry_ms)));
             site.cluster.now_ms = retry_ms;
         }
-        site.attempt(2, StepResult::StillWorks { error: "503".into(), sql: String::new() });
+        site.attempt(2, StepResult::StillWorks { error: "503".into(), sql: Statements::new() });
         site.change(CredentialChange::Retry { secret: db() });
         site.attempt(2, CLOSED);
     }

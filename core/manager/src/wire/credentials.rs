@@ -26,7 +26,7 @@ pub(crate) fn credential(state: &State, key: &CredentialKey, credential: &Creden
         secret_id: key.secret.to_string(),
         secret_name: name.clone(),
         version: key.version,
-        accounts: credential.identity.accounts().into_iter().map(str::to_owned).collect(),
+        accounts: credential.identity.issued_accounts().into_iter().map(str::to_owned).collect(),
         hook: hook.map(|hook| hook.name.clone()).unwrap_or_default(),
         stage: reached.into(),
         since_ms: credential.since_ms,

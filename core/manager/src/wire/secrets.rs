@@ -24,6 +24,13 @@ pub(crate) fn secret(state: &State, secret: &Secret) -> v1::Object {
             version.certificate_names.clone_from(&end.names);
         }
     }
+    for (version, stored) in shown.versions.iter_mut().zip(secret.versions.values()) {
+        let identity = state.value_identity(&secret.id, stored);
+        if identity != stored.fingerprint {
+            let first = secret.versions.values().find(|other| state.value_identity(&secret.id, other) == identity);
+            version.same_trimmed_as = first.map_or(0, |first| first.number);
+        }
+    }
     shown.retire_hook = retire_hook(state, &secret.id);
     let credentials = state.credentials_of(&secret.id);
     shown.credentials = credentials.map(|(key, found)| credentials::credential(state, key, found)).collect();
@@ -99,6 +106,7 @@ fn version(version: &Version, same_as: u32) -> v1::Version {
     copied!(version => v1::Version [number size created_at_ms state_since_ms] {
         id: version.id.as_str().to_owned(),
         same_as,
+        same_trimmed_as: 0,
         ends_at_ms: 0,
         certificate_names: Vec::new(),
         name: version.name.as_str().to_owned(),

@@ -65,6 +65,12 @@ pub enum Event<'a> {
         accounts: Vec<&'a str>,
         note: &'a str,
     },
+    /// wardroom no longer tries to withdraw the account or key of a version.
+    GivenUp {
+        secret: &'a str,
+        version: u32,
+        reason: &'a str,
+    },
     ServiceUpdated {
         service: &'a str,
         changes: Vec<ServiceChange>,
@@ -161,6 +167,9 @@ impl<'a> Event<'a> {
             Self::Disconnected { secret, version, accounts, note } => {
                 ("secret.disconnect", secret.to_string(), format!("v{version}, {}: {note}", accounts.join(" and ")))
             }
+            Self::GivenUp { secret, version, reason } => {
+                ("secret.give-up", secret.to_string(), format!("v{version}: {reason}"))
+            }
             Self::ServiceUpdated { service, changes } => {
                 ("service.update", service.to_string(), ServiceChange::join(changes))
             }
@@ -212,6 +221,10 @@ impl<'a> Event<'a> {
                 let (accounts, note) = split(rest, ": ");
                 let accounts = accounts.split(" and ").collect();
                 Self::Disconnected { secret: object, version: version.parse().ok()?, accounts, note }
+            }
+            "secret.give-up" => {
+                let (version, reason) = split(detail.strip_prefix('v')?, ": ");
+                Self::GivenUp { secret: object, version: version.parse().ok()?, reason }
             }
             "service.update" => Self::ServiceUpdated { service: object, changes: ServiceChange::parse_all(detail) },
             "operator.add" => {

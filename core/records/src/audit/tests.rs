@@ -36,6 +36,7 @@ fn changes_of_secrets_are_written_and_read_as_released() {
     let (accounts, note) = (vec!["app_1", "app_2"], "1 session ended");
     let disconnected = Event::Disconnected { secret: "db", version: 2, accounts, note };
     check("secret.disconnect db [ok] v2, app_1 and app_2: 1 session ended", &disconnected);
+    check("secret.give-up db [ok] v2: gone", &Event::GivenUp { secret: "db", version: 2, reason: "gone" });
     check("secret.write-off db v2 [ok] /a on ember: see: 7", &Event::WrittenOff { versions, place, reason: "see: 7" });
 }
 

@@ -15,7 +15,7 @@ use crate::model::operator::{Operator, OperatorRole};
 use crate::model::service::Service;
 use crate::refusal::{Noun, Refusal};
 use crate::store::Format5;
-use crate::store::indexes::NETWORKS;
+use crate::store::indexes::{NETWORKS, RESTORE_CONFIRMED};
 use crate::validate;
 
 /// Creates the cluster with its first nodes.
@@ -202,6 +202,14 @@ pub(super) fn hold_outside(step: &mut Transaction<'_>) {
 pub(super) fn confirm_old_cluster_gone(step: &mut Transaction<'_>) {
     if step.state.format5.outside_held_since_ms.is_some() {
         step.edit_part(|state| &mut state.format5.outside_held_since_ms, |held_ms| *held_ms = None);
+        if step.state.format() >= 8 {
+            step.set_part(
+                RESTORE_CONFIRMED,
+                |state| &mut state.format8.restore_confirmed_at_ms,
+                ObjectKey::Cluster,
+                step.now_ms,
+            );
+        }
         step.audit("cluster.update", step.cluster_name(), "the old cluster is gone");
     }
 }

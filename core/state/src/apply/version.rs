@@ -16,7 +16,7 @@ use crate::model::service::ServiceSpec;
 use crate::model::task::Task;
 use crate::refusal::Refusal;
 use crate::store::State;
-use crate::store::indexes::VALUE_ENDS;
+use crate::store::indexes::{SAME_VALUES, VALUE_ENDS};
 
 /// The most destroyed versions that a secret lists. They are kept to recognise a value that comes back.
 const DESTROYED_KEPT: usize = if cfg!(test) { 20 } else { 500 };
@@ -62,7 +62,26 @@ pub(super) fn set_end(
     Ok(())
 }
 
-pub(super) fn forget_ends(step: &mut Transaction<'_>, id: &SecretId) {
+/// Also forgets the versions that are no longer listed.
+pub(super) fn note_same_value(
+    step: &mut Transaction<'_>,
+    id: &SecretId,
+    version: &VersionId,
+    fingerprint: [u8; 32],
+) -> Result<(), Refusal> {
+    let secret = step.state.known(id)?;
+    let version = secret.versions.values().find(|known| known.id == *version).ok_or(Refusal::OutOfSequence)?;
+    let mut same = step.state.format8.same_values.get(id).cloned().unwrap_or_default();
+    same.retain(|number, _| secret.versions.contains_key(number));
+    same.insert(version.number, fingerprint);
+    step.set_entry(SAME_VALUES, |state| &mut state.format8.same_values, id, Some(same));
+    step.edit(id, |_| {});
+    Ok(())
+}
+
+/// Forgets what is recorded about the values of a secret that is removed.
+pub(super) fn forget_values(step: &mut Transaction<'_>, id: &SecretId) {
+    step.set_entry(SAME_VALUES, |state| &mut state.format8.same_values, id, None);
     step.set_entry(VALUE_ENDS, |state| &mut state.format6.value_ends, id, None);
 }
 

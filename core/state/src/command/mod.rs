@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-pub use self::credential::{CredentialChange, StepResult};
+pub use self::credential::{CredentialChange, Statements, StepResult};
 pub use self::encoding::{decode_proposal, encode_proposal};
 pub use self::monitoring::{FindingChanges, MonitoringChange};
 pub use self::team::TeamChange;

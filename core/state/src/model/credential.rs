@@ -184,7 +184,17 @@ impl Identity {
         }
     }
 
-    /// None for a key.
+    /// The account that the version was issued for. The role's other one may not even exist.
+    pub fn issued_accounts(&self) -> Vec<&str> {
+        match self {
+            Self::Account { names, others, .. } if !names.is_subset(others) => {
+                names.difference(others).map(String::as_str).collect()
+            }
+            _ => self.accounts(),
+        }
+    }
+
+    /// The accounts to withdraw. None for a key.
     pub fn accounts(&self) -> Vec<&str> {
         match self {
             Self::Account { names, .. } => names.iter().map(String::as_str).collect(),

@@ -22,4 +22,3 @@ pub mod secret;
 pub mod service;
 pub mod task;
 pub mod team;
-mod versions;

@@ -47,7 +47,13 @@ impl State {
         } = &self.format5;
         let Format6 { open_copies: _, issuer_cas: _, value_ends: _, monitoring: _, teams: _, refusals } = &self.format6;
         let Format7 { suspect_machines: _, access: _, retire_hooks: _ } = &self.format7;
-        let Format8 { credentials: _, removed_with_credentials: _, rotate_hours: _ } = &self.format8;
+        let Format8 {
+            credentials: _,
+            removed_with_credentials: _,
+            restore_confirmed_at_ms: _,
+            rotate_hours: _,
+            same_values: _,
+        } = &self.format8;
         let EarlierChanges { records: _, base, head } = earlier_changes;
         let policies = (operators_on_managers, outside_held_since_ms, runners_refused_since_ms);
         let settings = (cluster, retired_raft_ids, keys, policies);

@@ -28,7 +28,7 @@ use crate::model::open_copy::{OpenCopy, SuspectMachine};
 use crate::model::operator::Operator;
 use crate::model::rotation::Rotation;
 use crate::model::runner::Runner;
-use crate::model::secret::{ExpiringVersion, RetireHook, Secret, ValueEnd};
+use crate::model::secret::{ExpiringVersion, RetireHook, Secret, ValueEnd, Version};
 use crate::model::service::Service;
 use crate::model::task::Task;
 use crate::model::team::{GROUP_ADMIN, Teams};
@@ -136,8 +136,12 @@ pub(crate) struct Format8 {
     pub(crate) credentials: BTreeMap<CredentialKey, Credential>,
     /// When each secret was removed that still has `credentials`. Clients get those with every change of the cluster.
     pub(crate) removed_with_credentials: BTreeMap<SecretId, i64>,
+    /// See [`State::restore_confirmed_at_ms`].
+    pub(crate) restore_confirmed_at_ms: i64,
     /// See [`crate::command::Command::SetRotateHours`].
     pub(crate) rotate_hours: BTreeMap<SecretId, String>,
+    /// See [`crate::command::CredentialChange::NoteSameValue`]. By the number of the version.
+    pub(crate) same_values: BTreeMap<SecretId, BTreeMap<u32, [u8; 32]>>,
 }
 
 impl State {
@@ -201,6 +205,17 @@ impl State {
 
     pub fn retire_hooks(&self) -> &BTreeMap<SecretId, RetireHook> {
         &self.format7.retire_hooks
+    }
+
+    /// Equal for the versions of a secret whose values are equal, or differ only in what `--trim` removes.
+    pub fn value_identity(&self, secret: &SecretId, version: &Version) -> [u8; 32] {
+        let same = self.format8.same_values.get(secret).and_then(|same| same.get(&version.number));
+        same.copied().unwrap_or(version.fingerprint)
+    }
+
+    /// When an admin last confirmed that the cluster from before a restore is gone; 0: never.
+    pub fn restore_confirmed_at_ms(&self) -> i64 {
+        self.format8.restore_confirmed_at_ms
     }
 
     /// The hours in which the secret is rotated for its age; `None`: at any time.

@@ -11,7 +11,8 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 use wardroom_state::State;
 use wardroom_state::command::{
-    Command, CreateSecret, CredentialChange, NewTask, RetireChange, RotateSecret, ServiceUpdate, StepResult, TaskChange,
+    Command, CreateSecret, CredentialChange, NewTask, RetireChange, RotateSecret, ServiceUpdate, Statements,
+    StepResult, TaskChange,
 };
 use wardroom_state::model::credential::{Identity, Kind};
 use wardroom_state::model::ids::{NodeId, RotationId, SecretId, ServiceId, TaskId};
@@ -168,7 +169,7 @@ impl Op {
         match self.other % 4 {
             0 => CredentialChange::End {
                 key,
-                result: StepResult::StillWorks { error: "503".to_owned(), sql: String::new() },
+                result: StepResult::StillWorks { error: "503".to_owned(), sql: Statements::new() },
             },
             1 => CredentialChange::WriteOff { keys: vec![key], reason: "gone".to_owned() },
             _ => CredentialChange::End { key, result: StepResult::Closed { sessions: 0 } },

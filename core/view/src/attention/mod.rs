@@ -19,7 +19,6 @@ mod practice;
 mod rotations;
 mod secrets;
 mod services;
-mod sources;
 mod summary;
 mod synced_swarms;
 mod upgrade;
@@ -98,7 +97,7 @@ pub fn findings(view: &ClusterView, states: &States, now_ms: i64) -> Vec<Attenti
     services::add_findings(view, now_ms, &mut findings);
     secrets::add_findings(view, states, now_ms, &mut findings);
     credentials::add_findings(view, states, now_ms, &mut findings);
-    sources::add_findings(view, &mut findings);
+    ends::about_renewals(view, &mut findings);
     docker_swarm::add_findings(view, &mut findings);
     synced_swarms::add_findings(view, now_ms, &mut findings);
     copies::add_findings(view, &mut findings);

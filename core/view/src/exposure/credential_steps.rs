@@ -8,7 +8,7 @@ use wardroom_api::v1::{Credential, CredentialStage, Secret};
 use super::{Step, when};
 use crate::{credentials, time};
 
-/// Has no steps for a value that wardroom does not manage, or has given up on.
+/// Has no steps for a value that wardroom does not manage.
 pub(super) fn all(view: &ClusterView, secret: &Secret, all: &[Credential]) -> Vec<Step> {
     let managed = all.iter().filter(|credential| credential.stage() != CredentialStage::WrittenOff);
     let (keys, accounts): (Vec<&Credential>, Vec<&Credential>) = managed.partition(|it| credentials::is_key(it));
@@ -24,13 +24,17 @@ pub(super) fn all(view: &ClusterView, secret: &Secret, all: &[Credential]) -> Ve
             None => Step::done(goal, format!("its hook succeeded on {}", when(newest.since_ms))),
         });
     }
+    if let Some(given_up) = all.iter().rfind(|credential| credential.stage() == CredentialStage::WrittenOff) {
+        let proof = format!("unknown: wardroom stopped trying on {}", when(given_up.since_ms));
+        steps.push(Step::open("the value no longer works".to_owned(), proof, String::new()));
+    }
     steps
 }
 
 fn disabled(view: &ClusterView, secret: &Secret, accounts: &[&Credential]) -> Step {
     let goal = "its database account is disabled".to_owned();
     if let Some(enabled) = accounts.iter().rfind(|account| credentials::works(account)) {
-        return open(goal, view, secret, enabled);
+        return Step { sql: sql_of(accounts, true), ..open(goal, view, secret, enabled) };
     }
     let names: BTreeSet<&str> = accounts.iter().flat_map(|account| &account.accounts).map(String::as_str).collect();
     Step::done(goal, format!("{}: the database refuses this password", Vec::from_iter(names).join(" and ")))
@@ -42,7 +46,7 @@ fn disconnected(view: &ClusterView, secret: &Secret, accounts: &[&Credential]) -
         return Step::open(goal, "after the step above".to_owned(), String::new());
     }
     if let Some(account) = accounts.iter().rfind(|account| credentials::is_open(account)) {
-        return open(goal, view, secret, account);
+        return Step { sql: sql_of(accounts, false), ..open(goal, view, secret, account) };
     }
     let checked_ms = accounts.iter().map(|account| account.since_ms).max().unwrap_or(0);
     Step::done(goal, format!("the database listed none on {}", when(checked_ms)))
@@ -58,7 +62,15 @@ fn open(goal: String, view: &ClusterView, secret: &Secret, credential: &Credenti
     }
     // No command can name a removed secret.
     let command = if view.secrets.contains_key(&secret.id) { credentials::command(credential) } else { String::new() };
-    Step { sql: credentials::sql(credential).to_owned(), ..Step::open(goal, proof, command) }
+    Step { has_failed: credential.failure.is_some(), ..Step::open(goal, proof, command) }
+}
+
+/// The statements for the accounts that still work, or for the others.
+fn sql_of(accounts: &[&Credential], works: bool) -> String {
+    let failed = accounts.iter().filter(|account| credentials::works(account) == works);
+    let statements: BTreeSet<&str> =
+        failed.map(|account| credentials::sql(account)).filter(|sql| !sql.is_empty()).collect();
+    Vec::from_iter(statements).join(" ")
 }
 
 /// What wardroom cannot know about whether the value still works.
@@ -66,7 +78,7 @@ pub(super) fn limit(all: &[Credential]) -> &'static str {
     if all.is_empty() {
         "wardroom cannot know whether the value still works. It stays valid in other systems until you change it there."
     } else if all.iter().any(|credential| credential.stage() == CredentialStage::WrittenOff) {
-        "An admin has given up on withdrawing the value, so wardroom cannot know whether it still works."
+        "Withdrawing the value was given up, so wardroom cannot know whether it still works."
     } else if all.iter().all(credentials::is_key) {
         "The exit code of the retire hook is the only evidence that the provider has revoked the key."
     } else {

@@ -128,9 +128,10 @@ impl Exposure {
         self.steps_done() == self.steps.len()
     }
 
-    /// The command for the first step that is open and has one.
+    /// The command for a step that has failed, or else for the first one that is open and has one.
     pub fn next_command(&self) -> Option<&str> {
-        let open = self.steps.iter().filter(|step| !step.is_done);
+        let failed = self.steps.iter().filter(|step| step.has_failed);
+        let open = failed.chain(self.steps.iter().filter(|step| !step.is_done));
         open.map(|step| step.command.as_str()).find(|command| !command.is_empty())
     }
 

@@ -90,6 +90,10 @@ fn replay(name: &str, records: &[&AuditRecord]) -> Vec<Recorded> {
             }
         }
         if let (Some(closed), Some(newest)) = (closed_by(record, name), all.last_mut()) {
+            let is_given_up =
+                |it: &Credential| it.stage() == CredentialStage::WrittenOff && it.version == closed.version;
+            // An account can be taken up again, and a key cannot.
+            newest.secret.credentials.retain(|earlier| credentials::is_key(&closed) || !is_given_up(earlier));
             newest.secret.credentials.push(closed);
         }
         let is_change = ["secret.create", "secret.rotate", "secret.remove"].contains(&record.action.as_str());
@@ -107,18 +111,19 @@ fn replay(name: &str, records: &[&AuditRecord]) -> Vec<Recorded> {
     all
 }
 
-/// The credential of the named secret that the record has closed.
+/// The credential of the named secret that the record has closed, or given up on.
 fn closed_by(record: &AuditRecord, name: &str) -> Option<Credential> {
-    let (secret, version, accounts) = match record.event()? {
-        Event::Retired { secret, version, .. } => (secret, version, Vec::new()),
-        Event::Disconnected { secret, version, accounts, .. } => (secret, version, accounts),
+    let (secret, version, accounts, stage) = match record.event()? {
+        Event::Retired { secret, version, .. } => (secret, version, Vec::new(), CredentialStage::Closed),
+        Event::Disconnected { secret, version, accounts, .. } => (secret, version, accounts, CredentialStage::Closed),
+        Event::GivenUp { secret, version, .. } => (secret, version, Vec::new(), CredentialStage::WrittenOff),
         _ => return None,
     };
     secret.eq_ignore_ascii_case(name).then(|| Credential {
         secret_name: secret.to_owned(),
         version,
         accounts: accounts.into_iter().map(str::to_owned).collect(),
-        stage: CredentialStage::Closed.into(),
+        stage: stage.into(),
         since_ms: record.at_ms,
         ..Credential::default()
     })

@@ -15,6 +15,8 @@ pub struct Step {
     /// What has to be true.
     pub goal: String,
     pub is_done: bool,
+    /// Whether the last attempt at a database or a provider has failed.
+    pub has_failed: bool,
     /// How that is known, or what is missing.
     pub proof: String,
     /// The command that does the step. Empty if the cluster does it by itself, or an earlier step does.
@@ -25,11 +27,11 @@ pub struct Step {
 
 impl Step {
     pub(super) fn done(goal: String, proof: String) -> Self {
-        Self { goal, is_done: true, proof, command: String::new(), sql: String::new() }
+        Self { goal, is_done: true, has_failed: false, proof, command: String::new(), sql: String::new() }
     }
 
     pub(super) fn open(goal: String, proof: String, command: String) -> Self {
-        Self { goal, is_done: false, proof, command, sql: String::new() }
+        Self { goal, is_done: false, has_failed: false, proof, command, sql: String::new() }
     }
 }
 

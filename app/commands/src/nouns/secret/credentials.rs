@@ -55,8 +55,13 @@ impl Withdrawal {
             return Err(Report::new(Exit::Timeout, text).hint("`wardroom status` reports them until they do not"));
         }
         let Some(credential) = self.unfinished.last() else { return Ok(()) };
-        let text = format!("{done}, but {}", credentials::problem(credential));
-        Err(Report::new(Exit::Timeout, text).hint(credentials::next_steps(credential)))
+        let mut text = format!("{done}, but {}", credentials::problem(credential));
+        let mut hint = credentials::next_steps(credential);
+        if let Some(other) = self.unfinished.iter().rfind(|other| other.accounts != credential.accounts) {
+            text = format!("{text}; also, {}", credentials::summary(other));
+            hint = format!("{hint} {}", credentials::sql(other));
+        }
+        Err(Report::new(Exit::Timeout, text).hint(hint.trim_end()))
     }
 }
 

@@ -107,7 +107,10 @@ pub(super) fn print_steps(exposure: &Exposure, output: &Output) -> Result<(), Re
 }
 
 pub(super) fn steps_json(exposure: &Exposure) -> Value {
-    let step = |step: &Step| json!({ "goal": step.goal, "done": step.is_done, "proof": step.proof, "command": step.command, "sql": step.sql });
+    let step = |step: &Step| {
+        let Step { goal, is_done, proof, command, sql, .. } = step;
+        json!({ "goal": goal, "done": is_done, "proof": proof, "command": command, "sql": sql })
+    };
     exposure.steps.iter().map(step).collect()
 }
 

@@ -77,7 +77,7 @@ pub const COMMANDS: &[Command] = &[
     command("secret", "access", "List the people and runners who can read a secret").key("4 ."),
     command("secret", "exposure", "Show who had access to a leaked value, and what to do next").key("4 ."),
     command("secret", "prune", "Destroy old versions that no task uses").key("4 .").changing().asking().destroying(),
-    command("secret", "write-off", "Stop warning about copies of a secret that cannot be erased")
+    command("secret", "write-off", "Give up on copies that cannot be erased, or on a failing revocation")
         .key("4 .").changing().asking().destroying(),
 ];
 

@@ -81,11 +81,12 @@ pub struct SecretPrune {
 pub fn rotates(secret: &v1::Secret) -> String {
     let age = days(secret.max_age_ms);
     let source = secret.schedule.as_ref().and_then(|schedule| schedule.source.as_ref());
-    let failed = if secret.schedule_error.is_empty() { "" } else { ", failed" };
+    let hours = if secret.rotate_hours.is_empty() { String::new() } else { format!(", {}", secret.rotate_hours) };
+    let end = if secret.schedule_error.is_empty() { hours } else { format!("{hours}, failed") };
     match source {
-        Some(schedule::Source::Generate(characters)) => format!("{age}, {characters} generated{failed}"),
-        Some(schedule::Source::Hook(name)) => format!("{age}, hook {name}{failed}"),
-        Some(schedule::Source::Follow(follow)) => format!("from {}{failed}", follow.from),
+        Some(schedule::Source::Generate(characters)) => format!("{age}, {characters} generated{end}"),
+        Some(schedule::Source::Hook(name)) => format!("{age}, hook {name}{end}"),
+        Some(schedule::Source::Follow(follow)) => format!("from {}{end}", follow.from),
         None if secret.max_age_ms == 0 => String::new(),
         None => format!("{age}, manual"),
     }

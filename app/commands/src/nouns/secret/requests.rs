@@ -113,8 +113,11 @@ pub fn rotate_request(arguments: &SecretRotate) -> v1::RotateSecretRequest {
 pub fn rollback_version(secret: &v1::Secret, named: Option<u32>) -> Result<u32, Report> {
     let previous = || wardroom_view::secrets::rollback_target(secret).map(|version| version.number);
     named.or_else(previous).ok_or_else(|| {
-        Report::new(Exit::Conflict, format!("{} has no earlier value to roll back to", secret.name))
-            .hint("rotate it with a file that contains the value you want")
+        let hint = match followed(secret) {
+            Some(_) => "rotate it without a value, to get the next one from its source",
+            None => "rotate it with a file that contains the value you want",
+        };
+        Report::new(Exit::Conflict, format!("{} has no earlier value to roll back to", secret.name)).hint(hint)
     })
 }
 

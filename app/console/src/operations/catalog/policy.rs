@@ -48,7 +48,7 @@ impl PolicyFields {
             Some(Source::Generate(_)) | None => Some("generate a new value at the maximum age".to_owned()),
         };
         let is_automatic = renewal.map(|text| form.add(switch("Automatic", secret.schedule.is_some(), text)));
-        let hours = proposal("Hours", &secret.rotate_hours).hint("mon-fri 02:00-05:00; empty: any");
+        let hours = proposal("Hours", &secret.rotate_hours).hint("such as 02:00-05:00; empty: any");
         let hours = (secret.due_at_ms > 0).then(|| form.add(hours));
         let keep = form.add(number("Keep", secret.keep_versions).hint("old versions to keep for rollback"));
         let ends = form.add(proposal("Expires", &end_text(secret)).hint("such as 2027-03-01; empty: unknown"));

@@ -1,15 +1,13 @@
 //! Says in plans what happens to a secret's database accounts, and to the keys of its retire hook.
 
 use wardroom_api::NEW_VALUE;
-use wardroom_api::audit::Event;
 use wardroom_api::v1::{CheckLevel, PlanAction};
 use wardroom_state::State;
 use wardroom_state::model::credential::{CredentialKey, Kind, Stage, Use};
 use wardroom_state::model::holding::HoldingKey;
-use wardroom_state::model::secret::{Secret, Version};
+use wardroom_state::model::secret::Secret;
 use wardroom_state::model::service::{Executor, OnChange};
 use wardroom_state::model::task::Task;
-use wardroom_state::refusal::Refusal;
 
 use super::Plan;
 use crate::sources::{database_of, identities, logins, uses};
@@ -17,11 +15,12 @@ use crate::wire;
 
 /// Says when the current value stops working, and names what will keep it working after the rotation.
 pub(super) fn add_to_rotation(plan: &mut Plan, state: &State, secret: &Secret, erase_old: bool) {
+    warn_of_sessions(plan, state, secret);
     let Some(current) = secret.current else { return };
     let kind = if state.retire_hooks().contains_key(&secret.id) {
         if erase_old {
-            let text = "the old value is erased only after its retire hook has run; the hook waits until no program can \
-                        still use the value";
+            let text = "the old value is erased only after its retire hook has run; the hook waits until no program \
+                        can still use the value";
             plan.check(CheckLevel::Warn, text);
         }
         Kind::Key
@@ -46,6 +45,19 @@ pub(super) fn add_to_rotation(plan: &mut Plan, state: &State, secret: &Secret, e
     }
 }
 
+/// Once an account is issued again, its old sessions cannot be told from those of the programs.
+fn warn_of_sessions(plan: &mut Plan, state: &State, secret: &Secret) {
+    let mut old = state.old_credentials(&secret.id).map(|(_, credential)| credential);
+    if let Some(account) = old.rfind(|credential| credential.stage == Stage::Disabled && credential.uses.is_empty()) {
+        let text = format!(
+            "{NEW_VALUE}may use the account {}, whose old sessions may still be open; wardroom can then end them only \
+             after the next rotation",
+            account.identity.issued_accounts().join(" or ")
+        );
+        plan.check(CheckLevel::Warn, text);
+    }
+}
+
 /// Whether `render --watch` will write the files again.
 fn is_watched(state: &State, secret: &Secret, place: &str) -> bool {
     state.holdings_of_secret(&secret.id).any(|(key, _)| {
@@ -61,44 +73,12 @@ fn warn_of_connections(plan: &mut Plan, state: &State, secret: &Secret) {
         if is_replaceable && grants.any(|grant| grant.on_change != OnChange::Restart) {
             let name = &spec.name;
             let text = format!(
-                "if {name} reads the new value without a restart, the old account stays enabled until you run `wardroom \
-                 service update --force {name}`"
+                "if {name} reads the new value without a restart, the old account stays enabled until you run \
+                 `wardroom service update --force {name}`"
             );
             plan.check(CheckLevel::Warn, text);
         }
     }
-}
-
-/// Judges a new value that an earlier version has had. The state itself refuses one that it has withdrawn.
-pub(super) fn check_earlier_value(plan: &mut Plan, state: &State, secret: &Secret, fingerprint: [u8; 32]) {
-    if !state.retire_hooks().contains_key(&secret.id) {
-        return;
-    }
-    let same = secret.versions.values().filter(|version| version.fingerprint == fingerprint);
-    let mut is_doubtful = false;
-    for version in same {
-        match state.credential_of(&secret.id, version.number, Kind::Key) {
-            Some(key) => is_doubtful |= key.failure.is_some() || key.stage == Stage::WrittenOff,
-            None if version.sealed.is_some() => {}
-            None if was_retired_without_record(state, secret, version) => {
-                let refusal = Refusal::Retired { secret: secret.name.to_string(), version: version.number };
-                return plan.check(CheckLevel::Blocked, refusal.to_string());
-            }
-            None => is_doubtful = true,
-        }
-    }
-    if is_doubtful {
-        plan.check(CheckLevel::Warn, format!("{NEW_VALUE}may have been revoked at its provider by the retire hook"));
-    }
-}
-
-/// Before format 8, only the audit log recorded it.
-fn was_retired_without_record(state: &State, secret: &Secret, version: &Version) -> bool {
-    let mut records = state.audit().rev().take_while(|record| record.at_ms >= version.created_at_ms);
-    records.any(|record| match Event::parse(&record.action, &record.object, "ok", &record.detail) {
-        Some(Event::Retired { secret: name, version: number, .. }) => name == secret.name && number == version.number,
-        _ => false,
-    })
 }
 
 /// `version` is `None` for the whole secret.

@@ -74,9 +74,6 @@ pub(crate) fn rotation(
     }
     plan.0.checks.extend(running(state, secret));
     plan.0.checks.extend(fingerprint.and_then(|fingerprint| same_value(secret, fingerprint)));
-    if let Some(fingerprint) = fingerprint {
-        credentials::check_earlier_value(&mut plan, state, secret, fingerprint);
-    }
     credentials::add_to_rotation(&mut plan, state, secret, erase_old);
     plan.0.leaves = holders.connected;
     plan.0.stays = holders.silent;
@@ -246,7 +243,7 @@ pub(crate) fn revocation(
     plan.0.checks.push(holders.check());
     plan.0.checks.extend(unconfirmed);
     plan.0.checks.extend(super::open_copies::check_lost(state, &secret.id, is_revoked));
-    plan.0.checks.extend(version.and_then(|number| stays_elsewhere(secret, number)));
+    plan.0.checks.extend(version.and_then(|number| stays_elsewhere(state, secret, number)));
     if version.is_some() && version == secret.current {
         plan.check(CheckLevel::Warn, "this is the current version, so new tasks wait until the secret is rotated");
     }
@@ -279,9 +276,11 @@ pub(crate) fn repeats_revocation(state: &State, secret: &Secret, version: Option
 }
 
 /// Warns if other versions keep the value of a revoked one, as after a rollback.
-fn stays_elsewhere(secret: &Secret, number: u32) -> Option<v1::PlanCheck> {
-    let fingerprint = secret.versions.get(&number)?.fingerprint;
-    let keeps = |other: &&Version| other.number != number && other.fingerprint == fingerprint && other.sealed.is_some();
+fn stays_elsewhere(state: &State, secret: &Secret, number: u32) -> Option<v1::PlanCheck> {
+    let identity = state.value_identity(&secret.id, secret.versions.get(&number)?);
+    let keeps = |other: &&Version| {
+        other.number != number && state.value_identity(&secret.id, other) == identity && other.sealed.is_some()
+    };
     let others: Vec<String> =
         secret.versions.values().filter(keeps).map(|other| format!("v{}", other.number)).collect();
     let text = format!(

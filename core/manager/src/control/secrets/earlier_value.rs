@@ -6,7 +6,6 @@ use wardroom_api::NEW_VALUE;
 use wardroom_api::v1::{self, PlanAction};
 use wardroom_keys::SecretBytes;
 use wardroom_state::State;
-use wardroom_state::model::credential::Kind;
 use wardroom_state::model::ids::SecretId;
 use wardroom_state::model::secret::{Secret, Version};
 use wardroom_state::refusal::Refusal;
@@ -74,10 +73,6 @@ pub(super) fn name_in_plan(mut plan: Plan, state: &State, secret: &Secret, numbe
     creations.for_each(|step| step.detail = format!("{}, with the value of version {number}", step.detail));
     if was_rolled_back(secret, number) {
         let text = format!("{NEW_VALUE}is the same as in version {number}, which the last rollback replaced");
-        plan.0.checks.push(v1::PlanCheck { level: v1::CheckLevel::Warn.into(), text });
-    }
-    if state.credential_of(&secret.id, number, Kind::Key).is_some_and(|key| key.failure.is_some()) {
-        let text = format!("{NEW_VALUE}may have been revoked at its provider, even though the retire hook failed");
         plan.0.checks.push(v1::PlanCheck { level: v1::CheckLevel::Warn.into(), text });
     }
     let names = known_to(state, secret, number);

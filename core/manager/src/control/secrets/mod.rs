@@ -123,6 +123,9 @@ pub(crate) async fn rotate(call: Call, mut request: v1::RotateSecretRequest) -> 
     let given = request.value.take();
     let mut origin = ValueOrigin::of_request(given.as_ref());
     let earlier = given.as_ref().and_then(earlier_value::number);
+    check_may_change(&call, &request.reference)?;
+    // First, because the secret changes when its previous account is disabled.
+    accounts::free_previous(&call, &request.reference, !request.plan_only).await;
     let RotatedSecret { secret, expected, template, name, max_age_ms } = call.replica.read(|state| {
         let secret = whole_secret(state, &request.reference)?;
         source_checks::check_is_not_followed(secret, given.as_ref())?;
@@ -134,7 +137,6 @@ pub(crate) async fn rotate(call: Call, mut request: v1::RotateSecretRequest) -> 
             max_age_ms: secret.max_age_ms,
         })
     })?;
-    check_may_change(&call, &request.reference)?;
     let mut texts = Vec::new();
     let mut end_ms = given_end(request.ends_at_ms);
     let value = match (given, earlier) {
@@ -422,9 +424,6 @@ async fn value(
             return Err(Failure::invalid("only a rotation can use the value of an earlier version"));
         }
         Some(Source::From(from)) => {
-            if let Some(id) = secret {
-                accounts::free_previous(context, id).await;
-            }
             let reply = accounts::next(context, &from, secret, max_age_ms).await?;
             validate::secret_size(reply.value.len())?;
             return Ok(reply);

@@ -1,13 +1,18 @@
 //! Compares the new value of a rotation with the secret's other values, for its plan.
 
 use wardroom_api::NEW_VALUE;
+use wardroom_api::audit::Event;
 use wardroom_api::v1::{CheckLevel, PlanCheck};
 use wardroom_keys::SecretBytes;
+use wardroom_state::State;
+use wardroom_state::model::credential::{Kind, Stage};
 use wardroom_state::model::ids::SecretId;
+use wardroom_state::model::secret::{Secret, Version};
+use wardroom_state::refusal::Refusal;
 
 use crate::context::Context;
 use crate::sources;
-use crate::sources::identities::key_of;
+use crate::sources::identities::{key_of, variants_of};
 
 /// A retired value blocks the plan instead of failing it, because a deployment asks for a plan also to learn that its
 /// file has not changed.
@@ -15,13 +20,20 @@ pub(super) fn judge(context: &Context, id: &SecretId, new: &SecretBytes, erase_o
     let check = |level: CheckLevel, text: String| PlanCheck { level: level.into(), text };
     let mut checks = Vec::new();
     let key = key_of(context, id, new);
-    let fingerprint = context.keyring.sealing_root().fingerprint(&context.config.cluster_id, id.as_str(), new);
-    let works = context.replica.read(|state| {
+    let variants = variants_of(context, id, new);
+    let is_doubtful = context.replica.read(|state| {
         state.check_key_works(id, key)?;
-        state.check_value_works(state.find_secret(id.as_str())?, fingerprint)
+        let secret = state.find_secret(id.as_str())?;
+        state.check_value_works(secret, variants[0])?;
+        may_be_retired(state, secret, &variants)
     });
-    if let Err(refusal) = works {
-        checks.push(check(CheckLevel::Blocked, refusal.to_string()));
+    match is_doubtful {
+        Err(refusal) => checks.push(check(CheckLevel::Blocked, refusal.to_string())),
+        Ok(true) => checks.push(check(
+            CheckLevel::Warn,
+            format!("{NEW_VALUE}may have been revoked at its provider by the retire hook"),
+        )),
+        Ok(false) => {}
     }
     let Ok(Some(current)) = sources::current(context, id) else { return checks };
     if has_private_key(&current) && !has_private_key(new) {
@@ -37,6 +49,34 @@ pub(super) fn judge(context: &Context, id: &SecretId, new: &SecretBytes, erase_o
         checks.push(check(CheckLevel::Blocked, text));
     }
     checks
+}
+
+/// Whether the hook may have revoked a key with one of these fingerprints. Refuses one that an earlier release retired.
+fn may_be_retired(state: &State, secret: &Secret, fingerprints: &[[u8; 32]]) -> Result<bool, Refusal> {
+    if !state.retire_hooks().contains_key(&secret.id) {
+        return Ok(false);
+    }
+    let mut is_doubtful = false;
+    for version in secret.versions.values().filter(|version| fingerprints.contains(&version.fingerprint)) {
+        match state.credential_of(&secret.id, version.number, Kind::Key) {
+            Some(key) => is_doubtful |= key.failure.is_some() || key.stage == Stage::WrittenOff,
+            None if version.sealed.is_some() => {}
+            None if was_retired_without_record(state, secret, version) => {
+                return Err(Refusal::Retired { secret: secret.name.to_string(), version: version.number });
+            }
+            None => is_doubtful = true,
+        }
+    }
+    Ok(is_doubtful)
+}
+
+/// Before format 8, only the audit log recorded it.
+fn was_retired_without_record(state: &State, secret: &Secret, version: &Version) -> bool {
+    let mut records = state.audit().rev().take_while(|record| record.at_ms >= version.created_at_ms);
+    records.any(|record| match Event::parse(&record.action, &record.object, "ok", &record.detail) {
+        Some(Event::Retired { secret: name, version: number, .. }) => name == secret.name && number == version.number,
+        _ => false,
+    })
 }
 
 fn has_private_key(value: &SecretBytes) -> bool {

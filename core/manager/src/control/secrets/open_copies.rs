@@ -67,8 +67,9 @@ fn select(state: &State, request: &v1::WriteOffCopiesRequest) -> Result<WriteOff
     let machines = state.lost_machines().filter(|(_, machine)| is_there(&machine.hostname) && is_meant(machine));
     let machines: Vec<NodeId> = machines.map(|(id, _)| id.clone()).collect();
     let mut credentials = Vec::new();
-    // A step that has never failed is not given up by accident, together with a copy.
-    for (key, credential) in state.credentials().filter(|(_, it)| it.failure.is_some() && hostname.is_empty()) {
+    // A step is not given up by accident, together with a copy.
+    let means_steps = hostname.is_empty() && copies.is_empty() && machines.is_empty();
+    for (key, credential) in state.credentials().filter(|(_, it)| means_steps && it.failure.is_some()) {
         let is_named = Some(&key.secret) == secret || credential.secret_name.eq_ignore_ascii_case(reference);
         let is_current = state.secrets().get(&key.secret).is_some_and(|it| it.current == Some(key.version));
         if is_named && !is_current && (*version == 0 || key.version == *version) {

@@ -110,7 +110,8 @@ fn check_has_no_steps(state: &State, source: &str) -> Result<(), Failure> {
         if from.is_some_and(|from| from.eq_ignore_ascii_case(source)) {
             let problem = credentials::problem(&wire::credentials::credential(state, key, credential));
             return Err(Failure::precondition(format!(
-                "source {source} is still needed, because {problem}; wait, or give up with `wardroom secret write-off {}`",
+                "source {source} is still needed, because {problem}; wait, or give up with \
+                 `wardroom secret write-off {}`",
                 credential.secret_name
             )));
         }

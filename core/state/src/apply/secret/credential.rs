@@ -9,23 +9,31 @@ use crate::apply::audit::{Outcome, counted, shorten};
 use crate::apply::transaction::Transaction;
 use crate::apply::version::{self, discard};
 use crate::apply::{manager_keys, revoke};
-use crate::command::{CredentialChange, StepResult};
+use crate::command::{CredentialChange, Statements, StepResult};
 use crate::event::ObjectKey;
-use crate::model::credential::{Credential, CredentialKey, Identity, KeptValue, Kind, Stage, StepFailure, Use};
+use crate::model::credential::{
+    Credential, CredentialKey, Identity, KeptValue, Kind, Stage, StepFailure, Use, is_same_role,
+};
 use crate::model::ids::{SecretId, VersionId};
 use crate::model::keys::OrderReason;
-use crate::model::secret::Version;
+use crate::model::secret::{Schedule, Version};
 use crate::refusal::Refusal;
 use crate::store::indexes::{CREDENTIALS, REMOVED_WITH_CREDENTIALS};
 
 pub(in crate::apply) fn apply(step: &mut Transaction<'_>, change: &CredentialChange) -> Result<(), Refusal> {
     match change {
         CredentialChange::Track { secret, version, identity } => track(step, secret, version, identity)?,
+        CredentialChange::NoteSameValue { secret, version: id, fingerprint } => {
+            version::note_same_value(step, secret, id, *fingerprint)?;
+        }
         CredentialChange::CheckNotRetired { secret, key } => step.state.check_key_works(secret, *key)?,
         CredentialChange::Wait { key, uses } => wait(step, key, uses)?,
         CredentialChange::Begin { key } => begin(step, key)?,
         CredentialChange::End { key, result } => end(step, key, result)?,
-        CredentialChange::Retry { secret } => retry(step, secret),
+        CredentialChange::Retry { secret } => {
+            take_up_accounts(step, secret);
+            retry(step, secret);
+        }
         CredentialChange::WriteOff { keys, reason } => keys.iter().for_each(|key| write_off(step, key, reason)),
     }
     Ok(())
@@ -156,7 +164,7 @@ fn narrow_to_other_account(step: &mut Transaction<'_>, id: &SecretId, closed: &I
     }
 }
 
-fn fail(step: &mut Transaction<'_>, key: &CredentialKey, error: &str, sql: &str) {
+fn fail(step: &mut Transaction<'_>, key: &CredentialKey, error: &str, statements: &Statements) {
     let Some(before) = step.state.credential(key).cloned() else { return };
     let error = shorten(error, 500);
     // A database that is down for a day must not fill the audit log.
@@ -169,13 +177,15 @@ fn fail(step: &mut Transaction<'_>, key: &CredentialKey, error: &str, sql: &str)
         let detail = format!("v{}: {subject}: {error}", key.version);
         step.audit_outcome(action, before.secret_name, Outcome::Failed, detail);
     }
+    let sql = before.identity.issued_accounts().into_iter().filter_map(|account| statements.get(account));
+    let sql = sql.map(String::as_str).collect::<Vec<_>>().join(" ");
     let (count, first_at_ms) = before.failure.map_or((0, step.now_ms), |failure| (failure.count, failure.first_at_ms));
     let failure = StepFailure {
         count: count.saturating_add(1),
         first_at_ms,
         last_at_ms: step.now_ms,
         error,
-        sql: shorten(sql, 500),
+        sql: shorten(&sql, 500),
     };
     edit(step, key, |credential| {
         credential.is_running = false;
@@ -251,10 +261,36 @@ pub(super) fn retry(step: &mut Transaction<'_>, id: &SecretId) {
     }
 }
 
+/// No program may use the accounts of a revoked secret, so it is safe to try them again.
+fn take_up_accounts(step: &mut Transaction<'_>, id: &SecretId) {
+    let Some(secret) = step.state.secrets().get(id).filter(|secret| secret.current.is_none()) else { return };
+    let Some(Schedule::Follow { from, .. }) = secret.schedule.as_deref().cloned() else { return };
+    let is_given_up = |_: &CredentialKey, it: &Credential| {
+        it.stage == Stage::WrittenOff && it.identity.source_path().is_some_and(|own| is_same_role(own, &from))
+    };
+    for key in keys_where(step, id, is_given_up) {
+        edit(step, &key, |credential| {
+            credential.stage = Stage::Unused;
+            credential.is_revoked = true;
+        });
+    }
+}
+
+/// Stops managing the keys of a secret that loses its hook. The old ones stay on record, because they may still work.
+pub(super) fn give_up_keys(step: &mut Transaction<'_>, id: &SecretId) {
+    let current = step.state.secrets().get(id).and_then(|secret| secret.current);
+    let current =
+        current.and_then(|number| step.state.credential_of(id, number, Kind::Key)).map(|it| it.identity.clone());
+    forget(step, id, |_, credential| Some(&credential.identity) == current.as_ref());
+    for key in keys_where(step, id, |key, _| key.kind == Kind::Key) {
+        write_off(step, &key, "its retire hook was removed");
+    }
+}
+
 fn write_off(step: &mut Transaction<'_>, key: &CredentialKey, reason: &str) {
     let Some(credential) = step.state.credential(key).filter(|credential| credential.is_open()) else { return };
     let name = credential.secret_name.clone();
-    step.audit("secret.give-up", name, format!("v{}: {}", key.version, shorten(reason, 500)));
+    step.audit_event(&Event::GivenUp { secret: &name, version: key.version, reason: &shorten(reason, 500) });
     release_value(step, key);
     let now_ms = step.now_ms;
     edit(step, key, |credential| {
@@ -291,7 +327,7 @@ pub(in crate::apply) fn include_other_account(step: &mut Transaction<'_>, id: &S
     let Some(current) = step.state.secrets().get(id).and_then(|secret| secret.current) else { return };
     edit(step, &CredentialKey { secret: id.clone(), version: current, kind: Kind::Account }, |credential| {
         if let Identity::Account { names, others, .. } = &mut credential.identity {
-            names.append(others);
+            names.extend(others.iter().cloned());
         }
     });
 }

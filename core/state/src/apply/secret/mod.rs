@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use super::audit::{Outcome, changed_setting, counted, duration, shorten};
 use super::transaction::Transaction;
-use super::version::{discard, forget_ends, prune};
+use super::version::{discard, forget_values, prune};
 use super::{check_unchanged, holding};
 use crate::command::{CreateSecret, NewVersion, UpdateRetention, UpdateSecret};
 use crate::model::credential::{Kind, is_same_role};
@@ -102,7 +102,7 @@ pub(super) fn remove(step: &mut Transaction<'_>, id: &SecretId) -> Result<(), Re
         step.remove_rotation(&rotation);
     }
     let owing = keep_unconfirmed_holdings(step, id, &name);
-    forget_ends(step, id);
+    forget_values(step, id);
     step.set_entry(ROTATE_HOURS, |state| &mut state.format8.rotate_hours, id, None);
     credential::include_other_account(step, id);
     credential::revoke(step, id, |_| true);

@@ -160,11 +160,8 @@ fn remove_hook(step: &mut Transaction<'_>, id: &SecretId) -> Result<(), Refusal>
         return Err(Refusal::BeingRetired { secret: name, version });
     }
     let current = secret.current;
-    let revoked = step.state.old_credentials(id).filter(|(_, credential)| credential.kept.is_some());
-    let lost = step.state.unretired(id).into_iter().chain(revoked.map(|(key, _)| key.version));
-    let lost = lost.filter(|number| Some(*number) != current).collect();
-    record_lost(step, id, lost, "given up");
-    credential::forget(step, id, |key, credential| key.kind == Kind::Key && credential.is_open());
+    note_lost(step, id, |number| Some(number) != current, "given up");
+    credential::give_up_keys(step, id);
     if store(step, id, None) {
         step.audit("secret.update", name, "no retire hook");
         prune(step, id);
@@ -235,14 +232,9 @@ pub(in crate::apply) fn note_lost(step: &mut Transaction<'_>, id: &SecretId, is_
         return;
     };
     let owed = step.state.unretired(id).into_iter().chain(secret.current);
-    // The record of a credential keeps its value for the hook.
+    // A credential has a record that says what has become of it.
     let lost = owed.filter(|number| is_lost(*number) && step.state.credential_of(id, *number, Kind::Key).is_none());
-    let lost = lost.collect();
-    record_lost(step, id, lost, how);
-}
-
-fn record_lost(step: &mut Transaction<'_>, id: &SecretId, versions: Vec<u32>, how: &str) {
-    for number in versions {
+    for number in lost.collect::<Vec<u32>>() {
         let detail = format!("v{number}: {how} before it was retired, and may still be valid at its provider");
         step.audit_outcome(FAILED, step.state.secret_name(id).to_owned(), Outcome::Failed, detail);
     }

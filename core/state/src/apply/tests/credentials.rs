@@ -1,6 +1,6 @@
 //! Tests the life cycle of credentials: what each step records, and that a withdrawn value never comes back.
 
-use crate::command::{Command, CredentialChange, RetireChange, StepResult, UpdateRetention};
+use crate::command::{Command, CredentialChange, RetireChange, Statements, StepResult, UpdateRetention};
 use crate::model::credential::{CredentialKey, Identity, Kind, Stage};
 use crate::model::rotation::RotationPhase::Done;
 use crate::model::secret::{Schedule, VersionState};
@@ -28,7 +28,7 @@ fn attempt(script: &mut Script, key: &CredentialKey, result: StepResult) -> Stri
 }
 
 fn down() -> StepResult {
-    StepResult::StillWorks { error: "down".into(), sql: "ALTER".into() }
+    StepResult::StillWorks { error: "down".into(), sql: Statements::new() }
 }
 
 /// `db` after a rotation from one account or key to another.
@@ -65,7 +65,7 @@ fn an_account_is_disabled_and_then_its_sessions_end() {
     expect(&attempt(&mut script, &first, down()), "secret s-db\nsecret.disable.failed db [failed] v1: app_1: down");
     expect(&attempt(&mut script, &first, down()), "secret s-db");
     expect(
-        &attempt(&mut script, &first, StepResult::SessionsRemain { error: "denied".into(), sql: "KILL".into() }),
+        &attempt(&mut script, &first, StepResult::SessionsRemain { error: "denied".into(), sql: Statements::new() }),
         "secret s-db
          secret.disable db [ok] v1, app_1
          secret.disconnect.failed db [failed] v1: app_1: denied

@@ -20,7 +20,7 @@ use crate::rows::details::{Details, fix_command};
 use crate::rows::{Cell, Description, Row, Selection, Table, cells};
 use crate::theme::{Tone, sign};
 use crate::widgets::text::Track;
-use crate::widgets::{Column, Text, accent, dim, extent, good, plain, warning};
+use crate::widgets::{Column, Text, accent, bad, dim, extent, good, plain, warning};
 
 pub static STEPS: Description = Description {
     gather,
@@ -167,6 +167,8 @@ pub fn steps_table<'a>(model: &'a Model) -> Table<'a> {
 fn goal(step: &Step) -> Text {
     let mark = if step.is_done {
         good(format!("{} done: ", sign::GOOD))
+    } else if step.has_failed {
+        bad(format!("{} to do:", sign::BAD))
     } else {
         warning(format!("{} to do:", sign::WAITING))
     };

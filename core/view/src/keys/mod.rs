@@ -1,5 +1,7 @@
 //! Finds the epochs of each manager's DEK and unlock key, from its live status or last report.
 
+pub mod changes;
+
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{Cluster, ClusterKeys, KeyStatus, ManagerKeys, Node};
 

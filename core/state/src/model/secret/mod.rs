@@ -1,12 +1,14 @@
 //! Defines secrets: a name, a policy, and immutable versions with sealed values.
 
+mod versions;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use compact_str::CompactString;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+pub use self::versions::Versions;
 use crate::model::ids::{SecretId, VersionId};
-pub use crate::model::versions::Versions;
 
 /// A secret: a stable name, and versions that never change. A cluster has many, so rare data is boxed, and names have a
 /// type that stores up to 24 bytes in place.
