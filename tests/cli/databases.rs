@@ -2,7 +2,7 @@
 
 use std::fs::Permissions;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
-use std::process::{Child, Stdio};
+use std::process::{Child, Command, Stdio};
 
 use harness::process::Demo;
 use harness::servers::{Server, mariadb_or_skip, postgres_or_skip};
@@ -111,7 +111,10 @@ fn passwords_of_postgresql_change_without_a_failed_query() {
 
     // The previous login is disabled once no program uses it.
     until("one account is open", || (server.sql(open).lines().count() == 1).then_some(()));
-    let secret = demo.run(&["secret", "inspect", "db"]).json();
+    let secret = until("the leader has recorded that", || {
+        let secret = demo.run(&["secret", "inspect", "db"]).json();
+        (secret[0]["Credentials"][ROTATIONS as usize]["Stage"] == "closed").then_some(secret)
+    });
     assert_eq!(secret[0]["Current"], ROTATIONS + 2);
 
     // A login that may be in use is not given to another secret, even if its own secret no longer follows the source.
@@ -170,6 +173,35 @@ fn a_restored_cluster_changes_no_login_while_the_old_one_may_run() {
     assert!(!restored.run(&["status"]).out.contains("cannot be rotated"));
     restored.run(&["secret", "rotate", "db", "--yes"]).ok();
     assert_ne!(accounts(), before);
+}
+
+/// Passwords are derived from the state, which both clusters share.
+#[test]
+fn a_restored_cluster_does_not_issue_the_password_that_the_old_one_has_issued_since() {
+    let Some(server) = postgres_or_skip("passwords after a restore") else { return };
+    let demo = Demo::empty(&binary());
+    add(&demo, "pg", "postgres", &server);
+    server.sql("CREATE ROLE app");
+    demo.line("secret create db --from pg:app#url --max-age 30d").ok();
+    // The pin keeps the first account enabled.
+    demo.line("service create --name old --replicas 0 --secret source=db@1 -- sleep 1000").ok();
+    let folder = scratch();
+    let file = folder.path().join("b.age").display().to_string();
+    let passphrase = b"correct horse battery staple\n";
+    demo.feed(&["backup", "create", "--passphrase-file", "-", &file], passphrase).ok();
+    rotate(&demo);
+    let url = demo.run(&["run", "--secret", "db", "--", "sh", "-c", "cat $WARDROOM_SECRETS_DIR/db"]).ok();
+    let logs_in =
+        || Command::new(server.program("psql")).args([&url, "-c", "SELECT 1"]).output().unwrap().status.success();
+    assert!(logs_in());
+
+    let restored = daemon(folder.path(), "m1");
+    restored
+        .feed(&["backup", "restore", "--passphrase-file", "-", "--listen-addr", &restored.address, &file], passphrase)
+        .ok();
+    restored.run(&["swarm", "update", "--old-cluster-gone"]).ok();
+    restored.run(&["secret", "rotate", "db", "--yes", "--detach"]).ok();
+    assert!(!logs_in());
 }
 
 /// The server at an address of this machine may be the end of a tunnel to a database that requires TLS.

@@ -131,6 +131,7 @@ fn a_key_is_the_same_without_its_newline_and_never_comes_back() {
         (first == "the current v2 has the same key").then_some(())
     });
     assert_eq!((retired(&demo).as_str(), finding(&demo, 1).as_str()), ("", ""));
+    assert_eq!(demo.line("secret exposure key@1 --format json").json()["versions"], serde_json::json!([1, 2]));
     rotate(&demo, "bravo").ok();
     await_destroyed(&demo, 1);
     assert_eq!(retired(&demo), "key v2 alpha\n");

@@ -1,5 +1,5 @@
-//! Checks against a real `PostgreSQL` that a password which wardroom calls closed no longer works, and that a step which
-//! fails is reported until it is done.
+//! Checks against a real `PostgreSQL` that a password which wardroom calls closed no longer works, and that a step
+//! which fails is reported until it is done.
 
 use std::process::{Child, Command, Stdio};
 
@@ -23,7 +23,8 @@ impl Site {
         let file = server.password_file();
         let password = std::fs::read_to_string(&file).unwrap();
         server.sql(&format!(
-            "CREATE ROLE app; CREATE ROLE keeper LOGIN CREATEROLE PASSWORD '{password}'; GRANT app TO keeper WITH ADMIN OPTION"
+            "CREATE ROLE app; CREATE ROLE keeper LOGIN CREATEROLE PASSWORD '{password}'; \
+             GRANT app TO keeper WITH ADMIN OPTION"
         ));
         let (address, file) = (server.address(), file.display());
         let added = demo.line(&format!(
@@ -105,6 +106,24 @@ fn the_accounts_of_a_removed_secret_are_disabled_once_the_database_lets_wardroom
     until("the retry has succeeded", || site.is_closed("db@1").then_some(()));
     assert!(!site.logs_in(&url));
     site.demo.line("source rm pg --yes").ok();
+}
+
+#[test]
+fn a_step_that_is_written_off_never_closes_the_leak_and_a_revoke_takes_it_up_again() {
+    let Some(site) = Site::or_skip("a step that is written off", "") else { return };
+    let url = site.url();
+    site.server.sql("ALTER ROLE keeper NOLOGIN");
+    site.demo.line("secret revoke db --yes").refused(124, &["the account app_1 of db v1 can still log in"]);
+    let report = site.demo.line("secret exposure db --format json").json();
+    let sql = report["steps"][5]["sql"].as_str().unwrap().to_owned();
+    site.demo.line("secret write-off db --yes").ok();
+    assert!(site.finding().is_null() && site.logs_in(&url) && !site.is_closed("db@1"));
+
+    site.server.sql(&sql);
+    assert!(!site.logs_in(&url));
+    site.server.sql("ALTER ROLE keeper LOGIN");
+    site.demo.line("secret revoke db --yes").ok();
+    assert!(site.is_closed("db@1"));
 }
 
 #[test]

@@ -92,8 +92,8 @@ fn a_template_that_was_never_expanded_is_retired() {
             .with_effect(has_retire_hook("x_url", true)),
         new_service("process", "x_app", 1, "", vec![plain_grant("x_pw", "auto")]),
         regrant("x_app", None, vec![plain_grant("x_url", "auto")]),
-        Step::wardroom("secret rotate x_url - --detach").with_value("x_url", &template("canary0003Qz")).confirmed(),
         regrant("x_app", Some("x_url"), Vec::new()),
+        Step::wardroom("secret rotate x_url -").with_value("x_url", &template("canary0003Qz")).confirmed(),
     ];
     let violations = run::run(&Scenario { powers, managers: 1, has_swarm: false, has_database: false, steps });
     assert!(violations.is_empty(), "{}", violations[0]);

@@ -109,7 +109,9 @@ impl Model {
             return true;
         }
         let Some(rotation) = intent.view.rotation_of_secret(&secret.id) else { return false };
-        let is_undone = [RotationPhase::RollingBack, RotationPhase::RolledBack].contains(&rotation.phase());
+        // A rollback ends as failed if the previous value fails, too.
+        let is_undone =
+            matches!(rotation.phase(), RotationPhase::RollingBack | RotationPhase::RolledBack | RotationPhase::Failed);
         let was_asked_for = self.facts.get(key) == value(intent, secret, rotation.to).as_ref();
         is_undone && was_asked_for && secret.current == rotation.from
     }

@@ -9,6 +9,7 @@ use std::process::{Command, Stdio};
 use harness::process::CommandOutput;
 use harness::skip::skipped;
 use harness::until::until;
+use serde_json::Value;
 
 use client::Client;
 use site::Site;
@@ -116,13 +117,14 @@ fn drill_leak(site: &Site) {
     let login = format!("psql '{url}' -c");
     let mut intruder = site.shell(&format!("{login} 'SELECT pg_sleep(600)'")).stderr(Stdio::null()).spawn().unwrap();
     let sessions = || site.ok("psql -Atc \"SELECT count(*) FROM pg_stat_activity WHERE query ~ '^SELECT pg_sleep'\"");
-    until("the intruder is logged in", || (sessions() == "1").then_some(()));
-    let version = site.ok("wardroom secret inspect db_url --format '{{.Current}}'");
+    until("the intruder is logged in", || (sessions() == "1\n").then_some(()));
+    let secrets: Value = serde_json::from_str(&site.ok("wardroom secret inspect db_url")).unwrap();
+    let version = &secrets[0]["Current"];
 
     site.follow("Respond to a leak");
     let report = site.ok(&format!("wardroom secret exposure db_url@{version} --report -"));
     assert!(report.starts_with(&format!("# Leak of db_url v{version}: closed")), "{report}");
-    assert_eq!(sessions(), "0");
+    assert_eq!(sessions(), "0\n");
     assert!(!intruder.wait().unwrap().success());
     assert!(!site.shell(&format!("{login} 'SELECT 1'")).output().unwrap().status.success());
 }
