@@ -140,6 +140,20 @@ fn a_key_is_the_same_without_its_newline_and_never_comes_back() {
 }
 
 #[test]
+fn a_version_from_before_the_hook_keeps_the_same_key_in_use() {
+    let demo = demo();
+    demo.line("secret update --retire-off key").ok();
+    demo.line("service create --name old --secret source=key@1 -- sleep 1000").ok();
+    rotate(&demo, "bravo").ok();
+    demo.line("secret update --retire-hook drop key").ok();
+    rotate(&demo, "alpha").ok();
+    rotate(&demo, "charlie").ok();
+    await_finding(&demo, 3, "old pins it");
+    await_destroyed(&demo, 2);
+    assert_eq!(retired(&demo), "key v2 bravo\n");
+}
+
+#[test]
 fn a_pinned_key_waits_and_can_be_given_up() {
     let demo = demo();
     demo.line("service create --name old --secret source=key@1 -- sleep 1000").ok();

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use wardroom_api::RESTARTS_LABEL;
 use wardroom_api::host_files::RESTART;
 use wardroom_state::State;
-use wardroom_state::model::credential::{CredentialKey, Kind, Program, Use};
+use wardroom_state::model::credential::{CredentialKey, Kind, Program, Stage, Use};
 use wardroom_state::model::holding::{Holding, HoldingKey, Reading};
 use wardroom_state::model::ids::SecretId;
 use wardroom_state::model::node::NodeState;
@@ -41,6 +41,9 @@ pub(crate) fn of_credential(state: &State, key: &CredentialKey, now_ms: i64) -> 
             uses.extend(of_version(state, secret, other_key.version, key.kind, now_ms));
         }
     }
+    for version in unmanaged_with_value_of(state, secret, key) {
+        uses.extend(of_version(state, secret, version, key.kind, now_ms));
+    }
     if let Some(current @ Use::Current { .. }) = uses.first() {
         return vec![current.clone()];
     }
@@ -48,6 +51,20 @@ pub(crate) fn of_credential(state: &State, key: &CredentialKey, now_ms: i64) -> 
     uses.sort_by_key(Use::is_passing);
     uses.truncate(RECORDED_MAX);
     uses
+}
+
+/// The versions with the same value that the hook does not get: those from before it was set, or that were written off.
+fn unmanaged_with_value_of(state: &State, secret: &Secret, key: &CredentialKey) -> Vec<u32> {
+    let Some(own) = secret.versions.get(&key.version) else { return Vec::new() };
+    let value = state.value_identity(&secret.id, own);
+    let mut numbers = Vec::new();
+    for version in secret.versions.values().filter(|version| state.value_identity(&secret.id, version) == value) {
+        let credential = state.credential_of(&secret.id, version.number, key.kind);
+        if credential.is_none_or(|credential| credential.stage == Stage::WrittenOff) {
+            numbers.push(version.number);
+        }
+    }
+    numbers
 }
 
 pub(crate) fn of_version(state: &State, secret: &Secret, version: u32, kind: Kind, now_ms: i64) -> BTreeSet<Use> {
