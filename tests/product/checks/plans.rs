@@ -19,7 +19,10 @@ impl Check for Plans {
         }
         // An account becomes free for the next login by itself, shortly after its last use.
         let has_become_free = plan.code == 7 && turn.step.names.iter().any(|name| is_login(name));
-        if (plan.is_refusal() || change.is_refusal()) && plan.code != change.code && !has_become_free {
+        // Likewise, a retire hook can start between the plan and a change back to the value that it revokes.
+        let has_hook_started = plan.code == 0 && change.code == 7 && change.text.contains("is revoking the value");
+        let is_overtaken = has_become_free || has_hook_started;
+        if (plan.is_refusal() || change.is_refusal()) && plan.code != change.code && !is_overtaken {
             return disagree("the plan and the change do not refuse alike");
         }
         let is_calm = before.machines.faults.is_empty() && services.iter().all(|(service, _)| before.is_calm(service));
