@@ -218,6 +218,15 @@ wipe() {
   mkdir -p "$MEMORY/$1/rendered"
 }
 
+# A daemon that is starting says "pending", and only then that it is locked.
+unlock_all() {
+  local node
+  for node in $NODES; do
+    if [ -e "$LAB/$node/fault" ] && [ ! -e "$LAB/$node/removed" ]; then retry is_back $node || return 99; fi
+  done
+}
+is_back() { is_unlocked $1 && has_session $1; }
+
 heal() {
   local node
   for node in $NODES; do
@@ -227,6 +236,7 @@ heal() {
     [ -e "$LAB/$node/pid" ] || start $node || return 99
     if grep -q locked "$LAB/$node/fault"; then retry is_unlocked $node || return 99; fi
   done
+  if [ -e autolock ]; then unlock_all || return 99; fi
   retry w swarm join-token -q worker || return 99
   if [ -e autolock ]; then retry w swarm update --autolock=false && rm autolock || return 99; fi
   for node in $NODES; do
