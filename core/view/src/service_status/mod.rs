@@ -140,9 +140,17 @@ pub fn repeated_failures<'a>(service: &Service, tasks: &[&'a Task], now_ms: i64)
         let is_current = task.generation == service.generation && task.state() == TaskState::Failed;
         is_current && now_ms.saturating_sub(task.state_since_ms) < FAILURES_WITHIN_MINUTES * 60_000
     };
-    let failures: Vec<&Task> = tasks.iter().filter(failed).copied().collect();
+    let failures: Vec<&Task> =
+        tasks.iter().filter(failed).filter(|task| !has_new_values(task, tasks)).copied().collect();
     let last = failures.iter().copied().max_by_key(|task| task.state_since_ms)?;
     (failures.len() >= FAILURES_NOTED).then_some((failures.len(), last))
+}
+
+/// Whether the slot of a failed task has got other values since. Like an update, a rotation may have been the repair.
+fn has_new_values(failed: &Task, tasks: &[&Task]) -> bool {
+    let of_slot = tasks.iter().filter(|task| task.name == failed.name);
+    let Some(latest) = of_slot.max_by_key(|task| task.created_at_ms) else { return false };
+    latest.files.iter().any(|file| failed.files.iter().all(|old| old.version_id != file.version_id))
 }
 
 /// Why the tasks of a service fail now, also while the next ones start: `exit code 1`. `None` if they do not.

@@ -366,3 +366,21 @@ fn a_step_includes_the_time_limit_of_the_reload_hook() {
     assert_eq!(added_ms(Some(How::Unit("nginx".into()))), 30_000);
     assert_eq!(added_ms(How::restart_unit("app")), 200_000);
 }
+
+#[test]
+fn failures_no_longer_count_once_their_slot_has_another_value() {
+    let with_version = |id: &'static str| {
+        move |task: &mut Task| task.files = vec![SecretFile { version_id: id.into(), ..SecretFile::default() }]
+    };
+    let failures_with = |running| {
+        let mut cluster = Cluster::new(|_| {}).task(2, TaskState::Running, 0, with_version("older"));
+        for _ in 0..3 {
+            cluster = cluster.task(1, TaskState::Failed, 0, with_version("bad"));
+        }
+        cluster = cluster.task(1, TaskState::Running, 0, with_version(running));
+        let tasks: Vec<&Task> = cluster.view.tasks.values().collect();
+        repeated_failures(&cluster.service, &tasks, CHANGED).map(|(count, _)| count)
+    };
+    assert_eq!(failures_with("bad"), Some(3));
+    assert_eq!(failures_with("good"), None);
+}
