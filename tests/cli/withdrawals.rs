@@ -97,7 +97,7 @@ fn the_accounts_of_a_removed_secret_are_disabled_once_the_database_lets_wardroom
     let Some(site) = Site::or_skip("a removal that fails at the database", "") else { return };
     let url = site.url();
     site.server.sql("ALTER ROLE keeper NOLOGIN");
-    site.demo.line("secret rm db").refused(7, &["db is removed, but", "can still log in", "NOLOGIN"]);
+    site.demo.line("secret rm db").refused(124, &["db is removed, but", "can still log in", "NOLOGIN"]);
     site.demo.line("source rm pg --yes").refused(7, &["still needed", "write-off db"]);
     assert!(site.logs_in(&url) && !site.is_closed("db@1"));
     assert_eq!(site.finding()["severity"], "failure");

@@ -46,6 +46,8 @@ pub enum CallError {
     UnansweredRead(String),
     /// A change was sent, and may have been made, or still be made.
     OutcomeUnknown(String),
+    /// A secret is removed or revoked, but one of its credentials may still work.
+    Unfinished(String),
     /// The connection could not be made.
     #[error(transparent)]
     Socket(#[from] ConnectFailure),
@@ -131,6 +133,11 @@ fn is_of_source(text: &str) -> bool {
     cause_at_source(text).is_some()
 }
 
+/// Whether the text begins like `db is removed, but` or `db v2 is revoked, but`.
+fn is_unfinished(text: &str) -> bool {
+    text.split_once(", but ").is_some_and(|(done, _)| done.ends_with(" is removed") || done.ends_with(" is revoked"))
+}
+
 /// Whether a manager or a Docker Engine may have got the call, and has not answered it.
 fn has_broken_off(text: &str) -> bool {
     let of_engine = text.strip_prefix("Docker: ");
@@ -148,7 +155,9 @@ impl CallError {
             Self::PermissionDenied(_) => CallKind::PermissionDenied,
             Self::Locked(_) => CallKind::Locked,
             Self::NoQuorum(_) => CallKind::NoQuorum,
-            Self::Timeout(_) | Self::UnansweredRead(_) | Self::OutcomeUnknown(_) => CallKind::Timeout,
+            Self::Timeout(_) | Self::UnansweredRead(_) | Self::OutcomeUnknown(_) | Self::Unfinished(_) => {
+                CallKind::Timeout
+            }
             Self::Socket(_) => CallKind::Socket,
             Self::Unavailable(_) => CallKind::Unavailable,
             Self::SourceUnavailable(_) => CallKind::SourceUnavailable,
@@ -205,7 +214,7 @@ impl CallError {
     pub fn after_change(self) -> Self {
         match self.kind() {
             CallKind::NoQuorum | CallKind::Unavailable | CallKind::Socket | CallKind::Timeout
-                if !matches!(self, Self::OutcomeUnknown(_)) =>
+                if !matches!(self, Self::OutcomeUnknown(_) | Self::Unfinished(_)) =>
             {
                 Self::OutcomeUnknown(format!("a change was made, but the command could not finish: {self}"))
             }
@@ -218,6 +227,7 @@ impl CallError {
         match self {
             Self::Socket(failure) => Some(&failure.hint),
             Self::UnansweredRead(_) => Some("nothing was changed: try again"),
+            Self::Unfinished(_) => None,
             Self::OutcomeUnknown(text) if text.contains(UNCONFIRMED) => None,
             Self::OutcomeUnknown(_) => Some("check what has changed before you repeat it"),
             // The object or the permission is missing at the source, not in the cluster.
@@ -268,6 +278,7 @@ impl From<Status> for CallError {
             Code::AlreadyExists => Self::AlreadyExists(text),
             Code::InvalidArgument | Code::OutOfRange => Self::Invalid(text),
             Code::FailedPrecondition | Code::Unavailable if text.starts_with(LOCKED) => Self::Locked(text),
+            Code::FailedPrecondition if is_unfinished(&text) => Self::Unfinished(text),
             Code::FailedPrecondition => Self::Precondition(text),
             Code::Aborted => Self::Conflict(text),
             Code::PermissionDenied | Code::Unauthenticated => Self::PermissionDenied(text),
@@ -309,6 +320,7 @@ mod tests {
         check(Status::already_exists("taken"), CallKind::AlreadyExists);
         check(Status::invalid_argument("bad name"), CallKind::Invalid);
         check(Status::failed_precondition("in use"), CallKind::Precondition);
+        check(Status::failed_precondition("db is removed, but app_1 can still log in"), CallKind::Timeout);
         check(Status::aborted("moved on"), CallKind::Conflict);
         check(Status::permission_denied("no"), CallKind::PermissionDenied);
         check(Status::unavailable(NO_LEADER), CallKind::NoQuorum);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use serde_json::json;
 use wardroom_api::v1::{self, Kind};
-use wardroom_api::{CONFIG, ClusterView};
+use wardroom_api::{CONFIG, CallError, ClusterView};
 use wardroom_report::{Exit, Report};
 use wardroom_view::copies::{self, Copies, Erasure};
 use wardroom_view::{credentials, old_values, secrets};
@@ -211,20 +211,39 @@ pub async fn check_earlier_values(secret_id: &str, done: &str, session: &Session
 /// A secret as it was until its removal at that index.
 pub struct RemovedSecret {
     pub secret: v1::Secret,
-    pub index: u64,
+    index: u64,
+    /// Names an account that may still have access.
+    unfinished: Option<Report>,
 }
 
-/// Warns of the copies of removed secrets that may still exist.
-pub async fn warn_of_removed(mut removed: Vec<RemovedSecret>, session: &mut Session) {
+impl RemovedSecret {
+    /// Fails only if the secret may still exist.
+    pub async fn remove(secret: v1::Secret, reference: &str, session: &Session) -> Result<Self, CallError> {
+        match session.call(v1::RemoveSecretRequest { reference: reference.to_owned() }).await {
+            Ok(answer) => Ok(Self { secret, index: answer.index, unfinished: None }),
+            Err(error @ CallError::Unfinished(_)) => Ok(Self { secret, index: 0, unfinished: Some(error.into()) }),
+            Err(error) => Err(error),
+        }
+    }
+}
+
+/// Reports what removed secrets have left behind: a copy is a warning, and an account with access is an error.
+pub async fn check_removed(mut removed: Vec<RemovedSecret>, session: &mut Session) -> Result<(), Report> {
+    let unfinished = removed.iter_mut().filter_map(|it| it.unfinished.take()).collect();
+    warn_of_copies(removed, session).await;
+    crate::batch::combine_errors(unfinished)
+}
+
+async fn warn_of_copies(mut removed: Vec<RemovedSecret>, session: &mut Session) {
     removed.retain(|it| !it.secret.name.starts_with(CONFIG) && !session.target.is_swarm());
-    let Some(last) = removed.last().filter(|_| session.waits(false)) else { return };
+    let Some(index) = removed.iter().map(|it| it.index).max().filter(|_| session.waits(false)) else { return };
     let observe =
         |view: &ClusterView| match removed.iter().map(|it| Copies::of(view, &it.secret.id, 0).awaited.len()).sum() {
             0_usize => Observation::Done(Box::new(view.clone())),
             awaited => Observation::Pending { progress: awaited, timeout: SHORT_TIMEOUT },
         };
     let kinds = [Kind::Cluster, Kind::Holding, Kind::Node, Kind::Task];
-    let (Ok(view) | Err(view)) = wait::until_stalled(&session.client, &kinds, last.index, observe, |_| {}).await;
+    let (Ok(view) | Err(view)) = wait::until_stalled(&session.client, &kinds, index, observe, |_| {}).await;
     for RemovedSecret { secret, .. } in removed {
         let name = &secret.name;
         let left = Copies::of_secret(&view, &secret);

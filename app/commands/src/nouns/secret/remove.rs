@@ -27,8 +27,8 @@ pub async fn run(references: &[String], session: &mut Session) -> Result<(), Rep
             return Ok(None);
         }
         let before = services_without_rollback(&session.services().await?, &secret.id);
-        let message = v1::RemoveSecretRequest { reference: reference.to_owned() };
-        let answer = session.call_about(message, Kind::Secret, reference).await?;
+        let answer = RemovedSecret::remove(secret.clone(), reference, session).await;
+        removed.push(session.explained(answer, Kind::Secret, reference).await?);
         session.output.done(format!("removed {}", secret.name));
         // Older managers remove a secret whose key still works.
         if let Some(text) = working_key(&secret).filter(|_| secret.credentials.is_empty()) {
@@ -40,12 +40,11 @@ pub async fn run(references: &[String], session: &mut Session) -> Result<(), Rep
                      {reference}: {before}"
             ));
         }
-        removed.push(RemovedSecret { secret, index: answer.index });
-        Ok(Some(answer.id))
+        Ok(Some(secret.id))
     })
     .await;
-    open_copies::warn_of_removed(removed, session).await;
-    outcome
+    let left = open_copies::check_removed(removed, session).await;
+    batch::combine_errors(outcome.err().into_iter().chain(left.err()).collect())
 }
 
 /// Whether the value may exist nowhere else.

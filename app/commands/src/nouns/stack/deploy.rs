@@ -80,14 +80,18 @@ pub async fn run(deploy: &StackDeploy, session: &mut Session) -> Result<(), Repo
         comparisons,
         done: Vec::new(),
         kept: Vec::new(),
+        unfinished: Vec::new(),
         with_login: deploy.with_registry_auth,
     };
     if !session.approve(Ask::Never, work.plan(&steps, session)).await? {
         return Ok(());
     }
-    work.all(&steps, session).await?;
-    super::report_deployed(&deploy.name, &session.output);
-    work.finish(deploy.detach, session).await
+    let mut outcome = work.all(&steps, session).await;
+    if outcome.is_ok() {
+        super::report_deployed(&deploy.name, &session.output);
+        outcome = work.finish(deploy.detach, session).await;
+    }
+    batch::combine_errors(outcome.err().into_iter().chain(work.unfinished).collect())
 }
 
 struct Deployment<'a> {
@@ -102,6 +106,8 @@ struct Deployment<'a> {
     done: Vec<CompletedStep>,
     /// The ids of services that need no change.
     kept: Vec<String>,
+    /// Accounts of pruned secrets that may still have access. They do not stop the deployment.
+    unfinished: Vec<Report>,
     /// Whether the workers get the caller's registry logins.
     with_login: bool,
 }
@@ -301,7 +307,8 @@ impl Deployment<'_> {
             }
             Step::RemoveSecret(name) => {
                 let removed = remove::secret(session.secret(name).await?, session).await?;
-                crate::nouns::secret::open_copies::warn_of_removed(vec![removed], session).await;
+                let left = crate::nouns::secret::open_copies::check_removed(vec![removed], session).await;
+                self.unfinished.extend(left.err());
                 self.done.push(CompletedStep::of("secret removed", name));
                 Ok(())
             }
@@ -470,6 +477,7 @@ mod tests {
                 CompletedStep::of("service created", "shop_web"),
             ],
             kept: Vec::new(),
+            unfinished: Vec::new(),
             with_login: false,
         };
         let left = [Step::RemoveService("shop_old".into()), Step::KeepSecret("shop_key".into())];

@@ -56,11 +56,12 @@ async fn one(stack: &str, removed: &mut Vec<Value>, session: &mut Session) -> Re
         Ok(networks) => removed.extend(networks),
         Err(report) => failed.push(report),
     }
-    open_copies::warn_of_removed(removed_secrets, session).await;
+    let left = open_copies::check_removed(removed_secrets, session).await;
     if failed.is_empty() {
         session.output.done(format!("removed stack {stack}"));
-        return Ok(());
+        return left;
     }
+    failed.extend(left.err());
     let exit = failed.first().map_or(Exit::Failure, |report| report.exit);
     let messages: Vec<&str> = failed.iter().map(|report| report.message.as_str()).collect();
     let text = format!("failed to remove some resources from stack: {stack}\n{}", messages.join("\n"));
@@ -138,8 +139,6 @@ pub async fn service(name: &str, reference: &str, session: &mut Session) -> Resu
 /// Removes a secret, with Docker's message.
 pub async fn secret(secret: v1::Secret, session: &mut Session) -> Result<RemovedSecret, Report> {
     session.output.line_before_end(&format!("Removing secret {}", secret.name))?;
-    match session.call(v1::RemoveSecretRequest { reference: secret.id.clone() }).await {
-        Ok(answer) => Ok(RemovedSecret { secret, index: answer.index }),
-        Err(error) => Err(Report::from(error).after(format!("failed to remove secret {}", secret.name))),
-    }
+    let removed = RemovedSecret::remove(secret.clone(), &secret.id, session).await;
+    removed.map_err(|error| Report::from(error).after(format!("failed to remove secret {}", secret.name)))
 }
