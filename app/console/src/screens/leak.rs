@@ -77,12 +77,12 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, name: &str, vers
 fn draw_revoked(canvas: &mut Canvas<'_>, area: Rect, model: &Model, revoked: &str, exposure: &Exposure) {
     let unfinished = exposure.credentials.iter().rfind(|credential| credentials::is_open(credential));
     let verdict = match unfinished {
-        Some(credential) if credentials::is_key(credential) => bad("the key still works"),
-        Some(credential) if credentials::works(credential) => bad("the password still works"),
-        Some(_) => bad("its sessions may be open"),
+        Some(credential) if credentials::is_key(credential) => bad("the key still works, "),
+        Some(credential) if credentials::works(credential) => bad("the password still works, "),
+        Some(_) => bad("its sessions may be open, "),
         None => Text::default(),
     };
-    let area = subject(canvas, area, "Secrets", &format!("{revoked} is revoked"), verdict);
+    let area = subject(canvas, area, "Secrets", &format!("{revoked} is revoked"), Text::default());
     let wrapped = |text: &str| wrap(text, area.width.saturating_sub(2).into());
     let mut lines: Vec<Text> = Vec::new();
     let mut title = "What wardroom cannot know or do";
@@ -103,7 +103,7 @@ fn draw_revoked(canvas: &mut Canvas<'_>, area: Rect, model: &Model, revoked: &st
     let text = extent(lines.len()) + 1;
     let holders = Height::new(3, height(model, ListId::LeakHolders));
     let [closing, left, holders] = stack(area, [Height::new(steps, steps), Height::new(text, text), holders]);
-    list::draw(canvas, closing, model, ListId::LeakSteps, "Steps", progress(exposure));
+    list::draw(canvas, closing, model, ListId::LeakSteps, "Steps", verdict + progress(exposure));
     let inner = canvas.section(left, title, Text::default(), false);
     canvas.lines(inner, lines);
     let title = format!("Who had {}", exposure.version_names());
