@@ -110,6 +110,16 @@ mod tests {
     }
 
     #[test]
+    fn a_missing_file_is_blamed_on_the_grant_only_if_that_is_gone() {
+        let mut view = view(false);
+        view.tasks.get_mut("t").unwrap().files.clear();
+        view.holdings.retain(|_, holding| holding.version == 1);
+        assert!(said(&view, ROTATED)[0].contains("still uses a revoked value of db_password"));
+        view.services.get_mut("s").unwrap().spec.as_mut().unwrap().grants.clear();
+        assert!(said(&view, ROTATED)[0].contains("although the grant was removed"));
+    }
+
+    #[test]
     fn an_old_value_is_reported_after_an_update_was_rolled_back() {
         let mut view = view(false);
         for service in view.services.values_mut() {

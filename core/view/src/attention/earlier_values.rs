@@ -1,4 +1,4 @@
-//! Reports programs that still use a value which was rotated or is no longer granted.
+//! Reports programs that still use a value which was rotated, was revoked or is no longer granted.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,6 +7,14 @@ use wardroom_api::v1::{Service, Task, TaskState};
 
 use super::{About, Check, Findings, Severity};
 use crate::{format, reads, rotations, secrets};
+
+/// Why a program should no longer have the value that it has read.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Change {
+    GrantRemoved,
+    Revoked,
+    Rotated,
+}
 
 /// Reports running programs that still use an old value: the secret was rotated longer ago than the service's monitor
 /// time, or is no longer granted. Not reported during a rotation or an update, whose progress shows the same.
@@ -19,23 +27,25 @@ pub(super) fn add_findings(
 ) {
     let Some(spec) = &service.spec else { return };
     let monitor_ms = i64::try_from(spec.update_or_default().monitor_ms).unwrap_or(i64::MAX);
-    // By secret, and whether it is still granted to the service.
-    let mut old: BTreeMap<(&str, bool), BTreeSet<&str>> = BTreeMap::new();
+    // The names of tasks, by the id of the secret.
+    let mut old: BTreeMap<(&str, Change), BTreeSet<&str>> = BTreeMap::new();
     for task in tasks.iter().filter(|task| task.state() == TaskState::Running) {
         for read in reads::used(view, task) {
             let target = read.insertion().map_or(read.target.as_str(), |insertion| insertion.input);
             let Some(file) = task.files.iter().find(|file| file.target == target) else {
-                old.entry((&read.secret_id, false)).or_default().insert(&task.name);
+                let is_granted = spec.grants.iter().any(|it| it.target == target && it.secret_id == read.secret_id);
+                let change = if is_granted { Change::Revoked } else { Change::GrantRemoved };
+                old.entry((&read.secret_id, change)).or_default().insert(&task.name);
                 continue;
             };
             let present = secrets::holding(view, task, file).filter(|present| secrets::is_proof(present));
             let had_time = present.is_some_and(|present| now_ms >= present.since_ms.saturating_add(monitor_ms));
             if had_time && (&read.secret_id, read.version) != (&file.secret_id, file.version) {
-                old.entry((&file.secret_id, true)).or_default().insert(&task.name);
+                old.entry((&file.secret_id, Change::Rotated)).or_default().insert(&task.name);
             }
         }
     }
-    for ((secret_id, is_granted), names) in old {
+    for ((secret_id, change), names) in old {
         let rotation = view.rotation_of_secret(secret_id);
         if rotation.is_some_and(rotations::is_running) {
             continue;
@@ -46,12 +56,12 @@ pub(super) fn add_findings(
         let secret = secret.map_or(secret_id, String::as_str);
         let name = format::service_name(service);
         let names = names.into_iter().collect::<Vec<_>>().join(", ");
-        let what = if is_granted {
-            format!("service {name} still uses an earlier value of {secret}")
-        } else {
-            format!("service {name} still uses {secret}, although the grant was removed")
+        let what = match change {
+            Change::GrantRemoved => format!("service {name} still uses {secret}, although the grant was removed"),
+            Change::Revoked => format!("service {name} still uses a revoked value of {secret}"),
+            Change::Rotated => format!("service {name} still uses an earlier value of {secret}"),
         };
-        let when = if is_granted { "before the rotation, but not since" } else { "earlier" };
+        let when = if change == Change::Rotated { "before the rotation, but not since" } else { "earlier" };
         let why = format!("{names} read it {when}");
         let command = reads::renewal(spec, secret);
         let key = Check::EarlierValue.about(format!("{name}/{secret}"));
