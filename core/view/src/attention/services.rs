@@ -99,6 +99,10 @@ fn lacks_files(view: &ClusterView, service: &Service, tasks: &[&Task], findings:
 /// Reports a service that runs at the moment, but has failed repeatedly.
 fn fails_again(service: &Service, tasks: &[&Task], now_ms: i64, findings: &mut Findings) {
     let Some((failures, last)) = service_status::repeated_failures(service, tasks, now_ms) else { return };
+    // Any change may have been the repair. If it was not, the next failure brings the finding back.
+    if last.state_since_ms < service.updated_at_ms {
+        return;
+    }
     let name = format::service_name(service);
     let often = format!("{failures} failures in {} minutes", service_status::FAILURES_WITHIN_MINUTES);
     let what = format!("service {name} keeps failing");

@@ -5,13 +5,13 @@
 
 mod slot;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{Service, ServiceSpec, Task, TaskState, UpdateState, UpdateStatus};
 
 use self::slot::{PLACING_MS, Remedy, STEP_MS, ServiceContext, SlotState, has_failed, later};
-use crate::{format, members, secrets};
+use crate::{format, keys, members, secrets};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ServiceStatus {
@@ -119,15 +119,20 @@ pub fn verdict(
         (UpdateState::RollbackPaused, _) => ServiceStatus::Paused(update_failure(&case, "rollback paused", status)),
         (UpdateState::Updating, together) => rolling(&case, Phase::Updating, together),
         (UpdateState::RollbackStarted, together) => rolling(&case, Phase::RollingBack, together),
-        // The leader has rolled back a failed update. An operator's roll-back can be undone, so it leaves a previous
-        // spec.
         (UpdateState::RollbackCompleted, ServiceStatus::Settled | ServiceStatus::Done)
-            if service.previous_spec.is_none() =>
+            if is_after_failed_update(view, service, status) =>
         {
             ServiceStatus::RolledBack(update_failure(&case, "rolled back", status))
         }
         (_, together) => together,
     }
+}
+
+/// Whether a completed rollback is the leader's. That of an operator leaves a previous spec, until the removal of one of
+/// its secrets changes the service again. Docker never drops a previous spec.
+fn is_after_failed_update(view: &ClusterView, service: &Service, status: &UpdateStatus) -> bool {
+    let is_last_change = service.updated_at_ms <= status.completed_at_ms;
+    service.previous_spec.is_none() && (is_last_change || keys::is_docker_swarm(view))
 }
 
 /// A service with this many failures within this time is reported, even if it runs at the moment.
@@ -146,11 +151,15 @@ pub fn repeated_failures<'a>(service: &Service, tasks: &[&'a Task], now_ms: i64)
     (failures.len() >= FAILURES_NOTED).then_some((failures.len(), last))
 }
 
-/// Whether the slot of a failed task has got other values since. Like an update, a rotation may have been the repair.
+/// Whether the slot of a failed task has other values now. A rotation or a removed grant may have been the repair.
 fn has_new_values(failed: &Task, tasks: &[&Task]) -> bool {
     let of_slot = tasks.iter().filter(|task| task.name == failed.name);
     let Some(latest) = of_slot.max_by_key(|task| task.created_at_ms) else { return false };
-    latest.files.iter().any(|file| failed.files.iter().all(|old| old.version_id != file.version_id))
+    version_ids(latest) != version_ids(failed)
+}
+
+fn version_ids(task: &Task) -> BTreeSet<&str> {
+    task.files.iter().map(|file| file.version_id.as_str()).collect()
 }
 
 /// Why the tasks of a service fail now, also while the next ones start: `exit code 1`. `None` if they do not.

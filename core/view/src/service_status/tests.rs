@@ -76,8 +76,12 @@ impl Cluster {
     }
 
     fn updating(mut self, state: UpdateState, message: &str) -> Self {
-        self.service.update_status =
-            Some(UpdateStatus { state: state.into(), message: message.into(), ..UpdateStatus::default() });
+        self.service.update_status = Some(UpdateStatus {
+            state: state.into(),
+            message: message.into(),
+            completed_at_ms: CHANGED,
+            ..UpdateStatus::default()
+        });
         self
     }
 
@@ -274,6 +278,9 @@ fn the_leader_decides_how_an_update_ends() {
     let mut asked_for = with(UpdateState::RollbackCompleted, "rollback completed");
     asked_for.service.previous_spec = Some(ServiceSpec::default());
     assert_eq!(asked_for.verdict(6_000), ServiceStatus::Settled, "an operator requested the roll-back");
+    asked_for.service.previous_spec = None;
+    asked_for.service.updated_at_ms += 1;
+    assert_eq!(asked_for.verdict(6_000), ServiceStatus::Settled, "a secret of the previous spec was removed");
 }
 
 #[test]
@@ -369,18 +376,21 @@ fn a_step_includes_the_time_limit_of_the_reload_hook() {
 
 #[test]
 fn failures_no_longer_count_once_their_slot_has_another_value() {
-    let with_version = |id: &'static str| {
-        move |task: &mut Task| task.files = vec![SecretFile { version_id: id.into(), ..SecretFile::default() }]
+    let with_version = |id: Option<&'static str>| {
+        move |task: &mut Task| {
+            task.files.extend(id.map(|id| SecretFile { version_id: id.into(), ..SecretFile::default() }))
+        }
     };
     let failures_with = |running| {
-        let mut cluster = Cluster::new(|_| {}).task(2, TaskState::Running, 0, with_version("older"));
+        let mut cluster = Cluster::new(|_| {}).task(2, TaskState::Running, 0, with_version(Some("older")));
         for _ in 0..3 {
-            cluster = cluster.task(1, TaskState::Failed, 0, with_version("bad"));
+            cluster = cluster.task(1, TaskState::Failed, 0, with_version(Some("bad")));
         }
         cluster = cluster.task(1, TaskState::Running, 0, with_version(running));
         let tasks: Vec<&Task> = cluster.view.tasks.values().collect();
         repeated_failures(&cluster.service, &tasks, CHANGED).map(|(count, _)| count)
     };
-    assert_eq!(failures_with("bad"), Some(3));
-    assert_eq!(failures_with("good"), None);
+    assert_eq!(failures_with(Some("bad")), Some(3));
+    assert_eq!(failures_with(Some("good")), None);
+    assert_eq!(failures_with(None), None);
 }
