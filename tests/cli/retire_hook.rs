@@ -154,6 +154,17 @@ fn a_version_from_before_the_hook_keeps_the_same_key_in_use() {
 }
 
 #[test]
+fn a_revoke_does_not_wait_for_a_revoked_version_from_before_the_hook() {
+    let demo = demo();
+    demo.line("secret update --retire-off key").ok();
+    rotate(&demo, "bravo").ok();
+    rotate(&demo, "alpha").ok();
+    demo.line("secret update --retire-hook drop key").ok();
+    demo.line("secret revoke key --yes").ok();
+    assert_eq!(retired(&demo), "key v3 alpha\n");
+}
+
+#[test]
 fn a_pinned_key_waits_and_can_be_given_up() {
     let demo = demo();
     demo.line("service create --name old --secret source=key@1 -- sleep 1000").ok();

@@ -14,7 +14,7 @@ use wardroom_state::model::ids::SecretId;
 use wardroom_state::model::node::NodeState;
 use wardroom_state::model::open_copy::{Holder, OpenCopy};
 use wardroom_state::model::rotation::RotationPhase;
-use wardroom_state::model::secret::Secret;
+use wardroom_state::model::secret::{Secret, Version};
 use wardroom_state::model::service::{Executor, Reload, ServiceSpec};
 use wardroom_state::model::task::{Task, TaskState};
 
@@ -42,7 +42,10 @@ pub(crate) fn of_credential(state: &State, key: &CredentialKey, now_ms: i64) -> 
         }
     }
     for version in unmanaged_with_value_of(state, secret, key) {
-        uses.extend(of_version(state, secret, version, key.kind, now_ms));
+        // A revoke waits only for versions that the operator has left, and can still revoke.
+        if !credential.is_revoked || version.sealed.is_some() {
+            uses.extend(of_version(state, secret, version.number, key.kind, now_ms));
+        }
     }
     if let Some(current @ Use::Current { .. }) = uses.first() {
         return vec![current.clone()];
@@ -54,17 +57,17 @@ pub(crate) fn of_credential(state: &State, key: &CredentialKey, now_ms: i64) -> 
 }
 
 /// The versions with the same value that the hook does not get: those from before it was set, or that were written off.
-fn unmanaged_with_value_of(state: &State, secret: &Secret, key: &CredentialKey) -> Vec<u32> {
+fn unmanaged_with_value_of<'a>(state: &State, secret: &'a Secret, key: &CredentialKey) -> Vec<&'a Version> {
     let Some(own) = secret.versions.get(&key.version) else { return Vec::new() };
     let value = state.value_identity(&secret.id, own);
-    let mut numbers = Vec::new();
+    let mut unmanaged = Vec::new();
     for version in secret.versions.values().filter(|version| state.value_identity(&secret.id, version) == value) {
         let credential = state.credential_of(&secret.id, version.number, key.kind);
         if credential.is_none_or(|credential| credential.stage == Stage::WrittenOff) {
-            numbers.push(version.number);
+            unmanaged.push(version);
         }
     }
-    numbers
+    unmanaged
 }
 
 pub(crate) fn of_version(state: &State, secret: &Secret, version: u32, kind: Kind, now_ms: i64) -> BTreeSet<Use> {
