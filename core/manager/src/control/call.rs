@@ -87,7 +87,7 @@ impl Call {
         basis: &str,
         make: impl FnOnce(&State, &Health) -> Result<Plan, Failure>,
     ) -> Result<Plan, Failure> {
-        let health = Health::of(self);
+        let health = Health::of(self)?;
         let plan = self.replica.read(|state| make(state, &health))?;
         if basis.is_empty() || basis == plan.0.basis {
             return Ok(plan);

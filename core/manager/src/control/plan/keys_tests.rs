@@ -12,11 +12,7 @@ use super::*;
 use crate::reconcile::cluster_fixture::{TestCluster, node_id};
 
 fn health(silent: &[&str]) -> Health {
-    Health {
-        leader: Some("host-m1".into()),
-        silent: silent.iter().map(ToString::to_string).collect(),
-        confirmed: false,
-    }
+    Health { leader: "host-m1".into(), silent: silent.iter().map(ToString::to_string).collect(), confirmed: false }
 }
 
 fn lock(cluster: &mut TestCluster, epoch: u32) {

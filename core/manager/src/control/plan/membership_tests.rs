@@ -18,7 +18,7 @@ use crate::reconcile::cluster_fixture::{TestCluster, node_id};
 const NOTHING: NodeChange = NodeChange { availability: None, role: None, labels: None };
 
 fn health() -> Health {
-    Health { leader: Some("host-m1".into()), ..Health::default() }
+    Health { leader: "host-m1".into(), ..Health::default() }
 }
 
 /// `web` has two tasks and a secret, `everywhere` is global. Both run on `w1` and `w2`.

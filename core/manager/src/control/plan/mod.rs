@@ -86,7 +86,7 @@ fn check(level: v1::CheckLevel, text: impl Into<String>) -> v1::PlanCheck {
 /// The managers' state, as this manager knows it when the plan is made.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Health {
-    pub(crate) leader: Option<String>,
+    pub(crate) leader: String,
     pub(crate) silent: Vec<String>,
     /// Whether a quorum has confirmed the leader recently. Then enough managers answer, even if some have not sent a
     /// status yet.
@@ -94,20 +94,20 @@ pub(crate) struct Health {
 }
 
 impl Health {
-    pub(crate) fn of(context: &Context) -> Self {
+    /// Fails if an election has begun since the call arrived, with the error that tells a script to try again.
+    pub(crate) fn of(context: &Context) -> Result<Self, Failure> {
         let (leader, confirmed) = {
             let leadership = context.leadership.borrow();
             (leadership.leader.clone(), leadership.mine || context.proposer.is_routed())
         };
-        let leader = leader.map(|peer| {
-            let id = NodeId::new(peer.node_id.as_str());
-            let named = context.replica.read(|state| state.nodes().get(&id).map(|node| node.hostname.clone()));
-            named.unwrap_or(peer.node_id)
-        });
+        let peer = leader.ok_or(Failure::NoLeader)?;
+        let id = NodeId::new(peer.node_id.as_str());
+        let named = context.replica.read(|state| state.nodes().get(&id).map(|node| node.hostname.clone()));
+        let leader = named.unwrap_or(peer.node_id);
         let table = context.managers.subscribe();
         let lost = |(node, entry): (&str, &StatusEntry)| matches!(entry, StatusEntry::Lost(_)).then(|| node.to_owned());
         let silent = table.borrow().since(0).filter_map(lost).collect();
-        Self { leader, silent, confirmed }
+        Ok(Self { leader, silent, confirmed })
     }
 
     /// The plan's checks for a quorum and a leader.
@@ -130,11 +130,7 @@ impl Health {
             _ if silent.is_empty() => check(v1::CheckLevel::Ok, format!("quorum: {text}")),
             _ => check(v1::CheckLevel::Warn, format!("quorum: {text}; unreachable: {}", names())),
         };
-        let leader = match &self.leader {
-            Some(hostname) => check(v1::CheckLevel::Ok, format!("{hostname} is the leader")),
-            None => check(v1::CheckLevel::Blocked, "there is no leader; wait for the election"),
-        };
-        vec![quorum, leader]
+        vec![quorum, check(v1::CheckLevel::Ok, format!("{} is the leader", self.leader))]
     }
 }
 

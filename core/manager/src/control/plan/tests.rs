@@ -13,7 +13,7 @@ use super::*;
 use crate::reconcile::cluster_fixture::{Programs, TestCluster};
 
 fn health() -> Health {
-    Health { leader: Some("host-m1".into()), ..Health::default() }
+    Health { leader: "host-m1".into(), ..Health::default() }
 }
 
 /// `web` swaps, `api` restarts, `old` is pinned to version 1. All tasks are running.
@@ -130,13 +130,13 @@ fn a_plan_is_bound_to_secret_services_and_placement() {
 }
 
 #[test]
-fn without_a_quorum_or_a_leader_a_plan_is_blocked() {
+fn without_a_quorum_a_plan_is_blocked() {
     let cluster = cluster();
-    let health = Health { leader: None, silent: vec!["m1".into()], confirmed: false };
+    let health = Health { silent: vec!["m1".into()], ..health() };
     let plan = rotation(&cluster.state, db(&cluster.state), None, false, &health).unwrap().0;
     assert!(!plan.runnable);
     let blocked = texts(&plan, CheckLevel::Blocked);
-    assert!(blocked.contains("0 of 1 manager reachable") && blocked.contains("there is no leader"), "{blocked}");
+    assert!(blocked.contains("0 of 1 manager reachable"), "{blocked}");
 }
 
 #[test]
