@@ -44,7 +44,7 @@ impl Swarm {
         self.containers.iter().find(|container| container.files.values().any(|text| text.contains(marker)))
     }
 
-    /// Docker's `services`, `secrets` or `configs`.
+    /// Docker's `services`, `tasks`, `secrets` or `configs`.
     pub(crate) fn list(&self, collection: &str) -> Vec<Value> {
         let answer = self.call(&format!("GET /{collection}"), "");
         answer.map(|body| serde_json::from_str(&body).unwrap()).unwrap_or_default()

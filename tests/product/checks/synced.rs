@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use serde_json::Value;
 use wardroom_api::CONFIG;
 use wardroom_api::v1::{Grant, ServiceSpec};
 
@@ -25,6 +26,7 @@ impl Check for Synced {
         if let Some(container) = world.swarm.containers.iter().find(|container| !is_current(container, &wanted)) {
             return Err(format!("{container:?} should have {wanted:?}"));
         }
+        has_current_versions(world, spec, &stored)?;
         holders(turn, spec)
     }
 
@@ -73,6 +75,30 @@ fn has_its_containers(world: &World) -> Verdict {
         return Ok(());
     }
     Err(format!("the Docker Swarm has {} services, and runs {:?}", services.len(), world.swarm.containers))
+}
+
+/// An earlier version may have the current content. A service with that one is still about to be restarted.
+fn has_current_versions(world: &World, spec: &ServiceSpec, stored: &[Value]) -> Verdict {
+    let is_behind = |object: &&Value| {
+        let label = object["Spec"]["Labels"]["com.wardroom.sync"].as_str().unwrap_or_default();
+        let value = &serde_json::from_str::<Value>(label).unwrap_or_default()["values"][0];
+        let mut grants = spec.grants.iter().filter(|grant| value["secret_id"] == grant.secret_id);
+        grants.any(|grant| world.intent.version(grant).is_some_and(|version| value["version"] != version.number))
+    };
+    let mut tasks = world.swarm.list("tasks");
+    tasks.retain(|task| task["DesiredState"] == "running" || task["DesiredState"] == "ready");
+    for task in &tasks {
+        let pid = task["Status"]["ContainerStatus"]["PID"].to_string();
+        if world.swarm.containers.iter().all(|container| container.pid != pid) {
+            return Err(format!("the Swarm's task {} does not run: {}", task["ID"], task["Status"]));
+        }
+    }
+    let services = world.swarm.list("services");
+    let specs: String = services.iter().chain(&tasks).map(|object| object["Spec"].to_string()).collect();
+    match stored.iter().filter(is_behind).find(|object| specs.contains(object["ID"].as_str().unwrap())) {
+        Some(object) => Err(format!("the Docker Swarm still uses {}", object["Spec"]["Name"])),
+        None => Ok(()),
+    }
 }
 
 /// The contents that the Swarm should have, by their first names.

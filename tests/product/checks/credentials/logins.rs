@@ -19,6 +19,8 @@ pub(crate) struct Logins {
     withdrawn: BTreeSet<String>,
     /// Values of which the cluster has lost track, because their secret was removed or a backup was restored.
     forgotten: BTreeSet<String>,
+    /// Values whose copies an admin has written off while the Docker Swarm was not synced with their secret.
+    written_off: BTreeSet<String>,
     /// What the running step withdraws, unless it is refused.
     being_withdrawn: BTreeSet<String>,
     /// The values that have logged in since the servers had this many changes.
@@ -68,6 +70,7 @@ impl Check for Logins {
             withdrawn.retain(|marker| !turn.now.intent.stores(marker));
         }
         self.withdrawn.extend(withdrawn);
+        self.note_write_off(turn);
         self.log_in_for_programs(turn.lab, &turn.now.machines);
         self.refusal.take().map_or(Ok(()), Err)
     }
@@ -87,6 +90,15 @@ impl Check for Logins {
 }
 
 impl Logins {
+    fn note_write_off(&mut self, turn: &Turn<'_>) {
+        let ([Effect::WriteOff(name)], 0) = (&turn.step.effects[..], turn.output.code) else { return };
+        let is_synced = turn.before.syncing().is_some_and(|spec| spec.grants.iter().any(|it| it.secret_name == *name));
+        if !is_synced {
+            let credentials = turn.before.intent.credentials.values().filter(|it| it.secret == *name);
+            self.written_off.extend(credentials.map(|credential| credential.marker.clone()));
+        }
+    }
+
     fn log_in_for_programs(&mut self, lab: &Lab, machines: &Machines) {
         for holder in holders(lab, machines) {
             let Err(reason) = self.log_in(lab, &holder.1) else { continue };
@@ -160,7 +172,10 @@ impl Logins {
         for container in &turn.now.swarm.containers {
             for marker in container.files.values().flat_map(|text| markers(text)) {
                 let Err(reason) = self.log_in(turn.lab, marker) else { continue };
-                if turn.before.intent.stores(marker) && crate::swarm::is_running(container) {
+                if turn.before.intent.stores(marker)
+                    && !self.written_off.contains(marker)
+                    && crate::swarm::is_running(container)
+                {
                     return Err(format!("{container:?} in the Docker Swarm is refused with {marker}: {reason}"));
                 }
             }
