@@ -23,7 +23,7 @@ use wardroom_api::v1::{Secret, Service, ServiceSpec, Version};
 
 use self::credentials::{logins, retired, unfinished, withdrawn};
 use crate::lab::{Lab, Output};
-use crate::step::{Erases, Step};
+use crate::step::{Effect, Erases, Step};
 use crate::world::World;
 
 /// The error says what is wrong.
@@ -53,6 +53,16 @@ impl<'a> Turn<'a> {
             Erases::Current => version.number == secret.current,
         };
         secret.versions.iter().filter(is_meant).collect()
+    }
+
+    /// The markers of a secret that the step has written off while it was not synced. The Docker Swarm may keep them.
+    fn written_off_in_swarm(&self) -> Vec<String> {
+        let ([Effect::WriteOff(name)], 0) = (&self.step.effects[..], self.output.code) else { return Vec::new() };
+        if self.before.syncing().is_some_and(|spec| spec.grants.iter().any(|grant| grant.secret_name == *name)) {
+            return Vec::new();
+        }
+        let credentials = self.before.intent.credentials.values().filter(|it| it.secret == *name);
+        credentials.map(|credential| credential.marker.clone()).collect()
     }
 
     /// Whether the step names the service or one of its secrets, or is about machines.

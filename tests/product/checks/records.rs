@@ -13,6 +13,8 @@ use crate::world::World;
 pub(super) struct Records {
     /// The machines and people that had each value or could get it, by the id of a version with that value.
     history: BTreeMap<String, BTreeSet<String>>,
+    /// See [`Turn::written_off_in_swarm`].
+    written_off: BTreeSet<String>,
     /// Which version is asked about next.
     turns: usize,
 }
@@ -20,6 +22,7 @@ pub(super) struct Records {
 impl Check for Records {
     fn when_settled(&mut self, turn: &Turn<'_>) -> Verdict {
         let world = turn.now;
+        self.written_off.extend(turn.written_off_in_swarm());
         if turn.step.is_restore() {
             // The backup knows nothing of what came after it.
             self.history.clear();
@@ -67,7 +70,11 @@ impl Records {
             return Err(format!("`{line}` does not name {missing}: {}", report.json()));
         }
         let marker = turn.now.intent.marker(version).unwrap();
-        if let Some(container) = turn.now.swarm.container_with(marker).filter(|_| report.json()["closed"] == true) {
+        let admits_write_off = self.written_off.contains(marker) && report.text.contains("No erasure was confirmed");
+        if let Some(container) = turn.now.swarm.container_with(marker)
+            && report.json()["closed"] == true
+            && !admits_write_off
+        {
             return Err(format!("`{line}` calls the leak closed, but the Docker Swarm has the value: {container:?}"));
         }
         match turn.now.machines.files_with(marker).find(|file| file.path.exists()) {

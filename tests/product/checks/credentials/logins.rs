@@ -19,7 +19,7 @@ pub(crate) struct Logins {
     withdrawn: BTreeSet<String>,
     /// Values of which the cluster has lost track, because their secret was removed or a backup was restored.
     forgotten: BTreeSet<String>,
-    /// Values whose copies an admin has written off while the Docker Swarm was not synced with their secret.
+    /// See [`Turn::written_off_in_swarm`].
     written_off: BTreeSet<String>,
     /// What the running step withdraws, unless it is refused.
     being_withdrawn: BTreeSet<String>,
@@ -70,7 +70,7 @@ impl Check for Logins {
             withdrawn.retain(|marker| !turn.now.intent.stores(marker));
         }
         self.withdrawn.extend(withdrawn);
-        self.note_write_off(turn);
+        self.written_off.extend(turn.written_off_in_swarm());
         self.log_in_for_programs(turn.lab, &turn.now.machines);
         self.refusal.take().map_or(Ok(()), Err)
     }
@@ -90,15 +90,6 @@ impl Check for Logins {
 }
 
 impl Logins {
-    fn note_write_off(&mut self, turn: &Turn<'_>) {
-        let ([Effect::WriteOff(name)], 0) = (&turn.step.effects[..], turn.output.code) else { return };
-        let is_synced = turn.before.syncing().is_some_and(|spec| spec.grants.iter().any(|it| it.secret_name == *name));
-        if !is_synced {
-            let credentials = turn.before.intent.credentials.values().filter(|it| it.secret == *name);
-            self.written_off.extend(credentials.map(|credential| credential.marker.clone()));
-        }
-    }
-
     fn log_in_for_programs(&mut self, lab: &Lab, machines: &Machines) {
         for holder in holders(lab, machines) {
             let Err(reason) = self.log_in(lab, &holder.1) else { continue };
