@@ -5,6 +5,7 @@ use std::process::{Child, Command, Stdio};
 
 use harness::process::Demo;
 use harness::servers::{Server, postgres_or_skip};
+use harness::terminal::Terminal;
 use harness::until::until;
 use serde_json::Value;
 
@@ -106,6 +107,45 @@ fn the_accounts_of_a_removed_secret_are_disabled_once_the_database_lets_wardroom
     until("the retry has succeeded", || site.is_closed("db@1").then_some(()));
     assert!(!site.logs_in(&url));
     site.demo.line("source rm pg --yes").ok();
+}
+
+#[test]
+fn a_rotation_behind_a_failed_step_has_the_exit_code_of_its_plan() {
+    let Some(Site { demo, server }) = Site::or_skip("a rotation behind a failed step", "") else { return };
+    drop(server);
+    demo.line("secret revoke db@1 --yes").refused(124, &["can still log in"]);
+    demo.line("secret rotate db --plan").refused(8, &["cannot be reached"]);
+    demo.line("secret rotate db --yes").refused(8, &["cannot be reached"]);
+}
+
+#[test]
+fn removing_a_stack_reports_an_account_that_is_left_and_no_failed_removal() {
+    let Some(site) = Site::or_skip("a stack whose account cannot be disabled", "") else { return };
+    site.demo.line("secret update --label-add com.docker.stack.namespace=shop db").ok();
+    site.server.sql("ALTER ROLE keeper NOLOGIN");
+    let removed = site.demo.line("stack rm shop");
+    assert!(!removed.err.contains("failed to remove"), "{}", removed.err);
+    removed.refused(124, &["db is removed, but", "can still log in"]);
+}
+
+#[test]
+fn the_console_shows_a_failed_step_until_it_is_done() {
+    let Some(site) = Site::or_skip("a failed step in the console", "") else { return };
+    let url = site.url();
+    site.server.sql("ALTER ROLE keeper NOLOGIN");
+    let mut terminal = Terminal::open(&binary(), &["--host", &site.demo.host()], &[], 24, 80);
+    terminal.shows("3/3 managers");
+    terminal.keys(":secret revoke db\r");
+    terminal.until("the plan", |screen| screen.contains(" to confirm") && !screen.contains("preparing the plan"));
+    terminal.keys("db");
+    terminal.press_until("\r", "db is revoked");
+    terminal.shows("the password still works");
+    terminal.shows("To do it yourself: ALTER ROLE");
+    assert!(site.logs_in(&url));
+
+    site.server.sql("ALTER ROLE keeper LOGIN");
+    terminal.shows("closed, 7 of 7 steps");
+    assert!(!site.logs_in(&url));
 }
 
 #[test]

@@ -28,8 +28,12 @@ pub(crate) async fn next(
         return place.check(context, SourceOperation::Read).await;
     }
     check_may_make(context, &place, from, secret, max_age_ms)?;
-    if let Some(id) = secret {
-        context.replica.read(|state| check_previous_is_disabled(state, id))?;
+    if let Some(id) = secret
+        && let Some(problem) = context.replica.read(|state| why_previous_is_enabled(state, id))
+    {
+        // If the database is unreachable, that is the cause, and it has an exit code of its own.
+        place.check(context, SourceOperation::Read).await?;
+        return Err(Failure::precondition(problem));
     }
     let current = secret.map(|id| current(context, id)).transpose()?.flatten();
     let fresh = fresh(context, secret, current.as_ref());
@@ -51,7 +55,15 @@ pub(crate) async fn check_next(context: &Context, id: &SecretId) -> Result<Vec<S
     }
     check_may_make(context, &place, &from, Some(id), max_age_ms)?;
     let reply = place.check(context, SourceOperation::Read).await?;
-    Ok(reply.remark.lines().map(str::to_owned).collect())
+    let mut warnings: Vec<String> = reply.remark.lines().map(str::to_owned).collect();
+    context.replica.read(|state| {
+        if previous(state, id).is_some_and(|account| account.failure.is_some())
+            && let Some(problem) = why_previous_is_enabled(state, id)
+        {
+            warnings.push(format!("{problem}; the rotation tries that again first, and is refused if it fails"));
+        }
+    });
+    Ok(warnings)
 }
 
 /// Prepares an operator's rotation. The previous account is disabled a moment after its rotation has ended, which a
@@ -77,13 +89,13 @@ fn previous<'a>(state: &'a State, id: &SecretId) -> Option<&'a Credential> {
     old.rfind(|(key, credential)| key.kind == Kind::Account && credential.works()).map(|(_, credential)| credential)
 }
 
-fn check_previous_is_disabled(state: &State, id: &SecretId) -> Result<(), Failure> {
-    let Some(credential) = previous(state, id) else { return Ok(()) };
+fn why_previous_is_enabled(state: &State, id: &SecretId) -> Option<String> {
+    let credential = previous(state, id)?;
     let accounts = credential.identity.issued_accounts().join(" and ");
-    Err(Failure::precondition(match &credential.failure {
+    Some(match &credential.failure {
         Some(failure) => format!("the previous account {accounts} could not be disabled yet: {}", failure.error),
         None => format!("the previous account {accounts} is being disabled; try again in a few seconds"),
-    }))
+    })
 }
 
 fn check_may_make(
