@@ -112,10 +112,13 @@ mod tests {
     #[test]
     fn a_missing_file_is_blamed_on_the_grant_only_if_that_is_gone() {
         let mut view = view(false);
-        view.tasks.get_mut("t").unwrap().files.clear();
-        view.holdings.retain(|_, holding| holding.version == 1);
+        for task in view.tasks.values_mut() {
+            task.files.clear();
+        }
         assert!(said(&view, ROTATED)[0].contains("still uses a revoked value of db_password"));
-        view.services.get_mut("s").unwrap().spec.as_mut().unwrap().grants.clear();
+        for spec in view.services.values_mut().flat_map(|service| &mut service.spec) {
+            spec.grants.clear();
+        }
         assert!(said(&view, ROTATED)[0].contains("although the grant was removed"));
     }
 

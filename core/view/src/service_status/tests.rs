@@ -378,7 +378,7 @@ fn a_step_includes_the_time_limit_of_the_reload_hook() {
 fn failures_no_longer_count_once_their_slot_has_another_value() {
     let with_version = |id: Option<&'static str>| {
         move |task: &mut Task| {
-            task.files.extend(id.map(|id| SecretFile { version_id: id.into(), ..SecretFile::default() }))
+            task.files.extend(id.map(|id| SecretFile { version_id: id.into(), ..SecretFile::default() }));
         }
     };
     let failures_with = |running| {
