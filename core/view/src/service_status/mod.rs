@@ -128,8 +128,8 @@ pub fn verdict(
     }
 }
 
-/// Whether a completed rollback is the leader's. That of an operator leaves a previous spec, until the removal of one of
-/// its secrets changes the service again. Docker never drops a previous spec.
+/// Whether a completed rollback is the leader's. That of an operator leaves a previous spec, until the removal of one
+/// of its secrets changes the service again. Docker never drops a previous spec.
 fn is_after_failed_update(view: &ClusterView, service: &Service, status: &UpdateStatus) -> bool {
     let is_last_change = service.updated_at_ms <= status.completed_at_ms;
     service.previous_spec.is_none() && (is_last_change || keys::is_docker_swarm(view))
