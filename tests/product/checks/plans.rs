@@ -19,8 +19,8 @@ impl Check for Plans {
         }
         // An account becomes free for the next login by itself, shortly after its last use.
         let has_become_free = plan.code == 7 && turn.step.names.iter().any(|name| is_login(name));
-        // Likewise, a retire hook can start between the plan and a change back to the value that it revokes.
-        let has_hook_started = plan.code == 0 && change.code == 7 && change.text.contains("is revoking the value");
+        // Likewise, a retire hook can run between the plan and a change back to the value that it revokes.
+        let has_hook_started = plan.code == 0 && change.code == 7 && is_refused_for_hook(turn);
         let is_overtaken = has_become_free || has_hook_started;
         if (plan.is_refusal() || change.is_refusal()) && plan.code != change.code && !is_overtaken {
             return disagree("the plan and the change do not refuse alike");
@@ -43,6 +43,19 @@ impl Check for Plans {
             None => Ok(()),
         }
     }
+}
+
+/// Whether the change names a hook that runs, or a revoked key that was still stored before the step.
+fn is_refused_for_hook(turn: &Turn<'_>) -> bool {
+    let (intent, text) = (&turn.before.intent, &turn.output.text);
+    if text.contains("is revoking the value") {
+        return true;
+    }
+    let mut named = intent.credentials.values().filter(|it| turn.step.is_about(&it.secret));
+    named.any(|key| {
+        let is_named = text.contains(&format!("version {} of", key.number)) && text.contains("was revoked");
+        is_named && intent.stores(&key.marker) && matches!(turn.lab.servers.log_in(&key.marker), Some(Err(_)))
+    })
 }
 
 /// Whether the change depends on a server that is down, or on the end of a credential that programs may still use.
