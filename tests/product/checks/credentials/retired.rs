@@ -69,6 +69,7 @@ impl Check for Retired {
 
     fn at_once(&mut self, turn: &Turn<'_>) -> Verdict {
         self.remember_tasks(turn.now);
+        self.remember_late_jobs(turn);
         for task in turn.before.intent.view.tasks.values() {
             let is_disturbed = match turn.step.disturbs {
                 Disturbs::Nobody => false,
@@ -144,6 +145,18 @@ impl Retired {
             for (target, text) in &program.has {
                 self.readers
                     .extend(markers(text).map(|marker| (program.task.clone(), marker.to_owned(), target.clone())));
+            }
+        }
+    }
+
+    /// A `render` whose file exists seems to have begun before it has a task. That task may appear only during the next
+    /// step, and still get the version from before that step.
+    fn remember_late_jobs(&mut self, turn: &Turn<'_>) {
+        let (before, now) = (&turn.before.intent.view, &turn.now.intent.view);
+        for (service, spec) in turn.now.intent.specs().filter(|(_, spec)| spec.one_off) {
+            for task in now.tasks_of_service(&service.id).filter(|task| !before.tasks.contains_key(&task.id)) {
+                let versions = spec.grants.iter().filter_map(|grant| turn.before.intent.version(grant));
+                self.given.extend(versions.map(|version| (task.id.clone(), version.id.clone())));
             }
         }
     }
