@@ -51,6 +51,7 @@ pub use view::{ClusterView, Grouped};
 pub use wardroom_records::audit;
 pub use wardroom_records::finding::{FormerAccess, Severity};
 pub use wardroom_records::rotation::RotationMessage;
+pub use wardroom_records::swarm::LostSwarmNode;
 pub use wardroom_text::{patterns, plural};
 pub use words::{MODES, Word, Words, value_of, word_of};
 

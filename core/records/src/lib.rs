@@ -8,8 +8,10 @@
 //! |---|---|
 //! | [`audit`] | the events in the audit records of every release, and of a Docker Swarm |
 //! | [`rotation`] | why a rotation waits or has failed |
+//! | [`swarm`] | the nodes of a Docker Swarm that may still have a value |
 //! | [`finding`] | how serious a finding is, and the facts of a recorded one |
 
 pub mod audit;
 pub mod finding;
 pub mod rotation;
+pub mod swarm;

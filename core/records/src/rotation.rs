@@ -17,6 +17,14 @@ pub enum RotationMessage<'a> {
     SwarmNotSynced {
         service: &'a str,
     },
+    /// A service of a Docker Swarm is being deployed or restarted.
+    SwarmBusy {
+        cause: &'a str,
+    },
+    /// A service of a Docker Swarm cannot get the version until somebody acts.
+    SwarmBlocked {
+        cause: &'a str,
+    },
     RolledBack {
         cause: &'a str,
     },
@@ -29,6 +37,8 @@ const WAITS: [&str; 2] = ["waits for the update of service ", ", which is paused
 const STILL_USES: [&str; 2] =
     ["service ", " still uses the previous version; its tasks are replaced once its paused update is resumed"];
 const NOT_SYNCED: [&str; 2] = ["waits for the Docker Swarm: service ", " has no running task"];
+const SWARM_BUSY: [&str; 2] = ["waits for the Docker Swarm: ", ""];
+const SWARM_BLOCKED: [&str; 2] = ["waits for an operator of the Docker Swarm: ", ""];
 const ROLLED_BACK: [&str; 2] = ["rolled back due to ", ""];
 const FAILED: [&str; 2] = ["failed due to ", ""];
 
@@ -40,6 +50,10 @@ impl<'a> RotationMessage<'a> {
             Some(Self::ReadersPaused { service })
         } else if let Some(service) = between(text, NOT_SYNCED) {
             Some(Self::SwarmNotSynced { service })
+        } else if let Some(cause) = between(text, SWARM_BUSY) {
+            Some(Self::SwarmBusy { cause })
+        } else if let Some(cause) = between(text, SWARM_BLOCKED) {
+            Some(Self::SwarmBlocked { cause })
         } else if let Some(cause) = between(text, ROLLED_BACK) {
             Some(Self::RolledBack { cause })
         } else {
@@ -58,6 +72,8 @@ impl fmt::Display for RotationMessage<'_> {
             Self::UpdatePaused { service } => (WAITS, service),
             Self::ReadersPaused { service } => (STILL_USES, service),
             Self::SwarmNotSynced { service } => (NOT_SYNCED, service),
+            Self::SwarmBusy { cause } => (SWARM_BUSY, cause),
+            Self::SwarmBlocked { cause } => (SWARM_BLOCKED, cause),
             Self::RolledBack { cause } => (ROLLED_BACK, cause),
             Self::Failed { cause } => (FAILED, cause),
         };

@@ -63,7 +63,10 @@ fn play(ops: &[(Op, bool)]) -> Result<State, TestCaseError> {
         let is_several = matches!(command, Command::All(_));
         let idempotent = matches!(
             command,
-            Command::Report { .. } | Command::ReportWithReads { .. } | Command::ReportWithSwarms { .. }
+            Command::Report { .. }
+                | Command::ReportWithReads { .. }
+                | Command::ReportWithSwarms { .. }
+                | Command::ReportWithSyncing { .. }
         );
         let proposal = Proposal { at_ms: op.at_ms(index), actor: actor(), command };
         let proposal = decode_proposal(&encode_proposal(&proposal)).unwrap();

@@ -124,7 +124,7 @@ async fn a_request_with_an_invalid_schedule_changes_nothing() {
         ..Default::default()
     };
     let refused = control.update_secret(update.clone()).await.unwrap_err();
-    assert!(refused.message().contains("set a maximum age"), "{refused:?}");
+    assert!(refused.message().contains("--max-age"), "{refused:?}");
     let lease = |fleet: &Fleet| {
         let replica = fleet.managers[fleet.follower()].replica().clone();
         replica.read(|state| state.find_secret("db").unwrap().lease_ms)

@@ -26,6 +26,7 @@ mod version;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use crate::command::{Command, Proposal};
@@ -84,6 +85,7 @@ fn all(step: &mut Transaction<'_>, commands: &[Command]) -> Result<(), Refusal> 
     Ok(())
 }
 
+#[expect(clippy::too_many_lines, reason = "one arm for each command")]
 fn dispatch(step: &mut Transaction<'_>, command: &Command) -> Result<(), Refusal> {
     match command {
         Command::Bootstrap { cluster, nodes } => cluster::bootstrap(step, cluster, nodes)?,
@@ -98,7 +100,9 @@ fn dispatch(step: &mut Transaction<'_>, command: &Command) -> Result<(), Refusal
         Command::RemoveService { id } => service::remove(step, id)?,
         Command::CreateTasks { tasks } => task::create(step, tasks)?,
         Command::ChangeTasks { changes } => task::change(step, changes)?,
-        Command::Report { node, tasks, receipts, inventory } => report::apply(step, node, tasks, receipts, *inventory)?,
+        Command::Report { node, tasks, receipts, inventory } => {
+            report::apply(step, node, tasks, receipts, *inventory, &BTreeMap::new())?;
+        }
         Command::SetNodeState { node, state, message } => node::set_state(step, node, *state, message)?,
         Command::SetAvailability { node, availability } => node::set_availability(step, node, *availability)?,
         Command::SetCertificate { node, certificate } => node::set_certificate(step, node, certificate)?,
@@ -149,15 +153,18 @@ fn dispatch(step: &mut Transaction<'_>, command: &Command) -> Result<(), Refusal
         Command::Vacant(never) => match *never {},
         Command::RaiseFormat { format } => cluster::raise_format(step, *format),
         Command::ReportWithReads { node, tasks, receipts, reads, inventory } => {
-            report::apply(step, node, tasks, receipts, *inventory)?;
+            report::apply(step, node, tasks, receipts, *inventory, &BTreeMap::new())?;
             report::take_reads(step, node, reads);
         }
         Command::ReportWithSwarms { node, tasks, receipts, reads, inventory, swarms } => {
-            report::apply(step, node, tasks, receipts, *inventory)?;
+            report::apply(step, node, tasks, receipts, *inventory, &BTreeMap::new())?;
             report::take_reads(step, node, reads);
-            for report in swarms {
-                open_copy::swarm::take_report(step, node, report);
-            }
+            open_copy::swarm::take_reports(step, node, swarms);
+        }
+        Command::ReportWithSyncing { node, tasks, receipts, reads, inventory, swarms, syncing } => {
+            report::apply(step, node, tasks, receipts, *inventory, syncing)?;
+            report::take_reads(step, node, reads);
+            open_copy::swarm::take_reports(step, node, swarms);
         }
         Command::All(commands) => all(step, commands)?,
         Command::EraseOld { rotation } => step.set_erase_old(rotation, true),

@@ -1,7 +1,7 @@
 //! Applies a worker's report, and ignores what is not about its own tasks and files. A compromised worker therefore
 //! cannot report for other nodes.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use wardroom_records::audit::ReceiptKind;
 
@@ -12,6 +12,7 @@ use super::{open_copy, suspect_machine, version};
 use crate::command::{ReadReceipt, Receipt, TaskReport};
 use crate::model::holding::{Holding, HoldingKey, HoldingState, Reading};
 use crate::model::ids::{NodeId, TaskId};
+use crate::model::open_copy::Syncing;
 use crate::model::task::{Task, TaskState, TaskStatus};
 use crate::refusal::Refusal;
 
@@ -23,6 +24,7 @@ pub(super) fn apply(
     tasks: &[TaskReport],
     receipts: &[Receipt],
     inventory: bool,
+    syncing: &BTreeMap<TaskId, Syncing>,
 ) -> Result<(), Refusal> {
     step.state.known(node)?;
     let (stuck, others): (Vec<&Receipt>, Vec<&Receipt>) =
@@ -37,7 +39,7 @@ pub(super) fn apply(
         apply_inventory(step, node, receipts);
     }
     for report in tasks {
-        take_status(step, node, report);
+        take_status(step, node, report, syncing.get(&report.task));
     }
     // Files that never arrived were marked as erased when their task ended. Other failed files still exist on the
     // worker.
@@ -209,7 +211,7 @@ fn is_claimed(step: &Transaction<'_>, key: &HoldingKey) -> bool {
     key.insertion().is_none() && is_needed(step, key)
 }
 
-fn take_status(step: &mut Transaction<'_>, node: &NodeId, report: &TaskReport) {
+fn take_status(step: &mut Transaction<'_>, node: &NodeId, report: &TaskReport, syncing: Option<&Syncing>) {
     let Some(task) = step.state.tasks().get(&report.task) else {
         return;
     };
@@ -232,7 +234,10 @@ fn take_status(step: &mut Transaction<'_>, node: &NodeId, report: &TaskReport) {
         secrets_dir: shorten(&report.secrets_dir, 4_096),
         health: shorten(&report.health, 500),
     };
-    if task.status == status {
+    let is_same = task.status == status;
+    let syncing = if step.state.syncs_swarm(task) { syncing.cloned() } else { None };
+    step.set_syncing(&report.task, syncing);
+    if is_same {
         return;
     }
     step.edit(&report.task, |task| task.status = status);

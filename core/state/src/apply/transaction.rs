@@ -13,8 +13,9 @@ use crate::model::holding::{Holding, HoldingKey, Reading};
 use crate::model::ids::{NodeId, OperatorId, RotationId, ServiceId, TaskId};
 use crate::model::keys::KeyFacts;
 use crate::model::node::Tombstone;
+use crate::model::open_copy::Syncing;
 use crate::store::State;
-use crate::store::indexes::{ERASE_OLD, Id, NODE_FACTS, READS, REMOVED, hash_part};
+use crate::store::indexes::{ERASE_OLD, Id, NODE_FACTS, READS, REMOVED, SYNCING, hash_part};
 
 /// Restores what one change replaced.
 type Restore = Box<dyn FnOnce(&mut State)>;
@@ -229,8 +230,16 @@ impl<'a> Transaction<'a> {
         self.on_undo(move |state| drop(set(state, key, old)));
     }
 
+    pub(super) fn set_syncing(&mut self, task: &TaskId, syncing: Option<Syncing>) {
+        if self.state.syncing(task) != syncing.as_ref() {
+            self.set_entry(SYNCING, |state| &mut state.format8.syncing, task, syncing);
+            self.put(task.clone().key());
+        }
+    }
+
     /// Removes a task with its holdings.
     pub(super) fn remove_task(&mut self, id: &TaskId) {
+        self.set_syncing(id, None);
         for key in self.holding_keys_of(id) {
             self.remove_holding(&key);
         }

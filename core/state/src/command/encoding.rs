@@ -38,7 +38,7 @@ impl Command {
         // Managers of an earlier format would refuse such a large config.
         let is_large = |version: &NewVersion| version.size as usize >= SECRET_SIZE_LIMIT;
         let needs_4 = match self {
-            Self::Credential(_) | Self::SetRotateHours { .. } => return 8,
+            Self::Credential(_) | Self::SetRotateHours { .. } | Self::ReportWithSyncing { .. } => return 8,
             Self::WriteOffMachines { .. }
             | Self::ReportWithSwarms { .. }
             | Self::Retire { .. }

@@ -19,7 +19,7 @@ use crate::model::holding::{HoldingKey, HoldingState, Reading};
 use crate::model::ids::{NodeId, OperatorId, RotationId, SecretId, ServiceId, TaskId, VersionId};
 use crate::model::keys::{ManagerKeys, SealedUnlockKey};
 use crate::model::node::{Availability, Certificate, Node, NodeState, Role};
-use crate::model::open_copy::{Closure, SecretValues, SwarmCopy};
+use crate::model::open_copy::{Closure, SecretValues, SwarmCopy, Syncing};
 use crate::model::operator::Operator;
 use crate::model::rotation::{RotationCause, RotationPhase, RotationProgress, RotationSteer};
 use crate::model::runner::Runner;
@@ -237,6 +237,16 @@ pub enum Command {
     Credential(CredentialChange),
     /// Limits rotations by age to these hours, as an operator has written them. `None` allows any time.
     SetRotateHours { secret: SecretId, hours: Option<String> },
+    /// [`Self::ReportWithSwarms`], with the secrets that each task is still syncing.
+    ReportWithSyncing {
+        node: NodeId,
+        tasks: Vec<TaskReport>,
+        receipts: Vec<Receipt>,
+        reads: Vec<ReadReceipt>,
+        inventory: bool,
+        swarms: Vec<SwarmReport>,
+        syncing: BTreeMap<TaskId, Syncing>,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -256,7 +266,7 @@ pub struct SwarmReport {
     pub swarm_id: String,
     /// By secret and version.
     pub copies: BTreeMap<(SecretId, u32), SwarmCopy>,
-    /// Whether the task is not writing to the Swarm, so that a value which is not listed is not there.
+    /// Whether a value that is not listed is not there, and is not being written.
     pub is_complete: bool,
 }
 

@@ -3,7 +3,7 @@
 //! An open copy is an unconfirmed holding that outlives its task, its version and its secret. It stays until the one
 //! who made it confirms the erasure, or an admin writes it off.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -55,7 +55,7 @@ pub struct SwarmCopy {
     /// Docker's ids of those, and of removed ones.
     pub ids: Vec<String>,
     pub services: Vec<SwarmService>,
-    /// The Swarm's nodes that had a container with the value when they stopped responding.
+    /// The nodes that may still have the value. Each is a [`wardroom_records::swarm::LostSwarmNode`].
     pub unreachable: Vec<String>,
     /// Only a revoked value is taken away from the Swarm's services. A destroyed one stays while they use it.
     pub revoked: bool,
@@ -70,9 +70,21 @@ pub struct SwarmService {
     pub hostnames: Vec<String>,
     /// When it was last found with an earlier version, and moved forward; 0: never.
     pub reverted_at_ms: i64,
-    /// Why its containers still have a revoked value.
+    /// Why it keeps a revoked value, or could not get a new one now.
     pub problem: String,
 }
+
+/// What the new value of a secret waits for in a Docker Swarm. Since format 8.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SwarmProgress {
+    /// May be empty.
+    pub text: String,
+    /// Whether nothing more happens until somebody acts.
+    pub needs_operator: bool,
+}
+
+/// The secrets that a task of the swarm executor is still syncing. It has finished with all others.
+pub type Syncing = BTreeMap<SecretId, SwarmProgress>;
 
 impl SwarmCopy {
     /// One of the Swarm's services whose containers run with the value.

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use crate::model::holding::HoldingKey;
-use crate::model::ids::{NodeId, SecretId};
-use crate::model::open_copy::{OpenCopy, SecretValues, SuspectMachine, SwarmCopy};
+use crate::model::ids::{NodeId, SecretId, TaskId};
+use crate::model::open_copy::{OpenCopy, SecretValues, SuspectMachine, SwarmCopy, Syncing};
 use crate::model::service::Service;
 use crate::model::task::Task;
 use crate::store::State;
@@ -35,6 +35,12 @@ impl State {
     pub fn service_of_copy(&self, copy: &SwarmCopy) -> Option<&Service> {
         let service = self.find_service(&copy.service).ok();
         service.filter(|service| service.spec.name == copy.service && service.spec.run.executor.is_swarm())
+    }
+
+    /// The secrets that the task is still syncing, if its last report has named them. Otherwise, only the task's
+    /// message says whether it is syncing any.
+    pub fn syncing(&self, task: &TaskId) -> Option<&Syncing> {
+        self.format8.syncing.get(task)
     }
 
     /// Whether the task has the swarm executor.

@@ -53,6 +53,7 @@ impl State {
             restore_confirmed_at_ms: _,
             rotate_hours: _,
             same_values: _,
+            syncing: _,
         } = &self.format8;
         let EarlierChanges { records: _, base, head } = earlier_changes;
         let policies = (operators_on_managers, outside_held_since_ms, runners_refused_since_ms);

@@ -131,6 +131,7 @@ pub(crate) fn hash_of(state: &State) -> SetHash {
     hash_all(&mut hash, REMOVED_WITH_CREDENTIALS, &format8.removed_with_credentials);
     hash_all(&mut hash, ROTATE_HOURS, &format8.rotate_hours);
     hash_all(&mut hash, SAME_VALUES, &format8.same_values);
+    hash_all(&mut hash, SYNCING, &format8.syncing);
     hash_part(&mut hash, RESTORE_CONFIRMED, &format8.restore_confirmed_at_ms, true);
     hash_all(&mut hash, ERASE_OLD, format4.erase_old.iter().map(|rotation| (rotation, &())));
     hash
@@ -162,6 +163,7 @@ pub(crate) const VALUE_ENDS: &str = "value_ends";
 pub(crate) const RETIRE_HOOKS: &str = "retire_hooks";
 pub(crate) const CREDENTIALS: &str = "credentials";
 pub(crate) const REMOVED_WITH_CREDENTIALS: &str = "removed_with_credentials";
+pub(crate) const SYNCING: &str = "syncing";
 pub(crate) const ROTATE_HOURS: &str = "rotate_hours";
 pub(crate) const SAME_VALUES: &str = "same_values";
 pub(crate) const RESTORE_CONFIRMED: &str = "restore_confirmed";

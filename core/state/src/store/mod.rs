@@ -24,7 +24,7 @@ use crate::model::keys::KeyFacts;
 use crate::model::monitoring::Monitoring;
 use crate::model::network::Network;
 use crate::model::node::{Certificate, Node, Role, Tombstone};
-use crate::model::open_copy::{OpenCopy, SuspectMachine};
+use crate::model::open_copy::{OpenCopy, SuspectMachine, Syncing};
 use crate::model::operator::Operator;
 use crate::model::rotation::Rotation;
 use crate::model::runner::Runner;
@@ -142,6 +142,8 @@ pub(crate) struct Format8 {
     pub(crate) rotate_hours: BTreeMap<SecretId, String>,
     /// See [`crate::command::CredentialChange::NoteSameValue`]. By the number of the version.
     pub(crate) same_values: BTreeMap<SecretId, BTreeMap<u32, [u8; 32]>>,
+    /// See [`State::syncing`].
+    pub(crate) syncing: BTreeMap<TaskId, Syncing>,
 }
 
 impl State {

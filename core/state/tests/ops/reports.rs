@@ -3,7 +3,7 @@
 use wardroom_state::command::{Command, ReadReceipt, SwarmReport};
 use wardroom_state::model::holding::{HoldingState, Reading};
 use wardroom_state::model::ids::NodeId;
-use wardroom_state::model::open_copy::{SwarmCopy, SwarmService};
+use wardroom_state::model::open_copy::{SwarmCopy, SwarmProgress, SwarmService};
 use wardroom_state::model::task::TaskState;
 use wardroom_state::{FORMAT, State};
 
@@ -57,6 +57,11 @@ impl Op {
         });
         let reads = reads.into_iter().collect();
         match self.swarm_report(state, &node) {
+            Some(swarm) if self.pick % 2 == 1 && state.format() >= 8 => {
+                let secrets = swarm.copies.keys().map(|(secret, _)| (secret.clone(), SwarmProgress::default()));
+                let syncing = [(swarm.task.clone(), secrets.collect())].into();
+                Command::ReportWithSyncing { node, tasks, receipts, reads, inventory, swarms: vec![swarm], syncing }
+            }
             Some(swarm) => Command::ReportWithSwarms { node, tasks, receipts, reads, inventory, swarms: vec![swarm] },
             None => Command::ReportWithReads { node, tasks, receipts, reads, inventory },
         }

@@ -51,7 +51,13 @@ pub(in crate::apply) fn revoke(step: &mut Transaction<'_>, key: &HoldingKey) {
     }
 }
 
-pub(in crate::apply) fn take_report(step: &mut Transaction<'_>, node: &NodeId, report: &SwarmReport) {
+pub(in crate::apply) fn take_reports(step: &mut Transaction<'_>, node: &NodeId, reports: &[SwarmReport]) {
+    for report in reports {
+        take_report(step, node, report);
+    }
+}
+
+fn take_report(step: &mut Transaction<'_>, node: &NodeId, report: &SwarmReport) {
     let task = step.state.tasks().get(&report.task).filter(|task| task.is_live() && task.node.as_ref() == Some(node));
     let Some(service) = task.and_then(|task| service_of(step, &task.id)) else { return };
     let is_of_swarm = |copy: &SwarmCopy| copy.swarm_id.is_empty() || copy.swarm_id == report.swarm_id;
