@@ -32,7 +32,7 @@ pub(super) enum Origin {
     New,
     /// It has ended with an earlier run, for this reason, which is all that is left to report.
     Ended(String),
-    Adopted(Resumed),
+    Adopted(Box<Resumed>),
 }
 
 pub(super) async fn run(mut runner: TaskRunner, origin: Origin) {
@@ -125,7 +125,7 @@ impl TaskRunner {
         reach(FAILPOINT);
         match origin {
             // Even if the task is to end, because its workload still runs.
-            Origin::Adopted(resumed) => return self.adopt_workload(resumed).await,
+            Origin::Adopted(resumed) => return self.adopt_workload(*resumed).await,
             _ if self.wanted().is_none() => return Err(End::shutdown(0)),
             Origin::Ended(error) => return Err(End { error, ..End::shutdown(0) }),
             Origin::New => {}

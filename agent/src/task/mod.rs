@@ -119,11 +119,11 @@ impl Task {
             tokio::spawn(async move {
                 tokio::time::sleep(Duration::from_secs(1)).await;
                 let resumed = runner.adopt_files(adoptable);
-                lifecycle::run(runner, Origin::Adopted(resumed)).await;
+                lifecycle::run(runner, Origin::Adopted(Box::new(resumed))).await;
             });
         } else {
             let resumed = runner.adopt_files(adoptable);
-            tokio::spawn(lifecycle::run(runner, Origin::Adopted(resumed)));
+            tokio::spawn(lifecycle::run(runner, Origin::Adopted(Box::new(resumed))));
         }
         (id, task)
     }

@@ -1,8 +1,9 @@
 //! Runs a task of the swarm executor. It has files like any task, and passes their contents on to a Docker Swarm.
 //!
 //! The task says that it is syncing before it sends the receipts of new files, and until the Swarm's tasks run with
-//! them. So the leader takes a rotation for done only then. A file that the Swarm does not accept gets a failed
-//! receipt, which rolls its rotation back. The end of the task changes nothing in the Swarm, and it is never adopted.
+//! them. Once it has read the Swarm, it also names the secrets that this concerns, so that the leader can finish the
+//! rotations of the others. A file that the Swarm does not accept gets a failed receipt, which rolls its rotation back.
+//! The end of the task changes nothing in the Swarm, and it is never adopted.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,7 +11,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use wardroom_api::host_files::SYNCING;
-use wardroom_api::v1::{SwarmValue, TaskReport, TaskState};
+use wardroom_api::v1::{SwarmProgress, SwarmReport, SwarmValue, TaskReport, TaskState};
 use wardroom_docker::CONFIG;
 use wardroom_docker::sync::{SwarmSync, SyncStatus, SyncedFile, ValueId};
 use wardroom_keys::SecretBytes;
@@ -29,8 +30,7 @@ impl TaskRunner {
     /// An error is an end before anything was written to the Swarm.
     pub(super) async fn sync_swarm(&mut self, executor: &dyn Executor, job: &Job) -> Result<End, End> {
         let mut swarm = self.complete(executor.swarm(job)).await.map_err(End::rejected)?;
-        let names: Vec<String> = self.wanted().iter().flat_map(|wanted| &wanted.files).map(docker_name).collect();
-        self.complete(swarm.check(&names)).await.map_err(End::rejected)?;
+        self.complete(swarm.check()).await.map_err(End::rejected)?;
         // It runs even if its files cannot be written, because it may have a revoked value to remove.
         while let Some(wanted) = self.wanted() {
             if let Some(end) = self.sync_files(executor, &mut swarm, &wanted).await {
@@ -47,7 +47,7 @@ impl TaskRunner {
         swarm: &mut SwarmSync,
         wanted: &AssignedTask,
     ) -> Option<End> {
-        self.report_sync(&SyncStatus::default(), "");
+        self.report_sync(&SyncStatus::default(), &[], "");
         // Also for the same files, because their receipts may have been replaced by those of a failure.
         let problem = match self.place(executor, &wanted.files, Attempt::First) {
             PublishOutcome::Done { .. } => None,
@@ -63,7 +63,7 @@ impl TaskRunner {
 
         let (sender, mut statuses) = watch::channel(SyncStatus::default());
         let mut syncing = std::pin::pin!(swarm.run(&files, &wanted.swarm_values, &sender));
-        let mut has_sent_failures = false;
+        let mut refused: BTreeSet<String> = BTreeSet::new();
         loop {
             tokio::select! {
                 biased;
@@ -76,11 +76,18 @@ impl TaskRunner {
                 }
                 Ok(()) = statuses.changed() => {
                     let status = statuses.borrow_and_update().clone();
-                    if status.is_done && !std::mem::replace(&mut has_sent_failures, true) {
-                        // Before the report, so that the leader never takes the end of the syncing for a success.
-                        self.send_failures(&contents, &status);
+                    if refused.iter().any(|name| !status.failures.contains_key(name)) {
+                        // The file needs a new receipt.
+                        return None;
                     }
-                    self.report_sync(&status, problem.as_deref().unwrap_or_default());
+                    // Before the report, so that the leader never takes the end of the syncing for a success.
+                    for content in &contents {
+                        let name = docker_name(&content.file);
+                        if let Some(reason) = status.failures.get(&name) && refused.insert(name) {
+                            self.send_failure(content, reason);
+                        }
+                    }
+                    self.report_sync(&status, &wanted.files, problem.as_deref().unwrap_or_default());
                 }
                 () = at(retry) => return None,
                 error = &mut syncing => return Some(End { error: error.to_string(), ..End::shutdown(0) }),
@@ -88,33 +95,48 @@ impl TaskRunner {
         }
     }
 
-    fn send_failures(&mut self, contents: &[Content], status: &SyncStatus) {
-        for content in contents {
-            let Some(reason) = status.failures.get(&docker_name(&content.file)) else { continue };
-            let mut files: Vec<_> = content.inputs().iter().map(|input| input.inserted_into(&content.file)).collect();
-            files.push(content.file.clone());
-            self.failed(&files, reason, Attempt::First);
-        }
+    fn send_failure(&mut self, content: &Content, reason: &str) {
+        let mut files: Vec<_> = content.inputs().iter().map(|input| input.inserted_into(&content.file)).collect();
+        files.push(content.file.clone());
+        self.failed(&files, reason, Attempt::First);
     }
 
     /// `problem` says why the task's own files could not be written.
-    fn report_sync(&self, status: &SyncStatus, problem: &str) {
-        let mut errors = vec![problem.to_owned(), status.error.clone()];
+    fn report_sync(&self, status: &SyncStatus, files: &[AssignedFile], problem: &str) {
+        let mut errors = vec![problem.to_owned()];
+        errors.extend(status.errors.iter().cloned());
         errors.extend(self.file_sets.withheld().iter().map(ToString::to_string));
         errors.extend(status.failures.values().cloned());
         errors.retain(|error| !error.is_empty());
-        let message = match (status.is_done, status.progress.as_str()) {
-            (false, "") => SYNCING.to_owned(),
-            (false, progress) => format!("{SYNCING}: {progress}"),
-            (true, "") if errors.is_empty() => "in sync".to_owned(),
-            (true, "") => "not in sync".to_owned(),
-            (true, progress) => progress.to_owned(),
+        let message = if status.report.is_none() || !status.syncing.is_empty() {
+            syncing_message(status, files)
+        } else if status.removes_revoked_value {
+            "removing a revoked value".to_owned()
+        } else if errors.is_empty() {
+            "in sync".to_owned()
+        } else {
+            "not in sync".to_owned()
         };
+        let syncing = status.syncing.iter().map(|(secret_id, progress)| SwarmProgress {
+            secret_id: secret_id.clone(),
+            text: progress.text.clone(),
+            needs_operator: progress.needs_operator,
+        });
+        let swarm = status.report.clone().map(|report| SwarmReport { syncing: syncing.collect(), ..report });
         let error = errors.join("; ");
-        let report =
-            TaskReport { error, swarm: status.report.clone(), ..report(&self.task.id, TaskState::Running, &message) };
+        let report = TaskReport { error, swarm, ..report(&self.task.id, TaskState::Running, &message) };
         self.shared.outbox.change(|ledger| ledger.task(report));
     }
+}
+
+/// Says what the first file waits for.
+fn syncing_message(status: &SyncStatus, files: &[AssignedFile]) -> String {
+    for file in files {
+        if let Some(progress) = status.syncing.get(&file.secret.to_string()).filter(|it| !it.text.is_empty()) {
+            return format!("{SYNCING}: {}: {}", file.target, progress.text);
+        }
+    }
+    SYNCING.to_owned()
 }
 
 /// Whether the next order has other files, or other values to remove. The rest of its copies only repeats our reports.

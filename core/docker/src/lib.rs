@@ -9,7 +9,7 @@
 //! - `swarm` is wardroom's API on a Docker Swarm. `snapshot` reads the swarm, and `audit_log` records changes in it.
 //!   `lost_copies` records the files on its removed nodes.
 //! - `rotation` moves a swarm's services to a new version, `rotation_journal` stores its progress, and
-//!   [`active_rotations`] lists those of this process.
+//!   [`active_rotations`] lists those of this process. `deployments` decides when a service may be changed.
 //! - [`sync`] keeps the secrets of a wardroom cluster in a swarm, with the same calls. `owner` marks those.
 //! - [`read_values`] and `stack_networks` serve single commands on a swarm.
 //! - [`api`] is Docker's API on a wardroom cluster.
@@ -21,6 +21,7 @@
 pub mod active_rotations;
 pub mod api;
 mod audit_log;
+mod deployments;
 pub mod earlier_values;
 mod lost_copies;
 mod names;

@@ -1,5 +1,5 @@
 //! Stores a rotation's progress in a label of the new secret, so that any client can continue it or roll it back. A
-//! service's labels would not do, because Docker rolls them back with the service. The program that runs the rotation
+//! service's labels would not do, because Docker rolls them back with the service. A client that runs the rotation
 //! writes the label again every few seconds, and Docker records the time of each write, so that others see that it
 //! runs.
 
@@ -13,7 +13,7 @@ use wardroom_engine::objects::Labels;
 use wardroom_engine::{Engine, EngineError, json};
 
 use crate::names::VersionName;
-use crate::objects::AnySpec;
+use crate::objects::{AnySpec, Service};
 
 /// The time between two writes that show that a program runs the rotation.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
@@ -43,6 +43,22 @@ pub(crate) struct RotatedService {
     pub(crate) name: String,
     /// The previous version of each file, by file name, for a roll-back.
     pub(crate) files: BTreeMap<String, VersionName>,
+    /// How often the rotation has updated it since somebody else last did.
+    #[serde(default)]
+    pub(crate) updates: u32,
+    /// Whether it was failing when it got the new version.
+    #[serde(default)]
+    pub(crate) was_failing: bool,
+    /// Whether all its tasks have run with the new version for the monitor time.
+    #[serde(default)]
+    pub(crate) has_settled: bool,
+}
+
+impl RotatedService {
+    pub(crate) fn new(service: &Service, files: BTreeMap<String, VersionName>) -> Self {
+        let (id, name) = (service.id.clone(), service.spec.name.clone());
+        Self { id, name, files, updates: 0, was_failing: false, has_settled: false }
+    }
 }
 
 /// The progress of one rotation. The names of its fields are stored, and other releases read them.
@@ -86,13 +102,6 @@ impl Journal {
     pub(crate) fn needs(&self, version: &str) -> bool {
         let mut files = self.services.iter().flat_map(|service| service.files.values());
         !self.is_over() && (self.from.id == version || files.any(|file| file.id == version))
-    }
-
-    /// The first of these services that this rotation also changes.
-    pub(crate) fn shared<'a>(&self, services: &'a [RotatedService]) -> Option<&'a str> {
-        let mut services = services.iter();
-        let shared = services.find(|service| self.services.iter().any(|own| own.id == service.id));
-        shared.map(|service| service.name.as_str())
     }
 
     /// Docker's id of the version that a service should have. `new` is that of the rotation's new version.

@@ -11,7 +11,6 @@ use wardroom_engine::{Engine, json};
 
 use crate::names::VersionName;
 use crate::objects::change_files;
-use crate::rotation::{MoveError, service_progress, wanted};
 use crate::rotation_journal::{Journal, LABEL, Phase, RotatedService};
 use crate::snapshot::{EngineObjects, SwarmSnapshot, convert};
 use crate::swarm::secrets::planned;
@@ -27,7 +26,8 @@ fn name(id: &str) -> VersionName {
 }
 
 fn web() -> RotatedService {
-    RotatedService { id: "s1".into(), name: "web".into(), files: [("pw".into(), name("old"))].into() }
+    let files = [("pw".into(), name("old"))].into();
+    RotatedService { id: "s1".into(), name: "web".into(), files, updates: 0, was_failing: false, has_settled: false }
 }
 
 pub(crate) fn journal(phase: Phase) -> Journal {
@@ -84,40 +84,14 @@ fn snapshot(spec: &Value, status: &Value, tasks: &[Value]) -> SwarmSnapshot {
 }
 
 #[test]
-fn a_rotation_changes_only_the_reference_and_can_restore_it() {
+fn a_rotation_changes_only_the_reference() {
     let new = VersionName { id: "new".to_owned(), name: "db_v2".to_owned() };
     let mut changed = spec("old");
-    let mut go =
-        |phase| change_files(&mut changed, &|file, version| Some(wanted(&journal(phase), &web(), &new, file, version)));
-    assert!(go(Phase::Rolling));
-    assert!(!go(Phase::Rolling), "there is nothing left to change");
-    assert!(go(Phase::Back));
-    assert!(go(Phase::Rolling));
+    assert!(change_files(&mut changed, &|_, _| Some(new.clone())));
+    assert!(!change_files(&mut changed, &|_, _| Some(new.clone())), "there is nothing left to change");
     let mut expected = spec("new");
     expected["TaskTemplate"]["ContainerSpec"]["Secrets"][0]["SecretName"] = json!("db_v2");
     assert_eq!(changed, expected);
-}
-
-#[test]
-fn a_service_has_a_version_once_its_tasks_have_run_with_it() {
-    let well =
-        vec![task("new", "running", "running"), task("new", "running", "running"), task("old", "shutdown", "shutdown")];
-    let of = |secret: &str, status: Value, tasks: &[Value], phase| {
-        let snapshot = snapshot(&spec(secret), &status, tasks);
-        service_progress(&snapshot, &web(), &journal(phase), &name("new"))
-    };
-    // An update that ignores failures also ends as completed, so only the tasks count.
-    let completed = json!({ "State": "completed" });
-    assert!(matches!(of("new", completed.clone(), &well, Phase::Rolling), Ok(None)));
-    assert!(matches!(of("new", completed, &well[..1], Phase::Rolling), Ok(Some(_))));
-    let fails = |progress: Result<_, MoveError>| progress.is_err_and(|error| error.to_string().contains("web"));
-    assert!(fails(of("new", json!({ "State": "paused" }), &well[..1], Phase::Rolling)));
-    assert!(
-        fails(of("old", json!({ "State": "rollback_completed" }), &well, Phase::Rolling)),
-        "Docker has rolled it back"
-    );
-    let crashes = vec![task("new", "failed", "shutdown"); 3];
-    assert!(fails(of("new", Value::Null, &crashes, Phase::Rolling)));
 }
 
 #[test]

@@ -1652,7 +1652,7 @@ pub struct SwarmCopy {
     pub ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(message, repeated, tag = "5")]
     pub services: ::prost::alloc::vec::Vec<SwarmService>,
-    /// the Swarm's nodes that had a container with the value when they stopped responding
+    /// the nodes that had a container with the value when they went down or were removed
     #[prost(string, repeated, tag = "6")]
     pub unreachable: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(bool, tag = "7")]
@@ -1672,7 +1672,7 @@ pub struct SwarmService {
     /// when it was last found with an earlier version, and moved forward; 0: never
     #[prost(int64, tag = "4")]
     pub reverted_at_ms: i64,
-    /// why its containers still have a revoked value
+    /// why it keeps a revoked value, or could not get a new one now
     #[prost(string, tag = "5")]
     pub problem: ::prost::alloc::string::String,
 }
@@ -8843,6 +8843,20 @@ pub struct SwarmReport {
     /// the task is not writing to the Swarm, so a value that is not listed is not there
     #[prost(bool, tag = "3")]
     pub is_complete: bool,
+    /// while the task is syncing: the secrets that this concerns
+    #[prost(message, repeated, tag = "4")]
+    pub syncing: ::prost::alloc::vec::Vec<SwarmProgress>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SwarmProgress {
+    #[prost(string, tag = "1")]
+    pub secret_id: ::prost::alloc::string::String,
+    /// what it waits for; may be empty
+    #[prost(string, tag = "2")]
+    pub text: ::prost::alloc::string::String,
+    /// nothing more happens until somebody acts
+    #[prost(bool, tag = "3")]
+    pub needs_operator: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Receipt {

@@ -21,6 +21,10 @@ pub(crate) struct Node {
 }
 
 impl Node {
+    pub(crate) fn is_ready(&self) -> bool {
+        self.status.state == "ready"
+    }
+
     /// The address at which other nodes reach a manager. Empty for a worker.
     pub(crate) fn manager_address(&self) -> &str {
         self.manager_status.as_ref().map_or("", |manager| &manager.addr)

@@ -1,6 +1,6 @@
 //! A service and its spec. The settings that [`wardroom_engine::settings`] lists are read from the raw spec.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Deserialize;
 use serde_json::Value;
@@ -23,6 +23,27 @@ pub(crate) struct Service {
     pub(crate) update_status: UpdateStatus,
 }
 
+impl Service {
+    /// Whether a rollback would return to this Docker secret or config.
+    pub(crate) fn had_version(&self, id: &str) -> bool {
+        self.previous_spec.as_ref().is_some_and(|spec| spec.has_version(id))
+    }
+
+    /// Whether Docker is rolling back a failed update, or has done so. An operator's rollback leaves a previous spec.
+    pub(crate) fn was_rolled_back_by_docker(&self) -> bool {
+        self.update_status.is_rollback() && self.previous_spec.is_none()
+    }
+
+    /// When its last update began. An automatic rollback keeps that time.
+    pub(crate) fn last_update_ms(&self) -> i64 {
+        if self.update_status.state.is_empty() {
+            self.updated_at.unix_ms
+        } else {
+            self.update_status.started_at.unix_ms
+        }
+    }
+}
+
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(crate) struct UpdateStatus {
@@ -31,6 +52,12 @@ pub(crate) struct UpdateStatus {
     pub(crate) started_at: Time,
     pub(crate) completed_at: Time,
     pub(crate) message: String,
+}
+
+impl UpdateStatus {
+    pub(crate) fn is_rollback(&self) -> bool {
+        self.state.starts_with("rollback")
+    }
 }
 
 #[derive(Default, Deserialize)]
@@ -60,6 +87,21 @@ impl ServiceSpec {
     /// Whether a file uses this Docker secret or config.
     pub(crate) fn has_version(&self, id: &str) -> bool {
         self.task_template.container_spec.references().any(|reference| reference.version_id() == id)
+    }
+
+    pub(crate) fn version_ids(&self) -> BTreeSet<&str> {
+        self.task_template.container_spec.version_ids()
+    }
+
+    /// The longest time for which a healthy update or rollback starts no task. After its last task, Docker waits for
+    /// the delay twice.
+    pub(crate) fn longest_pause_ms(&self) -> u64 {
+        let pause_ms =
+            |config: &UpdateConfig| config.delay.as_ms().saturating_mul(2).saturating_add(config.monitor.as_ms());
+        let between_ms = self.update_config.iter().chain(&self.rollback_config).map(pause_ms).max().unwrap_or(0);
+        let container = &self.task_template.container_spec;
+        let start_ms = container.healthcheck.as_ref().map_or(0, |check| check.start_period.as_ms());
+        between_ms.saturating_add(container.stop_grace_period.as_ms()).saturating_add(start_ms)
     }
 
     pub(crate) fn networks(&self) -> &[WithRaw<NetworkAttachment>] {
@@ -112,6 +154,8 @@ pub(crate) struct ReplicatedJob {
 #[serde(default, rename_all = "PascalCase")]
 pub(crate) struct UpdateConfig {
     pub(crate) parallelism: u32,
+    pub(crate) order: String,
+    pub(crate) delay: Nanoseconds,
     pub(crate) monitor: Nanoseconds,
 }
 
@@ -147,6 +191,14 @@ pub(crate) struct TaskSpec {
     pub(crate) networks: Option<Vec<WithRaw<NetworkAttachment>>>,
 }
 
+impl TaskSpec {
+    /// Whether a task with the other spec needs no replacement. Docker has no number for that, and compares the same
+    /// fields.
+    pub(crate) fn runs_the_same(&self, other: &Self) -> bool {
+        self.container_spec.raw == other.container_spec.raw && self.force_update == other.force_update
+    }
+}
+
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(crate) struct RestartPolicy {
@@ -159,7 +211,8 @@ pub(crate) struct ContainerSpec {
     pub(crate) image: String,
     #[serde(rename = "TTY")]
     pub(crate) tty: bool,
-    pub(crate) healthcheck: Option<AnyObject>,
+    pub(crate) healthcheck: Option<Healthcheck>,
+    pub(crate) stop_grace_period: Nanoseconds,
     pub(crate) mounts: Vec<Value>,
     pub(crate) secrets: Vec<Reference>,
     pub(crate) configs: Vec<Reference>,
@@ -170,6 +223,16 @@ impl ContainerSpec {
     pub(crate) fn references(&self) -> impl Iterator<Item = &Reference> {
         self.secrets.iter().chain(&self.configs)
     }
+
+    pub(crate) fn version_ids(&self) -> BTreeSet<&str> {
+        self.references().map(Reference::version_id).collect()
+    }
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(crate) struct Healthcheck {
+    pub(crate) start_period: Nanoseconds,
 }
 
 /// A file of a container, with the one secret or config that it contains.

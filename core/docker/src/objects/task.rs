@@ -38,6 +38,16 @@ impl Task {
         matches!(self.status.state.as_str(), "failed" | "rejected")
     }
 
+    /// A service's program that exits with 0 has not worked either.
+    pub(crate) fn has_ended_by_itself(&self) -> bool {
+        self.has_failed() || self.status.state == "complete"
+    }
+
+    /// Whether it should run, now or once the task before it has stopped.
+    pub(crate) fn is_wanted(&self) -> bool {
+        self.should_run() || self.desired_state == "ready"
+    }
+
     pub(crate) fn should_run(&self) -> bool {
         self.desired_state == "running"
     }

@@ -5,19 +5,20 @@ use std::collections::BTreeMap;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use sha2::{Digest, Sha256};
-use wardroom_api::Word;
 use wardroom_api::v1::{
     Availability, Cluster, JoinTokenFacts, ManagerLost, ManagerStatus, Node, NodeState, Object, OnChange, RetiringRoot,
     Role, Rotation, RotationCause, RotationPhase, RotationProgress, Secret, SecretFile, Service, ServiceSpec, Task,
     UpdateState, UpdateStatus, Version, VersionState,
 };
+use wardroom_api::{RotationMessage, Word};
 use wardroom_engine::json::{self, WithRaw};
 
 use super::engine_objects::{EngineObjects, count};
-use super::tasks::{holdings, number_slots, runs_the_same, task};
+use super::tasks::{holdings, number_slots, task};
 use super::versions::{self, VersionedSecret};
 use crate::names::is_own_label;
 use crate::objects::{self, Reference, Templating};
+use crate::rotation::step;
 use crate::rotation_journal::{Journal, Phase};
 use crate::service_spec::{self, grant};
 
@@ -40,7 +41,7 @@ pub(crate) fn objects(docker: &EngineObjects, is_attended: &dyn Fn(&str) -> bool
     let templates: BTreeMap<&String, _> =
         docker.services.iter().map(|own| (&own.id, &own.spec.task_template)).collect();
     let tasks = docker.tasks.iter().map(|own| {
-        let is_current = templates.get(&own.service_id).is_some_and(|template| runs_the_same(template, &own.spec));
+        let is_current = templates.get(&own.service_id).is_some_and(|template| template.runs_the_same(&own.spec));
         Task { generation: is_current.into(), ..task(own, &services, &index) }
     });
     let mut tasks: Vec<Task> = tasks.collect();
@@ -53,7 +54,8 @@ pub(crate) fn objects(docker: &EngineObjects, is_attended: &dyn Fn(&str) -> bool
     for secret in secrets.values() {
         objects.extend(secret.versions.iter().filter_map(|version| {
             let journal = version.journal.as_ref()?;
-            let paused = !journal.is_over() && !is_attended(&journal.id);
+            // A sync sends no heartbeats, because its rotations may wait for days.
+            let paused = !journal.is_over() && secret.owner().is_none() && !is_attended(&journal.id);
             Some(Object::from(Rotation { paused, ..rotation(docker, secret, version, journal) }))
         }));
     }
@@ -91,12 +93,31 @@ fn rotation(docker: &EngineObjects, secret: &VersionedSecret, to: &versions::Ver
         phase: phase.into(),
         services: progress.collect(),
         actor: journal.by.clone(),
-        message: journal.why.clone(),
+        message: waiting(docker, secret, to, journal).unwrap_or_else(|| journal.why.clone()),
         started_at_ms: journal.began_ms,
         finished_at_ms: journal.ended_ms,
         erases_old: journal.erases,
         cause: RotationCause::Operator.into(),
         ..Rotation::default()
+    }
+}
+
+/// The message of a rotation that waits for a service.
+fn waiting(
+    docker: &EngineObjects,
+    secret: &VersionedSecret,
+    to: &versions::Version,
+    journal: &Journal,
+) -> Option<String> {
+    if journal.is_over() || journal.is_stuck() {
+        return None;
+    }
+    let (service, obstacle) = step::Rotation { docker, secret, new: &to.docker.id, journal }.obstacle()?;
+    let cause = &format!("{} {obstacle}", service.spec.name);
+    if obstacle.needs_operator() {
+        Some(RotationMessage::SwarmBlocked { cause }.to_string())
+    } else {
+        Some(RotationMessage::SwarmBusy { cause }.to_string())
     }
 }
 

@@ -49,6 +49,11 @@ impl EngineObjects {
         self.secrets.iter().chain(&self.configs)
     }
 
+    /// Of all rotations that are not over.
+    pub(crate) fn journals(&self) -> impl Iterator<Item = Journal> {
+        self.versions().filter_map(|version| Journal::of(&version.spec.labels)).filter(|journal| !journal.is_over())
+    }
+
     pub(crate) fn service(&self, id: &str) -> Option<&Service> {
         self.services.iter().find(|service| service.id == id)
     }
@@ -67,20 +72,23 @@ impl EngineObjects {
         self.node_of(task).map(|node| node.description.hostname.as_str())
     }
 
+    /// The host of a container that has a version. A task has its version until it has stopped, even if it should be
+    /// stopped, and the state of a task on an unreachable node is unknown.
+    pub(crate) fn holder(&self, version: &str) -> Option<&str> {
+        let task = self.tasks.iter().find(|task| task.has_version(version) && task.has_container())?;
+        Some(self.host(task).unwrap_or("a node that was removed"))
+    }
+
     /// With a `version`, only tasks that have it count as running or settled.
     pub(crate) fn task_counts(&self, service: &str, version: Option<&str>) -> TaskCounts {
         let spec = self.service(service).map(|service| &service.spec);
         // A global service wants a task on each of these nodes. One that waits for the old one to stop is only `ready`.
-        let placed = self.tasks_of(service).filter(|task| task.should_run() || task.desired_state == "ready");
+        let placed = self.tasks_of(service).filter(|task| task.is_wanted());
         let nodes: BTreeSet<&str> = placed.map(|task| task.node_id.as_str()).collect();
         let wanted = self.tasks_of(service).filter(|task| task.should_run());
         let has_version = |task: &Task| version.is_none_or(|version| task.has_version(version));
         let running = wanted.clone().filter(|task| task.status.state == "running" && has_version(task));
-        let monitor_ms = match spec.and_then(|spec| spec.update_config.as_ref()).map(|config| config.monitor.as_ms()) {
-            None | Some(0) => DEFAULT_MONITOR_MS,
-            Some(monitor_ms) => i64::try_from(monitor_ms).unwrap_or(i64::MAX),
-        };
-        let settled = running.clone().filter(|task| self.now_ms - task.status.timestamp.unix_ms >= monitor_ms);
+        let settled = running.clone().filter(|task| self.is_settled(task));
         TaskCounts {
             wanted: match spec.map(|spec| &spec.mode) {
                 Some(mode) if mode.global.is_some() => count(nodes.iter()),
@@ -89,6 +97,19 @@ impl EngineObjects {
             running: count(running),
             settled: count(settled),
         }
+    }
+
+    /// Whether the task should run, and has run for its service's monitor time.
+    pub(crate) fn is_settled(&self, task: &Task) -> bool {
+        if !task.should_run() || task.status.state != "running" {
+            return false;
+        }
+        let config = self.service(&task.service_id).and_then(|service| service.spec.update_config.as_ref());
+        let monitor_ms = match config.map(|config| config.monitor.as_ms()) {
+            None | Some(0) => DEFAULT_MONITOR_MS,
+            Some(monitor_ms) => i64::try_from(monitor_ms).unwrap_or(i64::MAX),
+        };
+        self.now_ms - task.status.timestamp.unix_ms >= monitor_ms
     }
 
     /// When the rotation's journal was last written.

@@ -48,7 +48,7 @@ pub(super) fn mark(objects: &mut [Object], docker: &EngineObjects) {
 
 /// Why a container still runs with a version that its service should not have.
 pub(crate) fn reason(docker: &EngineObjects, task: &Task, version: &str) -> String {
-    if docker.node_of(task).is_none_or(|node| node.status.state != "ready") {
+    if docker.node_of(task).is_none_or(|node| !node.is_ready()) {
         return "its node is not responding".to_owned();
     }
     let Some(service) = service_that_keeps(docker, task) else {

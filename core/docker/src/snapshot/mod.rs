@@ -13,12 +13,11 @@ pub(crate) mod versions;
 use std::collections::BTreeMap;
 
 use wardroom_api::ClusterObject;
-use wardroom_api::v1::{Kind, ManagerLost, ManagerStatus, Object, Plan, PlanStep, Rotation};
+use wardroom_api::v1::{Kind, ManagerLost, ManagerStatus, Object, Plan, PlanStep};
 use wardroom_engine::EngineError;
 
 pub(crate) use self::engine_objects::EngineObjects;
 pub(crate) use self::poller::{EVENT_DELAY, Poller};
-use crate::rotation_journal::Journal;
 
 /// The objects of one read, converted into wardroom's.
 #[derive(Default)]
@@ -46,23 +45,5 @@ impl SwarmSnapshot {
     /// A plan that is valid only for these objects.
     pub(crate) fn plan(&self, steps: Vec<PlanStep>) -> Plan {
         Plan { index: self.index, steps, runnable: true, ..Plan::default() }
-    }
-
-    /// Of all rotations that are not over.
-    pub(crate) fn journals(&self) -> Vec<Journal> {
-        let all = self.docker.versions().filter_map(|version| Journal::of(&version.spec.labels));
-        all.filter(|journal| !journal.is_over()).collect()
-    }
-
-    /// Whether no program ran the rotation when the swarm was read.
-    pub(crate) fn is_unattended(&self, rotation: &str) -> bool {
-        self.get::<Rotation>(rotation).is_some_and(|rotation| rotation.paused)
-    }
-
-    /// The host of a container that has a version. A task has its version until it has stopped, even if it should be
-    /// stopped, and the state of a task on an unreachable node is unknown.
-    pub(crate) fn holder(&self, version: &str) -> Option<&str> {
-        let task = self.docker.tasks.iter().find(|task| task.has_version(version) && task.has_container())?;
-        Some(self.docker.host(task).unwrap_or("a node that was removed"))
     }
 }

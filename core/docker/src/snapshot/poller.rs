@@ -49,11 +49,6 @@ impl Poller {
         Self { engine, latest: watch::Sender::new(Arc::default()), wake_up: Arc::default(), read_lock: Arc::default() }
     }
 
-    /// The results of all reads that find a difference.
-    pub(crate) fn subscribe(&self) -> watch::Receiver<Arc<SwarmSnapshot>> {
-        self.latest.subscribe()
-    }
-
     /// Opens the stream of the swarm's events.
     pub(crate) async fn events(&self) -> Result<Incoming, EngineError> {
         self.engine.open(&format!("/events?{}", filters(&[("scope", &["swarm"])]))).await

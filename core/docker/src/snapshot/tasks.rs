@@ -6,15 +6,10 @@ use wardroom_api::Word;
 use wardroom_api::v1::{Holding, HoldingState, Service, Task, TaskState};
 
 use super::convert::{VersionIndex, file};
-use crate::objects::{self, TaskSpec};
+use crate::objects;
 
 fn state(word: &str) -> TaskState {
     TaskState::of_word(word).unwrap_or(TaskState::Orphaned)
-}
-
-/// Whether a task runs the service's newest spec. Docker has no number for that, and compares the same fields.
-pub(super) fn runs_the_same(service: &TaskSpec, task: &TaskSpec) -> bool {
-    service.container_spec.raw == task.container_spec.raw && service.force_update == task.force_update
 }
 
 pub(super) fn task(docker: &objects::Task, services: &BTreeMap<String, Service>, index: &VersionIndex<'_>) -> Task {

@@ -8,7 +8,7 @@ use wardroom_engine::objects::Labels;
 
 use super::EngineObjects;
 use crate::names::{REMOVED, REVOKED, SECRET, VERSION, VersionName, collection, id_of, shown};
-use crate::objects::Secret;
+use crate::objects::{Secret, ServiceSpec};
 use crate::owner::{Owner, OwnerLabel};
 use crate::rotation_journal::{Journal, LABEL};
 
@@ -72,6 +72,28 @@ impl VersionedSecret {
     /// The journals of the rotations to its versions.
     pub(crate) fn journals(&self) -> impl Iterator<Item = &Journal> {
         self.versions.iter().filter_map(|version| version.journal.as_ref())
+    }
+
+    /// The version to which a rotation is under way, with its journal.
+    pub(crate) fn running_rotation(&self) -> Option<(&Version, &Journal)> {
+        let mut journals = self.stored().filter_map(|version| Some((version, version.journal.as_ref()?)));
+        journals.find(|(_, journal)| !journal.is_over() && !journal.is_stuck())
+    }
+
+    /// The files of a spec that a rotation from version `from` to the Docker object `new` replaces. An earlier version
+    /// beside one of those two stays, for example to check older signatures.
+    pub(crate) fn files_to_rotate(
+        &self,
+        spec: &ServiceSpec,
+        from: u32,
+        new: Option<&str>,
+    ) -> BTreeMap<String, VersionName> {
+        let previous = self.versions.iter().filter(|version| version.number == from);
+        let files = spec.files_of(&previous.map(|version| version.docker.id.clone()).collect::<Vec<_>>());
+        if !files.is_empty() || new.is_some_and(|new| spec.has_version(new)) {
+            return files;
+        }
+        spec.files_of(&self.ids())
     }
 
     /// The path of its versions in Docker's API.

@@ -166,15 +166,12 @@ impl Swarm {
     }
 
     /// Runs a rotation until it is over, and shows to others that it runs.
-    pub(crate) async fn run_rotation(&self, new: &VersionName, journal: Journal) -> Result<Journal, RotationError> {
+    async fn run_rotation(&self, new: &VersionName, journal: Journal) -> Result<Journal, RotationError> {
         let collection = journal.collection();
-        let ended = tokio::select! {
-            ended = rotation::run_rotation(&self.poller, new, journal) => ended?,
+        tokio::select! {
+            ended = rotation::run(&self.poller, new, journal) => ended,
             never = Journal::send_heartbeats(&self.engine, collection, &new.id) => match never {},
-        };
-        let action = if ended.phase == Phase::Done { "rotation.done" } else { "rotation.rollback" };
-        self.audit(action, &new.name, "").await;
-        Ok(ended)
+        }
     }
 
     /// Runs a rotation in the background. Clients watch its progress.

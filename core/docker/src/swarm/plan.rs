@@ -12,7 +12,8 @@ use wardroom_keys::hex;
 use crate::names::STACK;
 use crate::objects::{Service, Task};
 use crate::rotation_journal::RotatedService;
-use crate::snapshot::SwarmSnapshot;
+use crate::snapshot::versions::VersionedSecret;
+use crate::snapshot::{EngineObjects, SwarmSnapshot};
 
 pub(crate) struct Planned {
     pub(crate) plan: Plan,
@@ -44,19 +45,32 @@ pub(crate) fn users<'a>(snapshot: &'a SwarmSnapshot, ids: &[String]) -> Vec<&'a 
 
 /// Whether a change would run the service again although it has ended. True for jobs, and for services whose tasks have
 /// all ended for good. Services that start, or fail repeatedly, have not ended.
-pub(crate) fn runs_once(snapshot: &SwarmSnapshot, service: &Service) -> bool {
+pub(crate) fn runs_once(docker: &EngineObjects, service: &Service) -> bool {
     if service.spec.mode.is_job() {
         return true;
     }
-    let mut tasks = snapshot.docker.tasks_of(&service.id);
-    let is_meant_to_run = |task: &Task| matches!(task.desired_state.as_str(), "ready" | "running");
+    let mut tasks = docker.tasks_of(&service.id);
     let newest = tasks.clone().max_by_key(|task| task.created_at.unix_ms);
-    let has_ended = newest.is_some() && !tasks.any(is_meant_to_run);
+    let has_ended = newest.is_some() && !tasks.any(Task::is_wanted);
     match service.spec.task_template.restart_policy.condition.as_str() {
         "none" => has_ended,
         "on-failure" => has_ended && newest.is_some_and(|task| task.status.state == "complete"),
         _ => false,
     }
+}
+
+/// The services that a rotation of the secret changes. Includes those that have an earlier version after a rollback or
+/// a `docker stack deploy`.
+pub(crate) fn rotated_services(docker: &EngineObjects, secret: &VersionedSecret) -> Vec<RotatedService> {
+    let from = secret.latest().map_or(0, |latest| latest.number);
+    let mut services = Vec::new();
+    for service in &docker.services {
+        let files = secret.files_to_rotate(&service.spec, from, None);
+        if !files.is_empty() && !runs_once(docker, service) {
+            services.push(RotatedService::new(service, files));
+        }
+    }
+    services
 }
 
 /// The names of the services, or of their stacks, that each warning of a plan is about.
@@ -90,7 +104,7 @@ pub(crate) fn plan_replacement(
             continue;
         }
         basis.update(format!("{} {}", service.id, service.version.index));
-        if runs_once(snapshot, service) {
+        if runs_once(&snapshot.docker, service) {
             warned.run_once.push(name);
             continue;
         }
@@ -111,7 +125,7 @@ pub(crate) fn plan_replacement(
             warned.lack_digest.push(name.clone());
         }
         warned.stacks.extend(service.spec.labels.get(STACK).cloned());
-        services.push(RotatedService { id: service.id.clone(), name, files });
+        services.push(RotatedService::new(service, files));
     }
     let warnings = [
         (warned.run_once, "runs once, so it is skipped and keeps its version"),

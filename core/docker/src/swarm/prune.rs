@@ -105,7 +105,7 @@ fn reason_to_keep(snapshot: &SwarmSnapshot, secret: &VersionedSecret, version: &
     if let Some(service) = previous.filter(|_| !version.is_revoked()) {
         return Some(format!("a rollback of service {} would return to it", service.spec.name));
     }
-    snapshot.holder(&version.docker.id).map(|host| format!("a container on {host} still has it"))
+    snapshot.docker.holder(&version.docker.id).map(|host| format!("a container on {host} still has it"))
 }
 
 #[cfg(test)]

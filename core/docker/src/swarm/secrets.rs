@@ -13,17 +13,18 @@ use wardroom_api::v1::{self, PlanAction, RotationAction, value};
 use wardroom_engine::json;
 use wardroom_keys::{OsRandom, Random, SecretBytes, hex, password};
 
-use super::plan::{Planned, plan_replacement, users};
+use super::plan::{Planned, plan_replacement, rotated_services, users};
 use super::{CallResult, Swarm, check_basis, compare_values, missing, relabel, unsupported_by_docker};
 use crate::active_rotations::{self, ActiveRotation};
-use crate::audit_log;
 use crate::earlier_values::DEPLOYED;
 use crate::names::{CONFIG, REVOKED, VersionName, collection, is_own_label, labels_of, shown};
 use crate::objects::{Created, change_files};
-use crate::rotation::is_free;
+use crate::owner::OwnerLabel;
+use crate::rotation::{self, is_free};
 use crate::rotation_journal::{Journal, LABEL, Phase, RotatedService};
 use crate::snapshot::versions::{Version, VersionedSecret};
-use crate::snapshot::{SwarmSnapshot, held_secrets};
+use crate::snapshot::{EngineObjects, SwarmSnapshot, held_secrets};
+use crate::{audit_log, deployments};
 
 const VALUE_BYTES_MAX: usize = 500 * 1024;
 const ROLLBACK: &str =
@@ -123,7 +124,7 @@ impl Swarm {
             request.value = Some(v1::Value::from_bytes(value.expose().to_vec()));
         }
         check_basis(&request.plan_basis, &planned.plan)?;
-        let (version, version_name) = next(&snapshot, &secret, 0);
+        let (version, version_name) = next(&snapshot.docker, &secret, 0);
         if request.plan_only {
             return Ok(v1::RotateSecretResponse {
                 index: snapshot.index,
@@ -203,10 +204,17 @@ impl Swarm {
             }
         }
         let ids = secret.ids();
-        let planned = revoked(&snapshot, &all_versions, &ids);
+        let planned = revoked(&snapshot, &all_versions, &ids, request.version == 0);
         check_basis(&request.plan_basis, &planned.plan)?;
         if !request.plan_only {
             planned.check()?;
+            // Only the revoke of all versions gets here during a rotation, and leaves it nothing to move to.
+            if let Some((version, journal)) = all_versions.running_rotation().filter(|_| request.version == 0) {
+                let why = "the secret was revoked".to_owned();
+                let mut ended = Journal { phase: Phase::RolledBack, why, ..journal.clone() };
+                let stored = rotation::store(&self.engine, &version.name(), &mut ended, journal.phase).await;
+                stored.map_err(|error| Status::aborted(format!("{error}; try again")))?;
+            }
             for rotated in &planned.services {
                 let object = format!("services/{}", rotated.id);
                 let stays = |_: &str, version: &VersionName| (!ids.contains(&version.id)).then(|| version.clone());
@@ -299,11 +307,14 @@ impl Swarm {
         let found = secrets.values().find_map(|secret| {
             secret.versions.iter().rev().find_map(|version| {
                 let journal = version.journal.clone().filter(|journal| is_meant(secret, journal))?;
-                Some((version, journal))
+                Some((secret, version, journal))
             })
         });
-        let (version, mut journal) = found.ok_or_else(|| missing("running rotation", &request.reference))?;
+        let (secret, version, mut journal) = found.ok_or_else(|| missing("running rotation", &request.reference))?;
         let is_same_way = request.action() == RotationAction::Resume || journal.phase == Phase::Back;
+        if let Some(label) = OwnerLabel::of(version.labels()).filter(|_| is_same_way) {
+            return Err(Status::failed_precondition(label.owner.refusal(&secret.name)));
+        }
         if is_same_way && !active_rotations::has(&journal.id) && !is_free(&self.poller, &journal.id).await? {
             let text = "another process is running this rotation; wait until it finishes, or cancel it";
             return Err(Status::failed_precondition(text));
@@ -364,9 +375,9 @@ fn earlier_data(secret: &VersionedSecret, number: u32) -> CallResult<Vec<u8>> {
 }
 
 /// Number and name of the next version, from `least` on. Skips names that other secrets in the swarm already have.
-pub(crate) fn next(snapshot: &SwarmSnapshot, secret: &VersionedSecret, least: u32) -> (u32, String) {
+pub(crate) fn next(docker: &EngineObjects, secret: &VersionedSecret, least: u32) -> (u32, String) {
     let is_free = |name: &str| {
-        let mut others = snapshot.docker.versions().map(|version| &version.spec.name);
+        let mut others = docker.versions().map(|version| &version.spec.name);
         !others.any(|other| other.eq_ignore_ascii_case(name))
     };
     let mut names = (secret.next_number().max(least)..).map(|number| (number, secret.name_of(number)));
@@ -383,16 +394,14 @@ pub(crate) fn planned(snapshot: &SwarmSnapshot, secret: &VersionedSecret, erases
     let next_deployment = format!(
         "the next `docker stack deploy` {effect}; write `external: true` and `name: {}` in the stack file, or use \
          `wardroom stack deploy`, which keeps the new version",
-        next(snapshot, secret, 0).1
+        next(&snapshot.docker, secret, 0).1
     );
-    // Includes services that still use an earlier version after a roll-back or a `docker stack deploy`.
     let detail = "with the new version in the same files";
     let mut planned = plan_replacement(snapshot, &secret.ids(), PlanAction::Restart, detail, &next_deployment);
-    // A file with an earlier version beside the current one keeps it, for example to check older signatures.
-    let current = secret.current().map(|version| version.docker.id.as_str());
-    for rotated in &mut planned.services {
-        if rotated.files.values().any(|version| Some(version.id.as_str()) == current) {
-            rotated.files.retain(|_, version| Some(version.id.as_str()) == current);
+    planned.services = rotated_services(&snapshot.docker, secret);
+    for service in planned.services.iter().filter_map(|rotated| snapshot.docker.service(&rotated.id)) {
+        if let Some(text) = deployments::warning(&snapshot.docker, service) {
+            planned.plan.checks.push(v1::PlanCheck { level: v1::CheckLevel::Warn.into(), text });
         }
     }
     if let Some(owner) = secret.owner() {
@@ -407,23 +416,12 @@ pub(crate) fn planned(snapshot: &SwarmSnapshot, secret: &VersionedSecret, erases
     if let Some(journal) = secret.journals().find(|journal| !journal.is_over()) {
         planned.block(format!("rotation {} has not finished; resume or cancel it first", journal.id));
     }
-    // Rotations that run in this process are waited for. Only unattended ones block the plan.
-    let all = snapshot.journals();
-    let mut unattended = all.iter().filter(|journal| snapshot.is_unattended(&journal.id) && !journal.is_stuck());
-    if let Some((journal, service)) = unattended.find_map(|journal| Some((journal, journal.shared(&planned.services)?)))
-    {
-        let text = format!(
-            "{service}: rotation {} of {} has not finished for this service; resume or cancel it first",
-            journal.id, journal.from.name
-        );
-        planned.block(text);
-    }
     planned
 }
 
-/// Plans a revocation. Blocked during a rotation, which could restore the revoked version or fail because it is
-/// missing.
-fn revoked(snapshot: &SwarmSnapshot, secret: &VersionedSecret, ids: &[String]) -> Planned {
+/// Plans a revocation. That of a single version is blocked during a rotation, which could restore the version or fail
+/// because it is missing.
+fn revoked(snapshot: &SwarmSnapshot, secret: &VersionedSecret, ids: &[String], is_whole: bool) -> Planned {
     let next_deployment = "the next `docker stack deploy` restores the revoked value; `wardroom stack deploy` does not";
     let mut planned = plan_replacement(snapshot, ids, PlanAction::Cut, "without the secret", next_deployment);
     if let Some(owner) = secret.owner() {
@@ -433,9 +431,11 @@ fn revoked(snapshot: &SwarmSnapshot, secret: &VersionedSecret, ids: &[String]) -
         let journal = version.journal.as_ref().filter(|journal| !journal.is_over() && !journal.is_stuck())?;
         ids.iter().any(|id| *id == version.docker.id || journal.needs(id)).then(|| journal.id.clone())
     };
-    if let Some(rotation) = secret.versions.iter().find_map(concerns) {
+    if let Some(rotation) = secret.versions.iter().find_map(concerns).filter(|_| !is_whole) {
         planned.block(format!(
-            "rotation {rotation} has not finished; resume or cancel it, and revoke the secret after it finishes"
+            "rotation {rotation} has not finished; wait for it, run `wardroom rotation cancel {}`, or revoke all \
+             versions",
+            secret.name
         ));
     }
     planned

@@ -1,15 +1,17 @@
-//! Decides whether a service may sync a secret or config of some name, before anything in the Swarm changes.
+//! Decides whether a service may sync a secret or config of some name, before it writes that one.
 
+use super::SyncedFile;
 use crate::names::{CONFIG, REMOVED, SECRET, shown};
 use crate::owner::Owner;
 use crate::snapshot::EngineObjects;
+use crate::snapshot::versions::VersionedSecret;
 use crate::{audit_log, lost_copies};
 
 /// Docker allows 64 characters, and the names of later versions end in `_v` and a number.
 const NAME_MAX: usize = 57;
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
+pub(super) enum Refusal {
     #[error(
         "Docker does not accept the name '{}': a name can contain letters, digits, '.', '_' and '-', must start and \
          end with a letter or digit, and is limited to {NAME_MAX} characters before the version number; choose another \
@@ -24,15 +26,24 @@ pub enum Refusal {
     )]
     Driver { name: String, driver: String },
     #[error(
-        "{name} already exists in the Docker Swarm; to replace its value with wardroom's value for all services that \
-         use it, run `wardroom service update --take-over {service}`"
+        "{name} already exists in the Docker Swarm; to keep its value, remove the grant with `wardroom service update \
+         --{noun}-rm {secret_id} {service}`; to replace its value for all services that use it, run `wardroom service \
+         update --take-over {service}`"
     )]
-    Exists { name: String, service: String },
+    Exists { noun: &'static str, name: String, secret_id: String, service: String },
     #[error("{}", .owner.refusal(.name))]
     Owned { name: String, owner: Owner },
 }
 
-pub(super) fn check(docker: &EngineObjects, name: &str, owner: &Owner, takes_over: bool) -> Result<(), Refusal> {
+/// `secret` is what Docker stores under the file's name.
+pub(super) fn check(
+    docker: &EngineObjects,
+    secret: Option<&VersionedSecret>,
+    file: &SyncedFile,
+    owner: &Owner,
+    takes_over: bool,
+) -> Result<(), Refusal> {
+    let name = file.name.as_str();
     let plain = shown(name);
     if !is_valid(plain) {
         return Err(Refusal::Name(plain.to_owned()));
@@ -51,14 +62,17 @@ pub(super) fn check(docker: &EngineObjects, name: &str, owner: &Owner, takes_ove
             return taken(secret);
         }
     }
-    let all = docker.versioned_secrets();
-    let Some(secret) = all.get(name).filter(|secret| secret.stored().next().is_some()) else { return Ok(()) };
+    let Some(secret) = secret else { return Ok(()) };
     if let Some(driver) = secret.stored().map(|version| &version.docker.spec.driver.name).find(|it| !it.is_empty()) {
         return Err(Refusal::Driver { name: plain.to_owned(), driver: driver.clone() });
     }
     match secret.owner() {
         Some(other) if other != *owner => Err(Refusal::Owned { name: name.to_owned(), owner: other }),
-        None if !takes_over => Err(Refusal::Exists { name: plain.to_owned(), service: owner.service.clone() }),
+        None if !takes_over => {
+            let noun = if is_config { "config" } else { "secret" };
+            let secret_id = file.values.first().map(|value| value.secret_id.clone()).unwrap_or_default();
+            Err(Refusal::Exists { noun, name: plain.to_owned(), secret_id, service: owner.service.clone() })
+        }
         _ => Ok(()),
     }
 }

@@ -1,17 +1,20 @@
 //! Knows which of Docker's objects contain which values, and reports where each value is.
 //!
-//! Labels alone would not do: a container keeps a secret that Docker has removed, and a node may be removed while it is
-//! down. So the managers store what was reported, and each task starts from that.
+//! Labels alone would not do: a container keeps a secret that Docker has removed, and Docker forgets the tasks of a
+//! removed node. So the managers store what was reported, and each task starts from that.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use wardroom_api::v1;
+use wardroom_api::{LostSwarmNode, v1};
 
+use super::SyncedFile;
+use crate::deployments;
 use crate::names::REMOVED;
-use crate::objects::{Node, Reference, Task};
+use crate::objects::{Node, Reference, Service, Task};
 use crate::owner::{Owner, OwnerLabel, ValueId};
-use crate::snapshot::versions::Version;
+use crate::snapshot::versions::{Version, VersionedSecret};
 use crate::snapshot::{EngineObjects, held_secrets};
+use crate::swarm::plan::runs_once;
 
 /// A report names this many of the nodes on which a service has a value.
 const HOSTNAMES_MAX: usize = 8;
@@ -20,8 +23,8 @@ const HOSTNAMES_MAX: usize = 8;
 pub(super) struct Copies {
     /// The values in each object, by Docker's id.
     contents: BTreeMap<String, Vec<ValueId>>,
-    /// The nodes that had a container with a value when they stopped responding, with the id of their Swarm.
-    unreachable: BTreeSet<(ValueId, String, String)>,
+    /// The nodes that had a container with a value when they were last seen to respond.
+    holders: BTreeSet<Holder>,
     destroyed: BTreeSet<ValueId>,
     revoked: BTreeSet<ValueId>,
     /// When a service was last moved forward to an object, by the service's name and the object's id.
@@ -30,18 +33,60 @@ pub(super) struct Copies {
     service_names: BTreeMap<String, String>,
 }
 
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Holder {
+    value: ValueId,
+    swarm_id: String,
+    hostname: String,
+    /// The managers record only the hostname, which a new machine may reuse.
+    node_id: Option<String>,
+    state: HolderState,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum HolderState {
+    Ready,
+    Down,
+    Removed,
+}
+
+impl Holder {
+    /// Returns `None` if the node responds, so that its tasks show what it has.
+    fn if_lost(mut self, docker: &EngineObjects) -> Option<Self> {
+        if self.swarm_id != docker.swarm.id {
+            return None;
+        }
+        if self.state == HolderState::Removed {
+            return Some(self);
+        }
+        let is_it = |node: &&Node| match &self.node_id {
+            Some(id) => node.id == *id,
+            None => node.description.hostname == self.hostname,
+        };
+        match docker.nodes.iter().filter(is_it).min_by_key(|node| node.is_ready()) {
+            Some(node) if node.is_ready() => return None,
+            Some(node) => (self.state, self.node_id) = (HolderState::Down, Some(node.id.clone())),
+            None => (self.state, self.node_id) = (HolderState::Removed, None),
+        }
+        Some(self)
+    }
+}
+
 impl Copies {
     pub(super) fn start_from(&mut self, recorded: &[v1::SwarmValue]) {
-        let Self { reverted_at_ms, service_names, .. } = std::mem::take(self);
-        *self = Self { reverted_at_ms, service_names, ..Self::default() };
+        // Only a new task knows less about the nodes than the managers do.
+        let is_new_task = self.contents.is_empty();
+        let Self { holders, reverted_at_ms, service_names, .. } = std::mem::take(self);
+        *self = Self { holders, reverted_at_ms, service_names, ..Self::default() };
         for record in recorded {
             let value = ValueId { secret_id: record.secret_id.clone(), version: record.version };
             let copy = record.copy.clone().unwrap_or_default();
+            if is_new_task {
+                self.holders.extend(recorded_holders(&value, &copy));
+            }
             for id in copy.ids {
                 self.contents.entry(id).or_default().push(value.clone());
             }
-            self.unreachable
-                .extend(copy.unreachable.into_iter().map(|host| (value.clone(), copy.swarm_id.clone(), host)));
             self.destroyed.extend(record.destroyed.then(|| value.clone()));
             self.revoked.extend(copy.revoked.then_some(value));
         }
@@ -57,15 +102,33 @@ impl Copies {
         let with_tasks: BTreeSet<&String> = docker.tasks.iter().map(|task| &task.service_id).collect();
         self.service_names.retain(|id, _| with_tasks.contains(id));
         self.service_names.extend(docker.services.iter().map(|it| (it.id.clone(), it.spec.name.clone())));
-        let is_back = |host: &str| docker.nodes.iter().any(|node| is_ready(node) && node.description.hostname == host);
-        self.unreachable.retain(|(_, swarm, host)| *swarm == docker.swarm.id && !is_back(host));
-        for task in docker.tasks.iter().filter(|task| task.has_container() && !is_reachable(docker, task)) {
-            let Some(host) = docker.host(task) else { continue };
+        let known: BTreeSet<&ValueId> = self.contents.values().flatten().collect();
+        let earlier = std::mem::take(&mut self.holders).into_iter().filter(|holder| known.contains(&holder.value));
+        self.holders = earlier.filter_map(|holder| holder.if_lost(docker)).collect();
+        for task in docker.tasks.iter().filter(|task| task.has_container()) {
+            let Some(node) = docker.node_of(task) else { continue };
             let ids = task.spec.container_spec.references().map(Reference::version_id);
             for value in ids.filter_map(|id| self.contents.get(id)).flatten() {
-                self.unreachable.insert((value.clone(), docker.swarm.id.clone(), host.to_owned()));
+                self.holders.insert(Holder {
+                    value: value.clone(),
+                    swarm_id: docker.swarm.id.clone(),
+                    hostname: node.description.hostname.clone(),
+                    node_id: Some(node.id.clone()),
+                    state: if node.is_ready() { HolderState::Ready } else { HolderState::Down },
+                });
             }
         }
+    }
+
+    /// The ids of the secrets whose values in the file are not in all versions of it. Those are being synced.
+    pub(super) fn new_secrets(&self, secret: Option<&VersionedSecret>, file: &SyncedFile) -> Vec<String> {
+        let versions: Vec<&Version> = secret.into_iter().flat_map(VersionedSecret::stored).collect();
+        let is_new = |value: &&ValueId| versions.iter().any(|version| !self.values_of(version).contains(value));
+        let mut new: Vec<&ValueId> = file.values.iter().filter(is_new).collect();
+        if new.is_empty() {
+            new.extend(&file.values);
+        }
+        new.into_iter().map(|value| value.secret_id.clone()).collect()
     }
 
     pub(super) fn values_of(&self, version: &Version) -> &[ValueId] {
@@ -84,26 +147,39 @@ impl Copies {
         self.reverted_at_ms.insert((service.to_owned(), moved_to.to_owned()), now_ms);
     }
 
-    pub(super) fn report(&self, docker: &EngineObjects, is_complete: bool) -> v1::SwarmReport {
-        let mut ids_by_value: BTreeMap<&ValueId, Vec<String>> = BTreeMap::new();
+    /// Lists every value that is in the Swarm, and the `unwritten` ones, which may arrive there before the next report.
+    pub(super) fn report(&self, docker: &EngineObjects, unwritten: &[&ValueId]) -> v1::SwarmReport {
+        let mut ids_by_value: BTreeMap<&ValueId, Vec<String>> =
+            unwritten.iter().map(|value| (*value, Vec::new())).collect();
         for (id, values) in &self.contents {
             for value in values {
                 ids_by_value.entry(value).or_default().push(id.clone());
             }
         }
-        let values = ids_by_value.into_iter().filter_map(|(value, ids)| {
+        let mut values = Vec::new();
+        for (value, ids) in ids_by_value {
             let stored = docker.versions().filter(|it| ids.contains(&it.id) && !it.spec.labels.contains_key(REMOVED));
             let mut names: Vec<String> = stored.map(|object| object.spec.name.clone()).collect();
             names.sort();
             let services = self.services(docker, value, &ids);
-            let unreachable = self.unreachable.iter().filter(|(had, ..)| had == value);
-            let unreachable: Vec<String> = unreachable.map(|(.., host)| host.clone()).collect();
-            let is_gone = names.is_empty() && services.is_empty() && unreachable.is_empty();
+            let unreachable = self.lost_nodes(value);
+            if names.is_empty() && services.is_empty() && unreachable.is_empty() && !unwritten.contains(&value) {
+                continue;
+            }
             let copy = Some(v1::SwarmCopy { names, ids, services, unreachable, ..v1::SwarmCopy::default() });
             let ValueId { secret_id, version } = value.clone();
-            (!is_gone).then_some(v1::SwarmValue { secret_id, version, copy, destroyed: false })
-        });
-        v1::SwarmReport { swarm_id: docker.swarm.id.clone(), values: values.collect(), is_complete }
+            values.push(v1::SwarmValue { secret_id, version, copy, destroyed: false });
+        }
+        v1::SwarmReport { swarm_id: docker.swarm.id.clone(), values, is_complete: true, syncing: Vec::new() }
+    }
+
+    fn lost_nodes(&self, value: &ValueId) -> Vec<String> {
+        let mut nodes = BTreeSet::new();
+        for holder in self.holders.iter().filter(|it| it.value == *value && it.state != HolderState::Ready) {
+            let node = LostSwarmNode { hostname: &holder.hostname, is_removed: holder.state == HolderState::Removed };
+            nodes.insert(node.to_string());
+        }
+        nodes.into_iter().collect()
     }
 
     /// Whether Docker's store or a service still has a revoked value.
@@ -115,10 +191,10 @@ impl Copies {
         })
     }
 
-    /// The services whose specs or containers have one of these objects.
+    /// The services whose specs or containers have one of these objects, or whose deployment may return to it.
     fn services(&self, docker: &EngineObjects, value: &ValueId, ids: &[String]) -> Vec<v1::SwarmService> {
         let mut users: BTreeMap<&str, Vec<&Task>> = BTreeMap::new();
-        for service in docker.services.iter().filter(|service| ids.iter().any(|id| service.spec.has_version(id))) {
+        for service in docker.services.iter().filter(|service| ids.iter().any(|id| may_use(docker, service, id))) {
             users.entry(&service.spec.name).or_default();
         }
         let containers = docker.tasks.iter().filter(|task| task.has_container() && is_reachable(docker, task));
@@ -129,7 +205,11 @@ impl Copies {
         let service = |(name, tasks): (&str, Vec<&Task>)| {
             let hostnames: BTreeSet<&str> = tasks.iter().filter_map(|task| docker.host(task)).collect();
             let reverts = ids.iter().filter_map(|id| self.reverted_at_ms.get(&(name.to_owned(), id.clone())));
-            let problem = self.revoked.contains(value).then(|| why_kept(docker, name, &tasks, ids)).flatten();
+            let problem = match docker.services.iter().find(|service| service.spec.name == name) {
+                Some(service) if self.revoked.contains(value) => why_kept(docker, service, &tasks, ids),
+                Some(service) => self.why_not_moved(docker, service, value, ids),
+                None => None,
+            };
             v1::SwarmService {
                 name: name.to_owned(),
                 tasks: u32::try_from(tasks.len()).unwrap_or(u32::MAX),
@@ -140,22 +220,71 @@ impl Copies {
         };
         users.into_iter().map(service).collect()
     }
+
+    /// Why the service could not get another value in place of this one at once.
+    fn why_not_moved(
+        &self,
+        docker: &EngineObjects,
+        service: &Service,
+        value: &ValueId,
+        ids: &[String],
+    ) -> Option<String> {
+        let name = &service.spec.name;
+        let in_spec = service.spec.version_ids().into_iter().filter_map(|id| self.contents.get(id));
+        let has_later = in_spec.flatten().any(|it| it.secret_id == value.secret_id && it.version > value.version);
+        let is_in_spec = ids.iter().any(|id| service.spec.has_version(id));
+        let mut tasks = docker.tasks_of(&service.id);
+        let is_in_task = tasks.any(|task| task.is_wanted() && ids.iter().any(|id| task.has_version(id)));
+        // The service means to have both, or its last containers with the value are stopping.
+        if (is_in_spec && has_later) || (!is_in_spec && !is_in_task) {
+            return None;
+        }
+        if runs_once(docker, service) {
+            return Some(format!(
+                "{name} keeps its version, because a change would run it again; remove it with `docker service rm \
+                 {name}`, or deploy it with `wardroom stack deploy`"
+            ));
+        }
+        if is_in_spec || deployments::obstacle(docker, service).is_some_and(|obstacle| obstacle.needs_operator()) {
+            return deployments::warning(docker, service);
+        }
+        let is_paused = service.update_status.state == "paused";
+        is_paused
+            .then(|| format!("Docker has paused the update of {name} to another version, because a task has failed"))
+    }
+}
+
+fn recorded_holders(value: &ValueId, copy: &v1::SwarmCopy) -> Vec<Holder> {
+    let holder = |hostname: &str, state| Holder {
+        value: value.clone(),
+        swarm_id: copy.swarm_id.clone(),
+        hostname: hostname.to_owned(),
+        node_id: None,
+        state,
+    };
+    let hostnames = copy.services.iter().flat_map(|service| &service.hostnames);
+    let mut holders: Vec<Holder> = hostnames.map(|hostname| holder(hostname, HolderState::Ready)).collect();
+    for node in copy.unreachable.iter().map(|text| LostSwarmNode::parse(text)) {
+        holders.push(holder(node.hostname, if node.is_removed { HolderState::Removed } else { HolderState::Down }));
+    }
+    holders
+}
+
+/// Whether the service starts tasks with the object, now or after the rollback of an unfinished update.
+fn may_use(docker: &EngineObjects, service: &Service, id: &str) -> bool {
+    let may_return = service.had_version(id) && !runs_once(docker, service);
+    service.spec.has_version(id) || (may_return && deployments::may_roll_back(docker, service))
 }
 
 /// Why a service still has one of these objects, which are revoked.
-fn why_kept(docker: &EngineObjects, name: &str, containers: &[&Task], ids: &[String]) -> Option<String> {
-    let service = docker.services.iter().find(|service| service.spec.name == name)?;
-    if service.spec.mode.is_job() {
-        return Some(format!("{name} is a job, and a change would run it again; remove the job"));
+fn why_kept(docker: &EngineObjects, service: &Service, containers: &[&Task], ids: &[String]) -> Option<String> {
+    if runs_once(docker, service) {
+        return Some(format!("{} runs once, and a change would run it again; remove it", service.spec.name));
     }
     let task = containers.iter().find(|task| task.should_run())?;
     Some(held_secrets::reason(docker, task, ids.iter().find(|id| task.has_version(id))?))
 }
 
-fn is_ready(node: &Node) -> bool {
-    node.status.state == "ready"
-}
-
 fn is_reachable(docker: &EngineObjects, task: &Task) -> bool {
-    docker.node_of(task).is_some_and(is_ready)
+    docker.node_of(task).is_some_and(Node::is_ready)
 }

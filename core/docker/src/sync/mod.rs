@@ -1,42 +1,56 @@
 //! Keeps the files of a task of the swarm executor in a Docker Swarm, as its secrets and configs.
 //!
 //! ```text
-//! new files ──> write: create or rotate each secret ──> follow: on every event, do the `chores` ──> report `copies`
+//! read the Swarm ──> for each `secret`: `write` or rotate it, then `tidy` up its `chores` ──> report `copies` ──> wait
 //! ```
 //!
-//! All progress is stored in the Swarm, so [`SwarmSync::run`] can be dropped at any point, and another task can go on.
-//! A task changes the value of a secret only when its files change. If it later finds another value, it ends: either
+//! A round takes one step for each secret and never waits, so no secret holds up another. All progress is stored in the
+//! Swarm, so [`SwarmSync::run`] can be dropped at any point, and another task can go on.
+//!
+//! A task changes the value of a secret only when that file changes. If it later finds another value, it ends: either
 //! the managers replace it with a task that repairs that, or they have replaced it already while it was cut off from
 //! them. So two tasks never undo each other's work.
 
 mod admission;
 mod chores;
 mod copies;
-mod follow;
+mod secret;
 #[cfg(test)]
 mod tests;
+mod tidy;
 mod write;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
-use std::sync::Arc;
 use std::time::Duration;
 
+use http_body_util::BodyExt;
 use serde_json::Value;
 use tokio::sync::watch;
-use tonic::Status;
+use tokio::time::{Instant, timeout};
 use wardroom_api::v1;
 use wardroom_engine::{Engine, EngineError};
 use wardroom_keys::SecretBytes;
 
-pub use self::admission::Refusal;
 use self::copies::Copies;
+use self::secret::{FileState, SecretError, SecretState};
+use crate::names::shown;
 pub use crate::owner::{Owner, ValueId};
-use crate::rotation::RotationError;
-use crate::snapshot::{Poller, SwarmSnapshot};
+pub use crate::rotation::Progress;
+use crate::rotation::Timers;
+use crate::snapshot::{EVENT_DELAY, Poller};
 use crate::swarm::Swarm;
 
 const RETRY_DELAY: Duration = Duration::from_secs(2);
+/// How long the Swarm may be out of reach before the task ends, so that the next one can try another manager.
+const UNREACHABLE_MAX: Duration = Duration::from_secs(30);
+/// Docker sends no events for tasks. So the Swarm is also read between events, ever more rarely.
+const PAUSE_MIN: Duration = Duration::from_millis(500);
+const PAUSE_MAX: Duration = Duration::from_secs(60);
+/// A rotation that needs an operator counts as idle.
+const PAUSE_WHILE_ROTATING: Duration = Duration::from_secs(1);
+/// A report follows the first round that has changed nothing, or this many.
+const ROUNDS_MAX: usize = 8;
 
 /// A secret or config that the Swarm should have.
 pub struct SyncedFile {
@@ -49,15 +63,14 @@ pub struct SyncedFile {
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct SyncStatus {
-    /// Whether the Swarm's tasks run with every file, except for the `failures`.
-    pub is_done: bool,
-    /// What a rotation or a revoke waits for. May be empty.
-    pub progress: String,
+    /// The secrets whose new values the Swarm's tasks do not run with yet, by their ids.
+    pub syncing: BTreeMap<String, Progress>,
+    pub removes_revoked_value: bool,
     /// Why the Swarm cannot be read or changed at the moment. It is tried again.
-    pub error: String,
+    pub errors: Vec<String>,
     /// The files that the Swarm has not accepted, by name, each with the reason.
     pub failures: BTreeMap<String, String>,
-    /// `None` until the Swarm was read.
+    /// `None` until the Swarm was read. Until then, nothing is known about any file.
     pub report: Option<v1::SwarmReport>,
 }
 
@@ -69,27 +82,12 @@ pub enum SyncError {
          --constraint node.hostname==NAME"
     )]
     NotAManager,
+    #[error("the engine of this node is a locked manager of the Docker Swarm; unlock it with `docker swarm unlock`")]
+    Locked,
     #[error("cannot read the Docker Swarm: {0}")]
     Read(#[source] EngineError),
-    #[error(transparent)]
-    Refused(#[from] Refusal),
     #[error("another client has changed or removed {0} in the Docker Swarm; the next task syncs it again")]
     Changed(String),
-}
-
-/// Why an attempt has stopped.
-#[derive(Debug, thiserror::Error)]
-enum Interruption {
-    #[error(transparent)]
-    End(SyncError),
-    #[error("Docker: {0}")]
-    Engine(#[from] EngineError),
-    #[error("{}", .0.message())]
-    Call(#[from] Status),
-    #[error(transparent)]
-    Rotation(#[from] RotationError),
-    #[error("Docker closed its event stream")]
-    EventsClosed,
 }
 
 /// What one task remembers from one set of files to the next.
@@ -98,10 +96,14 @@ pub struct SwarmSync {
     owner: Owner,
     takes_over: bool,
     copies: Copies,
-    /// The contents whose rotation was rolled back, with the reason. Only another task tries them again.
-    rolled_back: BTreeMap<Vec<ValueId>, String>,
-    /// The last spec of each service that was moved forward, by the service's id.
-    moved_specs: BTreeMap<String, Value>,
+    /// By the name of the file.
+    files: BTreeMap<String, FileState>,
+    /// The contents that Docker has refused, with the reason. Only another task tries them again.
+    refused: BTreeMap<Vec<ValueId>, String>,
+    /// By the id of the rotation.
+    timers: BTreeMap<String, Timers>,
+    /// The last spec of each service that was moved forward, by the ids of the service and of its new version.
+    moved_specs: BTreeMap<(String, String), Value>,
 }
 
 impl SwarmSync {
@@ -111,18 +113,17 @@ impl SwarmSync {
             owner,
             takes_over,
             copies: Copies::default(),
-            rolled_back: BTreeMap::new(),
+            files: BTreeMap::new(),
+            refused: BTreeMap::new(),
+            timers: BTreeMap::new(),
             moved_specs: BTreeMap::new(),
         }
     }
 
-    /// Checks that secrets and configs of these names can be synced. Changes nothing.
-    pub async fn check(&self, names: &[String]) -> Result<(), SyncError> {
-        if self.is_no_manager().await {
-            return Err(SyncError::NotAManager);
-        }
-        let snapshot = self.swarm.poller.read().await.map_err(SyncError::Read)?;
-        Ok(names.iter().try_for_each(|name| admission::check(&snapshot.docker, name, &self.owner, self.takes_over))?)
+    /// Checks that this node can sync. Changes nothing.
+    pub async fn check(&self) -> Result<(), SyncError> {
+        self.check_role().await?;
+        self.swarm.poller.read().await.map(drop).map_err(SyncError::Read)
     }
 
     /// Brings the files into the Swarm and keeps its services on them, until the task has to be replaced. `recorded`
@@ -134,45 +135,127 @@ impl SwarmSync {
         status: &watch::Sender<SyncStatus>,
     ) -> SyncError {
         self.copies.start_from(recorded);
-        let mut failures = None;
+        self.files.retain(|name, it| files.iter().any(|file| file.name == *name && file.values == it.values));
+        let mut failing_since = None;
         loop {
-            let Err(interruption) = self.attempt(files, &mut failures, status).await;
-            if let Interruption::End(error) = interruption {
+            let Err(error) = self.follow(files, status, &mut failing_since).await;
+            if let Err(role) = self.check_role().await {
+                return role;
+            }
+            let is_passing = failing_since.get_or_insert_with(Instant::now).elapsed() < UNREACHABLE_MAX;
+            if !matches!(error, SyncError::Read(_)) || !is_passing {
                 return error;
             }
-            if self.is_no_manager().await {
-                return SyncError::NotAManager;
-            }
-            status.send_modify(|status| status.error = interruption.to_string());
+            status.send_modify(|status| status.errors = vec![error.to_string()]);
             tokio::time::sleep(RETRY_DELAY).await;
             self.swarm = connect(&self.swarm.engine);
         }
     }
 
-    /// `failures` is set once the files are written, so that a later attempt does not write them again.
-    async fn attempt(
+    /// Does a round whenever the Swarm may have changed, and reports the result.
+    async fn follow(
         &mut self,
         files: &[SyncedFile],
-        failures: &mut Option<BTreeMap<String, String>>,
         status: &watch::Sender<SyncStatus>,
-    ) -> Result<Infallible, Interruption> {
-        let failures = match failures {
-            Some(failures) => failures,
-            None => failures.insert(self.write(files, status).await?),
-        };
-        self.follow(files, failures, status).await
+        failing_since: &mut Option<Instant>,
+    ) -> Result<Infallible, SyncError> {
+        // Opened before the first read, so that no change is missed.
+        let mut events = self.swarm.poller.events().await.map_err(SyncError::Read)?;
+        let mut idle_pause = PAUSE_MIN;
+        loop {
+            let now = self.rounds(files).await?;
+            *failing_since = None;
+            let pause = if now.syncing.values().any(|progress| !progress.needs_operator) {
+                PAUSE_WHILE_ROTATING
+            } else {
+                idle_pause
+            };
+            status.send_if_modified(|status| std::mem::replace(status, now.clone()) != now);
+            match timeout(pause, events.frame()).await {
+                Ok(Some(Ok(_))) => {
+                    let burst = async { while let Some(Ok(_)) = events.frame().await {} };
+                    let _ = timeout(EVENT_DELAY, burst).await;
+                    idle_pause = PAUSE_MIN;
+                }
+                Ok(_closed) => {
+                    tokio::time::sleep(RETRY_DELAY).await;
+                    events = self.swarm.poller.events().await.map_err(SyncError::Read)?;
+                }
+                Err(_elapsed) => idle_pause = idle_pause.mul_f32(1.25).min(PAUSE_MAX),
+            }
+        }
     }
 
-    /// Whether the engine says so. A manager that is starting, locked or silent will be one again.
-    async fn is_no_manager(&self) -> bool {
-        let Ok(info) = self.swarm.engine.info().await else { return false };
-        matches!(info.swarm.local_node_state.as_str(), "inactive" | "active") && !info.swarm.is_manager()
+    async fn rounds(&mut self, files: &[SyncedFile]) -> Result<SyncStatus, SyncError> {
+        for _ in 1..ROUNDS_MAX {
+            let (status, has_changed) = self.round(files).await?;
+            if !has_changed {
+                return Ok(status);
+            }
+            // Somebody may undo the changes as fast as they are made.
+            tokio::time::sleep(EVENT_DELAY).await;
+        }
+        Ok(self.round(files).await?.0)
     }
 
-    async fn read(&mut self) -> Result<Arc<SwarmSnapshot>, EngineError> {
-        let snapshot = self.swarm.poller.read().await?;
-        self.copies.observe(&snapshot.docker, &self.owner);
-        Ok(snapshot)
+    /// Takes the next step for every secret. Also returns whether that has changed the Swarm.
+    async fn round(&mut self, files: &[SyncedFile]) -> Result<(SyncStatus, bool), SyncError> {
+        let snapshot = self.swarm.poller.read().await.map_err(SyncError::Read)?;
+        let docker = &snapshot.docker;
+        self.copies.observe(docker, &self.owner);
+        let running: BTreeSet<String> = docker.journals().map(|journal| journal.id).collect();
+        self.timers.retain(|rotation, _| running.contains(rotation));
+        let secrets = docker.versioned_secrets();
+        let mut status = SyncStatus::default();
+        let mut has_changed = false;
+        let mut unwritten = Vec::new();
+        for file in files {
+            let secret = secrets.get(&file.name).filter(|secret| secret.stored().next().is_some());
+            let progress = match self.sync_file(docker, secret, file).await {
+                Ok(SecretState::InSync) => continue,
+                Ok(SecretState::Refused(reason)) => {
+                    status.failures.insert(file.name.clone(), reason);
+                    continue;
+                }
+                Ok(SecretState::Waiting(progress)) => progress,
+                Ok(SecretState::Changed) => {
+                    has_changed = true;
+                    Progress::default()
+                }
+                Err(SecretError::Changed) => return Err(SyncError::Changed(shown(&file.name).to_owned())),
+                Err(error) => {
+                    status.errors.push(format!("{}: {error}", shown(&file.name)));
+                    Progress { text: error.to_string(), needs_operator: true }
+                }
+            };
+            if !self.is_finished(file) {
+                unwritten.extend(&file.values);
+                status
+                    .syncing
+                    .extend(self.copies.new_secrets(secret, file).into_iter().map(|id| (id, progress.clone())));
+            }
+        }
+        let names: BTreeSet<&String> = files.iter().map(|file| &file.name).collect();
+        for secret in secrets.values().filter(|secret| !names.contains(&secret.name)) {
+            match self.sync_without_file(docker, secret).await {
+                Ok(state) => has_changed |= matches!(state, SecretState::Changed),
+                Err(error) => status.errors.push(format!("{}: {error}", shown(&secret.name))),
+            }
+        }
+        let report = self.copies.report(docker, &unwritten);
+        status.removes_revoked_value = self.copies.has_revoked(&report);
+        status.report = Some(report);
+        Ok((status, has_changed))
+    }
+
+    /// Fails if the engine says that it cannot manage the Swarm. One that is starting or silent may do so again.
+    async fn check_role(&self) -> Result<(), SyncError> {
+        let Ok(info) = self.swarm.engine.info().await else { return Ok(()) };
+        match info.swarm.local_node_state.as_str() {
+            "locked" => Err(SyncError::Locked),
+            "inactive" | "active" if !info.swarm.is_manager() => Err(SyncError::NotAManager),
+            _ => Ok(()),
+        }
     }
 }
 

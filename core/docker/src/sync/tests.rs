@@ -2,14 +2,16 @@
 
 use serde_json::{Value, json};
 use wardroom_api::v1;
+use wardroom_keys::SecretBytes;
 
+use super::SyncedFile;
 use super::admission::{self, Refusal};
 use super::chores::{self, Chore};
 use super::copies::Copies;
 use crate::names::labels_of;
 use crate::owner::{OWNER, Owner, OwnerLabel, ValueId};
 use crate::rotation_journal::{LABEL, Phase};
-use crate::snapshot::{EngineObjects, SwarmSnapshot};
+use crate::snapshot::EngineObjects;
 use crate::tests::{journal, list};
 
 fn owner() -> Owner {
@@ -45,43 +47,59 @@ fn chores(secrets: &[Value], services: &[Value], recorded: &[v1::SwarmValue], ha
     let mut copies = Copies::default();
     copies.start_from(recorded);
     copies.observe(&docker, &owner());
-    let snapshot = SwarmSnapshot { docker, ..SwarmSnapshot::default() };
-    let secret = &snapshot.docker.versioned_secrets()["db"];
-    let text = |chore| match chore {
-        Chore::Move { service, from, to } => format!("move {service} from {from:?} to {}", to.name),
-        Chore::Remove { service, from } => format!("remove {from:?} from {service}"),
-        Chore::Rewrite { service } => format!("rewrite {service}"),
-        Chore::Delete { name, .. } => format!("delete {name}"),
+    let secret = &docker.versioned_secrets()["db"];
+    let text = |chore: Chore<'_>| match chore {
+        Chore::Move { service, from, to } => format!("move {} from {from:?} to {}", service.id, to.name),
+        Chore::Remove { service, from } => format!("remove {from:?} from {}", service.id),
+        Chore::DropPreviousSpec(service) => format!("rewrite {}", service.id),
+        Chore::Delete(version) => format!("delete {}", version.docker.spec.name),
     };
-    chores::of(&snapshot, secret, secret.current().filter(|_| has_file), &copies).into_iter().map(text).collect()
+    chores::of(&docker, secret, secret.current().filter(|_| has_file), &copies).into_iter().map(text).collect()
+}
+
+fn with_update(mut service: Value, state: &str) -> Value {
+    service["UpdateStatus"] = json!({ "State": state });
+    service
 }
 
 #[test]
 fn a_service_with_only_an_earlier_version_is_moved_forward() {
     let versions = [version(1), version(2)];
     assert_eq!(chores(&versions, &[web(&[1])], &[], true), [r#"move web from {"v1"} to db_v2"#]);
-    assert_eq!(chores(&versions, &[web(&[2])], &[], true), [""; 0]);
+    for state in ["updating", "paused", "rollback_started", "rollback_paused"] {
+        let deployed = [with_update(web(&[1]), state)];
+        assert_eq!(chores(&versions, &deployed, &[], true), [""; 0], "{state}");
+        assert_eq!(chores(&versions, &deployed, &[recorded(1, true)], true).len(), 1, "a revoke does not wait");
+    }
     assert_eq!(chores(&versions, &[web(&[1, 2])], &[], true), [""; 0], "both are meant");
     assert_eq!(chores(&versions, &[web(&[1])], &[], false), [""; 0], "the secret is no longer synced");
     let mut job = web(&[1]);
     job["Spec"]["Mode"] = json!({ "ReplicatedJob": {} });
-    assert_eq!(chores(&versions, &[job], &[], true), [""; 0], "it would run again");
+    assert_eq!(chores(&versions, &[job, web(&[2])], &[], true), [""; 0], "it would run again");
     let mut rolling = version(2);
     rolling["Spec"]["Labels"][LABEL] = json!(journal(Phase::Rolling).text());
     assert_eq!(chores(&[version(1), rolling], &[web(&[1])], &[], true), [""; 0], "the rotation moves it");
 }
 
 #[test]
-fn a_destroyed_value_is_deleted_only_if_that_takes_nothing_from_anybody() {
+fn an_earlier_version_is_deleted_only_if_that_takes_nothing_from_anybody() {
     let versions = [version(1), version(2)];
+    assert_eq!(chores(&versions, &[web(&[2])], &[], true), ["delete db"]);
+    assert_eq!(chores(&versions, &[web(&[2])], &[], false), [""; 0], "the secret is no longer synced");
     let both = [recorded(1, false), recorded(2, false)];
-    assert_eq!(chores(&versions, &[web(&[2])], &both[..1], true), ["delete db"]);
     assert_eq!(chores(&versions, &[web(&[1])], &both, false), [""; 0], "one is used, and the other is the newest");
     let mut updated = web(&[2]);
     updated["PreviousSpec"] = web(&[1])["Spec"].clone();
-    assert_eq!(chores(&versions, &[updated.clone()], &both[..1], true), ["rewrite web", "delete db"]);
-    updated["UpdateStatus"] = json!({ "State": "updating" });
-    assert_eq!(chores(&versions, &[updated], &both[..1], true), [""; 0], "Docker may roll back to it");
+    assert_eq!(chores(&versions, &[updated.clone()], &[], true), ["rewrite web"]);
+    for state in ["updating", "paused"] {
+        assert_eq!(chores(&versions, &[with_update(updated.clone(), state)], &[], true), [""; 0], "{state}");
+    }
+    let taken_over = |number| {
+        let mut version = version(number);
+        version["Spec"]["Labels"][OWNER] = json!(OwnerLabel { owner: owner(), values: Vec::new() }.text());
+        version
+    };
+    assert_eq!(chores(&[taken_over(1), taken_over(2), version(3)], &[], &[], true), ["delete db"]);
 }
 
 #[test]
@@ -96,7 +114,7 @@ fn no_earlier_version_outlives_a_revoked_current_one() {
 }
 
 #[test]
-fn a_node_that_went_down_with_a_value_is_reported_until_it_is_back() {
+fn a_node_that_went_down_or_was_removed_with_a_value_is_reported() {
     let node = |state: &str| json!({ "ID": "n", "Description": { "Hostname": "m2" }, "Status": { "State": state } });
     let task = json!({ "ServiceID": "web", "NodeID": "n", "Spec": template(&[1]), "Status": { "State": "running" } });
     let mut copies = Copies::default();
@@ -108,22 +126,39 @@ fn a_node_that_went_down_with_a_value_is_reported_until_it_is_back() {
             ..EngineObjects::default()
         };
         copies.observe(&docker, &owner());
-        let copies = copies.report(&docker, true).values.into_iter().filter_map(|value| value.copy);
+        let copies = copies.report(&docker, &[]).values.into_iter().filter_map(|value| value.copy);
         copies.map(|copy| (copy.names.len(), copy.services.len(), copy.unreachable)).collect::<Vec<_>>()
     };
     let tasks = [task];
     assert_eq!(report(&[version(1)], &[node("ready")], &tasks), [(1, 1, vec![])]);
     assert_eq!(report(&[], &[node("ready")], &tasks), [(0, 1, vec![])], "a container outlives Docker's secret");
     assert_eq!(report(&[], &[node("down")], &tasks), [(0, 0, vec!["m2".to_owned()])]);
-    assert_eq!(report(&[], &[], &[]), [(0, 0, vec!["m2".to_owned()])], "`docker node rm` erases nothing");
-    assert_eq!(report(&[], &[node("ready")], &[]), []);
+    assert_eq!(report(&[], &[node("ready")], &[]), [], "it is back");
+
+    assert_eq!(report(&[version(1)], &[node("ready")], &tasks), [(1, 1, vec![])]);
+    let removed = [(0, 0, vec!["m2 (removed)".to_owned()])];
+    assert_eq!(report(&[], &[], &[]), removed, "`docker node rm` erases nothing");
+    assert_eq!(report(&[], &[node("ready")], &[]), removed, "another machine has its hostname");
+}
+
+#[test]
+fn a_new_task_notices_the_nodes_that_were_removed_before_it_started() {
+    let service = v1::SwarmService { hostnames: vec!["m2".into()], ..v1::SwarmService::default() };
+    let copy = v1::SwarmCopy { ids: vec!["v1".into()], services: vec![service], ..v1::SwarmCopy::default() };
+    let mut copies = Copies::default();
+    copies.start_from(&[v1::SwarmValue { copy: Some(copy), ..recorded(1, true) }]);
+    let docker = EngineObjects::default();
+    copies.observe(&docker, &owner());
+    let reported = copies.report(&docker, &[]).values.into_iter().filter_map(|value| value.copy);
+    assert_eq!(reported.flat_map(|copy| copy.unreachable).collect::<Vec<_>>(), ["m2 (removed)"]);
 }
 
 #[test]
 fn only_free_names_and_own_secrets_are_synced_unless_they_are_taken_over() {
     let check = |secrets: &[Value], name: &str, owner: &Owner, takes_over| {
         let docker = EngineObjects { secrets: list(secrets), ..EngineObjects::default() };
-        admission::check(&docker, name, owner, takes_over)
+        let file = SyncedFile { name: name.to_owned(), bytes: SecretBytes::new(Vec::new()), values: Vec::new() };
+        admission::check(&docker, docker.versioned_secrets().get(name), &file, owner, takes_over)
     };
     let foreign = [json!({ "ID": "x", "Spec": { "Name": "db" } })];
     assert_eq!(check(&[], "db", &owner(), false), Ok(()));

@@ -105,7 +105,10 @@ impl DispatcherHandler {
     /// Builds the command for a report. Read receipts are omitted while a manager does not support them. The worker
     /// sends them again in its next session.
     fn report_command(&self, node: NodeId, reported: Reported, inventory: bool) -> Command {
-        let Reported { tasks, receipts, reads, swarms } = reported;
+        let Reported { tasks, receipts, reads, swarms, syncing } = reported;
+        if !syncing.is_empty() && self.context.replica.read(State::format) >= 8 {
+            return Command::ReportWithSyncing { node, tasks, receipts, reads, inventory, swarms, syncing };
+        }
         if !swarms.is_empty() && self.context.replica.read(State::format) >= 7 {
             return Command::ReportWithSwarms { node, tasks, receipts, reads, inventory, swarms };
         }

@@ -70,6 +70,7 @@ fn may_use_last_space(room: Room, command: &Command, bytes: usize) -> bool {
         Command::Report { .. }
             | Command::ReportWithReads { .. }
             | Command::ReportWithSwarms { .. }
+            | Command::ReportWithSyncing { .. }
             | Command::SetNodeState { .. }
             | Command::RecordKeys { .. }
             | Command::NoteAccess { .. }

@@ -16,7 +16,7 @@ use wardroom_state::model::task::{SecretFile, Task, TaskState};
 use crate::reconcile::change_order::ChangeOrder;
 use crate::reconcile::decision::Decision;
 use crate::reconcile::restart::Restart;
-use crate::reconcile::settled::{is_at_rest, is_reloading};
+use crate::reconcile::settled::{has_passed_on, is_at_rest, is_reloading};
 use crate::reconcile::slots::has_failed_value;
 use crate::stale_values::{may_use_old_value, proven_since_ms};
 
@@ -94,7 +94,7 @@ fn roll_forward(
     let mut verifies = false;
     let mut fails = None;
     for (change_order, of_service) in turns.iter().zip(progress) {
-        let moved = is_moved(change_order, rotation, rotation.to) && is_filled(change_order);
+        let moved = is_moved(change_order, rotation, rotation.to) && is_filled(change_order, rotation);
         if moved && of_service.proven == of_service.tasks && of_service.settled == of_service.tasks {
             continue;
         }
@@ -119,22 +119,30 @@ fn why_waiting(rotation: &Rotation, turns: &[ChangeOrder<'_>]) -> String {
         let why = change_order.why_waiting(rotation).map(str::to_owned);
         why.or_else(|| waits_for_readers(change_order, rotation))
             .or_else(|| waits_for_restart(change_order, rotation))
-            .or_else(|| waits_for_swarm(change_order))
+            .or_else(|| waits_for_swarm(change_order, rotation))
     });
     reasons.next().unwrap_or_default()
 }
 
-fn waits_for_swarm(change_order: &ChangeOrder<'_>) -> Option<String> {
+fn waits_for_swarm(change_order: &ChangeOrder<'_>, rotation: &Rotation) -> Option<String> {
     let spec = &change_order.service.spec;
-    if !spec.run.executor.is_swarm() || is_filled(change_order) {
+    if !spec.run.executor.is_swarm() || is_filled(change_order, rotation) {
         return None;
     }
     let Some(task) = change_order.live().find(|task| task.status.state == TaskState::Running) else {
         return Some(RotationMessage::SwarmNotSynced { service: &spec.name }.to_string());
     };
-    Some(match reason(task) {
-        SYNCING => "waits for the Docker Swarm".to_owned(),
-        progress => format!("waits for the Docker Swarm: {}", progress.trim_start_matches(&format!("{SYNCING}: "))),
+    let progress = change_order.state.syncing(&task.id).and_then(|syncing| syncing.get(&rotation.secret));
+    let cause = match progress {
+        Some(progress) => progress.text.as_str(),
+        None => reason(task).trim_start_matches(SYNCING).trim_start_matches(": "),
+    };
+    Some(if cause.is_empty() {
+        "waits for the Docker Swarm".to_owned()
+    } else if progress.is_some_and(|progress| progress.needs_operator) {
+        RotationMessage::SwarmBlocked { cause }.to_string()
+    } else {
+        RotationMessage::SwarmBusy { cause }.to_string()
     })
 }
 
@@ -183,7 +191,7 @@ fn roll_back(state: &State, rotation: &Rotation, turns: &[ChangeOrder<'_>]) -> (
     let back = Rotation { to: from, ..rotation.clone() };
     let is_back = |change_order: &ChangeOrder<'_>| {
         // A service that failed before the rotation may never fill its slots.
-        let is_complete = is_filled(change_order) || fails_as_before(change_order, &back).is_some();
+        let is_complete = is_filled(change_order, rotation) || fails_as_before(change_order, &back).is_some();
         // Until its reload hook has finished, a program may still use the failed version.
         is_complete && is_moved(change_order, rotation, from) && !change_order.live().any(is_reloading)
     };
@@ -232,9 +240,9 @@ fn is_moved(change_order: &ChangeOrder<'_>, rotation: &Rotation, version: u32) -
 
 /// Whether no slot waits for its next task. A Docker Swarm runs on without the task that syncs it, so that one is
 /// waited for even if its node is down.
-fn is_filled(change_order: &ChangeOrder<'_>) -> bool {
+fn is_filled(change_order: &ChangeOrder<'_>, rotation: &Rotation) -> bool {
     if change_order.service.spec.run.executor.is_swarm() {
-        return change_order.live().any(is_at_rest);
+        return change_order.live().any(|task| has_passed_on(change_order.state, task, &rotation.secret));
     }
     change_order.slots().iter().all(|place| {
         let occupied = place.tasks.iter().any(|task| !task.status.state.is_final());

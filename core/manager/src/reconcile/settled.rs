@@ -2,7 +2,9 @@
 
 use wardroom_api::host_files::{RELOADING, SYNCING};
 use wardroom_state::State;
-use wardroom_state::model::holding::{Holding, HoldingKey, Reading};
+use wardroom_state::model::holding::{Holding, HoldingKey, HoldingState, Reading};
+use wardroom_state::model::ids::SecretId;
+use wardroom_state::model::open_copy::Syncing;
 use wardroom_state::model::rotation::Rotation;
 use wardroom_state::model::service::{Executor, OnChange, Service};
 use wardroom_state::model::task::{SecretFile, Task, TaskState};
@@ -11,17 +13,41 @@ use crate::reconcile::change_order::ChangeOrder;
 use crate::stale_values::{may_use_old_value, proven_since_ms};
 
 /// Whether the task runs, its reload hook does not, and every file of it has a receipt that matches its version. A
-/// template that has lost one of its values does not count, because it would hold up every other change of the task.
+/// template that has lost one of its values does not count, and neither does a file that a Docker Swarm has refused,
+/// because they would hold up every other change of the task.
 pub(crate) fn is_well(state: &State, task: &Task) -> bool {
-    let mut files = task.files.iter();
-    is_at_rest(task)
-        && files.all(|file| proven_since_ms(state, task, file).is_some() || state.is_failed_template(task, file))
+    let is_accounted_for = |file: &SecretFile| {
+        proven_since_ms(state, task, file).is_some()
+            || state.is_failed_template(task, file)
+            || is_refused_by_swarm(state, task, file)
+    };
+    // Each rotation waits for the Docker Swarm by itself, possibly for days.
+    let only_rotates = |syncing: &Syncing| syncing.keys().all(|secret| state.running_rotation(secret).is_some());
+    let is_free = is_at_rest(task) || (is_running(task) && state.syncing(&task.id).is_some_and(only_rotates));
+    is_free && task.files.iter().all(is_accounted_for)
+}
+
+fn is_refused_by_swarm(state: &State, task: &Task, file: &SecretFile) -> bool {
+    let mut holdings = state.holdings_of_task(&task.id);
+    state.syncs_swarm(task) && holdings.any(|(key, holding)| key.is_of(file) && holding.state == HoldingState::Failed)
+}
+
+/// Like [`is_at_rest`], but only for changes of this secret, if the task has said which ones it is syncing.
+pub(crate) fn has_passed_on(state: &State, task: &Task, secret: &SecretId) -> bool {
+    match state.syncing(&task.id) {
+        Some(syncing) => is_running(task) && !syncing.contains_key(secret),
+        None => is_at_rest(task),
+    }
+}
+
+fn is_running(task: &Task) -> bool {
+    task.is_live() && task.status.state == TaskState::Running
 }
 
 /// Whether the task runs, and is not passing a change of its files on to programs or to a Docker Swarm.
 pub(crate) fn is_at_rest(task: &Task) -> bool {
     let is_busy = is_reloading(task) || task.status.message.starts_with(SYNCING);
-    task.is_live() && task.status.state == TaskState::Running && !is_busy
+    is_running(task) && !is_busy
 }
 
 /// Whether the task's reload hook is running.
@@ -79,7 +105,7 @@ impl ChangeOrder<'_> {
         }
         if self.runs_nothing() || state.syncs_swarm(task) {
             // The task itself watches the program of `wardroom run`, or the Swarm's services, for their monitor times.
-            return is_at_rest(task).then_some(0);
+            return has_passed_on(state, task, &rotation.secret).then_some(0);
         }
         let monitor_ms = service.spec.update.monitor_ms;
         let settled = self.settled_at_ms(task, rotation.started_at_ms, monitor_ms)?;

@@ -118,10 +118,10 @@ fn counts(change_order: &ChangeOrder<'_>, status: &UpdateStatus, settings: &Roll
     }
     if task.is_live() {
         // Whether a worker failed to write a file that the update added. A template that has lost a removed secret is
-        // no failure, because a rollback would give that secret back.
+        // no failure, because a rollback would give that secret back. A Docker Swarm refuses the same files again.
         let is_added = |file: &SecretFile| {
             let was_granted = service.previous.as_ref().is_some_and(|previous| is_granted(previous, file));
-            !(was_granted && state.is_failed_template(task, file))
+            !(was_granted && (state.is_failed_template(task, file) || state.syncs_swarm(task)))
         };
         return state.holdings_of_task(&task.id).any(|(key, holding)| {
             let failed = holding.state == HoldingState::Failed && holding.since_ms >= status.started_at_ms;

@@ -5,8 +5,8 @@
 
 use std::collections::BTreeSet;
 
-use wardroom_api::RESTARTS_LABEL;
 use wardroom_api::host_files::RESTART;
+use wardroom_api::{LostSwarmNode, RESTARTS_LABEL};
 use wardroom_state::State;
 use wardroom_state::model::credential::{CredentialKey, Kind, Program, Stage, Use};
 use wardroom_state::model::holding::{Holding, HoldingKey, Reading};
@@ -144,7 +144,8 @@ fn of_copy(copy: &OpenCopy) -> Vec<Use> {
         // A service without containers, such as a job, starts its next ones with the value in its spec.
         Holder::Swarm(swarm) => {
             let services = swarm.services.iter().map(|service| Use::SwarmService { name: service.name.clone() });
-            let nodes = swarm.unreachable.iter().map(|hostname| Use::SwarmNode { hostname: hostname.clone() });
+            let down = swarm.unreachable.iter().filter(|node| !LostSwarmNode::parse(node).is_removed);
+            let nodes = down.map(|hostname| Use::SwarmNode { hostname: hostname.clone() });
             services.chain(nodes).collect()
         }
         Holder::RemovedNode | Holder::LostRunner { .. } => Vec::new(),

@@ -1,10 +1,13 @@
 //! Converts requests of clients and workers into the state's types, and checks them.
 
+use std::collections::BTreeMap;
+
 use wardroom_api::v1;
 use wardroom_state::command::{ReadReceipt, Receipt, SwarmReport, TaskReport};
 use wardroom_state::model::constraint::Constraint;
 use wardroom_state::model::holding::{HoldingState, Reading};
 use wardroom_state::model::ids::{SecretId, TaskId};
+use wardroom_state::model::open_copy::Syncing;
 use wardroom_state::model::secret::{Schedule, Secret, Template};
 use wardroom_state::model::service::{Grant, Mode, OnChange, ServiceSpec};
 use wardroom_state::model::task::TaskState;
@@ -15,7 +18,7 @@ use crate::wire::enums::SameNames;
 use crate::wire::error::Failure;
 use crate::wire::limits;
 use crate::wire::run_spec::{requested_restart, requested_roll, requested_run};
-use crate::wire::swarm_copies::swarm_report;
+use crate::wire::swarm_copies::{swarm_report, syncing};
 use crate::wire::version_named;
 
 const DEFAULT_MODE: u32 = 0o444;
@@ -169,12 +172,13 @@ fn granted_secret<'a>(state: &'a State, reference: &str) -> Result<&'a Secret, F
 /// Converts a worker's report. Its size is limited, because it goes into the Raft log.
 pub(crate) fn report(mut report: v1::ReportRequest, now_ms: i64) -> Result<Reported, Failure> {
     limits::report(&report)?;
+    let syncing = syncing(&report.tasks)?;
     let swarms = report.tasks.iter_mut().filter_map(|task| Some(swarm_report(&task.task_id, task.swarm.take()?)));
     let swarms = swarms.collect::<Result<_, _>>()?;
     let tasks: Result<_, _> = report.tasks.into_iter().map(task_report).collect();
     let receipts: Result<_, _> = report.receipts.into_iter().map(receipt).collect();
     let reads = report.reads.into_iter().map(|read| read_receipt(read, now_ms));
-    Ok(Reported { tasks: tasks?, receipts: receipts?, reads: reads.collect::<Result<_, _>>()?, swarms })
+    Ok(Reported { tasks: tasks?, receipts: receipts?, reads: reads.collect::<Result<_, _>>()?, swarms, syncing })
 }
 
 pub(crate) struct Reported {
@@ -182,6 +186,7 @@ pub(crate) struct Reported {
     pub(crate) receipts: Vec<Receipt>,
     pub(crate) reads: Vec<ReadReceipt>,
     pub(crate) swarms: Vec<SwarmReport>,
+    pub(crate) syncing: BTreeMap<TaskId, Syncing>,
 }
 
 /// Converts a read receipt. The time is computed from `now_ms`, because the worker sends only how long ago

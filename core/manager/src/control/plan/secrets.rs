@@ -72,6 +72,7 @@ pub(crate) fn rotation(
         1 => plan.check(CheckLevel::Ok, "1 grant uses the current version"),
         several => plan.check(CheckLevel::Ok, format!("{several} grants use the current version")),
     }
+    plan.0.checks.extend(swarms::rotation_checks(state, &secret.id));
     plan.0.checks.extend(running(state, secret));
     plan.0.checks.extend(fingerprint.and_then(|fingerprint| same_value(secret, fingerprint)));
     credentials::add_to_rotation(&mut plan, state, secret, erase_old);

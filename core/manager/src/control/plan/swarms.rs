@@ -1,6 +1,6 @@
 //! The steps and warnings of plans that concern a Docker Swarm which a service syncs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use wardroom_api::v1::{CheckLevel, PlanAction, PlanCheck, PlanStep};
 use wardroom_state::State;
@@ -23,16 +23,26 @@ fn users<'a>(copies: impl Iterator<Item = &'a SwarmCopy>) -> BTreeMap<&'a str, u
 pub(super) fn rotation_step(state: &State, service: &Service, grant: &Grant) -> PlanStep {
     let subject = format!("service {}", service.spec.name);
     let copies = state.swarm_copies_of(&grant.secret).map(|(_, copy)| copy);
-    let users = users(copies.filter(|copy| copy.service == service.spec.name));
+    let mut users = users(copies.filter(|copy| copy.service == service.spec.name));
+    users.retain(|_, tasks| *tasks > 0);
     let target = &grant.target;
     if users.is_empty() {
-        let detail = format!("{target} gets a new version in the Docker Swarm, where no service uses it");
+        let detail = format!("{target} gets a new version in the Docker Swarm, where no task runs with it");
         return step(PlanAction::Swap, subject, detail);
     }
     let users: Vec<String> =
         users.iter().map(|(name, tasks)| format!("{name} ({})", counted(*tasks, "task"))).collect();
     let detail = format!("{target} gets a new version in the Docker Swarm, which restarts {}", users.join(", "));
     step(PlanAction::Restart, subject, detail)
+}
+
+/// The Swarms' services that could not get a new version of the secret now.
+pub(super) fn rotation_checks(state: &State, secret: &SecretId) -> Vec<PlanCheck> {
+    let copies = state.swarm_copies_of(secret).map(|(_, copy)| copy);
+    let users =
+        copies.filter(|copy| !copy.revoked && state.service_of_copy(copy).is_some()).flat_map(|it| &it.services);
+    let problems: BTreeSet<&String> = users.map(|user| &user.problem).filter(|problem| !problem.is_empty()).collect();
+    problems.into_iter().map(|problem| check(CheckLevel::Warn, format!("Docker Swarm: {problem}"))).collect()
 }
 
 /// What the revoke of these versions does to the Swarms that are synced, and what nobody can confirm there.

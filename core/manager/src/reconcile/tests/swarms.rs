@@ -1,18 +1,19 @@
 //! Tests services of the swarm executor: where their task runs, what rotations wait for, and the records of copies.
 
 use wardroom_api::host_files::{SWARM_MANAGER_FACT, SYNCING};
-use wardroom_state::command::{Actor, Command, Proposal, SwarmReport};
+use wardroom_state::command::{Actor, Command, Proposal, SwarmReport, TaskReport};
 use wardroom_state::model::credential::{Kind, Use};
 use wardroom_state::model::holding::HoldingState;
 use wardroom_state::model::ids::{SecretId, ServiceId, TaskId};
 use wardroom_state::model::node::NodeState;
-use wardroom_state::model::open_copy::{Closure, SwarmCopy, SwarmService};
+use wardroom_state::model::open_copy::{Closure, SwarmCopy, SwarmProgress, SwarmService};
 use wardroom_state::model::rotation::{RotationPhase, RotationSteer};
 use wardroom_state::model::service::{Executor, OnChange, RunSpec, ServiceSpec};
 use wardroom_state::model::task::TaskState;
 use wardroom_state::refusal::Refusal;
 
 use crate::reconcile::cluster_fixture::{TestCluster, node_id};
+use crate::reconcile::settled::is_well;
 use crate::sources::uses;
 use crate::wire::assigned_swarm_values;
 
@@ -96,6 +97,53 @@ fn a_rotation_and_its_rollback_wait_until_the_swarm_has_followed() {
     cluster.report_with_message(&task, TaskState::Running, "in sync");
     cluster.rounds();
     assert_eq!(cluster.phase(&rotation), RotationPhase::RolledBack);
+}
+
+#[test]
+fn a_blocked_rotation_holds_up_neither_another_one_nor_an_update() {
+    let (mut cluster, task) = synced();
+    cluster.apply(Command::RaiseFormat { format: 8 });
+    cluster.secret("tls");
+    cluster.update("sync", |spec| spec.grants.push(TestCluster::grant("tls", OnChange::Auto)));
+    cluster.settle_in_time();
+    let (blocked, free) = (cluster.rotate("db"), cluster.rotate("tls"));
+    cluster.rounds();
+    cluster.report_with_message(&task, TaskState::Running, SYNCING);
+    for secret in ["db", "tls"] {
+        cluster.receipt(&task, secret, 2, HoldingState::Present);
+        cluster.receipt(&task, secret, 1, HoldingState::Erased);
+    }
+    cluster.rounds();
+    assert_eq!(cluster.phase(&free), RotationPhase::Rolling, "the task has not said what it is syncing");
+
+    let progress = SwarmProgress { text: "app has a paused deployment".into(), needs_operator: true };
+    cluster.apply(Command::ReportWithSyncing {
+        node: node_id("w2"),
+        tasks: vec![TaskReport {
+            task: task.clone(),
+            state: TaskState::Running,
+            message: SYNCING.into(),
+            error: String::new(),
+            exit_code: 0,
+            pid: 0,
+            secrets_dir: String::new(),
+            health: String::new(),
+        }],
+        receipts: Vec::new(),
+        reads: Vec::new(),
+        inventory: false,
+        swarms: Vec::new(),
+        syncing: [(task.clone(), [(SecretId::new("db"), progress)].into())].into(),
+    });
+    cluster.rounds();
+    assert_eq!((cluster.phase(&blocked), cluster.phase(&free)), (RotationPhase::Rolling, RotationPhase::Done));
+    let message = &cluster.state.rotations()[&blocked].message;
+    assert_eq!(message, "waits for an operator of the Docker Swarm: app has a paused deployment");
+    assert!(is_well(&cluster.state, &cluster.state.tasks()[&task]));
+
+    cluster.report_with_message(&task, TaskState::Running, "in sync");
+    cluster.rounds();
+    assert_eq!((cluster.phase(&blocked), cluster.state.syncing(&task)), (RotationPhase::Done, None));
 }
 
 #[test]
