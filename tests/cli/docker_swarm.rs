@@ -10,7 +10,7 @@ use harness::netns::Namespaces;
 use harness::own_engine::{OwnEngine, own_engine_or_skip};
 use harness::process::{CommandOutput, Demo};
 use harness::skip;
-use harness::until::until;
+use harness::until::{exit_of, until};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -78,6 +78,19 @@ impl Swarm {
         let shape = ["--name", name, "--replicas", replicas, "--update-monitor", "1s"];
         let secret = ["--secret", "source=db,target=pw,mode=0400", IMAGE, "sh", "-c", script];
         self.docker(&[&options[..], &shape, &secret].concat()).ok();
+    }
+
+    /// Deploys a program that fails, and waits until Docker has paused that.
+    pub(crate) fn pause_deployment(&self, service: &str) {
+        let broken = ["--update-order", "start-first", "--args", "sh -c false", "--health-cmd", "false", service];
+        self.docker(&[&["service", "update", "-d", "--no-resolve-image"], &broken[..]].concat()).ok();
+        let state = || self.docker(&["service", "inspect", "--format", "{{json .UpdateStatus}}", service]).out;
+        until("the deployment is paused", || state().contains(r#""paused""#).then_some(()));
+    }
+
+    /// Changes with every write to the service.
+    pub(crate) fn version_of(&self, service: &str) -> String {
+        self.docker(&["service", "inspect", "--format", "{{.Version.Index}}", service]).ok()
     }
 
     /// The secret's value in each container of both services.
@@ -174,6 +187,43 @@ fn a_rotation_in_a_docker_swarm_changes_all_services_or_none() {
     for line in ["alert ls", "team ls", "backup create -", "run --secret db true", "service create --name a -- true"] {
         swarm.run(&line.split(' ').collect::<Vec<_>>()).refused(7, &["a wardroom cluster does, and can sync"]);
     }
+}
+
+#[test]
+fn a_rotation_waits_for_a_paused_deployment() {
+    let Some(swarm) = Swarm::or_skip("a paused deployment in a Docker Swarm") else {
+        return;
+    };
+    let folder = tempfile::tempdir().unwrap();
+    swarm.docker(&["secret", "create", "db", &file(folder.path(), "one")]).ok();
+    for name in ["web", "api"] {
+        swarm.service(name, "1", "exec sleep 100000");
+    }
+    until("every task runs", || (swarm.held() == ["one"; 2]).then_some(()));
+    swarm.pause_deployment("web");
+    let before = swarm.version_of("web");
+
+    let rotate = ["secret", "rotate", "db", &file(folder.path(), "two")];
+    let plan = swarm.run(&[&rotate[..], &["--plan"]].concat()).ok();
+    assert!(plan.contains("waits for web, which has a paused deployment"), "{plan}");
+    let mut rotation = swarm.command(&[&rotate[..], &["--yes"]].concat()).stdout(Stdio::null()).spawn().unwrap();
+    until("only api has the new value", || (swarm.held() == ["one", "two"]).then_some(()));
+    assert!(swarm.run(&["rotation", "ls", "--format", "json"]).ok().contains("web has a paused deployment"));
+    assert_eq!(swarm.version_of("web"), before, "wardroom has written to the service");
+
+    swarm.docker(&["service", "rollback", "-d", "web"]).ok();
+    assert!(exit_of(&mut rotation).success());
+    assert_eq!(swarm.held(), ["two"; 2]);
+
+    // A revoke does not wait.
+    swarm.pause_deployment("web");
+    let again = ["secret", "rotate", "db", "--generate", "8", "--yes"];
+    let mut rotation = swarm.command(&again).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
+    until("the rotation has begun", || (swarm.rotation().0 == "rolling").then_some(()));
+    swarm.run(&["secret", "revoke", "db", "--yes", "--detach"]).ok();
+    assert!(!exit_of(&mut rotation).success());
+    let specs = swarm.docker(&["service", "inspect", "web", "api"]).ok();
+    assert!(!specs.contains("SecretName"), "{specs}");
 }
 
 const STACK: &str = r#"

@@ -132,18 +132,20 @@ fn a_synced_swarm_gets_a_rotation_in_all_services_or_none() {
     site.sync_db();
     let rotated = site.feed("secret rotate password - --yes", "two").ok();
     assert_eq!(site.swarm.held(), ["two"; 2]);
-    assert!(rotated.contains("the Docker Swarm runs api") && rotated.contains("(as reported by Docker)"), "{rotated}");
+    assert!(rotated.contains("the Docker Swarm runs api, web with it, in 2 tasks"), "{rotated}");
+    assert!(!rotated.contains("verified"), "{rotated}");
     assert_eq!(site.stored(), ["db", "db_v2"]);
 
     site.feed("secret rotate password - --yes", "bad").refused(1, &["the tasks of web fail with this version"]);
     assert_eq!(site.swarm.held(), ["two"; 2]);
     assert_eq!(site.line("run --secret password -- sh -c cat<$WARDROOM_SECRETS_DIR/password").ok(), "two");
 
-    // A paused node starts no task, so the rotation cannot end before the daemon does.
+    // The rotation waits for a paused node, so it cannot end before the daemon does.
     let node = site.docker("node ls -q");
     site.docker(&format!("node update --availability pause {node}"));
     site.feed("secret rotate password - --yes --detach", "three").ok();
-    site.await_output("service ps sync --format json", "runs 0 of 1 tasks");
+    site.await_output("service ps sync --format json", "has a task on the paused node");
+    assert_eq!(site.swarm.held(), ["two"; 2]);
     assert_eq!(site.last_rotation(), "rolling");
     site.daemon.kill();
     site.docker(&format!("node update --availability active {node}"));
@@ -151,7 +153,27 @@ fn a_synced_swarm_gets_a_rotation_in_all_services_or_none() {
     until("the rotation is done", || (site.daemon.ask(&["rotation", "ls"])?[0]["phase"] == "done").then_some(()));
     assert_eq!(site.swarm.held(), ["three"; 2]);
     assert_eq!(site.swarm.rotation().0, "done");
-    assert_eq!(site.stored().last().unwrap(), "db_v4");
+    assert_eq!(site.stored(), ["db", "db_v4"]);
+}
+
+#[test]
+fn a_paused_deployment_holds_up_only_the_rotations_of_its_own_secrets() {
+    let Some(site) = Site::or_skip("a paused deployment in a synced Docker Swarm") else { return };
+    site.sync_db();
+    site.swarm.pause_deployment("web");
+    let (reason, before) = ("has a paused deployment", site.swarm.version_of("web"));
+    site.await_output("secret rotate password --generate 8 --plan", reason);
+    site.feed("secret rotate password - --yes", "two").refused(124, &["web has a paused deployment", "by itself"]);
+    assert!(site.line("why web password").out.contains(reason));
+
+    site.feed("secret create other -", "one").ok();
+    site.line("service update --secret-add other sync").ok();
+    site.feed("secret rotate other - --yes", "two").ok();
+    site.line("secret revoke other --yes").ok();
+    assert_eq!(site.swarm.version_of("web"), before, "wardroom has written to the service");
+
+    site.docker("service rollback -d web");
+    site.await_held(&["two"; 2]);
 }
 
 #[test]
@@ -169,26 +191,31 @@ fn a_synced_swarm_keeps_the_current_version_until_a_revoke() {
     site.await_sync(&task);
     assert_eq!(site.state_of_swarm(), before);
 
-    // `docker stack deploy` does this, because its file has the first name.
-    assert!(!site.line("status --format json").out.contains("swarm-reverted/"));
-    site.docker("service update -d --no-resolve-image --secret-rm db_v2 --secret-add source=db,target=pw api");
-    site.await_output("status --format json", "swarm-reverted/api/password");
-    assert!(site.docker("service inspect api --pretty").contains("db_v2"));
-    site.await_held(&["two"; 2]);
-
     for change in ["rotate db --generate 8", "revoke db"] {
         site.swarm.run(&words(&format!("secret {change} --yes"))).refused(7, &["is synced by service sync"]);
     }
 
-    // Without version 1, the first name has the current value.
-    let first_id = || site.swarm.engine.ask(&["secret", "inspect", "db", "--format", "{{.ID}}"]).ok();
-    let version_1 = first_id();
-    site.line("secret prune --keep 0 password --yes").ok();
-    until("the first name is created again", || first_id().filter(|id| Some(id) != version_1.as_ref()));
-    site.docker("service rm api");
-    site.await_held(&["two"]);
-    site.swarm.service("api", "1", IDLE);
+    // `docker stack deploy` uses the first name. That has the current value, unless a job keeps Docker from deleting it.
+    let deploy = |from: &str| {
+        let change = format!("--secret-rm {from} --secret-add source=db,target=pw");
+        until("api is deployed", || {
+            site.swarm.engine.ask(&words(&format!("service update -q --no-resolve-image {change} api"))).ok()
+        });
+    };
+    deploy("db_v2");
     site.await_held(&["two"; 2]);
+    assert!(!site.line("status --format json").out.contains("swarm-reverted/"));
+    site.docker(
+        "service create -q --no-resolve-image --name job --mode replicated-job --secret db wardroom-test sleep 0",
+    );
+    site.feed("secret rotate password - --yes", "three").ok();
+    let status = site.line("status --fail-on failure");
+    assert!(status.code != 0 && status.out.contains("Swarm service job uses password v2"), "{}", status.out);
+    deploy("db_v3");
+    site.await_output("status --format json", "swarm-reverted/api/password");
+    site.await_held(&["three"; 2]);
+    site.docker("service rm job");
+    until("the failure is over", || (site.line("status --fail-on failure").code == 0).then_some(()));
 
     let revoked = site.line("secret revoke password --yes").ok();
     assert!(revoked.contains("Raft log, which cannot be checked"), "{revoked}");
@@ -226,25 +253,33 @@ fn a_sync_changes_only_what_an_admin_has_given_it() {
     for name in ["db", "free"] {
         site.feed(&format!("secret create {name} -"), "ours").ok();
     }
-    // The other secret could be synced, but must not be.
-    let is_rejected = |options: &str, reason: &str| {
-        site.line(&format!("{CREATE} --detach --name wrong --secret free {options}")).ok();
+    let is_refused = |options: &str, reason: &str| {
+        site.line(&format!("{CREATE} --detach --name wrong {options}")).ok();
         site.await_output("service ps --no-trunc wrong", reason);
         site.line("service rm wrong").ok();
     };
     let before = site.state_of_swarm();
-    is_rejected("--secret source=db,target=db-", "Docker does not accept the name 'db-'");
-    is_rejected(
+    is_refused("--secret source=db,target=db-", "Docker does not accept the name 'db-'");
+    is_refused(
         "--secret source=db,target=driven --take-over",
         &format!("the driver {} provides the value", driver.name),
     );
-    is_rejected("--secret db", "db already exists in the Docker Swarm");
     assert_eq!(site.state_of_swarm(), before);
 
-    site.line(&format!("{CREATE} --name sync --secret db --take-over")).ok();
+    // A name that is taken concerns only that secret, and is not blamed on a later change.
+    let id = site.line("secret inspect db").json()[0]["ID"].as_str().unwrap().to_owned();
+    let advice = format!("--secret-rm {id} sync");
+    site.line(&format!("{CREATE} --name sync --secret db --secret free")).refused(1, &[&advice]);
+    assert_eq!(site.stored(), ["db", "driven", "free"]);
+    site.feed("secret rotate free - --yes", "rotated").ok();
+    site.line(&format!("service update --secret-rm free {advice}")).ok();
+    site.line("service update --secret-add source=db,target=driven sync").refused(1, &["the driver"]);
+    assert_eq!(site.swarm.held(), ["theirs"]);
+
+    site.line("service update --secret-rm db --secret-add db --take-over sync").ok();
     assert_eq!(site.swarm.held(), ["ours"]);
-    is_rejected("--secret db --take-over", "db is synced by service sync");
-    assert_eq!(site.stored(), ["db", "db_v2", "driven"]);
+    is_refused("--secret db --take-over", "db is synced by service sync");
+    assert_eq!(site.stored(), ["db", "db_v2", "driven", "free", "free_v2"]);
 
     let bundle = site.path("olga.pem");
     site.line(&format!("operator add olga --role operator --out {bundle}")).ok();
@@ -254,7 +289,6 @@ fn a_sync_changes_only_what_an_admin_has_given_it() {
     }
 
     site.line("service update --secret-add free sync").ok();
-    assert!(site.stored().contains(&"free".to_owned()));
     let before = site.state_of_swarm();
     site.line("service update --secret-rm free sync").ok();
     site.await_sync("");
@@ -268,7 +302,7 @@ fn a_sync_changes_only_what_an_admin_has_given_it() {
     assert_eq!(site.state_of_swarm(), before);
 
     site.docker("swarm leave --force");
-    is_rejected("--take-over", "is not a manager of a Docker Swarm");
+    is_refused("--take-over", "is not a manager of a Docker Swarm");
     assert_eq!(site.docker("info --format {{.Swarm.LocalNodeState}}"), "inactive");
 }
 

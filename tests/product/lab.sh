@@ -482,8 +482,7 @@ empty_swarm() {
 }
 
 # deploy_in_swarm SERVICE NOUN:NAME...
-# Gives a service the secrets and configs by their first names, as `docker stack deploy` does. After a rotation, that
-# puts it back on an earlier version.
+# Gives a service the secrets and configs by their first names, as `docker stack deploy` does.
 deploy_in_swarm() {
   local service=$1 options= add= old object
   shift

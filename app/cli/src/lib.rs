@@ -98,14 +98,18 @@ async fn run_program(command: &Noun, lender: Lender<'_>) -> Result<u8, Report> {
 /// or until Ctrl-C leaves them in their current state.
 pub fn resume_swarm_rotations(output: &Output) -> LocalBoxFuture<'_, Result<(), Report>> {
     Box::pin(async move {
-        if wardroom_docker::active_rotations::is_busy() {
+        // A rotation that the command has seen end still writes its audit record.
+        let announce = async {
+            tokio::time::sleep(std::time::Duration::from_secs(1)).await;
             output.info(
-            "this process is rotating secrets on the Docker Swarm, and exits when the rotation finishes; press Ctrl-C \
-             to interrupt it",
-        );
-        }
+                "this process is rotating secrets on the Docker Swarm, and exits when the rotation finishes; press \
+                 Ctrl-C to interrupt it",
+            );
+            std::future::pending().await
+        };
         let undone = tokio::select! {
             undone = wardroom_docker::active_rotations::idle() => undone,
+            undone = announce => undone,
             _ = tokio::signal::ctrl_c() => return Err(swarm_rotation_interrupted()),
         };
         if undone.is_empty() {

@@ -24,6 +24,14 @@ pub fn blocking_service(rotation: &Rotation) -> Option<&str> {
     }
 }
 
+/// Why the rotation cannot continue in a Docker Swarm until somebody acts.
+pub fn blocked_in_swarm(rotation: &Rotation) -> Option<&str> {
+    match RotationMessage::parse(&rotation.message) {
+        Some(RotationMessage::SwarmBlocked { cause }) if is_running(rotation) => Some(cause),
+        _ => None,
+    }
+}
+
 /// A node that is down and still has the version that the rotation is taking back.
 pub fn blocking_node<'a>(view: &'a ClusterView, rotation: &Rotation) -> Option<&'a Node> {
     if rotation.phase() != RotationPhase::RollingBack || keys::is_docker_swarm(view) {

@@ -85,6 +85,10 @@ fn has_current_versions(world: &World, spec: &ServiceSpec, stored: &[Value]) -> 
         let mut grants = spec.grants.iter().filter(|grant| value["secret_id"] == grant.secret_id);
         grants.any(|grant| world.intent.version(grant).is_some_and(|version| value["version"] != version.number))
     };
+    let is_first_name = |object: &&Value| spec.grants.iter().any(|grant| object["Spec"]["Name"] == name(grant));
+    if let Some(object) = stored.iter().filter(is_first_name).find(is_behind) {
+        return Err(format!("a deployment would get an earlier version under the name {}", object["Spec"]["Name"]));
+    }
     let mut tasks = world.swarm.list("tasks");
     tasks.retain(|task| task["DesiredState"] == "running" || task["DesiredState"] == "ready");
     for task in &tasks {

@@ -1,6 +1,6 @@
 //! Lists the tasks that have proved a version of a secret, and those that are waited for.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{Holding, HoldingState};
@@ -18,8 +18,10 @@ pub struct Proof {
     hosts: BTreeSet<String>,
     /// Whether the facts come from a Docker Swarm, which sends no receipts.
     is_unverified: bool,
-    /// The services of synced Docker Swarms that have the version. `None` if no Swarm has it.
-    swarm_services: Option<Vec<String>>,
+    /// How many of the `proven` tasks only pass the version on to a Docker Swarm.
+    sync_tasks: usize,
+    /// The numbers of tasks of synced Docker Swarms that have the version, by service. `None` if no Swarm has it.
+    swarm_services: Option<BTreeMap<String, u32>>,
 }
 
 impl Proof {
@@ -29,7 +31,12 @@ impl Proof {
             let place = copies::place(view, holding);
             match holding.state() {
                 _ if secrets::is_proof(holding) => {
-                    proof.hosts.insert(view.hostname(&holding.node_id).to_owned());
+                    let service = view.service_named(wardroom_api::service_of(&holding.task_name));
+                    if service.is_some_and(swarm::syncs) {
+                        proof.sync_tasks += 1;
+                    } else {
+                        proof.hosts.insert(view.hostname(&holding.node_id).to_owned());
+                    }
                     proof.is_unverified |= holding.told;
                     proof.proven.push(place);
                 }
@@ -48,7 +55,8 @@ impl Proof {
         let in_swarms =
             view.open_copies.of(secret_id).filter(|it| it.version == version && swarm::copy_of(it).is_some());
         let in_swarms: Vec<&Holding> = in_swarms.collect();
-        let services = swarm::users(in_swarms.iter().copied()).map(|user| user.service.name.clone());
+        let services =
+            swarm::users(in_swarms.iter().copied()).map(|user| (user.service.name.clone(), user.service.tasks));
         proof.swarm_services = (!in_swarms.is_empty()).then(|| services.collect());
         proof
     }
@@ -59,20 +67,26 @@ impl Proof {
             let is_used = !self.waiting.is_empty() || !self.unreachable.is_empty();
             return if is_used { "no task has received it yet" } else { "no task uses it" }.to_owned();
         }
-        let hosts: Vec<&str> = self.hosts.iter().map(String::as_str).collect();
-        let in_swarm = match self.swarm_services.as_deref() {
-            None => String::new(),
-            Some([]) => "; the Docker Swarm stores it, and none of its services uses it".to_owned(),
-            Some(services) => {
-                format!("; the Docker Swarm runs {} with this version (as reported by Docker)", copies::list(services))
+        let mut parts = Vec::new();
+        if self.proven.len() > self.sync_tasks {
+            let hosts: Vec<&str> = self.hosts.iter().map(String::as_str).collect();
+            let tasks = enum_names::count(self.proven.len() - self.sync_tasks, "task");
+            let verb = if self.is_unverified { "present" } else { "verified" };
+            parts.push(format!("{verb} in {tasks} on {}", hosts.join(", ")));
+        }
+        match &self.swarm_services {
+            None if self.sync_tasks > 0 => parts.push("the Docker Swarm does not store it yet".to_owned()),
+            None => {}
+            Some(services) if services.is_empty() => {
+                parts.push("the Docker Swarm stores it, and none of its services uses it".to_owned());
             }
-        };
-        format!(
-            "{} in {} on {}{in_swarm}",
-            if self.is_unverified { "present" } else { "verified" },
-            enum_names::count(self.proven.len(), "task"),
-            hosts.join(", ")
-        )
+            Some(services) => {
+                let tasks = enum_names::count(services.values().sum::<u32>() as usize, "task");
+                let names = copies::list(&services.keys().cloned().collect::<Vec<_>>());
+                parts.push(format!("the Docker Swarm runs {names} with it, in {tasks} (as reported by Docker)"));
+            }
+        }
+        parts.join("; ")
     }
 
     /// Says that a finished rotation has not reached some tasks.

@@ -15,8 +15,8 @@ use super::wait::{self, Observation};
 use crate::inspect::rotation::is_over;
 use crate::session::Session;
 
-/// On a Docker Swarm this program runs the rotation itself, and ends it after ten minutes without progress.
-const SWARM_TIMEOUT: Duration = Duration::from_millis(service_status::SWARM_STEP_MS);
+/// Only whoever runs a rotation in a Docker Swarm knows the time limits of its services, and reports when one is over.
+const SWARM_TIMEOUT: Duration = Duration::from_secs(7 * 24 * 3_600);
 const WATCHED: &[Kind] = &[Kind::Secret, Kind::Service, Kind::Rotation, Kind::Holding, Kind::Node];
 
 /// The last state of a rotation, and the tasks that have confirmed the new version.
@@ -49,6 +49,11 @@ pub async fn wait(
     let observe_new = |view: &ClusterView| match observe(view, rotation_id, is_swarm) {
         Observation::Pending { progress, timeout } => {
             if !steps.contains(&progress) {
+                // This program waits for minutes then, which must not look like a hang in a log.
+                let blocked = view.rotations.get(rotation_id).and_then(rotations::blocked_in_swarm);
+                if let Some(cause) = blocked.filter(|_| is_swarm && !output.is_live()) {
+                    output.note(&format!("the rotation has to wait: {cause}"));
+                }
                 steps.push(progress);
             }
             Observation::Pending { progress: steps[steps.len() - 1].clone(), timeout }
@@ -101,7 +106,7 @@ fn observe(view: &ClusterView, rotation_id: &str, is_swarm: bool) -> Observation
     let timeout = if is_swarm { SWARM_TIMEOUT } else { timeout(view, rotation) };
     let mut services = rotation.services.iter().filter_map(|progress| view.services.get(&progress.service_id));
     // The one task that syncs a Docker Swarm has its file at once. The message says how far the Swarm is.
-    let progress = if services.any(swarm::syncs) && !rotation.message.is_empty() {
+    let progress = if (is_swarm || services.any(swarm::syncs)) && !rotation.message.is_empty() {
         format!("{}: {}", phase(rotation), rotation.message)
     } else {
         progress(rotation, is_swarm)
@@ -111,8 +116,10 @@ fn observe(view: &ClusterView, rotation_id: &str, is_swarm: bool) -> Observation
 
 /// The service with the longest step determines how long to wait for progress.
 fn timeout(view: &ClusterView, rotation: &v1::Rotation) -> Duration {
-    if let Some(RotationMessage::SwarmNotSynced { .. }) = RotationMessage::parse(&rotation.message) {
-        return wait::DEADLINE;
+    match RotationMessage::parse(&rotation.message) {
+        Some(RotationMessage::SwarmNotSynced { .. } | RotationMessage::SwarmBlocked { .. }) => return wait::DEADLINE,
+        Some(RotationMessage::SwarmBusy { .. }) => return SWARM_TIMEOUT,
+        _ => {}
     }
     let specs = rotation.services.iter().filter_map(|progress| {
         let service = view.services.get(&progress.service_id)?;
@@ -189,6 +196,16 @@ fn incomplete_error(seen: Option<&RotationState>, is_swarm: bool) -> Report {
             .hint("`wardroom rotation ls` shows its progress");
     };
     let name = &rotation.secret_name;
+    // The one task of a sync says nothing about the tasks of its Docker Swarm.
+    if let Some(RotationMessage::SwarmNotSynced { .. } | RotationMessage::SwarmBlocked { .. }) =
+        RotationMessage::parse(&rotation.message)
+    {
+        let text = format!("version {} of {name} was created, but its rotation {}", rotation.to, rotation.message);
+        return Report::new(Exit::Timeout, text).hint(format!(
+            "the rotation then continues by itself; until then, version {} stays in use",
+            rotation.from
+        ));
+    }
     let progress = progress(rotation, is_swarm);
     let waiting = format!("{}{}", proof.waiting_text(), reason_suffix(rotation));
     let verb = if is_swarm { "have received it" } else { "have confirmed it" };

@@ -16,6 +16,8 @@ enum Scope {
     Own,
     /// A wardroom cluster with a service of the swarm executor.
     Syncing,
+    /// That, or a Docker Swarm.
+    AnySwarm,
     /// A wardroom cluster whose leader records findings.
     Monitored,
     /// The same, but the check needs values or audit records. Clients take the leader's record of its findings.
@@ -123,6 +125,7 @@ checks! {
     OpenCopies "open-copies" Own "every copy of a value is accounted for";
     StoredByDocker "stored-by-docker" DockerSwarm "Docker stores no value that should have been removed";
     SwarmReverted "swarm-reverted" Syncing "no deployment has reverted a Swarm service to an earlier secret version";
+    SwarmWaiting "swarm-waiting" AnySwarm "no rotation has been waiting long for a Docker Swarm";
     SecretAge "secret-age" Own "no secret is older than its policy allows";
     SecretEnds "secret-ends" Monitored "no value is known to expire within 14 days" {
         Failure "values in use have expired" "secret ls" About::Due;
@@ -193,6 +196,7 @@ impl Check {
             Scope::DockerSwarm => keys::is_docker_swarm(view),
             Scope::Own => !keys::is_docker_swarm(view),
             Scope::Syncing => view.services.values().any(swarm::syncs),
+            Scope::AnySwarm => keys::is_docker_swarm(view) || view.services.values().any(swarm::syncs),
             Scope::Monitored | Scope::Leader => view.monitoring.is_some(),
         }
     }

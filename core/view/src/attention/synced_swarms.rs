@@ -1,8 +1,10 @@
-//! Reports the services of a synced Docker Swarm that were put back on an earlier version or are stuck on one, and
-//! revoked values that the Swarm still has.
+//! Reports the services of a synced Docker Swarm that were put back on an earlier version or are stuck on one, revoked
+//! values that the Swarm still has, and rotations that cannot continue in a Docker Swarm.
 
-use wardroom_api::ClusterView;
-use wardroom_api::v1::{Holding, Service};
+use std::collections::BTreeSet;
+
+use wardroom_api::v1::{Holding, Rotation, Service, UpdateState};
+use wardroom_api::{ClusterView, RotationMessage};
 
 use super::{About, Check, Findings, Severity};
 use crate::copies::swarm::{self, SwarmUser};
@@ -12,8 +14,15 @@ use crate::{copies, format, grants, rotations, time};
 const REVERTED_MS: i64 = 24 * 3_600_000;
 /// How long Docker may take to replace the containers that have a revoked value.
 const REVOKE_GRACE_MS: i64 = 60_000;
+/// How long a rotation may be blocked, because a pipeline may be about to roll its failed deployment back.
+const BLOCKED_GRACE_MS: i64 = 60_000;
+/// How long a rotation may take otherwise. Frequent deployments can undo it again and again.
+const BUSY_GRACE_MS: i64 = 30 * 60_000;
 
 pub(super) fn add_findings(view: &ClusterView, now_ms: i64, findings: &mut Findings) {
+    for rotation in view.rotations.values().filter(|rotation| rotations::is_running(rotation)) {
+        about_rotation(view, rotation, now_ms, findings);
+    }
     for holding in view.open_copies.values() {
         let Some(copy) = swarm::copy_of(holding) else { continue };
         let Some(service) = swarm::service_of(view, copy) else { continue };
@@ -25,6 +34,36 @@ pub(super) fn add_findings(view: &ClusterView, now_ms: i64, findings: &mut Findi
             about_user(view, service, &user, now_ms, findings);
         }
     }
+}
+
+fn about_rotation(view: &ClusterView, rotation: &Rotation, now_ms: i64, findings: &mut Findings) {
+    let name = &rotation.secret_name;
+    let age_ms = now_ms.saturating_sub(rotation.started_at_ms);
+    let (severity, what, cause) = match RotationMessage::parse(&rotation.message) {
+        Some(RotationMessage::SwarmBlocked { cause }) if age_ms >= BLOCKED_GRACE_MS => {
+            (Severity::Failure, format!("the rotation of {name} cannot continue in the Docker Swarm"), cause)
+        }
+        Some(RotationMessage::SwarmBusy { cause }) if age_ms >= BUSY_GRACE_MS => {
+            let since = time::day_and_minute(rotation.started_at_ms);
+            (
+                Severity::Warning,
+                format!("the rotation of {name} has been waiting for the Docker Swarm since {since}"),
+                cause,
+            )
+        }
+        _ => return,
+    };
+    // The message names only the first service.
+    let earlier = view.open_copies.of(&rotation.secret_id).filter(|copy| copy.version != rotation.to);
+    let behind: BTreeSet<String> = swarm::users(earlier).map(|user| user.service.name.clone()).collect();
+    let mut why = cause.to_owned();
+    if behind.len() > 1 {
+        why = format!("{why}; these still have an earlier version: {}", copies::list(&Vec::from_iter(behind)));
+    }
+    findings
+        .add(severity, Check::SwarmWaiting.about(name), what, About::Rotation { secret_id: rotation.secret_id.clone() })
+        .why(why)
+        .command(format!("wardroom rotation inspect {}", rotation.id));
 }
 
 fn about_revoked(view: &ClusterView, holding: &Holding, now_ms: i64, findings: &mut Findings) {
@@ -52,7 +91,7 @@ fn about_user(view: &ClusterView, synced_by: &Service, user: &SwarmUser<'_>, now
     if reverted_at_ms > 0 && now_ms.saturating_sub(reverted_at_ms) < REVERTED_MS {
         let what = format!("Swarm service {service} was deployed with an earlier version of {name}");
         let why = format!(
-            "wardroom updated the service to v{version} on {}; to prevent this, deploy the stack with wardroom",
+            "wardroom updated it to v{version} on {}, so `docker service rollback` no longer undoes that deployment",
             time::day_and_minute(reverted_at_ms)
         );
         findings
@@ -66,10 +105,36 @@ fn about_user(view: &ClusterView, synced_by: &Service, user: &SwarmUser<'_>, now
     let others = swarm::users_of(view, &secret.id, format::service_name(synced_by));
     let has_wanted = others.iter().any(|it| it.service.name == *service && wanted.contains(&it.holding.version));
     let is_rotated = view.rotation_of_secret(&secret.id).is_some_and(rotations::is_running);
-    if user.service.tasks > 0 && !wanted.is_empty() && !has_wanted && !is_rotated {
+    let is_updated = synced_by.update_status.as_ref().is_some_and(|status| status.state() == UpdateState::Updating);
+    let is_stuck = !has_wanted || !user.service.problem.is_empty();
+    if !wanted.is_empty() && !wanted.contains(&version) && is_stuck && !is_rotated && !is_updated {
         let what = format!("Swarm service {service} uses {name} v{version}, which is not current");
         findings
-            .add(Severity::Warning, Check::EarlierValue.about(format!("{service}/{name}/v{version}")), what, about())
-            .command(format!("wardroom why {} {name}", user.copy.service));
+            .add(Severity::Failure, Check::EarlierValue.about(format!("{service}/{name}/v{version}")), what, about())
+            .why(&user.service.problem)
+            .command(format!("wardroom why {service} {name}"));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use wardroom_api::v1::RotationPhase;
+
+    use super::*;
+    use crate::attention::attention;
+
+    #[test]
+    fn a_wait_for_a_docker_swarm_is_reported_when_it_lasts() {
+        let severity = |message: RotationMessage<'_>, minutes: i64| {
+            let phase = RotationPhase::Rolling.into();
+            let rotation = Rotation { id: "r".into(), phase, message: message.to_string(), ..Rotation::default() };
+            let view = ClusterView { rotations: [("r".to_owned(), rotation)].into(), ..ClusterView::default() };
+            let mut findings = attention(&view, minutes * 60_000).into_iter();
+            findings.find(|finding| finding.check == Check::SwarmWaiting).map(|finding| finding.severity)
+        };
+        let blocked = RotationMessage::SwarmBlocked { cause: "web has a paused deployment" };
+        let busy = RotationMessage::SwarmBusy { cause: "web is being deployed" };
+        assert_eq!([severity(blocked, 0), severity(blocked, 1)], [None, Some(Severity::Failure)]);
+        assert_eq!([severity(busy, 29), severity(busy, 30)], [None, Some(Severity::Warning)]);
     }
 }

@@ -240,9 +240,10 @@ fn of_service<'a>(
     let mut may_restart = Vec::new();
     let (verb, text) = if spec.executor() == Executor::Swarm {
         let users = grants.iter().flat_map(|grant| swarm::users_of(view, &grant.secret_id, &spec.name));
-        let users: BTreeSet<String> = users.map(|user| user.service.name.clone()).collect();
+        let users: BTreeSet<String> =
+            users.filter(|user| user.service.tasks > 0).map(|user| user.service.name.clone()).collect();
         let effect = match Vec::from_iter(users).as_slice() {
-            [] => "where no service uses it".to_owned(),
+            [] => "where no task runs with it".to_owned(),
             users => format!("which restarts {}", copies::list(users)),
         };
         ("put", format!("it into the Docker Swarm, {effect}"))

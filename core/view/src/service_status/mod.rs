@@ -183,8 +183,8 @@ pub fn last_event_ms(service: &Service, tasks: &[&Task]) -> i64 {
     of_tasks.chain([service.updated_at_ms]).max().unwrap_or(0)
 }
 
-/// A rotation on a Docker Swarm is rolled back after ten minutes without progress.
-pub const SWARM_STEP_MS: u64 = 15 * 60_000;
+/// The task that syncs a Docker Swarm restarts whole services of it.
+const SWARM_STEP_MS: u64 = 15 * 60_000;
 
 /// The time limit for one step of an update: the old task stops, and the new one starts and is monitored.
 pub fn longest_step_ms(spec: &ServiceSpec) -> u64 {
@@ -220,9 +220,11 @@ fn rolling(case: &ServiceContext<'_>, phase: Phase, together: ServiceStatus) -> 
 /// Describes why the update stopped. The leader names a task by its id; the reason of that task or of the last failed
 /// one is added.
 fn update_failure(case: &ServiceContext<'_>, what: &str, status: &UpdateStatus) -> Failure {
-    let failed = || case.tasks.iter().copied().filter(|task| has_failed(task));
-    let named = failed().find(|task| status.message.contains(&task.id));
-    let task = named.or_else(|| failed().max_by_key(|task| task.state_since_ms));
+    let failed = case.tasks.iter().copied().filter(|task| has_failed(task));
+    // A task that could not deliver a file keeps running.
+    let mut with_problem = case.tasks.iter().copied().filter(|task| has_failed(task) || !task.error.is_empty());
+    let named = with_problem.find(|task| status.message.contains(&task.id));
+    let task = named.or_else(|| failed.max_by_key(|task| task.state_since_ms));
     let because = task.map_or_else(String::new, |task| format!(" ({})", case.describe_end(task)));
     case.failure(format!("{what}: {}{because}", status.message), Remedy::Correct)
 }
@@ -250,7 +252,9 @@ fn together(case: &ServiceContext<'_>) -> ServiceStatus {
     }
     let counted = |what: &str| format!("{up} of {all} running; {what}");
     if let Some(failure) = failures.into_iter().next() {
-        let reason = counted(&failure.reason);
+        // The one task of a sync goes on with its other secrets.
+        let is_sync = case.spec.executor() == wardroom_api::v1::Executor::Swarm;
+        let reason = if is_sync { failure.reason.clone() } else { counted(&failure.reason) };
         return ServiceStatus::Failed(Failure { reason, ..failure });
     }
     if let Some(wait) = waits.into_iter().min_by_key(|wait| (wait.phase, wait.until_ms)) {

@@ -6,13 +6,13 @@ use std::collections::BTreeMap;
 use wardroom_api::host_files::{RELOADING, SYNCING};
 use wardroom_api::patterns::glob;
 use wardroom_api::v1::{
-    Availability, Executor, HoldingState, NodeState, RestartCondition, Service, ServiceSpec, Task, TaskState,
-    UpdateState, UpdateStatus,
+    Availability, Executor, HoldingState, NodeState, RestartCondition, SecretFile, Service, ServiceSpec, Task,
+    TaskState, UpdateState, UpdateStatus,
 };
 use wardroom_api::{ClusterView, Word, v1};
 
 use crate::service_status::{Failure, Phase, Wait};
-use crate::{format, members, secrets};
+use crate::{format, members, rotations, secrets};
 
 /// The time limit of a step without another limit, such as a worker that accepts a task.
 pub(super) const STEP_MS: u64 = 10_000;
@@ -206,10 +206,13 @@ impl ServiceContext<'_> {
 
     /// The problem of a running task, and how long it may last.
     fn running_problem(&self, task: &Task) -> Option<Delay> {
+        let is_sync = self.spec.executor() == Executor::Swarm;
         // A container of a Docker Swarm also has the files that are revoked.
         let is_delivered =
             |file| secrets::holding(self.view, task, file).is_some_and(|it| it.told || secrets::is_proof(it));
-        if let Some(file) = task.files.iter().find(|file| !is_delivered(file)) {
+        // The error of a task that syncs a Docker Swarm has the reasons for all files that were refused.
+        let has_own_reason = is_sync && !task.error.is_empty();
+        if let Some(file) = task.files.iter().find(|file| !is_delivered(file) && !has_own_reason) {
             let holding = secrets::holding(self.view, task, file);
             let since_ms = holding.map_or(self.now_ms, |holding| holding.since_ms);
             let refused = holding.filter(|holding| holding.state() == HoldingState::Failed);
@@ -226,8 +229,10 @@ impl ServiceContext<'_> {
                 remedy: Remedy::Tries,
             });
         }
-        // The task gives up on a Swarm's service that makes no progress. It tries an engine that fails without end.
-        if task.message.starts_with(SYNCING) && task.error.is_empty() {
+        // A rotation may wait for a Docker Swarm for days, and says so itself.
+        let is_rotated =
+            |file: &SecretFile| self.view.rotation_of_secret(&file.secret_id).is_some_and(rotations::is_running);
+        if task.message.starts_with(SYNCING) && task.error.is_empty() && !task.files.iter().any(is_rotated) {
             return Some(Delay { what: task.message.clone(), until_ms: i64::MAX, remedy: Remedy::Tries });
         }
         // The files are there, but the programs of the host or the Docker Swarm could not be told.

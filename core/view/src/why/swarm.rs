@@ -18,7 +18,7 @@ pub(super) fn stored(view: &ClusterView, task: &Task, file: &Holding) -> Link {
     let copies = view.open_copies.of(&file.secret_id).filter(|copy| copy.version == version).filter_map(swarm::copy_of);
     let names: Vec<String> = copies.filter(|copy| copy.service == service).flat_map(|it| it.names.clone()).collect();
     let command = format!("wardroom service ps --no-trunc {service}");
-    if !task.error.is_empty() && task.message.starts_with(SYNCING) {
+    if !task.error.is_empty() && task.message.starts_with(SYNCING) && names.is_empty() {
         Link::new(Step::File, StepResult::No, format!("the Docker Swarm cannot be synced: {}", task.error))
             .command(command)
     } else if names.is_empty() {
@@ -46,8 +46,11 @@ pub(super) fn chains(
         let has: Vec<String> = users.iter().map(|it| format!("v{} ({})", it.holding.version, it.tasks())).collect();
         let text = format!("Swarm service {name} has {}", has.join(" and "));
         let has_version = users.iter().any(|user| user.holding.version == version);
-        let advice = format!("`docker service ps --no-trunc {name}` shows its tasks");
-        let links = if has_version && (users.len() == 1 || !is_rotated) {
+        let mut behind = users.iter().filter(|user| user.holding.version != version);
+        let problem = behind.find(|user| !user.service.problem.is_empty()).map(|user| user.service.problem.clone());
+        let is_stuck = problem.is_some();
+        let advice = problem.unwrap_or_else(|| format!("`docker service ps --no-trunc {name}` shows its tasks"));
+        let links = if has_version && (users.len() == 1 || !(is_rotated || is_stuck)) {
             let unverified = Link::new(Step::Digest, StepResult::Open, "Docker does not send receipts or report reads");
             vec![Link::yes(Step::Assignment, text).short(DOCKER_SWARM), unverified.short("not verified")]
         } else {

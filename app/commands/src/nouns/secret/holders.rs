@@ -100,10 +100,10 @@ fn swarm_rows(holding: &v1::Holding, copy: &v1::SwarmCopy) -> Vec<SwarmRow> {
         let problem = if user.service.problem.is_empty() { "not verified" } else { &user.service.problem };
         rows.push(row(&user.service.name, state, format!("{}; {problem}", user.tasks())));
     }
-    let unreachable = copy.unreachable.iter();
-    rows.extend(
-        unreachable.map(|host| row(&format!("(node {host})"), "unknown", "the node is not responding".to_owned())),
-    );
+    for node in copy.unreachable.iter().map(|text| wardroom_api::LostSwarmNode::parse(text)) {
+        let note = if node.is_removed { "the node was removed" } else { "the node is not responding" };
+        rows.push(row(&format!("(node {})", node.hostname), "unknown", note.to_owned()));
+    }
     rows
 }
 

@@ -17,7 +17,7 @@ use crate::rows::lists::cluster::files::FileState;
 use crate::rows::lists::services::swarm::{caveat, running_task, task_state, version};
 use crate::screens::Canvas;
 use crate::theme::{Tint, Tone, sign};
-use crate::widgets::{Border, Text, accent, bad, dim, extent, line, plain, strong, warning};
+use crate::widgets::{Border, Text, accent, bad, dim, extent, line, plain, strong, warning, wrap};
 
 /// The border, one line of a service, and the line about the task.
 const HEIGHT_MIN: u16 = 4;
@@ -98,7 +98,7 @@ fn draw_box(
     let width = room.width.saturating_sub(4);
     let space = usize::from(room.height.saturating_sub(3));
     let services = services(scene, swarm);
-    let mut lines = problems(&scene.model.cluster, swarm);
+    let mut lines = problems(&scene.model.cluster, swarm, width.into());
     let problem_count = lines.len();
     if lines.len() + services.iter().map(|users| 1 + users.len()).sum::<usize>() <= space {
         lines.extend(services.iter().flat_map(|users| with_values(scene, users, width.into())));
@@ -147,8 +147,8 @@ fn summary(swarm: &SyncedSwarm<'_>) -> Text {
     }
 }
 
-/// The Swarm's nodes that do not respond, and the values that should be gone.
-fn problems(view: &ClusterView, swarm: &SyncedSwarm<'_>) -> Vec<Line> {
+/// The Swarm's nodes that do not respond, the values that should be gone, and what rotations wait for.
+fn problems(view: &ClusterView, swarm: &SyncedSwarm<'_>, width: usize) -> Vec<Line> {
     let hosts: BTreeSet<&String> = swarm.copies.iter().flat_map(|(_, copy)| &copy.unreachable).collect();
     let hosts = match hosts.first() {
         Some(_) if hosts.len() > 1 => Some(format::count(hosts.len(), "node")),
@@ -161,7 +161,16 @@ fn problems(view: &ClusterView, swarm: &SyncedSwarm<'_>) -> Vec<Line> {
         right: bad(format!("v{} {}", holding.version, if copy.revoked { "revoked" } else { "to erase" })),
         tint: Some(Tint::Bad),
     });
-    hosts.map(unreachable).into_iter().chain(left).collect()
+    hosts.map(unreachable).into_iter().chain(left).chain(waits(view, swarm, width)).collect()
+}
+
+/// Why services keep an earlier version, without the advice that follows it.
+fn waits(view: &ClusterView, swarm: &SyncedSwarm<'_>, width: usize) -> Vec<Line> {
+    let users = swarm::users(swarm.copies.iter().map(|(holding, _)| *holding));
+    let behind = users.filter(|user| FileState::in_swarm(view, user.holding) == FileState::Old);
+    let problems: BTreeSet<&str> = behind.filter_map(|user| user.service.problem.split(';').next()).collect();
+    let lines = problems.into_iter().filter(|problem| !problem.is_empty()).flat_map(|problem| wrap(problem, width));
+    lines.map(|text| Line { left: warning(text), ..Line::default() }).collect()
 }
 
 /// What each of the Swarm's services has, by urgency. The values of the selected secret come first in each.

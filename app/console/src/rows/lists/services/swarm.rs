@@ -16,12 +16,13 @@ pub fn version(view: &ClusterView, copy: &Holding) -> Text {
     FileState::in_swarm(view, copy).symbol() + plain(format!(" v{}", copy.version))
 }
 
-/// Says that the value is not verified, or that it should be gone.
+/// Says that the value is not verified, that it should be gone, or why the service has no newer one.
 pub fn caveat(view: &ClusterView, user: &SwarmUser<'_>) -> Text {
     match FileState::in_swarm(view, user.holding) {
         FileState::MustBeErased if !user.service.problem.is_empty() => bad(&user.service.problem),
         FileState::MustBeErased if user.copy.revoked => bad("revoked"),
         FileState::MustBeErased => bad("to be erased"),
+        FileState::Old if !user.service.problem.is_empty() => warning(&user.service.problem),
         _ => dim("not verified"),
     }
 }
