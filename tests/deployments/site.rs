@@ -1,0 +1,220 @@
+//! Sets up a Docker Swarm of two nodes, and a daemon on its manager that syncs two secrets. Their values are keys of a
+//! provider, which the retire hook revokes. A program with a revoked key does not start, and fails its health check.
+
+use std::cell::RefCell;
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::time::Instant;
+
+use harness::daemon::Daemon;
+use harness::engine::busybox_image_with;
+use harness::netns::Namespaces;
+use harness::own_engine::OwnEngine;
+use harness::process::{CommandOutput, binary};
+use harness::skip::skipped;
+use tempfile::TempDir;
+
+use crate::Verdict;
+use crate::docker::{Swarm, eventually, text};
+
+pub(crate) const SECRETS: [&str; 2] = ["db", "tls"];
+pub(crate) const GOOD_IMAGES: [&str; 3] = ["good:1", "good:2", "good:3"];
+pub(crate) const BROKEN_IMAGE: &str = "broken:1";
+/// The services of each stack, with their secrets.
+pub(crate) const SERVICES: [(&str, &[&str]); 3] = [("web", &["db", "tls"]), ("api", &["db"]), ("proxy", &["tls"])];
+
+const CHECK: &str = "#!/bin/sh
+for file in /run/secrets/*; do
+  read -r key <$file
+  while read -r revoked; do [ \"$key\" != \"$revoked\" ] || exit 1; done </provider/revoked
+done
+";
+
+/// `web` is deployed as the manual advises. `api` has Docker's defaults: it stops a task first, and pauses on failure.
+const STACK: &str = r#"
+version: "3.8"
+x-program: &program
+  image: IMAGE
+  command: [sh, -c, "/check && exec sleep 100000"]
+  environment: [RELEASE=NUMBER]
+  stop_signal: SIGKILL
+  networks: [host]
+  volumes: ["PROVIDER:/provider:ro"]
+services:
+  web:
+    <<: *program
+    secrets: [{source: db, target: db}, {source: tls, target: tls}]
+    healthcheck: {test: [CMD, /check], interval: 2s, retries: 2}
+    deploy:
+      replicas: REPLICAS
+      update_config: {order: start-first, monitor: 2s, failure_action: rollback}
+      rollback_config: {order: start-first, monitor: 2s}
+  api:
+    <<: *program
+    secrets: [{source: db, target: db}]
+    healthcheck: {test: [CMD, /check], interval: 2s, retries: 2}
+    deploy:
+      replicas: REPLICAS
+      update_config: {delay: 1s, monitor: 2s}
+      rollback_config: {delay: 1s, monitor: 2s}
+  proxy:
+    <<: *program
+    secrets: [{source: tls, target: tls}]
+    deploy:
+      mode: global
+      update_config: {monitor: 4s, failure_action: rollback}
+      rollback_config: {monitor: 2s}
+networks:
+  host: {external: true}
+secrets:
+  db: {external: true, name: PREFIXdb}
+  tls: {external: true, name: PREFIXtls}
+"#;
+
+/// The fields are dropped in this order.
+pub(crate) struct Site {
+    daemon: Daemon,
+    worker: OwnEngine,
+    manager: OwnEngine,
+    _network: Namespaces,
+    folder: TempDir,
+    started: Instant,
+    history: RefCell<Vec<String>>,
+}
+
+impl Site {
+    pub(crate) fn or_skip() -> Option<Self> {
+        let folder = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
+        let network = Namespaces::new(2);
+        let start = |host: usize| OwnEngine::start(folder.path().join(format!("e{host}")), network.host(host).clone());
+        let (mut manager, mut worker) = (start(0), start(1));
+        if let Err(lacked) = prepare(&mut manager).and_then(|()| prepare(&mut worker)) {
+            skipped("deployments on a synced Docker Swarm", "docker", &lacked);
+            return None;
+        }
+        manager.enter_swarm("init", &[]);
+        let program = binary(env!("CARGO_BIN_EXE_wardroom"));
+        let daemon = Daemon::with_engine(&program, folder.path(), "m1", manager.socket());
+        let (started, history) = (Instant::now(), RefCell::default());
+        let site = Self { daemon, worker, manager, _network: network, folder, started, history };
+        site.join_worker();
+        site.sync_secrets();
+        Some(site)
+    }
+
+    fn sync_secrets(&self) {
+        let provider = self.folder.path().join("provider");
+        let hook = self.daemon.state_dir.join("hooks/retire");
+        fs::create_dir_all(&provider).unwrap();
+        fs::create_dir_all(hook.parent().unwrap()).unwrap();
+        fs::write(provider.join("revoked"), "").unwrap();
+        fs::write(&hook, format!("#!/bin/sh\necho \"$(cat)\" >>{}/revoked\n", provider.display())).unwrap();
+        fs::set_permissions(&hook, fs::Permissions::from_mode(0o700)).unwrap();
+        self.daemon.run(&["swarm", "init", "--listen-addr", &self.daemon.address]).ok();
+        for secret in SECRETS {
+            let value = format!("{secret}-1");
+            self.daemon.feed(&["secret", "create", "--retire-hook", "retire", secret, "-"], value.as_bytes()).ok();
+            self.manager.docker(&["secret", "create", &format!("twin_{secret}"), &self.save("plain", "plain")]);
+        }
+        self.ask("service create --name sync --executor swarm --update-monitor 300ms --secret db --secret tls").ok();
+    }
+
+    fn save(&self, name: &str, content: &str) -> String {
+        let path = self.folder.path().join(name);
+        fs::write(&path, content).unwrap();
+        path.display().to_string()
+    }
+
+    pub(crate) fn swarm(&self) -> Swarm {
+        Swarm { socket: self.manager.socket() }
+    }
+
+    pub(crate) fn note(&self, line: &str) {
+        self.history.borrow_mut().push(format!("{:>6.1} s  {line}", self.started.elapsed().as_secs_f32()));
+    }
+
+    pub(crate) fn history(&self) -> String {
+        self.history.borrow().join("\n")
+    }
+
+    /// Runs a command of wardroom that is left out of the history.
+    pub(crate) fn ask(&self, line: &str) -> CommandOutput {
+        self.daemon.run(&line.split(' ').collect::<Vec<_>>())
+    }
+
+    pub(crate) fn rotate(&self, secret: &str, value: &str) {
+        self.note(&format!("echo {value} | wardroom secret rotate {secret} - --detach"));
+        self.daemon.feed(&["secret", "rotate", secret, "-", "--yes", "--detach"], value.as_bytes()).ok();
+    }
+
+    pub(crate) fn docker(&self, line: &str) -> Verdict {
+        self.note(&format!("docker {line}"));
+        let answer = self.manager.ask(&line.split(' ').collect::<Vec<_>>());
+        answer.map(drop).inspect_err(|error| self.note(&format!("# {error}")))
+    }
+
+    pub(crate) fn deploy(&self, stack: &str, image: &str, release: u32) -> Verdict {
+        // Only the outcome of the twin's deployments matters, and each container takes processor time.
+        let (prefix, replicas) = if stack == "twin" { ("twin_", "1") } else { ("", "2") };
+        let file = STACK
+            .replace("IMAGE", image)
+            .replace("NUMBER", &release.to_string())
+            .replace("PROVIDER", &self.folder.path().join("provider").display().to_string())
+            .replace("PREFIX", prefix)
+            .replace("REPLICAS", replicas);
+        let path = self.save(&format!("{image}.yml"), &file);
+        self.docker(&format!("stack deploy --resolve-image never -c {path} {stack}"))
+    }
+
+    pub(crate) fn worker_id(&self) -> String {
+        let nodes = self.swarm().list("nodes");
+        text(&nodes.iter().find(|node| node["Spec"]["Role"] == "worker").unwrap()["ID"]).to_owned()
+    }
+
+    fn join_worker(&self) {
+        let token = self.manager.docker(&["swarm", "join-token", "--quiet", "worker"]);
+        self.worker.enter_swarm("join", &["--token", &token, &self.manager.host.address]);
+    }
+
+    /// Removes the worker while it runs its tasks, and adds its machine as a new node.
+    pub(crate) fn replace_worker(&self) -> Verdict {
+        self.docker(&format!("node rm --force {}", self.worker_id()))?;
+        eventually(|| self.worker.ask(&["swarm", "leave", "--force"]))?;
+        self.join_worker();
+        Ok(())
+    }
+
+    /// What helps to find the cause of a failure.
+    pub(crate) fn describe(&self) -> String {
+        let mut parts = Vec::new();
+        let status = "{{.Spec.Name}} {{json .UpdateStatus}} {{json .Spec.Labels}}";
+        let names = SERVICES.map(|(name, _)| format!("shop_{name}"));
+        let names = names.each_ref().map(String::as_str);
+        for command in [&["service", "inspect", "--format", status][..], &["service", "ps", "--no-trunc"]] {
+            parts.push(self.manager.ask(&[command, &names].concat()).unwrap_or_else(|error| error));
+        }
+        parts.push(self.manager.ask(&["secret", "ls"]).unwrap_or_else(|error| error));
+        for line in ["rotation ls", "service ps --no-trunc sync", "status"] {
+            parts.push(self.ask(line).out);
+        }
+        parts.join("\n")
+    }
+}
+
+/// Waits for the engine, and gives it the images. The error says what this machine lacks.
+fn prepare(engine: &mut OwnEngine) -> Verdict {
+    engine.answers().map_err(|error| format!("a Docker Engine that starts ({error})"))?;
+    for (image, check) in [(GOOD_IMAGES[0], CHECK), (BROKEN_IMAGE, "#!/bin/sh\nexit 1\n")] {
+        let has_image = busybox_image_with(engine.client(), image, |root| {
+            fs::write(root.join("check"), check).unwrap();
+            fs::set_permissions(root.join("check"), fs::Permissions::from_mode(0o755)).unwrap();
+        });
+        if !has_image {
+            return Err("a static busybox".to_owned());
+        }
+    }
+    for image in &GOOD_IMAGES[1..] {
+        engine.docker(&["tag", GOOD_IMAGES[0], image]);
+    }
+    Ok(())
+}
