@@ -60,11 +60,13 @@ fn no_request_fails_on_a_docker_swarm() {
     let Some(mut site) = Site::or_skip("webapp::no_request_fails_on_a_docker_swarm", 2) else { return };
     site.create_swarm();
     site.replace("shop.example:443:10.0.0.1", "shop.example:443:10.0.0.1,10.0.0.2");
+    site.replace("ssh 10.0.0.2 docker", format!("docker --host {}", site.docker_host(1)));
     site.prepare();
     site.save_files(ON_WARDROOM);
     site.follow("Run it on a Docker Swarm");
     site.await_programs();
     rotate(&site);
+    deploy_again(&site);
     clean_up(&site, "docker stack rm");
     assert_eq!(site.ok("docker secret ls --quiet"), "");
 }
@@ -109,6 +111,22 @@ fn rotate(site: &Site) {
     drop(client);
 
     site.follow("Rotate on a schedule");
+}
+
+fn deploy_again(site: &Site) {
+    let [good, broken] = &Site::examples("Deploy again on a Docker Swarm")[..] else {
+        panic!("the section has other examples than this test expects")
+    };
+    let client = Client::start(site, &Site::examples("Rotate")[0]);
+    let app = |format: &str| site.ok(&format!("docker service inspect --format '{format}' shop_app"));
+    site.ok(good);
+    until("the deployment has ended", || app("{{json .UpdateStatus}}").contains("completed").then_some(()));
+    client.await_responses("shop_1");
+    assert!(app("{{json .Spec}}").contains(r#""SecretName":"db_url""#), "wardroom has corrected the deployment");
+
+    site.ok(broken);
+    client.await_responses("shop_2");
+    assert_eq!(app("{{.Spec.TaskTemplate.ContainerSpec.Image}}"), "shop:2\n");
 }
 
 /// An intruder is logged in with the current credentials, and is out when the report says that the leak is closed.

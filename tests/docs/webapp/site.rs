@@ -102,7 +102,7 @@ impl Site {
         self.scratch.path().join(name)
     }
 
-    fn docker_host(&self, machine: usize) -> String {
+    pub(super) fn docker_host(&self, machine: usize) -> String {
         format!("unix://{}", self.engines[machine].socket().display())
     }
 
