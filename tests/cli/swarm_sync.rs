@@ -195,7 +195,7 @@ fn a_synced_swarm_keeps_the_current_version_until_a_revoke() {
         site.swarm.run(&words(&format!("secret {change} --yes"))).refused(7, &["is synced by service sync"]);
     }
 
-    // `docker stack deploy` uses the first name. That has the current value, unless a job keeps Docker from deleting it.
+    // `docker stack deploy` uses the first name. That has the current value, unless a job still names it.
     let deploy = |from: &str| {
         let change = format!("--secret-rm {from} --secret-add source=db,target=pw");
         until("api is deployed", || {

@@ -61,6 +61,15 @@ impl RotatedService {
     }
 }
 
+/// What a rotation waits for.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Progress {
+    /// Such as `web is being deployed`. May be empty.
+    pub text: String,
+    /// Whether nothing more happens until somebody acts.
+    pub needs_operator: bool,
+}
+
 /// The progress of one rotation. The names of its fields are stored, and other releases read them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Journal {
@@ -77,6 +86,9 @@ pub(crate) struct Journal {
     pub(crate) began_ms: i64,
     pub(crate) ended_ms: i64,
     pub(crate) is_config: bool,
+    /// The result of the last round, for other clients.
+    #[serde(default)]
+    pub(crate) waiting: Option<Progress>,
 }
 
 impl Journal {

@@ -42,6 +42,7 @@ pub(crate) fn journal(phase: Phase) -> Journal {
         by: "vm".into(),
         began_ms: 1,
         is_config: false,
+        waiting: None,
         ended_ms: 0,
     }
 }

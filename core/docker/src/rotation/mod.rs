@@ -18,9 +18,8 @@ use wardroom_engine::{Engine, EngineError};
 use self::step::{Rotation, Step, Unfinished, after_colon};
 use crate::names::VersionName;
 use crate::objects::Service;
-use crate::rotation_journal::{Journal, Phase, RotatedService, STUCK};
-use crate::snapshot::{EngineObjects, Poller};
-use crate::swarm::plan::runs_once;
+use crate::rotation_journal::{Journal, Phase, Progress, RotatedService, STUCK};
+use crate::snapshot::{EngineObjects, Poller, runs_once};
 use crate::{audit_log, deployments};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -50,15 +49,6 @@ pub(crate) enum MoveError {
     NoProgress { service: String, unfinished: Unfinished, minutes: u64 },
     #[error("{service}: {source}")]
     Refused { service: String, source: EngineError },
-}
-
-/// What a rotation waits for.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Progress {
-    /// Such as `web is being deployed`. May be empty.
-    pub text: String,
-    /// Whether nothing more happens until somebody acts.
-    pub needs_operator: bool,
 }
 
 /// The result of one round.
@@ -202,6 +192,10 @@ pub(crate) async fn advance(
             journal.phase = Phase::Back;
         }
     }
+    journal.waiting = match &round {
+        Round::Waiting(progress) => Some(progress.clone()),
+        Round::Changed => None,
+    };
     if journal != *rotation.journal {
         store(engine, new, &mut journal, before).await?;
     }

@@ -11,9 +11,8 @@ use crate::deployments::{self, Obstacle};
 use crate::names::VersionName;
 use crate::objects::{Service, ServiceSpec, Task};
 use crate::rotation_journal::{Journal, RotatedService};
-use crate::snapshot::EngineObjects;
 use crate::snapshot::versions::VersionedSecret;
-use crate::swarm::plan::runs_once;
+use crate::snapshot::{EngineObjects, runs_once};
 
 /// How many tasks may fail with the new version before the rotation fails.
 const FAILURES_MAX: usize = 3;
@@ -197,14 +196,6 @@ impl<'a> Rotation<'a> {
         }
         failed.sort_by_key(|task| task.status.timestamp.unix_ms);
         failed
-    }
-
-    /// The first service that the rotation waits for, and why.
-    pub(crate) fn obstacle(self) -> Option<(&'a Service, Obstacle)> {
-        self.services().into_iter().find_map(|(service, rotated)| match self.step(service, &rotated) {
-            Step::Wait(obstacle) => Some((service, obstacle)),
-            _ => None,
-        })
     }
 }
 

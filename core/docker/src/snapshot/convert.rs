@@ -18,7 +18,6 @@ use super::tasks::{holdings, number_slots, task};
 use super::versions::{self, VersionedSecret};
 use crate::names::is_own_label;
 use crate::objects::{self, Reference, Templating};
-use crate::rotation::step;
 use crate::rotation_journal::{Journal, Phase};
 use crate::service_spec::{self, grant};
 
@@ -93,7 +92,7 @@ fn rotation(docker: &EngineObjects, secret: &VersionedSecret, to: &versions::Ver
         phase: phase.into(),
         services: progress.collect(),
         actor: journal.by.clone(),
-        message: waiting(docker, secret, to, journal).unwrap_or_else(|| journal.why.clone()),
+        message: message(journal),
         started_at_ms: journal.began_ms,
         finished_at_ms: journal.ended_ms,
         erases_old: journal.erases,
@@ -102,22 +101,14 @@ fn rotation(docker: &EngineObjects, secret: &VersionedSecret, to: &versions::Ver
     }
 }
 
-/// The message of a rotation that waits for a service.
-fn waiting(
-    docker: &EngineObjects,
-    secret: &VersionedSecret,
-    to: &versions::Version,
-    journal: &Journal,
-) -> Option<String> {
-    if journal.is_over() || journal.is_stuck() {
-        return None;
-    }
-    let (service, obstacle) = step::Rotation { docker, secret, new: &to.docker.id, journal }.obstacle()?;
-    let cause = &format!("{} {obstacle}", service.spec.name);
-    if obstacle.needs_operator() {
-        Some(RotationMessage::SwarmBlocked { cause }.to_string())
-    } else {
-        Some(RotationMessage::SwarmBusy { cause }.to_string())
+/// What the rotation waits for, or else why it has failed.
+fn message(journal: &Journal) -> String {
+    match journal.waiting.as_ref().filter(|_| !journal.is_over() && !journal.is_stuck()) {
+        Some(progress) if progress.needs_operator => {
+            RotationMessage::SwarmBlocked { cause: &progress.text }.to_string()
+        }
+        Some(progress) if !journal.is_back() => RotationMessage::SwarmBusy { cause: &progress.text }.to_string(),
+        _ => journal.why.clone(),
     }
 }
 

@@ -125,6 +125,22 @@ impl EngineObjects {
     }
 }
 
+/// Whether a change would run the service again although it has ended. True for jobs, and for services whose tasks have
+/// all ended for good. Services that start, or fail repeatedly, have not ended.
+pub(crate) fn runs_once(docker: &EngineObjects, service: &Service) -> bool {
+    if service.spec.mode.is_job() {
+        return true;
+    }
+    let mut tasks = docker.tasks_of(&service.id);
+    let newest = tasks.clone().max_by_key(|task| task.created_at.unix_ms);
+    let has_ended = newest.is_some() && !tasks.any(Task::is_wanted);
+    match service.spec.task_template.restart_policy.condition.as_str() {
+        "none" => has_ended,
+        "on-failure" => has_ended && newest.is_some_and(|task| task.status.state == "complete"),
+        _ => false,
+    }
+}
+
 pub(super) fn count(items: impl Iterator) -> u32 {
     u32::try_from(items.count()).unwrap_or(u32::MAX)
 }

@@ -16,7 +16,7 @@ use wardroom_api::ClusterObject;
 use wardroom_api::v1::{Kind, ManagerLost, ManagerStatus, Object, Plan, PlanStep};
 use wardroom_engine::EngineError;
 
-pub(crate) use self::engine_objects::EngineObjects;
+pub(crate) use self::engine_objects::{EngineObjects, runs_once};
 pub(crate) use self::poller::{EVENT_DELAY, Poller};
 
 /// The objects of one read, converted into wardroom's.

@@ -10,10 +10,10 @@ use wardroom_api::v1::{CheckLevel, Plan, PlanAction, PlanCheck, PlanStep};
 use wardroom_keys::hex;
 
 use crate::names::STACK;
-use crate::objects::{Service, Task};
+use crate::objects::Task;
 use crate::rotation_journal::RotatedService;
 use crate::snapshot::versions::VersionedSecret;
-use crate::snapshot::{EngineObjects, SwarmSnapshot};
+use crate::snapshot::{EngineObjects, SwarmSnapshot, runs_once};
 
 pub(crate) struct Planned {
     pub(crate) plan: Plan,
@@ -41,22 +41,6 @@ impl Planned {
 pub(crate) fn users<'a>(snapshot: &'a SwarmSnapshot, ids: &[String]) -> Vec<&'a str> {
     let specs = snapshot.docker.services.iter().map(|service| &service.spec);
     specs.filter(|spec| ids.iter().any(|id| spec.has_version(id))).map(|spec| spec.name.as_str()).collect()
-}
-
-/// Whether a change would run the service again although it has ended. True for jobs, and for services whose tasks have
-/// all ended for good. Services that start, or fail repeatedly, have not ended.
-pub(crate) fn runs_once(docker: &EngineObjects, service: &Service) -> bool {
-    if service.spec.mode.is_job() {
-        return true;
-    }
-    let mut tasks = docker.tasks_of(&service.id);
-    let newest = tasks.clone().max_by_key(|task| task.created_at.unix_ms);
-    let has_ended = newest.is_some() && !tasks.any(Task::is_wanted);
-    match service.spec.task_template.restart_policy.condition.as_str() {
-        "none" => has_ended,
-        "on-failure" => has_ended && newest.is_some_and(|task| task.status.state == "complete"),
-        _ => false,
-    }
 }
 
 /// The services that a rotation of the secret changes. Includes those that have an earlier version after a rollback or

@@ -173,6 +173,7 @@ impl Swarm {
             ended_ms: 0,
             services,
             is_config: secret.name.starts_with(CONFIG),
+            waiting: None,
         };
         let mut all = current.labels().clone();
         all.retain(|label, _| !is_own_label(label));

@@ -10,9 +10,8 @@ use super::copies::Copies;
 use crate::deployments;
 use crate::names::{VersionName, shown};
 use crate::objects::Service;
-use crate::snapshot::EngineObjects;
 use crate::snapshot::versions::{Version, VersionedSecret};
-use crate::swarm::plan::runs_once;
+use crate::snapshot::{EngineObjects, runs_once};
 
 pub(super) enum Chore<'a> {
     /// Gives the files of a service that have one of the versions `from` another version.

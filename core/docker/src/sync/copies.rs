@@ -13,8 +13,7 @@ use crate::names::REMOVED;
 use crate::objects::{Node, Reference, Service, Task};
 use crate::owner::{Owner, OwnerLabel, ValueId};
 use crate::snapshot::versions::{Version, VersionedSecret};
-use crate::snapshot::{EngineObjects, held_secrets};
-use crate::swarm::plan::runs_once;
+use crate::snapshot::{EngineObjects, held_secrets, runs_once};
 
 /// A report names this many of the nodes on which a service has a value.
 const HOSTNAMES_MAX: usize = 8;

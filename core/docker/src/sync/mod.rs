@@ -36,8 +36,8 @@ use self::copies::Copies;
 use self::secret::{FileState, SecretError, SecretState};
 use crate::names::shown;
 pub use crate::owner::{Owner, ValueId};
-pub use crate::rotation::Progress;
 use crate::rotation::Timers;
+pub use crate::rotation_journal::Progress;
 use crate::snapshot::{EVENT_DELAY, Poller};
 use crate::swarm::Swarm;
 

@@ -43,7 +43,8 @@ fn recorded(version: u32, revoked: bool) -> v1::SwarmValue {
 
 /// The chores in short. `has_file` says whether the task has a file for `db`.
 fn chores(secrets: &[Value], services: &[Value], recorded: &[v1::SwarmValue], has_file: bool) -> Vec<String> {
-    let docker = EngineObjects { secrets: list(secrets), services: list(services), ..EngineObjects::default() };
+    let now_ms = 1_600_000_000_000;
+    let docker = EngineObjects { secrets: list(secrets), services: list(services), now_ms, ..EngineObjects::default() };
     let mut copies = Copies::default();
     copies.start_from(recorded);
     copies.observe(&docker, &owner());
