@@ -206,9 +206,12 @@ fn a_rotation_waits_for_a_paused_deployment() {
     let rotate = ["secret", "rotate", "db", &file(folder.path(), "two")];
     let plan = swarm.run(&[&rotate[..], &["--plan"]].concat()).ok();
     assert!(plan.contains("waits for web, which has a paused deployment"), "{plan}");
-    let mut rotation = swarm.command(&[&rotate[..], &["--yes"]].concat()).stdout(Stdio::null()).spawn().unwrap();
+    let start = |line: &[&str]| swarm.command(line).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
+    let mut rotation = start(&[&rotate[..], &["--yes"]].concat());
     until("only api has the new value", || (swarm.held() == ["one", "two"]).then_some(()));
-    assert!(swarm.run(&["rotation", "ls", "--format", "json"]).ok().contains("web has a paused deployment"));
+    until("the rotation names the service", || {
+        swarm.run(&["rotation", "ls", "--format", "json"]).ok().contains("web has a paused deployment").then_some(())
+    });
     assert_eq!(swarm.version_of("web"), before, "wardroom has written to the service");
 
     swarm.docker(&["service", "rollback", "-d", "web"]).ok();
@@ -217,8 +220,7 @@ fn a_rotation_waits_for_a_paused_deployment() {
 
     // A revoke does not wait.
     swarm.pause_deployment("web");
-    let again = ["secret", "rotate", "db", "--generate", "8", "--yes"];
-    let mut rotation = swarm.command(&again).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
+    let mut rotation = start(&["secret", "rotate", "db", "--generate", "8", "--yes"]);
     until("the rotation has begun", || (swarm.rotation().0 == "rolling").then_some(()));
     swarm.run(&["secret", "revoke", "db", "--yes", "--detach"]).ok();
     assert!(!exit_of(&mut rotation).success());
