@@ -177,6 +177,32 @@ fn a_paused_deployment_holds_up_only_the_rotations_of_its_own_secrets() {
 }
 
 #[test]
+fn an_overtaken_rotation_leaves_a_service_its_only_running_task() {
+    let Some(site) = Site::or_skip("an overtaken rotation in a synced Docker Swarm") else { return };
+    site.feed("secret create db -", "one").ok();
+    site.line(&format!("{CREATE} --name sync --secret db")).ok();
+    // With the value `two`, the second task gets healthy only once the file `go` exists.
+    let script = "grep -q two /run/secrets/pw && ! mkdir /site/first && until [ -e /site/go ]; do sleep 0.2; done
+        touch /ready; exec sleep 100000";
+    let options = format!(
+        "service create -q --no-resolve-image --name web --replicas 2 --stop-signal SIGKILL --update-monitor 1s \
+         --secret source=db,target=pw --mount type=bind,src={},dst=/site --health-interval 1s --health-retries 600",
+        site.path("")
+    );
+    let program = ["--health-cmd", "test -e /ready", "wardroom-test", "sh", "-c", script];
+    site.swarm.docker(&[&words(&options)[..], &program].concat()).ok();
+    site.feed("secret rotate db - --yes --detach", "two").ok();
+    site.await_held(&["two"; 2]);
+
+    let before = site.swarm.version_of("web");
+    site.feed("secret rotate db - --yes --detach", "three").ok();
+    site.await_output("rotation ls", "web is starting tasks");
+    assert_eq!(site.swarm.version_of("web"), before, "wardroom has written to the service");
+    std::fs::write(site.path("go"), "").unwrap();
+    site.await_held(&["three"; 2]);
+}
+
+#[test]
 fn a_synced_swarm_keeps_the_current_version_until_a_revoke() {
     let Some(mut site) = Site::or_skip("versions in a synced Docker Swarm") else { return };
     site.sync_db();

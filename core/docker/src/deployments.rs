@@ -119,16 +119,35 @@ pub(crate) fn long_delay(service: &Service) -> Option<String> {
 /// A failing service is updated if it has no working task to lose, because its old value may be the cause.
 fn missing_tasks(docker: &EngineObjects, service: &Service) -> Option<Obstacle> {
     let counts = docker.task_counts(&service.id, None);
-    let starts_first = service.spec.update_config.as_ref().is_some_and(|config| config.order == "start-first");
     if counts.settled >= counts.wanted {
         None
     } else if !is_failing(docker, service) {
         Some(Obstacle::Starting)
-    } else if counts.settled == 0 || starts_first {
+    } else if counts.settled == 0 || starts_first(service) {
         None
     } else {
         Some(Obstacle::FailingTasks)
     }
+}
+
+fn starts_first(service: &Service) -> bool {
+    service.spec.update_config.as_ref().is_some_and(|config| config.order == "start-first")
+}
+
+/// Why wardroom must let its own update of the service go on before it undoes it. Docker would at once stop a task that
+/// it has just replaced, even if that is the only one that runs.
+pub(crate) fn obstacle_to_undo(docker: &EngineObjects, service: &Service) -> Option<Obstacle> {
+    if service.update_status.state != "updating" || starts_first(service) {
+        return None;
+    }
+    let running = docker.tasks_of(&service.id).filter(|task| task.is_wanted() && task.status.state == "running");
+    let (replaced, earlier): (Vec<&Task>, Vec<&Task>) = running.partition(|task| has_files_of(task, service));
+    // Unless the delay is long, Docker may stop another earlier task between our read and our write.
+    let earlier_min = if long_delay(service).is_some() { 1 } else { 2 };
+    if replaced.is_empty() || earlier.len() >= earlier_min || is_settled(docker, service) {
+        return None;
+    }
+    Some(placement(docker, docker.tasks_of(&service.id)).unwrap_or(Obstacle::Starting))
 }
 
 /// Whether the service lacks a task, and new ones have failed since the last one that works started. One failure
@@ -193,8 +212,12 @@ fn is_update_due(docker: &EngineObjects, service: &Service) -> bool {
 /// Whether the service has all its tasks, with the files of its spec, and each has run for the monitor time.
 pub(crate) fn is_settled(docker: &EngineObjects, service: &Service) -> bool {
     let counts = docker.task_counts(&service.id, None);
-    let has_files = |task: &Task| task.spec.container_spec.version_ids() == service.spec.version_ids();
-    counts.settled >= counts.wanted && docker.tasks_of(&service.id).filter(|task| task.is_wanted()).all(has_files)
+    let mut wanted = docker.tasks_of(&service.id).filter(|task| task.is_wanted());
+    counts.settled >= counts.wanted && wanted.all(|task| has_files_of(task, service))
+}
+
+fn has_files_of(task: &Task, service: &Service) -> bool {
+    task.spec.container_spec.version_ids() == service.spec.version_ids()
 }
 
 /// The `author` of [`move_files`], if that was the last write to the service. Other clients drop the label or keep it,

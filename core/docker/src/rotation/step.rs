@@ -108,7 +108,7 @@ impl<'a> Rotation<'a> {
     fn step_back(self, service: &Service, rotated: &RotatedService) -> Step {
         if service.spec.has_version(self.new) {
             if self.is_own_update(service) {
-                return Step::Move;
+                return deployments::obstacle_to_undo(self.docker, service).map_or(Step::Move, Step::Wait);
             }
             return self.move_when_free(service);
         }

@@ -128,6 +128,15 @@ fn a_service_has_a_version_once_its_tasks_have_run_with_it() {
 }
 
 #[test]
+fn a_service_that_has_run_with_the_version_may_fail_for_other_reasons() {
+    let mut journal = after_update(Phase::Rolling);
+    let tasks = vec![task("new", "failed"); 3];
+    assert!(step(&journal, moved_by("r1", "completed"), &tasks).contains("fail with this version"));
+    journal.services[0].has_settled = true;
+    assert_eq!(step(&journal, moved_by("r1", "completed"), &tasks), "done");
+}
+
+#[test]
 fn only_a_failure_of_its_own_update_is_blamed_on_the_version() {
     let blamed = "the tasks of web fail with this version: exit 3";
     let mut journal = after_update(Phase::Rolling);
@@ -172,6 +181,22 @@ fn a_rollback_undoes_its_own_update_and_waits_for_no_service_that_it_has_not_cha
     let moved_back = web(spec("old", "r1 7"), spec("new", "r1 5"), "paused");
     assert!(step(&after_update(Phase::Back), moved_back, &[failed]).contains("fail with this version"));
     assert_eq!(step(&journal(Phase::Back), deployed("old", "old", "paused"), &[task("old", "running")]), "done");
+}
+
+#[test]
+fn a_rollback_does_not_stop_the_only_running_task() {
+    let back = |service: &Value, tasks: &[Value]| step(&after_update(Phase::Back), service.clone(), tasks);
+    let mut service = moved_by("r1", "updating");
+    let last_one = [task("new", "running"), task("new", "starting")];
+    assert_eq!(back(&service, &last_one), "wait: Starting");
+    assert_eq!(back(&service, &running(["new", "old"])), "wait: Starting", "Docker is about to stop the old one");
+    assert_eq!(back(&service, &running(["new"; 2])), "move");
+    assert_eq!(back(&service, &[task("new", "starting"), task("old", "running")]), "move");
+    assert_eq!(back(&service, &["new", "old", "old"].map(|secret| task(secret, "running"))), "move");
+    service["Spec"]["UpdateConfig"] = json!({ "Delay": 60_000_000_000_u64 });
+    assert_eq!(back(&service, &running(["new", "old"])), "move");
+    service["Spec"]["UpdateConfig"] = json!({ "Order": "start-first" });
+    assert_eq!(back(&service, &last_one), "move");
 }
 
 #[test]
