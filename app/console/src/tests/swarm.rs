@@ -75,6 +75,18 @@ fn the_map_says_when_nothing_reports_from_the_swarm() {
 }
 
 #[test]
+fn the_map_says_what_a_rotation_waits_for() {
+    let mut view = syncing(1);
+    let mut blocked = used_by(1..=30, 2);
+    for service in &mut blocked.services {
+        service.problem = format!("{} waits; act", service.name);
+    }
+    add_copy(&mut view, "db_password", 3, blocked);
+    let screen = showing(view).screen();
+    assert!(screen.contains("shop_web1 waits (and 29 more)") && !screen.contains("shop_web2 waits"), "{screen}");
+}
+
+#[test]
 fn each_swarm_has_a_box_or_is_counted() {
     let mut view = syncing(1);
     add_copy(&mut view, "smtp_key", 1, used_by([2], 1));

@@ -164,13 +164,19 @@ fn problems(view: &ClusterView, swarm: &SyncedSwarm<'_>, width: usize) -> Vec<Li
     hosts.map(unreachable).into_iter().chain(left).chain(waits(view, swarm, width)).collect()
 }
 
-/// Why services keep an earlier version, without the advice that follows it.
+/// Why a service keeps an earlier version, without the advice that follows it. The others are only counted, because
+/// one paused node can hold up all of them.
 fn waits(view: &ClusterView, swarm: &SyncedSwarm<'_>, width: usize) -> Vec<Line> {
     let users = swarm::users(swarm.copies.iter().map(|(holding, _)| *holding));
     let behind = users.filter(|user| FileState::in_swarm(view, user.holding) == FileState::Old);
-    let problems: BTreeSet<&str> = behind.filter_map(|user| user.service.problem.split(';').next()).collect();
-    let lines = problems.into_iter().filter(|problem| !problem.is_empty()).flat_map(|problem| wrap(problem, width));
-    lines.map(|text| Line { left: warning(text), ..Line::default() }).collect()
+    let mut problems: BTreeSet<&str> = behind.filter_map(|user| user.service.problem.split(';').next()).collect();
+    problems.remove("");
+    let Some(first) = problems.pop_first() else { return Vec::new() };
+    let text = match problems.len() {
+        0 => first.to_owned(),
+        others => format!("{first} (and {} more)", format::number(others)),
+    };
+    wrap(&text, width).into_iter().map(|text| Line { left: warning(text), ..Line::default() }).collect()
 }
 
 /// What each of the Swarm's services has, by urgency. The values of the selected secret come first in each.
