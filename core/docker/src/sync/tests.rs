@@ -143,6 +143,23 @@ fn a_node_that_went_down_or_was_removed_with_a_value_is_reported() {
 }
 
 #[test]
+fn the_report_says_why_a_service_could_not_get_another_version() {
+    let problem = |service: Value| {
+        let (secrets, services) = (list(&[version(1), version(2)]), list(&[service]));
+        let docker = EngineObjects { secrets, services, now_ms: 1_600_000_000_000, ..EngineObjects::default() };
+        let mut copies = Copies::default();
+        copies.observe(&docker, &owner());
+        copies.report(&docker, &[]).values.remove(0).copy.expect("v1 is stored").services.remove(0).problem
+    };
+    assert_eq!(problem(web(&[1])), "");
+    assert!(problem(with_update(web(&[1]), "paused")).starts_with("waits for web, which has a paused deployment"));
+    assert_eq!(problem(with_update(web(&[1, 2]), "paused")), "", "both are meant");
+    let mut job = web(&[1]);
+    job["Spec"]["Mode"] = json!({ "ReplicatedJob": {} });
+    assert!(problem(job).contains("a change would run it again"));
+}
+
+#[test]
 fn a_new_task_notices_the_nodes_that_were_removed_before_it_started() {
     let service = v1::SwarmService { hostnames: vec!["m2".into()], ..v1::SwarmService::default() };
     let copy = v1::SwarmCopy { ids: vec!["v1".into()], services: vec![service], ..v1::SwarmCopy::default() };
