@@ -30,6 +30,10 @@ for file in /run/secrets/*; do
 done
 ";
 
+/// Only the good images have this program. Docker overlooks the failure of a task without a health check if it learns
+/// of it after the monitor period, as on a busy machine. So the broken `proxy` must not start at all.
+const PROXY: &str = "#!/bin/sh\n/check && exec sleep 100000\n";
+
 /// `web` is deployed as the manual advises. `api` has Docker's defaults: it stops a task first, and pauses on failure.
 const STACK: &str = r#"
 version: "3.8"
@@ -59,6 +63,7 @@ services:
       rollback_config: {delay: 1s, monitor: 2s}
   proxy:
     <<: *program
+    command: [/proxy]
     secrets: [{source: tls, target: tls}]
     deploy:
       mode: global
@@ -187,7 +192,8 @@ impl Site {
     /// What helps to find the cause of a failure.
     pub(crate) fn describe(&self) -> String {
         let mut parts = Vec::new();
-        let status = "{{.Spec.Name}} {{json .UpdateStatus}} {{json .Spec.Labels}}";
+        let status = "{{.Spec.Name}} {{json .UpdateStatus}} {{json .Spec.Labels}} \
+            {{with .PreviousSpec}}before: {{.TaskTemplate.ContainerSpec.Image}}{{end}}";
         let names = SERVICES.map(|(name, _)| format!("shop_{name}"));
         let names = names.each_ref().map(String::as_str);
         for command in [&["service", "inspect", "--format", status][..], &["service", "ps", "--no-trunc"]] {
@@ -204,10 +210,14 @@ impl Site {
 /// Waits for the engine, and gives it the images. The error says what this machine lacks.
 fn prepare(engine: &mut OwnEngine) -> Verdict {
     engine.answers().map_err(|error| format!("a Docker Engine that starts ({error})"))?;
-    for (image, check) in [(GOOD_IMAGES[0], CHECK), (BROKEN_IMAGE, "#!/bin/sh\nexit 1\n")] {
+    let good = [("check", CHECK), ("proxy", PROXY)];
+    let broken = [("check", "#!/bin/sh\nexit 1\n")];
+    for (image, programs) in [(GOOD_IMAGES[0], &good[..]), (BROKEN_IMAGE, &broken)] {
         let has_image = busybox_image_with(engine.client(), image, |root| {
-            fs::write(root.join("check"), check).unwrap();
-            fs::set_permissions(root.join("check"), fs::Permissions::from_mode(0o755)).unwrap();
+            for (name, script) in programs {
+                fs::write(root.join(name), script).unwrap();
+                fs::set_permissions(root.join(name), fs::Permissions::from_mode(0o755)).unwrap();
+            }
         });
         if !has_image {
             return Err("a static busybox".to_owned());
