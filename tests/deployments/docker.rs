@@ -127,6 +127,11 @@ impl Service {
         self.running().count() as u64
     }
 
+    pub(crate) fn runs_only_previous_spec(&self) -> bool {
+        let previous = &self.raw["PreviousSpec"]["TaskTemplate"]["ContainerSpec"];
+        self.running().all(|task| task["Spec"]["ContainerSpec"] == *previous)
+    }
+
     pub(crate) fn runs_on(&self, node: &str) -> bool {
         self.tasks.iter().any(|task| task["NodeID"] == node)
     }

@@ -5,7 +5,8 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::Verdict;
-use crate::docker::{PAUSE, Swarm};
+use crate::docker::{PAUSE, Service, Swarm};
+use crate::site::{BROKEN_IMAGE, GOOD_IMAGES};
 
 pub(crate) const CHECKED: [&str; 2] = ["web", "api"];
 
@@ -24,9 +25,13 @@ impl Health {
         while !is_over.load(Ordering::Relaxed) {
             // Locked during the reads, so that no command starts between a service's release and its check.
             let mut state = self.0.lock().unwrap();
-            let is_down = |name: &&&str| swarm.service(&format!("shop_{name}")).is_some_and(|it| it.healthy() == 0);
-            if let Some(name) = state.protected.iter().find(is_down).copied() {
-                state.failure.get_or_insert(format!("shop_{name} has lost its last healthy task"));
+            for name in state.protected.clone() {
+                let Some(service) = swarm.service(&format!("shop_{name}")) else { continue };
+                if service.healthy() == 0 {
+                    state.failure.get_or_insert(format!("shop_{name} has lost its last healthy task"));
+                } else if will_roll_back_to_unfinished_update(&service) {
+                    state.protected.remove(name);
+                }
             }
             drop(state);
             std::thread::park_timeout(PAUSE);
@@ -50,4 +55,12 @@ impl Health {
     pub(crate) fn verdict(&self) -> Verdict {
         self.0.lock().unwrap().failure.clone().map_or(Ok(()), Err)
     }
+}
+
+/// Whether a broken deployment has interrupted an update. Its rollback then has to replace the healthy tasks too, and
+/// Docker ignores `start-first` in every slot where it is already restarting a failed task. Docker's API cannot prevent
+/// the interruption.
+fn will_roll_back_to_unfinished_update(service: &Service) -> bool {
+    let is_broken_deployment = service.image() == BROKEN_IMAGE && GOOD_IMAGES.contains(&service.previous_image());
+    is_broken_deployment && !service.is_paused() && !service.runs_only_previous_spec()
 }

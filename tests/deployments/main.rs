@@ -40,7 +40,7 @@ fn fixed_seeds_keep_every_promise() {
 
 /// `tests/README.md` has the variables.
 #[test]
-#[ignore = "takes half an hour"]
+#[ignore = "takes an hour"]
 fn campaign() {
     let number = |name, default| std::env::var(name).map_or(default, |text: String| text.parse().unwrap());
     let first = number("FIRST_SEED", 1);
