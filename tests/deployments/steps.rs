@@ -217,8 +217,12 @@ impl<'a> Team<'a> {
 
     fn await_rest(&self) -> Verdict {
         for (service, _) in SERVICES {
-            self.swarm.await_rest(&format!("shop_{service}"))?;
-            self.swarm.await_rest(&format!("twin_{service}"))?;
+            for name in [format!("shop_{service}"), format!("twin_{service}")] {
+                // A first deployment that has lost a race leaves services out.
+                if self.swarm.service(&name).is_some() {
+                    self.swarm.await_rest(&name)?;
+                }
+            }
         }
         Ok(())
     }
