@@ -15,7 +15,7 @@ const LOST_RACES: [&str; 2] = ["update out of sequence", "secret not found"];
 #[derive(Clone, Copy)]
 enum Rotation {
     None,
-    /// It ends before the command, if nothing is paused.
+    /// It ends before the command, or is blocked by what is paused.
     Before,
     /// The command comes while Docker replaces tasks for it.
     JustBefore,
@@ -122,15 +122,29 @@ impl<'a> Team<'a> {
 
     fn rotate_to_the_end(&mut self) -> Verdict {
         let secret = self.rotate();
-        // `api` does not have `tls`, so it must not hold up that rotation.
-        if self.worker_availability == "pause" || (secret == "db" && self.is_api_paused()) {
+        if self.worker_availability == "pause" {
             return Ok(());
+        }
+        // `api` does not have `tls`, so it must not hold up that rotation.
+        if secret == "db" && self.is_api_paused() {
+            return self.await_blocked_rotation();
         }
         values::await_rotation(self.site, secret)?;
         if self.swarm.service(JOB).is_none() && self.first_name.is_ok() {
             self.first_name = self.values.is_under_first_name(self.site, secret);
         }
         Ok(())
+    }
+
+    /// The rotation has to wait for the paused deployment, without a write to its service.
+    fn await_blocked_rotation(&self) -> Verdict {
+        eventually(|| {
+            if !self.swarm.service("shop_api").unwrap().is_paused() {
+                return Ok(Err("the rotation has resumed the paused deployment of shop_api".to_owned()));
+            }
+            let rotations = self.site.ask("rotation ls").out;
+            if rotations.contains("shop_api has a paused") { Ok(Ok(())) } else { Err(rotations) }
+        })?
     }
 
     fn rotate_until_it_restarts(&mut self) -> Verdict {
