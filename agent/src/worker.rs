@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::assignments::{AssignedTask, Assignments, Gap, Update};
 use crate::ids::{TaskId, VersionId};
-use crate::task::{Leftovers, RecordError, Shared, Task};
+use crate::task::{Earlier, Leftovers, RecordError, Shared, Task};
 use crate::values::Leases;
 
 pub(crate) struct Worker {
@@ -51,13 +51,15 @@ impl Worker {
         let received = incoming.values.into_iter().filter_map(|(version, value)| Some((version, value?)));
         let renewed: Vec<VersionId> =
             received.filter_map(|(version, value)| values.keep(version.clone(), value).then_some(version)).collect();
-        for wanted in changed {
-            let was_started = incoming.started.contains(&wanted.id);
-            self.start_or_update(wanted, was_started);
-        }
+        // A new task must find the tasks that the same message ends, so it comes last.
+        let (known, new): (Vec<_>, Vec<_>) = changed.into_iter().partition(|task| self.tasks.contains_key(&task.id));
         let unassigned = self.tasks.keys().filter(|id| !self.assignments.tasks.contains_key(id)).cloned();
         for id in unassigned.collect::<Vec<_>>() {
             self.end(id);
+        }
+        for wanted in known.into_iter().chain(new) {
+            let was_started = incoming.started.contains(&wanted.id);
+            self.start_or_update(wanted, was_started);
         }
         values.retain(|version| self.assignments.values.contains_key(version));
         // These tasks may be unchanged in the message, but their expired values are back, or their leases differ.
@@ -93,12 +95,14 @@ impl Worker {
             task.order(Some(wanted));
         } else {
             let id = wanted.id.clone();
-            let before = self.ending.remove(&id);
-            let ended = (was_started && before.is_none()).then(|| match self.refused.remove(&id) {
+            let instance = self.ending.remove(&id);
+            let ended = (was_started && instance.is_none()).then(|| match self.refused.remove(&id) {
                 Some(reason) => format!("the worker was restarted, and {reason}"),
                 None => "the worker was restarted".to_owned(),
             });
-            self.tasks.insert(id, Task::begin(wanted, before, ended, self.shared.clone()));
+            let others = self.tasks.iter().chain(&self.ending);
+            let predecessors = others.filter_map(|(id, task)| task.as_predecessor(id, &wanted)).collect();
+            self.tasks.insert(id, Task::begin(wanted, Earlier { instance, ended, predecessors }, self.shared.clone()));
         }
     }
 

@@ -14,8 +14,10 @@ IDENTITY=AGE-SECRET-KEY-1GQ9778VQXMMJVE8SK7J6VT8UJ4HDQAJUVSFCWCM02D8GEWQ72PVQ2Y5
 RECIPIENT=age1t7rxyev2z3rw82stdlrrepyc39nvn86l5078zqkf5uasdy86jp6svpy7pa
 
 # What every task runs. It reads its files when it starts and on SIGHUP, and prints them. What it has read is in the
-# environment of its child, where the test can see it, and logs in for it. It exits if a value or $FAIL is bad.
-PROGRAM='trap "again=1" HUP; trap "kill -9 \$child; exit 0" TERM; cd "${WARDROOM_SECRETS_DIR:-/run/secrets}";'
+# environment of its child, where the test can see it, and logs in for it. It exits if a value or $FAIL is bad. It
+# needs $LINGER seconds to stop.
+PROGRAM='trap "again=1" HUP; trap "kill -9 \$child; ${LINGER:+sleep $LINGER;} exit 0" TERM;'
+PROGRAM="$PROGRAM"' cd "${WARDROOM_SECRETS_DIR:-/run/secrets}";'
 PROGRAM="$PROGRAM"' while :; do again=; has=$(grep -s "" /dev/null *); echo "$has";'
 PROGRAM="$PROGRAM"' case $has$FAIL in *Bad*) exit 1;; esac;'
 PROGRAM="$PROGRAM"' HAS=$has sleep 9999 & child=$!;'
@@ -195,6 +197,7 @@ lock() {
   : >"$LAB/autolock"
 }
 
+is_down() { w node ls --format '{{.Hostname}} {{.Status}}' | grep -qx "$1 Down"; }
 is_worker() { w node ls --format '{{.Hostname}} {{.ManagerStatus}}' | grep -qx "$1 *"; }
 
 # Removes a machine with a fault from the cluster. It keeps all that it has.
@@ -389,6 +392,11 @@ service_of() {
   local executor=$1 user=$2
   shift 2
   set -- service create $QUICK --constraint node.hostname!=n1 "$@"
+  # A program with $SLOT must be the only one in its slot on its machine.
+  case "$executor $*" in
+    files* | swarm* | *start-first*) ;;
+    *) set -- "$@" --env 'SLOT={{.Service.Name}}.{{.Task.Slot}} on {{.Node.Hostname}}' --env 'TASK={{.Task.ID}}' ;;
+  esac
   case $executor in
     process) set -- "$@" --env "LAB=$LAB" --env "MACHINE=$MEMORY/{{.Node.Hostname}}" -- sh -c "$PROGRAM" ;;
     files) set -- "$@" --executor files --reload-cmd true ;;

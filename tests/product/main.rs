@@ -36,7 +36,7 @@ use std::time::Duration;
 use crate::actions::credentials::has_retire_hook;
 use crate::actions::services::{new_service, plain_grant, regrant};
 use crate::scenario::{Powers, Scenario};
-use crate::step::Step;
+use crate::step::{Disturbs, Effect, Step};
 
 const FIXED: Campaign = Campaign { seeds: 1..5, steps: 30, jobs: 4, shrinks_for: Duration::from_secs(60) };
 
@@ -76,6 +76,24 @@ fn programs_survive_restarts_of_their_daemons() {
         steps.push(actions::faults::restart_of("n2", signal));
         steps.push(value("rotate", "x_pw", next).confirmed());
     }
+    let violations = run::run(&Scenario { powers, managers: 1, has_swarm: false, has_database: false, steps });
+    assert!(violations.is_empty(), "{}", violations[0]);
+}
+
+/// The programs of the seeds stop at once, which leaves no time for two of them to overlap.
+#[test]
+fn a_pinned_service_that_is_updated_during_a_cut_never_runs_twice() {
+    let Some(powers) = Powers::of_this_machine().filter(|powers| powers.cuts_networks) else { return };
+    let options = " --constraint node.hostname==n2 --env LINGER=4";
+    let steps = vec![
+        Step::wardroom("secret create x_pw -").with_value("x_pw", "canary0001Qz"),
+        new_service("process", "x_db", 1, options, vec![plain_grant("x_pw", "auto")]),
+        Step::shell("cut_off n2 && retry is_down n2").disturbing(Disturbs::Node("n2")),
+        Step::wardroom("service update --detach --force x_db")
+            .about("x_db")
+            .with_effect(Effect::Restart("x_db".into())),
+        actions::faults::healing(),
+    ];
     let violations = run::run(&Scenario { powers, managers: 1, has_swarm: false, has_database: false, steps });
     assert!(violations.is_empty(), "{}", violations[0]);
 }

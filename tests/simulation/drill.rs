@@ -2,6 +2,7 @@
 //! within a bound, and decides rightly. The faults of the schedule end too early for that.
 
 use wardroom_state::model::service::UpdateState;
+use wardroom_state::model::task::TaskState;
 
 use crate::checks::describe;
 use crate::faults::Faults;
@@ -32,15 +33,18 @@ pub(crate) enum Drill {
     PowerCut,
     /// A worker that adopts its tasks is killed, and one of its values is revoked before it starts again.
     RevokeInGap,
+    /// All workers are cut off, and services are updated before they return.
+    UpdateInCut,
 }
 
 impl Drill {
-    pub(crate) const ALL: [(Self, &'static str); 5] = [
+    pub(crate) const ALL: [(Self, &'static str); 6] = [
         (Self::SlowDisks, "slow-disks"),
         (Self::FullLeader, "full-leader"),
         (Self::WrongClock, "wrong-clock"),
         (Self::PowerCut, "power-cut"),
         (Self::RevokeInGap, "revoke-in-gap"),
+        (Self::UpdateInCut, "update-in-cut"),
     ];
 
     pub(crate) fn name(self) -> &'static str {
@@ -106,6 +110,11 @@ impl Run {
                 let is_made = |run: &Self| run.world.confirmed_calls.borrow().contains(&revoke);
                 self.expect("no revoke was made", faults, is_made)?;
             }
+            Drill::UpdateInCut => {
+                Faults::isolate_workers(self);
+                let since = self.now_ms;
+                self.expect("no running task was given up", faults, |run| run.has_orphaned_since(since))?;
+            }
         }
         self.expect_change(faults)?;
         self.heal_and_rest(faults)
@@ -165,6 +174,20 @@ impl Run {
 
     fn knows_that_its_disk_is_full(&self, place: usize) -> bool {
         self.world.lives.borrow().get(&place).is_some_and(|life| life.status().is_disk_full)
+    }
+
+    /// Whether the managers have given up a task that had started, since that simulated time.
+    fn has_orphaned_since(&self, since_ms: u64) -> bool {
+        let passed_ms = i64::try_from(self.now_ms - since_ms).expect("a simulation lasts seconds");
+        self.world.lives.borrow().values().any(|life| {
+            life.manager.replica().read(|state| {
+                let mut statuses = state.tasks().values().map(|task| &task.status);
+                statuses.any(|status| {
+                    let is_recent = status.since_ms >= state.at_ms() - passed_ms / 2;
+                    status.state == TaskState::Orphaned && status.running_since_ms > 0 && is_recent
+                })
+            })
+        })
     }
 
     /// The state of the update to a program that fails.

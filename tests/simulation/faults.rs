@@ -255,6 +255,13 @@ impl Faults {
         true
     }
 
+    /// Cuts off all workers until everything is repaired.
+    pub(crate) fn isolate_workers(run: &mut Run) {
+        for (one, other) in (0..WORKERS).flat_map(|place| pairs_of(run, Host::Worker(place))).collect::<Vec<_>>() {
+            run.sim.partition(one.name(), other.name());
+        }
+    }
+
     /// Cuts the power of a manager's machine. Returns `false` if the machine was already off.
     pub(crate) fn kill_manager(&mut self, run: &mut Run, place: usize) -> bool {
         let name = Host::Manager(place).name();

@@ -109,7 +109,7 @@ pub(crate) async fn worker(place: usize, world: Rc<World>) -> turmoil::Result {
     for _ in 0..STARTS_MAX {
         let random = SeededRandom::new(world.seed).derive(&life);
         let mut seams = simulated(Arc::new(random), Arc::new(SimNet), files(place, &world));
-        seams.executors.process = Arc::new(Programs::new(place == ADOPTING_WORKER));
+        seams.executors.process = Arc::new(Programs::new(place == ADOPTING_WORKER, world.overlaps.clone()));
         let tls = machine.credentials.tls(Arc::clone(&machine.clock) as Arc<dyn Clock>);
         match Agent::start(config(&machine, &world), tls, seams) {
             Ok(running) => {

@@ -198,6 +198,7 @@ impl Run {
         self.now_ms += STEP_MS;
         self.checks.clocks(&self.world);
         let mut findings: Findings = self.world.host_findings.borrow_mut().drain(..).collect();
+        findings.extend(self.world.overlaps.take());
         for place in self.world.left.borrow_mut().drain(..) {
             self.checks.died(place, &self.world);
         }

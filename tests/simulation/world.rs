@@ -15,6 +15,7 @@ use wardroom_manager::{Applied, Leadership, Manager};
 use crate::history::History;
 use crate::node_setup::SimulatedCluster;
 use crate::ordered_calls::OrderedCall;
+use crate::programs::Overlaps;
 
 pub(crate) struct World {
     pub(crate) seed: u64,
@@ -50,6 +51,7 @@ pub(crate) struct World {
     pub(crate) moves: RefCell<BTreeMap<&'static str, u32>>,
     /// Errors that the hosts have reported.
     pub(crate) host_findings: RefCell<Vec<String>>,
+    pub(crate) overlaps: Overlaps,
 }
 
 /// A worker's process, as the checks see it between two steps.
@@ -119,6 +121,7 @@ impl World {
             confirmed_calls: RefCell::default(),
             left: RefCell::default(),
             moves: RefCell::default(),
+            overlaps: Overlaps::default(),
             host_findings: RefCell::default(),
         }
     }

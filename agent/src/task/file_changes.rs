@@ -46,7 +46,9 @@ impl TaskRunner {
                 for (file, digest) in proofs {
                     self.receipts.present(&file, digest);
                 }
-                let is_new = |now: &AssignedFile| inserted_before.iter().all(|before| before.key() != now.key());
+                // After a restore, another value can have the same version number.
+                let is_same = |a: &AssignedFile, b: &AssignedFile| a.target == b.target && a.version_id == b.version_id;
+                let is_new = |now: &AssignedFile| !inserted_before.iter().any(|before| is_same(before, now));
                 changed.extend(self.file_sets.insertions().into_iter().filter(is_new));
                 PublishOutcome::Done { changed }
             }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
+use tokio_util::sync::DropGuard;
 use wardroom_api::v1::{Executor as Kind, TaskState};
 use wardroom_keys::failpoint::reach;
 
@@ -16,7 +17,7 @@ use super::adoption::Resumed;
 use super::file_changes::{Attempt, PublishOutcome};
 use super::file_sets::FileSets;
 use super::receipts::Receipts;
-use super::{End, Order, Shared, Withdrawn, report};
+use super::{End, Order, Predecessor, Shared, Withdrawn, report};
 use crate::assignments::{AssignedTask, Desired};
 use crate::executor::{Executor, Job, Login};
 use crate::files::Reach;
@@ -29,7 +30,7 @@ pub(super) const FAILPOINT: &str = "agent.task";
 
 /// How a task comes to this run of the worker.
 pub(super) enum Origin {
-    New,
+    New(Vec<Predecessor>),
     /// It has ended with an earlier run, for this reason, which is all that is left to report.
     Ended(String),
     Adopted(Box<Resumed>),
@@ -78,6 +79,8 @@ pub(super) struct TaskRunner {
     pub(super) started: Option<(Arc<dyn Executor>, Job)>,
     /// Whether the next run of the worker can adopt the task.
     pub(super) has_record: bool,
+    /// Dropped once no workload of this task can run any more, which lets its successor start.
+    workload_ended: Option<DropGuard>,
     is_over: bool,
 }
 
@@ -102,6 +105,7 @@ impl TaskRunner {
         task: AssignedTask,
         orders: watch::Receiver<Order>,
         withdrawn: Withdrawn,
+        workload_ended: DropGuard,
         shared: Shared,
     ) -> Self {
         let reads = Arc::new(TaskReads::new(&shared.reads, &task.id, task.run.executor()));
@@ -113,6 +117,7 @@ impl TaskRunner {
             log: shared.logs.open(&task.id),
             started: None,
             has_record: false,
+            workload_ended: Some(workload_ended),
             is_over: false,
             task,
             shared,
@@ -123,13 +128,13 @@ impl TaskRunner {
     /// before the workload has started, and `None` means that it is left to the next run of the worker.
     async fn run_workload(&mut self, origin: Origin) -> Result<Option<End>, End> {
         reach(FAILPOINT);
-        match origin {
+        let predecessors = match origin {
             // Even if the task is to end, because its workload still runs.
             Origin::Adopted(resumed) => return self.adopt_workload(*resumed).await,
             _ if self.wanted().is_none() => return Err(End::shutdown(0)),
             Origin::Ended(error) => return Err(End { error, ..End::shutdown(0) }),
-            Origin::New => {}
-        }
+            Origin::New(predecessors) => predecessors,
+        };
         self.report_state(TaskState::Accepted, "accepted");
         let (executor, job) = self.job()?;
         if job.run.executor() == Kind::Swarm {
@@ -137,7 +142,7 @@ impl TaskRunner {
         }
         self.prepare(&*executor, &job).await?;
         self.report_state(TaskState::Preparing, "preparing");
-        self.until_startable(&*executor).await?;
+        self.until_startable(&*executor, &predecessors).await?;
         self.report_state(TaskState::Starting, "starting");
         let absolute = self.file_sets.absolute();
         self.started = Some((Arc::clone(&executor), job.clone()));
@@ -189,7 +194,7 @@ impl TaskRunner {
     }
 
     /// Completes the files, and waits until the task may start.
-    async fn until_startable(&mut self, executor: &dyn Executor) -> Result<(), End> {
+    async fn until_startable(&mut self, executor: &dyn Executor, predecessors: &[Predecessor]) -> Result<(), End> {
         loop {
             let Some(wanted) = self.wanted() else {
                 return Err(End::shutdown(0));
@@ -206,10 +211,19 @@ impl TaskRunner {
             }
             self.send_withdrawn_receipts();
             self.receipts.end_file_change();
-            if wanted.desired == Desired::Running && is_whole {
-                return Ok(());
+            if wanted.desired != Desired::Running || !is_whole {
+                self.next_order().await;
+                continue;
             }
-            self.next_order().await;
+            let Some(stopping) = predecessors.iter().find(|task| !task.workload_ended.is_cancelled()) else {
+                return Ok(());
+            };
+            self.report_state(TaskState::Ready, &format!("waiting for task {} to stop", stopping.id));
+            tokio::select! {
+                biased;
+                () = stopping.workload_ended.cancelled() => {}
+                () = self.next_order() => {}
+            }
         }
     }
 
@@ -220,6 +234,7 @@ impl TaskRunner {
             self.complete(executor.remove(&job)).await;
             self.started = None;
         }
+        self.workload_ended = None;
         // End the log before the files are erased, because it can no longer mask their values afterwards.
         self.shared.logs.end(&self.log, &self.task.service.id, &end.summary());
         self.finish(end);

@@ -9,7 +9,8 @@
 //!
 //! A task starts only when its files are complete, and its files are erased when it has ended (I5). When a file's lease
 //! expires, the file is removed from a running task, and restored when its value is received again. A task that has not
-//! started waits for the value. A task that an earlier run of the worker has left with a `record` begins as RUNNING.
+//! started waits for the value. It also waits in READY until its [`Predecessor`]s have ended. A task that an earlier run
+//! of the worker has left with a `record` begins as RUNNING.
 
 mod adoption;
 mod contents;
@@ -34,7 +35,7 @@ use wardroom_keys::failpoint::is_planted;
 use self::lifecycle::{Origin, TaskRunner};
 pub(crate) use self::record::{Adoptable, Leftovers, RecordError};
 use self::template_reserve::Reserve;
-use crate::assignments::{AssignedFile, AssignedTask, FileKey};
+use crate::assignments::{AssignedFile, AssignedTask, Desired, FileKey};
 use crate::executor::{Executors, Exit};
 use crate::files::Files;
 use crate::ids::TaskId;
@@ -88,23 +89,42 @@ pub(crate) type Order = Option<AssignedTask>;
 pub(crate) type Withdrawn = Arc<Mutex<Vec<AssignedFile>>>;
 
 pub(crate) struct Task {
+    /// The name of its slot, such as `web.1`. A service that was removed and created again has the same names.
+    name: String,
     orders: watch::Sender<Order>,
     pub(crate) grace: Option<Duration>,
     withdrawn: Withdrawn,
+    workload_ended: CancellationToken,
+}
+
+/// A task of the same slot that was told to end. Managers wait for its end only while they can reach this worker and
+/// know the task, so the worker has to wait, too. Otherwise two programs could share one data directory.
+pub(crate) struct Predecessor {
+    id: TaskId,
+    workload_ended: CancellationToken,
+}
+
+/// What a task has to know of the tasks before it.
+pub(crate) struct Earlier {
+    /// An earlier instance of the same task, which may still be erasing its files.
+    pub(crate) instance: Option<Task>,
+    /// Why the task has ended with an earlier run of this worker. It then only reports that.
+    pub(crate) ended: Option<String>,
+    pub(crate) predecessors: Vec<Predecessor>,
 }
 
 impl Task {
-    /// Starts a task. If `before`, an earlier instance of the same task, is still erasing its files, waits for that
-    /// first. A task that has `ended` with an earlier run of this worker only reports that, with the reason.
-    pub(crate) fn begin(wanted: AssignedTask, before: Option<Self>, ended: Option<String>, shared: Shared) -> Self {
+    pub(crate) fn begin(wanted: AssignedTask, earlier: Earlier, shared: Shared) -> Self {
         let (task, orders) = Self::with_order(&wanted);
         let withdrawn = Arc::clone(&task.withdrawn);
+        let workload_ended = task.workload_ended.clone().drop_guard();
         tokio::spawn(async move {
-            if let Some(before) = before {
-                before.over().await;
+            let Earlier { instance, ended, predecessors } = earlier;
+            if let Some(instance) = instance {
+                instance.over().await;
             }
-            let runner = TaskRunner::new(wanted, orders, withdrawn, shared);
-            lifecycle::run(runner, ended.map_or(Origin::New, Origin::Ended)).await;
+            let runner = TaskRunner::new(wanted, orders, withdrawn, workload_ended, shared);
+            lifecycle::run(runner, ended.map_or(Origin::New(predecessors), Origin::Ended)).await;
         });
         task
     }
@@ -114,7 +134,8 @@ impl Task {
         let wanted = adoptable.record.assignment();
         let id = wanted.id.clone();
         let (task, orders) = Self::with_order(&wanted);
-        let mut runner = TaskRunner::new(wanted, orders, Arc::clone(&task.withdrawn), shared);
+        let workload_ended = task.workload_ended.clone().drop_guard();
+        let mut runner = TaskRunner::new(wanted, orders, Arc::clone(&task.withdrawn), workload_ended, shared);
         if is_planted("agent.reports-before-adoption") {
             tokio::spawn(async move {
                 tokio::time::sleep(Duration::from_secs(1)).await;
@@ -131,7 +152,18 @@ impl Task {
     fn with_order(wanted: &AssignedTask) -> (Self, watch::Receiver<Order>) {
         let grace = wanted.run.stop_grace_ms.map(Duration::from_millis);
         let (orders, received) = watch::channel(Some(wanted.clone()));
-        (Self { orders, grace, withdrawn: Withdrawn::default() }, received)
+        let name = wanted.name.clone();
+        (
+            Self { name, orders, grace, withdrawn: Withdrawn::default(), workload_ended: CancellationToken::new() },
+            received,
+        )
+    }
+
+    /// This task, if `next` has to wait for it. A task that is meant to go on, as with `start-first`, is none.
+    pub(crate) fn as_predecessor(&self, id: &TaskId, next: &AssignedTask) -> Option<Predecessor> {
+        let must_end = || self.orders.borrow().as_ref().is_none_or(|wanted| wanted.desired == Desired::Stopped);
+        (self.name == next.name && must_end() && !is_planted("agent.starts-beside-predecessor"))
+            .then(|| Predecessor { id: id.clone(), workload_ended: self.workload_ended.clone() })
     }
 
     /// Replaces the previous order, even if the task has not begun to carry it out.
@@ -213,6 +245,8 @@ mod fixture;
 mod lease_tests;
 #[cfg(test)]
 mod panic_tests;
+#[cfg(test)]
+mod predecessor_tests;
 #[cfg(test)]
 mod refused_tests;
 #[cfg(test)]

@@ -22,6 +22,7 @@ pub enum Behaviour {
 pub struct Simulated {
     behaviour: Mutex<Behaviour>,
     outlives_worker: bool,
+    stop_time: Duration,
     pids: AtomicU32,
     running: Arc<AtomicU32>,
     signals: Arc<AtomicU32>,
@@ -40,6 +41,7 @@ impl Simulated {
         Self {
             behaviour: Mutex::new(behaviour),
             outlives_worker: false,
+            stop_time: Duration::ZERO,
             pids: AtomicU32::new(100),
             running: Arc::default(),
             signals: Arc::default(),
@@ -52,6 +54,12 @@ impl Simulated {
     #[must_use]
     pub fn adoptable(self) -> Self {
         Self { outlives_worker: true, ..self }
+    }
+
+    /// Lets each workload take this long to stop.
+    #[must_use]
+    pub fn stopping_in(self, stop_time: Duration) -> Self {
+        Self { stop_time, ..self }
     }
 
     /// Sets the behaviour of workloads that start from now on.
@@ -118,6 +126,7 @@ impl Executor for Simulated {
             pid: self.pids.fetch_add(1, Ordering::SeqCst),
             next,
             checked,
+            stop_time: self.stop_time,
             running: Arc::clone(&self.running),
             signals: Arc::clone(&self.signals),
             refused_signals: Arc::clone(&self.refused_signals),
@@ -130,6 +139,7 @@ struct Timer {
     pid: u32,
     next: Option<(tokio::time::Instant, WorkloadEvent)>,
     checked: bool,
+    stop_time: Duration,
     running: Arc<AtomicU32>,
     signals: Arc<AtomicU32>,
     refused_signals: Arc<AtomicU32>,
@@ -167,7 +177,10 @@ impl Running for Timer {
         Ok(())
     }
 
-    async fn stop(&mut self, _grace: Duration) -> Exit {
+    async fn stop(&mut self, grace: Duration) -> Exit {
+        if !self.stop_time.is_zero() {
+            tokio::time::sleep(self.stop_time.min(grace)).await;
+        }
         Exit::with_code(0)
     }
 }

@@ -15,6 +15,7 @@ mod records;
 mod refusals;
 mod restarts;
 mod setbacks;
+mod single_copies;
 mod status;
 mod survivors;
 mod synced;
@@ -144,6 +145,7 @@ pub(crate) fn all() -> Vec<(&'static str, Box<dyn Check>)> {
         ("kept files", Box::<kept_files::KeptFiles>::default()),
         ("restarts", Box::new(restarts::Restarts)),
         ("survivors", Box::new(survivors::Survivors)),
+        ("single copies", Box::<single_copies::SingleCopies>::default()),
         ("plans", Box::new(plans::Plans)),
         ("refusals", Box::new(refusals::Refusals)),
         ("status", Box::new(status::Status)),

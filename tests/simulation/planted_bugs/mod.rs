@@ -58,11 +58,13 @@ pub(crate) enum PlantedBug {
     FalseErasure,
     /// A restarted worker sends its first inventory before it has adopted its tasks.
     EarlyInventory,
+    /// A worker starts a task while the one that it replaces is still stopping.
+    EarlySuccessor,
 }
 
 impl PlantedBug {
     /// Every bug with its name, and the beginnings of the findings that it should cause.
-    pub(crate) const ALL: [(Self, &'static str, &'static [&'static str]); 21] = [
+    pub(crate) const ALL: [(Self, &'static str, &'static [&'static str]); 22] = [
         (Self::LyingDisk, "lying-disk", &["I1", "I2"]),
         (Self::UnsyncedNames, "unsynced-names", &["I1", "I2"]),
         (Self::ForgottenVote, "forgotten-vote", &["O"]),
@@ -85,6 +87,7 @@ impl PlantedBug {
         (Self::RemovedWorkerKeeps, "removed-worker-keeps", &["C"]),
         (Self::FalseErasure, "false-erasure", &["E"]),
         (Self::EarlyInventory, "early-inventory", &["I6", "E"]),
+        (Self::EarlySuccessor, "early-successor", &["S"]),
     ];
 
     /// Parses the bug's name. Returns `None` for an unknown one.
@@ -122,6 +125,7 @@ impl PlantedBug {
             Self::FullLeaderStays => Some(Drill::FullLeader),
             Self::UnsyncedLeader => Some(Drill::PowerCut),
             Self::EarlyInventory => Some(Drill::RevokeInGap),
+            Self::EarlySuccessor => Some(Drill::UpdateInCut),
             _ => None,
         }
     }
@@ -141,6 +145,7 @@ impl PlantedBug {
             Self::FutureCertificate => "issuer.only-expired",
             Self::RemovedWorkerKeeps => "agent.removed-keeps-files",
             Self::EarlyInventory => "agent.reports-before-adoption",
+            Self::EarlySuccessor => "agent.starts-beside-predecessor",
             _ => return None,
         };
         Some(arm(point, || {}))
