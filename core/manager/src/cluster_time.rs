@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use wardroom_ca::Clock;
@@ -17,7 +18,7 @@ use crate::status_table::ManagerStatuses;
 
 /// Largest difference between a clock and the cluster's time that has no consequences.
 pub(crate) const TOLERANCE_MS: i64 = 10_000;
-/// How long after its start a manager waits for the clocks of the others. Managers of older versions never tell theirs.
+/// How long after its start a manager's changes wait for the clocks of the others.
 const CLOCKS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Cheap to clone. All clones share one time.
@@ -28,18 +29,32 @@ pub(crate) struct ClusterTime {
     started: Instant,
     /// `None` until this manager leads or has asked the leader.
     steady: Arc<watch::Sender<Option<SteadyTime>>>,
+    /// What the clocks told when this manager last heard another one.
+    agreed: Arc<Mutex<Option<SteadyTime>>>,
 }
 
 impl ClusterTime {
     pub(crate) fn new(clock: Arc<dyn Clock>, managers: ManagerStatuses) -> Self {
-        Self { clock, managers, started: Instant::now(), steady: Arc::default() }
+        Self { clock, managers, started: Instant::now(), steady: Arc::default(), agreed: Arc::default() }
     }
 
     /// The cluster's time in Unix milliseconds, never before the state's last change. Call this while `state` is the
     /// replica's current state.
     pub(crate) fn now_ms(&self, state: &State) -> i64 {
+        // A manager that is cut off since its start still has to report that, although nobody confirms its clock.
+        let is_late = self.started.elapsed() >= CLOCKS_TIMEOUT;
+        let own = || is_late.then(|| self.clock.now_ms());
+        self.confirmed_ms(state).or_else(own).unwrap_or(i64::MIN).max(state.at_ms())
+    }
+
+    /// The same for a change. The state's time cannot simply go back, so a clock that nobody confirms does not count.
+    pub(crate) fn change_ms(&self, state: &State) -> i64 {
+        self.confirmed_ms(state).unwrap_or(i64::MIN).max(state.at_ms())
+    }
+
+    fn confirmed_ms(&self, state: &State) -> Option<i64> {
         if is_planted("time.own-clock") {
-            return self.clock.now_ms().max(state.at_ms());
+            return Some(self.clock.now_ms());
         }
         let now = Instant::now();
         let mut now_ms = None;
@@ -52,7 +67,7 @@ impl ClusterTime {
             now_ms = steady.as_mut().map(|steady| steady.read(state.at_ms(), now));
             reported.is_some()
         });
-        now_ms.unwrap_or_else(|| self.reported_ms(state, now).unwrap_or(i64::MIN).max(state.at_ms()))
+        now_ms.or_else(|| self.reported_ms(state, now))
     }
 
     /// Whether this manager has only the time of the last change before its start, because it has heard no other clock.
@@ -94,21 +109,29 @@ impl ClusterTime {
         self.steady.subscribe()
     }
 
-    /// What the clocks tell, or `None` as long as this manager may still hear the first clock of another one. Its own
-    /// clock may be wrong, and after a restart it may lead before it has heard the others.
-    fn reported_ms(&self, state: &State, now: Instant) -> Option<i64> {
-        let is_alone = state.managers().nth(1).is_none();
-        let is_late = now.saturating_duration_since(self.started) >= CLOCKS_TIMEOUT;
-        let is_known = is_alone || is_late || !self.managers.clocks_ms(now).is_empty();
-        is_known.then(|| self.clocks_ms(now))
-    }
-
-    /// The time that most managers' clocks have reached, so that a single wrong clock has no effect.
-    pub(crate) fn clocks_ms(&self, now: Instant) -> i64 {
+    /// What the clocks tell, or `None` if this manager has heard none of the others since its start.
+    ///
+    /// One clock cannot move the result: it stays as it was unless more than half of the clocks are ahead of it, or more
+    /// than half behind.
+    pub(crate) fn reported_ms(&self, state: &State, now: Instant) -> Option<i64> {
         let mut clocks = self.managers.clocks_ms(now);
+        let mut agreed = self.agreed.lock();
+        let before_ms = agreed.map(|agreed| agreed.at(now));
+        let is_alone = || state.managers().nth(1).is_none() || self.managers.has_no_other_clock();
+        if clocks.is_empty() && !is_alone() {
+            return before_ms;
+        }
         clocks.push(self.clock.now_ms());
         clocks.sort_unstable();
-        clocks[(clocks.len() - 1) / 2]
+        let (earliest_ms, latest_ms) = (clocks[(clocks.len() - 1) / 2], clocks[clocks.len() / 2]);
+        let ms = before_ms.unwrap_or(state.at_ms()).clamp(earliest_ms, latest_ms);
+        *agreed = Some(SteadyTime::new(ms, now));
+        Some(ms)
+    }
+
+    /// The same, or else what this manager's own clock tells.
+    pub(crate) fn clocks_ms(&self, state: &State, now: Instant) -> i64 {
+        self.reported_ms(state, now).unwrap_or_else(|| self.clock.now_ms())
     }
 }
 
@@ -128,9 +151,13 @@ impl SteadyTime {
         Self { ms, at, state_ms: i64::MIN, waits_for_clocks: false }
     }
 
-    fn read(&mut self, state_ms: i64, now: Instant) -> i64 {
+    fn at(&self, now: Instant) -> i64 {
         let passed = i64::try_from(now.saturating_duration_since(self.at).as_millis()).unwrap_or(i64::MAX);
-        let ms = self.ms.saturating_add(passed);
+        self.ms.saturating_add(passed)
+    }
+
+    fn read(&mut self, state_ms: i64, now: Instant) -> i64 {
+        let ms = self.at(now);
         let was_set_back = state_ms < self.state_ms;
         self.state_ms = state_ms;
         if was_set_back || ms < state_ms {
@@ -152,6 +179,7 @@ mod tests {
 
     use super::*;
     use crate::reconcile::cluster_fixture::TestCluster;
+    use crate::status_table::StatusEntry;
 
     const SECOND: Duration = Duration::from_secs(1);
 
@@ -197,20 +225,45 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_time_is_provisional_until_a_clock_is_heard_or_the_wait_ends() {
+    async fn the_time_is_provisional_until_another_clock_is_heard() {
         let state = TestCluster::with_managers(3).state;
-        for is_heard in [true, false] {
-            let (time, _) = time(9_000_000);
-            assert!(time.is_provisional(&state));
-            time.begin(&state);
-            assert!(time.is_provisional(&state));
-            if is_heard {
-                time.managers.note_clock("m2", 9_000_000);
+        let (time, _) = time(9_000_000);
+        time.wait_for_clocks().await;
+        assert_eq!(time.started.elapsed(), CLOCKS_TIMEOUT);
+        assert_eq!((time.now_ms(&state), time.change_ms(&state)), (9_000_000, state.at_ms()));
+        time.begin(&state);
+        assert!(time.is_provisional(&state));
+        assert_eq!(time.now_ms(&state), state.at_ms(), "a leader decides by the time that it records");
+        time.managers.note_clock("m2", 9_000_000);
+        assert!(!time.is_provisional(&state));
+        assert_eq!(time.change_ms(&state), 9_000_000);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_manager_that_can_hear_no_other_clock_uses_its_own() {
+        let state = TestCluster::with_managers(3).state;
+        let (survivor, _) = time(9_000_000);
+        survivor.managers.keep(&["m1"].into());
+        let (upgraded, _) = time(9_000_000);
+        let old = wardroom_api::v1::ManagerStatus { format: 4, ..Default::default() };
+        upgraded.managers.note("m2", StatusEntry::Status(Arc::new(old)));
+        assert_eq!([survivor.change_ms(&state), upgraded.change_ms(&state)], [9_000_000; 2]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_wrong_clock_does_not_count_after_other_managers_are_lost() {
+        let state = TestCluster::with_managers(3).state;
+        for (jump_ms, hears_one) in [(3_600_000, false), (3_600_000, true), (-3_600_000, false), (-3_600_000, true)] {
+            let (time, clock) = time(9_000_000);
+            time.managers.note_clock("m2", 9_000_000);
+            assert_eq!(time.clocks_ms(&state, Instant::now()), 9_000_000);
+            if !hears_one {
+                time.managers.note("m2", StatusEntry::Lost("cut off".into()));
             }
-            time.wait_for_clocks().await;
-            assert_eq!(time.started.elapsed(), if is_heard { Duration::ZERO } else { CLOCKS_TIMEOUT });
-            assert!(!time.is_provisional(&state));
-            assert!(time.now_ms(&state) >= 9_000_000);
+            clock.advance(jump_ms);
+            tokio::time::advance(SECOND * 60).await;
+            time.begin(&state);
+            assert_eq!([time.change_ms(&state), time.clocks_ms(&state, Instant::now())], [9_060_000; 2]);
         }
     }
 

@@ -10,6 +10,9 @@ use wardroom_api::v1;
 
 use crate::entry_limits::KEPT_FOR_SMALL_ENTRIES;
 
+/// The format of the first version whose repeated status has a new time.
+pub(crate) const FIRST_WITH_TIME: u32 = 5;
+
 /// A manager's latest status, or the reason why there is none.
 #[derive(Clone, Debug)]
 pub enum StatusEntry {
@@ -24,6 +27,8 @@ pub struct StatusTable {
     pub entries: BTreeMap<String, (u64, StatusEntry)>,
     /// The clocks of the other managers that answer: Unix milliseconds, and when they were heard.
     pub(crate) clocks: BTreeMap<String, (i64, Instant)>,
+    /// Whether Raft has no other member.
+    is_only_member: bool,
     /// On the leader: bytes that the full disks of the other managers still take, as they answered last.
     pub(crate) disks_left: BTreeMap<String, u64>,
     /// On the leader: when each of the other managers last accepted log entries, or had all of them.
@@ -135,8 +140,16 @@ impl ManagerStatuses {
         self.0.borrow().clocks.values().map(|(at_ms, at)| at_ms.saturating_add(passed(*at))).collect()
     }
 
+    /// Whether it is pointless to wait for another clock: there is no other manager, or it runs an older version.
+    pub(crate) fn has_no_other_clock(&self) -> bool {
+        let table = self.0.borrow();
+        table.is_only_member || table.statuses().any(|(_, status)| status.format < FIRST_WITH_TIME)
+    }
+
+    /// Forgets all managers that are not among Raft's `members`.
     pub(crate) fn keep(&self, members: &BTreeSet<&str>) {
         self.0.send_if_modified(|table| {
+            table.is_only_member = members.len() == 1;
             table.clocks.retain(|node_id, _| members.contains(node_id.as_str()));
             table.disks_left.retain(|node_id, _| members.contains(node_id.as_str()));
             table.progress.retain(|node_id, _| members.contains(node_id.as_str()));

@@ -153,7 +153,7 @@ impl Control for ControlHandler {
             index: context.replica.index(),
             answered_by: context.config.node_id.clone(),
             leader: context.leadership.borrow().leader.clone().map(|peer| peer.node_id).unwrap_or_default(),
-            clocks_ms: context.time.clocks_ms(Instant::now()),
+            clocks_ms: context.replica.read(|state| context.time.clocks_ms(state, Instant::now())),
             ..Default::default()
         };
         for (node_id, entry) in context.managers.subscribe().borrow().since(0) {

@@ -40,7 +40,8 @@ pub(crate) async fn run(context: Context, problem_sender: watch::Sender<Option<S
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
         let now = Instant::now();
-        let clocks_ms = context.time.clocks_ms(now);
+        // A leader that has heard no other clock for as long as a correction takes is the only voter.
+        let clocks_ms = context.replica.read(|state| context.time.clocks_ms(state, now));
         let problem = clock_problem(&context.config.hostname, context.clock.now_ms().saturating_sub(clocks_ms));
         problem_sender.send_if_modified(|known| {
             let is_new = *known != problem;

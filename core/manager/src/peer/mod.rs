@@ -22,14 +22,12 @@ use crate::context::Context;
 use crate::net::Peer;
 use crate::net::channel_pool::{ChannelPool, Lane};
 
-use crate::status_table::{ManagerStatuses, StatusEntry};
+use crate::status_table::{FIRST_WITH_TIME, ManagerStatuses, StatusEntry};
 
 /// Interval after which an unchanged status is sent again, to show that the manager is running.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a stream may be silent before its manager counts as lost.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(6);
-/// The format of the first version whose repeated status has a new time.
-const FIRST_WITH_TIME: u32 = 5;
 /// Pause before a lost stream is opened again.
 const PAUSE: Duration = Duration::from_secs(1);
 
@@ -159,7 +157,10 @@ pub(crate) async fn follow_all(
             following.entry(key(peer)).or_insert_with(|| AbortOnDropHandle::new(start()));
         }
         let known = current.iter().map(|peer| peer.node_id.as_str()).chain([me.as_str()]).collect();
-        managers.keep(&known);
+        // The list is empty until Raft has read its log, or has been contacted by a leader.
+        if !current.is_empty() {
+            managers.keep(&known);
+        }
         loop {
             tokio::select! {
                 biased;

@@ -254,7 +254,7 @@ impl LocalProposer {
     }
 
     pub(crate) fn now_ms(&self) -> i64 {
-        self.replica.read(|state| self.time.now_ms(state))
+        self.replica.read(|state| self.time.change_ms(state))
     }
 
     /// Writes an encoded proposal to the log if this manager leads in `term`. Every manager learns the result from the
