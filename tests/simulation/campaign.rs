@@ -181,6 +181,13 @@ fn commit() -> String {
     }
 }
 
+/// The first of the seeds that no earlier campaign has used: the time in milliseconds, because a seed takes longer than
+/// that. The time is that of a new file, as the standard library's clocks stand still here.
+pub(crate) fn unused_seed() -> Option<u64> {
+    let created = std::fs::metadata("/proc/self/").and_then(|process| process.modified()).ok()?;
+    created.duration_since(std::time::UNIX_EPOCH).ok()?.as_millis().try_into().ok()
+}
+
 /// Seconds since the machine has started. The standard library's clocks stand still in this program, because
 /// mad-turmoil replaces them.
 fn uptime() -> io::Result<f64> {

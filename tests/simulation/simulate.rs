@@ -139,7 +139,7 @@ impl Options {
             }
             (count, first, None, None, None) => {
                 let count = count.map_or(Ok(USUAL), str::parse).ok()?;
-                let first = first.unwrap_or(1);
+                let first = first.or_else(campaign::unused_seed)?;
                 Some(Task::Campaign { seeds: (first..first.saturating_add(count)).collect(), scenario, jobs })
             }
             _ => None,
