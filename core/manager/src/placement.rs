@@ -1,10 +1,11 @@
 //! Chooses the node for a new task, or explains why no node is suitable.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use wardroom_api::host_files::SWARM_MANAGER_FACT;
 use wardroom_api::plural::plural;
-use wardroom_api::teams;
+use wardroom_api::teams::{self, STACK_LABEL};
 use wardroom_state::State;
 use wardroom_state::event::ObjectKey;
 use wardroom_state::model::ids::{NodeId, ServiceId, TaskId};
@@ -126,6 +127,8 @@ pub(crate) struct Placement<'a> {
 
 /// Most names in one reason, because the message of a task is short.
 const NAMED: usize = 3;
+/// The time in which a client creates the next services of a stack.
+const STACK_DEPLOY_MS: i64 = 5_000;
 
 fn takes_tasks(node: &Node) -> bool {
     node.runs_tasks && node.state == NodeState::Ready && node.availability == Availability::Active
@@ -170,6 +173,23 @@ fn last_try_ms(state: &State, service: &Service, node: &NodeId) -> Option<i64> {
     }
     let tasks = state.tasks_of(&service.id).filter(|task| task.node.as_ref() == Some(node));
     tasks.map(|task| task.created_at_ms).max()
+}
+
+/// The service's networks that workers create, and that another service uses too.
+fn shared_networks(state: &State, service: &Service) -> Vec<String> {
+    let others = || state.services().values().filter(|other| other.id != service.id);
+    let mut networks = own_networks(&service.spec.run);
+    networks.retain(|network| others().any(|other| other.spec.run.networks.contains(network)));
+    networks
+}
+
+/// Until when a new service of a stack gets only its first task. Clients create the services of a stack one by one, so
+/// it may be about to share a network, and replicas that were spread by then could not reach the other services.
+pub(crate) fn awaits_stack_until_ms(state: &State, service: &Service, now_ms: i64) -> Option<i64> {
+    let until_ms = service.created_at_ms.saturating_add(STACK_DEPLOY_MS);
+    let is_new = now_ms < until_ms && service.spec.labels.contains_key(STACK_LABEL);
+    let may_share = is_new && !own_networks(&service.spec.run).is_empty() && shared_networks(state, service).is_empty();
+    (may_share && suitable_nodes(state, service).nth(1).is_some()).then_some(until_ms)
 }
 
 /// The ports of the node that a task publishes.
@@ -233,12 +253,13 @@ impl<'a> Placement<'a> {
     /// Chooses the node for one more task of `service`, and counts the task there from now on. Returns `None` if no
     /// node accepts it.
     pub(crate) fn pick(&mut self, service: &Service) -> Option<NodeId> {
-        let networks = own_networks(&service.spec.run);
-        // Whether the node's engine has tasks of this service or of others in its networks.
-        let has_related_tasks = |node: &NodeId| {
-            let mut uses =
-                networks.iter().map(|network| Use::Network(engine(self.state, node).to_owned(), network.clone()));
-            uses.any(|used| self.count(&used) > 0)
+        let networks = shared_networks(self.state, service);
+        // Networks do not span machines, so the best node has the other services, and the next best has this one.
+        let neighbours = |node: &NodeId| {
+            let engine = engine(self.state, node);
+            let counts = networks.iter().map(|network| self.count(&Use::Network(engine.to_owned(), network.clone())));
+            let tasks = counts.max().unwrap_or(0);
+            (tasks > self.of_service(service, node), tasks > 0)
         };
         let managers = swarm_managers(self.state, &service.spec);
         let node = suitable_nodes(self.state, service)
@@ -248,7 +269,7 @@ impl<'a> Placement<'a> {
                 let load = self.count(&Use::Node((*node).clone()));
                 (
                     last_try_ms(self.state, service, node),
-                    !has_related_tasks(node),
+                    Reverse(neighbours(node)),
                     self.of_service(service, node),
                     load,
                     *node,
@@ -305,7 +326,7 @@ impl<'a> Placement<'a> {
         ];
         reasons.retain(|(nodes, _)| *nodes > 0);
         // Put the reason that concerns most nodes first.
-        reasons.sort_by_key(|(nodes, _)| std::cmp::Reverse(*nodes));
+        reasons.sort_by_key(|(nodes, _)| Reverse(*nodes));
         let mut reasons: Vec<String> = reasons.into_iter().map(|(_, reason)| reason).collect();
         let is_of_others = |node: &&Node| {
             takes_tasks(node) && node.labels.contains_key(teams::NODE_LABEL) && !admits(self.state, node, &service.spec)

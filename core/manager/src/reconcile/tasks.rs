@@ -9,7 +9,7 @@ use wardroom_state::model::ids::{NodeId, TaskId};
 use wardroom_state::model::service::Mode;
 use wardroom_state::model::task::{Task, TaskState};
 
-use crate::placement::{Usage, is_displaced, keeps_tasks, suitable_nodes};
+use crate::placement::{Usage, awaits_stack_until_ms, is_displaced, keeps_tasks, suitable_nodes};
 use crate::reconcile::change_order::ChangeOrder;
 use crate::reconcile::decision::{Decision, TaskChanges};
 use crate::reconcile::restart::Restart;
@@ -82,6 +82,7 @@ impl<'a> TaskChanges<'a, '_> {
         for task in change_order.tasks() {
             by_slot.entry(task.slot).or_default().push(task);
         }
+        let awaits_stack = awaits_stack_until_ms(self.state, change_order.service, self.now_ms);
         for (number, tasks) in by_slot {
             let slot = self.slot(tasks);
             if number == 0 || number > replicas {
@@ -92,6 +93,8 @@ impl<'a> TaskChanges<'a, '_> {
                 if kept.node.is_none() {
                     self.place_pending(change_order, kept);
                 }
+            } else if let Some(until_ms) = awaits_stack.filter(|_| number > 1) {
+                self.decision.again_at(until_ms);
             } else if self.may_start(change_order, &slot) {
                 match slot.unreachable {
                     // A task that runs once is never replaced.

@@ -156,6 +156,9 @@ checks! {
     UnreadGrant "unread-grant" Monitored "no service has left a secret unread for a day" {
         Advice "services have secrets that they have not read" "status" About::Services("");
     };
+    Placement "placement" Own "no shared network keeps all replicas of a service on one machine" {
+        Advice "services are placed by their shared networks" "status --all" About::Services("");
+    };
     Autolock "autolock" Monitored "autolock protects the managers' disks";
     SingleManager "single-manager" Monitored "there is more than one manager";
     GroupAdmins "group-admins" Monitored "the socket's group does not bypass the roles of Unix users";

@@ -15,6 +15,7 @@ mod machines;
 mod managers;
 mod monitoring;
 mod nodes;
+mod placement;
 mod practice;
 mod rotations;
 mod secrets;
@@ -61,6 +62,13 @@ pub fn attention_with(view: &ClusterView, states: &States, now_ms: i64) -> Vec<A
     found
 }
 
+/// The findings about where services run. They need only the cluster, its nodes, services and tasks.
+pub fn placement_findings(view: &ClusterView) -> Vec<Attention> {
+    let mut findings = Findings::default();
+    placement::add_findings(view, &mut findings);
+    findings.worst_first()
+}
+
 /// Whether a finding asks for attention: it is not muted, and no advice to a demo or a local cluster.
 pub fn is_shown(view: &ClusterView, entry: &Attention) -> bool {
     let is_embedded = || view.managers.values().any(|status| status.is_embedded);
@@ -95,6 +103,7 @@ pub fn findings(view: &ClusterView, states: &States, now_ms: i64) -> Vec<Attenti
     machines::add_findings(view, &mut findings);
     rotations::about_paused(view, &mut findings);
     services::add_findings(view, now_ms, &mut findings);
+    placement::add_findings(view, &mut findings);
     secrets::add_findings(view, states, now_ms, &mut findings);
     credentials::add_findings(view, states, now_ms, &mut findings);
     ends::about_renewals(view, &mut findings);

@@ -8,6 +8,7 @@ use wardroom_api::v1::{self, Kind};
 use wardroom_docker::earlier_values::{DEPLOYED, last_deployed};
 use wardroom_report::{Exit, Report};
 use wardroom_spec::compose::Stack;
+use wardroom_view::attention::placement_findings;
 
 use super::StepAction;
 use super::check::check;
@@ -259,7 +260,8 @@ impl Deployment<'_> {
     /// machine.
     async fn note_network_hosts(&self, session: &mut Session) -> Result<(), Report> {
         let mut places: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-        let view = session.view(&[Kind::Task, Kind::Node, Kind::Service]).await?;
+        let view = session.view(&[Kind::Cluster, Kind::Task, Kind::Node, Kind::Service]).await?;
+        let findings = placement_findings(view);
         for service in self.stack.services.iter().map(|service| &service.value) {
             let options = service.run.as_ref().and_then(|run| run.options.as_ref());
             let own = options.into_iter().flat_map(|options| &options.networks);
@@ -276,6 +278,11 @@ impl Deployment<'_> {
         for (network, hosts) in places.iter().filter(|(_, hosts)| !hosts.is_empty()) {
             let hosts = hosts.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
             session.output.info(&format!("network {network}: on {hosts}"));
+        }
+        for finding in findings {
+            if self.stack.services.iter().any(|service| finding.object() == Some(&service.value.name)) {
+                session.output.note(&format!("{} (`{}`)", finding.text(), finding.command));
+            }
         }
         Ok(())
     }

@@ -1,5 +1,6 @@
 //! Tests the decisions of the leader's loops together, on a simulated cluster.
 
+mod networks;
 mod reads;
 mod restart;
 mod rotation;
