@@ -1,5 +1,5 @@
 //! Cleans up what an earlier run of a worker has left on this machine: containers, units, paths of services and files.
-//! Workloads end before their files are erased. Tasks that can be adopted stay, unless they are to end too.
+//! Tasks that can be adopted stay, unless they are to end too. Containers get their grace period.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -60,7 +60,6 @@ impl Host {
     pub fn end_tasks(&self) -> Result<(), RootError> {
         match lock_root(&self.node_id) {
             Ok(root) => {
-                block_on(Containers::new(&self.cluster_id, &self.node_id).stop_all());
                 self.remove_workloads(TmpfsFiles::new(root), &BTreeSet::new())?;
             }
             // No task can have run here.
@@ -82,7 +81,6 @@ impl Host {
         let service_paths = self.service_paths.clone().map(|folder| Arc::new(ServicePaths::new(folder)));
         let directories: Vec<PathBuf> = kept.iter().map(|task| files.directory(task)).collect();
         block_on(async {
-            containers.sweep().await;
             if let Some(paths) = &service_paths {
                 let lost = paths.services_without(&directories);
                 // A unit has copies of the files, which the managers are about to count as erased.
@@ -91,6 +89,10 @@ impl Host {
                     paths.unlink(service);
                 }
             }
+            // A task without a record may have a lease, which does not wait for a grace period. The caller erases the
+            // other files, and reports a failure.
+            let _ = files.wipe_except(&Leftovers::of(&files).ids_with_records());
+            containers.sweep().await;
         });
         wipe_other_roots(&self.node_id, files.root())?;
         Ok(Prepared { files, containers, service_paths })

@@ -1,6 +1,7 @@
 //! Runs services of containers on this host's engine with the command line.
 
 mod common_setups;
+mod crash;
 mod executor;
 mod one_off;
 mod reads;

@@ -101,7 +101,12 @@ impl Leftovers {
         self.adoptable.iter().map(|task| task.record.task.clone()).collect()
     }
 
-    /// Erases the files of all other tasks.
+    /// The same with those whose record was refused.
+    pub(crate) fn ids_with_records(&self) -> BTreeSet<TaskId> {
+        self.ids().into_iter().chain(self.refused.keys().cloned()).collect()
+    }
+
+    /// Erases the files of all tasks that are not adoptable.
     pub(crate) fn erase_others(&self, files: &dyn Files) -> Result<(), FilesError> {
         for (task, reason) in &self.refused {
             tracing::warn!(%task, %reason, "a task was not adopted; its files are erased, and a new task replaces it");

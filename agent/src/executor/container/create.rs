@@ -105,6 +105,8 @@ pub(super) fn body(job: &Job, labels: &Labels, relabels: bool) -> Value {
     }
     body["Labels"] = json!(labels.of(job));
     body["ExposedPorts"] = json!(exposed);
+    // For a later run of the worker, and for the engine's own shutdown.
+    body["StopTimeout"] = json!(run.stop_grace_ms.map(|ms| ms.div_ceil(1_000)));
     body["AttachStdout"] = true.into();
     body["AttachStderr"] = true.into();
     body["NetworkingConfig"] = networks.into();

@@ -7,7 +7,7 @@
 //!
 //! By default the engine's log drivers get no output of containers, because they store it on disk. Instead, this worker
 //! attaches to a container before it starts. Containers that an earlier run has left behind are found by their labels.
-//! Those that are not adopted are removed before any file is wiped. While the engine does not answer, a container may
+//! Those that are not adopted are stopped and removed before the worker starts. While the engine does not answer, a container may
 //! still use its files. So the worker keeps the files and retries until the engine answers.
 
 mod create;
@@ -20,6 +20,7 @@ mod remove;
 mod routes;
 mod running;
 mod self_test;
+mod stop;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -47,6 +48,13 @@ use crate::ids::TaskId;
 /// How long the start of a worker waits for the removal of old containers.
 const SWEEP_TIMEOUT: Duration = Duration::from_secs(20);
 
+/// Whether the containers of ended workers have had their grace period.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum OldContainers {
+    Stopped,
+    MayRun,
+}
+
 pub struct Containers {
     engine: LocalEngine,
     labels: Labels,
@@ -71,27 +79,32 @@ impl Containers {
         self
     }
 
-    /// Removes containers that an earlier run of this node or a worker that no longer runs has left behind. Call this
-    /// before the files of an earlier run are wiped, and only while no other agent of this node runs. If the engine
-    /// does not answer, this is repeated before the first container starts.
+    /// Stops and removes containers that an earlier run of this node or a worker that no longer runs has left behind.
+    /// Call this only while no other agent of this node runs. If the engine does not answer, this is repeated before
+    /// the first container starts.
     pub async fn sweep(&self) {
-        match timeout(SWEEP_TIMEOUT, self.connect()).await {
+        // Before the time limit begins, which a grace period may exceed.
+        if let Some(docker) = self.engine.client() {
+            stop::stop_left_behind(&docker, &self.labels).await;
+        }
+        match timeout(SWEEP_TIMEOUT, self.connect_and_sweep(OldContainers::Stopped)).await {
             Ok(Ok(_docker)) => {}
             Ok(Err(error)) => tracing::debug!(%error, "cannot search for old containers of this node"),
             Err(_elapsed) => tracing::warn!("the engine is slow; old containers of this node will be removed later"),
         }
     }
 
-    /// Asks the containers of this node to stop, and waits for their end. [`Self::sweep`] would kill them.
-    pub(crate) async fn stop_all(&self) {
-        let Some(docker) = self.engine.client() else { return };
-        // After an error or a timeout, they are killed.
-        let _ = timeout(SWEEP_TIMEOUT, remove::stop_all(&docker, &self.labels)).await;
+    async fn connect(&self) -> Result<Docker, LocalEngineError> {
+        self.connect_and_sweep(OldContainers::MayRun).await
     }
 
-    async fn connect(&self) -> Result<Docker, LocalEngineError> {
+    /// The first connection removes old containers.
+    async fn connect_and_sweep(&self, old: OldContainers) -> Result<Docker, LocalEngineError> {
         let docker = self.engine.connect().await?;
         let first = || async {
+            if old == OldContainers::MayRun {
+                stop::stop_left_behind(&docker, &self.labels).await;
+            }
             remove::sweep(&docker, &self.labels).await?;
             docker.info().await
         };

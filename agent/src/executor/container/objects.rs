@@ -63,6 +63,9 @@ pub(crate) struct Config {
     pub(crate) cmd: Vec<String>,
     pub(crate) entrypoint: Vec<String>,
     pub(crate) stop_signal: String,
+    /// In seconds.
+    #[serde(deserialize_with = "json::optional")]
+    pub(crate) stop_timeout: Option<u64>,
     pub(crate) healthcheck: Healthcheck,
     pub(crate) labels: BTreeMap<String, String>,
 }

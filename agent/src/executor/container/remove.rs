@@ -89,29 +89,22 @@ async fn release_resources(docker: &Docker, networks_in_use: Vec<String>, own_im
     }
 }
 
-/// Stops the running containers of this node, each with its own signal and the engine's time limit.
-pub(super) async fn stop_all(docker: &Docker, own: &Labels) -> Result<(), EngineError> {
-    let of_node = filters(&[("label", &[&format!("{NODE}={}", own.node)])]);
-    let containers: Vec<Summary> = docker.read(&format!("/containers/json?{of_node}")).await?;
-    let stop = async |found: &Summary| docker.post(&format!("/containers/{}/stop", found.id), &Value::Null).await;
-    futures_util::future::join_all(containers.iter().map(stop))
-        .await
-        .into_iter()
-        .try_for_each(|answer| answer.map(drop))
+/// The containers of an earlier run of this worker, or of a worker that is gone.
+pub(super) async fn left_behind(docker: &Docker, own: &Labels) -> Result<Vec<Summary>, EngineError> {
+    let mut containers: Vec<Summary> =
+        docker.read(&format!("/containers/json?all=1&{}", filters(&[("label", &[NODE])]))).await?;
+    containers.retain(|found| is_left_behind(&found.labels, own, crate::files::is_abandoned));
+    Ok(containers)
 }
 
-/// Removes the containers, networks and images of an earlier run of this worker, or of a worker that is gone.
+/// Kills and removes those containers, and removes the networks and images of the same workers.
 pub(super) async fn sweep(docker: &Docker, own: &Labels) -> Result<(), EngineError> {
-    let containers: Vec<Summary> =
-        docker.read(&format!("/containers/json?all=1&{}", filters(&[("label", &[NODE])]))).await?;
-    for Summary { id, labels, .. } in containers {
-        if is_left_behind(&labels, own, crate::files::is_abandoned) {
-            match remove_container(docker, &id).await {
-                Ok(()) => tracing::info!(container = id, "removed a container of a worker that was killed"),
-                // Another process is removing the container.
-                Err(error) if error.is_conflict() => {}
-                Err(error) => return Err(error),
-            }
+    for Summary { id, .. } in left_behind(docker, own).await? {
+        match remove_container(docker, &id).await {
+            Ok(()) => tracing::info!(container = id, "removed a container of a worker that was killed"),
+            // Another process is removing the container.
+            Err(error) if error.is_conflict() => {}
+            Err(error) => return Err(error),
         }
     }
     // Another worker may be about to create a container with its network or image. Those of earlier versions do not

@@ -24,7 +24,7 @@ use crate::reads::{Session, TaskReads};
 /// The pauses between requests to an engine that does not answer.
 pub(super) const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
 
-const DEFAULT_STOP_SIGNAL: &str = "SIGTERM";
+pub(super) const DEFAULT_STOP_SIGNAL: &str = "SIGTERM";
 
 type Events = BoxStream<'static, Result<Value, EngineError>>;
 
