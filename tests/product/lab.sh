@@ -342,6 +342,8 @@ restore() {
   return 0
 }
 
+has_rotated() { w rotation ls | grep "$1.* done"; }
+
 # --- Jobs: commands that keep running
 
 has_begun() { [ -s "$LAB/$1.out" ] || [ -e "$MEMORY/n1/rendered/job$1" ] || has_ended "$(cat "$LAB/$1.job")"; }

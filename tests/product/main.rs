@@ -35,6 +35,7 @@ use std::time::Duration;
 
 use crate::actions::credentials::has_retire_hook;
 use crate::actions::services::{new_service, plain_grant, regrant};
+use crate::lab::Lab;
 use crate::scenario::{Powers, Scenario};
 use crate::step::{Disturbs, Effect, Step};
 
@@ -96,6 +97,20 @@ fn a_pinned_service_that_is_updated_during_a_cut_never_runs_twice() {
     ];
     let violations = run::run(&Scenario { powers, managers: 1, has_swarm: false, has_database: false, steps });
     assert!(violations.is_empty(), "{}", violations[0]);
+}
+
+/// The restored cluster gives the number of the lost version to a new value, while the worker is still away.
+#[test]
+fn the_first_rotation_after_a_restore_replaces_a_lost_version() {
+    let Some(powers) = Powers::of_this_machine().filter(|powers| powers.cuts_networks) else { return };
+    let lab = Lab::new("new_lab 1", powers).unwrap();
+    let output = lab.run(
+        "printf one | w secret create x_pw - && service_of files admin --name x_app --secret x_pw \
+           --constraint node.hostname==n2 && backup && printf lost | w secret rotate x_pw - --yes &&
+         cut_off n2 && restore && printf new | w secret rotate x_pw - --yes --detach && heal &&
+         retry grep -x new n2/socket.files/x_app/x_pw && retry has_rotated x_pw",
+    );
+    assert_eq!(output.code, 0, "{}", output.text);
 }
 
 /// No program can have read a file that was never written, although its worker reports nothing about its readers.

@@ -8,6 +8,7 @@ mod assignments;
 mod assignments_tests;
 mod delivery;
 mod instructions;
+mod lost_versions;
 pub(crate) mod wakeups;
 
 use std::collections::BTreeMap;
@@ -246,7 +247,10 @@ impl Dispatcher for DispatcherHandler {
         if report.tasks.is_empty() && report.receipts.is_empty() && report.reads.is_empty() && !inventory {
             return Ok(Response::new(v1::ReportResponse { index: self.context.replica.index() }));
         }
-        let reported = wire::report(report, self.context.now_ms())?;
+        let mut reported = wire::report(report, self.context.now_ms())?;
+        if inventory {
+            self.context.replica.read(|state| lost_versions::leave_out(state, &node, &mut reported));
+        }
         let command = self.report_command(node.clone(), reported, inventory);
         let committed = self.context.proposer.propose(actor, command).await.map_err(Failure::from)?;
         if inventory {
