@@ -3,6 +3,7 @@
 //! `control_service` passes each call to the folder of its noun. Writes go through `forward`, so that every manager
 //! accepts them, and `plan/` previews them. `list` and `watch` answer reads from this manager's replica.
 
+mod admin_settings;
 mod call;
 mod cluster;
 mod control_service;

@@ -37,7 +37,7 @@ pub(super) fn check_rollback(call: &Call, previous: &ServiceSpec, current: &Serv
         check_swarm(&call.caller, previous, Some(current))?;
         let Some(member) = Member::of(state, &call.caller) else { return Ok(()) };
         if service_limits::limited(member, previous.clone(), Some(current))? == *previous {
-            return Ok(());
+            return service_limits::check_rollback_keeps_shares(member, previous, current);
         }
         let reason = "its previous spec could reach the workers of other teams; update it instead";
         Err(member.denial(format!("roll back service {}", current.name), reason))

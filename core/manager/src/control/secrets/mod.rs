@@ -23,6 +23,7 @@ use wardroom_state::{State, validate};
 
 pub(crate) use self::revocations::{remove, revoke};
 use crate::context::Context;
+use crate::control::admin_settings;
 use crate::control::call::{Call, CallResult};
 use crate::control::nodes::labels;
 use crate::control::{operator_limits, plan};
@@ -298,7 +299,11 @@ pub(crate) async fn update(call: Call, mut request: v1::UpdateSecretRequest) -> 
     if let Some(Some(Schedule::Follow { from, .. })) = &schedule {
         accounts::check_may_follow(&call, &id, from)?;
     }
-    rotations::check_hours(&call, request.rotate_hours(), schedule.as_ref().map_or(before.as_deref(), Option::as_ref))?;
+    let after = schedule.as_ref().map_or(before.as_deref(), Option::as_ref);
+    let kept =
+        call.replica.read(|state| admin_settings::check_secret_update(state, &call.caller, &id, &request, after));
+    kept.map_err(|reason| call.denied(reason))?;
+    rotations::check_hours(&call, request.rotate_hours(), after)?;
     loop {
         let SecretUpdate { id, read_at, changes } = call.replica.read(|state| {
             let secret = whole_secret(state, &request.reference)?;

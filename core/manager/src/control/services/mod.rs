@@ -16,6 +16,7 @@ use wardroom_state::model::service::{Executor, Grant, Mode, OnChange, Service, S
 use wardroom_state::refusal::Refusal;
 
 use crate::context::Context;
+use crate::control::admin_settings;
 use crate::control::call::{Call, CallResult};
 use crate::control::{operator_limits, plan};
 use crate::wire;
@@ -181,7 +182,9 @@ pub(crate) async fn roll_back(
 }
 
 pub(crate) async fn remove(call: Call, request: v1::RemoveServiceRequest) -> CallResult<v1::RemoveServiceResponse> {
-    let id = call.replica.read(|state| state.find_service(&request.reference).map(|service| service.id.clone()))?;
+    let (id, spec) =
+        call.replica.read(|state| state.find_service(&request.reference).map(|it| (it.id.clone(), it.spec.clone())))?;
+    admin_settings::check_service_removal(&call.caller, &spec).map_err(|reason| call.denied(reason))?;
     let committed = call.propose(Command::RemoveService { id: id.clone() }).await?;
     Ok(v1::RemoveServiceResponse { id: id.to_string(), index: committed.index })
 }

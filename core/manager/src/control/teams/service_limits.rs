@@ -67,7 +67,7 @@ pub(crate) fn check_shares_stay(
 ) -> Result<(), Denial> {
     let (Some(member), Some(before)) = (Member::of(state, caller), before) else { return Ok(()) };
     let Some(secret) = state.shares_only_in(before, spec).next() else { return Ok(()) };
-    let (noun, name) = secret.strip_prefix(CONFIG).map_or(("secret", secret), |config| ("config", config));
+    let (noun, name) = noun_and_name(secret);
     Err(member.denial(
         format!("deploy without {name}, which an admin has shared"),
         format!(
@@ -76,6 +76,28 @@ pub(crate) fn check_shares_stay(
             spec.name
         ),
     ))
+}
+
+/// The same for a rollback.
+pub(crate) fn check_rollback_keeps_shares(
+    member: Member<'_>,
+    previous: &ServiceSpec,
+    current: &ServiceSpec,
+) -> Result<(), Denial> {
+    let Some(secret) = member.state.shares_only_in(current, previous).next() else { return Ok(()) };
+    let (noun, name) = noun_and_name(secret);
+    let service = &current.name;
+    Err(member.denial(
+        format!("roll back service {service}"),
+        format!(
+            "it would lose {noun} {name}, which only an admin can share again; undo other changes with `wardroom \
+             service update`, or ask an admin to roll back"
+        ),
+    ))
+}
+
+fn noun_and_name(secret: &str) -> (&'static str, &str) {
+    secret.strip_prefix(CONFIG).map_or(("secret", secret), |config| ("config", config))
 }
 
 fn check_references(member: Member<'_>, spec: &ServiceSpec, before: Option<&ServiceSpec>) -> Result<(), Denial> {

@@ -1,5 +1,6 @@
 //! Tests that Unix users have their roles, and that the members of a team reach nothing of others.
 
+mod admin_settings;
 mod random_requests;
 
 use tonic::transport::Channel;
