@@ -27,6 +27,13 @@ pub(crate) fn teams_are_apart(m1: &Machine) {
         .refused(1, &["team billing owns it"]);
     m1.run("su ben -c 'wardroom swarm leave --force'").refused(4, &["operator ben may not"]);
 
+    m1.ok("useradd --groups wardroom cleo; wardroom operator add cleo --role viewer --unix-user cleo");
+    m1.wait_until("grep cleo /var/lib/wardroom/manager/unix-users.json");
+    m1.run("usermod --login clara cleo; su clara -c 'wardroom team create x x_db'")
+        .refused(4, &["has the id that cleo had"]);
+    m1.ok("wardroom operator add clara --role viewer --unix-user clara");
+    m1.wait_until("su clara -c 'wardroom secret ls'");
+
     // A login sets this number, and `sudo` keeps it.
     m1.ok("printf %s $(id -u dana) > /proc/self/loginuid; wardroom secret rm shop_db billing_db");
     m1.ok("wardroom audit ls --filter who=dana | grep -F 'admin:root (dana)'");

@@ -25,7 +25,7 @@ use crate::node_status::MembershipState;
 use crate::refusal::Reply;
 use crate::renewal_time::{point_ms, random_percent, sleep_during};
 use crate::requests::{EventSender, NodeEvent};
-use crate::server::group_users;
+use crate::server::{group_users, renamed_users};
 
 /// A manager that has not become a voter within this time requests a new certificate, because the answer contains its
 /// desired role.
@@ -197,6 +197,7 @@ impl Member {
     }
 
     pub fn watch_manager(&mut self, manager: Manager, store: PathBuf, environment: &DaemonEnvironment) {
+        self.watchers.spawn(renamed_users::record(manager.replica().clone(), store.clone()));
         self.watchers.spawn(group_users::write_marker(manager.replica().clone(), store));
         let mut status = manager.status();
         let failure = manager.failure();

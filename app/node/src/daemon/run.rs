@@ -84,14 +84,14 @@ async fn serve(options: DaemonOptions) -> Result<u8, Report> {
     environment.state_dir = Some(absolute(&options.state_dir)?);
     let guests = socket::guests(options.group.as_deref())?;
     let path = absolute(&options.socket)?;
-    let socket = socket::bind_unused(&path, guests.clone()).await?;
+    let socket = socket::bind_unused(&path, guests.clone()).await?.with_roles(home.store());
     let mut docker_sockets = Vec::new();
     if options.docker_socket {
         local_server::check_engine(&path)?;
         let full = socket::bind_unused(&local_server::docker_socket(&path), guests.clone()).await?;
         let readers = socket::readers().or(guests);
         let read_only = socket::bind_unused(&local_server::read_only_socket(&path), readers).await?;
-        docker_sockets.extend([(full, Access::Full), (read_only, Access::ReadOnly)]);
+        docker_sockets.extend([(full.with_roles(home.store()), Access::Full), (read_only, Access::ReadOnly)]);
     }
     let service_paths = service_paths(&path);
     environment.facts = self_test::at_start(service_paths.clone()).await;

@@ -3,4 +3,5 @@
 pub mod control_router;
 pub mod group_users;
 pub mod local_server;
+pub mod renamed_users;
 pub mod socket;

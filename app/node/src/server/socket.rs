@@ -7,6 +7,7 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use tokio::net::unix::UCred;
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::mpsc;
 use tokio_stream::StreamExt;
@@ -16,6 +17,8 @@ use tonic::transport::Server;
 use wardroom_ca::durable_file;
 use wardroom_manager::{LocalConnection, LocalUser, SocketGroup};
 use wardroom_report::Report;
+
+use crate::server::renamed_users;
 
 /// The default group whose members have access to a daemon. It need not exist.
 const GROUP: &str = "wardroom";
@@ -44,8 +47,27 @@ pub fn readers() -> Option<SocketGroup> {
 /// A bound socket. Its file is removed when this is dropped.
 pub struct Socket {
     listener: UnixListener,
-    guests: Option<SocketGroup>,
+    admission: Admission,
     file: SocketFile,
+}
+
+/// Who may connect, besides root and the user of this process.
+#[derive(Clone)]
+struct Admission {
+    guests: Option<SocketGroup>,
+    /// The manager's folder, if the guests' roles depend on their names.
+    store: Option<PathBuf>,
+}
+
+impl Admission {
+    /// This can block, because the name service may be on another machine.
+    fn user(&self, peer: UCred) -> io::Result<LocalUser> {
+        let user = LocalUser::of(peer, self.guests.as_ref())?;
+        if let Some(store) = self.store.as_ref().filter(|_| user.is_by_group) {
+            renamed_users::check(store, &user, peer.uid())?;
+        }
+        Ok(user)
+    }
 }
 
 /// Removes the socket's file when dropped, so that clients fail at once instead of waiting for an answer. Does nothing
@@ -97,23 +119,29 @@ pub fn bind(path: &Path, guests: Option<SocketGroup>) -> io::Result<Socket> {
     }
     let mode = if guests.is_none() { 0o600 } else { 0o660 };
     fs::set_permissions(path, Permissions::from_mode(mode))?;
-    Ok(Socket { listener, guests, file })
+    Ok(Socket { listener, admission: Admission { guests, store: None }, file })
 }
 
 impl Socket {
+    /// Refuses accounts that were renamed after they got a role. `store` is the manager's folder.
+    #[must_use]
+    pub fn with_roles(mut self, store: PathBuf) -> Self {
+        self.admission.store = Some(store);
+        self
+    }
+
     /// Sends the connections of users with access to `incoming`. Returns the socket's file, which must be kept as long
     /// as the socket is in use.
     pub fn serve(self, incoming: mpsc::Sender<LocalConnection>) -> SocketFile {
-        tokio::spawn(accept(self.listener, self.guests, incoming));
+        tokio::spawn(accept(self.listener, self.admission, incoming));
         self.file
     }
 }
 
 /// Passes a connection on, or answers its calls with the reason why its user has no access.
-async fn admit(stream: UnixStream, guests: Option<SocketGroup>, sender: mpsc::Sender<LocalConnection>) {
+async fn admit(stream: UnixStream, admission: Admission, sender: mpsc::Sender<LocalConnection>) {
     let Ok(peer) = stream.peer_cred() else { return };
-    // The name service may be on another machine.
-    let Ok(user) = tokio::task::spawn_blocking(move || LocalUser::of(peer, guests.as_ref())).await else { return };
+    let Ok(user) = tokio::task::spawn_blocking(move || admission.user(peer)).await else { return };
     match user {
         Ok(user) => drop(sender.send(LocalConnection { stream: Box::new(stream), user }).await),
         Err(error) => {
@@ -130,7 +158,7 @@ async fn admit(stream: UnixStream, guests: Option<SocketGroup>, sender: mpsc::Se
 }
 
 /// Accepts connections until the receiver is closed.
-async fn accept(listener: UnixListener, guests: Option<SocketGroup>, sender: mpsc::Sender<LocalConnection>) {
+async fn accept(listener: UnixListener, admission: Admission, sender: mpsc::Sender<LocalConnection>) {
     loop {
         let accepted = tokio::select! {
             biased;
@@ -138,7 +166,7 @@ async fn accept(listener: UnixListener, guests: Option<SocketGroup>, sender: mps
             accepted = listener.accept() => accepted,
         };
         match accepted {
-            Ok((stream, _)) => drop(tokio::spawn(admit(stream, guests.clone(), sender.clone()))),
+            Ok((stream, _)) => drop(tokio::spawn(admit(stream, admission.clone(), sender.clone()))),
             Err(error) => {
                 tracing::warn!(%error, "a local connection failed");
                 tokio::time::sleep(ACCEPT_PAUSE).await;

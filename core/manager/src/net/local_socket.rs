@@ -38,6 +38,11 @@ impl LocalUser {
         Err(io::Error::new(io::ErrorKind::PermissionDenied, text))
     }
 
+    /// The id of the user with that name on this machine. This can block.
+    pub fn id_of(name: &str) -> Option<u32> {
+        uzers::get_user_by_name(name).map(|user| user.uid())
+    }
+
     pub(crate) fn caller(self) -> Caller {
         let subject = self.is_by_group.then(|| format!("{GROUP_ADMIN}{}", self.name));
         let name = match self.login {
