@@ -106,7 +106,7 @@ mod tests {
             "service web still uses an earlier value of db_password: web.1 read it before the rotation, but not since";
         assert_eq!(said(&view(false), ROTATED + 60_000), [text]);
         assert_eq!(said(&view(true), ROTATED + 60_000), [""; 0]);
-        assert_eq!(said(&view(false), ROTATED + 1), [""; 0], "it has time to read the new one");
+        assert_eq!(said(&view(false), ROTATED + 59_000), [""; 0], "it has time to read the new one");
     }
 
     #[test]

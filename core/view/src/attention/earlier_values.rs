@@ -8,6 +8,9 @@ use wardroom_api::v1::{Service, Task, TaskState};
 use super::{About, Check, Findings, Severity};
 use crate::{format, reads, rotations, secrets};
 
+/// The least time that a program gets to read a new value, because many poll their files.
+const POLL_MS: i64 = 60_000;
+
 /// Why a program should no longer have the value that it has read.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Change {
@@ -17,7 +20,8 @@ enum Change {
 }
 
 /// Reports running programs that still use an old value: the secret was rotated longer ago than the service's monitor
-/// time, or is no longer granted. Not reported during a rotation or an update, whose progress shows the same.
+/// time and [`POLL_MS`], or is no longer granted. Not reported during a rotation or an update, whose progress shows the
+/// same.
 pub(super) fn add_findings(
     view: &ClusterView,
     service: &Service,
@@ -39,7 +43,8 @@ pub(super) fn add_findings(
                 continue;
             };
             let present = secrets::holding(view, task, file).filter(|present| secrets::is_proof(present));
-            let had_time = present.is_some_and(|present| now_ms >= present.since_ms.saturating_add(monitor_ms));
+            let had_time =
+                present.is_some_and(|present| now_ms >= present.since_ms.saturating_add(monitor_ms.max(POLL_MS)));
             if had_time && (&read.secret_id, read.version) != (&file.secret_id, file.version) {
                 old.entry((&file.secret_id, Change::Rotated)).or_default().insert(&task.name);
             }

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{Holding, Node, NodeState, RotationPhase, Secret, VersionState, schedule};
+use wardroom_api::v1::{Holding, Node, NodeState, RotationPhase, Secret, TaskState, VersionState, schedule};
 
 use super::{About, Check, Findings, Severity};
 use crate::copies::swarm;
@@ -163,8 +163,7 @@ fn about_erasure(view: &ClusterView, states: &States, secret: &Secret, now_ms: i
     {
         return;
     }
-    // Each rotation leaves old files for a moment.
-    let is_under_way = |holding: &Holding| now_ms.saturating_sub(holding.since_ms) < ERASURE_MS;
+    let is_under_way = |holding: &Holding| now_ms < erasure_due_ms(view, holding);
     let all_answer = owed.iter().all(|node| node.state() == NodeState::Ready);
     if !is_revoked && all_answer && states.pending_erasures(view, &secret.id).all(is_under_way) {
         return;
@@ -176,6 +175,22 @@ fn about_erasure(view: &ClusterView, states: &States, secret: &Secret, now_ms: i
     findings
         .add(Severity::Failure, Check::Erasure.about(name), what, About::Secret(secret.id.clone()))
         .command(command);
+}
+
+/// When a node that answers should have erased the file. The managers do not record when they ordered that, so this
+/// counts from the last event that can have caused it.
+fn erasure_due_ms(view: &ClusterView, holding: &Holding) -> i64 {
+    let task = view.tasks.get(&holding.task_id);
+    // A task keeps its files until it has ended, and its worker kills it after the grace period.
+    if task.is_some_and(|task| {
+        task.desired() > TaskState::Running && task.state() <= TaskState::Running && task.error.is_empty()
+    }) {
+        return i64::MAX;
+    }
+    let rotated_ms = view.rotation_of_secret(&holding.secret_id).map(|rotation| rotation.finished_at_ms);
+    let updated_ms = task.and_then(|task| view.services.get(&task.service_id)).map(|service| service.updated_at_ms);
+    let events = [rotated_ms, updated_ms, task.map(|task| task.state_since_ms)];
+    events.into_iter().flatten().fold(holding.since_ms, i64::max).saturating_add(ERASURE_MS)
 }
 
 fn about_failure(view: &ClusterView, secret: &Secret, findings: &mut Findings) {
@@ -219,7 +234,7 @@ fn about_schedules(view: &ClusterView, states: &States, now_ms: i64, findings: &
 
 #[cfg(test)]
 mod tests {
-    use wardroom_api::v1::Version;
+    use wardroom_api::v1::{HoldingState, Rotation, Task, Version};
 
     use super::*;
     use crate::attention::{Attention, attention};
@@ -233,6 +248,43 @@ mod tests {
             (id, secret)
         };
         ClusterView { secrets: (0..count).map(secret).collect(), ..ClusterView::default() }
+    }
+
+    #[test]
+    fn an_old_file_is_a_failure_only_once_its_worker_has_had_time_to_erase_it() {
+        const ROTATED: i64 = 1_000_000;
+        let fails = |desired: TaskState, now_ms| {
+            let node = Node { id: "n".into(), state: NodeState::Ready.into(), ..Node::default() };
+            let state = TaskState::Running.into();
+            let task = Task { id: "t".into(), node_id: "n".into(), desired: desired.into(), state, ..Task::default() };
+            let holding = Holding {
+                secret_id: "s0".into(),
+                node_id: "n".into(),
+                task_id: "t".into(),
+                state: HoldingState::Present.into(),
+                owed: true,
+                ..Holding::default()
+            };
+            let phase = RotationPhase::Done.into();
+            let rotation = Rotation {
+                id: "r".into(),
+                secret_id: "s0".into(),
+                phase,
+                finished_at_ms: ROTATED,
+                ..Rotation::default()
+            };
+            let view = ClusterView {
+                nodes: [("n".to_owned(), node)].into(),
+                tasks: [("t".to_owned(), task)].into(),
+                holdings: [(holding.id(), holding)].into(),
+                rotations: [("r".to_owned(), rotation)].into(),
+                ..view(1)
+            };
+            attention(&view, now_ms).iter().any(|finding| finding.check == Check::Erasure)
+        };
+        assert!(!fails(TaskState::Running, ROTATED + 500), "the file was delivered long ago, but replaced just now");
+        assert!(fails(TaskState::Running, ROTATED + ERASURE_MS));
+        assert!(!fails(TaskState::Shutdown, ROTATED + ERASURE_MS), "the task is in its grace period");
     }
 
     #[test]
