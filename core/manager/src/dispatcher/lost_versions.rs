@@ -15,7 +15,13 @@ pub(super) fn leave_out(state: &State, node: &NodeId, inventory: &mut Reported) 
     if !state.suspect_machines().contains_key(node) {
         return;
     }
-    let key_of = |it: &Receipt| HoldingKey::new(&it.secret, it.version, node, &it.task, &it.target);
+    let key_of = |it: &Receipt| HoldingKey {
+        secret: it.secret.clone(),
+        version: it.version,
+        node: node.clone(),
+        task: it.task.clone(),
+        target: it.target.clone(),
+    };
     let is_lost = |receipt: &Receipt| {
         let version = state.version(&receipt.secret, receipt.version);
         let has_other_value = version.is_some_and(|version| receipt.digest != Some(version.receipt_digest));
@@ -28,5 +34,8 @@ pub(super) fn leave_out(state: &State, node: &NodeId, inventory: &mut Reported) 
         receipt.state == HoldingState::Present && has_other_value && is_undelivered
     };
     let lost: Vec<HoldingKey> = inventory.receipts.extract_if(.., |it| is_lost(it)).map(|it| key_of(&it)).collect();
-    inventory.reads.retain(|it| !lost.contains(&HoldingKey::new(&it.secret, it.version, node, &it.task, &it.target)));
+    inventory.reads.retain(|read| {
+        let file = (&read.task, &read.secret, read.version, &read.target);
+        lost.iter().all(|key| (&key.task, &key.secret, key.version, &key.target) != file)
+    });
 }

@@ -63,8 +63,8 @@ pub(super) fn add_findings(view: &ClusterView, findings: &mut Findings) {
 /// The running services of each network that workers create.
 fn users_by_network(view: &ClusterView) -> BTreeMap<&str, Vec<Placed<'_>>> {
     let runs = || view.services.values().filter_map(|service| Some((service, service.spec.as_ref()?.run.as_ref()?)));
-    let uses = runs().flat_map(|(_, run)| &run.options).flat_map(|options| &options.networks);
-    let of_stacks = uses.filter(|used| used.own.is_some()).map(|used| used.name.as_str());
+    let settings = runs().flat_map(|(_, run)| &run.options).flat_map(|options| &options.networks);
+    let of_stacks = settings.filter(|used| used.own.is_some()).map(|used| used.name.as_str());
     let of_cluster = view.cluster.iter().flat_map(|cluster| &cluster.networks).map(|network| network.name.as_str());
     let mut users: BTreeMap<&str, Vec<Placed<'_>>> =
         of_stacks.chain(of_cluster).map(|name| (name, Vec::new())).collect();

@@ -261,7 +261,7 @@ impl Deployment<'_> {
     async fn note_network_hosts(&self, session: &mut Session) -> Result<(), Report> {
         let mut places: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
         let view = session.view(&[Kind::Cluster, Kind::Task, Kind::Node, Kind::Service]).await?;
-        let findings = placement_findings(view);
+        let findings = placement_findings(&view);
         for service in self.stack.services.iter().map(|service| &service.value) {
             let options = service.run.as_ref().and_then(|run| run.options.as_ref());
             let own = options.into_iter().flat_map(|options| &options.networks);
