@@ -38,6 +38,8 @@ pub(crate) const ONCE_FAILED: &[(Scenario, &[u64])] = &[
     (Scenario::ClockAhead, &[8281]),
     // A torn write counted as damage, because the length field of its first record lay in two sectors.
     (Scenario::Plain, &[7081]),
+    // A restarted manager that heard no other clock trusted its own.
+    (Scenario::RestoredDisk, &[71672]),
 ];
 
 impl Scenario {

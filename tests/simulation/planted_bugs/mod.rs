@@ -100,7 +100,7 @@ impl PlantedBug {
         match self {
             Self::KeepingWorker | Self::UnsyncedLeader | Self::HiddenFailure | Self::FutureCertificate => 2,
             Self::UnnoticedLoss => 7,
-            Self::ReturningValue => 3,
+            Self::ReturningValue | Self::EarlySuccessor => 3,
             _ => 1,
         }
     }
