@@ -18,11 +18,15 @@ jobs:
           fetch-depth: 0 # the test of an upgrade builds the first release
           persist-credentials: false
       - name: Install the Rust whose lints the code passes
-        run: rustup default "$(cat .ci/rust-version)"
-      - name: Run all checks, as root, so that no test is skipped
+        run: |
+          rustup toolchain install "$(cat .ci/rust-version)" --profile minimal --component rustfmt,clippy --no-self-update
+          rustup default "$(cat .ci/rust-version)"
+      - name: Install the packages that .ci/run does not install itself
         run: |
           sudo apt-get update -qq
-          sudo env "PATH=$PATH" "HOME=$HOME" .ci/run
+          sudo apt-get install -qq -y python3-venv debian-archive-keyring
+      - name: Run all checks, as root, so that no test is skipped
+        run: sudo env "PATH=$PATH" "HOME=$HOME" DEBIAN_FRONTEND=noninteractive .ci/run
 
   release:
     if: github.ref_type == 'tag'
@@ -31,6 +35,8 @@ jobs:
     timeout-minutes: 150
     permissions:
       contents: write
+      id-token: write # for the certificate that signs the attestation
+      attestations: write
     steps:
       - uses: actions/checkout@v5
         with:
@@ -38,8 +44,15 @@ jobs:
       - name: Check that the tag is the version
         run: grep --fixed-strings --line-regexp "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
       - name: Install micromamba, because Ubuntu's qemu is too old for the program for arm64
-        uses: mamba-org/setup-micromamba@v2
+        uses: mamba-org/setup-micromamba@v3
+      # Not part of the gate: it needs the network, and a new advisory must not fail unrelated changes.
+      - name: Check that no dependency has a security advisory
+        run: .ci/cargo-deny check advisories
       - run: .ci/release
+      - name: Attest that this workflow has built the files
+        uses: actions/attest-build-provenance@v4
+        with:
+          subject-path: target/release-files/*
       - name: Attach the files to a draft
         env:
           GH_TOKEN: ${{ github.token }}
