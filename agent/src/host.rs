@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use crate::executor::{Containers, stop_bound_units};
+use crate::executor::{Containers, LocalEngine, stop_bound_units};
 use crate::files::service_paths::ServicePaths;
 use crate::files::{Files, FilesError, RootError, TmpfsFiles, erase_node_files, lock_root, wipe_other_roots};
 use crate::ids::TaskId;
@@ -16,6 +16,7 @@ use crate::task::Leftovers;
 pub struct Host {
     pub cluster_id: String,
     pub node_id: String,
+    pub engine: LocalEngine,
     /// The folder in which services of the files executor get their paths.
     pub service_paths: Option<PathBuf>,
     /// The state directory of a daemon. The tasks of a worker without one end with it.
@@ -76,8 +77,12 @@ impl Host {
         }
     }
 
+    fn containers(&self) -> Containers {
+        Containers::on(self.engine.clone(), &self.cluster_id, &self.node_id)
+    }
+
     fn remove_workloads(&self, files: TmpfsFiles, kept: &BTreeSet<TaskId>) -> Result<Prepared, RootError> {
-        let containers = Containers::new(&self.cluster_id, &self.node_id).adopting(kept);
+        let containers = self.containers().adopting(kept);
         let service_paths = self.service_paths.clone().map(|folder| Arc::new(ServicePaths::new(folder)));
         let directories: Vec<PathBuf> = kept.iter().map(|task| files.directory(task)).collect();
         block_on(async {

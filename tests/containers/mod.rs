@@ -2,6 +2,7 @@
 
 mod common_setups;
 mod crash;
+mod end_tasks;
 mod executor;
 mod one_off;
 mod reads;

@@ -57,10 +57,10 @@ fn without_address(error: &EngineError) -> String {
 }
 
 /// The address of this host's engine, which may not exist.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LocalEngine(Address);
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 enum Address {
     Socket(Arc<str>),
     /// Any other value of `DOCKER_HOST`.
@@ -85,6 +85,12 @@ impl LocalEngine {
     pub fn at(host: &str) -> Self {
         let path = host.strip_prefix("unix://").unwrap_or(host);
         Self(if path.starts_with('/') { Address::Socket(path.into()) } else { Address::Remote(host.into()) })
+    }
+
+    /// The text from which [`Self::at`] finds the same engine in another process.
+    pub fn address(&self) -> &str {
+        let (Address::Socket(address) | Address::Remote(address)) = &self.0;
+        address
     }
 
     /// A client of an engine that may not answer. `None` if the address is no socket.

@@ -12,8 +12,9 @@ use wardroom_report::{Exit, Report};
 use super::panics;
 use super::self_test;
 use super::start_node::DaemonEnvironment;
-use super::state_dir::StateDir;
+use super::state_dir::{StateDir, cannot_use};
 use super::supervisor::Supervisor;
+use crate::files::engine_file;
 use crate::files::manifest::Manifest;
 use crate::reports::explain;
 use crate::server::local_server::{self, LocalServer};
@@ -65,7 +66,11 @@ pub fn end_tasks(state_dir: &Path, socket: &Path) -> Result<(), Report> {
     let Some(manifest) = Manifest::read(home.dir())? else { return Ok(()) };
     let mut environment = DaemonEnvironment::real()?;
     environment.service_paths = Some(service_paths(&absolute(socket)?));
-    environment.host(&manifest).end_tasks().map_err(|error| explain(&error))
+    let mut host = environment.host(&manifest);
+    if let Some(engine) = engine_file::read(home.dir()).map_err(|error| cannot_use(home.dir(), &error))? {
+        host.engine = engine;
+    }
+    host.end_tasks().map_err(|error| explain(&error))
 }
 
 fn service_paths(socket: &Path) -> PathBuf {

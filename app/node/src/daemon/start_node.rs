@@ -8,6 +8,7 @@ use std::sync::Arc;
 use wardroom_agent::{Agent, AgentConfig, AgentSeams, Host, TaskTimings as AgentPace};
 use wardroom_api::{Net, TcpNet};
 use wardroom_ca::{Clock, NodeFiles, NodeTls, SystemClock};
+use wardroom_engine::LocalEngine;
 use wardroom_keys::{Keyring, OsRandom, Random};
 use wardroom_log::{RealDisk, Spawn};
 use wardroom_manager::{Manager, ManagerConfig, Seams, StartError, Timing};
@@ -17,6 +18,7 @@ use super::advertised_address::LoopbackNet;
 use super::reconcile::managers_to_ask;
 use super::state_dir::{StateDir, cannot_use};
 use crate::faults::Faults;
+use crate::files::engine_file;
 use crate::files::key_store::OpenManagerKeys;
 use crate::files::manifest::{Manifest, NodeRole};
 use crate::hooks::FolderHooks;
@@ -146,6 +148,7 @@ impl DaemonEnvironment {
         Host {
             cluster_id: manifest.cluster_id.clone(),
             node_id: manifest.node_id.clone(),
+            engine: LocalEngine::from_environment(),
             service_paths: self.service_paths.clone(),
             state_dir: self.state_dir.clone(),
         }
@@ -173,7 +176,13 @@ impl DaemonEnvironment {
             pace: AgentPace::default(),
             facts: self.facts.clone(),
         };
-        let mut seams = AgentSeams::real(&config, &self.host(manifest)).map_err(|error| about(&error))?;
+        let host = self.host(manifest);
+        if let Some(dir) = &self.state_dir
+            && let Err(error) = engine_file::write(dir, &host.engine)
+        {
+            tracing::warn!(%error, "cannot record the container engine; --end-tasks may miss containers");
+        }
+        let mut seams = AgentSeams::real(&config, &host).map_err(|error| about(&error))?;
         seams.net = Arc::new(LoopbackNet::new(Arc::clone(&self.net), manifest));
         Agent::start(config, tls.clone(), seams).map_err(|error| about(&error))
     }

@@ -3,6 +3,7 @@
 //!
 //! ```text
 //! node.json        the state of this node (manifest.rs)
+//! engine           the address of the container engine that runs its tasks (engine_file.rs)
 //! identity/        the node's certificate, its key and the trusted roots; before the node is admitted, only the key
 //! manager/         a manager's keyring, encrypted log and snapshots
 //! ```
@@ -17,8 +18,9 @@ use wardroom_keys::Random;
 use wardroom_report::private_file::{self, LOST_AND_FOUND};
 use wardroom_report::{Exit, Report};
 
-use crate::files::delete::shred;
+use crate::files::delete::{delete_file, shred};
 use crate::files::dir_lock::{self, LOCK, Lock, LockOutcome};
+use crate::files::engine_file::ENGINE;
 use crate::files::key_store::{KEYRING, OpenManagerKeys};
 use crate::files::manifest::{CLUSTER_MANIFEST, MANIFEST, Manifest};
 use crate::hooks;
@@ -140,6 +142,7 @@ impl StateDir {
     /// deletion.
     pub fn wipe(&self) -> io::Result<()> {
         self.wipe_keys()?;
+        delete_file(&self.dir.join(ENGINE))?;
         Manifest::remove(&self.dir)
     }
 
@@ -183,7 +186,7 @@ fn check_contents(dir: &Path) -> Result<(), Report> {
     }
     // The last one is a temporary file that was to replace the manifest.
     let replacement = format!("{MANIFEST}.new");
-    let known = [LOCK, IDENTITY, STORE, hooks::FOLDER, LOST_AND_FOUND, &replacement];
+    let known = [LOCK, ENGINE, IDENTITY, STORE, hooks::FOLDER, LOST_AND_FOUND, &replacement];
     match dir_lock::unknown_file(dir, &known).map_err(|error| cannot_use(dir, &error))? {
         None => Ok(()),
         Some(name) => Err(Report::new(
@@ -313,8 +316,8 @@ mod tests {
         }
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
-        crate::files::delete::delete_file(&path).unwrap();
-        crate::files::delete::delete_file(&path).unwrap();
+        delete_file(&path).unwrap();
+        delete_file(&path).unwrap();
         assert!(!path.exists());
     }
 
