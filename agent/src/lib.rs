@@ -64,6 +64,7 @@ pub fn run_hidden_command() -> Option<std::process::ExitCode> {
     let arguments = std::env::args_os;
     executor::shim::run_if_requested(arguments())
         .or_else(|| files::erase_after_kill::run_if_requested(arguments()))
+        .or_else(|| executor::remove_if_requested(arguments()))
         .or_else(|| files::service_paths::wait_if_requested(arguments()))
         .or_else(|| self_test::read_if_requested(arguments()))
 }

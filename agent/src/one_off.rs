@@ -1,25 +1,31 @@
 //! Runs the single container of `wardroom run --image`, attached to the caller's input, output and terminal. Signals
-//! are passed on to the container, which is removed when it ends.
+//! are passed on to the container. The engine removes it when it ends, and it does not outlive this process.
 
-use std::io::Read;
+use std::convert::Infallible;
+use std::io::{self, Read};
+use std::os::fd::BorrowedFd;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use nix::sys::signal::Signal;
+use rustix::event::{PollFd, PollFlags, poll};
+use rustix::io::Errno;
 use rustix::stdio;
 use rustix::termios::{OptionalActions, Termios, Winsize, tcgetattr, tcgetwinsize, tcsetattr};
 use serde_json::Value;
-use tokio::io::{AsyncWrite, AsyncWriteExt, stderr, stdout};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc::{self, UnboundedReceiver};
+use tokio::task::spawn_blocking;
 use tokio::time::{Duration, sleep};
 use tokio_util::sync::CancellationToken;
 use wardroom_api::v1::RunSpec;
 use wardroom_engine::objects::Created;
-use wardroom_engine::{Engine as Docker, EngineError, Method, ProgramOutput, escaped, json};
+pub use wardroom_engine::ports::PortBinding;
+use wardroom_engine::ports::publish;
+use wardroom_engine::{Engine as Docker, EngineError, LocalEngineError, ProgramOutput, escaped, json};
 
-use crate::executor::{ContainerError, Job, LocalEngine, attached_body, images, inspect, kill, remove_container};
+use crate::executor::{ContainerError, Job, LocalEngine, Remover, attached_body, images, kill, remove_container};
 
 /// The limits for input that was typed and not read yet.
 const PIECES_MAX: usize = 16;
@@ -37,6 +43,27 @@ pub struct Attachment {
     pub tty: bool,
 }
 
+/// A container, with the settings in which `docker run` differs from a service.
+pub struct OneOff {
+    pub run: RunSpec,
+    pub name: Option<String>,
+    /// An existing network, or a mode such as `host`.
+    pub network: Option<String>,
+    pub ports: Vec<PortBinding>,
+    pub attachment: Attachment,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum OneOffError {
+    #[error(transparent)]
+    Engine(#[from] LocalEngineError),
+    #[error("cannot start the process that removes the container if this command is killed: {0}")]
+    Remover(#[source] io::Error),
+    /// The container was ended, because its output had nowhere to go.
+    #[error("cannot write the output: {0}")]
+    Output(#[source] io::Error),
+}
+
 /// Pulls an image that this machine does not have.
 pub fn fetch_image<'a>(engine: &'a LocalEngine, image: &'a str) -> BoxFuture<'a, Result<(), ContainerError>> {
     Box::pin(async move {
@@ -51,28 +78,56 @@ pub fn fetch_image<'a>(engine: &'a LocalEngine, image: &'a str) -> BoxFuture<'a,
 /// process receives, all of which are passed on.
 pub fn run_attached<'a>(
     engine: &'a LocalEngine,
-    run: RunSpec,
-    attachment: Attachment,
+    one_off: OneOff,
     secrets_dir: PathBuf,
     signals: &'a mut UnboundedReceiver<i32>,
-) -> BoxFuture<'a, Result<i32, ContainerError>> {
+) -> BoxFuture<'a, Result<i32, OneOffError>> {
     Box::pin(async move {
         let docker = engine.connect().await?;
-        let job = Job { run: Arc::new(run), secrets_dir, ..Job::default() };
-        let created = docker.post("/containers/create", &create_request(&job, attachment)).await;
+        // A proxy in front of the engine may allow only requests about containers.
+        let relabels = docker.info().await.is_ok_and(|info| info.needs_labels());
+        let remover = Remover::start(engine).map_err(OneOffError::Remover)?;
+        let attachment = one_off.attachment;
+        let path = format!("/containers/create?name={}", escaped(one_off.name.as_deref().unwrap_or_default()));
+        let mut request = create_request(one_off, secrets_dir, relabels);
+        request["Labels"] = remover.labels();
+        let created = docker.post(&path, &request).await;
         // Its variables can be secret values. The program's allocator wipes them now instead of after the container's
         // end.
-        drop(job);
-        let Created { id } = json::read(&created.map_err(|error| engine.explain(error))?);
-        let container = Container { docker, id, attachment };
+        drop(request);
+        let Created { id } = match created {
+            Ok(created) => json::read(&created),
+            Err(error) => {
+                // Without a response, the container may exist, so the remover has to look for it.
+                if error.status().is_some() {
+                    remover.cancel();
+                }
+                return Err(engine.explain(error).into());
+            }
+        };
+        let container = Container { engine, docker, id, attachment };
         let ended = container.run(signals).await;
-        container.remove().await;
-        ended.map_err(|error| engine.explain(error).into())
+        match container.remove().await {
+            Ok(()) => remover.cancel(),
+            Err(error) => tracing::warn!(
+                container = container.id,
+                error = error.to_string(),
+                "the container could not be removed; remove it with docker rm"
+            ),
+        }
+        ended
     })
 }
 
-fn create_request(job: &Job, attachment: Attachment) -> Value {
-    let mut body = attached_body(job);
+fn create_request(one_off: OneOff, secrets_dir: PathBuf, relabels: bool) -> Value {
+    let OneOff { run, network, ports, attachment, .. } = one_off;
+    let mut body = attached_body(&Job { run: Arc::new(run), secrets_dir, ..Job::default() }, relabels);
+    publish(&mut body, ports);
+    // This also works if the remover is killed together with this process.
+    body["HostConfig"]["AutoRemove"] = true.into();
+    if let Some(network) = network {
+        body["HostConfig"]["NetworkMode"] = network.into();
+    }
     body["Tty"] = attachment.tty.into();
     for field in ["OpenStdin", "StdinOnce", "AttachStdin"] {
         body[field] = attachment.stdin.into();
@@ -88,75 +143,49 @@ fn terminal_size() -> Option<Winsize> {
     tcgetwinsize(stdio::stdout()).or_else(|_| tcgetwinsize(stdio::stdin())).ok()
 }
 
-struct Container {
+struct Container<'a> {
+    engine: &'a LocalEngine,
     docker: Docker,
     id: String,
     attachment: Attachment,
 }
 
-impl Container {
-    async fn run(&self, signals: &mut UnboundedReceiver<i32>) -> Result<i32, EngineError> {
+impl Container<'_> {
+    async fn run(&self, signals: &mut UnboundedReceiver<i32>) -> Result<i32, OneOffError> {
+        let failed = |error| OneOffError::Engine(self.engine.explain(error));
         // The engine detaches the terminal when these keys are typed. Choose a sequence that is never typed, because
         // the container would be left without a terminal.
         let keys = escaped(&["ctrl-^"; 16].join(","));
         let Attachment { stdin, tty } = self.attachment;
         let path = format!("/containers/{}/attach?stream=1&stdin={stdin}&stdout=1&stderr=1&detachKeys={keys}", self.id);
-        let (container_output, mut container_input) = tokio::io::split(self.docker.attach(&path).await?);
-        let mut container_output = ProgramOutput::new(container_output, tty);
+        let (output, input) = tokio::io::split(self.docker.attach(&path).await.map_err(failed)?);
+        let removal = self.docker.watch_removal(&self.id).await.map_err(failed)?;
         // Without input the terminal stays as it is, so that ctrl-c still sends a signal.
         let _raw = if tty && stdin { RawTerminal::take() } else { None };
-        self.docker.post(&format!("/containers/{}/start", self.id), &Value::Null).await?;
+        self.docker.post(&format!("/containers/{}/start", self.id), &Value::Null).await.map_err(failed)?;
         self.resize().await;
-        // Wait for the end only after the start. This also works if the container has ended already.
-        let path = format!("/containers/{}/wait?condition=not-running", self.id);
-        let mut ended = self.docker.objects(Method::POST, path, Vec::new());
-        let input = async {
-            if stdin {
-                let mut pieces = read_stdin();
-                while let Some(bytes) = pieces.recv().await {
-                    if write(&mut container_input, &bytes).await.is_err() {
-                        break;
-                    }
-                }
-                let _ = container_input.shutdown().await;
-            }
-            std::future::pending::<()>().await;
-        };
         let over = CancellationToken::new();
-        let output = async {
-            loop {
-                // Wait for a slow reader without a limit, but not for the engine, which may never end the stream.
-                let last = async {
-                    over.cancelled().await;
-                    sleep(LAST_OUTPUT_TIMEOUT).await;
-                };
-                let chunk = tokio::select! {
-                    biased;
-                    chunk = container_output.next() => chunk,
-                    () = last => None,
-                };
-                let Some((is_error, piece)) = chunk else { return };
-                // Ignore write errors: the container keeps running after its output was closed.
-                let piece = piece.expose();
-                let _ = if is_error { write(stderr(), piece).await } else { write(stdout(), piece).await };
-            }
+        let ending = async {
+            let code = removal.exit_code().await.map_err(failed);
+            over.cancel();
+            Ok(code)
         };
         // Write all output before the end is reported.
-        let ending = async {
-            ended.next().await;
-            over.cancel();
-        };
-        let over = async {
-            let ((), ()) = tokio::join!(output, ending);
+        let ended = async { tokio::try_join!(copy_output(ProgramOutput::new(output, tty), &over), ending) };
+        let meanwhile = async {
+            let input = async {
+                if stdin {
+                    copy_input(input).await;
+                }
+            };
+            tokio::join!(self.forward_signals(signals), input);
+            std::future::pending::<Infallible>().await
         };
         tokio::select! {
             biased;
-            () = over => {}
-            () = self.forward_signals(signals) => {}
-            () = input => {}
+            ended = ended => ended.and_then(|((), code)| code),
+            never = meanwhile => match never {},
         }
-        let found = inspect(&self.docker, &self.id).await?;
-        Ok(found.state.exit_code())
     }
 
     async fn resize(&self) {
@@ -169,8 +198,8 @@ impl Container {
         }
     }
 
-    /// Passes signals on to the container, without end. The first process of a container ignores signals that it
-    /// does not handle, so repeated requests to stop kill the container.
+    /// Passes signals on to the container. The first process of a container ignores signals that it does not handle,
+    /// so repeated requests to stop kill the container.
     async fn forward_signals(&self, signals: &mut UnboundedReceiver<i32>) {
         let mut stop_requests = 0;
         while let Some(number) = signals.recv().await {
@@ -186,20 +215,64 @@ impl Container {
         }
     }
 
-    async fn remove(&self) {
-        if let Err(error) = remove_container(&self.docker, &self.id).await {
-            tracing::warn!(
-                container = self.id,
-                error = error.to_string(),
-                "the container could not be removed; remove it with docker rm"
-            );
+    /// Returns once the container is gone, so that its name and ports are free.
+    async fn remove(&self) -> Result<(), EngineError> {
+        match remove_container(&self.docker, &self.id).await {
+            // The engine is removing it already.
+            Err(error) if error.is_conflict() => match self.docker.watch_removal(&self.id).await {
+                Ok(removal) => removal.exit_code().await.map(drop),
+                Err(error) if error.is_not_found() => Ok(()),
+                Err(error) => Err(error),
+            },
+            removed => removed,
         }
     }
 }
 
-async fn write(mut to: impl AsyncWrite + Unpin, bytes: &[u8]) -> std::io::Result<()> {
-    to.write_all(bytes).await?;
-    to.flush().await
+async fn copy_input(mut to: impl AsyncWrite + Unpin) {
+    let mut pieces = read_stdin();
+    while let Some(bytes) = pieces.recv().await {
+        if to.write_all(&bytes).await.is_err() || to.flush().await.is_err() {
+            break;
+        }
+    }
+    let _ = to.shutdown().await;
+}
+
+/// `over` says that the container has ended.
+async fn copy_output(
+    mut output: ProgramOutput<impl AsyncRead + Unpin>,
+    over: &CancellationToken,
+) -> Result<(), OneOffError> {
+    loop {
+        // Wait for a slow reader without a limit, but not for the engine, which may never end the stream.
+        let last = async {
+            over.cancelled().await;
+            sleep(LAST_OUTPUT_TIMEOUT).await;
+        };
+        let chunk = tokio::select! {
+            biased;
+            chunk = output.next() => chunk,
+            () = last => None,
+        };
+        let Some((is_error, piece)) = chunk else { return Ok(()) };
+        let to = if is_error { stdio::stderr() } else { stdio::stdout() };
+        let written = spawn_blocking(move || write_all(to, piece.expose())).await;
+        written.map_err(io::Error::other).and_then(|written| written).map_err(OneOffError::Output)?;
+    }
+}
+
+/// Also waits for a pipe that the caller has made non-blocking, so that a slow reader does not end the container.
+fn write_all(to: BorrowedFd<'_>, mut bytes: &[u8]) -> io::Result<()> {
+    while !bytes.is_empty() {
+        match rustix::io::write(to, bytes) {
+            Ok(count) => bytes = &bytes[count..],
+            // If the wait fails, the next write says why.
+            Err(Errno::AGAIN | Errno::INTR) => _ = poll(&mut [PollFd::new(&to, PollFlags::OUT)], None),
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(())
 }
 
 /// A terminal in raw mode, which passes on every key. Its previous mode is restored on drop.
@@ -225,7 +298,7 @@ impl Drop for RawTerminal {
 fn read_stdin() -> mpsc::Receiver<Vec<u8>> {
     let (sender, receiver) = mpsc::channel(PIECES_MAX);
     std::thread::spawn(move || {
-        let mut input = std::io::stdin().lock();
+        let mut input = io::stdin().lock();
         loop {
             let mut piece = vec![0; PIECE_BYTES];
             match input.read(&mut piece) {

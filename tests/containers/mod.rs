@@ -5,6 +5,7 @@ mod crash;
 mod end_tasks;
 mod executor;
 mod one_off;
+mod one_off_options;
 mod reads;
 mod rotations;
 mod templates;

@@ -1,26 +1,29 @@
-//! Checks that `wardroom run --image` takes ports, volumes, input and a terminal as `docker run` does.
+//! Checks that `wardroom run --image` takes ports, volumes, input and a terminal as `docker run` does, and how it ends.
 
+use std::fs::File;
 use std::io::{Read, Write};
 use std::net::TcpStream;
+use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::Path;
-use std::process::Stdio;
+use std::process::{Child, Stdio};
 
 use harness::engine::image_or_skip;
 use harness::ports::reserved_address;
 use harness::process::{CommandOutput, Demo};
 use harness::terminal::Terminal;
 use harness::until::{exit_of, until};
+use rustix::process::{Pid, Signal, kill_process_group};
 
 use crate::binary;
 use crate::containers::docker;
 
-fn demo() -> Demo {
+pub(super) fn demo() -> Demo {
     let demo = Demo::reused(&binary());
     demo.feed(&["secret", "create", "pw", "-"], b"Zq8vT2mB").ok();
     demo
 }
 
-fn line<'a>(options: &[&'a str], image: &'a str, script: &'a str) -> Vec<&'a str> {
+pub(super) fn line<'a>(options: &[&'a str], image: &'a str, script: &'a str) -> Vec<&'a str> {
     [&["run", "--secret", "pw"], options, &["--image", image, "sh", "-c", script]].concat()
 }
 
@@ -79,11 +82,19 @@ fn wrong_options_are_refused_with_their_cause() {
         ("-v /tmp:/tmp:readonly", "unknown option 'readonly'"),
         ("-p 80:http", "invalid --publish '80:http'"),
         ("-p localhost:80:80", "expected an IP address"),
+        ("-p 80-82:80-81", "the same length"),
+        ("-p 80:0", "invalid --publish '80:0'"),
+        ("-e =1", "the variable has no name"),
+        ("-e A=1 --env A=pw", "variable A is set twice"),
+        ("--network a --network b", "docker network connect"),
+        ("--network name=a,alias=b", "docker network connect"),
+        ("--network=", "is empty"),
         ("-itp 80:80", "the input device is not a TTY"),
     ] {
         demo.line(&format!("run --secret pw {options} --image any true")).refused(2, &[cause]);
     }
-    for option in ["-p 80", "-v /a:/a", "--rm", "-i", "-t"] {
+    for option in ["-p 80", "-v /a:/a", "--rm", "-i", "-t", "-e A=1", "--name a", "--net a", "--entrypoint a", "--init"]
+    {
         demo.line(&format!("run --secret pw {option} true")).refused(2, &["only to containers", "--image"]);
     }
     assert_eq!(demo.line("run --secret pw echo a -v -p 1 --rm -- -t").ok(), "a -v -p 1 --rm -- -t\n");
@@ -124,4 +135,52 @@ fn a_terminal_is_raw_follows_its_size_and_is_restored() {
     assert!(failed.shows("restored").contains("exit 127"));
     let without = open(&line(&["-i"], image, "test -t 0"));
     assert!(without.shows("restored").contains("exit 1"));
+}
+
+/// Starts a container with this name, in a process group of its own, and waits for its first output.
+pub(super) fn start(demo: &Demo, name: &str, options: &[&str], image: &str, script: &str) -> Child {
+    let mut run = demo.command(&line(&[&["--name", name], options].concat(), image, script));
+    let mut run = run.stdin(Stdio::piped()).stdout(Stdio::piped()).process_group(0).spawn().unwrap();
+    run.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
+    run
+}
+
+fn exists(name: &str) -> bool {
+    !docker(&["ps", "--all", "--quiet", "--filter", &format!("name=^{name}$")]).is_empty()
+}
+
+#[test]
+fn a_container_ends_when_its_output_cannot_be_written() {
+    let Some(image) = image_or_skip("a broken pipe of run --image") else { return };
+    let demo = demo();
+    let name = format!("{image}-pipe");
+    let mut run = start(&demo, &name, &[], image, "busybox yes");
+    drop(run.stdout.take());
+    assert_eq!(exit_of(&mut run).signal(), Some(Signal::PIPE.as_raw()));
+    assert!(!exists(&name));
+
+    let mut run = demo.command(&line(&["--name", &name], image, "busybox yes"));
+    let said = run.stdout(File::create("/dev/full").unwrap()).output().unwrap();
+    CommandOutput::from(said).refused(1, &["the container was removed", "No space left"]);
+    assert!(!exists(&name));
+}
+
+#[test]
+fn a_container_is_removed_after_its_command_was_killed() {
+    let Some(image) = image_or_skip("a killed run --image") else { return };
+    let demo = demo();
+    let [name, other_name] = ["killed", "spared"].map(|word| format!("{image}-{word}"));
+    let mut other = start(&demo, &other_name, &[], image, "echo; read end; exit 7");
+    let mut run = start(&demo, &name, &["--rm"], image, "echo; sleep 1000");
+    assert_eq!(docker(&["inspect", "--format", "{{.HostConfig.AutoRemove}}", &name]), "true");
+    kill_process_group(Pid::from_child(&run), Signal::KILL).unwrap();
+    exit_of(&mut run);
+    until("the container is removed", || (!exists(&name)).then_some(()));
+    assert_eq!(exit_of_input(&mut other), Some(7));
+}
+
+/// Ends a container that waits for its input.
+pub(super) fn exit_of_input(run: &mut Child) -> Option<i32> {
+    drop(run.stdin.take());
+    exit_of(run).code()
 }

@@ -24,7 +24,9 @@ use wardroom_api::v1::{Executor as Kind, RunSpec};
 use wardroom_docker::sync::SwarmSync;
 
 pub use container::{ContainerError, Containers, PullError};
-pub(crate) use container::{attached_body, images, inspect, kill, read_in_container, remove_container};
+pub(crate) use container::{
+    Remover, attached_body, images, kill, read_in_container, remove_container, remove_if_requested,
+};
 pub use error::ExecutorError;
 pub use files_only::{FilesOnly, HeldFiles};
 pub use process::{Processes, SignalError, SpawnError};

@@ -31,6 +31,9 @@ pub use terminal::standard_output;
 /// `daemon` are not run here, because they start their own cluster, nor `settings`, which belongs to the console.
 pub fn run<'a>(command: &'a Noun, arguments: &'a Arguments) -> LocalBoxFuture<'a, Result<u8, Report>> {
     Box::pin(async move {
+        if let Noun::Run(run) = command {
+            run.foreign.refuse()?;
+        }
         let output = standard_output(arguments);
         let without_cluster = match command {
             Noun::Render(render @ Render { secrets_dir: Some(dir), .. }) => {

@@ -2,6 +2,7 @@
 
 use wardroom_api::Word;
 use wardroom_api::v1::{self, Protocol};
+use wardroom_engine::ports::PortBinding;
 use wardroom_report::Report;
 
 pub const EXAMPLE: &str = "--publish 8080:80, or --publish published=8080,target=80,protocol=tcp";
@@ -44,17 +45,59 @@ impl PortRange {
     }
 }
 
-/// Parses `[[ADDRESS:]PUBLISHED:]TARGET[/PROTOCOL]` on command lines and in stack files. Each part is a port or a
-/// range.
+/// The parts of `[[ADDRESS:]PUBLISHED:]TARGET[/PROTOCOL]`. Each of the ports may be a range.
+struct ShortForm<'a> {
+    address: &'a str,
+    published: &'a str,
+    target: PortRange,
+    protocol: Protocol,
+}
+
+impl<'a> ShortForm<'a> {
+    fn parse(text: &'a str) -> Result<Self, PortError> {
+        let (ports, kind) = text.split_once('/').unwrap_or((text, "tcp"));
+        let (published, target) = ports.rsplit_once(':').unwrap_or(("", ports));
+        let (address, published) = published.rsplit_once(':').unwrap_or(("", published));
+        Ok(Self {
+            address: address.trim_start_matches('[').trim_end_matches(']'),
+            published,
+            target: PortRange::parse(target).ok_or(PortError::Syntax)?,
+            protocol: protocol(kind).map_err(|_| PortError::Syntax)?,
+        })
+    }
+
+    fn published(&self) -> Result<Option<PortRange>, PortError> {
+        if self.published.is_empty() {
+            return Ok(None);
+        }
+        PortRange::parse(self.published).map(Some).ok_or(PortError::Syntax)
+    }
+
+    fn expand(&self, published: Option<PortRange>) -> Result<Vec<v1::Port>, PortError> {
+        expand_ports(published, self.target, self.protocol, self.address)
+    }
+}
+
+/// Parses the short form of a service's ports, on command lines and in stack files.
 pub fn short_ports(text: &str) -> Result<Vec<v1::Port>, PortError> {
-    let (ports, kind) = text.split_once('/').unwrap_or((text, "tcp"));
-    let (published, target) = ports.rsplit_once(':').unwrap_or(("", ports));
-    let (address, published) = published.rsplit_once(':').unwrap_or(("", published));
-    let address = address.trim_start_matches('[').trim_end_matches(']');
-    let range = |text| PortRange::parse(text).ok_or(PortError::Syntax);
-    let published = if published.is_empty() { None } else { Some(range(published)?) };
-    let protocol = protocol(kind).map_err(|_| PortError::Syntax)?;
-    expand_ports(published, range(target)?, protocol, address)
+    let form = ShortForm::parse(text)?;
+    form.expand(form.published()?)
+}
+
+/// Parses the short form of `docker run`, which also lets the engine choose the host's port: any with `0:80`, or one
+/// of a range with `8000-8010:80`.
+pub fn short_bindings(text: &str) -> Result<Vec<PortBinding>, PortError> {
+    let form = ShortForm::parse(text)?;
+    let mut published = if form.published == "0" { None } else { form.published()? };
+    let mut last_choice = None;
+    if let Some(range) = &mut published
+        && range.count() > 1
+        && form.target.count() == 1
+    {
+        last_choice = Some(range.last);
+        range.last = range.first;
+    }
+    Ok(form.expand(published)?.into_iter().map(|port| PortBinding { port, last_choice }).collect())
 }
 
 /// Returns one port for each number of the ranges, which must have the same length. Without `published`, the engine

@@ -5,7 +5,7 @@
 //!   their version.
 //! - `local` is the engine of this host, and [`registry`] has it resolve image tags.
 //! - [`json`] reads Docker's JSON into structs, and [`objects`] has those that several crates read.
-//! - `program_output` reads the output of a container.
+//! - [`ports`] publishes the ports of a container, `program_output` reads its output, and `removal` waits for its end.
 //! - [`settings`] lists each setting of a service, for options, stack files and Docker's JSON.
 
 mod address;
@@ -19,8 +19,10 @@ mod local;
 mod mock_engine;
 pub mod objects;
 mod path_stat;
+pub mod ports;
 mod program_output;
 pub mod registry;
+mod removal;
 pub mod settings;
 
 pub use address::AddressError;
@@ -30,3 +32,4 @@ pub use error::{EngineError, OUTDATED};
 pub use hyper::Method;
 pub use local::{LocalEngine, LocalEngineError};
 pub use program_output::{FRAME_HEADER_BYTES, ProgramOutput};
+pub use removal::Removal;

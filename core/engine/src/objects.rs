@@ -20,6 +20,19 @@ pub struct Info {
     pub swarm: SwarmInfo,
 }
 
+impl Info {
+    /// Whether the engine uses this security option.
+    pub fn has(&self, option: &str) -> bool {
+        let mut parts = self.security_options.iter().flat_map(|found| found.split(','));
+        parts.any(|part| part.strip_prefix("name=") == Some(option))
+    }
+
+    /// Whether containers can read a mounted directory only if the engine labels it for `SELinux`.
+    pub fn needs_labels(&self) -> bool {
+        self.has("selinux")
+    }
+}
+
 /// The engine's place in a Docker Swarm.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]

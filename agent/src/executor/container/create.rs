@@ -6,9 +6,9 @@ use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde_json::{Value, json};
-use wardroom_api::Word;
 use wardroom_api::v1::{Mount, MountKind, RunSpec};
 use wardroom_engine::escaped;
+use wardroom_engine::ports::{PortBinding, publish};
 use wardroom_engine::settings::{self, MOUNT, without_empty};
 
 use super::links::LINKS;
@@ -88,13 +88,6 @@ pub(super) fn platform(run: &RunSpec) -> &str {
 /// The container's settings. The engine has its own defaults for those that are missing.
 pub(super) fn body(job: &Job, labels: &Labels, relabels: bool) -> Value {
     let run = &*job.run;
-    let mut ports: BTreeMap<String, Vec<Value>> = BTreeMap::new();
-    for port in &run.ports {
-        let published = if port.published == 0 { String::new() } else { port.published.to_string() };
-        let binding = json!({ "HostIp": port.address, "HostPort": published });
-        ports.entry(format!("{}/{}", port.target, port.protocol().word())).or_default().push(binding);
-    }
-    let exposed: BTreeMap<&String, Value> = ports.keys().map(|port| (port, json!({}))).collect();
     let first = run.networks.first();
     let networks = first.map(|name| json!({ "EndpointsConfig": { name.as_str(): endpoint(job, name) } }));
     let (mounts, binds) = mounts(job, relabels, |mount| !mount.relabel.is_empty());
@@ -104,9 +97,9 @@ pub(super) fn body(job: &Job, labels: &Labels, relabels: bool) -> Value {
         body["Entrypoint"] = json!([""]);
     }
     body["Labels"] = json!(labels.of(job));
-    body["ExposedPorts"] = json!(exposed);
     // For a later run of the worker, and for the engine's own shutdown.
     body["StopTimeout"] = json!(run.stop_grace_ms.map(|ms| ms.div_ceil(1_000)));
+    publish(&mut body, run.ports.iter().cloned().map(PortBinding::from));
     body["AttachStdout"] = true.into();
     body["AttachStderr"] = true.into();
     body["NetworkingConfig"] = networks.into();
@@ -114,7 +107,6 @@ pub(super) fn body(job: &Job, labels: &Labels, relabels: bool) -> Value {
     host["Mounts"] = mounts.into();
     host["Binds"] = binds.into();
     host["NetworkMode"] = json!(first);
-    host["PortBindings"] = json!(ports);
     // By default the engine keeps no output, because its log drivers write to a disk.
     let log_driver = &mut host["LogConfig"]["Type"];
     if log_driver.is_null() {
@@ -125,11 +117,11 @@ pub(super) fn body(job: &Job, labels: &Labels, relabels: bool) -> Value {
 }
 
 /// The request for a container that belongs to no task, and whose output the caller reads.
-pub(crate) fn attached_body(job: &Job) -> Value {
-    let mut body = body(job, &Labels::new("", ""), false);
+pub(crate) fn attached_body(job: &Job, relabels: bool) -> Value {
+    let mut body = body(job, &Labels::new("", ""), relabels);
     body["Labels"].take();
     // As with `docker run -v`, the engine creates a missing directory. It does that only for binds.
-    let (mounts, binds) = mounts(job, false, |mount| !mount.source.is_empty());
+    let (mounts, binds) = mounts(job, relabels, |mount| !mount.source.is_empty());
     body["HostConfig"]["Mounts"] = mounts.into();
     body["HostConfig"]["Binds"] = binds.into();
     body

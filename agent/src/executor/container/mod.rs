@@ -17,6 +17,7 @@ mod links;
 mod networks;
 mod objects;
 mod remove;
+mod remove_after_kill;
 mod routes;
 mod running;
 mod self_test;
@@ -38,7 +39,7 @@ pub(crate) use self::create::attached_body;
 use self::error::SetUpError;
 pub use self::error::{ContainerError, PullError};
 pub(crate) use self::remove::{kill, remove_container};
-pub(crate) use self::running::inspect;
+pub(crate) use self::remove_after_kill::{Remover, remove_if_requested};
 use self::running::{Container, Phase};
 pub(crate) use self::self_test::read_in_container;
 use super::{Executor, ExecutorError, IdOffsets, Job, Running};
@@ -63,11 +64,7 @@ pub struct Containers {
 }
 
 impl Containers {
-    /// Runs the containers of `node` in `cluster`, on the engine in `DOCKER_HOST` or on the default one.
-    pub fn new(cluster: &str, node: &str) -> Self {
-        Self::on(LocalEngine::from_environment(), cluster, node)
-    }
-
+    /// Runs the containers of `node` in `cluster`.
     pub fn on(engine: LocalEngine, cluster: &str, node: &str) -> Self {
         Self { engine, labels: Labels::new(cluster, node), info: OnceCell::new() }
     }
@@ -118,19 +115,12 @@ impl Containers {
         }
     }
 
-    /// Whether the engine uses this security option.
-    fn has(&self, option: &str) -> bool {
-        let options = self.info.get().into_iter().flat_map(|info| &info.security_options);
-        let mut parts = options.flat_map(|found| found.split(','));
-        parts.any(|part| part.strip_prefix("name=") == Some(option))
-    }
-
     /// Creates and starts the container. After an error, the caller must remove it.
     async fn set_up(&self, container: &mut Container, job: &Job, absolute: &[String]) -> Result<(), SetUpError> {
         let docker = container.docker.clone();
         let name = container.name.clone();
         container.networks_in_use = networks::create_networks(&docker, job, &self.labels).await?;
-        let mut body = create::body(job, &self.labels, self.has("selinux"));
+        let mut body = create::body(job, &self.labels, self.info.get().is_some_and(Info::needs_labels));
         if job.run.read_only && !absolute.is_empty() {
             body["Image"] = container.image_with_links(self.labels.owner(job), absolute).await?.into();
         }
@@ -174,8 +164,9 @@ impl Executor for Containers {
 
     fn id_offsets(&self) -> IdOffsets {
         // With user namespaces, the engine's root directory is named after the first user and group id.
-        let root = self.info.get().and_then(|info| info.docker_root_dir.rsplit('/').next());
-        let numbers = root.filter(|_| self.has("userns")).and_then(|root| root.split_once('.'));
+        let root =
+            self.info.get().filter(|info| info.has("userns")).and_then(|info| info.docker_root_dir.rsplit('/').next());
+        let numbers = root.and_then(|root| root.split_once('.'));
         numbers
             .and_then(|(uid, gid)| Some(IdOffsets { uid: uid.parse().ok()?, gid: gid.parse().ok()? }))
             .unwrap_or_default()

@@ -43,7 +43,7 @@ async fn read(docker: &Docker, job: &Job, name: &str, target: &str) -> Result<()
     docker.call(Method::POST, &import, Vec::new(), EMPTY_ARCHIVE.to_vec()).await?;
     let run = RunSpec { image: name.to_owned(), command: vec!["never-started".to_owned()], ..RunSpec::default() };
     let job = Job { run: Arc::new(run), ..job.clone() };
-    docker.post(&format!("/containers/create?name={name}"), &attached_body(&job)).await?;
+    docker.post(&format!("/containers/create?name={name}"), &attached_body(&job, false)).await?;
     // The target itself is a link, which the engine would copy without following it.
     let file = escaped(&format!("{SEEN_AT}/..data/{target}"));
     docker.call(Method::GET, &format!("/containers/{name}/archive?path={file}"), Vec::new(), Vec::new()).await?;

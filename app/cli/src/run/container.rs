@@ -1,27 +1,27 @@
 //! Reads the options of `wardroom run --image`, which are those of `docker run`, and runs the container.
 
+use std::env::VarError;
 use std::fmt::Display;
-use std::io::{IsTerminal, stdin, stdout};
+use std::io::{ErrorKind, IsTerminal, stdin, stdout};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
+use signal_hook::consts::SIGPIPE;
 use wardroom_agent::executor::LocalEngine;
-use wardroom_agent::one_off::{Attachment, fetch_image, run_attached};
+use wardroom_agent::one_off::{Attachment, OneOff, OneOffError, PortBinding, fetch_image, run_attached};
 use wardroom_api::v1::{self, MountKind};
 use wardroom_commands::arguments::{ContainerOptions, Run};
+use wardroom_commands::nouns::service::requests::parse_options;
 use wardroom_report::sanitize::clean_lines;
 use wardroom_report::{Exit, Report, sanitize};
 use wardroom_spec::compose::absolute;
 use wardroom_spec::mounts::short_mount;
-use wardroom_spec::ports::short_ports;
+use wardroom_spec::ports::short_bindings;
 
-use super::grants::EnvVariable;
+use super::grants::{EnvVariable, PLAIN_FOR_PROGRAM};
 use super::signals::{Signals, Termination};
 
-pub struct Container {
-    run: v1::RunSpec,
-    attachment: Attachment,
-}
+pub struct Container(OneOff);
 
 impl Container {
     /// Checks the options before any secret is requested. `None` without `--image`.
@@ -32,18 +32,27 @@ impl Container {
         };
         let mut run = v1::RunSpec {
             image: image.clone(),
+            // As in `docker run`, it is one word, and an empty one removes the image's entrypoint.
+            entrypoint: options.entrypoint.iter().cloned().collect(),
             command: arguments.command.clone(),
             user: arguments.user.clone().unwrap_or_default(),
             dir: arguments.workdir.clone().unwrap_or_default(),
+            init: options.init,
             ..v1::RunSpec::default()
         };
-        for text in &options.publish {
-            run.ports.extend(ports(text)?);
+        for text in &options.plain_env {
+            run.env.push(plain_variable(text)?);
         }
         for text in &options.volume {
             run.mounts.push(mount(text)?);
         }
-        Ok(Some(Self { run, attachment: attachment(options)? }))
+        let mut ports = Vec::new();
+        for text in &options.publish {
+            ports.extend(bindings(text)?);
+        }
+        let name = options.container_name.clone();
+        let network = network(options)?;
+        Ok(Some(Self(OneOff { run, name, network, ports, attachment: attachment(options)? })))
     }
 
     /// Waits until the container has ended, and returns its exit code.
@@ -53,31 +62,51 @@ impl Container {
         variables: Vec<EnvVariable>,
         signals: &mut Signals,
     ) -> Result<Termination, Report> {
-        let Self { mut run, attachment } = self;
-        run.env = variables.iter().map(as_text).collect::<Result<_, _>>()?;
-        drop(variables);
+        let Self(mut one_off) = self;
+        for variable in variables {
+            one_off.run.env.push(as_text(&variable)?);
+        }
         let engine = LocalEngine::from_environment();
         let fetched = tokio::select! {
             biased;
             // A request to stop counts even if the image has just arrived.
             number = signals.next() => return Ok(Termination::Signalled(number)),
-            fetched = fetch_image(&engine, &run.image) => fetched,
+            fetched = fetch_image(&engine, &one_off.run.image) => fetched,
         };
         let (sender, mut for_container) = tokio::sync::mpsc::unbounded_channel();
         // A container cannot inherit that a signal is ignored, so it does not get that signal.
         let forward = async { while sender.send(signals.not_ignored().await).is_ok() {} };
         fetched.map_err(|error| container_failed(&error))?;
-        let code = tokio::select! {
-            ended = run_attached(&engine, run, attachment, secrets_dir, &mut for_container) => ended,
+        let ended = tokio::select! {
+            ended = run_attached(&engine, one_off, secrets_dir, &mut for_container) => ended,
             () = forward => return Err(container_failed(&"signals can no longer be forwarded to the container")),
         };
-        let code = code.map_err(|error| container_failed(&error))?;
-        Ok(Termination::Exited(u8::try_from(code & 0xff).unwrap_or(u8::MAX)))
+        match ended {
+            Ok(code) => Ok(Termination::Exited(u8::try_from(code & 0xff).unwrap_or(u8::MAX))),
+            // As a program ends that writes to a closed pipe.
+            Err(OneOffError::Output(error)) if error.kind() == ErrorKind::BrokenPipe => {
+                Ok(Termination::Signalled(SIGPIPE))
+            }
+            Err(OneOffError::Output(error)) => Err(Report::from(error).after("the container was removed")),
+            Err(OneOffError::Engine(error)) => Err(container_failed(&error)),
+            Err(error @ OneOffError::Remover(_)) => {
+                Err(Report::new(Exit::CannotRun, error.to_string())
+                    .hint("check the limits on processes and open files"))
+            }
+        }
     }
 }
 
 fn refuse_options(options: &ContainerOptions) -> Result<(), Report> {
+    if !options.plain_env.is_empty() {
+        return Err(Report::usage("-e applies only to containers")
+            .hint(format!("specify the image with --image IMAGE, or use --env for a secret; {PLAIN_FOR_PROGRAM}")));
+    }
     let given = [
+        ("--name", options.container_name.is_some()),
+        ("--network", !options.network.is_empty()),
+        ("--entrypoint", options.entrypoint.is_some()),
+        ("--init", options.init),
         ("--publish (-p)", !options.publish.is_empty()),
         ("--volume (-v)", !options.volume.is_empty()),
         ("--interactive (-i)", options.interactive),
@@ -104,13 +133,57 @@ fn attachment(options: &ContainerOptions) -> Result<Attachment, Report> {
     }
 }
 
-fn ports(text: &str) -> Result<Vec<v1::Port>, Report> {
+/// Parses `VAR=VALUE` or `VAR`. Errors do not quote a value, which may be a secret after all.
+fn plain_variable(text: &str) -> Result<String, Report> {
+    if text.is_empty() || text.starts_with('=') {
+        return Err(Report::usage("invalid -e: the variable has no name").hint("write -e VAR=VALUE"));
+    }
+    if text.contains('=') {
+        return Ok(text.to_owned());
+    }
+    match std::env::var(text) {
+        Ok(value) => Ok(format!("{text}={value}")),
+        // As in `docker run`, a name alone removes the image's variable.
+        Err(VarError::NotPresent) => Ok(text.to_owned()),
+        Err(VarError::NotUnicode(_)) => {
+            Err(Report::usage(format!("the value of {} is not text, which the engine requires", sanitize(text)))
+                .hint("put it in a file, and mount that with -v"))
+        }
+    }
+}
+
+fn network(options: &ContainerOptions) -> Result<Option<String>, Report> {
+    let network = match options.network.as_slice() {
+        [] => return Ok(None),
+        [network] if !network.contains('=') => network,
+        _ => {
+            return Err(Report::usage("--network takes the name of one network").hint(
+                "for more networks, addresses or aliases, add --name NAME, and run `docker network connect NETWORK \
+                 NAME` while the container runs",
+            ));
+        }
+    };
+    // An unset variable in `--network "$NETWORK"` must not connect the container to the default network.
+    if network.is_empty() {
+        return Err(Report::usage("the name after --network is empty").hint("`docker network ls` lists the networks"));
+    }
+    if !options.publish.is_empty() && (network == "host" || network == "none") {
+        super::note(&format!("-p has no effect with --network {network}"));
+    }
+    Ok(Some(network.clone()))
+}
+
+fn bindings(text: &str) -> Result<Vec<PortBinding>, Report> {
+    if text.contains('=') {
+        return Ok(parse_options::ports(text)?.into_iter().map(PortBinding::from).collect());
+    }
     let invalid = |cause: &dyn Display| Report::usage(format!("invalid --publish '{}': {cause}", sanitize(text)));
-    let ports = short_ports(text).map_err(|error| invalid(&error))?;
-    if ports.iter().any(|port| !port.address.is_empty() && port.address.parse::<IpAddr>().is_err()) {
+    let bindings = short_bindings(text).map_err(|error| invalid(&error))?;
+    let is_valid = |address: &str| address.is_empty() || address.parse::<IpAddr>().is_ok();
+    if !bindings.iter().all(|binding| is_valid(&binding.port.address)) {
         return Err(invalid(&"expected an IP address before the ports, as in 127.0.0.1:8080:80"));
     }
-    Ok(ports)
+    Ok(bindings)
 }
 
 fn mount(text: &str) -> Result<v1::Mount, Report> {
@@ -152,6 +225,12 @@ fn hides_secrets(target: &Path) -> bool {
 fn container_failed(error: &dyn Display) -> Report {
     let message = error.to_string();
     let report = |exit| Report::new(exit, clean_lines(&message));
+    if message.contains("is already in use by container") {
+        return report(Exit::CannotRun).hint("choose another --name; `docker ps --all` shows the other container");
+    }
+    if message.contains("Invalid container name") {
+        return report(Exit::CannotRun).hint("choose another --name, with at least two characters");
+    }
     if message.contains("address already in use") || message.contains("port is already allocated") {
         return report(Exit::CannotRun)
             .hint("publish another port with -p, or stop the process that is listening on this port (`ss -ltnp`)");
@@ -161,6 +240,9 @@ fn container_failed(error: &dyn Display) -> Report {
     }
     if message.contains("executable file not found") || message.contains("no such file or directory") {
         return report(Exit::NoProgram).hint("choose a program that the image contains");
+    }
+    if !message.starts_with("image ") && (message.contains("network ") || message.contains("No such container")) {
+        return report(Exit::CannotRun).hint("check the name after --network with `docker network ls` or `docker ps`");
     }
     report(Exit::CannotRun).hint("check `docker images`, or select another engine with DOCKER_HOST")
 }

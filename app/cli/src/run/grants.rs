@@ -8,7 +8,7 @@ use std::os::unix::ffi::OsStringExt;
 
 use wardroom_api::v1;
 use wardroom_commands::arguments::Run;
-use wardroom_report::{Exit, Report};
+use wardroom_report::{Exit, Report, sanitize};
 use wardroom_spec::grant;
 use zeroize::Zeroizing;
 
@@ -17,6 +17,8 @@ use super::user::User;
 
 /// The default permission bits of a file.
 const MODE: u32 = 0o400;
+pub const PLAIN_FOR_PROGRAM: &str =
+    "a program inherits your plain variables, so put VAR=VALUE before the whole command";
 
 #[derive(Debug, Default)]
 pub struct RequiredSecrets {
@@ -61,7 +63,8 @@ pub fn wanted(arguments: &Run, user: &User, existing: &[String]) -> Result<Requi
         }
     }
     for (text, is_path) in requested {
-        let variable = variable(&text, is_path, user, &mut wanted.grants)?;
+        let variable = variable(&text, is_path, user, &mut wanted.grants)
+            .map_err(|report| add_env_advice(report, &text, is_path, arguments))?;
         if let Some(other) = wanted.variables.iter().find(|other| other.name == variable.name) {
             return Err(Report::usage(format!(
                 "variable {} is set twice, by {} and {}",
@@ -75,7 +78,56 @@ pub fn wanted(arguments: &Run, user: &User, existing: &[String]) -> Result<Requi
         add_as_spelt(&mut wanted, prefix, existing);
     }
     wanted.variables.retain(|variable| !arguments.keep_env || std::env::var_os(&variable.name).is_none());
+    for text in &arguments.container.plain_env {
+        let name = text.split_once('=').map_or(text.as_str(), |(name, _)| name);
+        if let Some(other) = wanted.variables.iter().find(|other| other.name == name) {
+            return Err(Report::usage(format!("variable {name} is set twice, by -e and {}", other.target))
+                .hint("set each variable only once"));
+        }
+    }
     Ok(wanted)
+}
+
+/// Adds advice if the managers have refused the secret of `--env` or `--env-path`, because it may not be meant as one.
+pub fn explain_env(report: Report, arguments: &Run) -> Report {
+    if !matches!(report.exit, Exit::NotFound | Exit::Permission) {
+        return report;
+    }
+    // With spaces around each word, so that a name is not found inside a longer one.
+    let words = |text: &str| format!(" {} ", text.replace([',', ';', ':', '\n'], " "));
+    let message = words(&report.message);
+    let is_refused = |text: &str| text.split_once('=').is_some_and(|(_, secret)| message.contains(&words(secret)));
+    for (texts, is_path) in [(&arguments.env, false), (&arguments.env_path, true)] {
+        if let Some(text) = texts.iter().find(|text| is_refused(text)) {
+            return add_env_advice(report, text, is_path, arguments);
+        }
+    }
+    report
+}
+
+/// Says what to type if `text` is swapped, or is meant as a plain variable as in Docker.
+fn add_env_advice(report: Report, text: &str, is_path: bool, arguments: &Run) -> Report {
+    let option = env_option(is_path);
+    let (left, right) = text.split_once('=').unwrap_or((text, ""));
+    let looks_swapped = right.starts_with(|first: char| first.is_ascii_uppercase())
+        && capitals(right) == right
+        && capitals(left) != left;
+    let advice = if looks_swapped {
+        format!("the variable comes first: if {0} is the secret, write {option} {right}={0}", sanitize(left))
+    } else if is_path {
+        format!("write {option} VAR=NAME, with the name of a secret")
+    } else if arguments.image.is_some() {
+        format!("write {option} VAR=NAME, with the name of a secret; for a plain variable, use -e VAR=VALUE")
+    } else {
+        format!("write {option} VAR=NAME, with the name of a secret; {PLAIN_FOR_PROGRAM}")
+    };
+    // The indentation aligns it with the first line, which follows "Next: ".
+    let earlier = report.hint.as_ref().map(|hint| format!("\n      {hint}")).unwrap_or_default();
+    report.hint(advice + &earlier)
+}
+
+fn env_option(is_path: bool) -> &'static str {
+    if is_path { "--env-path" } else { "--env" }
 }
 
 /// Adds each variable of `--env-prefix` in the spelling of its secret, because programs tell `TF_VAR_db` from
@@ -114,11 +166,8 @@ fn owned(text: &str, user: &User) -> Result<v1::Grant, Report> {
 
 /// Parses `VAR=NAME`. Adds a grant for the secret if there is none yet.
 fn variable(text: &str, is_path: bool, user: &User, grants: &mut Vec<v1::Grant>) -> Result<Variable, Report> {
-    let option = if is_path { "--env-path" } else { "--env" };
-    let invalid = || {
-        Report::usage(format!("invalid {option}: expected a variable and the name of a secret"))
-            .hint(format!("write {option} VAR=NAME; values cannot be given on the command line"))
-    };
+    let option = env_option(is_path);
+    let invalid = || Report::usage(format!("invalid {option}: expected a variable and the name of a secret"));
     let (name, secret) = text.split_once('=').ok_or_else(invalid)?;
     let well_formed = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
     if name.is_empty() || !well_formed || secret.is_empty() {

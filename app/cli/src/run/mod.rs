@@ -58,7 +58,7 @@ async fn run_for(arguments: &Run, rendering: &Rendering, lender: Lender<'_>) -> 
         if arguments.on_change.is_some() || rendering.watches { Outcomes::listen() } else { Outcomes::default() };
     let what = arguments.image.as_ref().or(arguments.command.first()).map_or("", String::as_str);
     let (wanted, mut lent) = tokio::select! {
-        lent = lender.lend(arguments, &user, what) => lent?,
+        lent = lender.lend(arguments, &user, what) => lent.map_err(|report| grants::explain_env(report, arguments))?,
         number = signals.next() => return Ok(Termination::Signalled(number).pass_to_caller()),
     };
     let copies = lent.rendered_copies(&arguments.renders, &rendering.with_command);
@@ -164,9 +164,12 @@ fn check(arguments: &Run) -> Result<(), Report> {
     }
     let names_none = arguments.secrets.is_empty() && arguments.env.is_empty() && arguments.env_path.is_empty();
     if names_none && arguments.env_prefix.is_none() {
-        return Err(
-            Report::usage("a secret is required").hint("add --secret NAME, or start the command without wardroom")
-        );
+        let next = if arguments.container.plain_env.is_empty() {
+            "add --secret NAME, or start the command without wardroom"
+        } else {
+            "-e sets only plain variables; use --env VAR=NAME for a secret, or --secret NAME for a file"
+        };
+        return Err(Report::usage("a secret is required").hint(next));
     }
     Ok(())
 }

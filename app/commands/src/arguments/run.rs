@@ -4,14 +4,14 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use super::OnChange;
+use super::{ForeignOption, OnChange};
 
 #[derive(Debug, Default, Args)]
 pub struct Run {
     /// Provide a secret: NAME or source=,target=,uid=,gid=,mode= (repeatable)
     #[arg(long = "secret", value_name = "SPEC")]
     pub secrets: Vec<String>,
-    /// Set an environment variable to a secret's value; less safe than a file (repeatable)
+    /// Set an environment variable to the value of the secret NAME; less safe than a file (repeatable)
     #[arg(long = "env", value_name = "VAR=NAME")]
     pub env: Vec<String>,
     /// Set an environment variable to the path of a secret's file (repeatable)
@@ -46,6 +46,8 @@ pub struct Run {
     pub image: Option<String>,
     #[command(flatten)]
     pub container: ContainerOptions,
+    #[command(flatten)]
+    pub foreign: ForeignOption,
     /// Authenticate with the runner token in this file
     #[arg(long, value_name = "FILE")]
     pub token_file: Option<PathBuf>,
@@ -56,7 +58,23 @@ pub struct Run {
 
 /// The options of `docker run` that go with `--image`.
 #[derive(Debug, Default, Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a separate flag")]
 pub struct ContainerOptions {
+    /// Set a plain variable in the container, or pass on your own with -e VAR; for a secret, use --env (repeatable)
+    #[arg(short = 'e', value_name = "VAR=VALUE")]
+    pub plain_env: Vec<String>,
+    /// Name the container
+    #[arg(long = "name", value_name = "NAME")]
+    pub container_name: Option<String>,
+    /// Connect the container to an existing network, or to host, none or container:NAME
+    #[arg(long, alias = "net", value_name = "NETWORK")]
+    pub network: Vec<String>,
+    /// Replace the entrypoint of the image with this program
+    #[arg(long, value_name = "PROGRAM")]
+    pub entrypoint: Option<String>,
+    /// Run an init process in the container, which forwards signals and reaps processes
+    #[arg(long)]
+    pub init: bool,
     /// Publish a port of the container, such as 8080:80 or 127.0.0.1:53:53/udp (repeatable)
     #[arg(short, long, value_name = "PORT")]
     pub publish: Vec<String>,

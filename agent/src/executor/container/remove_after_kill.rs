@@ -1,0 +1,84 @@
+//! Removes the container of `wardroom run --image` after that command was killed. The container would otherwise keep
+//! running with secret values that the cluster counts as erased.
+//!
+//! A helper process waits at a pipe, as that of [`crate::files::erase_after_kill`] does. It finds the container by a
+//! label, because the command may be killed before it learns the container's id.
+
+use std::ffi::OsString;
+use std::io::{self, Read};
+use std::os::unix::process::CommandExt;
+use std::process::{Child, Command, ExitCode, Stdio};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use nix::sys::signal::SigSet;
+use serde_json::{Value, json};
+use tokio::time::{Duration, sleep};
+use wardroom_engine::objects::Summary;
+use wardroom_engine::{Engine as Docker, EngineError, LocalEngine, filters};
+
+use super::remove_container;
+
+/// The hidden command that makes this program the helper process.
+const COMMAND: &str = "internal-remove-container";
+/// The label whose value identifies one run.
+const RUN: &str = "wardroom.run";
+/// The engine may still be creating the container.
+const TRIES: u32 = 60;
+const PAUSE: Duration = Duration::from_millis(500);
+
+pub(crate) struct Remover {
+    helper: Child,
+    run: String,
+}
+
+impl Remover {
+    /// Starts the helper process, before the container is created.
+    pub(crate) fn start(engine: &LocalEngine) -> io::Result<Self> {
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let run = format!("{}-{}", std::process::id(), now.as_nanos());
+        let mut command = Command::new("/proc/self/exe");
+        command.args([COMMAND, engine.address(), &run]).env_clear().current_dir("/").process_group(0);
+        command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
+        Ok(Self { helper: command.spawn()?, run })
+    }
+
+    /// The labels that the container needs.
+    pub(crate) fn labels(&self) -> Value {
+        json!({ RUN: self.run })
+    }
+
+    /// Ends the helper process, once it is known that there is no container.
+    pub(crate) fn cancel(mut self) {
+        // An error means that the process has ended already.
+        let _ = self.helper.kill();
+        let _ = self.helper.wait();
+    }
+}
+
+/// Runs the helper process if `args` request it. `args` are the arguments of the process, beginning with its own name.
+pub(crate) fn remove_if_requested(args: impl IntoIterator<Item = OsString>) -> Option<ExitCode> {
+    let mut args = args.into_iter().skip(1).map(|word| word.to_string_lossy().into_owned());
+    if args.next()? != COMMAND {
+        return None;
+    }
+    let docker = LocalEngine::at(&args.next()?).client()?;
+    let run = args.next()?;
+    // Who ends a job first asks all its processes to end, and then kills those that did not.
+    let _ = SigSet::all().thread_block();
+    let _ = io::stdin().read_to_end(&mut Vec::new());
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let has_worked = runtime.is_ok_and(|runtime| runtime.block_on(remove(&docker, &run)).is_ok());
+    Some(if has_worked { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+async fn remove(docker: &Docker, run: &str) -> Result<(), EngineError> {
+    let path = format!("/containers/json?all=1&{}", filters(&[("label", &[&format!("{RUN}={run}")])]));
+    for _ in 0..TRIES {
+        let found: Vec<Summary> = docker.read(&path).await?;
+        if let Some(container) = found.first() {
+            return remove_container(docker, &container.id).await;
+        }
+        sleep(PAUSE).await;
+    }
+    Ok(())
+}
