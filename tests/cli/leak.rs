@@ -62,3 +62,15 @@ fn the_report_outlasts_the_secret_and_names_those_who_have_left() {
     assert!(report.contains("runner ci (until ") && report.contains("the secret is removed"), "{report}");
     assert!(!report.contains("early") && !report.contains("runner late"), "{report}");
 }
+
+#[test]
+fn the_next_step_of_a_current_value_says_what_to_add() {
+    let demo = Demo::empty(&binary());
+    demo.feed(&["secret", "create", "db", "-"], b"first value").ok();
+    let said = demo.line("secret exposure db").ok();
+    let (_, next) = said.split_once("Next: wardroom ").expect(&said);
+    let (command, advice) = next.split_once('\n').unwrap();
+    assert!(advice.lines().next().unwrap().contains("--generate 32"), "{said}");
+    demo.line(&format!("{command} --generate 32 --yes")).ok();
+    assert!(!demo.line("secret exposure db@1").ok().contains("Add the new value"));
+}

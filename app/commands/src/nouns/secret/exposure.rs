@@ -15,7 +15,7 @@ use wardroom_view::backups::{self, Containing};
 use wardroom_view::exposure::{self, Exposure, Holder, Leaked, Step};
 use wardroom_view::members;
 
-use crate::nouns::secret::requests::{no_version, split_version};
+use crate::nouns::secret::requests::{followed, no_version, split_version};
 use crate::output::columns::holder::{NOW, WHEN, WHERE, WHO};
 use crate::output::{Output, Table};
 use crate::session::Session;
@@ -59,7 +59,7 @@ pub async fn run(arguments: &SecretExposure, session: &mut Session) -> Result<()
             session.output.line_or_json(&format!("saved the report to {}", path.display()), &document(&exposure))
         }
         None if session.output.is_json() => session.output.json(&document(&exposure)),
-        None => print(&exposure, &session.output),
+        None => print(&exposure, found.as_ref().is_ok_and(|secret| followed(secret).is_some()), &session.output),
     }
 }
 
@@ -72,7 +72,7 @@ fn write_new(path: &Path, text: &str) -> Result<(), Report> {
     })
 }
 
-fn print(exposure: &Exposure, output: &Output) -> Result<(), Report> {
+fn print(exposure: &Exposure, has_source: bool, output: &Output) -> Result<(), Report> {
     output.line(&format!("Who had {} {}, {} (UTC):", exposure.secret, exposure.version_names(), exposure.period()))?;
     let holders = Table::of(&[WHO, WHERE, WHEN, NOW], &exposure.holders, &());
     if exposure.holders.is_empty() {
@@ -85,6 +85,9 @@ fn print(exposure: &Exposure, output: &Output) -> Result<(), Report> {
     print_steps(exposure, output)?;
     if let Some(command) = exposure.next_command() {
         output.line(&format!("Next: {}", output.advice.complete(command)))?;
+        if command.contains("secret rotate ") && !has_source {
+            output.line("Add the new value to that command: a FILE, - to type or pipe it, or --generate 32.")?;
+        }
     }
     if let Some(sql) = exposure.next_sql() {
         output.line(&format!("To do it yourself: {}", sanitize(sql)))?;
