@@ -132,6 +132,11 @@ fn a_renewal_replaces_a_certificate_or_token_and_keeps_the_limits() {
     with(&old, &["secret", "ls"]).refused(4, &["Permission denied"]);
     with(&new, &["secret", "create", "shop_db", "--generate", "9"]).ok();
     with(&new, &["secret", "create", "other", "--generate", "9"]).refused(4, &["team shop"]);
+    demo.line("secret create shared --generate 9").ok();
+    demo.line("service create -d --name shop_web --replicas 0 --secret shared -- true").ok();
+    let exempt = |name| with(&new, &["secret", "update", "--label-add", "wardroom.sensitive=false", name]);
+    exempt("shop_db").ok();
+    exempt("shared").refused(4, &["team shop"]);
     assert_eq!(days_left(&named("ben")["certificate_not_after"]), 9);
 
     let first = demo.line("operator add ci --role runner --team shop --secret shop_d* --ttl 30d").ok();

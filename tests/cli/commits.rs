@@ -179,3 +179,26 @@ fn env_import_warns_of_a_file_that_can_be_committed() {
     assert!(warning("git add -f sub/.env", "sub/.env").contains("git rm --cached"));
     assert_eq!(warning("git rm -q --cached sub/.env", "sub/.env"), "");
 }
+
+#[test]
+fn the_message_names_the_command_that_exempts_a_secret() {
+    if !installed_or_skip("a secret that is not sensitive", "tools", &["git"]) {
+        return;
+    }
+    let demo = Demo::reused(&binary());
+    demo.feed(&["env", "import", "prod", "-", "--yes"], b"TZ=America/Los_Angeles\nAWS_REGION=eu-central-1\n").ok();
+    let developer = Developer::new(demo.host());
+    developer.run("echo 'region = eu-central-1' > main.tf; git add .; echo America/Los_Angeles > ~/zone").ok();
+    for (scan, skipped) in
+        [("wardroom scan --staged", "skipped 1 secret "), ("wardroom scan ~/zone", "skipped 2 secrets ")]
+    {
+        let stopped = developer.run(scan);
+        assert_eq!(stopped.code, 1, "{}", stopped.err);
+        developer.run(stopped.err.rsplit('`').nth(1).expect(&stopped.err)).ok();
+        developer.run(scan).refused(0, &[skipped, "prod.AWS_REGION", "no secret value found"]);
+    }
+    let records = demo.line("audit ls --filter object=prod.TZ --format json").ok();
+    assert!(records.contains("sensitive true -> false"), "{records}");
+    demo.line("secret update --label-rm wardroom.sensitive prod.AWS_REGION").ok();
+    assert_eq!(developer.leaks_after(""), ["main.tf"]);
+}

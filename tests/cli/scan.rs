@@ -1,11 +1,13 @@
 //! Checks that `wardroom scan` finds leaked values in Git histories, image layers and logs, and reports nothing
 //! elsewhere.
 
+use std::io::Write;
 use std::path::Path;
 use std::process::Command;
 
 use harness::process::Demo;
 use harness::skip::installed_or_skip;
+use harness::terminal::Terminal;
 
 use crate::binary;
 
@@ -66,6 +68,50 @@ fn a_value_is_found_in_a_git_history_and_in_a_log() {
     let audit = demo.run(&["audit", "ls", "--format", "json"]).json();
     let scans = audit["records"].as_array().unwrap().iter().filter(|record| record["action"] == "secret.scan");
     assert!(scans.clone().any(|record| record["detail"].as_str().unwrap().ends_with("passages: db v1")));
+}
+
+#[test]
+fn a_value_is_found_in_two_encodings_and_with_doubled_quotes() {
+    let demo = Demo::reused(&binary());
+    for (name, value) in [("url", "Kp7/Qw2+Zr9xVn4Lb8Tm"), ("quotes", "Wq8'1xZ\"m4Lk9pT7")] {
+        demo.feed(&["secret", "create", name, "-"], value.as_bytes()).ok();
+    }
+    let places = |text: &str| {
+        let said = demo.feed(&["scan", "--format", "json", "-"], text.as_bytes());
+        let found = serde_json::from_str::<serde_json::Value>(&said.out).expect(&said.err);
+        found["leaks"].as_array().unwrap().iter().map(|leak| leak["place"].to_string()).collect::<Vec<_>>().concat()
+    };
+    let config = format!(r#"{{"auths":{{"r":{{"auth":"{}"}}}}}}"#, base64(b"app:Kp7/Qw2+Zr9xVn4Lb8Tm"));
+    for (text, form) in [
+        (base64(b"postgres://app:Kp7%2FQw2%2BZr9xVn4Lb8Tm@db/shop"), " (percent-encoded, then base64)"),
+        (base64(config.as_bytes()), " (base64, then base64)"),
+        (base64(br#"{"pw":"Wq8'1xZ\"m4Lk9pT7"}"#), " (escaped, then base64)"),
+        (r#"pw: 'Wq8''1xZ"m4Lk9pT7'"#.to_owned(), " (doubled apostrophes)"),
+        (r#"app,"Wq8'1xZ""m4Lk9pT7""#.to_owned(), " (doubled quotes)"),
+        (r#"a="" b=%20 pw=Kp7/Qw2+Zr9xVn4Lb8Tm\n"#.to_owned(), ""),
+    ] {
+        assert_eq!(places(&text), format!("\"standard input{form}\""), "{text}");
+    }
+    // Until now, only passages of ASCII had to be checked.
+    demo.feed(&["secret", "create", "cyrillic", "-"], "жЯ7фЩ2юБ9".as_bytes()).ok();
+    assert_eq!(places(&base64("pw=жЯ7фЩ2юБ9".as_bytes())), "\"standard input (base64)\"");
+}
+
+#[test]
+fn a_terminal_shows_the_progress_until_the_search_ends() {
+    let demo = demo();
+    let folder = tempfile::tempdir().unwrap();
+    let pipe = folder.path().join("pipe");
+    assert!(Command::new("mkfifo").arg(&pipe).status().unwrap().success());
+    // With both ends, opening the pipe does not wait for a reader.
+    let mut writer = std::fs::File::options().read(true).write(true).open(&pipe).unwrap();
+    let mut terminal =
+        Terminal::open(&binary(), &["scan", pipe.to_str().unwrap()], &[("WARDROOM_HOST", &demo.host())], 24, 100);
+    let writing = std::thread::spawn(move || writer.write_all(&vec![b'.'; 1_500_000]).map(|()| writer));
+    terminal.shows("searched 1 MB");
+    drop(writing.join().unwrap().unwrap());
+    assert!(!terminal.shows("no secret value found").contains("searched"));
+    assert_eq!(terminal.ended(), 0);
 }
 
 #[test]

@@ -80,7 +80,7 @@ fn values_are_found_where_they_do_not_belong() {
     assert!(!all.contains(VALUE) && !all.contains("/web/PORT") && !all.contains("same-value/dev.PORT"), "{all}");
     assert!(!all.contains("exposed-value/config/db.ini"), "a placeholder is no value: {all}");
     line(manager, "secret rotate -y --generate 32 dev.KEY");
-    line(manager, "secret rotate -y --generate 32 prod.KEY");
+    line(manager, "secret update --label-add wardroom.sensitive=false prod.KEY");
     for name in names {
         ends(manager, name);
     }

@@ -1,157 +1,59 @@
-//! Decodes base64, hex, URL, JSON and XML escapes in scanned text.
+//! Decodes scanned text, up to two encodings deep. Only the parts that are encoded are decoded and searched again,
+//! because the number of pairs of encodings would otherwise multiply the work.
 
-/// Shorter runs of digits cannot contain a value.
-const SHORTEST: usize = 11;
+use std::ops::Range;
 
-/// Passes the text on unchanged, and then each decoded form of it.
-pub fn each(text: &[u8], look: &mut dyn FnMut(&'static str, &[u8])) {
-    look("", text);
-    for run in runs(text, |byte| sextet(byte).is_some() || byte == b'\n' || byte == b'\r') {
-        // A value can begin in the middle of a group of four digits.
-        for skipped in 0..4 {
-            look("base64", &decoded(run.iter().filter_map(|byte| sextet(*byte)).skip(skipped), 6));
+use wardroom_api::scan::WINDOW;
+
+use crate::digits::{self, runs};
+use crate::escapes::{ESCAPES, Escape};
+
+/// How far a value can reach from one of its escapes. The managers compare 64 bytes of it, which may be encoded again.
+const REACH: usize = 256;
+
+/// Passes the text on unchanged, and then each decoded part of it with the names of its encodings, innermost first.
+pub fn each(text: &[u8], look: &mut dyn FnMut(&[&'static str], &[u8])) {
+    look(&[], text);
+    decode(text, &mut |outer, decoded| {
+        look(&[outer], decoded);
+        // Most decoded bytes are noise, but every encoding is written in ASCII, and is longer than what it encodes.
+        let texts = runs(decoded, WINDOW + 1, |byte| byte.is_ascii() && (byte >= b' ' || byte == 0));
+        for part in around(decoded, texts) {
+            decode(part, &mut |inner, decoded| look(&[inner, outer], decoded));
         }
-    }
-    for run in runs(text, |byte| byte.is_ascii_hexdigit()) {
-        for skipped in 0..2 {
-            let digits = run.iter().filter_map(|byte| char::from(*byte).to_digit(16));
-            look("hex", &decoded(digits.skip(skipped), 4));
+    });
+}
+
+fn decode(text: &[u8], look: &mut dyn FnMut(&'static str, &[u8])) {
+    digits::decode(text, look);
+    for escape in &ESCAPES {
+        for part in around(text, places(text, escape)) {
+            look(escape.name, &(escape.decode)(part));
         }
-    }
-    if text.contains(&0) {
-        // Removes zero bytes, which turns UTF-16 of Windows into plain text.
-        let plain: Vec<u8> = text.iter().copied().filter(|byte| *byte != 0).collect();
-        look("UTF-16", &plain);
-    }
-    if text.contains(&b'%') {
-        look("percent-encoded", &unescaped(text, b'%'));
-    }
-    if text.contains(&b'\\') {
-        look("escaped", &unescaped(text, b'\\'));
-    }
-    if text.windows(2).any(|pair| pair == b"$$") {
-        look("Compose-escaped", &without_double_dollars(text));
-    }
-    if let Some(plain) = without_entities(text) {
-        look("XML-escaped", &plain);
     }
 }
 
-/// Compose files and makefiles write `$` twice.
-fn without_double_dollars(text: &[u8]) -> Vec<u8> {
-    let mut is_second = false;
-    let is_kept = |byte: &u8| {
-        let was_second = std::mem::take(&mut is_second);
-        is_second = *byte == b'$' && !was_second;
-        *byte != b'$' || !was_second
-    };
-    text.iter().copied().filter(is_kept).collect()
+fn places(text: &[u8], escape: &Escape) -> impl Iterator<Item = Range<usize>> {
+    let marks = memchr::memchr_iter(escape.mark, text);
+    marks.filter(|at| (escape.is_before)(&text[at + 1..])).map(|at| at..at + 1)
 }
 
-/// Decodes `&amp;`, `&#38;` and `&#x26;` in XML and HTML. Returns `None` if the text has none.
-fn without_entities(text: &[u8]) -> Option<Vec<u8>> {
-    let mut parts = text.split(|byte| *byte == b'&');
-    let mut bytes = parts.next()?.to_vec();
-    for part in parts {
-        let (letter, rest) = entity(part).unwrap_or(('&', part));
-        bytes.extend_from_slice(letter.encode_utf8(&mut [0; 4]).as_bytes());
-        bytes.extend_from_slice(rest);
-    }
-    // Every entity is longer than its character.
-    (bytes.len() < text.len()).then_some(bytes)
-}
-
-/// The character of the entity that follows an `&`, and the text after it.
-fn entity(text: &[u8]) -> Option<(char, &[u8])> {
-    let end = text.iter().take("#x0010ffff;".len()).position(|byte| *byte == b';')?;
-    let letter = match std::str::from_utf8(&text[..end]).ok()? {
-        "amp" => '&',
-        "lt" => '<',
-        "gt" => '>',
-        "quot" => '"',
-        "apos" => '\'',
-        name => {
-            let digits = name.strip_prefix('#')?;
-            let (digits, radix) = digits.strip_prefix(['x', 'X']).map_or((digits, 10), |digits| (digits, 16));
-            char::from_u32(u32::from_str_radix(digits, radix).ok()?)?
+/// The parts of the text within reach of these places, which are in order. The parts do not overlap.
+fn around(text: &[u8], places: impl Iterator<Item = Range<usize>>) -> impl Iterator<Item = &[u8]> {
+    let mut places = places.peekable();
+    std::iter::from_fn(move || {
+        let mut part = places.next()?;
+        while let Some(next) = places.next_if(|next| next.start <= part.end + 2 * REACH) {
+            part.end = next.end;
         }
-    };
-    Some((letter, &text[end + 1..]))
-}
-
-fn runs(text: &[u8], fits: impl Fn(u8) -> bool) -> impl Iterator<Item = &[u8]> {
-    text.split(move |byte| !fits(*byte)).filter(|run| run.len() >= SHORTEST)
-}
-
-/// The value of a base64 digit, in both alphabets.
-fn sextet(byte: u8) -> Option<u32> {
-    let value = match byte {
-        b'A'..=b'Z' => byte - b'A',
-        b'a'..=b'z' => byte - b'a' + 26,
-        b'0'..=b'9' => byte - b'0' + 52,
-        b'+' | b'-' => 62,
-        b'/' | b'_' => 63,
-        _ => return None,
-    };
-    Some(value.into())
-}
-
-/// Combines digits of `width` bits to bytes.
-fn decoded(digits: impl Iterator<Item = u32>, width: u32) -> Vec<u8> {
-    let mut held = 0_u32;
-    let mut bits = 0;
-    let mut bytes = Vec::new();
-    for digit in digits {
-        held = (held << width | digit) & 0xffff;
-        bits += width;
-        if bits >= 8 {
-            bits -= 8;
-            bytes.extend(u8::try_from(held >> bits & 0xff));
-        }
-    }
-    bytes
-}
-
-/// Decodes `%2F` in URLs, and `\"`, `\n` and `\u0026` in JSON and shells.
-fn unescaped(text: &[u8], mark: u8) -> Vec<u8> {
-    let number = |digits: Option<&[u8]>| u32::from_str_radix(std::str::from_utf8(digits?).ok()?, 16).ok();
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut at = 0;
-    while let Some(&byte) = text.get(at) {
-        at += 1;
-        if byte != mark {
-            bytes.push(byte);
-            continue;
-        }
-        if mark == b'%' {
-            match number(text.get(at..at + 2)).and_then(|number| u8::try_from(number).ok()) {
-                Some(value) => {
-                    bytes.push(value);
-                    at += 2;
-                }
-                None => bytes.push(byte),
-            }
-            continue;
-        }
-        match text.get(at) {
-            Some(b'n') => bytes.push(b'\n'),
-            Some(b'r') => bytes.push(b'\r'),
-            Some(b't') => bytes.push(b'\t'),
-            Some(b'u') => {
-                let letter = number(text.get(at + 1..at + 5)).and_then(char::from_u32);
-                bytes.extend_from_slice(letter.unwrap_or('u').encode_utf8(&mut [0; 4]).as_bytes());
-                at += if letter.is_some() { 4 } else { 0 };
-            }
-            Some(other) => bytes.push(*other),
-            None => {}
-        }
-        at += 1;
-    }
-    bytes
+        Some(&text[part.start.saturating_sub(REACH)..text.len().min(part.end + REACH)])
+    })
 }
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use base64::Engine;
     use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 
@@ -159,19 +61,25 @@ mod tests {
 
     const VALUE: &str = "pä\"ss&w0rd/Zq8vT2mB";
 
-    fn forms(text: &str) -> Vec<&'static str> {
-        let mut found = Vec::new();
-        each(text.as_bytes(), &mut |form, text| {
-            if text.windows(VALUE.len()).any(|window| window == VALUE.as_bytes()) && !found.contains(&form) {
-                found.push(form);
+    /// The forms with the fewest encodings in which the text has the value.
+    fn forms_of(value: &str, text: &[u8]) -> Vec<String> {
+        let mut found = BTreeSet::new();
+        each(text, &mut |form, text| {
+            if memchr::memmem::find(text, value.as_bytes()).is_some() {
+                found.insert((form.len(), form.join(", ")));
             }
         });
-        found
+        let fewest = found.first().map(|(count, _)| *count);
+        found.into_iter().filter(|(count, _)| Some(*count) == fewest).map(|(_, form)| form).collect()
+    }
+
+    fn forms(text: &str) -> Vec<String> {
+        forms_of(VALUE, text.as_bytes())
     }
 
     #[test]
     fn a_value_is_found_in_every_encoding() {
-        assert_eq!(forms(&format!("a={VALUE}\n")), ["", "escaped"][..1]);
+        assert_eq!(forms(&format!("a={VALUE}\n")), [""]);
         for before in ["", "x", "xy", "user:"] {
             let in_base64 = STANDARD.encode(format!("{before}{VALUE}\n"));
             assert_eq!(forms(&format!("data: {in_base64}")), ["base64"], "{before}");
@@ -189,11 +97,56 @@ mod tests {
             assert_eq!(forms(xml), ["XML-escaped"], "{xml}");
         }
         assert_eq!(forms("%zz \\ &; &#; &#xd800;"), [""; 0]);
-        let wide = "Zq8vT2mB".encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>();
-        let mut found = Vec::new();
-        each(&wide, &mut |form, text| {
-            found.extend((text == b"Zq8vT2mB").then_some(form));
-        });
-        assert_eq!(found, ["UTF-16"]);
+    }
+
+    fn replace(text: &[u8], marks: &[u8], with: fn(u8) -> String) -> Vec<u8> {
+        text.iter().flat_map(|&byte| if marks.contains(&byte) { with(byte).into_bytes() } else { vec![byte] }).collect()
+    }
+
+    type Encoder = fn(&[u8]) -> Vec<u8>;
+
+    const ENCODERS: [(&str, Encoder); 9] = [
+        ("base64", |text| STANDARD.encode(text).into_bytes()),
+        ("hex", |text| replace(text, text, |byte| format!("{byte:02x}"))),
+        ("UTF-16", |text| text.iter().flat_map(|byte| [0, *byte]).collect()),
+        ("percent-encoded", |text| replace(text, b"%\"'$&/+=\\", |byte| format!("%{byte:02X}"))),
+        ("escaped", |text| replace(text, b"\"\\/", |byte| format!("\\{}", char::from(byte)))),
+        ("XML-escaped", |text| replace(text, b"\"'&", |byte| format!("&#{byte};"))),
+        ("Compose-escaped", |text| replace(text, b"$", |_| "$$".to_owned())),
+        ("doubled apostrophes", |text| replace(text, b"'", |_| "''".to_owned())),
+        ("doubled quotes", |text| replace(text, b"\"", |_| "\"\"".to_owned())),
+    ];
+
+    /// The same bytes in each run, which contain every encoding only by chance.
+    fn noise(length: usize) -> Vec<u8> {
+        (0..length as u64).map(|at| wardroom_api::scan::mark(at.to_le_bytes(), 1, 8).to_le_bytes()[0]).collect()
+    }
+
+    #[test]
+    fn a_value_is_found_in_each_encoding_inside_each_other() {
+        const VALUE: &str = "Kp7/Q'w2+Z\"r9$xVn&4Lb8Tm";
+        let noise = noise(2_000);
+        for (inner, encode_inner) in ENCODERS {
+            let once = encode_inner(format!("app:{VALUE}").as_bytes());
+            assert_eq!(forms_of(VALUE, &once), [inner]);
+            for (outer, encode_outer) in ENCODERS {
+                let twice = encode_outer(&[b"{auth: ", once.as_slice(), b"}"].concat());
+                for text in [twice.clone(), [noise.as_slice(), &twice, &noise].concat()] {
+                    assert!(!forms_of(VALUE, &text).is_empty(), "{inner} in {outer}");
+                }
+            }
+        }
+        let url = STANDARD.encode("postgres://app:Kp7%2FQw2%2BZr9xVn4Lb8Tm@db/shop");
+        assert_eq!(forms_of("Kp7/Qw2+Zr9xVn4Lb8Tm", url.as_bytes()), ["percent-encoded, base64"]);
+    }
+
+    #[test]
+    fn noise_is_hardly_decoded_and_base64_only_once_for_each_grouping() {
+        let noise = noise(300_000);
+        for (text, times) in [(STANDARD.encode(&noise).into_bytes(), 5), (noise, 2)] {
+            let mut searched = 0;
+            each(&text, &mut |_, text| searched += text.len());
+            assert!(searched < times * text.len(), "{searched} of {}", text.len());
+        }
     }
 }

@@ -46,8 +46,8 @@ pub(crate) fn not_fetched(repository: &Path) -> Option<&'static str> {
 pub fn in_history(place: &str) -> Option<String> {
     let (path, rest) = place.split_once(" blob ")?;
     let end = rest.find(|letter: char| !letter.is_ascii_hexdigit());
-    // The encoding of the value follows, if it is encoded.
-    let (id, form) = rest.split_at(end.unwrap_or(rest.len()));
+    // The name of an entry follows, if the object is an archive.
+    let (id, entry) = rest.split_at(end.unwrap_or(rest.len()));
     if id.len() < 40 {
         return None;
     }
@@ -57,9 +57,9 @@ pub fn in_history(place: &str) -> Option<String> {
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     let mut lines = text.lines().filter(|line| !line.is_empty());
     Some(match (lines.next(), lines.next()) {
-        (Some(commit), Some(file)) => format!("{path} {commit}, {file}{form}"),
+        (Some(commit), Some(file)) => format!("{path} {commit}, {file}{entry}"),
         _ => format!(
-            "{path} blob {id}{form}, which is not in any commit; `git gc --prune=now` removes it unless it is staged"
+            "{path} blob {id}{entry}, which is not in any commit; `git gc --prune=now` removes it unless it is staged"
         ),
     })
 }

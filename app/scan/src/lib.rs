@@ -1,7 +1,9 @@
 //! Searches files, folders, archives, git histories and images for secret values, in plain text and encoded. This is a
 //! crate of its own because it computes for every byte, so it is fully optimised in every release.
 
+mod digits;
 mod encodings;
+mod escapes;
 mod expansion;
 mod git;
 mod passages;
@@ -15,7 +17,7 @@ use aho_corasick::AhoCorasick;
 
 pub use encodings::each as each_encoding;
 pub use git::{GitStatus, git_status, in_history};
-pub use passages::{Marks, PassagePlaces, find_passages};
+pub use passages::{Marks, PassagePlaces, Place, find_passages};
 pub use staged::{StagedFile, staged_files};
 pub use walk::Search;
 

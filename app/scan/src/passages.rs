@@ -5,8 +5,10 @@ use std::collections::hash_map::{DefaultHasher, Entry};
 use std::hash::{Hash, Hasher};
 use std::io;
 use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use wardroom_api::scan::{CONTEXT_BYTES, PASSAGES_MAX, WINDOW, mark};
+use wardroom_api::v1::ScanResponse;
 
 use crate::encodings;
 use crate::staged::StagedFile;
@@ -20,25 +22,39 @@ pub struct Marks {
     key: u64,
     bits: u32,
     table: Vec<u64>,
+    /// The bits that no window of a value has.
+    foreign_bits: u64,
 }
 
 impl Marks {
-    /// `key` and `bits` are those with which the marks were made.
-    pub fn new(marks: &[u32], key: u64, bits: u32) -> Self {
-        let bits = bits.clamp(6, 28);
+    pub fn new(answer: &ScanResponse) -> Self {
+        let bits = answer.bits.clamp(6, 28);
         let mut table = vec![0; 1 << (bits - 6)];
-        for mark in marks {
+        for mark in &answer.marks {
             if let Some(word) = table.get_mut(*mark as usize / 64) {
                 *word |= 1 << (mark % 64);
             }
         }
-        Self { key, bits, table }
+        let foreign_bits = if answer.only_ascii { u64::from_le_bytes([0x80; WINDOW]) } else { 0 };
+        Self { key: answer.key, bits, table, foreign_bits }
     }
 
     fn has(&self, window: [u8; WINDOW]) -> bool {
+        // The managers delay each passage. Without this, binary data and decoded base64 would mostly wait for them.
+        if u64::from_le_bytes(window) & self.foreign_bits != 0 {
+            return false;
+        }
         let mark = mark(window, self.key, self.bits);
         self.table[mark as usize / 64] >> (mark % 64) & 1 == 1
     }
+}
+
+/// Where a passage was found.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Place {
+    pub name: String,
+    /// The encodings of the passage, innermost first.
+    pub encodings: Vec<&'static str>,
 }
 
 /// Receives new passages. An error ends the search.
@@ -49,19 +65,19 @@ struct Passages<'a> {
     marks: Marks,
     known: HashMap<u64, usize>,
     /// The places of each passage, by its number.
-    places: Vec<Vec<String>>,
+    places: Vec<Vec<Place>>,
     waiting: Vec<Vec<u8>>,
     send: &'a mut Send<'a>,
 }
 
 impl Passages<'_> {
     fn look(&mut self, place: &str, text: &[u8]) -> io::Result<()> {
-        encodings::each(text, &mut |form, text| {
+        encodings::each(text, &mut |encodings, text| {
             for (at, window) in text.windows(WINDOW).enumerate() {
                 if window.try_into().is_ok_and(|window| self.marks.has(window)) {
                     let passage =
                         &text[at.saturating_sub(CONTEXT_BYTES)..(at + WINDOW + CONTEXT_BYTES).min(text.len())];
-                    self.note(place, form, passage);
+                    self.note(place, encodings, passage);
                 }
             }
         });
@@ -71,7 +87,7 @@ impl Passages<'_> {
         Ok(())
     }
 
-    fn note(&mut self, place: &str, form: &str, passage: &[u8]) {
+    fn note(&mut self, place: &str, encodings: &[&'static str], passage: &[u8]) {
         let mut hasher = DefaultHasher::new();
         passage.hash(&mut hasher);
         let number = match self.known.entry(hasher.finish()) {
@@ -83,14 +99,15 @@ impl Passages<'_> {
             }
         };
         let places = &mut self.places[number];
-        let place = match form {
-            "" => place.to_owned(),
-            // The unchanged text is in the same place already, next to the encoded one.
-            _ if places.last().is_some_and(|known| known == place) => return,
-            form => format!("{place} ({form})"),
-        };
-        if places.len() < PLACES_MAX && places.last() != Some(&place) {
-            places.push(place);
+        let is_full = places.len() >= PLACES_MAX;
+        match places.last_mut() {
+            Some(last) if last.name == place => {
+                if encodings.len() < last.encodings.len() {
+                    last.encodings = encodings.to_vec();
+                }
+            }
+            _ if is_full => {}
+            _ => places.push(Place { name: place.to_owned(), encodings: encodings.to_vec() }),
         }
     }
 
@@ -105,7 +122,7 @@ impl Passages<'_> {
 
 pub struct PassagePlaces {
     /// The places of each passage, in the order in which the passages were sent.
-    pub places: Vec<Vec<String>>,
+    pub places: Vec<Vec<Place>>,
     pub bytes: u64,
     /// The places that were not searched completely, each with the reason.
     pub missed: Vec<String>,
@@ -118,16 +135,20 @@ pub struct PassagePlaces {
 }
 
 /// Searches paths, images, `input` (`-`) and staged files, and sends the passages that match a mark, at most
-/// `PASSAGES_MAX` at a time.
+/// `PASSAGES_MAX` at a time. `progress` counts the bytes that have been searched.
 pub fn find_passages<'a>(
     marks: Marks,
     places: &[String],
     staged: Option<&[StagedFile]>,
     input: &mut dyn io::Read,
+    progress: &AtomicU64,
     send: &'a mut Send<'a>,
 ) -> io::Result<PassagePlaces> {
     let mut passages = Passages { marks, known: HashMap::new(), places: Vec::new(), waiting: Vec::new(), send };
-    let mut look = |place: &str, text: &[u8]| passages.look(place, text);
+    let mut look = |place: &str, text: &[u8]| {
+        progress.fetch_add(text.len() as u64, Ordering::Relaxed);
+        passages.look(place, text)
+    };
     let mut search = Search::new(&mut look);
     let mut named = Vec::new();
     let mut has_unknown_name = false;

@@ -16,6 +16,9 @@ pub const PASSAGE: usize = 2 * CONTEXT_BYTES + WINDOW;
 /// The most passages in one request.
 pub const PASSAGES_MAX: usize = 4_000;
 
+/// The label of a secret whose value is not searched for.
+pub const NOT_SENSITIVE: &str = "wardroom.sensitive=false";
+
 /// A window with fewer different bytes is not a password, but for example a row of dots.
 const DISTINCT_BYTES_MIN: usize = 6;
 /// A shorter text of lower-case letters is a word, not a password: `postgres`, `verify-full`, `service_account`.

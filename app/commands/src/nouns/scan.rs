@@ -2,15 +2,20 @@
 //! managers send marks, a few bits of each value. This process sends them the passages that match a mark, and the
 //! managers report which ones contain a value.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::convert::Infallible;
 use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
+use wardroom_api::scan::NOT_SENSITIVE;
 use wardroom_api::{CallError, CallKind, Cause, Word, v1};
 use wardroom_report::Report;
-use wardroom_scan::{Marks, PassagePlaces, StagedFile};
+use wardroom_scan::{Marks, PassagePlaces, Place, StagedFile};
+use wardroom_view::{copies, format};
 use zeroize::Zeroizing;
 
 use crate::input::Input;
@@ -20,6 +25,7 @@ use crate::session::Session;
 
 /// How long a commit waits for a sign of life from the cluster.
 const REACH_DEADLINE: Duration = Duration::from_secs(3);
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 const NO_VALUES: &str = "the cluster has no values to search for";
 
 /// A place with a value. Sorts as the table does.
@@ -33,7 +39,7 @@ struct Leak {
 
 pub async fn run(places: &[String], session: &mut Session) -> Result<(), Report> {
     let begun = check_passages(Vec::new(), session).await?;
-    if begun.marks.is_empty() {
+    if has_no_values(&begun) {
         return Err(Report::failure(NO_VALUES));
     }
     let (rows, seen) = search(&begun, places, None, session).await?;
@@ -54,7 +60,7 @@ pub async fn staged(session: &mut Session) -> Result<(), Report> {
         Err(error) => return Err(error.into()),
     }
     let begun = check_passages(Vec::new(), session).await?;
-    if begun.marks.is_empty() {
+    if has_no_values(&begun) {
         return skip(NO_VALUES, &session.output);
     }
     let (rows, seen) = search(&begun, &[], Some(files), session).await?;
@@ -62,13 +68,25 @@ pub async fn staged(session: &mut Session) -> Result<(), Report> {
         Ok(clean) => session.output.note(&clean),
         Err(unsearched) if rows.is_empty() => session.output.warn(&unsearched.message),
         Err(found) => {
-            return Err(found.hint(
+            return Err(found.hint(format!(
                 "remove the values from these files and stage them again; if a value was already committed, rotate its \
-                 secret",
-            ));
+                 secret; {}",
+                exemption(&rows)
+            )));
         }
     }
     Ok(())
+}
+
+/// Secrets that were exempted count as values, so that exempting the last one does not make the scan fail.
+fn has_no_values(begun: &v1::ScanResponse) -> bool {
+    begun.marks.is_empty() && begun.not_sensitive.is_empty()
+}
+
+/// How to stop the search for a secret, with the first one that was found as the example.
+fn exemption(rows: &BTreeSet<Leak>) -> String {
+    let name = rows.first().map_or("NAME", |leak| &leak.secret);
+    format!("if a secret is not sensitive, exempt it: `wardroom secret update --label-add {NOT_SENSITIVE} {name}`")
 }
 
 /// A refusal does not count: it would turn the check off until somebody notices.
@@ -96,8 +114,10 @@ async fn search(
     staged: Option<Vec<StagedFile>>,
     session: &mut Session,
 ) -> Result<(BTreeSet<Leak>, PassagePlaces), Report> {
-    let (sender, mut passages) = mpsc::channel(2);
-    let marks = Marks::new(&begun.marks, begun.key, begun.bits);
+    let (sender, passages) = mpsc::channel(2);
+    let marks = Marks::new(begun);
+    let progress = Arc::new(AtomicU64::new(0));
+    let counter = Arc::clone(&progress);
     let places = places.to_vec();
     let typed = match &session.input {
         Input::Standard => None,
@@ -106,12 +126,36 @@ async fn search(
     let searching = tokio::task::spawn_blocking(move || {
         // Nobody receives the passages after an error of the cluster, so the search ends.
         let mut send = |some| sender.blocking_send(some).map_err(|_| io::ErrorKind::Interrupted.into());
-        let staged = staged.as_deref();
+        let find = |input: &mut dyn io::Read| {
+            wardroom_scan::find_passages(marks, &places, staged.as_deref(), input, &counter, &mut send)
+        };
         match typed {
-            Some(typed) => wardroom_scan::find_passages(marks, &places, staged, &mut typed.as_slice(), &mut send),
-            None => wardroom_scan::find_passages(marks, &places, staged, &mut io::stdin().lock(), &mut send),
+            Some(typed) => find(&mut typed.as_slice()),
+            None => find(&mut io::stdin().lock()),
         }
     });
+    let leaks = tokio::select! {
+        leaks = confirmed_leaks(passages, session) => leaks,
+        never = show_progress(&progress, &session.output) => match never {},
+    };
+    session.output.end_progress();
+    let leaks = leaks?;
+    let seen = searching.await.map_err(|error| Report::failure(error.to_string()))?;
+    let seen = seen.map_err(|error| Report::failure(format!("the search failed: {error}")))?;
+    let rows = rows(&leaks, &seen.places);
+    session
+        .output
+        .frontend
+        .report(Outcome::Leaks(rows.iter().map(|leak| (leak.secret.clone(), leak.version)).collect()));
+    show(&rows, &seen, begun, session)?;
+    Ok((rows, seen))
+}
+
+/// Has the managers check all passages. Returns each leak with the number of its passage.
+async fn confirmed_leaks(
+    mut passages: mpsc::Receiver<Vec<Vec<u8>>>,
+    session: &Session,
+) -> Result<Vec<(usize, v1::Leak)>, Report> {
     let mut leaks = Vec::new();
     let mut sent = 0;
     while let Some(some) = passages.recv().await {
@@ -120,25 +164,41 @@ async fn search(
         leaks.extend(answer.leaks.into_iter().map(|leak| (sent + leak.passage as usize, leak)));
         sent += count;
     }
-    let seen = searching.await.map_err(|error| Report::failure(error.to_string()))?;
-    let seen = seen.map_err(|error| Report::failure(format!("the search failed: {error}")))?;
-    let mut rows = BTreeSet::new();
-    let mut known = HashMap::new();
-    for (number, leak) in &leaks {
-        for place in seen.places.get(*number).into_iter().flatten() {
-            // Cached, because searching a long history takes time.
-            let in_history = known.entry(place).or_insert_with(|| wardroom_scan::in_history(place));
-            let place = in_history.as_ref().unwrap_or(place).clone();
-            let state = leak.state().word();
-            rows.insert(Leak { secret: leak.secret.clone(), version: leak.version, state, place });
+    Ok(leaks)
+}
+
+async fn show_progress(searched: &AtomicU64, output: &Output) -> Infallible {
+    loop {
+        tokio::time::sleep(PROGRESS_INTERVAL).await;
+        let megabytes = searched.load(Ordering::Relaxed) / 1_000_000;
+        // Before the first megabyte, somebody may be typing the input.
+        if megabytes > 0 && output.is_live() {
+            output.progress(&format!("searched {megabytes} MB"));
         }
     }
-    session
-        .output
-        .frontend
-        .report(Outcome::Leaks(rows.iter().map(|leak| (leak.secret.clone(), leak.version)).collect()));
-    show(&rows, &seen, &begun.too_plain, session)?;
-    Ok((rows, seen))
+}
+
+/// Decoding the text around a value finds it again, so only the forms with the fewest encodings count in each place.
+fn rows(leaks: &[(usize, v1::Leak)], places: &[Vec<Place>]) -> BTreeSet<Leak> {
+    let mut found: BTreeMap<_, Vec<(&v1::Leak, &Place)>> = BTreeMap::new();
+    for (number, leak) in leaks {
+        for place in places.get(*number).into_iter().flatten() {
+            found.entry((&leak.secret, leak.version, &place.name)).or_default().push((leak, place));
+        }
+    }
+    let mut rows = BTreeSet::new();
+    let mut known = HashMap::new();
+    for forms in found.values() {
+        let fewest = forms.iter().map(|(_, place)| place.encodings.len()).min();
+        for (leak, Place { name, encodings }) in forms.iter().filter(|(_, it)| Some(it.encodings.len()) == fewest) {
+            // Cached, because searching a long history takes time.
+            let name = known.entry(name).or_insert_with(|| wardroom_scan::in_history(name)).as_ref().unwrap_or(name);
+            let place =
+                if encodings.is_empty() { name.clone() } else { format!("{name} ({})", encodings.join(", then ")) };
+            rows.insert(Leak { secret: leak.secret.clone(), version: leak.version, state: leak.state().word(), place });
+        }
+    }
+    rows
 }
 
 async fn check_passages(passages: Vec<Vec<u8>>, session: &Session) -> Result<v1::ScanResponse, Report> {
@@ -148,9 +208,10 @@ async fn check_passages(passages: Vec<Vec<u8>>, session: &Session) -> Result<v1:
 fn show(
     rows: &BTreeSet<Leak>,
     seen: &PassagePlaces,
-    too_plain: &[String],
+    begun: &v1::ScanResponse,
     session: &mut Session,
 ) -> Result<(), Report> {
+    let v1::ScanResponse { too_plain, not_sensitive, .. } = begun;
     if session.output.is_json() {
         let leak = |leak: &Leak| object!(leak => secret, version, state, place);
         session.output.json(&json!({
@@ -159,6 +220,7 @@ fn show(
             "not_opened": seen.missed,
             "left_out": seen.left_out,
             "not_looked_for": too_plain,
+            "not_sensitive": not_sensitive,
         }))?;
     } else {
         if !rows.is_empty() {
@@ -175,6 +237,11 @@ fn show(
             let names = too_plain.join(", ");
             session.output.note(&format!("skipped because the value is public, too short or too simple: {names}"));
         }
+        if !not_sensitive.is_empty() {
+            let count = format::count(not_sensitive.len(), "secret");
+            let names = copies::list(not_sensitive);
+            session.output.note(&format!("skipped {count} with the label {NOT_SENSITIVE}: {names}"));
+        }
     }
     Ok(())
 }
@@ -184,8 +251,10 @@ fn verdict(rows: &BTreeSet<Leak>, seen: &PassagePlaces) -> Result<String, Report
     let secrets: BTreeSet<&str> = rows.iter().map(|leak| leak.secret.as_str()).collect();
     if !secrets.is_empty() {
         let names: Vec<&str> = secrets.into_iter().collect();
-        return Err(Report::failure(format!("found values of {}", names.join(", ")))
-            .hint("rotate each secret with `wardroom secret rotate`, then remove the old value from these places"));
+        return Err(Report::failure(format!("found values of {}", names.join(", "))).hint(format!(
+            "rotate each secret with `wardroom secret rotate`, then remove the old value from these places; {}",
+            exemption(rows)
+        )));
     }
     let size = seen.bytes.div_ceil(1_000_000);
     match seen.missed.as_slice() {

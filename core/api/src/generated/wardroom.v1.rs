@@ -4837,6 +4837,12 @@ pub struct ScanResponse {
     pub leaks: ::prost::alloc::vec::Vec<Leak>,
     #[prost(uint64, tag = "6")]
     pub index: u64,
+    /// secrets that are not searched for, because their label says so
+    #[prost(string, repeated, tag = "7")]
+    pub not_sensitive: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// every mark is that of ASCII text, so no other passage needs to be sent
+    #[prost(bool, tag = "8")]
+    pub only_ascii: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Leak {

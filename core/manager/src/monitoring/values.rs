@@ -18,7 +18,7 @@ use wardroom_keys::SecretBytes;
 use wardroom_state::event::ObjectKey;
 use wardroom_state::model::ids::{SecretId, ServiceId};
 use wardroom_state::model::monitoring::{Finding, Severity};
-use wardroom_state::model::secret::{Secret, Template};
+use wardroom_state::model::secret::{Secret, Template, is_sensitive};
 use wardroom_state::model::service::Service;
 use wardroom_state::model::team::Teams;
 use wardroom_state::validate::{CONFIG, SOURCE};
@@ -214,6 +214,9 @@ fn current_value(context: &Context, secret: &Secret) -> Option<SecretBytes> {
 
 /// The passwords and keys in a value. The placeholders of a template are none, and other templates have them too.
 fn secret_pieces(secret: &Secret, value: &SecretBytes) -> Vec<Piece> {
+    if !is_sensitive(&secret.labels) {
+        return Vec::new();
+    }
     let mut found = pieces(value.expose());
     if secret.template != Template::None {
         found.retain(|piece| !piece.text.windows(2).any(|pair| pair == b"{{" || pair == b"}}"));

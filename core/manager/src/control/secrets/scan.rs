@@ -12,7 +12,7 @@ use wardroom_api::scan::{PASSAGE, PASSAGES_MAX, Piece, WINDOW, mark, pieces};
 use wardroom_api::v1;
 use wardroom_keys::SecretBytes;
 use wardroom_state::State;
-use wardroom_state::model::secret::{Secret, Version};
+use wardroom_state::model::secret::{Secret, Version, is_sensitive};
 use wardroom_state::validate::{CONFIG, SOURCE};
 
 use crate::auth::member::Member;
@@ -43,10 +43,11 @@ pub(crate) async fn scan(call: Call, request: v1::ScanRequest) -> CallResult<v1:
     let mut answer = v1::ScanResponse::default();
     let mut detail = format!("{} passages", passages.len());
     {
-        let values = searched_values(&call)?;
+        let (values, not_sensitive) = searched_values(&call)?;
         if passages.is_empty() {
             detail = format!("for {} values", values.len());
             marks(&call, &values, &mut answer);
+            answer.not_sensitive = not_sensitive;
         } else {
             answer.leaks = leaks(&values, &passages)?;
             let found: BTreeSet<String> =
@@ -68,20 +69,24 @@ struct SearchedValue {
     pieces: Vec<Piece>,
 }
 
-/// Every stored value that the caller reaches, including old ones, because they may still be in use.
-fn searched_values(call: &Call) -> Result<Vec<SearchedValue>, Failure> {
-    let sealed = call.replica.read(|state: &State| {
+/// Every stored value that the caller reaches, including old ones, because they may still be in use. Also returns the
+/// names of the secrets that are left out as not sensitive.
+fn searched_values(call: &Call) -> Result<(Vec<SearchedValue>, Vec<String>), Failure> {
+    let (sealed, mut not_sensitive) = call.replica.read(|state: &State| {
         let is_secret = |secret: &&Secret| !secret.name.starts_with(CONFIG) && !secret.name.starts_with(SOURCE);
         let secrets = state.secrets().values().filter(is_secret);
         let member = Member::of(state, &call.caller);
         let secrets = secrets.filter(|secret| member.is_none_or(|member| member.can_read(secret)));
-        let versions = secrets.flat_map(|secret| secret.versions.values().map(move |version| (secret, version)));
+        let (secrets, others): (Vec<&Secret>, Vec<&Secret>) = secrets.partition(|secret| is_sensitive(&secret.labels));
+        let versions =
+            secrets.into_iter().flat_map(|secret| secret.versions.values().map(move |version| (secret, version)));
         let kept = versions.filter_map(|(secret, version)| {
             let sealed = version.sealed.clone()?;
             Some((secret.id.clone(), secret.name.to_string(), Version::clone(version), sealed))
         });
-        kept.collect::<Vec<_>>()
+        (kept.collect::<Vec<_>>(), others.iter().map(|secret| secret.name.to_string()).collect::<Vec<_>>())
     });
+    not_sensitive.sort();
     let opened = sealed.into_iter().map(|(id, secret, version, sealed)| {
         let value = secret_values::open(call, &id, &version.id, &sealed)?;
         Ok(SearchedValue {
@@ -91,7 +96,7 @@ fn searched_values(call: &Call) -> Result<Vec<SearchedValue>, Failure> {
             state: version.state.wire(),
         })
     });
-    opened.collect()
+    Ok((opened.collect::<Result<_, Failure>>()?, not_sensitive))
 }
 
 fn marks(context: &Context, values: &[SearchedValue], answer: &mut v1::ScanResponse) {
@@ -103,6 +108,7 @@ fn marks(context: &Context, values: &[SearchedValue], answer: &mut v1::ScanRespo
     answer.bits = (RARITY + windows.len().next_power_of_two().ilog2()).min(28);
     let marks = windows.iter().map(|window| mark(*window, answer.key, answer.bits));
     answer.marks = marks.collect::<BTreeSet<u32>>().into_iter().collect();
+    answer.only_ascii = windows.iter().all(|window| window.is_ascii());
     let plain = values.iter().filter(|of| of.pieces.is_empty());
     let plain: BTreeSet<&String> = plain.map(|of| &of.secret).collect();
     answer.too_plain = plain.into_iter().cloned().collect();

@@ -13,7 +13,7 @@ use super::{check_unchanged, holding};
 use crate::command::{CreateSecret, NewVersion, UpdateRetention, UpdateSecret};
 use crate::model::credential::{Kind, is_same_role};
 use crate::model::ids::{SecretId, ServiceId, TaskId};
-use crate::model::secret::{Schedule, Secret, Version, VersionState, Versions};
+use crate::model::secret::{Schedule, Secret, Version, VersionState, Versions, is_sensitive};
 use crate::model::service::{Service, ServiceSpec, UpdateState, UpdateStatus};
 use crate::refusal::{Noun, Refusal};
 use crate::store::State;
@@ -175,8 +175,11 @@ pub(super) fn update(step: &mut Transaction<'_>, new: &UpdateSecret) -> Result<(
     let secret = step.state.known(&new.secret)?;
     check_unchanged(secret.version_index, new.expected)?;
     new.lease_ms.map_or(Ok(()), validate::lease)?;
+    // The text of a record is hashed, and earlier formats do not have this part.
+    let sensitive = new.labels.as_ref().filter(|_| step.state.format() >= 8).map(is_sensitive);
     let details = [
         new.labels.as_ref().filter(|labels| **labels != secret.labels).map(|_| "new labels".to_owned()),
+        changed_setting("sensitive", is_sensitive(&secret.labels), sensitive, |is| is.to_string()),
         changed_setting("max age", secret.max_age_ms, new.max_age_ms, time_or_none),
         changed_setting("versions kept", secret.keep_versions, new.keep_versions, |count| count.to_string()),
         changed_setting("lease", secret.lease_ms, new.lease_ms, time_or_none),

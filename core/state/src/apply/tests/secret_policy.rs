@@ -51,6 +51,22 @@ fn only_the_given_fields_change() {
 }
 
 #[test]
+fn a_change_of_sensitivity_is_recorded_from_format_8() {
+    let mut script = Script::new();
+    script.play(create("db"));
+    let label = |value: &str| {
+        let Command::UpdateSecret(update) = update() else { unreachable!() };
+        Command::UpdateSecret(UpdateSecret {
+            labels: Some([("wardroom.sensitive".into(), value.into())].into()),
+            ..update
+        })
+    };
+    expect(&script.play(label("false")), "secret s-db\nsecret.update db [ok] new labels");
+    script.play(Command::RaiseFormat { format: 8 });
+    expect(&script.play(label("true")), "secret s-db\nsecret.update db [ok] new labels, sensitive false -> true");
+}
+
+#[test]
 fn a_lease_is_off_or_within_its_limits() {
     let mut script = Script::new();
     expect(&script.play(with_lease(0)), "NotFound: secret s-db not found");

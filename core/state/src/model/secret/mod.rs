@@ -42,6 +42,11 @@ pub struct Secret {
     pub version_index: u64,
 }
 
+/// Whether a secret with these labels must not appear elsewhere. That of a region or a time zone may.
+pub fn is_sensitive(labels: &BTreeMap<String, String>) -> bool {
+    labels.get("wardroom.sensitive").is_none_or(|value| value != "false")
+}
+
 impl Secret {
     /// Whether the last rotation failed or could not begin, or a revoked version is not erased everywhere.
     pub(crate) fn has_problem(&self) -> bool {
