@@ -220,3 +220,44 @@ fn a_generated_value_is_removed_from_a_terminal_only_after_a_question() {
         assert_eq!((terminal.ended() != 0, everything(&demo).contains("only_here")), (is_kept, is_kept));
     }
 }
+
+#[test]
+fn a_placeholder_replaces_a_value_only_once_it_is_allowed() {
+    type Route<'a> = &'a dyn Fn(&str) -> CommandOutput;
+    const REFERENCE: &str = "op://shop/db/password";
+    const SOPS: &str = "pw: ENC[AES256_GCM,data:MDAw,type:str]\nsops: {}\n";
+    let demo = Demo::reused(&binary());
+    let folder = tempfile::tempdir().unwrap();
+    let stack = folder.path().join("stack.yml");
+    let text = "services: {a: {command: ['true'], deploy: {replicas: 0}}}\nsecrets: {db: {file: db.txt}}\n";
+    std::fs::write(&stack, text).unwrap();
+    let deploy = |value: &str| {
+        std::fs::write(folder.path().join("db.txt"), value).unwrap();
+        demo.run(&["stack", "deploy", "-c", stack.to_str().unwrap(), "shop"])
+    };
+    let import = |value: &str| demo.feed(&["env", "import", "e", "-", "-y"], format!("A=1\nDB={value}\n").as_bytes());
+    let rotate = |value: &str| demo.feed(&["secret", "rotate", "db", "-", "-y"], value.as_bytes());
+    let rotated = || demo.line("secret ls --format {{.Version}}").ok().matches("v2").count();
+    demo.feed(&["secret", "create", "db", "-"], b"first").ok();
+    import("first").ok();
+    deploy("first").ok();
+    let routes: [(Route<'_>, &str, &str); 3] = [
+        (&rotate, "-----BEGIN PGP MESSAGE-----\nhQEM", "still encrypted with PGP"),
+        (&import, REFERENCE, "a reference to 1Password"),
+        (&deploy, SOPS, "still encrypted with sops"),
+    ];
+    for (done, (route, value, cause)) in routes.into_iter().enumerate() {
+        let refused = route(value);
+        assert!(refused.code == 7 && refused.err.contains(cause) && !refused.err.contains(value), "{}", refused.err);
+        assert_eq!(rotated(), done);
+        let (_, command) = refused.err.split_once("first run `wardroom ").expect(&refused.err);
+        demo.line(command.split('`').next().unwrap()).ok();
+        route(value).refused(0, &[cause]);
+        assert_eq!(rotated(), done + 1);
+    }
+
+    demo.feed(&["secret", "create", "file", "-"], SOPS.as_bytes()).refused(0, &["note: the value is still encrypted"]);
+    demo.feed(&["secret", "rotate", "file", "-", "-y"], SOPS.replace("MDAw", "MTEx").as_bytes()).ok();
+    demo.feed(&["env", "import", "new", "-", "-y"], format!("DB={REFERENCE}").as_bytes())
+        .refused(0, &["note: new.DB: the value has a reference"]);
+}

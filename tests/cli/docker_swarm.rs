@@ -422,3 +422,16 @@ fn a_command_logs_in_once_over_ssh() {
     let logins = std::fs::read_to_string(logins).unwrap();
     assert!(logins.lines().count() == 1 && logins.contains("ssh://ops@manager"), "{logins}");
 }
+
+#[test]
+fn a_placeholder_replaces_a_value_in_a_docker_swarm_only_once_it_is_allowed() {
+    let Some(swarm) = Swarm::or_skip("a placeholder in a Docker Swarm") else {
+        return;
+    };
+    let folder = tempfile::tempdir().unwrap();
+    swarm.docker(&["secret", "create", "db", &file(folder.path(), "one")]).ok();
+    let rotate = ["secret", "rotate", "db", &file(folder.path(), "vault:db#password"), "--yes"];
+    swarm.run(&rotate).refused(7, &["--label-add wardroom.allow-placeholder=true db`"]);
+    swarm.run(&["secret", "update", "--label-add", "wardroom.allow-placeholder=true", "db"]).ok();
+    swarm.run(&rotate).refused(0, &["a reference to Vault"]);
+}

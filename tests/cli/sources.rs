@@ -182,3 +182,18 @@ fn a_changed_value_in_openbao_reaches_a_running_task() {
         Some(())
     });
 }
+
+#[test]
+fn a_placeholder_from_a_source_replaces_no_value() {
+    let demo = Demo::empty(&binary());
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::write(folder.path().join("db"), "good").unwrap();
+    store(&demo, folder.path());
+    demo.line("secret create db --from store:db --check-every 10s").ok();
+    std::fs::write(folder.path().join("db"), "$ANSIBLE_VAULT;1.1;AES256\n6231").unwrap();
+    let error = until("the sync has failed", || {
+        secret(&demo)["Schedule"]["Error"].as_str().filter(|error| error.contains("the new value")).map(str::to_owned)
+    });
+    assert!(error.contains("still encrypted with Ansible Vault"), "{error}");
+    assert_eq!(secret(&demo)["Current"], 1);
+}

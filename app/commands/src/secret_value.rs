@@ -3,7 +3,7 @@
 use std::fmt;
 
 use wardroom_ca::ForeignCertificate;
-use wardroom_keys::{Encoding, SecretBytes, encoding};
+use wardroom_keys::{Encoding, Placeholder, SecretBytes, encoding};
 use wardroom_report::Report;
 use wardroom_view::{format, time};
 use zeroize::Zeroizing;
@@ -70,6 +70,11 @@ pub fn additions(value: &[u8]) -> Vec<Addition> {
 fn is_binary(bytes: &[u8]) -> bool {
     let is_control = |byte: &u8| byte.is_ascii_control() && !byte.is_ascii_whitespace();
     std::str::from_utf8(bytes).is_err() && bytes.iter().any(is_control)
+}
+
+/// The note about a value that only stands for a secret. The cluster decides whether it may replace another.
+pub fn placeholder_note(value: &[u8]) -> Option<String> {
+    Placeholder::of(value).map(|placeholder| format!("the value {placeholder}"))
 }
 
 /// Why programs will not accept the certificate in a value.

@@ -2,11 +2,12 @@
 
 use wardroom_api::NEW_VALUE;
 use wardroom_ca::ForeignCertificate;
-use wardroom_keys::{SealContext, SecretBytes};
+use wardroom_keys::{Placeholder, SealContext, SecretBytes};
 use wardroom_state::State;
 use wardroom_state::command::{Command, NewVersion};
 use wardroom_state::model::ids::{SecretId, VersionId};
 use wardroom_state::model::secret::{SealedValue, Secret, Template, ValueEnd};
+use wardroom_state::validate::{CONFIG, SOURCE};
 
 use crate::context::Context;
 use crate::wire::error::Failure;
@@ -62,6 +63,15 @@ pub(crate) fn check_end(value: &SecretBytes, at_ms: i64) -> Result<(), Failure> 
         ))),
         _ => Ok(()),
     }
+}
+
+/// Why a value that only stands for a secret must not replace the current one. Configs and the logins of sources may
+/// name other stores.
+pub(crate) fn placeholder_refusal(secret: &Secret, current: &SecretBytes, new: &SecretBytes) -> Option<String> {
+    if secret.name.starts_with(CONFIG) || secret.name.starts_with(SOURCE) {
+        return None;
+    }
+    Placeholder::refusal(new.expose(), Some(current.expose()), &secret.name, &secret.labels)
 }
 
 /// What a rotation's plan says of its new value. `has_date`: the operator has given one.

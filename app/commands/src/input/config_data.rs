@@ -7,7 +7,7 @@ use wardroom_report::Report;
 
 use super::Input;
 use crate::output::Output;
-use crate::secret_value::{Addition, additions};
+use crate::secret_value::{Addition, additions, placeholder_note};
 
 /// The smallest length of a config's data that is refused, 1,000 KiB as in Docker.
 const TOO_LONG: usize = 1_024_000;
@@ -26,6 +26,9 @@ pub fn read(path: &Path, input: &Input, output: &Output) -> Result<v1::Value, Re
         output.note(&format!(
             "{addition}, which was kept; if the program needs plain UTF-8, save the file as plain UTF-8"
         ));
+    }
+    if let Some(note) = placeholder_note(&bytes) {
+        output.note(&note);
     }
     Ok(v1::Value::from_bytes(std::mem::take(&mut *bytes)))
 }

@@ -15,7 +15,7 @@ use super::Input;
 use super::password_prompt;
 use crate::arguments::Source;
 use crate::output::Output;
-use crate::secret_value::{Addition, TOO_LONG, additions, certificate_warnings, checked, date_note};
+use crate::secret_value::{Addition, TOO_LONG, additions, certificate_warnings, checked, date_note, placeholder_note};
 use crate::time;
 
 const NO_ARGUMENT: &str =
@@ -33,13 +33,16 @@ pub fn read(source: &Source, input: &Input, output: &Output) -> Result<v1::Value
     if path.as_os_str() == "-" && input.is_terminal() {
         const INSTEAD: &str = "pipe the value in, specify a file, or use --generate N";
         let typed = password_prompt::ask_twice("Value (hidden): ", INSTEAD, input)?;
+        if let Some(note) = placeholder_note(typed.expose()) {
+            output.note(&note);
+        }
         return Ok(v1::Value::from_bytes(typed.expose().to_vec()));
     }
     let (bytes, origin) = open(path, input)?;
     let value = checked(bytes, &origin)?;
     // The form has warned of them while the value was typed.
     if !matches!(input, Input::Form(_)) || path.as_os_str() != "-" {
-        for note in addition_notes(value.expose(), source.trim) {
+        for note in addition_notes(value.expose(), source.trim).into_iter().chain(placeholder_note(value.expose())) {
             output.note(&note);
         }
     }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use wardroom_keys::saved_text;
 use zeroize::Zeroizing;
 
-use super::env_mistakes::{WrappedValues, check_decrypted};
+use super::env_mistakes::{WrappedValues, check_decrypted, refuses_encrypted};
 use super::fields::At;
 use super::inserted::Inserted;
 use super::interpolate::{Lookup, expand};
@@ -34,6 +34,9 @@ pub type Variable = (String, At<Option<Zeroizing<String>>>);
 /// Returns the variables, each once. The last value of a name counts.
 pub fn parse(file: &str, bytes: &[u8], dollar: Dollar<'_>, problems: &mut Problems) -> Vec<Variable> {
     let file: Arc<str> = file.into();
+    if refuses_encrypted(&SourceLocation::start_of(&file), bytes, problems) {
+        return Vec::new();
+    }
     let bytes = with_line_feeds(bytes);
     let Ok(text) = std::str::from_utf8(&bytes) else {
         problems.refuse(&SourceLocation::start_of(&file), "this is not UTF-8 text; save the file as UTF-8");
@@ -254,6 +257,9 @@ fn quoted(text: &str, quote: char, dollar: &str) -> Option<(Value, usize)> {
 /// Returns the variables in order. One without a value takes the caller's. Messages never contain a line's text, not
 /// even a name, because a line of a key can look like one.
 pub fn parse_env_file(file: &Arc<str>, bytes: &[u8], problems: &mut Problems) -> Vec<(String, At<Option<String>>)> {
+    if refuses_encrypted(&SourceLocation::start_of(file), bytes, problems) {
+        return Vec::new();
+    }
     let bytes = with_line_feeds(bytes);
     let mut wrapped = WrappedValues::default();
     let mut variables = Vec::new();

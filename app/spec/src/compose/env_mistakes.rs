@@ -1,11 +1,11 @@
 //! Finds lines of `.env` files that can be parsed, but would give wrong values. No message has the text of a line,
 //! which can be a part of a key.
 
+use wardroom_keys::Placeholder;
+
 use super::problem::Problems;
 use super::yaml_tree::SourceLocation;
 
-/// How the encrypted values of other tools begin, and the command that decrypts such a file.
-const ENCRYPTED: [(&str, &str); 2] = [("ENC[", "sops -d"), ("encrypted:", "dotenvx decrypt --stdout")];
 /// The widths at which `openssl` and `base64` break their lines.
 const WIDTHS: [usize; 2] = [64, 76];
 
@@ -70,16 +70,21 @@ fn is_base64(text: &str) -> bool {
     text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+/-_".contains(&byte))
 }
 
-/// Refuses a file that is still encrypted, with one message for all its values.
+/// Refuses a file that is encrypted as a whole, and then returns true.
+pub fn refuses_encrypted(start: &SourceLocation, bytes: &[u8], problems: &mut Problems) -> bool {
+    let Some(encrypted @ Placeholder::Encrypted { .. }) = Placeholder::at_start(bytes) else { return false };
+    problems.refuse(start, format!("this file {encrypted}"));
+    true
+}
+
+/// Refuses a file whose values are still encrypted, with one message for all. Only two tools encrypt a file that way.
 pub fn check_decrypted<'a>(mut values: impl Iterator<Item = (&'a SourceLocation, &'a str)>, problems: &mut Problems) {
     let encrypted = values.find_map(|(place, value)| {
-        // In an `env_file`, quotes are a part of the value.
-        let (_, command) =
-            ENCRYPTED.iter().find(|(start, _)| value.trim_start_matches(['"', '\'']).starts_with(start))?;
-        Some((place, command))
+        let found = Placeholder::at_start(value.as_bytes())?;
+        [Placeholder::SOPS, Placeholder::DOTENVX].contains(&found).then_some((place, found))
     });
-    if let Some((place, command)) = encrypted {
-        problems.refuse(place, format!("this value is still encrypted; use the output of `{command}`"));
+    if let Some((place, encrypted)) = encrypted {
+        problems.refuse(place, format!("this value {encrypted}"));
     }
 }
 
@@ -108,6 +113,7 @@ mod tests {
                 "f:2:1: this value is still encrypted",
             ),
             ("DB=\"encrypted:MDAw\"\n".to_owned(), "f:1:1: this value is still encrypted"),
+            ("$ANSIBLE_VAULT;1.1;AES256\nMDAw\n".to_owned(), "f:1:1: this file is still encrypted"),
         ] {
             let [mut of_compose, mut of_docker] = [(); 2].map(|()| Problems::default());
             dotenv::parse_decrypted("f", text.as_bytes(), Dollar::Literal, &mut of_compose);

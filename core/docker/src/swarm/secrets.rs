@@ -11,7 +11,7 @@ use wardroom_api::audit::Event;
 use wardroom_api::plural::plural;
 use wardroom_api::v1::{self, PlanAction, RotationAction, value};
 use wardroom_engine::json;
-use wardroom_keys::{OsRandom, Random, SecretBytes, hex, password};
+use wardroom_keys::{OsRandom, Placeholder, Random, SecretBytes, hex, password};
 
 use super::plan::{Planned, plan_replacement, rotated_services, users};
 use super::{CallResult, Swarm, check_basis, compare_values, missing, relabel, unsupported_by_docker};
@@ -112,6 +112,9 @@ impl Swarm {
         let mut planned = planned(&snapshot, &secret, request.erase_old);
         if let Some(value::Source::Earlier(number)) = request.value.as_ref().and_then(|value| value.source.as_ref()) {
             request.value = Some(v1::Value::from_bytes(earlier_data(&secret, *number)?));
+        }
+        if let Some(text) = placeholder_refusal(&secret, request.value.as_ref()) {
+            planned.block(text);
         }
         if request.if_changed {
             let value = bytes(request.value.take())?;
@@ -362,6 +365,13 @@ impl Swarm {
         }
         Ok(v1::SteerRotationResponse { rotation_id, index: self.index().await })
     }
+}
+
+/// Docker returns no value, so a secret that has a placeholder already needs the label, too.
+fn placeholder_refusal(secret: &VersionedSecret, new: Option<&v1::Value>) -> Option<String> {
+    let value::Source::Bytes(new) = new?.source.as_ref()? else { return None };
+    let latest = secret.latest().filter(|_| !secret.name.starts_with(CONFIG))?;
+    Placeholder::refusal(new, None, &secret.name, latest.labels())
 }
 
 /// The data to which the rollback of a config returns.

@@ -295,6 +295,8 @@ enum NewValueError {
     Size(Refusal),
     #[error(transparent)]
     Template(Failure),
+    #[error("{refusal}")]
+    Placeholder { refusal: String },
     #[error("the new value is the same as the current value")]
     Unchanged,
     /// The source still has the current value, and warns of a problem in its own words.
@@ -327,6 +329,12 @@ async fn new_value(context: &Context, secret: &Secret) -> Result<Option<SourceRe
     }
     validate::secret_size(reply.value.len()).map_err(NewValueError::Size)?;
     secret_values::check_template(secret.template, &reply.value).map_err(NewValueError::Template)?;
+    let current = super::current(context, &secret.id).ok().flatten();
+    if let Some(refusal) =
+        current.and_then(|current| secret_values::placeholder_refusal(secret, &current, &reply.value))
+    {
+        return Err(NewValueError::Placeholder { refusal });
+    }
     let root = context.keyring.sealing_root();
     let fingerprint = root.fingerprint(&context.config.cluster_id, secret.id.as_str(), &reply.value);
     let has_value = |version: &&Version| version.fingerprint == fingerprint;

@@ -23,7 +23,7 @@ use crate::output::Ask;
 use crate::output::Plan;
 use crate::output::check_runnable;
 use crate::output::{Output, Table};
-use crate::secret_value::TOO_LONG;
+use crate::secret_value::{TOO_LONG, placeholder_note};
 use crate::session::Session;
 
 #[derive(Debug, Args)]
@@ -154,6 +154,7 @@ pub async fn run(import: &EnvImport, session: &mut Session) -> Result<(), Report
         plan.step(step.action(), &secret, format!("{state}{restarts}"));
         steps.push(PlannedImport { secret, value, step });
     }
+    note_placeholders(&steps, &session.output);
     let created = steps.iter().filter(|planned| planned.step == ImportStep::Create);
     let created: Vec<&str> = created.map(|planned| planned.secret.as_str()).collect();
     session.check_new_secrets(created.iter().copied()).await?;
@@ -177,6 +178,14 @@ pub async fn run(import: &EnvImport, session: &mut Session) -> Result<(), Report
     batch::combine_errors(missed)?;
     session.output.done(format!("imported environment {}", import.name));
     Ok(())
+}
+
+fn note_placeholders(steps: &[PlannedImport], output: &Output) {
+    for planned in steps.iter().filter(|planned| planned.step.action() != PlanAction::Keep) {
+        if let Some(note) = placeholder_note(planned.value.as_bytes()) {
+            output.note(&format!("{}: {note}", planned.secret));
+        }
+    }
 }
 
 /// Warns if the file's values can get into a git commit.

@@ -10,10 +10,12 @@ use wardroom_spec::compose::{
 use wardroom_spec::config_name::CONFIG;
 use zeroize::Zeroizing;
 
+use super::compare;
 use crate::input::Input;
 use crate::input::{config_data, secret_value};
 use crate::limited_read;
 use crate::output::Output;
+use crate::secret_value::placeholder_note;
 
 /// The size of the largest compose file or `env_file` that is accepted.
 const FILE_BYTES_MAX: usize = 1024 * 1024;
@@ -147,6 +149,11 @@ fn value(
         Ok((value, additions)) => {
             for addition in additions {
                 problems.warn(place, format!("secret {}: {addition}, which was kept", wanted.name));
+            }
+            // A config has had its note.
+            let bytes = compare::bytes(Some(&value)).filter(|_| !wanted.name.starts_with(CONFIG));
+            if let Some(note) = bytes.and_then(placeholder_note) {
+                problems.warn(place, format!("secret {}: {note}", wanted.name));
             }
             Some(value)
         }

@@ -162,5 +162,8 @@ fn typed_value_warnings(page: &OperationPage, now_ms: i64) -> Vec<String> {
         _ => Some(format!("{addition}, which is kept")),
     };
     let additions = secret_value::additions(&value).into_iter().filter_map(warning);
-    additions.chain(secret_value::certificate_warnings(&value, now_ms)).collect()
+    additions
+        .chain(secret_value::placeholder_note(&value))
+        .chain(secret_value::certificate_warnings(&value, now_ms))
+        .collect()
 }

@@ -11,6 +11,7 @@ use wardroom_state::model::secret::{Secret, Version};
 use wardroom_state::refusal::Refusal;
 
 use crate::context::Context;
+use crate::secret_values;
 use crate::sources;
 use crate::sources::identities::{key_of, variants_of};
 
@@ -36,6 +37,10 @@ pub(super) fn judge(context: &Context, id: &SecretId, new: &SecretBytes, erase_o
         Ok(false) => {}
     }
     let Ok(Some(current)) = sources::current(context, id) else { return checks };
+    let secret = context.replica.read(|state| state.secrets().get(id).cloned());
+    if let Some(text) = secret.and_then(|secret| secret_values::placeholder_refusal(&secret, &current, new)) {
+        checks.push(check(CheckLevel::Blocked, text));
+    }
     if has_private_key(&current) && !has_private_key(new) {
         let text =
             format!("{NEW_VALUE}has no private key, but the current value has one; check that no file was missing");
