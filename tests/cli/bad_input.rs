@@ -229,7 +229,8 @@ fn a_placeholder_replaces_a_value_only_once_it_is_allowed() {
     let demo = Demo::reused(&binary());
     let folder = tempfile::tempdir().unwrap();
     let stack = folder.path().join("stack.yml");
-    let text = "services: {a: {command: ['true'], deploy: {replicas: 0}}}\nsecrets: {db: {file: db.txt}}\n";
+    let text = "services: {a: {command: ['true'], deploy: {replicas: 0}, x-wardroom: {executor: process}}}\n\
+                secrets: {db: {file: db.txt}}\n";
     std::fs::write(&stack, text).unwrap();
     let deploy = |value: &str| {
         std::fs::write(folder.path().join("db.txt"), value).unwrap();
