@@ -143,7 +143,11 @@ impl Ledger {
         let key = key(&receipt);
         match receipt.state() {
             HoldingState::Present => {
-                self.known.receipts.insert(key.clone(), receipt.clone());
+                let before = self.known.receipts.insert(key.clone(), receipt.clone());
+                // After a restore, another value can have the same version number. Earlier reads were not of this one.
+                if before.is_some_and(|before| before.digest != receipt.digest) {
+                    self.known.reads.entry(key.clone()).and_modify(|read| *read = Read::new(&key, Reading::Unknown));
+                }
                 self.queue_read_receipt(&key);
             }
             HoldingState::Erased => {
