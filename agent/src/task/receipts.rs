@@ -149,10 +149,30 @@ impl Receipts {
         let secret = SecretId::new(receipt.secret_id.clone());
         let key = FileKey { secret, version: receipt.version, target: receipt.target.clone() };
         self.unproven.remove(&key);
+        if receipt.state() == HoldingState::Present {
+            // Otherwise this would grow with each rotation. At worst, an erasure is reported once more.
+            self.sent.retain(|old, sent| old.target != key.target || sent.state() != HoldingState::Erased);
+        }
         self.sent.insert(key, receipt.clone());
     }
 
     fn last_sent(&self, file: &AssignedFile) -> Option<HoldingState> {
         self.sent.get(&file.key()).map(Receipt::state)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::task::fixture::file;
+
+    #[test]
+    fn the_receipts_of_a_task_do_not_grow_with_its_rotations() {
+        let mut receipts = Receipts::new(TaskId::new("t1"), Arc::default(), Withdrawn::default());
+        for version in 1..100 {
+            receipts.present(&file("db", version + 1), [0; 32]);
+            receipts.erased(&[file("db", version)]);
+        }
+        assert_eq!(receipts.sent.keys().map(|key| key.version).collect::<Vec<_>>(), [99, 100]);
     }
 }

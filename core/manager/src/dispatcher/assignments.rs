@@ -41,7 +41,7 @@ struct SentVersion {
 struct SentTask {
     /// `None` if the worker does not need the task any more.
     assignment: Option<v1::TaskAssignment>,
-    /// Every file that was ever sent with it.
+    /// The files that were sent with it, as long as they may exist.
     files: BTreeSet<SentFile>,
 }
 
@@ -50,6 +50,12 @@ struct SentFile {
     secret: SecretId,
     version: u32,
     target: String,
+}
+
+impl SentFile {
+    fn of(key: &HoldingKey) -> Self {
+        Self { secret: key.secret.clone(), version: key.version, target: key.target.clone() }
+    }
 }
 
 /// One message to send.
@@ -233,6 +239,9 @@ impl Sent {
             update.started.insert(task.id.clone());
         }
         if sent.assignment.as_ref() != Some(&assignment) {
+            let live = state.holdings_of_task(&task.id).filter(|(_, holding)| holding.is_live());
+            let live: BTreeSet<SentFile> = live.map(|(key, _)| SentFile::of(key)).collect();
+            sent.files.retain(|file| live.contains(file));
             let files = task.files.iter();
             sent.files.extend(files.map(|file| SentFile {
                 secret: file.secret.clone(),
@@ -245,8 +254,12 @@ impl Sent {
     }
 
     fn has_sent(&self, key: &HoldingKey) -> bool {
-        let file = SentFile { secret: key.secret.clone(), version: key.version, target: key.target.clone() };
-        self.tasks.get(&key.task).is_some_and(|task| task.files.contains(&file))
+        self.tasks.get(&key.task).is_some_and(|task| task.files.contains(&SentFile::of(key)))
+    }
+
+    #[cfg(test)]
+    pub(super) fn remembered_files(&self) -> usize {
+        self.tasks.values().map(|task| task.files.len()).sum()
     }
 }
 

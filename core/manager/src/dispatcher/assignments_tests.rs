@@ -281,3 +281,17 @@ fn a_changed_lease_is_sent_once_to_the_workers_that_have_the_value() {
         assert_eq!(step.versions[0].0.lease_ms, lease_ms);
     }
 }
+
+#[test]
+fn a_session_does_not_grow_with_the_rotations() {
+    let mut cluster = TestCluster::with_workers(1);
+    cluster.secret("db");
+    cluster.service("web", Mode::Replicated(1), vec![TestCluster::grant("db", OnChange::Swap)]);
+    let mut session = Session::open(&cluster, "w1");
+    for _ in 0..20 {
+        cluster.rotate("db");
+        cluster.settle_in_time();
+        assert!(session.step(&cluster).is_some());
+    }
+    assert_eq!(session.sent.remembered_files(), 1);
+}
