@@ -20,6 +20,7 @@ mod manager_down;
 mod on_change;
 mod open_copies;
 mod outcomes;
+mod plan_exit_codes;
 mod plans;
 mod programs;
 mod reads;

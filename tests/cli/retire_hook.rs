@@ -63,7 +63,7 @@ fn the_old_key_is_retired_after_a_rotation_and_the_new_one_after_a_rollback() {
     let service = "service create --name web --update-monitor 1s --restart-delay 1s --secret key -- sh -c";
     let script = "case $(cat $WARDROOM_SECRETS_DIR/key) in alpha|bravo) exec sleep 1000;; esac; exit 3";
     demo.run(&service.split(' ').chain([script]).collect::<Vec<_>>()).ok();
-    let plan = demo.line("secret rotate key --plan").ok();
+    let plan = demo.line("secret rotate key --generate 8 --plan").ok();
     assert!(plan.contains("is permanently retired by hook drop"), "{plan}");
 
     rotate(&demo, "bravo").ok();

@@ -66,7 +66,7 @@ fn erase_old_destroys_the_old_value_after_the_rotation() {
     let demo = Demo::reused(&binary());
     create_strict_service(&demo);
     let rotate = ["secret", "rotate", "db", "-", "--erase-old"];
-    let planned = demo.run(&["secret", "rotate", "db", "--erase-old", "--plan"]).ok();
+    let planned = demo.feed(&[&rotate[..], &["--plan"]].concat(), b"better").ok();
     assert!(planned.contains(": no problem found\n") && planned.contains("once every task has v2"), "{planned}");
     demo.feed(&[&rotate[..], &["--yes"]].concat(), b"better").ok();
     until("the old value is destroyed", || {

@@ -106,7 +106,11 @@ fn sample() -> String {
 fn a_stack_is_deployed_changed_pruned_and_removed() {
     let shop = Shop::new();
     let plan = shop.deploy(&["--plan"]).ok();
-    for row in ["create   secret shop_db_password", "create   service shop_web"] {
+    for row in [
+        "create   secret shop_db_password",
+        "create   service shop_web",
+        "grant    secret shop_db_password for service shop_web",
+    ] {
         assert!(plan.contains(row), "{plan}");
     }
     assert_eq!(shop.json(&["secret", "ls"]), serde_json::json!([]), "a plan changes nothing");

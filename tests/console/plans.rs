@@ -59,9 +59,9 @@ fn the_plan_of_a_removal_names_what_stops_what_is_destroyed_and_what_stays() {
     );
     demo.line("service create --detach --name other --secret shop_db -- sleep 1000").ok();
     plan_shows(&demo, "stack rm shop", &["shop_db is in use by other"]);
-    let printed = demo.line("stack rm --plan shop").ok();
+    let planned = demo.line("stack rm --plan shop");
     let warning = "shop_db is in use by other: everything else will be removed, and then the command will fail";
-    assert!(printed.contains(warning), "{printed}");
+    assert!(planned.code == 7 && planned.out.contains(warning), "{}", planned.out);
     demo.line("stack rm --yes shop").refused(7, &["everything else was removed"]);
     assert_eq!(demo.line("service ls --format {{.Name}}").ok(), "other\n");
     demo.line("secret inspect shop_db").ok();
@@ -147,4 +147,65 @@ fn a_change_is_not_made_if_its_plan_has_got_another_object() {
     });
 
     assert_eq!(demo.line("secret ls --quiet").ok().lines().count(), 2);
+}
+
+/// Presses the key once the plan may be confirmed, and no more after the console has refused it for this reason.
+fn confirm_in_vain(terminal: &mut Terminal, key: &str, reason: &str) {
+    harness::until::until(reason, || {
+        let screen = terminal.contents();
+        if screen.contains(reason) {
+            return Some(());
+        }
+        if !screen.contains("the command is running") {
+            terminal.press_and_await_output(key);
+        }
+        None
+    });
+}
+
+#[test]
+fn a_file_that_is_edited_after_its_plan_needs_another_confirmation() {
+    let demo = Demo::reused(&binary());
+    demo.line("secret create db --generate 8").ok();
+    let folder = tempfile::tempdir().unwrap();
+    let dir = folder.path().to_str().unwrap();
+    let stack = "services: {web: {x-wardroom: {executor: process}, command: [sleep, '1000'], env_file: app.env}}";
+    let files = [("stack.yml", stack), ("app.env", "A=1000"), ("value", "1000")];
+    for (line, edited) in [
+        ("stack deploy -c DIR/stack.yml shop", "stack.yml"),
+        ("stack deploy -c DIR/stack.yml shop", "app.env"),
+        ("env import prod DIR/app.env", "app.env"),
+        ("secret create new DIR/value", "value"),
+        ("secret rotate db DIR/value", "value"),
+    ] {
+        for (name, text) in files {
+            std::fs::write(folder.path().join(name), text).unwrap();
+        }
+        let (mut terminal, _) = plan_shows(&demo, &line.replace("DIR", dir), &["What will happen"]);
+        terminal.until("the plan", |screen| !screen.contains("preparing the plan"));
+        let path = folder.path().join(edited);
+        std::fs::write(&path, std::fs::read_to_string(&path).unwrap().replace("1000", "2000")).unwrap();
+        confirm_in_vain(&mut terminal, "y", &format!("{edited} has changed: review the new plan"));
+    }
+    assert_eq!(demo.line("service ls --quiet").ok(), "");
+    assert_eq!(demo.line("secret ls --format {{.Name}}").ok(), "db\n");
+    assert_eq!(demo.line("secret versions db --format json").json().as_array().unwrap().len(), 1);
+}
+
+#[test]
+fn none_of_several_changes_is_made_if_one_plan_has_got_another_object() {
+    let demo = Demo::reused(&binary());
+    let create = |stack: &str, name: &str| {
+        demo.line(&format!("secret create --label com.docker.stack.namespace={stack} {name} --generate 8")).ok()
+    };
+    create("bank", "bank_a");
+    create("shop", "shop_a");
+    let (mut terminal, _) = plan_shows(&demo, "stack rm bank shop", &["Type 2 stacks to confirm"]);
+    create("shop", "shop_b");
+    terminal.keys("2 stacks");
+    confirm_in_vain(&mut terminal, "\r", "shop_b");
+    assert_eq!(demo.line("secret ls --quiet").ok().lines().count(), 3);
+    terminal.keys("2 stacks");
+    terminal.press_until("\r", "removed stack");
+    assert_eq!(demo.line("secret ls --quiet").ok(), "");
 }

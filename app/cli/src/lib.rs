@@ -21,6 +21,7 @@ use wardroom_commands::input::Input;
 use wardroom_commands::nouns;
 use wardroom_commands::output::Output;
 use wardroom_commands::session::Session;
+use wardroom_commands::trailing_words;
 use wardroom_report::{Exit, Report};
 
 use crate::run::lender::Lender;
@@ -33,6 +34,15 @@ pub fn run<'a>(command: &'a Noun, arguments: &'a Arguments) -> LocalBoxFuture<'a
     Box::pin(async move {
         if let Noun::Run(run) = command {
             run.foreign.refuse()?;
+        }
+        // The parser drops a `--` before the program.
+        if let Noun::Run(run) = command
+            && std::env::args_os().all(|word| word != "--")
+        {
+            trailing_words::check(
+                &run.command,
+                "`wardroom run` has no plan; to pass it on, put -- before the program",
+            )?;
         }
         let output = standard_output(arguments);
         let without_cluster = match command {

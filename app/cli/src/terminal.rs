@@ -10,7 +10,6 @@ use wardroom_commands::nouns::grammar::COMMANDS;
 use wardroom_commands::output::{Ask, Frontend, Note, Outcome, Output, Plan, ReviewedCluster, check_runnable};
 use wardroom_commands::time;
 use wardroom_report::{Report, sanitize};
-use wardroom_view::plan_text::PlanText;
 
 use crate::plan;
 
@@ -84,15 +83,15 @@ impl Frontend for Terminal {
     }
 
     fn review(&self, plan: Plan, cluster: &ReviewedCluster<'_>, output: &Output) -> Result<bool, Report> {
-        let text = PlanText::new(&plan.effects, plan.rotated.as_ref(), cluster.view, time::now_ms());
+        let text = plan::text(&plan, cluster.view, time::now_ms());
         match (&plan.listing, self.only_plans && output.is_json()) {
             (Some(listing), true) => output.json(&listing.document)?,
             (Some(listing), false) => output.table(&listing.table)?,
-            (None, true) => output.json(&plan::json(&plan.effects, &text))?,
+            (None, true) => output.json(&plan::json(&plan.effects, plan.is_checked, &text))?,
             (None, false) if self.only_plans => {
                 output.text(&plan::page(&plan.effects, &text))?;
-                if !plan.is_checked && plan.effects.runnable {
-                    output.note("the managers check the change and your permissions only when the command runs");
+                if !plan.is_checked && plan.effects.runnable && text.verdict != plan::UNCHECKED {
+                    output.note(&format!("this plan is {}", plan::UNCHECKED));
                 }
             }
             (None, false) => {
@@ -108,10 +107,10 @@ impl Frontend for Terminal {
         if let Some(caution) = &plan.caution {
             output.note(caution);
         }
-        if !self.only_plans {
-            confirm(&plan)?;
+        if self.only_plans {
+            return plan.failure.map_or(Ok(false), Err);
         }
-        Ok(!self.only_plans)
+        confirm(&plan).map(|()| true)
     }
 
     /// The command prints its result, and waits for the rest.

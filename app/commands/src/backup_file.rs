@@ -4,6 +4,7 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
+use rustix::fs::{Access, access};
 use tempfile::NamedTempFile;
 use tokio::fs::File;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
@@ -47,12 +48,17 @@ pub struct BackupFile<'a> {
 
 impl<'a> BackupFile<'a> {
     /// Creates a file that only its owner can read, in the folder of the backup.
-    pub fn create(path: &'a Path) -> Result<Self, Report> {
+    /// Refuses what [`Self::create`] would, without creating anything.
+    pub fn check(path: &Path) -> Result<(), Report> {
         if path.symlink_metadata().is_ok() {
             return Err(cannot_write(path, &io::ErrorKind::AlreadyExists.into()));
         }
-        let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
-        let file = tempfile::Builder::new().prefix(".wardroom-backup-").tempfile_in(folder.unwrap_or(Path::new(".")));
+        access(folder_of(path), Access::WRITE_OK).map_err(|error| cannot_write(path, &error.into()))
+    }
+
+    pub fn create(path: &'a Path) -> Result<Self, Report> {
+        Self::check(path)?;
+        let file = tempfile::Builder::new().prefix(".wardroom-backup-").tempfile_in(folder_of(path));
         Ok(Self { path, file: file.map_err(|error| cannot_write(path, &error))? })
     }
 
@@ -129,6 +135,10 @@ pub async fn copy(
     }
     to.flush().await.map_err(failed)?;
     Ok(written)
+}
+
+fn folder_of(path: &Path) -> &Path {
+    path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
 fn cannot_write(path: &Path, error: &io::Error) -> Report {

@@ -13,6 +13,7 @@
 //! | [`inspect`], `filter`, `tasks`, [`go_template`] | descriptions of single objects, and rows of lists |
 //! | [`time`], [`advice`] | times, and command lines in advice |
 //! | [`input`], [`secret_value`], [`limited_read`], [`backup_file`] | values that come in, and backups that go out |
+//! | [`files_read`], [`trailing_words`] | keep an edited file or a misplaced `--plan` from making an unplanned change |
 //! | [`manual`] | the pages of the manual |
 #![allow(unreachable_pub)] // in a private module, `pub` means "for the other modules"
 
@@ -23,6 +24,7 @@ pub mod batch;
 pub mod command;
 pub mod connection;
 pub mod daemon_paths;
+pub mod files_read;
 mod filter;
 #[cfg(test)]
 mod fixture;
@@ -39,3 +41,4 @@ pub mod secret_value;
 pub mod session;
 mod tasks;
 pub mod time;
+pub mod trailing_words;

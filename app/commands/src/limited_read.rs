@@ -6,9 +6,16 @@ use std::path::Path;
 
 use zeroize::Zeroizing;
 
+use crate::files_read;
+
 /// Reads a file, or standard input for `-`: at most one byte more than the limit.
 pub fn read(path: &Path, limit: usize) -> io::Result<Zeroizing<Vec<u8>>> {
-    if path.as_os_str() == "-" { take(io::stdin().lock(), limit) } else { take(File::open(path)?, limit) }
+    if path.as_os_str() == "-" {
+        return take(io::stdin().lock(), limit);
+    }
+    let bytes = take(File::open(path)?, limit)?;
+    files_read::note(path, &bytes)?;
+    Ok(bytes)
 }
 
 pub fn take(reader: impl Read, limit: usize) -> io::Result<Zeroizing<Vec<u8>>> {

@@ -3,19 +3,20 @@
 //! protos.
 
 use prost::Message;
+use tonic::Status;
 
-use crate::v1::{Confidential, Plan, Value, value::Source};
+use crate::v1::{Confidential, Plan, RehearsedCall, Value, value::Source};
 use crate::{RequestRef, Rpc};
 
 /// The request of any method, including those with streams.
-pub trait RpcRequest {
+pub trait RpcRequest: Message {
     const RPC: Rpc;
 
     fn to_ref(&self) -> RequestRef<'_>;
 }
 
 /// The request of a method that returns one answer.
-pub trait Method: RpcRequest + Message + Plaintext + Clone + 'static {
+pub trait Method: RpcRequest + Plaintext + Clone + 'static {
     type Answer: Message + Plaintext + Default + 'static;
     /// For example `/wardroom.v1.Control/CreateSecret`.
     const PATH: &'static str = Self::RPC.path();
@@ -30,6 +31,22 @@ pub trait Method: RpcRequest + Message + Plaintext + Clone + 'static {
     /// Whether the call asks for a change, and not only for facts or a plan.
     fn is_change(&mut self) -> bool {
         Self::RPC.rights().is_change && self.plan_fields().is_none_or(|(plan_only, _)| !*plan_only)
+    }
+}
+
+impl RehearsedCall {
+    pub fn of<R: RpcRequest>(request: &R) -> Self {
+        Self { method: R::RPC.path().to_owned(), request: Some(Confidential::new(request.encode_to_vec())) }
+    }
+
+    /// `None` for a method of a later release.
+    pub fn rpc(&self) -> Option<Rpc> {
+        Rpc::with_path(&self.method)
+    }
+
+    pub fn decode_request<R: RpcRequest + Default>(&self) -> Result<R, Status> {
+        let bytes = self.request.as_ref().map_or(&[][..], |request| &request.bytes);
+        R::decode(bytes).map_err(|error| Status::invalid_argument(format!("invalid request: {error}")))
     }
 }
 

@@ -71,6 +71,8 @@ impl Rpc {
             Self::PruneVersions => changes(Operators(OwnSecrets), "destroy old versions"),
             Self::ReadConfig => reads(Viewers(OwnOrShared), "read configs"),
             Self::RecordBackup => changes(Admins, "record backups"),
+            // Each call in the request is checked with its own row.
+            Self::Rehearse => reads(Viewers(AnyRequest), "plan changes"),
             Self::RemoveNode => changes(Admins, "remove nodes"),
             Self::RemoveOperator => changes(Admins, "remove operators"),
             Self::RemoveReceiver => changes(Admins, "remove receivers of alerts"),
@@ -160,8 +162,8 @@ mod tests {
         let reads = Rpc::ALL.iter().filter(|rpc| !rpc.rights().is_change);
         assert_eq!(
             reads.map(|rpc| format!("{rpc:?}")).collect::<Vec<_>>().join(" "),
-            "Backup CheckDeployment EnterTask GetJoinToken GetUnlockKey List Logs ReadConfig Scan Status TestReceiver \
-             TestSource Watch Info GetLock"
+            "Backup CheckDeployment EnterTask GetJoinToken GetUnlockKey List Logs ReadConfig Rehearse Scan Status \
+             TestReceiver TestSource Watch Info GetLock"
         );
     }
 }

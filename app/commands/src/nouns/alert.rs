@@ -28,7 +28,7 @@ use crate::output::CreatedKind;
 use crate::output::Plan;
 use crate::output::columns::receiver::{HEARTBEAT, KIND, LAST_MESSAGE, NAME, STATE, TO};
 use crate::output::{Table, natural_order};
-use crate::session::Session;
+use crate::session::{Calls, Session};
 use crate::time::{self, End};
 
 #[derive(Debug, Subcommand)]
@@ -172,25 +172,29 @@ pub async fn add(add: &AlertAdd, session: &mut Session) -> Result<(), Report> {
             format!("{kind}; saved only if a test message is delivered"),
         )
     };
-    if !session.approve_plan(Ask::Never, plan).await? {
-        return Ok(());
-    }
     let input = &session.input;
+    let has_address = !keeps_address(add, known);
+    let is_address_typed_later = has_address && address_file(add).is_some_and(|file| session.is_typed_later(file));
+    let is_at_hand = |file: &&Path| !session.is_typed_later(file);
+    let address = match (has_address, is_address_typed_later) {
+        (false, _) => None,
+        (true, false) => Some(address(add, input)?),
+        // A stand-in, to which a plan sends nothing.
+        (true, true) => Some(v1::Confidential::new(b"https://example.invalid".to_vec())),
+    };
+    let ca_pem = add.ca_file.as_deref().filter(is_at_hand).map(|file| text_file::read(file, input)).transpose()?;
     let request = v1::AddReceiverRequest {
         name: add.name.clone(),
         kind: add.kind.into(),
-        address: if keeps_address(add, known) { None } else { Some(address(add, input)?) },
-        key: add.key_file.as_deref().map(|file| line_of(file, input)).transpose()?,
-        ca_pem: add
-            .ca_file
-            .as_deref()
-            .map(|file| text_file::read(file, input))
-            .transpose()?
-            .map(|pem| pem.to_string())
-            .unwrap_or_default(),
+        address,
+        key: add.key_file.as_deref().filter(is_at_hand).map(|file| line_of(file, input)).transpose()?,
+        ca_pem: ca_pem.map(|pem| pem.to_string()).unwrap_or_default(),
         heartbeat_ms: add.heartbeat.map(duration::millis),
         replace: add.replace,
     };
+    if !session.approve(Ask::Never, Calls::of(&request), async { Ok(plan) }).await? {
+        return Ok(());
+    }
     let kept = if request.address.is_none() { " at the same address" } else { "" };
     let index = session.call(request).await?.index;
     let text = format!("{} accepted a test message{kept} and now receives alerts", add.name);
@@ -203,6 +207,14 @@ fn keeps_address(add: &AlertAdd, known: Option<&v1::Receiver>) -> bool {
     let has_address = add.url.is_some() || add.url_file.is_some() || add.program.is_some();
     let has_setting = add.heartbeat.is_some() || add.key_file.is_some() || add.ca_file.is_some();
     known.is_some_and(|known| known.kind() == add.kind) && has_setting && !has_address
+}
+
+/// The file with the address, or `-` for the prompt. `None` if the options have the address, or should have it.
+fn address_file(add: &AlertAdd) -> Option<&Path> {
+    if add.url.is_some() || add.program.is_some() || add.kind == ReceiverKind::Hook {
+        return None;
+    }
+    Some(add.url_file.as_deref().unwrap_or(Path::new("-")))
 }
 
 fn address(add: &AlertAdd, input: &Input) -> Result<v1::Confidential, Report> {
@@ -250,10 +262,11 @@ pub async fn test(names: &[String], session: &mut Session) -> Result<(), Report>
 pub async fn remove(names: &[String], session: &mut Session) -> Result<(), Report> {
     let receivers = session.monitoring(FEATURE).await?.receivers;
     batch::change(names, session, async |session, name| {
-        if !session.approve(Ask::Never, async { removal_plan(name, names, &receivers) }).await? {
+        let request = v1::RemoveReceiverRequest { name: name.to_owned() };
+        if !session.approve(Ask::Never, Calls::of(&request), async { removal_plan(name, names, &receivers) }).await? {
             return Ok(None);
         }
-        session.call(v1::RemoveReceiverRequest { name: name.to_owned() }).await?;
+        session.call(request).await?;
         session.output.done(format!("removed receiver {name}"));
         Ok(Some(name.to_owned()))
     })
@@ -285,11 +298,11 @@ pub async fn mute(mute: &AlertMute, session: &mut Session) -> Result<(), Report>
     let date = wardroom_view::time::date(until_ms);
     let effect = format!("is hidden from the overview, the metrics and the alerts until {date} UTC");
     let plan = Plan::new(format!("Mute {name}"), "mute it", name).with_step(PlanAction::Swap, name, effect);
-    if !session.approve_plan(Ask::Never, plan).await? {
+    let request = v1::MuteFindingRequest { name: name.clone(), reason: mute.reason.clone(), until_ms };
+    if !session.approve(Ask::Never, Calls::of(&request), async { Ok(plan) }).await? {
         return Ok(());
     }
-    let index =
-        session.call(v1::MuteFindingRequest { name: name.clone(), reason: mute.reason.clone(), until_ms }).await?.index;
+    let index = session.call(request).await?.index;
     let is_covered = |it: &wardroom_view::attention::Attention| it.mute.as_ref().is_some_and(|mute| mute.name == *name);
     if !status::read(session).await?.findings.iter().any(is_covered) {
         session.output.note(&format!("no current finding is named {name}; `wardroom status --all` lists all findings"));
@@ -310,10 +323,11 @@ pub async fn unmute(name: &str, session: &mut Session) -> Result<(), Report> {
         let plan = Plan::new(format!("Unmute {name}"), "unmute it", name);
         Ok(plan.with_step(PlanAction::Swap, name, "is reported again"))
     };
-    if !session.approve(Ask::Never, plan).await? {
+    let request = v1::MuteFindingRequest { name: name.to_owned(), ..Default::default() };
+    if !session.approve(Ask::Never, Calls::of(&request), plan).await? {
         return Ok(());
     }
-    let index = session.call(v1::MuteFindingRequest { name: name.to_owned(), ..Default::default() }).await?.index;
+    let index = session.call(request).await?.index;
     let text = format!("{name} is no longer muted");
     session.output.done(&text);
     session.output.line_or_json(&text, &json!({ "name": name, "index": index }))
@@ -331,7 +345,7 @@ pub async fn update(update: &AlertUpdate, session: &mut Session) -> Result<(), R
         return Err(Report::usage("nothing to change").hint("specify --delay, --hours, --networks or --forwarder-gone"));
     }
     let before = session.monitoring(FEATURE).await?;
-    if !session.approve_plan(Ask::Never, update_plan(&before, &request)).await? {
+    if !session.approve(Ask::Never, Calls::of(&request), async { Ok(update_plan(&before, &request)) }).await? {
         return Ok(());
     }
     let index = session.call(request).await?.index;

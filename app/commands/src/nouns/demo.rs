@@ -14,7 +14,7 @@ use crate::arguments::DemoFault;
 use crate::connection::endpoint::{self, ClusterEndpoint, EndpointKind};
 use crate::nouns::grammar::Arguments;
 use crate::output::{Ask, Plan};
-use crate::session::Session;
+use crate::session::{Calls, Session};
 
 /// How long the demo may take to elect another leader and to measure that.
 const FAULT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -42,18 +42,35 @@ pub const FAULTS: [FaultOption; 8] = [
 pub async fn fault(command: &DemoFault, session: &Session) -> Result<(), Report> {
     let option = FAULTS.iter().find(|option| option.word == command.fault);
     let option = option.ok_or_else(|| Report::usage(format!("unknown fault {}", command.fault)))?;
-    if !session.approve(Ask::Never, plan(option, &command.node, session)).await? {
+    let plan = async {
+        check_may_cause(session).await?;
+        plan(option, &command.node, session).await
+    };
+    // The demo causes faults, not a manager.
+    if !session.approve(Ask::Never, Calls::default().partial(), plan).await? {
         return Ok(());
     }
-    let caused = cause(option.fault, &command.node, session).await.map_err(|error| {
-        if !matches!(error, CallError::UnknownCall(_)) {
-            return error.into();
-        }
-        Report::failure(format!("{} is not a demo cluster, and faults can be simulated only in a demo", session.target))
-            .hint("start a demo with `wardroom demo`; if several are running, select one with --host")
-    })?;
+    let caused = cause(option.fault, &command.node, session).await.map_err(|error| explained(error, session))?;
     session.output.done(&caused.text);
     session.output.line(&caused.text)
+}
+
+/// Asks for a fault in no node, which a demo refuses only after it has accepted the caller.
+async fn check_may_cause(session: &Session) -> Result<(), Report> {
+    match session.client.call(FaultRequest { node: String::new(), fault: Fault::Start.into() }).await {
+        Err(error @ (CallError::UnknownCall(_) | CallError::PermissionDenied(_) | CallError::Socket(_))) => {
+            Err(explained(error, session))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn explained(error: CallError, session: &Session) -> Report {
+    if !matches!(error, CallError::UnknownCall(_)) {
+        return error.into();
+    }
+    Report::failure(format!("{} is not a demo cluster, and faults can be simulated only in a demo", session.target))
+        .hint("start a demo with `wardroom demo`; if several are running, select one with --host")
 }
 
 /// `start` ends every fault, because nobody can see from outside why a node does not answer.

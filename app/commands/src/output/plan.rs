@@ -6,6 +6,7 @@ use wardroom_report::{Exit, Report, sanitize};
 use wardroom_view::plan_text::Rotated;
 
 use super::Table;
+use crate::files_read::FilesRead;
 
 #[derive(Debug)]
 pub struct Plan {
@@ -21,6 +22,10 @@ pub struct Plan {
     pub effects: v1::Plan,
     /// Whether the managers have checked the change. Otherwise they may still refuse it.
     pub is_checked: bool,
+    /// The error with which the command will end after it has made the change, or a part of it.
+    pub failure: Option<Report>,
+    /// The files that the plan was made from.
+    pub files: FilesRead,
     /// What to know about every change of this kind.
     pub caution: Option<String>,
     /// The secrets that get a new value.
@@ -44,10 +49,39 @@ impl From<Table> for Listing {
 
 /// What a confirmation was given for. The change is refused if its plan has another basis by then.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Basis {
-    /// The leader's digest of the affected objects.
-    Leader(String),
-    Steps(Vec<(PlanAction, String)>),
+pub struct Basis {
+    /// The leader's digest of the affected objects. Empty if the steps are compared instead.
+    pub leader: String,
+    steps: Vec<(PlanAction, String)>,
+    files: FilesRead,
+}
+
+impl Basis {
+    /// For one of several changes. Among many objects some task is always being replaced, which changes the digest.
+    #[must_use]
+    pub fn without_leader(self) -> Self {
+        Self { leader: String::new(), ..self }
+    }
+
+    /// Fails unless `plan` is the plan that was confirmed.
+    pub fn check(&self, plan: &Plan) -> Result<(), Report> {
+        let now = plan.basis();
+        if let Some(path) = self.files.edited_before(&now.files) {
+            return Err(outdated(&sanitize(&path.to_string_lossy())));
+        }
+        let is_same = if self.leader.is_empty() { self.steps == now.steps } else { self.leader == now.leader };
+        if is_same { Ok(()) } else { Err(outdated("the cluster")) }
+    }
+
+    /// Like [`Self::check`], for the plans of several objects.
+    pub fn check_all(confirmed: &[Self], plans: &[Plan]) -> Result<(), Report> {
+        confirmed.iter().zip(plans).try_for_each(|(basis, plan)| basis.check(plan))?;
+        if confirmed.len() == plans.len() { Ok(()) } else { Err(outdated("the cluster or a file")) }
+    }
+}
+
+fn outdated(what: &str) -> Report {
+    Report::new(Exit::Conflict, format!("{what} has changed"))
 }
 
 impl Plan {
@@ -59,6 +93,8 @@ impl Plan {
             kind: Kind::Unspecified,
             effects: v1::Plan { runnable: true, ..v1::Plan::default() },
             is_checked: false,
+            failure: None,
+            files: FilesRead::default(),
             caution: None,
             rotated: None,
             listing: None,
@@ -101,11 +137,20 @@ impl Plan {
         self.effects.runnable = false;
     }
 
+    /// Takes the word of the managers, who have rehearsed all of the change, over a refusal from this side.
+    pub fn accept(&mut self) {
+        for check in self.effects.checks.iter_mut().filter(|check| check.level() == CheckLevel::Blocked) {
+            check.set_level(CheckLevel::Warn);
+        }
+        self.effects.runnable = true;
+        self.is_checked = true;
+    }
+
     pub fn basis(&self) -> Basis {
-        if self.effects.basis.is_empty() {
-            Basis::Steps(self.effects.steps.iter().map(|step| (step.action(), step.subject.clone())).collect())
-        } else {
-            Basis::Leader(self.effects.basis.clone())
+        Basis {
+            leader: self.effects.basis.clone(),
+            steps: self.effects.steps.iter().map(|step| (step.action(), step.subject.clone())).collect(),
+            files: self.files.clone(),
         }
     }
 }
@@ -139,8 +184,10 @@ mod tests {
     #[test]
     fn another_object_changes_the_basis_but_another_detail_does_not() {
         let removal = |detail| Plan::new("", "", "").with_step(PlanAction::Cut, "service web", detail);
-        assert_eq!(removal("1 task").basis(), removal("2 tasks").basis());
+        let confirmed = removal("1 task").basis();
+        assert!(confirmed.check(&removal("2 tasks")).is_ok());
         let with_secret = removal("1 task").with_step(PlanAction::Destroy, "secret db", "");
-        assert_ne!(removal("1 task").basis(), with_secret.basis());
+        assert_eq!(confirmed.check(&with_secret).unwrap_err().message, "the cluster has changed");
+        assert!(Basis::check_all(&[confirmed], &[removal("1 task"), removal("1 task")]).is_err());
     }
 }

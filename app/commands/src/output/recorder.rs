@@ -4,9 +4,10 @@ use std::cell::RefCell;
 use std::io;
 
 use wardroom_api::v1::Confidential;
-use wardroom_report::{Exit, Report};
+use wardroom_report::Report;
 
 use super::{Ask, Basis, Frontend, Note, Outcome, Output, Plan, ReviewedCluster, check_runnable};
+use crate::files_read;
 
 /// The rest of a longer answer is dropped.
 const PRINTED_BYTES_MAX: usize = 8 * 1024 * 1024;
@@ -15,9 +16,11 @@ const PRINTED_BYTES_MAX: usize = 8 * 1024 * 1024;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Stage {
     Plan,
-    /// With the basis of the confirmed plan. Several changes in a row have none, because each changes the objects of
-    /// the next one's plan.
+    /// With the basis of the confirmed plan, unless the command has no plan.
     Run(Option<Basis>),
+    /// For any other number of plans than one. All are made and compared before the first change, because each change
+    /// alters the objects of the next one's plan.
+    RunAll(Vec<Basis>),
 }
 
 /// All that one run of a command has reported.
@@ -91,21 +94,22 @@ impl Frontend for Recorder {
     }
 
     fn needs_plan(&self, _: Ask) -> Result<bool, Report> {
-        Ok(self.stage != Stage::Run(None))
+        Ok(matches!(self.stage, Stage::Plan | Stage::Run(Some(_))))
     }
 
-    fn review(&self, plan: Plan, _: &ReviewedCluster<'_>, _: &Output) -> Result<bool, Report> {
+    fn review(&self, mut plan: Plan, _: &ReviewedCluster<'_>, _: &Output) -> Result<bool, Report> {
         let mut transcript = self.transcript.borrow_mut();
+        plan.files = files_read::so_far();
         match &self.stage {
             Stage::Plan => {
                 transcript.plans.push(plan);
                 Ok(false)
             }
-            Stage::Run(Some(confirmed)) if *confirmed != plan.basis() => {
-                transcript.is_outdated = true;
-                Err(Report::new(Exit::Conflict, "the cluster has changed since the plan was shown"))
+            Stage::Run(Some(confirmed)) => {
+                confirmed.check(&plan).inspect_err(|_| transcript.is_outdated = true)?;
+                check_runnable(&plan.effects).map(|()| true)
             }
-            Stage::Run(_) => check_runnable(&plan.effects).map(|()| true),
+            Stage::Run(None) | Stage::RunAll(_) => check_runnable(&plan.effects).map(|()| true),
         }
     }
 

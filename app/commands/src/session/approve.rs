@@ -1,12 +1,13 @@
 //! Makes the plan of a change if the front end needs it, and has the front end approve it.
 
+use std::path::Path;
 use std::rc::Rc;
 
 use wardroom_api::v1::{self, Kind};
 use wardroom_api::{CallError, ClusterView, Method, Written};
-use wardroom_report::Report;
+use wardroom_report::{Exit, Report};
 
-use super::Session;
+use super::{Calls, Session};
 use crate::output::{Ask, Plan, ReviewedCluster};
 
 /// The objects that the text of a rotation's plan needs.
@@ -28,17 +29,44 @@ impl Session {
         self.needs_plan(Ask::Always).map(drop)
     }
 
-    /// Returns whether to make the change. `plan` is awaited only if somebody will see it.
-    pub async fn approve(&self, ask: Ask, plan: impl Future<Output = Result<Plan, Report>>) -> Result<bool, Report> {
+    /// Whether the command only makes a plan, and the path stands for something that a person would have to type.
+    pub fn is_typed_later(&self, path: &Path) -> bool {
+        self.only_plans() && self.input.is_typed_later(path)
+    }
+
+    /// Returns whether to make the change that consists of these calls. They are rehearsed and `plan` is awaited only
+    /// if somebody will see it.
+    pub async fn approve(
+        &self,
+        ask: Ask,
+        calls: Calls,
+        plan: impl Future<Output = Result<Plan, Report>>,
+    ) -> Result<bool, Report> {
         if !self.needs_plan(ask)? {
             return Ok(true);
         }
-        self.review(Box::pin(plan).await?).await
+        let plan = Box::pin(plan);
+        let plan = match self.rehearse(calls).await {
+            Ok(false) => plan.await?,
+            Ok(true) => {
+                let mut plan = plan.await?;
+                plan.accept();
+                plan
+            }
+            // The plan may refuse for the same reason, and say more: what is in the way, or a similar name.
+            Err(refusal) if matches!(refusal.exit, Exit::Conflict | Exit::NotFound) => match plan.await {
+                Ok(plan) if !plan.effects.runnable && refusal.exit == Exit::Conflict => plan,
+                Err(own) if own.exit == refusal.exit => return Err(own),
+                _ => return Err(refusal),
+            },
+            Err(refusal) => return Err(refusal),
+        };
+        self.review(plan).await
     }
 
-    /// Like [`Self::approve`], for a plan that is complete.
+    /// Like [`Self::approve`], for a command that has the managers check its many calls itself.
     pub async fn approve_plan(&self, ask: Ask, plan: Plan) -> Result<bool, Report> {
-        self.approve(ask, async { Ok(plan) }).await
+        self.approve(ask, Calls::default().partial(), async { Ok(plan) }).await
     }
 
     /// Like [`Self::approve`], for a request whose effects the leader plans. Binds the request to them, so that the

@@ -3,6 +3,7 @@
 
 mod approve;
 pub mod id_prefix;
+mod rehearse;
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -19,6 +20,7 @@ use wardroom_report::{Exit, Report};
 use wardroom_spec::did_you_mean;
 
 use self::id_prefix::{ExplainedPrefixes, SelectedObject};
+pub use self::rehearse::Calls;
 use crate::connection::endpoint::ClusterEndpoint;
 use crate::input::Input;
 use crate::output::Output;
@@ -49,6 +51,8 @@ pub struct Session {
     has_changed: Arc<AtomicBool>,
     /// The last answer of [`Self::view_for_plan`], with its kinds.
     plan_view: Cell<Option<(Vec<Kind>, Rc<ClusterView>)>>,
+    /// Whether the manager can rehearse calls, once that is known.
+    rehearses: Cell<Option<bool>>,
 }
 
 impl Session {
@@ -68,6 +72,7 @@ impl Session {
             prefixes: ExplainedPrefixes::default(),
             has_changed: Arc::default(),
             plan_view: Cell::default(),
+            rehearses: Cell::default(),
         }
     }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{self, CheckLevel, PlanAction, PlanCheck};
-use wardroom_commands::output::{Basis, NoteLevel, Plan, Transcript};
+use wardroom_commands::output::{Basis, NoteLevel, Plan, Stage, Transcript};
 use wardroom_view::plan_text::PlanText;
 use wardroom_view::{format, secrets};
 
@@ -16,8 +16,8 @@ const FEW: usize = 4;
 #[derive(Debug)]
 pub struct ShownPlan {
     pub plan: Plan,
-    /// `None` for several objects.
-    pub basis: Option<Basis>,
+    /// How the command runs once the plan is confirmed.
+    pub confirmed: Stage,
     /// The positions of the requests that have no plan, and are left out.
     pub left_out: BTreeSet<usize>,
     pub versions: Option<VersionChange>,
@@ -38,7 +38,10 @@ impl ShownPlan {
             notes.extend(transcript.notes.into_iter().filter(|note| note.level != NoteLevel::Info));
             plans.extend(transcript.plans);
         }
-        let basis = if let [only] = plans.as_slice() { Some(only.basis()) } else { None };
+        let confirmed = match plans.as_slice() {
+            [only] => Stage::Run(Some(only.basis())),
+            all => Stage::RunAll(all.iter().map(Plan::basis).map(Basis::without_leader).collect()),
+        };
         let has_plans = !plans.is_empty();
         let mut plan = combined(plans, operation.command.noun, view).unwrap_or_else(|| Plan::new(title, "run it", ""));
         if !has_plans && errors.is_empty() {
@@ -59,14 +62,14 @@ impl ShownPlan {
         shorten_versions(&mut plan);
         name_scope_of_revocation(&mut plan, view);
         let versions = VersionChange::of(&plan, view);
-        Self { plan, basis, left_out, versions }
+        Self { plan, confirmed, left_out, versions }
     }
 
     /// For a command that makes no plan, because it changes nothing that matters.
     pub fn without_effects(operation: &Operation, title: &str, verb: &'static str) -> Self {
         let mut plan = Plan::new(title, verb, "");
         plan.step(PlanAction::Unspecified, operation.command.path(), operation.command.help);
-        Self { plan, basis: None, left_out: BTreeSet::new(), versions: None }
+        Self { plan, confirmed: Stage::Run(None), left_out: BTreeSet::new(), versions: None }
     }
 
     /// The plan in sentences, with these further warnings.
@@ -88,8 +91,8 @@ impl ShownPlan {
             // Only what has been checked is good.
             let (level, verdict) = match () {
                 () if !operation.changes => (CheckLevel::Ok, "this changes nothing in the cluster"),
-                () if !is_checked => (CheckLevel::Unspecified, "checked when the command runs"),
                 () if operation.reads_input => (CheckLevel::Unspecified, "the value is checked when the command runs"),
+                () if !is_checked => (CheckLevel::Unspecified, "checked when the command runs"),
                 () => return text,
             };
             text.level = level;

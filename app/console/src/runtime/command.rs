@@ -7,12 +7,13 @@ use wardroom_api::Client;
 use wardroom_commands::advice::Advice;
 use wardroom_commands::arguments::Format;
 use wardroom_commands::connection::endpoint::{self, ClusterEndpoint};
+use wardroom_commands::files_read;
 use wardroom_commands::input::Input;
 use wardroom_commands::nouns::grammar;
 use wardroom_commands::nouns::grammar::Arguments;
 use wardroom_commands::nouns::grammar::Noun;
 use wardroom_commands::nouns::{self, service};
-use wardroom_commands::output::{Output, Recorder, Stage, Transcript};
+use wardroom_commands::output::{Basis, Output, Recorder, Stage, Transcript};
 use wardroom_commands::session::Session;
 use wardroom_report::{Exit, Report};
 
@@ -34,7 +35,7 @@ pub async fn run(
     let work = move || {
         if let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() {
             // The console may have been closed meanwhile.
-            let _ = sender.send(runtime.block_on(run_all(job, &client, target, on_progress)));
+            let _ = sender.send(runtime.block_on(run_confirmed(job, &client, target, on_progress)));
         }
     };
     // Without a thread the sender is dropped, which is reported below.
@@ -44,6 +45,35 @@ pub async fn run(
             .hint("check the thread and open file limits, and check whether the change was applied");
         vec![Transcript { error: Some(error), ..Transcript::default() }]
     })
+}
+
+/// Runs the job, unless it has several confirmed plans and one of them would now be different.
+async fn run_confirmed(
+    job: Job,
+    client: &Client,
+    target: ClusterEndpoint,
+    on_progress: impl Fn(&str) + Clone + 'static,
+) -> Vec<Transcript> {
+    files_read::record();
+    if let Stage::RunAll(confirmed) = &job.stage {
+        let again = Job { requests: job.requests.clone(), input: job.input.clone(), stage: Stage::Plan };
+        let mut plans = Vec::new();
+        for transcript in Box::pin(run_all(again, client, target.clone(), |_: &str| {})).await {
+            if transcript.error.as_ref().is_some_and(concerns_all) {
+                return vec![transcript];
+            }
+            plans.extend(transcript.plans);
+        }
+        if let Err(error) = Basis::check_all(confirmed, &plans) {
+            return vec![Transcript { error: Some(error), is_outdated: true, ..Transcript::default() }];
+        }
+    }
+    Box::pin(run_all(job, client, target, on_progress)).await
+}
+
+/// Whether the other objects would wait for the cluster in vain.
+fn concerns_all(error: &Report) -> bool {
+    matches!(error.exit, Exit::NoQuorum | Exit::Locked | Exit::Timeout)
 }
 
 async fn run_all(
@@ -63,10 +93,8 @@ async fn run_all(
     let mut transcripts = Vec::new();
     for request in job.requests {
         let error = Box::pin(run_one(request, &mut parser, &mut session)).await.err();
-        // One object that cannot be planned is left out, but the others would wait for the cluster in vain.
-        let stops = error
-            .as_ref()
-            .is_some_and(|error| !is_plan || matches!(error.exit, Exit::NoQuorum | Exit::Locked | Exit::Timeout));
+        // One object that cannot be planned is left out.
+        let stops = error.as_ref().is_some_and(|error| !is_plan || concerns_all(error));
         transcripts.push(Transcript { error, has_changed: session.take_has_changed(), ..recorder.take() });
         if stops {
             break;

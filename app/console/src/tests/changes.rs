@@ -8,7 +8,7 @@ use wardroom_commands::output::Change;
 use wardroom_commands::output::Created;
 use wardroom_commands::output::CreatedKind;
 use wardroom_commands::output::Outcome;
-use wardroom_commands::output::{Basis, Plan, Stage, Transcript};
+use wardroom_commands::output::{Plan, Stage, Transcript};
 
 use super::play::{Play, play, sized};
 use super::play::{failure, success};
@@ -27,7 +27,7 @@ fn a_leaked_password_is_rotated_in_four_keys() {
     let mut play = on(ScreenId::Secrets);
     play.select("pay_tls_key").act("rotate").confirm();
     assert_eq!(play.confirmed(), ["secret rotate pay_tls_key --generate 32 --erase-old"]);
-    assert_eq!(play.last_job().1.stage, Stage::Run(Some(Basis::Leader("b1".into()))));
+    assert!(matches!(&play.last_job().1.stage, Stage::Run(Some(basis)) if basis.leader == "b1"));
     play.succeed(rotated());
     assert_eq!(*play.model.screen(), ScreenId::Secret("s-pay_tls_key".into()));
     assert!(play.model.operation.is_none());
@@ -101,7 +101,7 @@ fn a_change_that_cannot_be_undone_asks_for_the_name() {
 fn an_outdated_plan_is_replaced_and_shown_again() {
     let mut play = on(ScreenId::Secrets);
     play.act("rotate").confirm();
-    play.ran(vec![Transcript { is_outdated: true, ..failure(CallError::Conflict("changed".into())) }]);
+    play.ran(vec![Transcript { is_outdated: true, ..failure(CallError::Conflict("the cluster has changed".into())) }]);
     play.shows("the cluster has changed: review the new plan");
     assert!(play.model.operation.is_some());
 }

@@ -24,6 +24,7 @@ rpcs! {
     "/wardroom.v1.Control/PruneVersions": PruneVersions(PruneVersionsRequest);
     "/wardroom.v1.Control/ReadConfig": ReadConfig(ReadConfigRequest);
     "/wardroom.v1.Control/RecordBackup": RecordBackup(RecordBackupRequest);
+    "/wardroom.v1.Control/Rehearse": Rehearse(RehearseRequest);
     "/wardroom.v1.Control/RemoveNode": RemoveNode(RemoveNodeRequest);
     "/wardroom.v1.Control/RemoveOperator": RemoveOperator(RemoveOperatorRequest);
     "/wardroom.v1.Control/RemoveReceiver": RemoveReceiver(RemoveReceiverRequest);
@@ -115,6 +116,7 @@ methods! {
     PruneVersionsRequest -> PruneVersionsResponse, plan_only, plan_basis;
     ReadConfigRequest -> ReadConfigResponse;
     RecordBackupRequest -> RecordBackupResponse;
+    RehearseRequest -> RehearseResponse;
     RemoveNodeRequest -> RemoveNodeResponse, plan_only, plan_basis;
     RemoveOperatorRequest -> RemoveOperatorResponse;
     RemoveReceiverRequest -> RemoveReceiverResponse;
@@ -227,6 +229,8 @@ plaintext! {
     ReadConfigResponse: ;
     RecordBackupRequest: ;
     RecordBackupResponse: ;
+    RehearseRequest: ;
+    RehearseResponse: ;
     RemoveNodeRequest: ;
     RemoveNodeResponse: ;
     RemoveOperatorRequest: ;

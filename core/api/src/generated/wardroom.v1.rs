@@ -4629,6 +4629,29 @@ pub struct StatusResponse {
     /// what most managers' clocks show, Unix ms; 0: not known
     #[prost(int64, tag = "6")]
     pub clocks_ms: i64,
+    /// whether Rehearse exists. An earlier manager records that call as a refused access
+    #[prost(bool, tag = "7")]
+    pub rehearses: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RehearseRequest {
+    #[prost(message, repeated, tag = "1")]
+    pub calls: ::prost::alloc::vec::Vec<RehearsedCall>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RehearsedCall {
+    /// such as /wardroom.v1.Control/RemoveSecret
+    #[prost(string, tag = "1")]
+    pub method: ::prost::alloc::string::String,
+    /// encoded
+    #[prost(message, optional, tag = "2")]
+    pub request: ::core::option::Option<Confidential>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RehearseResponse {
+    /// false: a call may still fail, for example because it needs another system
+    #[prost(bool, tag = "1")]
+    pub complete: bool,
 }
 /// A value that the caller sends. It is sealed before it is proposed, and no call reads it back. A manager that forwards
 /// the call to the leader seals the bytes under the cluster's sealing root, like all confidential bytes.
@@ -5911,6 +5934,31 @@ pub mod control_client {
                 .insert(GrpcMethod::new("wardroom.v1.Control", "Status"));
             self.inner.unary(req, path, codec).await
         }
+        /// Fails as the first of these calls would if the caller made them in order, and changes nothing.
+        pub async fn rehearse(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RehearseRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RehearseResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/wardroom.v1.Control/Rehearse",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("wardroom.v1.Control", "Rehearse"));
+            self.inner.unary(req, path, codec).await
+        }
         pub async fn create_secret(
             &mut self,
             request: impl tonic::IntoRequest<super::CreateSecretRequest>,
@@ -7071,6 +7119,14 @@ pub mod control_server {
             &self,
             request: tonic::Request<super::StatusRequest>,
         ) -> std::result::Result<tonic::Response<super::StatusResponse>, tonic::Status>;
+        /// Fails as the first of these calls would if the caller made them in order, and changes nothing.
+        async fn rehearse(
+            &self,
+            request: tonic::Request<super::RehearseRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RehearseResponse>,
+            tonic::Status,
+        >;
         async fn create_secret(
             &self,
             request: tonic::Request<super::CreateSecretRequest>,
@@ -7520,6 +7576,13 @@ pub mod control_server {
                     let limits = (self.max_decoding_message_size, self.max_encoding_message_size);
                     crate::encoded::unary(req, limits, move |request| {
                         Box::pin(async move { <T as Control>::status(&inner, request).await })
+                    })
+                }
+                "/wardroom.v1.Control/Rehearse" => {
+                    let inner = Arc::clone(&self.inner);
+                    let limits = (self.max_decoding_message_size, self.max_encoding_message_size);
+                    crate::encoded::unary(req, limits, move |request| {
+                        Box::pin(async move { <T as Control>::rehearse(&inner, request).await })
                     })
                 }
                 "/wardroom.v1.Control/CreateSecret" => {

@@ -51,8 +51,12 @@ impl Swarm {
     pub(super) async fn status(&self, _: v1::StatusRequest) -> CallResult<v1::StatusResponse> {
         let snapshot = self.snapshot().await?;
         let info = self.engine.info().await?;
-        let mut status =
-            v1::StatusResponse { index: snapshot.index, answered_by: info.swarm.node_id, ..Default::default() };
+        let mut status = v1::StatusResponse {
+            index: snapshot.index,
+            answered_by: info.swarm.node_id,
+            rehearses: true,
+            ..Default::default()
+        };
         for manager in &snapshot.managers {
             match manager {
                 Ok(manager) => {

@@ -22,12 +22,12 @@ use tokio::io::DuplexStream;
 use tokio::sync::{mpsc, oneshot};
 use tonic::transport::Server;
 use tonic::{Request, Response, Status};
-use wardroom_api::ClusterObject;
 use wardroom_api::audit::{Encoded, Event};
 use wardroom_api::channel::{MESSAGE_BYTES_MAX, WATCH_BYTES_MAX};
 use wardroom_api::reference::ID_PREFIX_MIN;
 use wardroom_api::v1::control_server::{Control, ControlServer};
 use wardroom_api::v1::{self, PlanAction};
+use wardroom_api::{ClusterObject, Rpc, RpcRequest};
 use wardroom_engine::{Engine, json};
 
 use crate::active_rotations::{self, ActiveRotation};
@@ -245,7 +245,25 @@ macro_rules! supported {
 /// Returns the `unsupported_by_docker` error for calls without a counterpart in Docker Swarm. Written like the output
 /// of `async_trait`, which does not expand macros.
 macro_rules! unsupported {
-    ($($method:ident: $request:ident -> $response:ident, $what:literal;)+) => {$(
+    ($($method:ident: $request:ident -> $response:ident, $what:literal;)+) => {
+        /// Finds only the calls that always fail here, because Docker cannot check a change without making it.
+        fn rehearse<'s, 'a>(
+            &'s self,
+            request: Request<v1::RehearseRequest>,
+        ) -> BoxFuture<'a, Result<Response<v1::RehearseResponse>, Status>>
+        where
+            's: 'a,
+            Self: 'a,
+        {
+            let refusal = |call: &v1::RehearsedCall| match call.rpc()? {
+                $(rpc if rpc == v1::$request::RPC => Some(unsupported_by_docker($what)),)+
+                Rpc::CreateService => Some(call.decode_request().map_or_else(|error| error, |it| no_new_service(&it))),
+                _ => None,
+            };
+            let refused = request.get_ref().calls.iter().find_map(refusal);
+            ready(refused.map_or(Ok(Response::new(v1::RehearseResponse { complete: false })), Err)).boxed()
+        }
+    $(
         fn $method<'s, 'a>(&'s self, _: Request<v1::$request>) -> BoxFuture<'a, Result<Response<v1::$response>, Status>>
         where
             's: 'a,
@@ -324,15 +342,7 @@ impl Control for Swarm {
         &self,
         request: Request<v1::CreateServiceRequest>,
     ) -> Result<Response<v1::CreateServiceResponse>, Status> {
-        if request.get_ref().spec.as_ref().is_some_and(|spec| spec.one_off) {
-            return Err(unsupported_by_docker("way to give secrets to a program outside a service"));
-        }
-        if request.get_ref().spec.as_ref().and_then(|spec| spec.run.as_ref()).is_some_and(|run| run.image.is_empty()) {
-            return Err(unsupported_by_docker("services without an image"));
-        }
-        Err(Status::failed_precondition(
-            "wardroom does not create services on a Docker Swarm; use `docker service create`, or deploy a stack",
-        ))
+        Err(no_new_service(request.get_ref()))
     }
 
     async fn backup(&self, _: Request<v1::BackupRequest>) -> Result<Response<Self::BackupStream>, Status> {
@@ -362,6 +372,18 @@ impl Control for Swarm {
         update_monitoring: UpdateMonitoringRequest -> UpdateMonitoringResponse, "alerts";
         report_forwarding: ReportForwardingRequest -> ReportForwardingResponse, "record of findings";
     );
+}
+
+fn no_new_service(request: &v1::CreateServiceRequest) -> Status {
+    if request.spec.as_ref().is_some_and(|spec| spec.one_off) {
+        return unsupported_by_docker("way to give secrets to a program outside a service");
+    }
+    if request.spec.as_ref().and_then(|spec| spec.run.as_ref()).is_some_and(|run| run.image.is_empty()) {
+        return unsupported_by_docker("services without an image");
+    }
+    Status::failed_precondition(
+        "wardroom does not create services on a Docker Swarm; use `docker service create`, or deploy a stack",
+    )
 }
 
 fn check_basis(confirmed: &str, plan: &v1::Plan) -> Result<(), Status> {

@@ -113,8 +113,8 @@ mod tests {
         let on_this_machine = own(&[("Control", control), ("Daemon", 6), ("Demo", 1), ("Lock", 3)]);
         assert_eq!(reach(Identity::Local("root".into())), on_this_machine);
         assert_eq!(reach(operator(OperatorRole::Admin)), own(&[("Control", control)]));
-        assert_eq!(reach(operator(OperatorRole::Operator)), own(&[("Control", 23)]));
-        assert_eq!(reach(operator(OperatorRole::Viewer)), own(&[("Control", 5)]));
+        assert_eq!(reach(operator(OperatorRole::Operator)), own(&[("Control", 24)]));
+        assert_eq!(reach(operator(OperatorRole::Viewer)), own(&[("Control", 6)]));
         assert_eq!(reach(Identity::Worker("w".into())), own(&[("Ca", 2), ("Dispatcher", 6), ("Join", 2)]));
         assert_eq!(
             reach(Identity::Manager("m".into())),

@@ -3,6 +3,7 @@
 use std::fmt::Display;
 use std::ops::Deref;
 
+use tokio::sync::mpsc;
 use wardroom_api::RpcRequest;
 use wardroom_state::State;
 use wardroom_state::command::{Command, Proposal};
@@ -23,6 +24,14 @@ pub(crate) struct Call {
     pub(crate) caller: Caller,
     /// The path of the gRPC method.
     method: &'static str,
+    /// Set if the call is only rehearsed: see [`crate::control::rehearsal`].
+    rehearsal: Option<mpsc::UnboundedSender<RehearsalEnd>>,
+}
+
+/// What the handler of a rehearsed call would do next.
+pub(super) enum RehearsalEnd {
+    Proposes(Box<Command>),
+    ActsOutside,
 }
 
 impl Deref for Call {
@@ -36,7 +45,7 @@ impl Deref for Call {
 impl Call {
     /// Fails if the caller's team may not make the request.
     pub(crate) fn new<R: RpcRequest>(context: Context, caller: Caller, request: &R) -> Result<Self, Failure> {
-        let call = Self { context, caller, method: R::RPC.path() };
+        let call = Self { context, caller, method: R::RPC.path(), rehearsal: None };
         let Some(subject) = &call.caller.subject else { return Ok(call) };
         // The access check ran before this manager had caught up.
         if call.replica.read(|state| state.subject_removed(subject)) {
@@ -50,7 +59,27 @@ impl Call {
         }
     }
 
+    /// The same call, for a handler that must stop before it changes anything.
+    pub(super) fn rehearsed(&self, ends: mpsc::UnboundedSender<RehearsalEnd>) -> Self {
+        Self { context: self.context.clone(), caller: self.caller.clone(), method: self.method, rehearsal: Some(ends) }
+    }
+
+    pub(crate) fn is_rehearsed(&self) -> bool {
+        self.rehearsal.is_some()
+    }
+
+    /// Comes before a step outside the state, such as a test message. Never returns in a rehearsal.
+    pub(crate) async fn end_rehearsal(&self) {
+        if let Some(ends) = &self.rehearsal {
+            stop::<()>(ends, RehearsalEnd::ActsOutside).await;
+        }
+    }
+
+    /// Never returns in a rehearsal.
     pub(crate) async fn propose(&self, command: Command) -> Result<Committed, ProposeError> {
+        if let Some(ends) = &self.rehearsal {
+            return stop(ends, RehearsalEnd::Proposes(Box::new(command))).await;
+        }
         self.proposer.propose(self.caller.actor(), command).await
     }
 
@@ -88,7 +117,10 @@ impl Call {
         make: impl FnOnce(&State, &Health) -> Result<Plan, Failure>,
     ) -> Result<Plan, Failure> {
         let health = Health::of(self)?;
-        let plan = self.replica.read(|state| make(state, &health))?;
+        let plan = self.replica.read(|state| {
+            health.check_quorum(state)?;
+            make(state, &health)
+        })?;
         if basis.is_empty() || basis == plan.0.basis {
             return Ok(plan);
         }
@@ -119,7 +151,7 @@ impl Call {
 
     /// Applies the caller's command to a copy of the state.
     pub(crate) fn try_on(&self, copy: &mut State, command: Command) -> Result<(), Failure> {
-        let proposal = Proposal { at_ms: copy.at_ms(), actor: self.caller.actor(), command };
+        let proposal = Proposal { at_ms: self.time.now_ms(copy), actor: self.caller.actor(), command };
         copy.apply(copy.index() + 1, &proposal)?;
         Ok(())
     }
@@ -140,4 +172,11 @@ impl Call {
     pub(crate) fn check_admin(&self, action: &str) -> Result<(), Failure> {
         authorize::check_admin(&self.caller, action).map_err(|reason| self.denied(reason))
     }
+}
+
+/// Tells the rehearsal where its handler has got to, and waits to be dropped.
+async fn stop<T>(ends: &mpsc::UnboundedSender<RehearsalEnd>, end: RehearsalEnd) -> T {
+    // The receiver is dropped only together with the handler.
+    let _ = ends.send(end);
+    std::future::pending().await
 }

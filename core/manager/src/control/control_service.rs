@@ -21,7 +21,7 @@ use crate::control::nodes::{self, join_tokens};
 use crate::control::secrets::{self, open_copies, rotations, scan, source_checks};
 use crate::control::services::{self, deployments, logs};
 use crate::control::watch::Watcher;
-use crate::control::{forward, list, operators, teams};
+use crate::control::{forward, list, operators, rehearsal, teams};
 use crate::status_table::StatusEntry;
 use crate::wire;
 use crate::wire::error::Failure;
@@ -154,6 +154,7 @@ impl Control for ControlHandler {
             answered_by: context.config.node_id.clone(),
             leader: context.leadership.borrow().leader.clone().map(|peer| peer.node_id).unwrap_or_default(),
             clocks_ms: context.replica.read(|state| context.time.clocks_ms(state, Instant::now())),
+            rehearses: true,
             ..Default::default()
         };
         for (node_id, entry) in context.managers.subscribe().borrow().since(0) {
@@ -165,6 +166,11 @@ impl Control for ControlHandler {
             }
         }
         Ok(Response::new(status))
+    }
+
+    async fn rehearse(&self, request: Request<v1::RehearseRequest>) -> RpcResult<v1::RehearseRequest> {
+        let caller = Caller::of(&request);
+        rehearsal::rehearse(&self.context, caller, request.into_inner()).await.map(Response::new)
     }
 
     async fn read_config(

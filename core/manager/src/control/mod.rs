@@ -1,7 +1,8 @@
 //! Serves the calls of operators and nodes: validates, plans, encrypts and proposes.
 //!
 //! `control_service` passes each call to the folder of its noun. Writes go through `forward`, so that every manager
-//! accepts them, and `plan/` previews them. `list` and `watch` answer reads from this manager's replica.
+//! accepts them, `plan/` previews them, and `rehearsal` tries them on a copy of the state. `list` and `watch` answer
+//! reads from this manager's replica.
 
 mod admin_settings;
 mod call;
@@ -15,6 +16,7 @@ mod nodes;
 mod operator_limits;
 mod operators;
 mod plan;
+mod rehearsal;
 pub(crate) mod secrets;
 mod services;
 mod teams;

@@ -40,6 +40,16 @@ pub(crate) async fn next(
     place.check(context, SourceOperation::Make { current, fresh: &fresh, max_age_ms }).await
 }
 
+/// Refuses what [`next`] would for a new secret, but changes nothing at the source.
+pub(crate) async fn check_first(context: &Context, from: &str, max_age_ms: u64) -> Result<(), Failure> {
+    let place = SourcePath::of(context, from)?;
+    if context.hooks.makes(&place.definition) {
+        check_may_make(context, &place, from, None, max_age_ms)?;
+    }
+    // The answer is not recorded: a path that is still being typed says nothing about the source.
+    place.ask(context, SourceOperation::Read).await.map(drop)
+}
+
 /// Refuses what [`next`] would for a secret that follows a source, but changes nothing there. Returns the warnings of a
 /// source that creates values.
 pub(crate) async fn check_next(context: &Context, id: &SecretId) -> Result<Vec<String>, Failure> {

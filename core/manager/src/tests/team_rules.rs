@@ -56,6 +56,7 @@ List              allowed
 Logs              may not read the output of service bank_x: team bank owns it
 PruneVersions     may not prune secret bank_x: team bank owns it
 ReadConfig        may not read config bank_x: team bank owns it
+Rehearse          allowed
 RemoveSecret      may not remove secret bank_x: team bank owns it
 RemoveService     may not remove service bank_x: team bank owns it
 ReportForwarding  allowed
@@ -112,6 +113,7 @@ fn a_member_may_name_only_what_the_team_owns() {
     all.add(|name| v1::LogsRequest { references: vec![name], ..Default::default() });
     all.add(|name| v1::PruneVersionsRequest { references: vec![name], ..Default::default() });
     all.add(|name| v1::ReadConfigRequest { reference: format!("config/{name}"), ..Default::default() });
+    all.add(|_| v1::RehearseRequest::default());
     all.add(|reference| v1::RemoveSecretRequest { reference });
     all.add(|reference| v1::RemoveServiceRequest { reference });
     all.add(|_| v1::ReportForwardingRequest::default());

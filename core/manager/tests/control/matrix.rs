@@ -37,6 +37,7 @@ const EXPECTED: &str = "
     -    -      -       -      +        +     +     -         -          x       x        Control/PruneVersions
     -    -      -       +      +        +     +     -         -          x       x        Control/ReadConfig
     -    -      -       -      -        +     +     -         -          x       x        Control/RecordBackup
+    -    -      -       +      +        +     +     -         -          x       x        Control/Rehearse
     -    -      -       -      -        +     +     -         -          x       x        Control/RemoveNode
     -    -      -       -      -        +     +     -         -          x       x        Control/RemoveOperator
     -    -      -       -      -        +     +     -         -          x       x        Control/RemoveReceiver

@@ -17,7 +17,7 @@ use crate::input::Input;
 use crate::input::password_prompt;
 use crate::output::Ask;
 use crate::output::Plan;
-use crate::session::Session;
+use crate::session::{Calls, Session};
 
 #[derive(Debug, Args)]
 pub struct BackupCreate {
@@ -43,12 +43,17 @@ pub async fn run(create: &BackupCreate, session: &mut Session) -> Result<(), Rep
             .hint("specify a file, or use a pipe"));
     }
     crate::backup_file::refuse_private_keys(&create.recipients)?;
-    if !session.approve_plan(Ask::Never, plan(create)).await? {
+    if !is_stdout {
+        BackupFile::check(path)?;
+    }
+    let is_typed_later = session.is_typed_later(create.passphrase_file.as_deref().unwrap_or("-".as_ref()));
+    let passphrase = if is_typed_later { None } else { passphrase(create, &session.input)? };
+    let request = v1::BackupRequest { recipients: create.recipients.clone(), passphrase: None };
+    if !session.approve(Ask::Never, Calls::of(&request), async { Ok(plan(create)) }).await? {
         return Ok(());
     }
+    let request = v1::BackupRequest { passphrase, ..request };
     let file = if is_stdout { None } else { Some(BackupFile::create(path)?) };
-    let request =
-        v1::BackupRequest { recipients: create.recipients.clone(), passphrase: passphrase(create, &session.input)? };
     let written = if let Some(file) = file {
         let output = &session.output;
         let show_progress = |bytes| {

@@ -16,7 +16,7 @@ use crate::follow::wait::next_message;
 use crate::output::Ask;
 use crate::output::Plan;
 use crate::output::Table;
-use crate::session::Session;
+use crate::session::{Calls, Session};
 use crate::{object, time};
 
 /// The folder for backups that the package creates, and to which its unit may write.
@@ -52,10 +52,11 @@ pub async fn set(arguments: &BackupSchedule, session: &mut Session) -> Result<()
         let plan = Plan::new("Turn scheduled backups off", "turn them off", "")
             .with_step(PlanAction::Cut, "the schedule", "the leader stops writing backups")
             .with_step(PlanAction::Keep, "the files", "are kept");
-        if !session.approve_plan(Ask::Never, plan).await? {
+        let request = v1::ScheduleBackupsRequest { schedule: None };
+        if !session.approve(Ask::Never, Calls::of(&request), async { Ok(plan) }).await? {
             return Ok(());
         }
-        session.call(v1::ScheduleBackupsRequest { schedule: None }).await?;
+        session.call(request).await?;
         session.output.done("scheduled backups are off");
         session.output.info("no more backups will be written; the existing files are kept");
         return Ok(());
@@ -84,10 +85,11 @@ pub async fn set(arguments: &BackupSchedule, session: &mut Session) -> Result<()
     for place in &surplus {
         plan.step(PlanAction::Destroy, place, "exceeds the number of backups to keep");
     }
-    if !session.approve_plan(Ask::Never, plan).await? {
+    let request = v1::ScheduleBackupsRequest { schedule: Some(schedule.clone()) };
+    if !session.approve(Ask::Never, Calls::of(&request), async { Ok(plan) }).await? {
         return Ok(());
     }
-    let set = session.call(v1::ScheduleBackupsRequest { schedule: Some(schedule.clone()) }).await.map_err(Report::from);
+    let set = session.call(request).await.map_err(Report::from);
     // A folder that cannot be written has the same exit code, whenever that is found.
     let index =
         set.map_err(|it| if it.exit == Exit::Conflict { Report { exit: Exit::Failure, ..it } } else { it })?.index;

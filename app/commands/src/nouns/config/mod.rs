@@ -27,8 +27,8 @@ use crate::output::Ask;
 use crate::output::CreatedKind;
 use crate::output::Plan;
 use crate::output::{Table, natural_order};
-use crate::session::Session;
 use crate::session::id_prefix::{ExplainedPrefixes, SelectedObject};
+use crate::session::{Calls, Session};
 use crate::{inspect, object, time};
 
 #[derive(Debug, Subcommand)]
@@ -91,10 +91,9 @@ pub struct ConfigRotate {
 
 pub async fn create(create: &ConfigCreate, session: &mut Session) -> Result<(), Report> {
     let name = &create.name;
-    let is_typed_later = session.only_plans() && session.input.is_typed_later(&create.file);
     let message = v1::CreateSecretRequest {
         name: format!("{CONFIG}{name}"),
-        value: if is_typed_later {
+        value: if session.is_typed_later(&create.file) {
             None
         } else {
             Some(config_data::read(&create.file, &session.input, &session.output)?)
@@ -109,7 +108,7 @@ pub async fn create(create: &ConfigCreate, session: &mut Session) -> Result<(), 
         secret::create::check_new_name(&message.name, &mut plan, session).await?;
         Ok(plan)
     };
-    if !session.approve(Ask::Never, plan).await? {
+    if !session.approve(Ask::Never, Calls::creating(&message), plan).await? {
         return Ok(());
     }
     let response = session.call(message).await?;
@@ -257,10 +256,10 @@ pub async fn roll_back(arguments: &SecretRollback, session: &mut Session) -> Res
 pub async fn remove(references: &[String], session: &mut Session) -> Result<(), Report> {
     batch::change(references, session, async |session, reference| {
         let config = selected(reference, session).await?;
-        if !session.approve(Ask::Never, secret::remove::plan(&config, session)).await? {
+        let message = v1::RemoveSecretRequest { reference: config.id.clone() };
+        if !session.approve(Ask::Never, Calls::of(&message), secret::remove::plan(&config, session)).await? {
             return Ok(None);
         }
-        let message = v1::RemoveSecretRequest { reference: config.id };
         let answer = session.explained(session.call(message).await, Kind::Secret, reference).await?;
         session.output.done(format!("removed config {}", shown(&config.name)));
         Ok(Some(answer.id))

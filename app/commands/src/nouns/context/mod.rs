@@ -195,31 +195,33 @@ fn table(rows: &[Row], now_ms: i64) -> Table {
     table
 }
 
+fn remove_one(contexts: &mut Contexts, name: &str, force: bool) -> Result<(), Report> {
+    if name == DEFAULT {
+        return Err(Report::usage("default: context \"default\" cannot be removed")
+            .hint("this context refers to this machine's cluster"));
+    }
+    if contexts.current() == Some(name) && !force {
+        return Err(Report::new(Exit::Conflict, format!("context \"{name}\" is in use, set -f flag to force remove"))
+            .hint("or select another context first: `wardroom context use default`"));
+    }
+    contexts.remove(name)
+}
+
 fn remove(names: &[String], force: bool, folder: &Path, output: &Output) -> Result<(), Report> {
     let mut refused = Vec::new();
     for name in names {
-        let plan = Plan::new(format!("Remove the context {name}"), "remove it", name).with_step(
-            PlanAction::Destroy,
-            name,
-            "its address, key and certificate on this machine",
-        );
+        // The contexts are changed only in memory.
+        if let Err(report) = Contexts::load(folder).and_then(|mut contexts| remove_one(&mut contexts, name, force)) {
+            refused.push(report);
+            continue;
+        }
+        let mut plan = Plan::new(format!("Remove the context {name}"), "remove it", name);
+        plan.step(PlanAction::Destroy, name, "its address, key and certificate on this machine");
+        plan.is_checked = true;
         if !output.approve(Ask::Never, plan)? {
             continue;
         }
-        let removed = context_store::change(folder, |contexts| {
-            if name == DEFAULT {
-                return Err(Report::usage("default: context \"default\" cannot be removed")
-                    .hint("this context refers to this machine's cluster"));
-            }
-            if contexts.current() == Some(name) && !force {
-                return Err(Report::new(
-                    Exit::Conflict,
-                    format!("context \"{name}\" is in use, set -f flag to force remove"),
-                )
-                .hint("or select another context first: `wardroom context use default`"));
-            }
-            contexts.remove(name)
-        });
+        let removed = context_store::change(folder, |contexts| remove_one(contexts, name, force));
         match removed {
             Ok(()) => {
                 output.done(format!("removed context {name}"));

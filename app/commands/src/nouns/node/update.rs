@@ -4,6 +4,7 @@
 use clap::Args;
 use serde_json::{Value, json};
 use wardroom_api::Word;
+use wardroom_api::v1::PlanAction;
 use wardroom_api::v1::{self, Kind, Role};
 use wardroom_report::Report;
 use wardroom_spec::enum_names;
@@ -16,7 +17,7 @@ use crate::nouns::node::requests::{role_request, update_request};
 use crate::output::Ask;
 use crate::output::Change;
 use crate::output::Plan;
-use crate::session::Session;
+use crate::session::{Calls, Session};
 
 pub const ROLES: &[Choice<v1::Role>] = &[
     Choice { word: "worker", help: "", value: v1::Role::Worker },
@@ -107,10 +108,16 @@ async fn set_one(reference: &str, role: Role, session: &mut Session) -> Result<O
     unambiguous(reference, session).await?;
     let node = session.node(reference).await?;
     let is_new = node.desired_role() != role;
-    if (is_new || session.only_plans()) && change(role_request(reference, role), session).await?.is_none() {
-        return Ok(None);
-    }
-    if !is_new {
+    if is_new {
+        if change(role_request(reference, role), session).await?.is_none() {
+            return Ok(None);
+        }
+    } else {
+        let plan = Plan::new(role_message(reference, role, false), "keep it", reference);
+        let plan = plan.with_step(PlanAction::Keep, format!("node {}", node.hostname), "nothing changes");
+        if !session.approve(Ask::Never, Calls::default(), async { Ok(plan) }).await? {
+            return Ok(None);
+        }
         session.output.done(role_message(reference, role, false));
     }
     Ok(Some(json!({ "reference": reference, "id": node.id, "changed": is_new })))

@@ -34,7 +34,7 @@ use crate::nouns::operator::exposure::OperatorExposure;
 use crate::nouns::operator::update::OperatorUpdate;
 use crate::output::Ask;
 use crate::output::CreatedKind;
-use crate::session::Session;
+use crate::session::{Calls, Session};
 use crate::time;
 
 #[derive(Debug, Subcommand)]
@@ -154,10 +154,33 @@ pub struct OperatorRenew {
 }
 
 /// Whether a certificate or token is for a new operator, or replaces that of a known one.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Occasion {
+#[derive(Clone, Copy)]
+enum Occasion<'a> {
     New,
-    Renewal,
+    Renewal { known: &'a v1::Operator, renew: &'a OperatorRenew },
+}
+
+impl Occasion<'_> {
+    fn is_renewal(self) -> bool {
+        matches!(self, Self::Renewal { .. })
+    }
+
+    /// Sends the request once its plan is approved. Returns nothing if it was only planned.
+    async fn send(
+        self,
+        message: v1::AddOperatorRequest,
+        add: &OperatorAdd,
+        session: &Session,
+    ) -> Result<Option<v1::AddOperatorResponse>, Report> {
+        let calls = Calls::of(&message);
+        let is_approved = match self {
+            Self::New => session.approve(Ask::Never, calls, plans::add(add, session)).await?,
+            Self::Renewal { known, renew } => {
+                session.approve(Ask::Always, calls, async { Ok(plans::renew(known, renew, time::now_ms())) }).await?
+            }
+        };
+        Ok(if is_approved { Some(session.call(message).await?) } else { None })
+    }
 }
 
 pub async fn add(add: &OperatorAdd, session: &mut Session) -> Result<(), Report> {
@@ -166,9 +189,6 @@ pub async fn add(add: &OperatorAdd, session: &mut Session) -> Result<(), Report>
         session.view_with("teams and Unix users", &[Kind::Cluster]).await?;
     }
     check_not_empty([&add.team, &add.unix_user])?;
-    if !session.approve(Ask::Never, plans::add(add, session)).await? {
-        return Ok(());
-    }
     if let Some(user) = &add.unix_user {
         return add_unix_user(add, user, session).await;
     }
@@ -205,17 +225,15 @@ pub async fn renew(renew: &OperatorRenew, session: &mut Session) -> Result<(), R
     if is_runner && renew.out.is_some() {
         return Err(Report::usage("a runner's token is printed, not written to a file").hint("omit --out"));
     }
-    if !session.approve_plan(Ask::Always, plans::renew(&known, renew, time::now_ms())).await? {
-        return Ok(());
-    }
+    let occasion = Occasion::Renewal { known: &known, renew };
     if is_runner {
-        add_runner(&add, Occasion::Renewal, session).await
+        add_runner(&add, occasion, session).await
     } else {
-        add_with_certificate(&add, Occasion::Renewal, session).await
+        add_with_certificate(&add, occasion, session).await
     }
 }
 
-async fn add_with_certificate(add: &OperatorAdd, occasion: Occasion, session: &mut Session) -> Result<(), Report> {
+async fn add_with_certificate(add: &OperatorAdd, occasion: Occasion<'_>, session: &mut Session) -> Result<(), Report> {
     let out = free_file(add)?;
     let context = wanted_context(add)?;
     let request = KeyRequest::generate(&OsRandom);
@@ -225,10 +243,10 @@ async fn add_with_certificate(add: &OperatorAdd, occasion: Occasion, session: &m
         csr_pem: request.csr_pem.clone(),
         team: add.team.clone().unwrap_or_default(),
         life_ms: add.expiry.map_or(0, duration::millis),
-        renews: occasion == Occasion::Renewal,
+        renews: occasion.is_renewal(),
         ..Default::default()
     };
-    let answer = session.call(message).await?;
+    let Some(answer) = occasion.send(message, add, session).await? else { return Ok(()) };
     let bundle = Bundle {
         name: add.name.clone(),
         roots_pem: answer.roots_pem.clone(),
@@ -244,10 +262,10 @@ async fn add_with_certificate(add: &OperatorAdd, occasion: Occasion, session: &m
     if let Some(name) = &context {
         make_context(name, &bundle)?;
     }
-    if occasion == Occasion::Renewal {
+    if occasion.is_renewal() {
         renew_own_context(&bundle, session)?;
     }
-    let done = if occasion == Occasion::New { "added" } else { "renewed" };
+    let done = if occasion.is_renewal() { "renewed" } else { "added" };
     session.output.created(
         CreatedKind::Operator,
         &add.name,
@@ -293,7 +311,9 @@ async fn add_unix_user(add: &OperatorAdd, user: &str, session: &mut Session) -> 
         unix_user: user.to_owned(),
         ..Default::default()
     };
-    let v1::AddOperatorResponse { id, index, .. } = session.call(message).await?;
+    let Some(v1::AddOperatorResponse { id, index, .. }) = Occasion::New.send(message, add, session).await? else {
+        return Ok(());
+    };
     let role = add.role.word();
     session.output.created(CreatedKind::Operator, &add.name, format!("Unix user {user} now has the role {role}"));
     let document =
@@ -363,7 +383,7 @@ fn make_context(name: &str, bundle: &Bundle) -> Result<(), Report> {
 
 fn print_result(
     add: &OperatorAdd,
-    occasion: Occasion,
+    occasion: Occasion<'_>,
     answer: &v1::AddOperatorResponse,
     out: &Path,
     context: Option<&str>,
@@ -392,14 +412,11 @@ fn print_result(
             sanitize(&out.display().to_string())
         ),
     };
-    let done = if occasion == Occasion::New {
-        "was added"
-    } else {
-        "was renewed, and the old certificate is no longer accepted"
-    };
+    let done =
+        if occasion.is_renewal() { "was renewed, and the old certificate is no longer accepted" } else { "was added" };
     session.output.info(&format!("{} ({role}) {done}. The key and certificate are in {}.", add.name, out.display()));
     next.lines().for_each(|line| session.output.info(line));
-    if occasion == Occasion::Renewal {
+    if occasion.is_renewal() {
         session.output.info("If a context has the old certificate, remove it first with `wardroom context rm NAME`.");
     }
     Ok(())

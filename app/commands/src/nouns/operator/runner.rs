@@ -18,7 +18,7 @@ use crate::output::Outcome;
 use crate::session::Session;
 
 /// Adds a runner, and prints its token, which is stored nowhere.
-pub(super) async fn add_runner(add: &OperatorAdd, occasion: Occasion, session: &mut Session) -> Result<(), Report> {
+pub(super) async fn add_runner(add: &OperatorAdd, occasion: Occasion<'_>, session: &mut Session) -> Result<(), Report> {
     if add.secrets.is_empty() && add.team.is_none() {
         return Err(Report::usage("a runner requires a list of the secrets it may read")
             .hint("add --secret NAME, --secret 'prod.*' or --team TEAM"));
@@ -32,20 +32,21 @@ pub(super) async fn add_runner(add: &OperatorAdd, occasion: Occasion, session: &
         name: add.name.clone(),
         role: add.role.into(),
         life_ms: add.ttl.map_or(0, duration::millis),
-        renews: occasion == Occasion::Renewal,
+        renews: occasion.is_renewal(),
         secrets: secrets.clone(),
         team: add.team.clone().unwrap_or_default(),
         identity: identity.clone(),
         issuer_ca_pem: add
             .ca_file
             .as_deref()
+            .filter(|file| !session.is_typed_later(file))
             .map(|file| text_file::read(file, &session.input))
             .transpose()?
             .map(|pem| pem.to_string())
             .unwrap_or_default(),
         ..Default::default()
     };
-    let answer = session.call(message).await?;
+    let Some(answer) = occasion.send(message, add, session).await? else { return Ok(()) };
     let join = JoinToken::parse(answer.token.as_ref().map_or(&[][..], |token| token.bytes.as_slice()));
     let join = join.map_err(|_| Report::failure("the manager returned no valid token").hint("upgrade the managers"))?;
     let needs_identity = add.issuer.is_some();

@@ -16,7 +16,7 @@ use crate::command::{Command, command};
 use crate::output::Ask;
 use crate::output::CreatedKind;
 use crate::output::{Table, natural_order};
-use crate::session::Session;
+use crate::session::{Calls, Session};
 
 #[derive(Debug, Subcommand)]
 pub enum Team {
@@ -70,10 +70,10 @@ const FEATURE: &str = "teams";
 
 pub async fn create(name: &str, patterns: &[String], session: &mut Session) -> Result<(), Report> {
     session.view_with(FEATURE, &[Kind::Cluster]).await?;
-    if !session.approve(Ask::Never, plans::create_team(name, patterns, session)).await? {
+    let request = v1::CreateTeamRequest { name: name.to_owned(), patterns: patterns.to_vec() };
+    if !session.approve(Ask::Never, Calls::of(&request), plans::create_team(name, patterns, session)).await? {
         return Ok(());
     }
-    let request = v1::CreateTeamRequest { name: name.to_owned(), patterns: patterns.to_vec() };
     let index = session.call(request).await?.index;
     session.output.created(CreatedKind::Team, name, format!("created team {name}"));
     print_result(name, index, session).await
@@ -86,7 +86,7 @@ pub async fn update(update: &TeamUpdate, session: &mut Session) -> Result<(), Re
     }
     session.view_with(FEATURE, &[Kind::Cluster]).await?;
     let request = v1::UpdateTeamRequest { name: name.clone(), add: add.clone(), remove: remove.clone() };
-    if !session.approve(Ask::Never, plans::update_team(&request, session)).await? {
+    if !session.approve(Ask::Never, Calls::of(&request), plans::update_team(&request, session)).await? {
         return Ok(());
     }
     let index = session.call(request).await?.index;
@@ -126,10 +126,11 @@ async fn print_result(name: &str, index: u64, session: &mut Session) -> Result<(
 pub async fn remove(names: &[String], session: &mut Session) -> Result<(), Report> {
     session.view_with(FEATURE, &[Kind::Cluster]).await?;
     batch::change(names, session, async |session, name| {
-        if !session.approve(Ask::Never, plans::remove_team(name, session)).await? {
+        let request = v1::RemoveTeamRequest { name: name.to_owned() };
+        if !session.approve(Ask::Never, Calls::of(&request), plans::remove_team(name, session)).await? {
             return Ok(None);
         }
-        session.call(v1::RemoveTeamRequest { name: name.to_owned() }).await?;
+        session.call(request).await?;
         session.output.done(format!("removed team {name}"));
         Ok(Some(name.to_owned()))
     })

@@ -11,7 +11,7 @@ use crate::arguments::choice;
 use crate::batch;
 use crate::nouns::operator::OPERATOR_ROLES;
 use crate::output::Ask;
-use crate::session::Session;
+use crate::session::{Calls, Session};
 
 #[derive(Debug, Args)]
 pub struct OperatorUpdate {
@@ -39,7 +39,7 @@ pub async fn update(update: &OperatorUpdate, session: &mut Session) -> Result<()
     let reference = &update.reference;
     let role = update.role.unwrap_or_default().into();
     let message = v1::UpdateOperatorRequest { reference: reference.clone(), team, role };
-    if !session.approve(Ask::Never, plans::update(&message, session)).await? {
+    if !session.approve(Ask::Never, Calls::of(&message), plans::update(&message, session)).await? {
         return Ok(());
     }
     let sentence = format!("{reference} is now {}", plans::new_position(&message));
@@ -59,11 +59,11 @@ pub async fn update(update: &OperatorUpdate, session: &mut Session) -> Result<()
 
 pub async fn remove(references: &[String], session: &mut Session) -> Result<(), Report> {
     batch::change(references, session, async |session, reference| {
-        if !session.approve(Ask::OnTerminal, plans::remove(reference, session)).await? {
+        let message = v1::RemoveOperatorRequest { reference: reference.to_owned() };
+        if !session.approve(Ask::OnTerminal, Calls::of(&message), plans::remove(reference, session)).await? {
             return Ok(None);
         }
         let name = session.look_up::<v1::Operator>(reference).await.map(|operator| operator.name);
-        let message = v1::RemoveOperatorRequest { reference: reference.to_owned() };
         session.call_about(message, Kind::Operator, reference).await?;
         session.output.done(format!("removed {reference}"));
         // The removal is done, also if an admin has removed itself and may read nothing more.

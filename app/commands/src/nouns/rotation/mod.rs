@@ -18,7 +18,7 @@ use crate::output::Ask;
 use crate::output::Change;
 use crate::output::Plan;
 use crate::output::Table;
-use crate::session::Session;
+use crate::session::{Calls, Session};
 use crate::{batch, follow};
 use crate::{inspect, time};
 
@@ -155,10 +155,10 @@ async fn order(
     session: &Session,
 ) -> Result<Option<v1::SteerRotationResponse>, Report> {
     let plan = async { Ok(plan(&one(reference, session).await?, action)) };
-    if !session.approve(Ask::Never, plan).await? {
+    let message = v1::SteerRotationRequest { reference: reference.to_owned(), action: action.into() };
+    if !session.approve(Ask::Never, Calls::of(&message), plan).await? {
         return Ok(None);
     }
-    let message = v1::SteerRotationRequest { reference: reference.to_owned(), action: action.into() };
     let answer = session.call_about(message, Kind::Secret, reference).await?;
     // The change is made, whether or not its rotation can be read.
     if let Ok(rotation) = one(&answer.rotation_id, session).await {

@@ -18,7 +18,7 @@ use crate::nouns::secret::requests::source_path;
 use crate::output::Ask;
 use crate::output::CreatedKind;
 use crate::output::Plan;
-use crate::session::Session;
+use crate::session::{Calls, Session};
 use crate::time::End;
 
 #[derive(Debug, Args)]
@@ -91,10 +91,11 @@ pub async fn create(create: &SecretCreate, session: &mut Session) -> Result<(), 
     if let Some(text) = super::name_warning(&create.name) {
         session.output.warn(&text);
     }
-    if !session.approve(Ask::Never, creation_plan(create, &request, session)).await? {
+    let request = v1::CreateSecretRequest { value, ..request };
+    if !session.approve(Ask::Never, Calls::creating(&request), creation_plan(create, &request, session)).await? {
         return Ok(());
     }
-    let response = session.call(v1::CreateSecretRequest { value, ..request }).await?;
+    let response = session.call(request).await?;
     let name = &create.name;
     session.output.created(CreatedKind::Secret, name, format!("secret {name} is encrypted and stored"));
     let document = json!({
@@ -141,5 +142,5 @@ pub async fn check_new_name(name: &str, plan: &mut Plan, session: &Session) -> R
 
 /// Whether the command only makes a plan, for a value that a person would have to type.
 pub fn is_typed_later(source: &Source, session: &Session) -> bool {
-    session.only_plans() && source.file.as_ref().is_some_and(|file| session.input.is_typed_later(file))
+    source.file.as_ref().is_some_and(|file| session.is_typed_later(file))
 }

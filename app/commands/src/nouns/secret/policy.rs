@@ -21,7 +21,7 @@ use super::{check_can_expire, check_can_retire, holders, note_past, whole_secret
 use crate::nouns::secret::requests::prune_request;
 use crate::output::Ask;
 use crate::output::Plan;
-use crate::session::Session;
+use crate::session::{Calls, Session};
 use crate::time::End;
 
 /// The labels and policy to change. Omitted options change nothing.
@@ -240,7 +240,7 @@ pub async fn update(update: &SecretUpdate, session: &mut Session) -> Result<(), 
     super::check_has_hours(update.next.rotate_hours.as_deref(), session).await?;
     let message = update_request(update)?;
     let secret = whole_secret(&update.reference, session).await?;
-    if !session.approve_plan(Ask::Never, update_plan(&secret, &message)).await? {
+    if !session.approve(Ask::Never, Calls::of(&message), async { Ok(update_plan(&secret, &message)) }).await? {
         return Ok(());
     }
     let warnings = warnings(&secret, &message);

@@ -13,7 +13,7 @@ use super::open_copies::{self, RemovedSecret};
 use super::whole_secret;
 use crate::batch;
 use crate::output::{Ask, Plan};
-use crate::session::Session;
+use crate::session::{Calls, Session};
 
 /// The objects that [`add_to_plan`] needs.
 pub const PLAN_KINDS: &[Kind] =
@@ -23,11 +23,12 @@ pub async fn run(references: &[String], session: &mut Session) -> Result<(), Rep
     let mut removed = Vec::new();
     let outcome = batch::change(references, session, async |session, reference| {
         let secret = whole_secret(reference, session).await?;
-        if !session.approve(Ask::on_terminal_if(is_generated(&secret)), plan(&secret, session)).await? {
+        let calls = Calls::of(&v1::RemoveSecretRequest { reference: secret.id.clone() });
+        if !session.approve(Ask::on_terminal_if(is_generated(&secret)), calls, plan(&secret, session)).await? {
             return Ok(None);
         }
         let before = services_without_rollback(&session.services().await?, &secret.id);
-        let answer = RemovedSecret::remove(secret.clone(), reference, session).await;
+        let answer = RemovedSecret::remove(secret.clone(), &secret.id, session).await;
         removed.push(session.explained(answer, Kind::Secret, reference).await?);
         session.output.done(format!("removed {}", secret.name));
         // Older managers remove a secret whose key still works.
@@ -108,16 +109,13 @@ pub fn add_to_plan(secret: &v1::Secret, view: &ClusterView, plan: &mut Plan) {
         format!("a secret, {versions}{origin}; {backup}")
     };
     plan.step(PlanAction::Destroy, name, detail);
-    if let Some(text) = working_key(secret) {
-        plan.warn(format!("{text}, so {name} cannot be removed yet"));
-    }
     if secret.credentials.iter().any(|it| !credentials::is_key(it) && credentials::is_open(it)) {
         plan.step(PlanAction::Cut, format!("accounts of {name}"), "are disabled, and their sessions are ended");
     }
 }
 
 /// Names a key of the secret that its retire hook has not revoked.
-fn working_key(secret: &v1::Secret) -> Option<String> {
+pub fn working_key(secret: &v1::Secret) -> Option<String> {
     let hook = secret.retire_hook.as_ref()?;
     let mut keys = credentials::of(secret).into_iter().filter(|it| credentials::is_key(it) && credentials::is_open(it));
     let version = keys.next_back().map_or(secret.current, |key| key.version);

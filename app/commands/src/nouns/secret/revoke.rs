@@ -60,7 +60,10 @@ pub async fn run(arguments: &SecretRevoke, session: &mut Session) -> Result<(), 
     } else {
         "this cannot be undone: the encrypted value is destroyed immediately"
     };
-    let plan = Plan::new(format!("Revoke {what}"), verb, &shown).about(Kind::Secret).caution(caution);
+    let mut plan = Plan::new(format!("Revoke {what}"), verb, &shown).about(Kind::Secret).caution(caution);
+    if session.only_plans() && session.waits(arguments.detach) && !session.target.is_swarm() {
+        plan.failure = foreseen_error(&secret, version, &shown, session).await?;
+    }
     if !session.approve_request(Ask::Always, &mut request, plan).await? {
         return Ok(());
     }
@@ -102,6 +105,26 @@ pub async fn run(arguments: &SecretRevoke, session: &mut Session) -> Result<(), 
     let target = KeyTarget { index: answer.index, order, ..KeyTarget::default() };
     let parts = follow::keys::wait(target, true, session).await;
     shredded(&shown, erasure, order, &parts, session)
+}
+
+/// The error for what the revocation is known not to erase.
+async fn foreseen_error(
+    secret: &v1::Secret,
+    version: u32,
+    shown: &str,
+    session: &Session,
+) -> Result<Option<Report>, Report> {
+    let left = Erasure::after_revoke(&session.view(copies::KINDS).await?, &secret.id, version);
+    let done = format!("{shown} would be revoked");
+    let mut reports = Vec::new();
+    if !left.lost.is_empty() {
+        reports.push(open_copies::lost(&done, shown, &left.lost));
+    }
+    if !left.stored.is_empty() {
+        let done = format!("{done}, but the same value would still be stored in");
+        reports.push(open_copies::stored(&done, &secret.name, &left.stored));
+    }
+    Ok(crate::batch::combine_errors(reports).err())
 }
 
 struct Outcome {

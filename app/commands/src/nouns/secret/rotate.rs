@@ -74,7 +74,7 @@ pub async fn run(arguments: &SecretRotate, session: &mut Session) -> Result<(), 
     let mut request = rotate_request(arguments);
     // The plan has the value, because the managers refuse some. But a source would make a login for it.
     request.value = match &arguments.source.file {
-        None if followed.is_some() || (!is_given && session.only_plans()) => None,
+        None if followed.is_some() => None,
         Some(_) if secret::create::is_typed_later(&arguments.source, session) => None,
         Some(file) if secret.name.starts_with(CONFIG) => {
             Some(config_data::read(file, &session.input, &session.output)?)

@@ -45,7 +45,8 @@ use crate::nouns::service::update::ServiceScale;
 use crate::nouns::service::update::ServiceUpdate;
 use crate::output::Ask;
 use crate::output::Plan;
-use crate::session::Session;
+use crate::session::{Calls, Session};
+use crate::trailing_words;
 
 #[derive(Debug, Subcommand)]
 pub enum Service {
@@ -153,23 +154,32 @@ pub struct ReloadHook {
 }
 
 pub async fn create(create: &ServiceCreate, session: &mut Session) -> Result<(), Report> {
+    if create.command.is_empty() {
+        let instead = "for a plan, put --plan before the image; to pass it on, put -- right after the image";
+        trailing_words::check(&create.words, instead)?;
+    }
     let mut spec = create_spec::spec(create)?;
     let name = spec.name.clone();
     create.settings.notes.iter().for_each(|note| session.output.note(note));
     let options = &create.image;
     let run = spec.run.get_or_insert_default();
+    // Otherwise the program gets the dashes too, as in Docker.
+    if trailing_words::plan_option(&create.words).is_some() && run.command.first().is_some_and(|word| word == "--") {
+        run.command.remove(0);
+    }
     let mut problems = Problems::default();
     let in_files =
         parse_options::env_files(&create.env_files, &session.input, &|name| std::env::var(name).ok(), &mut problems)?;
     let warnings = problems.warnings();
     warnings.for_each(|warning| session.output.note(&warning));
     run.env = parse_options::last_of_each([in_files, std::mem::take(&mut run.env)].concat());
-    if !session.approve(Ask::Never, creation_plan(&spec, session)).await? {
+    let login = options.with_registry_auth.then(|| image::registry_login(&run.image, &endpoint::environment));
+    let login = login.transpose()?.flatten();
+    let calls = Calls::of(&v1::CreateServiceRequest { spec: Some(spec.clone()), ..Default::default() });
+    if !session.approve(Ask::Never, calls, creation_plan(&spec, create.name.is_some(), session)).await? {
         return Ok(());
     }
     let run = spec.run.get_or_insert_default();
-    let login = options.with_registry_auth.then(|| image::registry_login(&run.image, &endpoint::environment));
-    let login = login.transpose()?.flatten();
     if !options.no_resolve_image {
         image::resolve(run, "", login.as_ref(), session).await;
     }
@@ -182,12 +192,14 @@ pub async fn create(create: &ServiceCreate, session: &mut Session) -> Result<(),
     update::print_result(json!({ "id": response.id, "name": name, "index": response.index }), outcome, session)
 }
 
-async fn creation_plan(spec: &v1::ServiceSpec, session: &Session) -> Result<Plan, Report> {
+async fn creation_plan(spec: &v1::ServiceSpec, is_named: bool, session: &Session) -> Result<Plan, Report> {
     let name = &spec.name;
-    let mut plan = Plan::new(format!("New service {name}"), "create it", name);
+    // The command would choose another random name than its plan.
+    let (title, shown) =
+        if is_named { (name.as_str(), name.as_str()) } else { ("with a random name", "a random name") };
+    let mut plan = Plan::new(format!("New service {title}"), "create it", name);
     let tasks = if spec.global { "one task on every node".to_owned() } else { count(spec.replicas, "task") };
-    // The name may be a random one, which differs in the next run.
-    plan.step(PlanAction::Create, "service", format!("{name}, with {tasks}"));
+    plan.step(PlanAction::Create, "service", format!("{shown}, with {tasks}"));
     for grant in &spec.grants {
         plan.step(PlanAction::Create, &grant.secret_name, format!("delivered to each task as {}", grant.target));
     }
@@ -198,6 +210,7 @@ async fn creation_plan(spec: &v1::ServiceSpec, session: &Session) -> Result<Plan
         plan.refuse(format!("the name {name} is already in use"));
         return Ok(plan);
     }
+    // For a manager that cannot rehearse.
     let objects = v1::CheckDeploymentRequest { secrets: Vec::new(), services: vec![spec.clone()] };
     plan.is_checked = session.check_objects(objects).await?;
     Ok(plan)

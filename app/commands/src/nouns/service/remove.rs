@@ -12,16 +12,16 @@ use wardroom_view::format::{count, is_active, service_name};
 
 use crate::batch;
 use crate::output::{Ask, Plan};
-use crate::session::Session;
+use crate::session::{Calls, Session};
 
 const SWARM_KEEPS: &str = "keeps any secrets that it still has, but no longer receives new versions or revocations";
 
 pub async fn run(references: &[String], session: &mut Session) -> Result<(), Report> {
     batch::change(references, session, async |session, reference| {
-        if !session.approve(Ask::Never, plan(reference, session)).await? {
+        let message = v1::RemoveServiceRequest { reference: reference.to_owned() };
+        if !session.approve(Ask::Never, Calls::of(&message), plan(reference, session)).await? {
             return Ok(None);
         }
-        let message = v1::RemoveServiceRequest { reference: reference.to_owned() };
         let has_synced = session.find::<v1::Service>(reference).await.is_ok_and(|service| swarm::syncs(&service));
         let answer = session.call_about(message, Kind::Service, reference).await?;
         if has_synced {

@@ -30,7 +30,7 @@ use crate::output::Ask;
 use crate::output::CreatedKind;
 use crate::output::Plan;
 use crate::output::{Table, natural_order};
-use crate::session::Session;
+use crate::session::{Calls, Session};
 
 #[derive(Debug, Subcommand)]
 pub enum Sources {
@@ -203,10 +203,11 @@ pub async fn certificate(name: &str, session: &mut Session) -> Result<(), Report
 pub async fn remove(names: &[String], session: &mut Session) -> Result<(), Report> {
     batch::change(names, session, async |session, name| {
         let source = one(name, session).await?;
-        if !session.approve(Ask::Never, removal_plan(&source, session)).await? {
+        let message = v1::RemoveSecretRequest { reference: source.id.clone() };
+        if !session.approve(Ask::Never, Calls::of(&message), removal_plan(&source, session)).await? {
             return Ok(None);
         }
-        session.call(v1::RemoveSecretRequest { reference: source.id }).await?;
+        session.call(message).await?;
         session.output.done(format!("removed source {name}"));
         Ok(Some(name.to_owned()))
     })
@@ -235,6 +236,22 @@ async fn removal_plan(source: &v1::Secret, session: &Session) -> Result<Plan, Re
     Ok(plan)
 }
 
+/// A plan sends no credentials anywhere, so it checks only the caller and the name.
+async fn approve_addition(name: &str, present: Option<&v1::Secret>, session: &Session) -> Result<bool, Report> {
+    let (calls, plan) = if let Some(present) = present {
+        let plan = Plan::new(format!("New credentials for source {name}"), "test and save them", name);
+        let detail = "the new credentials are saved only if they work; its secrets are kept";
+        let request = v1::UpdateSecretRequest { reference: present.id.clone(), ..Default::default() };
+        (Calls::of(&request), plan.with_step(PlanAction::Swap, name, detail))
+    } else {
+        let plan = Plan::new(format!("New source {name}"), "test and save it", name);
+        let detail = "a manager tests the credentials, and stores them only if they work";
+        let request = v1::CreateSecretRequest { name: format!("{SOURCE}{name}"), ..Default::default() };
+        (Calls::creating(&request), plan.with_step(PlanAction::Create, name, detail))
+    };
+    session.approve(Ask::Never, calls.partial(), async { Ok(plan) }).await
+}
+
 pub async fn add(add: &SourceAdd, session: &mut Session) -> Result<(), Report> {
     let present = all(session).await?;
     let present = present.into_iter().find(|source| sources::name(source) == add.name);
@@ -244,23 +261,14 @@ pub async fn add(add: &SourceAdd, session: &mut Session) -> Result<(), Report> {
             .hint(format!("add --replace to {effect}; its secrets are kept")));
     }
     let name = &add.name;
-    let plan = if present.is_some() {
-        Plan::new(format!("New credentials for source {name}"), "test and save them", name).with_step(
-            PlanAction::Swap,
-            name,
-            "the new credentials are saved only if they work; its secrets are kept",
-        )
-    } else {
-        Plan::new(format!("New source {name}"), "test and save it", name).with_step(
-            PlanAction::Create,
-            name,
-            "a manager tests the credentials, and stores them only if they work",
-        )
-    };
-    if !session.approve_plan(Ask::Never, plan).await? {
-        return Ok(());
+    let files = [&add.ca_file, &add.token_file, &add.secret_id_file, &add.cert_file, &add.key_file, &add.password_file];
+    if files.into_iter().flatten().any(|file| session.is_typed_later(file)) {
+        return approve_addition(name, present.as_ref(), session).await.map(drop);
     }
     let definition = login::definition(add, &session.input)?;
+    if !approve_addition(name, present.as_ref(), session).await? {
+        return Ok(());
+    }
     let endpoint = definition.get(Key::Endpoint).or(definition.get(Key::Program));
     let endpoint = endpoint.unwrap_or_default().to_owned();
     if definition.is_unencrypted() {

@@ -8,20 +8,26 @@ use wardroom_report::Report;
 use wardroom_spec::compose::Stack;
 
 use super::compare::{self, Comparison};
-use super::steps::{Step, is_used};
-use crate::session::Session;
+use super::steps::{LabelChange, Step, is_used};
+use crate::session::{Calls, Session};
 
 /// Keeps a request far below the size limit of a message.
 const SERVICES_IN_REQUEST: usize = 100;
 
-/// Returns the comparisons of the existing secrets with their files, by the indexes of the stack's secrets.
+pub struct Checked {
+    /// The comparisons of the existing secrets with their files, by the indexes of the stack's secrets.
+    pub comparisons: BTreeMap<usize, Comparison>,
+    /// False if the manager is too old to check new secrets and services.
+    pub is_complete: bool,
+}
+
 pub async fn check(
     stack: &Stack,
     steps: &[Step],
     values: &[Option<v1::Value>],
     present: &[v1::Secret],
     session: &mut Session,
-) -> Result<BTreeMap<usize, Comparison>, Report> {
+) -> Result<Checked, Report> {
     let mut comparisons = BTreeMap::new();
     let mut new_names = Vec::new();
     let mut secrets = Vec::new();
@@ -48,9 +54,32 @@ pub async fn check(
             _ => {}
         }
     }
-    check_with_managers(&secrets, &services, session).await?;
+    let is_complete = check_with_managers(&secrets, &services, session).await?;
     compare::note_removed(&new_names, session).await?;
-    Ok(comparisons)
+    Ok(Checked { comparisons, is_complete })
+}
+
+/// The calls of the steps that [`check`] leaves out, for a plan to rehearse.
+pub fn unchecked_calls(stack: &Stack, steps: &[Step]) -> Calls {
+    let mut calls = Calls::default();
+    for step in steps {
+        match step {
+            Step::LabelSecret(index, change) => calls.push(&label_request(&stack.secrets[*index].name, change)),
+            Step::RemoveService(name) => calls.push(&v1::RemoveServiceRequest { reference: name.clone() }),
+            Step::RemoveSecret(name) => calls.push(&v1::RemoveSecretRequest { reference: name.clone() }),
+            _ => {}
+        }
+    }
+    calls
+}
+
+pub fn label_request(name: &str, change: &LabelChange) -> v1::UpdateSecretRequest {
+    v1::UpdateSecretRequest {
+        reference: name.to_owned(),
+        label_add: change.add.clone(),
+        label_rm: change.remove.clone(),
+        ..Default::default()
+    }
 }
 
 fn planned(stack: &Stack, index: usize, values: &[Option<v1::Value>]) -> v1::PlannedSecret {
@@ -69,7 +98,7 @@ async fn check_with_managers(
     secrets: &[v1::PlannedSecret],
     services: &[v1::ServiceSpec],
     session: &mut Session,
-) -> Result<(), Report> {
+) -> Result<bool, Report> {
     let only_secrets = (services.is_empty() && !secrets.is_empty()).then_some(services);
     for services in services.chunks(SERVICES_IN_REQUEST).chain(only_secrets) {
         let message = v1::CheckDeploymentRequest { secrets: secrets.to_vec(), services: services.to_vec() };
@@ -78,12 +107,12 @@ async fn check_with_managers(
             Err(CallError::UnknownCall(_)) => {
                 let text = "this manager is too old to check a deployment in advance, so a step may still be refused";
                 session.output.note(text);
-                break;
+                return Ok(false);
             }
             Err(error) => {
                 return Err(Report::from(error).after("the stack cannot be deployed, and nothing was changed"));
             }
         }
     }
-    Ok(())
+    Ok(true)
 }

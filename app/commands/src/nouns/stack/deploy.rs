@@ -11,11 +11,11 @@ use wardroom_spec::compose::Stack;
 use wardroom_view::attention::placement_findings;
 
 use super::StepAction;
-use super::check::check;
+use super::check::{Checked, check, label_request, unchecked_calls};
 use super::compare::{Comparison, summary};
 use super::completed::CompletedStep;
 use super::steps::{ExistingObjects, LabelChange, Step, steps, unknown_networks};
-use super::{StepRow, check_name, files, remove};
+use super::{StepRow, check_name, files, grant_rows, remove};
 use crate::connection::endpoint;
 use crate::follow::rotation::ExpectedEnd;
 use crate::follow::service::{ServiceChange, ServiceWatch};
@@ -72,7 +72,7 @@ pub async fn run(deploy: &StackDeploy, session: &mut Session) -> Result<(), Repo
     for run in stack.services.iter().filter_map(|service| service.value.run.as_ref()).filter(|_| !resolves) {
         login(&run.image, deploy.with_registry_auth)?;
     }
-    let comparisons = check(&stack, &steps, &values, &secrets, session).await?;
+    let Checked { comparisons, is_complete } = check(&stack, &steps, &values, &secrets, session).await?;
     let mut work = Deployment {
         name: &deploy.name,
         stack: &stack,
@@ -84,7 +84,9 @@ pub async fn run(deploy: &StackDeploy, session: &mut Session) -> Result<(), Repo
         unfinished: Vec::new(),
         with_login: deploy.with_registry_auth,
     };
-    if !session.approve(Ask::Never, work.plan(&steps, session)).await? {
+    let calls = unchecked_calls(&stack, &steps);
+    let calls = if is_complete { calls } else { calls.partial() };
+    if !session.approve(Ask::Never, calls, work.plan(&steps, &services, session)).await? {
         return Ok(());
     }
     let mut outcome = work.all(&steps, session).await;
@@ -133,7 +135,7 @@ impl Deployment<'_> {
         }
     }
 
-    async fn plan(&self, steps: &[Step], session: &Session) -> Result<Plan, Report> {
+    async fn plan(&self, steps: &[Step], present: &[v1::Service], session: &Session) -> Result<Plan, Report> {
         let mut rows = Vec::new();
         for step in steps {
             let mut row = self.describe(step);
@@ -158,6 +160,11 @@ impl Deployment<'_> {
             }
             rows.push(row);
         }
+        let removed = steps.iter().filter_map(|step| match step {
+            Step::RemoveService(name) => Some(name.as_str()),
+            _ => None,
+        });
+        rows.extend(grant_rows::rows(self.stack, present, removed));
         Ok(super::deployment_plan(self.name, &rows))
     }
 
@@ -379,12 +386,7 @@ impl Deployment<'_> {
 
     async fn label_secret(&mut self, index: usize, change: &LabelChange, session: &mut Session) -> Result<(), Report> {
         let name = &self.stack.secrets[index].name;
-        let message = v1::UpdateSecretRequest {
-            reference: name.clone(),
-            label_add: change.add.clone(),
-            label_rm: change.remove.clone(),
-            ..Default::default()
-        };
+        let message = label_request(name, change);
         let response = session.call(message).await.map_err(failed("update secret", name))?;
         self.done.push(CompletedStep {
             id: response.id,

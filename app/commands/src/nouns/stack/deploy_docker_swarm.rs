@@ -11,13 +11,15 @@ use std::process::{Command, Stdio};
 
 use rustix::fs::{MemfdFlags, memfd_create};
 use wardroom_api::EngineHost;
+use wardroom_api::v1;
 use wardroom_engine::{Engine, escaped};
 use wardroom_report::{Exit, Report};
 use wardroom_spec::compose::{Problems, Stack, override_file};
+use wardroom_view::format::service_name;
 
 use super::StepAction;
 use super::steps::external_networks;
-use super::{StepRow, check_name, files, swarm_versions};
+use super::{StepRow, check_name, files, grant_rows, is_of, labels, swarm_versions};
 use crate::input::Input;
 use crate::nouns::stack::StackDeploy;
 use crate::output::Ask;
@@ -53,6 +55,12 @@ pub async fn run(deploy: &StackDeploy, host: &EngineHost, session: &mut Session)
         if session.only_plans() && client >= FIRST_WITH_CONFIG {
             check_files(deploy, &session.output)?;
         }
+        let present = session.services().await?;
+        let is_pruned = |service: &&v1::Service| {
+            let is_wanted = stack.services.iter().any(|wanted| wanted.value.name == service_name(service));
+            deploy.prune && is_of(&labels(service), &deploy.name) && !is_wanted
+        };
+        steps.extend(grant_rows::rows(&stack, &present, present.iter().filter(is_pruned).map(service_name)));
         let detail = "Docker checks the services and prints the changes only during the deployment";
         steps.push(StepRow {
             action: StepAction::Deploy,

@@ -7,6 +7,7 @@ mod completed;
 mod deploy;
 mod deploy_docker_swarm;
 mod files;
+mod grant_rows;
 pub mod list;
 pub mod remove;
 mod steps;
@@ -167,6 +168,8 @@ enum StepAction {
     Keep,
     Remove,
     Deploy,
+    Grant,
+    TakeAway,
 }
 
 impl StepAction {
@@ -181,13 +184,17 @@ impl StepAction {
             Self::Keep => "keep",
             Self::Remove => "remove",
             Self::Deploy => "deploy",
+            Self::Grant => "grant",
+            Self::TakeAway => "take-away",
         }
     }
 
     fn effect(self) -> PlanAction {
         match self {
             Self::Create => PlanAction::Create,
-            Self::Compare | Self::Rotate | Self::Label | Self::Update | Self::Deploy => PlanAction::Swap,
+            Self::Compare | Self::Rotate | Self::Label | Self::Update | Self::Deploy | Self::Grant | Self::TakeAway => {
+                PlanAction::Swap
+            }
             Self::Keep => PlanAction::Keep,
             Self::Remove => PlanAction::Destroy,
         }

@@ -14,7 +14,7 @@ use crate::nouns::secret::open_copies::{self, RemovedSecret};
 use crate::nouns::{secret, service};
 use crate::output::Ask;
 use crate::output::Plan;
-use crate::session::Session;
+use crate::session::{Calls, Session};
 
 pub async fn run(stacks: &[String], session: &mut Session) -> Result<(), Report> {
     stacks.iter().try_for_each(|stack| check_name(stack))?;
@@ -29,7 +29,7 @@ pub async fn run(stacks: &[String], session: &mut Session) -> Result<(), Report>
 async fn one(stack: &str, removed: &mut Vec<Value>, session: &mut Session) -> Result<(), Report> {
     let (services, secrets) = members(stack, session).await?;
     let ask = Ask::on_terminal_if(secrets.iter().any(secret::remove::is_generated));
-    if !session.approve(ask, plan(stack, &services, &secrets, session)).await? {
+    if session.needs_plan(ask)? && !session.approve_plan(ask, plan(stack, &services, &secrets, session).await?).await? {
         return Ok(());
     }
     let mut failed: Vec<Report> = Vec::new();
@@ -77,21 +77,45 @@ async fn plan(
     let view = session.view_for_plan(secret::remove::PLAN_KINDS).await?;
     let mut plan = Plan::new(format!("Remove the stack {stack}"), "remove it", stack);
     service::remove::add_to_plan(services, secrets, &view, &mut plan);
-    for member in secrets {
-        let users = secret::remove::remaining_users(member, services, &view).join(", ");
-        if users.is_empty() {
-            secret::remove::add_to_plan(member, &view, &mut plan);
-        } else {
-            // This is no refusal: like Docker, the command removes all that it can.
-            let name = shown(&member.name);
-            plan.step(PlanAction::Keep, name, format!("also used by {users}"));
-            plan.warn(format!(
-                "{name} is in use by {users}: everything else will be removed, and then the command will fail"
-            ));
-        }
+    let mut calls = Calls::default();
+    for service in services {
+        calls.push(&v1::RemoveServiceRequest { reference: service.id.clone() });
     }
-    for name in view.cluster.iter().flat_map(|cluster| network_names(cluster, stack)) {
+    let mut obstacles = Vec::new();
+    for member in secrets {
+        let name = shown(&member.name);
+        let users = secret::remove::remaining_users(member, services, &view).join(", ");
+        if !users.is_empty() {
+            plan.step(PlanAction::Keep, name, format!("also used by {users}"));
+            obstacles.push(format!("{name} is in use by {users}"));
+        } else if let Some(text) = secret::remove::working_key(member) {
+            plan.step(PlanAction::Keep, name, "has a key that still works");
+            obstacles.push(format!("{text}, so {name} cannot be removed yet"));
+        } else {
+            secret::remove::add_to_plan(member, &view, &mut plan);
+        }
+        calls.push(&v1::RemoveSecretRequest { reference: member.id.clone() });
+    }
+    let networks = view.cluster.as_ref().map(|cluster| network_names(cluster, stack)).unwrap_or_default();
+    for name in &networks {
         plan.step(PlanAction::Destroy, name, "a network");
+    }
+    if !networks.is_empty() {
+        calls.push(&v1::UpdateClusterRequest { network_rm: networks, ..Default::default() });
+    }
+    match session.rehearse(calls).await {
+        Ok(is_checked) => plan.is_checked = is_checked,
+        Err(refusal) if refusal.exit != Exit::Conflict => return Err(refusal),
+        Err(refusal) if obstacles.is_empty() => obstacles.push(refusal.message),
+        Err(_) => plan.is_checked = true,
+    }
+    // These are no refusals: like Docker, the command removes all that it can.
+    for obstacle in &obstacles {
+        plan.warn(format!("{obstacle}: everything else will be removed, and then the command will fail"));
+    }
+    if !obstacles.is_empty() {
+        let text = format!("stack {stack} cannot be removed completely: {}", obstacles.join("; "));
+        plan.failure = Some(Report::new(Exit::Conflict, text).hint("fix the cause, then check the plan again"));
     }
     if plan.effects.steps.is_empty() {
         plan.warn(format!("the stack {stack} has no services and no secrets"));

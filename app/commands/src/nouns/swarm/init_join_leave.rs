@@ -19,7 +19,7 @@ use crate::input::Input;
 use crate::input::{extract_key, password_prompt};
 use crate::nouns::swarm;
 use crate::output::Ask;
-use crate::session::Session;
+use crate::session::{Calls, Session};
 
 #[derive(Debug, Args)]
 pub struct SwarmInit {
@@ -196,7 +196,7 @@ fn token_in(text: &[u8]) -> v1::Confidential {
 }
 
 pub async fn leave(force: bool, session: &mut Session) -> Result<(), Report> {
-    if !session.approve(Ask::Never, super::plans::leave(force, session)).await? {
+    if !session.approve(Ask::Never, Calls::default().partial(), super::plans::leave(force, session)).await? {
         return Ok(());
     }
     session.call_daemon(v1::LeaveRequest { force }).await?;

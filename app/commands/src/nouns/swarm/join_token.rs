@@ -12,7 +12,7 @@ use wardroom_spec::enum_names;
 use super::text_of;
 use crate::nouns::swarm::requests::{role, rotate_join_token_request};
 use crate::output::Ask;
-use crate::session::Session;
+use crate::session::{Calls, Session};
 use crate::time;
 
 #[derive(Debug, Args)]
@@ -40,7 +40,7 @@ pub async fn run(arguments: &SwarmJoinToken, session: &mut Session) -> Result<()
     super::check_plan_has_rotate(arguments.rotate, session)?;
     let answer = if arguments.rotate {
         let message = rotate_join_token_request(arguments)?;
-        if !session.approve(Ask::Never, super::plans::join_token(&message, session)).await? {
+        if !session.approve(Ask::Never, Calls::of(&message), super::plans::join_token(&message, session)).await? {
             return Ok(());
         }
         let answer = session.call(message).await?;

@@ -32,7 +32,7 @@ use crate::nouns::swarm::unlock_key::SwarmUnlockKey;
 use crate::nouns::swarm::update::SwarmUpdate;
 use crate::output::Ask;
 use crate::output::Change;
-use crate::session::{LONG_DEADLINE, Session};
+use crate::session::{Calls, LONG_DEADLINE, Session};
 
 #[derive(Debug, Subcommand)]
 pub enum Swarm {
@@ -142,7 +142,7 @@ pub fn owed(order: &v1::DekOrder, view: &ClusterView) -> Option<String> {
 pub async fn step_down(to: Option<&str>, session: &mut Session) -> Result<(), Report> {
     let reference = to.unwrap_or_default();
     let message = v1::StepDownRequest { to: reference.to_owned() };
-    if !session.approve(Ask::Never, plans::step_down(to, session)).await? {
+    if !session.approve(Ask::Never, Calls::of(&message), plans::step_down(to, session)).await? {
         return Ok(());
     }
     let answer = session.client.call_within(LONG_DEADLINE, message).await;

@@ -2,14 +2,14 @@
 
 use wardroom_api::v1::{self, Kind, PlanAction, Role};
 use wardroom_api::{CallError, ClusterView, Word};
-use wardroom_report::Report;
+use wardroom_report::{Exit, Report};
 use wardroom_view::format::{count, is_active};
 use wardroom_view::managers::{Quorum, managers};
 use wardroom_view::{keys, members, time};
 
 use crate::nouns::status::{may_be_old, with_managers};
 use crate::output::Plan;
-use crate::session::Session;
+use crate::session::{Calls, Session};
 
 /// The objects of these kinds with the state of every manager, also without a quorum, and the id of the connected one.
 pub async fn managers_view(kinds: &[Kind], session: &Session) -> Result<(ClusterView, String), Report> {
@@ -106,6 +106,11 @@ fn lock_plan(view: &ClusterView, connected: &str, is_embedded: bool) -> Plan {
 /// Reads only the daemon of this machine, because a worker knows nothing else.
 pub async fn leave(force: bool, session: &Session) -> Result<Plan, Report> {
     let info = session.call_daemon(v1::InfoRequest {}).await?;
+    // Only a manager that runs knows the caller's role, but any machine can leave.
+    match session.rehearse(Calls::of(&v1::LeaveRequest { force })).await {
+        Err(refusal) if refusal.exit == Exit::Permission => return Err(refusal),
+        _ => {}
+    }
     let mut plan = Plan::new("Leave the cluster", "leave it", "");
     if info.node_id.is_empty() {
         plan.refuse("this node is not part of a swarm");

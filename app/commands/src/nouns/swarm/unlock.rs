@@ -15,7 +15,7 @@ use super::unlock_key_input::KeySource;
 use crate::output::Ask;
 use crate::output::Outcome;
 use crate::output::natural_order;
-use crate::session::{LONG_DEADLINE, Session};
+use crate::session::{Calls, LONG_DEADLINE, Session};
 use crate::{object, time};
 
 #[derive(Debug, Default, Args)]
@@ -197,7 +197,7 @@ pub fn facts_json(facts: &v1::LockFacts) -> Value {
 
 /// `wardroom swarm lock`: locks the managers behind this socket until an operator gives the unlock key.
 pub async fn lock(session: &mut Session) -> Result<(), Report> {
-    if !session.approve(Ask::OnTerminal, super::plans::lock(session)).await? {
+    if !session.approve(Ask::OnTerminal, Calls::of(&v1::CloseRequest {}), super::plans::lock(session)).await? {
         return Ok(());
     }
     let facts = session.call_lock(v1::CloseRequest {}).await?;

@@ -35,7 +35,7 @@ pub fn run(model: &mut Model) {
     let planned = std::mem::take(&mut operation.requests).into_iter().enumerate();
     operation.requests = planned.filter(|(at, _)| !shown.left_out.contains(at)).map(|(_, request)| request).collect();
     shown.left_out.clear();
-    let stage = Stage::Run(shown.basis.clone());
+    let stage = shown.confirmed.clone();
     let job = Job { requests: operation.requests.clone(), input: plan::input(&page.page), stage };
     page.sent = Some(ticket);
     page.note = Some((Level::Info, "the command is running; esc leaves it running".to_owned()));

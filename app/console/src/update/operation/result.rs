@@ -86,10 +86,10 @@ fn keeps_page(model: &mut Model, transcript: &Transcript) -> bool {
             );
         }
         (_, None) => return false,
-        (_, Some(_)) if transcript.is_outdated => {
+        (_, Some(error)) if transcript.is_outdated => {
             page.confirmation.clear();
             plan::renew(model);
-            refuse(model, "the cluster has changed: review the new plan and confirm again");
+            refuse(model, format!("{}: review the new plan and confirm again", error.message));
         }
         (_, Some(error)) => {
             if error.exit == Exit::Timeout {

@@ -92,6 +92,7 @@ silent!(
     rotate_secret: RotateSecretRequest -> RotateSecretResponse,
     revoke_secret: RevokeSecretRequest -> RevokeSecretResponse,
     remove_secret: RemoveSecretRequest -> RemoveSecretResponse,
+    rehearse: RehearseRequest -> RehearseResponse,
     check_deployment: CheckDeploymentRequest -> CheckDeploymentResponse,
     read_config: ReadConfigRequest -> ReadConfigResponse,
     test_source: TestSourceRequest -> TestSourceResponse,

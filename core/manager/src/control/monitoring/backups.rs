@@ -26,6 +26,7 @@ pub(crate) async fn schedule(
         if let Some(same) = before.filter(|old| BackupSchedule { since_ms: 0, index: 0, ..old.clone() } == *new) {
             return Ok(v1::ScheduleBackupsResponse { index: same.index });
         }
+        call.end_rehearsal().await;
         try_folder(&call, &new.folder).await.map_err(|error| {
             let place = format!("{} on {}", new.folder, call.config.hostname);
             Failure::precondition(format!("cannot write to {place}: {error}; the schedule has not changed"))

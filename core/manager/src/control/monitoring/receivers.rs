@@ -36,6 +36,7 @@ pub(crate) async fn add(call: Call, mut request: v1::AddReceiverRequest) -> Call
     let former = own_destination(&call, &request.name).filter(|_| request.address.is_some());
     let destination = destination(&call, &mut request, before)?;
     let v1::AddReceiverRequest { name, replace, .. } = request;
+    call.end_rehearsal().await;
     let tested = delivery::test(&call, &destination).await;
     tested
         .map_err(|error| Failure::precondition(format!("{}; nothing was stored", unreached(&call, &name, &error))))?;

@@ -49,14 +49,15 @@ pub(super) async fn add(
     let identity = request.identity.clone().map(identity).transpose()?;
     let ca_pem = request.issuer_ca_pem.clone();
     check_issuer_ca(&ca_pem, call.replica.read(State::format))?;
-    // The addresses of the public issuers are known to be right.
-    if let Some(identity) = identity.as_ref().filter(|_| !is_public) {
-        let checked = call.hooks.check_issuer(JobIssuer { url: &identity.issuer, ca_pem: &ca_pem }).await;
-        checked.map_err(|error| unreadable_keys(&identity.issuer, &error))?;
-    }
     let life_ms = if request.life_ms == 0 { LIFE_MS } else { request.life_ms };
     if life_ms > RUNNER_LIFE_MAX_MS && identity.is_none() {
         return Err(Failure::invalid("a runner's token is valid for at most 90 days; choose a shorter duration"));
+    }
+    // The addresses of the public issuers are known to be right.
+    if let Some(identity) = identity.as_ref().filter(|_| !is_public) {
+        call.end_rehearsal().await;
+        let checked = call.hooks.check_issuer(JobIssuer { url: &identity.issuer, ca_pem: &ca_pem }).await;
+        checked.map_err(|error| unreadable_keys(&identity.issuer, &error))?;
     }
     let token = JoinToken::create(&join_tokens::root_der(&cluster(&call)?)?, &*call.random);
     let id = call.new_id();

@@ -110,8 +110,18 @@ impl Health {
         Ok(Self { leader, silent, confirmed })
     }
 
+    /// Fails like every other call without a quorum, so that a script knows to try again.
+    pub(crate) fn check_quorum(&self, state: &State) -> Result<(), Failure> {
+        let quorum = self.quorum(state);
+        if quorum.level() == v1::CheckLevel::Blocked { Err(Failure::Unavailable(quorum.text)) } else { Ok(()) }
+    }
+
     /// The plan's checks for a quorum and a leader.
     fn checks(&self, state: &State) -> Vec<v1::PlanCheck> {
+        vec![self.quorum(state), check(v1::CheckLevel::Ok, format!("{} is the leader", self.leader))]
+    }
+
+    fn quorum(&self, state: &State) -> v1::PlanCheck {
         let managers = state.nodes().values().filter(|node| node.role == Role::Manager);
         let (silent, answering): (Vec<_>, Vec<_>) =
             managers.partition(|node| self.silent.contains(&node.id.to_string()));
@@ -119,7 +129,7 @@ impl Health {
         let quorum = all / 2 + 1;
         let text = format!("{} of {} reachable, {quorum} needed", answering.len(), counted(all, "manager"));
         let names = || silent.iter().map(|node| node.hostname.as_str()).collect::<Vec<_>>().join(", ");
-        let quorum = match answering.len() {
+        match answering.len() {
             reached if reached < quorum && self.confirmed => {
                 let text = format!("quorum: confirmed; no status yet from {}", names());
                 check(v1::CheckLevel::Warn, text)
@@ -129,8 +139,7 @@ impl Health {
             }
             _ if silent.is_empty() => check(v1::CheckLevel::Ok, format!("quorum: {text}")),
             _ => check(v1::CheckLevel::Warn, format!("quorum: {text}; unreachable: {}", names())),
-        };
-        vec![quorum, check(v1::CheckLevel::Ok, format!("{} is the leader", self.leader))]
+        }
     }
 }
 

@@ -85,6 +85,7 @@ pub(crate) fn update(state: &State, service: &Service, spec: &ServiceSpec, healt
         plan.0.steps.extend(moves(state, service, spec));
     }
     plan.0.steps.extend(scaling(service, spec));
+    plan.0.steps.extend(other_settings(&service.spec, spec));
     if plan.0.steps.is_empty() {
         plan.step(PlanAction::Keep, service_subject(spec), "nothing changes");
     }
@@ -203,6 +204,38 @@ fn moves(state: &State, service: &Service, spec: &ServiceSpec) -> Option<v1::Pla
         let detail = format!("{} moved to other nodes, {}", counted(away, "task"), replacing(&spec.update));
         step(PlanAction::Restart, service_subject(spec), detail)
     })
+}
+
+/// A step for the settings that change although no task or file may.
+fn other_settings(before: &ServiceSpec, after: &ServiceSpec) -> Option<v1::PlanStep> {
+    // Without `..`, so that a new field cannot be forgotten. The ignored ones have steps of their own.
+    let ServiceSpec {
+        name,
+        labels,
+        run: _,
+        mode: _,
+        grants: _,
+        constraints,
+        max_per_node,
+        restart,
+        update,
+        rollback,
+        one_off,
+    } = after;
+    let settings = [
+        ("name", *name != before.name),
+        ("labels", *labels != before.labels),
+        ("constraints", *constraints != before.constraints),
+        ("replicas per node", *max_per_node != before.max_per_node),
+        ("restart policy", *restart != before.restart || *one_off != before.one_off),
+        ("update settings", *update != before.update),
+        ("rollback settings", *rollback != before.rollback),
+    ];
+    let changed: Vec<&str> = settings.into_iter().filter(|(_, is_changed)| *is_changed).map(|(name, _)| name).collect();
+    if changed.is_empty() {
+        return None;
+    }
+    Some(step(PlanAction::Swap, service_subject(after), format!("changes its {}", changed.join(", "))))
 }
 
 fn scaling(service: &Service, spec: &ServiceSpec) -> Option<v1::PlanStep> {

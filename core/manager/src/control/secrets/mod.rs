@@ -49,6 +49,7 @@ pub(crate) async fn create(call: Call, mut request: v1::CreateSecretRequest) -> 
     // Check the name first. A source may create a login for this value, which would stay open if the secret cannot be
     // created.
     call.replica.read(|state| check_name_is_free(state, &request.name))?;
+    source_checks::end_rehearsal_at_source(&call, &request).await?;
     let origin = ValueOrigin::of_request(request.value.as_ref());
     let SourceReply { value, value_ends_at_ms, .. } =
         value(&call, request.value.take(), &request.name, None, request.max_age_ms).await?;

@@ -13,7 +13,7 @@ use wardroom_view::credentials;
 use crate::auth::member::Member;
 use crate::control::call::Call;
 use crate::hooks::SourceOperation;
-use crate::sources::SourcePath;
+use crate::sources::{SourcePath, accounts};
 use crate::wire;
 use crate::wire::error::Failure;
 
@@ -45,6 +45,18 @@ pub(crate) async fn test(call: Call, mut request: v1::TestSourceRequest) -> Resu
         places,
         remark: answer.remark,
     })
+}
+
+/// Ends the rehearsal of a new secret with a value from a source, because the source may create a login for it.
+pub(super) async fn end_rehearsal_at_source(call: &Call, request: &v1::CreateSecretRequest) -> Result<(), Failure> {
+    let source = request.value.as_ref().and_then(|value| value.source.as_ref());
+    if let Some(v1::value::Source::From(from)) = source
+        && call.is_rehearsed()
+    {
+        accounts::check_first(call, from, request.max_age_ms).await?;
+        call.end_rehearsal().await;
+    }
+    Ok(())
 }
 
 /// Allows only admins to define a source, because managers connect to any address that a source names, with their own
