@@ -15,6 +15,7 @@ mod mask;
 mod ring;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -159,9 +160,10 @@ impl Log {
         (read, ending)
     }
 
-    /// The number of the first line to show, so that at most `tail` lines are shown and none is older than `since_ms`.
-    pub(crate) fn begin(&self, tail: Option<u32>, since_ms: i64) -> u64 {
-        self.0.borrow().ring.begin(tail, since_ms)
+    /// The numbers of the stored lines to show: at most `tail` lines, and none that is older than `since_ms`.
+    pub(crate) fn selected(&self, tail: Option<u32>, since_ms: i64) -> Range<u64> {
+        let ring = &self.0.borrow().ring;
+        ring.begin(tail, since_ms)..ring.end()
     }
 
     pub fn lines(&self) -> Vec<Line> {

@@ -93,6 +93,9 @@ struct Followed {
     task: TaskId,
     log: Arc<Log>,
     next: u64,
+    /// How many more lines may be sent. A reader that does not follow gets as many as its request has selected,
+    /// although the task goes on writing while they are sent.
+    left: usize,
     changes: watch::Receiver<Kept>,
     /// Whether the line about the task's end is still to be sent.
     sends_end: bool,
@@ -107,9 +110,11 @@ impl LogReader {
             // `since` and `tail` apply to the line about the task's end, too.
             let is_old = |ending: Ending| ending.at_ms < request.since_ms || request.tail == Some(0);
             let sends_end = request.ends && !log.ending().is_some_and(is_old);
-            let next = log.begin(request.tail, request.since_ms);
+            let selected = log.selected(request.tail, request.since_ms);
+            let next = selected.start;
+            let left = if request.follow { usize::MAX } else { selected.count() };
             let changes = log.changes();
-            Some(Followed { task, log, next, changes, sends_end })
+            Some(Followed { task, log, next, left, changes, sends_end })
         });
         let logs = followed.collect();
         Self { session_id: session_id.to_owned(), request_id: request.id.clone(), follow: request.follow, logs }
@@ -144,14 +149,19 @@ impl LogReader {
     fn lines(&mut self) -> Vec<LogLine> {
         let mut lines = Vec::new();
         let mut bytes = 0;
-        for Followed { task, log, next, sends_end, .. } in &mut self.logs {
+        for Followed { task, log, next, left, sends_end, .. } in &mut self.logs {
             if bytes >= BATCH_BYTES {
                 break;
             }
             let (read, ending) = log.read(*next, TASK_BYTES);
             *next = read.next;
             let first = read.next - read.lines.len() as u64 + 1;
-            for (number, line) in (first..).zip(read.lines) {
+            // The end is not told after a gap.
+            if read.lines.len() > *left {
+                *sends_end = false;
+            }
+            for (number, line) in (first..).zip(read.lines).take(*left) {
+                *left -= 1;
                 bytes += line.text.len();
                 lines.push(LogLine {
                     task_id: task.to_string(),
@@ -215,6 +225,19 @@ mod tests {
         let numbers: Vec<u64> = batch.lines.iter().map(|line| line.number).collect();
         assert_eq!(numbers, [2, 1], "whoever asks again knows these");
         assert!(batch.lines[0].error && !batch.lines[1].error);
+        assert!(reader.batch().await.is_none());
+    }
+
+    #[tokio::test]
+    async fn lines_written_after_the_request_do_not_lengthen_the_tail() {
+        let logs = Logs::default();
+        let one = logs.open(&TaskId::new("t1"));
+        one.write(Written::Output, b"old");
+        one.write(Written::Output, b"last");
+        let mut reader = LogReader::new("session", &request(false, Some(1)), &logs);
+        one.write(Written::Output, b"while the worker connects");
+        assert_eq!(texts(&reader.batch().await.unwrap()), ["t1 last"]);
+        one.write(Written::Output, b"between two batches");
         assert!(reader.batch().await.is_none());
     }
 
