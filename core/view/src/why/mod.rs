@@ -177,9 +177,11 @@ pub fn why(view: &ClusterView, service_id: &str, secret_id: &str, task_id: Optio
 }
 
 /// Checks a service of a Docker Swarm, by name, with the service that syncs the secret. `None` if no Swarm's service of
-/// that name has the secret.
+/// that name has any synced secret, because the others are not reported.
 pub fn why_in_swarm(view: &ClusterView, name: &str, secret_id: &str) -> Option<Why> {
-    let user = copies::swarm::users(view.open_copies.of(secret_id)).find(|user| user.service.name == name)?;
+    let Some(user) = copies::swarm::users(view.open_copies.of(secret_id)).find(|user| user.service.name == name) else {
+        return swarm::without_secret(view, name, view.secrets.get(secret_id)?);
+    };
     let mut why = why(view, &copies::swarm::service_of(view, user.copy)?.id, secret_id, None);
     why.tasks.retain(|chain| !chain.task_id.is_empty() || chain.task == name);
     Some(why)

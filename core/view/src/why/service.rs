@@ -58,7 +58,14 @@ fn not_granted(why: &Why) -> Link {
     let service = &why.service;
     let secret = &why.secret;
     Link::new(Step::Grant, StepResult::No, format!("{service} was not granted {secret}"))
-        .command(format!("wardroom service update --secret-add {secret} {service}"))
+        .command(grant_command(secret, service))
+}
+
+pub(super) fn grant_command(secret: &str, service: &str) -> String {
+    match secret.strip_prefix(wardroom_api::CONFIG) {
+        Some(config) => format!("wardroom service update --config-add {config} {service}"),
+        None => format!("wardroom service update --secret-add {secret} {service}"),
+    }
 }
 
 fn granted(grant: &v1::Grant, why: &Why) -> Link {

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use wardroom_api::ClusterView;
 use wardroom_api::audit::DOCKER_SWARM;
 use wardroom_api::host_files::SYNCING;
 use wardroom_api::v1::{Grant, Holding, Secret, Task};
+use wardroom_api::{CONFIG, ClusterView};
 
-use super::{Link, Step, StepResult, TaskChain};
+use super::{Link, Step, StepResult, TaskChain, Why};
 use crate::copies::swarm::{self, SwarmUser};
 use crate::rotations;
 
@@ -67,4 +67,24 @@ pub(super) fn chains(
         }
     };
     by_service.into_iter().map(chain).collect()
+}
+
+/// The answer for a Swarm's service that has other synced secrets, but not this one.
+pub(super) fn without_secret(view: &ClusterView, name: &str, secret: &Secret) -> Option<Why> {
+    let users = swarm::users(view.open_copies.values()).filter(|user| user.service.name == name);
+    let sync = users.filter_map(|user| swarm::service_of(view, user.copy)).find_map(|sync| sync.spec.as_ref())?;
+    let secret_name = &secret.name;
+    let text = format!("Swarm service {name} does not have {secret_name}");
+    let link = match sync.grants.iter().find(|grant| grant.secret_id == secret.id) {
+        Some(grant) => {
+            let option = if secret_name.starts_with(CONFIG) { "--config-add" } else { "--secret-add" };
+            let command = format!("docker service update {option} {} {name}", grant.target.trim_start_matches('/'));
+            let next = format!("add it to the service's stack file with `external: true`, or run `{command}`");
+            Link::new(Step::Grant, StepResult::No, text).next(next).command(command)
+        }
+        None => Link::new(Step::Grant, StepResult::No, format!("{text}, which is not synced into its Swarm"))
+            .command(super::service::grant_command(secret_name, &sync.name)),
+    };
+    let service = name.to_owned();
+    Some(Why { index: view.index, service, secret: secret_name.clone(), links: vec![link], tasks: Vec::new() })
 }

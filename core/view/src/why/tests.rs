@@ -272,3 +272,21 @@ fn a_task_that_was_replaced_after_its_node_was_down_is_left_out() {
     view.tasks.insert("old".into(), v1::Task { name: "web.2".into(), slot: 2, ..lost });
     assert!(why(&view, "w", "s", None).is_whole(), "so is one whose slot is no longer needed");
 }
+
+#[test]
+fn a_service_of_a_synced_swarm_that_lacks_the_secret_is_told_how_to_get_it() {
+    let mut view = whole();
+    view.secrets.insert("o".into(), v1::Secret { id: "o".into(), name: "other".into(), ..v1::Secret::default() });
+    view.services.get_mut("w").unwrap().spec.as_mut().unwrap().run =
+        Some(v1::RunSpec { executor: v1::Executor::Swarm.into(), ..v1::RunSpec::default() });
+    let services = vec![v1::SwarmService { name: "shop_app".into(), ..v1::SwarmService::default() }];
+    let swarm = Some(v1::SwarmCopy { service: "web".into(), services, ..v1::SwarmCopy::default() });
+    let mut copy = v1::Holding { secret_id: "third".into(), ..v1::Holding::default() };
+    copy.copy.get_or_insert_default().swarm = swarm;
+    view.open_copies.insert(copy.id(), copy);
+
+    let command = |secret| why_in_swarm(&view, "shop_app", secret).unwrap().first_problem().unwrap().1.command.clone();
+    assert_eq!(command("s"), "docker service update --secret-add pw shop_app");
+    assert_eq!(command("o"), "wardroom service update --secret-add other web");
+    assert_eq!(why_in_swarm(&view, "shop_ap", "s"), None);
+}
