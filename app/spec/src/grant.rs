@@ -28,6 +28,7 @@ pub fn parse_with(text: &str, mut grant: v1::Grant) -> Result<v1::Grant, Report>
         if bare.is_empty() {
             return Err(refuse("source is required"));
         }
+        check_is_name(bare)?;
         grant.secret_name.clone_from(bare);
         grant.target.clone_from(bare);
         return Ok(grant);
@@ -35,7 +36,11 @@ pub fn parse_with(text: &str, mut grant: v1::Grant) -> Result<v1::Grant, Report>
     for field in &fields {
         match field.split_once('=') {
             Some((key, value)) if !key.is_empty() => set(&mut grant, &key.to_lowercase(), value)?,
-            _ => return Err(refuse(format!("invalid field '{field}' must be a key=value pair"))),
+            _ => {
+                let report = refuse(format!("invalid field '{field}' must be a key=value pair"));
+                let is_list = !text.contains('=');
+                return Err(if is_list { report.hint("repeat the option for each name") } else { report });
+            }
         }
     }
     if grant.secret_name.is_empty() {
@@ -45,6 +50,20 @@ pub fn parse_with(text: &str, mut grant: v1::Grant) -> Result<v1::Grant, Report>
         grant.target.clone_from(&grant.secret_name);
     }
     Ok(grant)
+}
+
+/// Refuses `NAME:FILE` and `NAME@N`, which the managers would look up as names.
+fn check_is_name(word: &str) -> Result<(), Report> {
+    let long_form = match word.split_once(':') {
+        Some((source, target)) => format!("source={source},target={target}"),
+        None if word.contains('@') => format!("source={word}"),
+        None => return Ok(()),
+    };
+    let report = refuse(format!("'{word}' is not a name: a target or a version needs the long form"));
+    Err(match parse(&long_form) {
+        Ok(_) if word.matches(':').count() <= 1 => report.hint(format!("write {long_form} instead")),
+        _ => report,
+    })
 }
 
 /// The default target of a config is the root folder in a container, and the folder of the secrets for a process.
@@ -174,6 +193,16 @@ mod tests {
     #[test]
     fn a_single_word_is_source_and_target() {
         assert_eq!(parse("foo").unwrap(), grant("foo", "foo"));
+    }
+
+    #[test]
+    fn a_target_or_version_after_a_name_is_refused_with_the_long_form() {
+        let hint = |text| parse(text).unwrap_err().hint.unwrap();
+        assert_eq!(hint("db:/run/x"), "write source=db,target=/run/x instead");
+        assert_eq!(hint("db@1"), "write source=db@1 instead");
+        for without_long_form in ["db@latest", ":x", "db:/run/x:ro"] {
+            assert_eq!(hint(without_long_form), GRAMMAR);
+        }
     }
 
     #[test]

@@ -252,7 +252,12 @@ fn add(part: Part, edit: Edit, text: &str, spec: &mut v1::ServiceSpec) -> Result
     let run = spec.run.get_or_insert_default();
     match part {
         Part::Secrets | Part::Configs => {
-            let mut grant = grant::parse(text)?;
+            let option = edit.name(if part == Part::Configs { "--config" } else { "--secret" });
+            let with_option = |report: Report| Report {
+                hint: report.hint.map(|hint| hint.replace("--secret ", &format!("{option} "))),
+                ..report
+            };
+            let mut grant = grant::parse(text).map_err(with_option)?;
             if part == Part::Configs {
                 grant.target = grant::config_target(&grant.target, is_container);
                 grant.secret_name.insert_str(0, CONFIG);
