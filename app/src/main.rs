@@ -69,11 +69,16 @@ fn main() -> ExitCode {
         Err(report) => return refuse(&report),
     };
     let parsed = parser
-        .try_get_matches_from(program.into_iter().chain(translated))
+        .try_get_matches_from(program.into_iter().chain(translated.clone()))
         .and_then(|matches| Ok((grammar::from_matches(&matches)?, grammar::change(&matches))));
     let (arguments, change) = match parsed {
         Ok(parsed) => parsed,
-        Err(error) => return explain(&grammar::without_wrong_tips(error)),
+        Err(error) => {
+            return match grammar::with_next_step(&error, &translated) {
+                Some(report) => refuse(&report),
+                None => explain(&grammar::without_wrong_tips(error)),
+            };
+        }
     };
 
     match check_read_only(&arguments, change).and_then(|()| run(&arguments)) {

@@ -1,7 +1,9 @@
-//! Types the habits of docker, kubectl and vault users against a real cluster. The tests beside the table of habits
-//! cover every noun.
+//! Types habits from other tools and ordinary mistakes against a real cluster, and takes the next steps that they get.
+//! The tests beside the table of habits cover every noun.
 
-use harness::process::Demo;
+use std::fs;
+
+use harness::process::{CommandOutput, Demo};
 
 use crate::binary;
 
@@ -26,4 +28,103 @@ fn habits_work_or_point_to_the_right_command() {
 
     demo.line("secret delete session_key -y").ok();
     assert_eq!(demo.line("secret ls -q").ok(), "");
+}
+
+struct Site {
+    demo: Demo,
+    folder: tempfile::TempDir,
+}
+
+impl Site {
+    fn start() -> Self {
+        let folder = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
+        let demo = Demo::at(&binary(), &folder.path().join("d"), &["--empty", "--managers", "1", "--workers", "1"]);
+        fs::write(folder.path().join("data.txt"), "data").unwrap();
+        let site = Self { demo, folder };
+        for line in [
+            "secret create db --generate 16",
+            "config create page data.txt",
+            "service create --name web --update-monitor 0s --secret db --config page -- sleep 1000",
+            "source add pki certificate",
+            "secret create tls --from pki:shop.example --max-age 30d",
+            "team create shop shop_*",
+            "team create other other_*",
+            "operator add ada --role operator --team shop",
+            "alert add pager webhook --url http://127.0.0.1:9/",
+            &format!("context create prod --host {}", site.demo.host()),
+        ] {
+            site.line(line).ok();
+        }
+        site
+    }
+
+    fn line(&self, line: &str) -> CommandOutput {
+        let mut command = self.demo.command(&line.split(' ').collect::<Vec<_>>());
+        let folder = self.folder.path();
+        command.current_dir(folder).env("XDG_CONFIG_HOME", folder.join("config")).output().unwrap().into()
+    }
+
+    /// Asserts that the line is refused with this command as its next step.
+    #[track_caller]
+    fn points_to(&self, line: &str, code: i32, command: &str) {
+        let said = self.line(line);
+        let next = said.err.split_once("\nNext: ").map_or("", |(_, next)| next);
+        assert!(next.contains(&format!("`wardroom {command}`")), "{line}: {}", said.err);
+        assert_eq!(said.code, code, "{line}: {}", said.err);
+    }
+}
+
+#[test]
+fn each_kind_of_object_has_a_next_step_that_works() {
+    let site = Site::start();
+    for (line, command) in [
+        ("secret inspect nope", "secret ls"),
+        ("service update web --secret-add nope", "secret ls"),
+        ("service update web --config-add nope", "config ls"),
+        ("secret revoke db@9 --yes", "secret versions db"),
+        ("secret rm db@1", "secret versions db"),
+        ("config rollback page --to 9 --yes", "secret versions config/page"),
+        ("config rm nope", "config ls"),
+        ("service logs nope", "service ls"),
+        ("service rm db", "secret ls"),
+        ("stack ps nope", "stack ls"),
+        ("node inspect nope", "node ls"),
+        ("operator inspect nope", "operator ls"),
+        ("operator add bo --role viewer --team nope", "team ls"),
+        ("secret create x --from nope:x", "source ls"),
+        ("alert test nope", "alert ls"),
+        ("context use nope", "context ls"),
+        ("why db web", "why web db"),
+        ("help rotate", "help secret rotate"),
+    ] {
+        site.points_to(line, 3, command);
+        site.line(command).ok();
+    }
+    site.line("team rm shpo").refused(3, &["did you mean shop?"]);
+    site.points_to("secret create data.txt key", 1, "secret create NAME data.txt");
+    site.points_to("source add pki certificate", 1, "source ls");
+
+    // Each step is taken, with what its placeholder stands for. The last ones make room for the removals below.
+    for (line, command, ending) in [
+        ("secret create db --generate 16", "secret rotate db --generate 16", " --yes"),
+        ("config create page data.txt", "config rotate page data.txt", " --yes"),
+        ("service create --name web -- true", "service update web", ""),
+        ("operator add ada --role viewer --out new.bundle", "operator inspect ada", ""),
+        ("team create shop more_*", "team update shop --add PATTERN", ""),
+        ("alert add pager webhook --url http://127.0.0.1:9/", "alert ls", ""),
+        ("secret rm db --yes", "service update --secret-rm db web", ""),
+        ("config rm page", "service update --config-rm page web", ""),
+        ("source rm pki", "secret update --rotate-off tls", ""),
+        ("team rm shop", "operator update ada --team TEAM", ""),
+        ("node rm worker-1 --yes", "node update --availability drain worker-1", " --yes"),
+    ] {
+        site.points_to(line, 7, command);
+        site.points_to(&line.replacen(' ', " --dry-run ", 1), 7, command);
+        site.line(&(command.replace("PATTERN", "more_*").replace("TEAM", "other") + ending)).ok();
+    }
+    for line in ["secret rm db --yes", "config rm page", "source rm pki", "team rm shop"] {
+        site.line(line).ok();
+    }
+    site.points_to("node rm manager-1 --yes", 7, "node demote manager-1");
+    site.points_to(&format!("context create prod --host {}", site.demo.host()), 7, "context use prod");
 }

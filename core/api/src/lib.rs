@@ -36,7 +36,8 @@ mod methods;
 pub use audit_filter::service_of;
 pub use backoff::Backoff;
 pub use call_error::{
-    CallError, CallKind, Cause, LOCKED, NO_LEADER, WRONG_KEY, cause_at_source, not_on_docker_swarm, source_error,
+    CallError, CallKind, Cause, Condition, LOCKED, NO_LEADER, ObjectKind, Obstacle, WRONG_KEY, cause_at_source,
+    not_on_docker_swarm, source_error,
 };
 pub use client::{CallFuture, Client};
 pub use encoded::list::EncodedList;

@@ -12,11 +12,12 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
-use wardroom_api::Host;
+use wardroom_api::{Condition, Host, ObjectKind, Obstacle};
 use wardroom_ca::{Bundle, durable_file};
 use wardroom_report::private_file::{self, cannot_write};
 use wardroom_report::{Exit, Report, sanitize};
-use wardroom_spec::did_you_mean;
+
+use crate::obstacle::{Surroundings, next_step};
 
 /// The name that stands for the cluster of this machine instead of a context.
 pub const DEFAULT: &str = "default";
@@ -124,12 +125,13 @@ impl Contexts {
 
     fn missing(&self, name: &str) -> Report {
         let report = Report::new(Exit::NotFound, format!("context \"{}\" does not exist", sanitize(name)));
-        match did_you_mean::suggest(name, self.names().into_iter()) {
-            Some(near) => report.hint(format!("did you mean {near}? `wardroom context ls` lists all contexts")),
-            None => {
-                report.hint("list contexts with `wardroom context ls`, or create one with `wardroom context create`")
-            }
-        }
+        report.hint(self.next_step(name, Condition::Missing))
+    }
+
+    fn next_step(&self, name: &str, condition: Condition) -> String {
+        let names = self.names().into_iter().map(str::to_owned).collect();
+        let obstacle = Obstacle { kind: ObjectKind::Context, name: sanitize(name).into_owned(), condition };
+        next_step(&obstacle, &Surroundings { names, ..Surroundings::default() })
     }
 
     /// Adds a context. The bundle is copied to a file that only its owner can read.
@@ -137,7 +139,7 @@ impl Contexts {
         check_name(name)?;
         if self.names().contains(&name) {
             return Err(Report::new(Exit::Conflict, format!("context \"{name}\" already exists"))
-                .hint(format!("choose another name, or remove it first with `wardroom context rm {name}`")));
+                .hint(self.next_step(name, Condition::Exists)));
         }
         let mut entry = json!({ "host": host.to_string() });
         if let Some(bundle) = bundle {

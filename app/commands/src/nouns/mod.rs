@@ -8,6 +8,7 @@ pub mod context;
 pub mod demo;
 mod doctor;
 mod env;
+mod explain;
 pub mod grammar;
 mod help;
 mod node;
@@ -87,6 +88,13 @@ pub fn not_connected(command: &Noun, target: &ClusterEndpoint, error: Report, ou
 }
 
 pub async fn on_cluster(command: &Noun, session: &mut Session) -> Result<(), Report> {
+    match dispatch(command, session).await {
+        Ok(()) => Ok(()),
+        Err(report) => Err(Box::pin(explain::with_next_step(report, command, session)).await),
+    }
+}
+
+async fn dispatch(command: &Noun, session: &mut Session) -> Result<(), Report> {
     match command {
         Noun::Status(it) => status::run(it, session).await,
         Noun::Metrics { listen } => status::metrics::run(listen.as_deref(), session).await,

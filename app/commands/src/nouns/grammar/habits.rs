@@ -1,9 +1,9 @@
-//! Lists what people type out of habit from docker, kubectl and vault, and what it means in wardroom.
+//! Lists what people type out of habit from Docker, kubectl and other secret managers, and what it means in wardroom.
 //!
 //! A habit works only if it has exactly the same meaning here. Any other habit gets advice. wardroom's own commands and
 //! options always take precedence, and the parser does not know this table, so help and completion do not show it.
 
-use Meaning::{Advice, Because, Format, Json, Plan, Same, See, Yes};
+use Meaning::{Advice, Because, Format, Json, Like, Plan, Same, See, Yes};
 use Place::{AnyNoun, Anywhere, In, Start, Verb};
 
 pub(super) struct Habit {
@@ -30,6 +30,8 @@ pub(super) enum Place {
 pub(super) enum Meaning {
     /// Works as this command or option. The row is skipped for a noun that does not have the command.
     Same(&'static str),
+    /// Is refused, with the advice that the rest of the line gets after this noun.
+    Like(&'static str),
     /// Works as `--format json`.
     Json,
     /// Works as `--format`, if the value is the name of one of wardroom's formats.
@@ -77,6 +79,12 @@ const CONTEXTS: Meaning = See(&["context ls", "context use", "context create"]);
 pub(super) const WITH_VALUE: Place = In(&["secret create", "secret rotate", "secret update"]);
 const WITH_FILE: Place = In(&["secret create", "secret rotate", "config create", "config rotate", "env import"]);
 
+/// The verbs of secrets, which people also type without a noun.
+const OF_SECRETS: Place = In(&["", "secret", "env"]);
+const SERVICE_OPTIONS: Place = In(&["service create", "service update"]);
+/// Stands for an argument more than the command takes.
+pub(super) const ANOTHER_ARGUMENT: &str = "ARGUMENT";
+
 const fn habit(place: Place, typed: &'static str, meaning: Meaning) -> Habit {
     Habit { place, typed, meaning }
 }
@@ -97,9 +105,24 @@ pub(super) const HABITS: &[Habit] = &[
     habit(Start, "compose|up|apply", Advice("use `wardroom stack deploy -c FILE NAME` to deploy a compose file as a \
         stack; for plain Compose, see `wardroom help recipes`")),
     habit(Start, "events", See(&["audit ls"])),
-    habit(Start, "system|cluster|cluster-info|health", See(&["status", "info"])),
+    habit(Start, "system prune", Advice("`wardroom secret prune --plan` shows which old versions of secrets can be \
+        destroyed; for images and containers, use Docker on each worker")),
+    habit(Start, "system|cluster|cluster-info|health|all|check", See(&["status", "info", "doctor"])),
+    habit(Start, "image|images|pull|push|tag", Because("each worker's engine keeps its own images",
+        "`wardroom service ls` shows the image of each service; to manage images, use Docker on the worker")),
+    habit(Start, "network|networks", Because("each worker's engine keeps its own networks",
+        "attach a service with `wardroom service create --network NAME IMAGE`; to list networks, use Docker on the \
+         worker")),
+    habit(Start, "volume|volumes", Because("each worker's engine keeps its own volumes",
+        "mount one with `wardroom service create --mount source=NAME,target=/data IMAGE`; to list volumes, use Docker \
+         on the worker")),
+    habit(Start, "whoami|me|account", Advice("`wardroom context ls` marks the cluster that you use, and \
+        `wardroom operator ls` lists who has which role in it")),
+    habit(Start, "ui|tui|console|dashboard|open", Advice("run `wardroom` without a command to open the console")),
+    habit(Start, "man|manual|docs", See(&["help"])),
+    habit(Start, "wardroom|docker|kubectl|vault|bao|aws|az|gcloud|op|pass|doppler", Like("")),
     habit(Start, "login|signin|auth|token", LOGIN),
-    habit(Start, "logout", See(&["context rm"])),
+    habit(Start, "logout|signout", See(&["context use", "context ls"])),
     habit(Start, "completion|completions|autocomplete|-autocomplete-install", COMPLETION),
     // Commands of kubectl.
     habit(Start, "svc", Same("service")),
@@ -114,12 +137,13 @@ pub(super) const HABITS: &[Habit] = &[
     habit(Start, "kv get|read", READ_VALUE),
     habit(Start, "kv put|kv patch|write|put", WRITE_VALUE),
     habit(Start, "kv list", Same("secret ls")),
-    habit(Start, "kv delete|kv destroy", See(&["secret rm", "secret revoke"])),
+    habit(Start, "kv delete", See(&["secret rm"])),
+    habit(Start, "kv destroy|lease revoke", See(&["secret rm", "secret revoke"])),
     habit(Start, "kv rollback|kv undelete", See(&["secret rollback"])),
     habit(Start, "kv metadata", See(&["secret inspect", "secret versions"])),
     habit(Start, "kv", See(&["secret ls", "secret create", "secret rotate"])),
     habit(Start, "policy|role|roles|user|users", See(&["operator ls", "operator add", "team create"])),
-    habit(Start, "lease", See(&["secret holders", "secret revoke"])),
+    habit(Start, "lease", See(&["secret holders", "secret update"])),
     habit(Start, "server|agent", See(&["daemon", "demo", "render"])),
     habit(Anywhere, "unseal", See(&["swarm unlock"])),
     habit(Anywhere, "seal", See(&["swarm lock"])),
@@ -130,25 +154,75 @@ pub(super) const HABITS: &[Habit] = &[
     habit(In(&["operator", "raft"]), "raft snapshot|snapshot", See(&["backup create", "backup restore"])),
     habit(In(&["operator", "raft"]), "raft|members|list-peers", See(&["raft status", "node ls"])),
     habit(In(&["audit"]), "enable", See(&["forward"])),
+    habit(In(&["secret"]), "enable|engine|engines", See(&["source add", "source ls"])),
+    // Commands of AWS, Azure, 1Password, pass and Doppler.
+    habit(Start, "secretsmanager|ssm|item|items|document|password|passwords|key|keys|credentials", Like("secret")),
+    habit(Start, "keyvault", Like("")),
+    habit(Start, "setup|configure", Advice("run `wardroom` to start a local cluster, `wardroom swarm init` to create \
+        one with this machine's daemon, or `wardroom context create NAME --host HOST` to connect to one")),
+    habit(Start, "project|projects|environment|environments", See(&["env ls", "team ls", "context ls"])),
+    habit(OF_SECRETS, "get-secret-value|get-parameter|get-parameters|get-value|value|decrypt", READ_VALUE),
+    habit(OF_SECRETS, "create-secret|put-secret-value|update-secret|put-parameter|insert|store|save|encrypt",
+        WRITE_VALUE),
+    habit(OF_SECRETS, "list-secrets|describe-parameters|get-parameters-by-path", See(&["secret ls"])),
+    habit(OF_SECRETS, "describe-secret", See(&["secret inspect"])),
+    habit(OF_SECRETS, "list-secret-version-ids|get-parameter-history", See(&["secret versions"])),
+    habit(OF_SECRETS, "rotate-secret|change|reset|regenerate", See(&["secret rotate"])),
+    habit(OF_SECRETS, "delete-secret|delete-parameter|unset", See(&["secret rm"])),
+    habit(OF_SECRETS, "generate|gen|random|get-random-password", Advice("use `wardroom secret create NAME --generate \
+        32` for a new secret, or `wardroom secret rotate NAME --generate 32` for a new value")),
+    habit(OF_SECRETS, "inject|substitute|template", See(&["render", "run"])),
+    habit(OF_SECRETS, "upload|load", See(&["env import", "secret create"])),
+    habit(OF_SECRETS, "download|pull|dump", Because("wardroom does not print secret values", "use `wardroom run \
+        --env-prefix NAME. -- PROGRAM` to give an environment to a program, or `wardroom render` to write a file")),
+    habit(OF_SECRETS, "find|search|grep", Advice("use `wardroom secret ls --filter name=TEXT` to find a secret, or \
+        `wardroom scan PATH` to find leaked values")),
+    habit(In(&["", "secret"]), "mv|move|rename|cp|copy", Because("a secret keeps its name, and its value is never \
+        printed", "create another secret with `wardroom secret create NAME -`, or give the file another name in a \
+        service with `wardroom service update --secret-add source=NAME,target=FILE SERVICE`")),
+    habit(In(&["secret"]), "restore|restore-secret|undelete|recover|undo|revert", Advice("use `wardroom secret \
+        rollback NAME` to return to an earlier value; a removed secret is only in a backup: see `wardroom help \
+        backups`")),
+    habit(In(&["secret"]), "import", See(&["env import", "source import", "context import"])),
+    habit(In(&["", "secret", "service"]), "grant|share|attach|mount|assign",
+        Advice("use `wardroom service update --secret-add SECRET SERVICE`")),
     // Verbs that have a special meaning for one noun.
-    habit(In(&["secret", "env"]), "get|show|read|cat|view|print|reveal|export", READ_VALUE),
-    habit(In(&["secret", "env"]), "set|put|write|add|apply|replace", WRITE_VALUE),
-    habit(In(&["secret"]), "edit|patch", See(&["rotate", "update"])),
+    habit(AnyNoun, "help", Advice("add --help to any command, or run `wardroom help` to list all commands and pages")),
+    habit(OF_SECRETS, "get|show|read|cat|view|print|reveal|export", READ_VALUE),
+    habit(OF_SECRETS, "set|put|write|apply|replace", WRITE_VALUE),
+    habit(In(&["secret", "env"]), "add", WRITE_VALUE),
+    habit(In(&["", "secret"]), "edit|patch", See(&["secret rotate", "secret update", "service update"])),
+    habit(In(&["secret"]), "renew|refresh", See(&["rotate"])),
+    habit(In(&["secret"]), "label|tag|annotate|expire", See(&["update"])),
+    habit(In(&["secret"]), "ps|users|usage|who", See(&["holders", "access"])),
+    habit(In(&["secret"]), "log|logs|audit", See(&["versions", "audit ls"])),
     habit(In(&["config"]), "edit|patch|set|put|write|apply|replace|update", See(&["rotate", "create"])),
     habit(In(&["secret"]), "history", Same("versions")),
     habit(In(&["secret"]), "destroy|purge", See(&["rm", "revoke"])),
     habit(In(&["env"]), "create|edit|update", See(&["import", "secret rotate"])),
     habit(In(&["env"]), "delete|del|remove|rm", See(&["secret rm"])),
     habit(In(&["rotation"]), "create|add|start", See(&["secret rotate"])),
-    habit(In(&["rotation"]), "delete|del|remove|rm|stop|abort|undo", See(&["cancel"])),
-    habit(In(&["", "service"]), "restart", Advice("use `wardroom service update --force NAME` to restart all tasks")),
+    habit(In(&["rotation"]), "stop", See(&["pause"])),
+    habit(In(&["rotation"]), "delete|del|remove|rm|abort|undo", See(&["cancel"])),
+    habit(In(&["rotation"]), "continue", See(&["resume"])),
+    habit(In(&["", "service", "stack"]), "restart|redeploy",
+        Advice("use `wardroom service update --force NAME` to restart all tasks")),
     habit(In(&["service"]), "start|stop", See(&["scale"])),
     habit(In(&["service"]), "exec|run", See(&["run", "create"])),
+    habit(In(&["service"]), "status|tasks|top", See(&["ps"])),
+    habit(In(&["service"]), "undo|revert", See(&["rollback"])),
+    habit(In(&["service"]), "deploy|up", See(&["create", "stack deploy"])),
+    habit(In(&["stack"]), "status", See(&["services", "ps"])),
     habit(In(&["stack"]), "down", See(&["rm"])),
     habit(In(&["stack"]), "logs", See(&["service logs"])),
     habit(In(&["stack"]), "get|show|describe|inspect", See(&["services", "ps", "ls"])),
     habit(In(&["node"]), "add|create|join", See(&["swarm join-token", "swarm join"])),
     habit(In(&["node"]), "drain|cordon|uncordon|label", See(&["update"])),
+    habit(In(&["team"]), "add-member|member|members|invite|join", Advice("use `wardroom operator update NAME --team \
+        TEAM` to move an operator into a team; `wardroom team ls` lists the members")),
+    habit(In(&["swarm"]), "create|new", See(&["init"])),
+    habit(In(&["swarm"]), "token", See(&["join-token"])),
+    habit(In(&["context"]), "current", See(&["ls"])),
     habit(In(&["context"]), "switch|select", Same("use")),
     habit(In(&["context"]), "set|edit|update", CONTEXTS),
     habit(In(&["swarm"]), "ls|list|ps|status|get|show|describe|inspect", See(&["info", "node ls"])),
@@ -159,34 +233,85 @@ pub(super) const HABITS: &[Habit] = &[
     habit(AnyNoun, "add|new", Same("create")),
     habit(AnyNoun, "create|new", Same("add")),
     habit(AnyNoun, "destroy|purge", See(&["rm"])),
-    habit(AnyNoun, "get|show|read|cat|view|describe|inspect", See(&["ls"])),
+    habit(AnyNoun, "info|details", See(&["inspect"])),
+    habit(AnyNoun, "get|show|read|cat|view|describe|inspect|info|status", See(&["ls"])),
     habit(AnyNoun, "set|put|write|edit|patch|apply|replace|update|create|add",
         See(&["update", "deploy", "create", "add"])),
     // Options for output.
     habit(Anywhere, "--json", Json),
     habit(Anywhere, "-o|--output|-format", Format),
-    habit(Anywhere, "--field|-field|--reveal|--show-values", READ_VALUE),
+    habit(Anywhere, "--field|-field|--fields|--reveal|--show-values|--with-decryption", READ_VALUE),
+    habit(In(&["secret inspect", "secret ls"]), "--value|--values|--show|--show-value|--plain|--raw|--decode",
+        READ_VALUE),
+    habit(Anywhere, "--query|--jq|--template", Advice("to select fields, use a template such as --format '{{.Name}}'")),
+    habit(Verb(&["ls", "ps"]), "-a|--all", Advice("omit the option; the list is complete without it")),
+    habit(In(&["service logs"]), "--lines|--last", Advice("use --tail N")),
+    habit(Anywhere, "-help|-?", Advice("use --help")),
     habit(Verb(&["ls", "ps"]), "-w|--watch", Advice("run `wardroom` to open the console, which shows changes live")),
     habit(In(&["secret ls", "config ls", "service ls", "node ls"]), "-l|--selector|--label",
         Advice("use --filter label=KEY=VALUE")),
-    habit(Start, "-v", See(&["version"])),
+    habit(Start, "-v|-version", See(&["version"])),
     // Options for changes.
     habit(Anywhere, "--dry-run|-dry-run|--dryrun", Plan),
     habit(Anywhere, "-y|--yes|--assume-yes|--auto-approve", Yes),
-    habit(WITH_VALUE, "--from-literal|--value|--secret-string|--password", LITERAL_VALUE),
+    habit(WITH_VALUE, "--from-literal|--value|--secret-string|--password|--body|--data", LITERAL_VALUE),
     habit(WITH_VALUE, "--from-env-file|--env-file", See(&["env import"])),
     habit(WITH_FILE, "--from-file|--from-literal|--file|--filename|--data-file|-f",
         Advice("pass the file as the last argument, without an option, or pass - to read standard input")),
     habit(In(&["secret update"]), "--generate", See(&["secret rotate"])),
+    habit(In(&["secret create", "secret rotate"]), "--random|--length|--generate-password|-g",
+        Advice("use --generate N for a value of N random characters")),
+    habit(In(&["secret create", "secret rotate", "config create", "config rotate"]), "--stdin|--password-stdin|-i",
+        Advice("pass - as the last argument to read standard input")),
+    habit(In(&["secret create"]), "-f|--force|--overwrite|--replace|--update",
+        Advice("use `wardroom secret rotate NAME -` to give an existing secret a new value")),
+    habit(In(&["secret create", "secret update"]), "--ttl|-ttl|--expiry", Advice("use --max-age to be warned or to \
+        rotate at an age, or --expires for a value that stops working on a date")),
+    habit(In(&["secret create"]), "--description|--tags|--tag", Advice("use --label KEY=VALUE")),
+    habit(Verb(&["rollback"]), "--to-revision|--revision|-version", Advice("use --to N for a secret or config; a \
+        service returns only to its previous configuration")),
+    habit(In(&["service create"]), "-v|--volume", Advice("use --mount type=bind,source=PATH,target=PATH")),
+    habit(In(&["service create"]), "--port", Advice("use --publish 8080:80")),
+    habit(In(&["service create"]), "-s", Advice("use --secret NAME")),
+    habit(In(&["service create"]), "--command|--cmd", Advice("put the command after the image, or after -- to run it \
+        without a container")),
+    habit(In(&["service update"]), "-v|--volume", Advice("use --mount-add type=bind,source=PATH,target=PATH")),
+    habit(In(&["service update"]), "-p|--port", Advice("use --publish-add 8080:80")),
+    habit(In(&["service update"]), "-e", Advice("use --env-add NAME=VALUE")),
+    habit(In(&["service update"]), "-l", Advice("use --label-add KEY=VALUE")),
+    habit(In(&["service update"]), "--command|--cmd", Advice("use --args 'PROGRAM ARGUMENT'")),
+    habit(SERVICE_OPTIONS, "--restart", Advice("use --restart-condition none, on-failure or any; to restart all tasks \
+        now, run `wardroom service update --force NAME`")),
+    habit(SERVICE_OPTIONS, "--scale|--instances|--count", Advice("use --replicas N")),
+    habit(In(&["service scale"]), "--replicas", Advice("use `wardroom service scale NAME=N`")),
+    habit(In(&["node update"]), "--drain", Advice("use --availability drain")),
+    habit(In(&["operator add"]), "--admin|--viewer", Advice("use --role with viewer, operator, admin or runner")),
     habit(In(&["stack deploy", "stack config"]), "-f|--file|--filename", Same("--compose-file")),
     habit(In(&["service update"]), "-f", Advice("use --force to restart all tasks")),
-    habit(In(&["secret rm"]), "-f|--force|-force", Advice("use --yes to skip the confirmation prompt, or \
-        `wardroom secret revoke NAME` to erase a secret that is in use")),
+    habit(In(&["secret rm"]), "-f|--force|-force", Advice("use --yes to skip the confirmation prompt; if the \
+        secret is in use, first run `wardroom service update --secret-rm NAME SERVICE`")),
     habit(Anywhere, "-f|--force|-force", Advice("omit the option; to skip a confirmation prompt, use --yes")),
     // Options that select a cluster.
     habit(Anywhere, "-H", Same("--host")),
     habit(Anywhere, "-n|--namespace|-namespace|-A|--all-namespaces", NAMESPACES),
-    habit(Anywhere, "--kubeconfig|--server|--address|-address", Advice("use --host or --context to select a cluster")),
+    habit(In(&["source add"]), "--address|-address|--addr|--url|--server", Advice("use --endpoint")),
+    habit(Anywhere, "--kubeconfig|--server|--address|-address|--profile|--region|--cluster",
+        Advice("use --host or --context to select a cluster")),
+    habit(Anywhere, "--project|--vault|-mount", NAMESPACES),
+    // Arguments that need an option.
+    habit(In(&["stack deploy"]), ANOTHER_ARGUMENT, Advice("use `wardroom stack deploy -c FILE NAME`")),
+    habit(In(&["stack config"]), ANOTHER_ARGUMENT, Advice("use `wardroom stack config -c FILE`")),
+    habit(In(&["secret rollback", "config rollback"]), ANOTHER_ARGUMENT, Advice("use --to N to select the version")),
+    habit(In(&["secret revoke", "secret exposure"]), ANOTHER_ARGUMENT,
+        Advice("specify one secret, or one of its versions as NAME@N")),
+    habit(In(&["service update"]), ANOTHER_ARGUMENT, Advice("specify one service, and each change with an option, as \
+        in `wardroom service update --secret-add SECRET --image IMAGE SERVICE`")),
+    habit(In(&["context create"]), ANOTHER_ARGUMENT, Advice("use `wardroom context create NAME --host HOST`")),
+    habit(In(&["swarm join"]), ANOTHER_ARGUMENT, Advice("use `wardroom swarm join --token TOKEN HOST:PORT`")),
+    habit(In(&["alert add"]), ANOTHER_ARGUMENT, Advice("omit the URL to be asked for it, or use --url-file FILE")),
+    habit(In(&["source add"]), ANOTHER_ARGUMENT, Advice("use --endpoint for the address")),
+    habit(In(&["team update"]), ANOTHER_ARGUMENT, Advice("use `wardroom team update TEAM --add PATTERN`")),
+    habit(In(&["status"]), ANOTHER_ARGUMENT, See(&["status", "service ps", "secret holders"])),
 ];
 
 impl Habit {

@@ -6,9 +6,9 @@ use std::sync::LazyLock;
 
 use wardroom_report::{Exit, Report};
 
-use super::habits::{HABITS, Meaning, Place};
+use super::habits::{ANOTHER_ARGUMENT, HABITS, Meaning, Place};
 use super::mentioned_tests::check;
-use super::{COMMANDS, NOUNS, parser, translate, without_wrong_tips};
+use super::{COMMANDS, NOUNS, parser, translate};
 use crate::command::Review;
 
 const VALUE: &str = "hunter/2";
@@ -84,7 +84,7 @@ fn other_habits_point_to_the_right_command() {
         ("compose down", "`wardroom stack rm`"),
         ("completion bash", "WARDROOM_COMPLETE=bash"),
         ("operator unseal", "`wardroom swarm unlock`"),
-        ("secret rm -f db", "`wardroom secret revoke"),
+        ("secret rm -f db", "`wardroom service update --secret-rm"),
         ("-n prod get secrets", "no namespaces"),
         ("secret ls -o yaml", "only json, jsonl or table"),
         ("secret ls -o", "only json, jsonl or table"),
@@ -208,6 +208,10 @@ fn every_row_of_the_table_leads_to_commands_that_exist() {
         if let Meaning::See(targets) = habit.meaning {
             assert!(targets.iter().all(|target| exists(target)), "{}", habit.typed);
         }
+        if habit.typed == ANOTHER_ARGUMENT {
+            assert!(paths.iter().all(|path| exists(path)), "{paths:?}");
+            continue;
+        }
         for path in paths {
             assert!(node(&PARSER, path).is_some(), "{path}");
             for line in habit.spellings().map(|typed| format!("{path} {typed}")) {
@@ -223,15 +227,4 @@ fn every_row_of_the_table_leads_to_commands_that_exist() {
             }
         }
     }
-}
-
-#[test]
-fn the_parser_gives_no_misleading_tips() {
-    let error =
-        |line: &str| without_wrong_tips(parser().try_get_matches_from(line.split(' ')).unwrap_err()).to_string();
-    for line in ["wardroom secret rm db --cascade", "wardroom secret rm db -z", "wardroom reload", "wardroom routes"] {
-        assert!(!error(line).contains("tip:"), "{}", error(line));
-    }
-    assert!(error("wardroom secert ls").contains("'secret'"));
-    assert!(error("wardroom secret ls --quite").contains("'--quiet'"));
 }

@@ -11,7 +11,7 @@ use std::sync::{LazyLock, Mutex};
 
 use clap::error::ErrorKind;
 
-use super::{options, parser, translate};
+use super::{parser, translate};
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 /// Values for placeholders. A line passes if it parses with one of them.
@@ -53,13 +53,12 @@ fn only_names(words: &[String]) -> bool {
     let (option, path): (Vec<&str>, Vec<&str>) =
         words[1..].iter().map(String::as_str).partition(|w| w.starts_with("--"));
     let parser = parser();
-    let command = path.iter().try_fold(&parser, |node, word| node.find_subcommand(word));
-    command.is_some()
-        && match option[..] {
-            [] => true,
-            [long] => options(&path).iter().any(|known| long == format!("--{known}")),
-            _ => false,
-        }
+    let Some(command) = path.iter().try_fold(&parser, |node, word| node.find_subcommand(word)) else { return false };
+    match option[..] {
+        [] => true,
+        [long] => command.get_arguments().any(|known| known.get_long() == long.strip_prefix("--")),
+        _ => false,
+    }
 }
 
 /// The line once for each example, which replaces all `{placeholders}` and words in capitals.
@@ -111,10 +110,8 @@ fn mentioned(text: &str) -> Vec<String> {
 
 /// Every text file in these directories, except tests, which contain wrong command lines on purpose.
 fn texts() -> Vec<(PathBuf, String)> {
-    let mut folders: Vec<PathBuf> = ["app/src", "agent/src", "core", "assets", ".github"]
-        .iter()
-        .map(|folder| Path::new(ROOT).join(folder))
-        .collect();
+    let mut folders: Vec<PathBuf> =
+        ["app", "agent/src", "core", "assets", ".github"].iter().map(|folder| Path::new(ROOT).join(folder)).collect();
     let mut files = vec![Path::new(ROOT).join("README.md"), Path::new(ROOT).join("ARCHITECTURE.md")];
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(folder).unwrap() {

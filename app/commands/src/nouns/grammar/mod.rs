@@ -2,11 +2,15 @@
 
 mod habits;
 mod overview;
+mod refusal;
+mod suggest;
 mod table;
 mod translate;
 
+pub use refusal::{unknown_option, with_next_step, without_wrong_tips};
+pub use suggest::with_verb;
 pub use table::{COMMANDS, NOUNS};
-pub use translate::{translate, translate_typed, without_wrong_tips};
+pub use translate::{translate, translate_typed};
 
 use clap::{ArgAction, ArgMatches, CommandFactory, FromArgMatches};
 use clap::{Parser, Subcommand};
@@ -233,14 +237,6 @@ pub fn check_version_alone(words: &[String]) -> Result<(), Report> {
         .hint("to specify a version of a secret, use NAME@N or `rollback --to N`"))
 }
 
-/// The long options of the command at this path.
-pub fn options(path: &[&str]) -> Vec<String> {
-    let parser = parser();
-    let found = path.iter().try_fold(&parser, |node, word| node.find_subcommand(word));
-    let options = found.into_iter().flat_map(clap::Command::get_arguments);
-    options.filter_map(|option| option.get_long().map(str::to_owned)).collect()
-}
-
 /// The parser, with the help texts and aliases of [`COMMANDS`].
 pub fn parser() -> clap::Command {
     let pages = format!("Manual (wardroom help PAGE):\n{}", manual::contents());
@@ -317,5 +313,7 @@ pub fn change(matches: &ArgMatches) -> Option<&'static Command> {
 mod habits_tests;
 #[cfg(test)]
 pub mod mentioned_tests;
+#[cfg(test)]
+mod refusal_tests;
 #[cfg(test)]
 mod tests;

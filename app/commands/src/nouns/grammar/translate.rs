@@ -6,43 +6,24 @@
 use std::collections::VecDeque;
 use std::ffi::OsString;
 
-use clap::error::{ContextKind, ContextValue};
 use clap::{Arg, ArgAction};
 use wardroom_report::Report;
-use wardroom_spec::did_you_mean;
 
 use super::habits::{HABITS, Habit, Meaning, Place, VALUE_FROM_INPUT, WITH_VALUE};
-use super::table::{COMMANDS, NOUNS};
+use super::suggest::{self, NEXT_LINE, does_not_have, find_command, is_verb, missing_noun, noun_of, uses};
 use crate::command::{Changes, Command, Review};
 
 /// The values of `--dry-run=` that mean a dry run. With the others, kubectl makes the change.
 const DRY_RUNS: [&str; 3] = ["true", "client", "server"];
 const FORMATS: [&str; 3] = ["json", "jsonl", "table"];
-/// Starts another line of advice, aligned with the first line, which follows "Next: ".
-const NEXT_LINE: &str = "\n      ";
-/// How many commands are suggested for a verb without a noun.
-const EXAMPLES_MAX: usize = 3;
 
 /// Returns the arguments in wardroom's own spelling, or advice for a habit that has no equivalent. The arguments do not
 /// include the name of the program. All other mistakes are left to the parser.
 pub fn translate(parser: &clap::Command, arguments: &[OsString]) -> Result<Vec<OsString>, Report> {
-    let mut line = Line {
-        root: parser,
-        node: parser,
-        path: String::new(),
-        unread: arguments.iter().cloned().collect(),
-        translated: Vec::new(),
-        path_end: 0,
-        positionals: 0,
-        flags: Vec::new(),
-        dry_run: None,
-        yes: false,
-        is_verb_first: false,
-    };
-    while let Some(argument) = line.unread.pop_front() {
-        if line.read(argument)? == Flow::Stop {
-            break;
-        }
+    let line = Line::read_all(parser, arguments)?;
+    if let Some(typed) = line.foreign {
+        let verbs = Meaning::See(&["ls", "create", "rotate", "help"]);
+        return Err(Report { hint: suggest::hint(&line.path, verbs), ..Report::usage(does_not_have("", typed)) });
     }
     match find_command(&line.path) {
         Some(command) => line.finish(command),
@@ -60,21 +41,15 @@ pub fn translate_typed(words: &[String]) -> Result<Vec<String>, Report> {
     Ok(translated.iter().map(|word| word.to_string_lossy().into_owned()).collect())
 }
 
-/// Removes clap's misleading tips: to pass an unknown option as a value, and commands that are only vaguely similar.
-pub fn without_wrong_tips(mut error: clap::Error) -> clap::Error {
-    if let Some(ContextValue::StyledStrs(mut tips)) = error.remove(ContextKind::Suggested) {
-        tips.retain(|tip| !tip.to_string().contains("as a value"));
-        if !tips.is_empty() {
-            error.insert(ContextKind::Suggested, ContextValue::StyledStrs(tips));
-        }
-    }
-    if let Some(ContextValue::Strings(similar)) = error.remove(ContextKind::SuggestedSubcommand)
-        && let Some(ContextValue::String(typed)) = error.get(ContextKind::InvalidSubcommand)
-        && let Some(nearest) = did_you_mean::suggest(typed, similar.iter().map(String::as_str))
-    {
-        error.insert(ContextKind::SuggestedSubcommand, ContextValue::String(nearest.to_owned()));
-    }
-    error
+/// The command of a line and its arguments, up to the first word that the parser does not know.
+pub(super) struct Shape {
+    pub(super) path: String,
+    pub(super) positionals: Vec<String>,
+}
+
+pub(super) fn shape(parser: &clap::Command, arguments: &[OsString]) -> Option<Shape> {
+    let Line { path, positionals, .. } = Line::read_all(parser, arguments).ok()?;
+    Some(Shape { path, positionals })
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -94,7 +69,7 @@ struct Line<'a> {
     translated: Vec<OsString>,
     /// The position in `translated` after the last word of the command.
     path_end: usize,
-    positionals: usize,
+    positionals: Vec<String>,
     /// The ids of wardroom's own flags on the line.
     flags: Vec<&'a str>,
     /// These two options may come before the command, so they are added at the end.
@@ -102,13 +77,38 @@ struct Line<'a> {
     yes: bool,
     /// Whether the line has kubectl's order, as in `get secrets`.
     is_verb_first: bool,
+    /// A word of another tool that is read as a noun, but only to find the command for the advice.
+    foreign: Option<&'static str>,
 }
 
 impl<'a> Line<'a> {
+    fn read_all(parser: &'a clap::Command, arguments: &[OsString]) -> Result<Self, Report> {
+        let mut line = Line {
+            root: parser,
+            node: parser,
+            path: String::new(),
+            unread: arguments.iter().cloned().collect(),
+            translated: Vec::new(),
+            path_end: 0,
+            positionals: Vec::new(),
+            flags: Vec::new(),
+            dry_run: None,
+            yes: false,
+            is_verb_first: false,
+            foreign: None,
+        };
+        while let Some(argument) = line.unread.pop_front() {
+            if line.read(argument)? == Flow::Stop {
+                break;
+            }
+        }
+        Ok(line)
+    }
+
     fn read(&mut self, argument: OsString) -> Result<Flow, Report> {
         let word = argument.to_string_lossy().into_owned();
         if word == "--" {
-            self.positionals += self.unread.len();
+            self.positionals.extend(self.unread.iter().map(|word| word.to_string_lossy().into_owned()));
             Ok(self.stop_at(argument))
         } else if word.starts_with('-') && word != "-" {
             self.read_option(&word, argument)
@@ -118,7 +118,7 @@ impl<'a> Line<'a> {
         {
             Ok(self.stop_at(argument))
         } else {
-            self.positionals += 1;
+            self.positionals.push(word);
             self.translated.push(argument);
             Ok(Flow::Continue)
         }
@@ -131,7 +131,7 @@ impl<'a> Line<'a> {
 
     /// Makes these words the next ones to be read.
     fn replace_with(&mut self, words: &str) -> Flow {
-        for word in words.rsplit(' ') {
+        for word in words.split_whitespace().rev() {
             self.unread.push_front(word.into());
         }
         Flow::Continue
@@ -150,6 +150,9 @@ impl<'a> Line<'a> {
             self.path.push_str(node.get_name());
             self.translated.push(argument);
             self.path_end = self.translated.len();
+            if let (Some(typed), Some(command)) = (self.foreign, find_command(&self.path)) {
+                return Err(Report::usage(does_not_have("", typed)).hint(uses(&[command])));
+            }
             return Ok(Flow::Continue);
         }
         let next = self.next_word().to_owned();
@@ -165,6 +168,10 @@ impl<'a> Line<'a> {
         let two_words = format!("{word} {next}");
         for habit in self.habits() {
             let Some(typed) = habit.spellings().find(|typed| *typed == word || *typed == two_words) else { continue };
+            if let Meaning::Like(noun) = habit.meaning {
+                self.foreign.get_or_insert(typed);
+                return Ok(self.replace_with(noun));
+            }
             if let Meaning::Same(own) = habit.meaning {
                 if own.split(' ').try_fold(self.node, |node, word| node.find_subcommand(word)).is_none() {
                     continue;
@@ -179,7 +186,7 @@ impl<'a> Line<'a> {
             }
         }
         if !self.path.is_empty() {
-            return Err(self.unknown_verb(word));
+            return Err(suggest::unknown_verb(self.node, &self.path, word, &next));
         }
         if is_verb(word) {
             return Err(missing_noun(word));
@@ -209,6 +216,10 @@ impl<'a> Line<'a> {
                 return Ok(self.keep(option, argument, value.is_some()));
             }
         } else if name.len() <= 2 || self.option_habit(name).is_none() {
+            // The parser would read `-name` as `-n ame`.
+            if name.len() > 3 && self.own_option(|it| it.get_long() == Some(&name[1..])).is_some() {
+                return Err(Report::usage(does_not_have(&self.path, name)).hint(format!("use -{name}")));
+            }
             return self.read_short_options(word, argument);
         }
         // Vault's long options have one dash. The parser would read `-format=json` as `-f ormat=json`.
@@ -316,44 +327,11 @@ impl<'a> Line<'a> {
 
     /// The error for a habit that does not work. `None` if the row has no advice for this noun.
     fn advice(&self, typed: &str, meaning: Meaning) -> Option<Report> {
-        let problem = self.does_not_have(typed);
-        match meaning {
-            Meaning::Advice(next) => Some(Report::usage(problem).hint(next)),
-            Meaning::Because(reason, next) => Some(Report::usage(format!("{problem}, because {reason}")).hint(next)),
-            Meaning::See(targets) => {
-                let commands = self.targets(targets);
-                if commands.is_empty() { None } else { Some(Report::usage(problem).hint(uses(&commands))) }
-            }
-            Meaning::Same(_) | Meaning::Json | Meaning::Format | Meaning::Plan | Meaning::Yes => None,
+        let mut problem = does_not_have(&self.path, typed);
+        if let Meaning::Because(reason, _) = meaning {
+            problem = format!("{problem}, because {reason}");
         }
-    }
-
-    fn targets(&self, targets: &[&str]) -> Vec<&'static Command> {
-        let find = |target: &&str| find_command(&format!("{} {target}", self.path)).or_else(|| find_command(target));
-        targets.iter().filter_map(find).collect()
-    }
-
-    fn does_not_have(&self, typed: &str) -> String {
-        let kind = if typed.starts_with('-') { "option" } else { "command" };
-        match self.path.as_str() {
-            "" => format!("there is no {kind} `{typed}`"),
-            path => format!("`wardroom {path}` has no {kind} `{typed}`"),
-        }
-    }
-
-    fn unknown_verb(&self, word: &str) -> Report {
-        let verbs: Vec<&str> = self.node.get_subcommands().map(clap::Command::get_name).collect();
-        let problem = if is_verb(word) {
-            self.does_not_have(word)
-        } else {
-            format!("`wardroom {}` has no such command", self.path)
-        };
-        match did_you_mean::suggest(word, verbs.iter().copied()) {
-            Some(verb) if !is_verb(word) => {
-                Report::usage(problem).hint(format!("did you mean `wardroom {} {verb}`?", self.path))
-            }
-            _ => Report::usage(problem).hint(format!("use one of these commands: {}", verbs.join(", "))),
-        }
+        Some(Report::usage(problem).hint(suggest::hint(&self.path, meaning)?))
     }
 
     fn takes_secret_value(&self) -> bool {
@@ -366,7 +344,7 @@ impl<'a> Line<'a> {
             return Err(Report::usage("the noun must come before the verb; nothing was changed").hint(uses(&[command])));
         }
         // The parser would print the surplus argument.
-        if self.takes_secret_value() && self.positionals > positionals_max(self.node) {
+        if self.takes_secret_value() && self.positionals.len() > positionals_max(self.node) {
             return Err(value_as_argument());
         }
         if let Some(typed) = self.dry_run {
@@ -398,17 +376,6 @@ fn positionals_max(node: &clap::Command) -> usize {
     if has_list { usize::MAX } else { node.get_positionals().count() }
 }
 
-fn find_command(path: &str) -> Option<&'static Command> {
-    let (noun, verb) = path.split_once(' ').unwrap_or(("", path));
-    COMMANDS.iter().find(|command| command.noun == noun && command.verb == verb)
-}
-
-/// The noun, for its singular or plural.
-fn noun_of(word: &str) -> Option<&'static str> {
-    let singular = word.strip_suffix('s').unwrap_or(word);
-    NOUNS.iter().map(|help| help.noun).find(|noun| *noun == singular)
-}
-
 /// Whether the word can follow a verb in kubectl's order: a noun of wardroom, or one of the table such as `pods`.
 fn is_object(word: &str) -> bool {
     noun_of(word).is_some() || (!word.starts_with('-') && !is_verb(word) && starts_a_habit(word))
@@ -418,43 +385,10 @@ fn starts_a_habit(word: &str) -> bool {
     HABITS.iter().any(|habit| matches!(habit.place, Place::Start) && habit.spellings().any(|typed| typed == word))
 }
 
-/// Whether the word is a verb of any noun, or a habit of every noun.
-fn is_verb(word: &str) -> bool {
-    let is_listed = |habit: &Habit| matches!(habit.place, Place::AnyNoun) && habit.spellings().any(|it| it == word);
-    !word.is_empty() && (!with_verb(word).is_empty() || HABITS.iter().any(is_listed))
-}
-
-fn with_verb(verb: &str) -> Vec<&'static Command> {
-    COMMANDS.iter().filter(|it| !it.noun.is_empty() && (it.verb == verb || it.alias == verb)).collect()
-}
-
 fn only_reads(command: &Command) -> bool {
     // These change the contexts of this user, although they do not change the cluster.
     let changes_contexts = command.noun == "context" && command.verb != "ls";
     command.changes == Changes::Never && command.review == Review::None && !changes_contexts
-}
-
-/// Advice such as "use `wardroom secret ls` to list secrets", from the help of the commands.
-fn uses(commands: &[&Command]) -> String {
-    let mut uses = Vec::new();
-    for command in commands {
-        let (verb, object) = command.help.split_once(' ').unwrap_or((command.help, ""));
-        uses.push(format!("use `wardroom {}` to {} {object}", command.path(), verb.to_lowercase()));
-    }
-    uses.join(NEXT_LINE)
-}
-
-fn missing_noun(verb: &str) -> Report {
-    let mut commands = with_verb(verb);
-    for habit in HABITS.iter().filter(|habit| habit.spellings().any(|typed| typed == verb)) {
-        if let (Place::AnyNoun, Meaning::Same(own)) = (habit.place, habit.meaning) {
-            commands.extend(with_verb(own));
-        }
-    }
-    commands.sort_by_key(|command| (command.noun != "secret", command.noun != "service"));
-    commands.truncate(EXAMPLES_MAX);
-    let report = Report::usage(format!("`{verb}` needs a noun before it"));
-    if commands.is_empty() { report.hint("`wardroom --help` lists the nouns") } else { report.hint(uses(&commands)) }
 }
 
 fn value_as_argument() -> Report {

@@ -185,7 +185,7 @@ fn shortened(line: &str) -> Option<(&'static command::Command, &str)> {
 /// The screen, command or object whose name is most like the word.
 pub fn nearest(model: &Model, word: &str) -> Option<String> {
     let screens = tabs::all().map(|tab| tab.name.to_lowercase());
-    let verbs = COMMANDS.iter().map(|command| command.verb);
+    let verbs = COMMANDS.iter().map(|command| command.verb).filter(|verb| did_you_mean::is_asked_for(verb, word));
     let secrets = model.cluster.secrets.values().take(FEW).map(|secret| secret.name.as_str());
     let others = names(model).map(|(name, _)| name).chain(secrets).chain(verbs);
     let known: Vec<String> = screens.chain(others.map(str::to_owned)).collect();

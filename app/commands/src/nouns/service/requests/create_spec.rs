@@ -5,9 +5,9 @@
 use wardroom_api::Word;
 use wardroom_api::v1::{self, Executor};
 use wardroom_report::Report;
-use wardroom_spec::did_you_mean;
 
 use super::parse_options::{self, container_only};
+use crate::nouns::grammar;
 use crate::nouns::service::ServiceCreate;
 
 pub fn spec(create: &ServiceCreate) -> Result<v1::ServiceSpec, Report> {
@@ -59,17 +59,10 @@ fn run_spec(create: &ServiceCreate) -> Result<v1::RunSpec, Report> {
 
 /// Detects an unknown option, which the parser takes for the image.
 fn check_options(create: &ServiceCreate) -> Result<(), Report> {
-    let Some(word) = create.words.first().filter(|word| word.starts_with('-')) else {
-        return Ok(());
-    };
-    let report = Report::usage(format!("unexpected argument '{word}' found"));
-    let given = word.trim_start_matches('-').split('=').next().unwrap_or_default();
-    let known = crate::nouns::grammar::options(&["service", "create"]);
-    Err(match did_you_mean::suggest(given, known.iter().map(String::as_str)) {
-        Some(near) => report.hint(format!("a similar argument exists: --{near}")),
-        None => report
-            .hint("`wardroom service create --help` lists the options; put the command's own options after the image"),
-    })
+    match create.words.first() {
+        Some(word) if word.starts_with('-') => Err(grammar::unknown_option("service create", word)),
+        _ => Ok(()),
+    }
 }
 
 const ADJECTIVES: [&str; 32] = [

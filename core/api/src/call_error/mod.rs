@@ -1,8 +1,12 @@
 //! Turns gRPC statuses into errors with a kind and a hint. The texts come from the manager and never
 //! contain any part of a secret's value.
 //!
-//! Managers of all releases send only a code and a text, so this file is the one place that recognises those texts.
-//! Other code matches on a [`CallError`], its [`CallKind`] or its [`Cause`].
+//! Managers of all releases send only a code and a text, so this module is the one place that recognises those texts.
+//! Other code matches on a [`CallError`], its [`CallKind`], its [`Cause`] or its [`Obstacle`].
+
+mod obstacle;
+
+pub use obstacle::{Condition, ObjectKind, Obstacle};
 
 use std::error::Error;
 use std::fmt::Display;
