@@ -38,6 +38,7 @@ use wardroom_commands::nouns::grammar;
 use wardroom_commands::nouns::grammar::Arguments;
 use wardroom_commands::nouns::grammar::COMMANDS;
 use wardroom_commands::nouns::grammar::Noun;
+use wardroom_commands::obstacle;
 use wardroom_commands::output::config_names;
 use wardroom_console::lesson::{OWN_EXECUTABLE, Opened};
 use wardroom_console::{OperatorIdentity, TuiOptions, settings};
@@ -81,7 +82,7 @@ fn main() -> ExitCode {
         }
     };
 
-    match check_read_only(&arguments, change).and_then(|()| run(&arguments)) {
+    match check_read_only(&arguments, change).and_then(|()| run(&arguments)).map_err(obstacle::or_next_step) {
         Ok(code) => ExitCode::from(code),
         Err(report) => {
             if !report.quiet {

@@ -38,7 +38,7 @@ struct Site {
 impl Site {
     fn start() -> Self {
         let folder = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
-        let demo = Demo::at(&binary(), &folder.path().join("d"), &["--empty", "--managers", "1", "--workers", "1"]);
+        let demo = Demo::at(&binary(), &folder.path().join("d"), &["--empty", "--managers", "1", "--workers", "2"]);
         fs::write(folder.path().join("data.txt"), "data").unwrap();
         let site = Self { demo, folder };
         for line in [
@@ -80,6 +80,7 @@ fn each_kind_of_object_has_a_next_step_that_works() {
     for (line, command) in [
         ("secret inspect nope", "secret ls"),
         ("service update web --secret-add nope", "secret ls"),
+        ("run --secret nope -- true", "secret ls"),
         ("service update web --config-add nope", "config ls"),
         ("secret revoke db@9 --yes", "secret versions db"),
         ("secret rm db@1", "secret versions db"),

@@ -11,7 +11,7 @@
 //! | [`follow`] | waits for the result of a change |
 //! | [`connection`], [`daemon_paths`] | which cluster is meant, and a client of it |
 //! | [`inspect`], `filter`, `tasks`, [`go_template`] | descriptions of single objects, and rows of lists |
-//! | [`time`], [`advice`], `obstacle` | times; command lines in advice; what to type if an object is in the way |
+//! | [`time`], [`advice`], [`obstacle`] | times; command lines in advice; what to type if an object is in the way |
 //! | [`input`], [`secret_value`], [`limited_read`], [`backup_file`] | values that come in, and backups that go out |
 //! | [`files_read`], [`trailing_words`] | keep an edited file or a misplaced `--plan` from making an unplanned change |
 //! | [`manual`] | the pages of the manual |
@@ -35,7 +35,7 @@ pub mod inspect;
 pub mod limited_read;
 pub mod manual;
 pub mod nouns;
-mod obstacle;
+pub mod obstacle;
 pub mod output;
 
 pub mod secret_value;

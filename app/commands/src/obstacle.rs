@@ -1,6 +1,7 @@
 //! Says what to type when an object exists, is missing or is in use. No step destroys more than the refused command.
 
 use wardroom_api::{Condition, ObjectKind, Obstacle};
+use wardroom_report::Report;
 use wardroom_spec::did_you_mean;
 
 use crate::advice::quoted;
@@ -31,10 +32,18 @@ pub fn next_step(obstacle: &Obstacle, known: &Surroundings) -> String {
             format!("try again when the update has ended; `wardroom service ps {}` shows it", services.join(" "))
         }
         Condition::Online => format!(
-            "move its tasks with `wardroom node update --availability drain {name}`, run `wardroom swarm leave` on \
-             that machine, and try again when the node is down"
+            "move its tasks with `wardroom node update --availability drain {name}`, stop the daemon on that machine, \
+             and try again when the node is down"
         ),
         Condition::Manager => format!("first run `wardroom node demote {name}`"),
+    }
+}
+
+/// For an error that has got no next step, such as that of a runner, which cannot list any objects.
+pub fn or_next_step(report: Report) -> Report {
+    match report.message.lines().find_map(Obstacle::of) {
+        Some(obstacle) if report.hint.is_none() => report.hint(next_step(&obstacle, &Surroundings::default())),
+        _ => report,
     }
 }
 

@@ -153,6 +153,7 @@ pub(super) const HABITS: &[Habit] = &[
     habit(In(&["operator"]), "step-down", See(&["swarm step-down"])),
     habit(In(&["operator", "raft"]), "raft snapshot|snapshot", See(&["backup create", "backup restore"])),
     habit(In(&["operator", "raft"]), "raft|members|list-peers", See(&["raft status", "node ls"])),
+    habit(In(&["audit"]), "log|logs|tail", See(&["ls"])),
     habit(In(&["audit"]), "enable", See(&["forward"])),
     habit(In(&["secret"]), "enable|engine|engines", See(&["source add", "source ls"])),
     // Commands of AWS, Azure, 1Password, pass and Doppler.
@@ -217,7 +218,8 @@ pub(super) const HABITS: &[Habit] = &[
     habit(In(&["stack"]), "logs", See(&["service logs"])),
     habit(In(&["stack"]), "get|show|describe|inspect", See(&["services", "ps", "ls"])),
     habit(In(&["node"]), "add|create|join", See(&["swarm join-token", "swarm join"])),
-    habit(In(&["node"]), "drain|cordon|uncordon|label", See(&["update"])),
+    habit(In(&["node"]), "drain", Advice("use `wardroom node update --availability drain NODE`")),
+    habit(In(&["node"]), "cordon|uncordon|label", See(&["update"])),
     habit(In(&["team"]), "add-member|member|members|invite|join", Advice("use `wardroom operator update NAME --team \
         TEAM` to move an operator into a team; `wardroom team ls` lists the members")),
     habit(In(&["swarm"]), "create|new", See(&["init"])),
@@ -268,7 +270,8 @@ pub(super) const HABITS: &[Habit] = &[
     habit(In(&["secret create", "secret update"]), "--ttl|-ttl|--expiry", Advice("use --max-age to be warned or to \
         rotate at an age, or --expires for a value that stops working on a date")),
     habit(In(&["secret create"]), "--description|--tags|--tag", Advice("use --label KEY=VALUE")),
-    habit(Verb(&["rollback"]), "--to-revision|--revision|-version", Advice("use --to N for a secret or config; a \
+    habit(In(&["secret rollback", "config rollback", "service rollback"]), "--to-revision|--revision|-version",
+        Advice("use --to N for a secret or config; a \
         service returns only to its previous configuration")),
     habit(In(&["service create"]), "-v|--volume", Advice("use --mount type=bind,source=PATH,target=PATH")),
     habit(In(&["service create"]), "--port", Advice("use --publish 8080:80")),
@@ -311,6 +314,7 @@ pub(super) const HABITS: &[Habit] = &[
     habit(In(&["alert add"]), ANOTHER_ARGUMENT, Advice("omit the URL to be asked for it, or use --url-file FILE")),
     habit(In(&["source add"]), ANOTHER_ARGUMENT, Advice("use --endpoint for the address")),
     habit(In(&["team update"]), ANOTHER_ARGUMENT, Advice("use `wardroom team update TEAM --add PATTERN`")),
+    habit(In(&["audit ls"]), ANOTHER_ARGUMENT, Advice("use `wardroom audit ls --filter object=NAME`")),
     habit(In(&["status"]), ANOTHER_ARGUMENT, See(&["status", "service ps", "secret holders"])),
 ];
 

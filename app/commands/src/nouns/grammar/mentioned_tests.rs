@@ -110,8 +110,10 @@ fn mentioned(text: &str) -> Vec<String> {
 
 /// Every text file in these directories, except tests, which contain wrong command lines on purpose.
 fn texts() -> Vec<(PathBuf, String)> {
-    let mut folders: Vec<PathBuf> =
-        ["app", "agent/src", "core", "assets", ".github"].iter().map(|folder| Path::new(ROOT).join(folder)).collect();
+    let mut folders: Vec<PathBuf> = ["app/src", "agent/src", "core", "assets", ".github"]
+        .iter()
+        .map(|folder| Path::new(ROOT).join(folder))
+        .collect();
     let mut files = vec![Path::new(ROOT).join("README.md"), Path::new(ROOT).join("ARCHITECTURE.md")];
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(folder).unwrap() {

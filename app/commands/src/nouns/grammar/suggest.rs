@@ -84,12 +84,16 @@ pub(super) fn missing_noun(verb: &str) -> Report {
 /// The error for a first word that is no command, noun, verb or habit.
 pub(super) fn unknown_command(parser: &clap::Command, word: &str) -> Report {
     let report = Report::usage(does_not_have("", &sanitize(word)));
-    let verbs = COMMANDS.iter().map(|command| command.verb);
+    let verbs = COMMANDS.iter().filter(|command| !command.noun.is_empty()).map(|command| command.verb);
     let joined: Vec<String> = COMMANDS.iter().filter(|it| !it.noun.is_empty()).map(Command::path).collect();
     // As in `secret-create` and `create_secret`.
     let as_two_words = did_you_mean::commands(word, joined.iter().map(String::as_str));
     let hint = if let Some(path) = as_two_words.first().filter(|_| word.contains(['-', '_', ':', '.'])) {
         format!("did you mean `wardroom {path}`?")
+    } else if let Some(verb) = did_you_mean::typo(word, verbs.clone())
+        && did_you_mean::typo(word, parser.get_subcommands().map(clap::Command::get_name)).is_none()
+    {
+        uses(&with_verb(verb))
     } else if let Some(hint) = mistyped(parser, "", word) {
         hint
     } else if let Some(verb) = did_you_mean::commands(word, verbs).first() {
