@@ -19,8 +19,8 @@ const PEOPLE: [&str; 3] = ["viewer", "member", "admin"];
 
 /// The exit code for each of [`PEOPLE`], and the command. They run in this order, in the directory with [`FILES`].
 const LINES: &str = "
-    4 4 0  demo fault fill-disk worker-2
-    4 4 0  demo fault free-disk worker-2
+    4 4 0  demo fault cut worker-2
+    4 4 0  demo fault join worker-2
     4 4 0  secret create new value
     4 4 7  secret create new value
     4 4 2  secret create a:b value

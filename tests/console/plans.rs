@@ -149,6 +149,14 @@ fn a_change_is_not_made_if_its_plan_has_got_another_object() {
     assert_eq!(demo.line("secret ls --quiet").ok().lines().count(), 2);
 }
 
+/// Types key by key, because a name that is pasted confirms nothing.
+fn type_name(terminal: &mut Terminal, name: &str) {
+    for letter in name.chars() {
+        terminal.press_and_await_output(&letter.to_string());
+    }
+    terminal.shows(&format!("to confirm  {name}"));
+}
+
 /// Presses the key once the plan may be confirmed, and no more after the console has refused it for this reason.
 fn confirm_in_vain(terminal: &mut Terminal, key: &str, reason: &str) {
     harness::until::until(reason, || {
@@ -202,10 +210,10 @@ fn none_of_several_changes_is_made_if_one_plan_has_got_another_object() {
     create("shop", "shop_a");
     let (mut terminal, _) = plan_shows(&demo, "stack rm bank shop", &["Type 2 stacks to confirm"]);
     create("shop", "shop_b");
-    terminal.keys("2 stacks");
+    type_name(&mut terminal, "2 stacks");
     confirm_in_vain(&mut terminal, "\r", "shop_b");
     assert_eq!(demo.line("secret ls --quiet").ok().lines().count(), 3);
-    terminal.keys("2 stacks");
+    type_name(&mut terminal, "2 stacks");
     terminal.press_until("\r", "removed stack");
     assert_eq!(demo.line("secret ls --quiet").ok(), "");
 }

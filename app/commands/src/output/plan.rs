@@ -22,6 +22,8 @@ pub struct Plan {
     pub effects: v1::Plan,
     /// Whether the managers have checked the change. Otherwise they may still refuse it.
     pub is_checked: bool,
+    /// Whether the value of the change is yet to be typed, so that nobody can check it.
+    pub lacks_value: bool,
     /// The error with which the command will end after it has made the change, or a part of it.
     pub failure: Option<Report>,
     /// The files that the plan was made from.
@@ -93,6 +95,7 @@ impl Plan {
             kind: Kind::Unspecified,
             effects: v1::Plan { runnable: true, ..v1::Plan::default() },
             is_checked: false,
+            lacks_value: false,
             failure: None,
             files: FilesRead::default(),
             caution: None,

@@ -79,7 +79,8 @@ impl Session {
             return Ok(true);
         }
         plan.effects = self.leader_plan(request, plan.kind, &plan.name).await?;
-        plan.is_checked = true;
+        // Docker cannot check a change without making it.
+        plan.is_checked = !plan.lacks_value && !self.target.is_swarm();
         if let Some((_, basis)) = request.plan_fields() {
             basis.clone_from(&plan.effects.basis);
         }

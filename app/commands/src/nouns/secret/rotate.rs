@@ -87,7 +87,9 @@ pub async fn run(arguments: &SecretRotate, session: &mut Session) -> Result<(), 
     note_past(arguments.expires, &session.output);
     let rotated = Rotated { secrets: vec![secret.id.clone()], erases_old: arguments.erase_old, value_of: None };
     let plan = Plan::new(format!("Rotate {}", shown(&secret.name)), "rotate it", name).about(Kind::Secret);
-    if !session.approve_request(Ask::Always, &mut request, Plan { rotated: Some(rotated), ..plan }).await? {
+    let lacks_value = request.value.is_none() && followed.is_none();
+    if !session.approve_request(Ask::Always, &mut request, Plan { rotated: Some(rotated), lacks_value, ..plan }).await?
+    {
         return Ok(());
     }
     if let Some(from) = &followed {
