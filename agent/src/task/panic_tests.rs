@@ -161,9 +161,10 @@ async fn a_dropped_runner_erases_its_files() {
     test.values.keep(version_id(1), test.value(1));
     let task = wanted(Desired::Running, vec![file("a", 1)]);
     let (_orders, received) = watch::channel(Some(task.clone()));
+    let workload_ended = CancellationToken::new().drop_guard();
     let runner = tokio::spawn(lifecycle::run(
-        TaskRunner::new(task, received, Withdrawn::default(), test.shared.clone()),
-        Origin::New,
+        TaskRunner::new(task, received, Withdrawn::default(), workload_ended, test.shared.clone()),
+        Origin::New(Vec::new()),
     ));
     while test.workloads.running() == 0 {
         tokio::task::yield_now().await;

@@ -28,7 +28,7 @@ pub struct StatusTable {
     /// The clocks of the other managers that answer: Unix milliseconds, and when they were heard.
     pub(crate) clocks: BTreeMap<String, (i64, Instant)>,
     /// Whether Raft has no other member.
-    is_only_member: bool,
+    pub(crate) is_only_member: bool,
     /// On the leader: bytes that the full disks of the other managers still take, as they answered last.
     pub(crate) disks_left: BTreeMap<String, u64>,
     /// On the leader: when each of the other managers last accepted log entries, or had all of them.

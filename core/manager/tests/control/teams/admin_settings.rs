@@ -2,8 +2,8 @@
 
 use super::*;
 
-fn schedule(source: v1::schedule::Source) -> Option<v1::Schedule> {
-    Some(v1::Schedule { source: Some(source), ..Default::default() })
+fn schedule(source: v1::schedule::Source) -> v1::Schedule {
+    v1::Schedule { source: Some(source) }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -15,7 +15,7 @@ async fn only_an_admin_removes_a_hook() {
     let plain = || v1::UpdateSecretRequest { reference: "shop_key".into(), ..Default::default() };
     let hooks = v1::UpdateSecretRequest {
         retire_hook: Some("retire".into()),
-        schedule: schedule(v1::schedule::Source::Hook("issue".into())),
+        schedule: Some(schedule(v1::schedule::Source::Hook("issue".into()))),
         max_age_ms: Some(86_400_000),
         ..plain()
     };
@@ -25,7 +25,7 @@ async fn only_an_admin_removes_a_hook() {
             (v1::UpdateSecretRequest { retire_hook: Some(String::new()), ..plain() }, "remove the retire hook"),
             (v1::UpdateSecretRequest { schedule_off: true, ..plain() }, "remove the rotate hook"),
             (
-                v1::UpdateSecretRequest { schedule: schedule(v1::schedule::Source::Generate(20)), ..plain() },
+                v1::UpdateSecretRequest { schedule: Some(schedule(v1::schedule::Source::Generate(20))), ..plain() },
                 "remove the rotate hook",
             ),
         ]
