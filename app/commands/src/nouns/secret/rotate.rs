@@ -71,15 +71,17 @@ pub async fn run(arguments: &SecretRotate, session: &mut Session) -> Result<(), 
     // The source path to read now, if the secret follows one and the options give no other value.
     let is_given = arguments.source.file.is_some() || arguments.source.generate.is_some();
     let followed = followed(&secret).filter(|_| !is_given).map(|follow| follow.from.clone());
+    let is_config = secret.name.starts_with(CONFIG);
+    // Findings print this command without a value, so a person is asked for one.
+    let prompt = Source { file: Some("-".into()), ..Source::default() };
+    let source = if is_given || is_config || !session.input.is_terminal() { &arguments.source } else { &prompt };
     let mut request = rotate_request(arguments);
     // The plan has the value, because the managers refuse some. But a source would make a login for it.
-    request.value = match &arguments.source.file {
-        None if followed.is_some() => None,
-        Some(_) if secret::create::is_typed_later(&arguments.source, session) => None,
-        Some(file) if secret.name.starts_with(CONFIG) => {
-            Some(config_data::read(file, &session.input, &session.output)?)
-        }
-        _ => Some(secret_value::read(&arguments.source, &session.input, &session.output)?),
+    request.value = match &source.file {
+        _ if followed.is_some() => None,
+        Some(_) if secret::create::is_typed_later(source, session) => None,
+        Some(file) if is_config => Some(config_data::read(file, &session.input, &session.output)?),
+        _ => Some(secret_value::read(source, &session.input, &session.output)?),
     };
     if let Some(value) = request.value.as_ref().filter(|_| session.target.is_swarm()) {
         secret_value::note_certificate(value, true, &session.output);
