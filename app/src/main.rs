@@ -128,14 +128,16 @@ fn explain(error: &clap::Error) -> ExitCode {
 
 /// With `--read-only`, refuses a command that would change the cluster before it sends anything.
 fn check_read_only(arguments: &Arguments, change: Option<&Command>) -> Result<(), Report> {
-    match change {
-        Some(command) if arguments.read_only => Err(Report::new(
-            Exit::Permission,
-            format!("`wardroom {}` changes the cluster, which --read-only forbids", command.path()),
-        )
-        .hint("omit --read-only to make the change")),
-        _ => Ok(()),
-    }
+    let Some(command) = change.filter(|_| arguments.read_only) else { return Ok(()) };
+    let hint = match &arguments.command {
+        Some(Noun::Run(run)) if run.image.is_some() => {
+            "omit --read-only, which is not Docker's option here; `wardroom service create --read-only` makes a \
+             container's root file system read-only"
+        }
+        _ => "omit --read-only to make the change",
+    };
+    let message = format!("`wardroom {}` changes the cluster, which --read-only forbids", command.path());
+    Err(Report::new(Exit::Permission, message).hint(hint))
 }
 
 fn run(arguments: &Arguments) -> Result<u8, Report> {

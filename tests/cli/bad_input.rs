@@ -43,7 +43,7 @@ fn refused_commands_report_the_reason_and_change_nothing() {
     demo.line("service create --name w --secret source=known,target=t --secret source=known,target=t -- true")
         .refused(2, &["conflicting target: 't'"]);
     demo.line("service create --name -bad- --secret known -- true")
-        .refused(2, &["name must be valid as a DNS name component"]);
+        .refused(2, &["name must be valid as a DNS name component", "use only letters, digits"]);
     demo.line("service create --name w --secret source=known,colour=red -- true")
         .refused(2, &["invalid field in secret request: colour"]);
     for (line, words) in [
@@ -219,6 +219,21 @@ fn a_generated_value_is_removed_from_a_terminal_only_after_a_question() {
         terminal.keys(typed);
         assert_eq!((terminal.ended() != 0, everything(&demo).contains("only_here")), (is_kept, is_kept));
     }
+}
+
+#[test]
+fn a_rotation_without_a_value_asks_for_one_only_on_a_terminal() {
+    let demo = Demo::reused(&binary());
+    demo.line("secret create --generate 32 asked").ok();
+    demo.line("secret rotate asked --yes").refused(2, &["--generate N"]);
+    let arguments = ["--host", &demo.host(), "secret", "rotate", "asked", "--yes"];
+    let mut terminal = Terminal::open(&binary(), &arguments, &[], 24, 80);
+    for prompt in ["Value (hidden):", "Enter it again:"] {
+        terminal.shows(prompt);
+        terminal.keys("typed by hand\r");
+    }
+    assert_eq!(terminal.ended(), 0);
+    assert_eq!(demo.line("run --env V=asked -- printenv V").ok().trim(), "typed by hand");
 }
 
 #[test]

@@ -371,11 +371,7 @@ fn are(is_one: bool) -> &'static str {
 }
 
 fn may_return(only_previous: bool) -> &'static str {
-    if only_previous {
-        " (its update is still running and may be rolled back to it; wait for the update, or revoke the secret)"
-    } else {
-        ""
-    }
+    if only_previous { " (its update is still running and may be rolled back to it; wait for the update)" } else { "" }
 }
 
 /// The first five names, and the number of the others.

@@ -78,12 +78,7 @@ pub async fn plan(secret: &v1::Secret, session: &Session) -> Result<Plan, Report
             ));
         }
     } else {
-        let advice = if is_config(secret) {
-            "remove it from those services first"
-        } else {
-            "revoke it, or remove it from those services first"
-        };
-        plan.refuse(format!("{name} is in use by {}: {advice}", users.join(", ")));
+        plan.refuse(format!("{name} is in use by {}: remove it from those services first", users.join(", ")));
     }
     Ok(plan)
 }

@@ -109,8 +109,8 @@ pub(crate) fn check_is_unused(state: &State, source: &Secret) -> Result<(), Fail
         return check_has_no_steps(state, name);
     }
     Err(Failure::precondition(format!(
-        "source {name} is used by {}; first remove each secret with `wardroom secret rm NAME`, or keep its current \
-         value valid with `wardroom secret update --rotate-off NAME`",
+        "source {name} is used by {}; first stop syncing each secret, which keeps its current value, with `wardroom \
+         secret update --rotate-off NAME`",
         followers.join(", ")
     )))
 }

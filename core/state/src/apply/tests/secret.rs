@@ -63,8 +63,7 @@ fn a_secret_cannot_be_removed_while_an_update_may_return_to_it() {
     // The task still runs with the previous spec.
     expect(&script.play(remove()), in_use);
     script.refresh("t1");
-    let returns =
-        "(its update is still running and may be rolled back to it; wait for the update, or revoke the secret)";
+    let returns = "(its update is still running and may be rolled back to it; wait for the update)";
     expect(&script.play(remove()), &format!("{in_use} {returns}"));
     script.play(Command::AdvanceUpdate {
         service: service_id("web"),
