@@ -128,7 +128,7 @@ pub(crate) struct Placement<'a> {
 /// Most names in one reason, because the message of a task is short.
 const NAMED: usize = 3;
 /// The time in which a client creates the next services of a stack.
-const STACK_DEPLOY_MS: i64 = 5_000;
+pub(crate) const STACK_DEPLOY_MS: i64 = 5_000;
 
 fn takes_tasks(node: &Node) -> bool {
     node.runs_tasks && node.state == NodeState::Ready && node.availability == Availability::Active
@@ -190,6 +190,14 @@ pub(crate) fn awaits_stack_until_ms(state: &State, service: &Service, now_ms: i6
     let is_new = now_ms < until_ms && service.spec.labels.contains_key(STACK_LABEL);
     let may_share = is_new && !own_networks(&service.spec.run).is_empty() && shared_networks(state, service).is_empty();
     (may_share && suitable_nodes(state, service).nth(1).is_some()).then_some(until_ms)
+}
+
+/// Whether a service may have been waiting for its stack. A change of another service or of a node can end the wait.
+pub(crate) fn may_await_stack(state: &State, id: &ServiceId, now_ms: i64) -> bool {
+    let Some(service) = state.services().get(id) else { return false };
+    let Mode::Replicated(replicas) = service.spec.mode else { return false };
+    let is_new = now_ms < service.created_at_ms.saturating_add(STACK_DEPLOY_MS);
+    is_new && (2..=replicas).any(|slot| state.tasks_of(id).all(|task| task.slot != slot))
 }
 
 /// The ports of the node that a task publishes.

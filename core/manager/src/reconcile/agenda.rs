@@ -3,9 +3,10 @@
 
 use wardroom_state::State;
 use wardroom_state::command::Command;
+use wardroom_state::event::ObjectKey;
 use wardroom_state::model::ids::{ServiceId, TaskId};
 
-use crate::placement::Usage;
+use crate::placement::{STACK_DEPLOY_MS, Usage, may_await_stack};
 use crate::reconcile::decision::Decision;
 use crate::reconcile::loops;
 use crate::replica::Changes;
@@ -27,6 +28,10 @@ impl Agenda {
         self.usage.follow(state, changes);
         if changes.may_make_room() {
             self.scope.services.extend(self.usage.services_to_move().cloned());
+        }
+        if changes.touches(|key| matches!(key, ObjectKey::Service(_) | ObjectKey::Node(_) | ObjectKey::Teams)) {
+            let soon = self.later.due(now_ms.saturating_add(STACK_DEPLOY_MS));
+            self.scope.services.extend(soon.filter(|id| may_await_stack(state, id, now_ms)).cloned());
         }
         self.scope.services.extend(self.later.due(now_ms).cloned());
     }

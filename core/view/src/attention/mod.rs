@@ -15,7 +15,6 @@ mod machines;
 mod managers;
 mod monitoring;
 mod nodes;
-mod placement;
 mod practice;
 mod rotations;
 mod secrets;
@@ -65,7 +64,7 @@ pub fn attention_with(view: &ClusterView, states: &States, now_ms: i64) -> Vec<A
 /// The findings about where services run. They need only the cluster, its nodes, services and tasks.
 pub fn placement_findings(view: &ClusterView) -> Vec<Attention> {
     let mut findings = Findings::default();
-    placement::add_findings(view, &mut findings);
+    services::placement::add_findings(view, &mut findings);
     findings.worst_first()
 }
 
@@ -103,7 +102,7 @@ pub fn findings(view: &ClusterView, states: &States, now_ms: i64) -> Vec<Attenti
     machines::add_findings(view, &mut findings);
     rotations::about_paused(view, &mut findings);
     services::add_findings(view, now_ms, &mut findings);
-    placement::add_findings(view, &mut findings);
+    services::placement::add_findings(view, &mut findings);
     secrets::add_findings(view, states, now_ms, &mut findings);
     credentials::add_findings(view, states, now_ms, &mut findings);
     ends::about_renewals(view, &mut findings);

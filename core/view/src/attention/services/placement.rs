@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{Availability, Node, NodeState, Service, ServiceSpec, TaskState};
 
-use super::{About, Check, Findings, Severity};
+use crate::attention::{About, Check, Findings, Severity};
 use crate::{format, keys, members};
 
 /// A service, and the nodes of its running tasks.
@@ -43,9 +43,13 @@ fn machine(node: &Node) -> &str {
     node.facts.get("engine.id").unwrap_or(&node.id)
 }
 
-pub(super) fn add_findings(view: &ClusterView, findings: &mut Findings) {
-    let takes_tasks = |node: &&Node| node.state() == NodeState::Ready && node.availability() == Availability::Active;
-    let machines: BTreeSet<&str> = members::workers(view).filter(takes_tasks).map(machine).collect();
+/// Managers run tasks, too.
+fn takes_tasks(node: &Node) -> bool {
+    node.runs_tasks && !node.runner && node.state() == NodeState::Ready && node.availability() == Availability::Active
+}
+
+pub(in crate::attention) fn add_findings(view: &ClusterView, findings: &mut Findings) {
+    let machines: BTreeSet<&str> = view.nodes.values().filter(|node| takes_tasks(node)).map(machine).collect();
     if machines.len() < 2 || keys::is_docker_swarm(view) {
         return;
     }

@@ -1,5 +1,7 @@
 //! Reports services that do not run as they should.
 
+pub(super) mod placement;
+
 use wardroom_api::v1::{Service, Task, TaskState};
 use wardroom_api::{ClusterView, spec};
 
