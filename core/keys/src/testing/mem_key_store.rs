@@ -4,8 +4,8 @@ use std::io;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use crate::dek::Dek;
+use crate::keyring::shared::KeyStore;
 use crate::secret_bytes::SecretBytes;
-use crate::shared_keyring::KeyStore;
 
 /// Keeps the keyring and the node key's epoch in memory, for tests and simulations. It survives a simulated crash, and
 /// can refuse to write.

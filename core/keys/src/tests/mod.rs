@@ -6,7 +6,7 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::keyring_file::KeyringFile;
+use crate::keyring::file::KeyringFile;
 use crate::sealing::SealContext;
 use crate::*;
 

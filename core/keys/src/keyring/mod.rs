@@ -1,5 +1,8 @@
 //! Holds a manager's DEK and the cluster's sealing root, and encrypts both under the unlock key for storage.
 
+pub(crate) mod file;
+pub(crate) mod shared;
+
 use std::sync::Arc;
 
 use thiserror::Error;
@@ -8,7 +11,7 @@ use zeroize::Zeroizing;
 use crate::cipher::{bind, open_random, seal_random, subkey};
 use crate::dek::Dek;
 use crate::key::Key;
-use crate::keyring_file::{DekSlot, KEYRING_FORMAT, KeyringFile, WRAPPED_LEN, id_fits};
+use crate::keyring::file::{DekSlot, KEYRING_FORMAT, KeyringFile, WRAPPED_LEN, id_fits};
 use crate::process_hardening::KeyMemory;
 use crate::random::Random;
 use crate::sealing::SealingRoot;

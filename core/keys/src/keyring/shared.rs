@@ -5,8 +5,8 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 use crate::dek::Dek;
+use crate::keyring::file::KeyringFile;
 use crate::keyring::{KeyStatus, Keyring};
-use crate::keyring_file::KeyringFile;
 use crate::sealing::SealingRoot;
 use crate::secret_bytes::SecretBytes;
 use crate::unlock_key::UnlockKey;
