@@ -41,6 +41,9 @@ use crate::output::Log;
 use crate::reads::TaskReads;
 use crate::values::Value;
 
+/// The time between asking a workload to stop and killing it, unless its service sets one.
+pub(crate) const DEFAULT_STOP_GRACE: Duration = Duration::from_secs(10);
+
 /// Everything that an executor knows about a task.
 #[derive(Clone, Default)]
 pub struct Job {

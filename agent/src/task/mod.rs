@@ -9,8 +9,8 @@
 //!
 //! A task starts only when its files are complete, and its files are erased when it has ended (I5). When a file's lease
 //! expires, the file is removed from a running task, and restored when its value is received again. A task that has not
-//! started waits for the value. It also waits in READY until its [`Predecessor`]s have ended. A task that an earlier run
-//! of the worker has left with a `record` begins as RUNNING.
+//! started waits for the value. It also waits in READY until its [`Predecessor`]s have ended. A task that an earlier
+//! run of the worker has left with a `record` begins as RUNNING.
 
 mod adoption;
 mod contents;
@@ -36,7 +36,7 @@ use self::lifecycle::{Origin, TaskRunner};
 pub(crate) use self::record::{Adoptable, Leftovers, RecordError};
 use self::template_reserve::Reserve;
 use crate::assignments::{AssignedFile, AssignedTask, Desired, FileKey};
-use crate::executor::{Executors, Exit};
+use crate::executor::{DEFAULT_STOP_GRACE, Executors, Exit};
 use crate::files::Files;
 use crate::ids::TaskId;
 use crate::output::Logs;
@@ -58,7 +58,7 @@ pub struct TaskTimings {
 impl Default for TaskTimings {
     fn default() -> Self {
         Self {
-            stop_grace: Duration::from_secs(10),
+            stop_grace: DEFAULT_STOP_GRACE,
             swap_grace: Duration::from_millis(500),
             erase_retry: Duration::from_secs(1),
         }

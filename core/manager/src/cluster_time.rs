@@ -111,8 +111,8 @@ impl ClusterTime {
 
     /// What the clocks tell, or `None` if this manager has heard none of the others since its start.
     ///
-    /// One clock cannot move the result: it stays as it was unless more than half of the clocks are ahead of it, or more
-    /// than half behind.
+    /// One clock cannot move the result: it stays as it was unless more than half of the clocks are ahead of it, or
+    /// more than half behind.
     pub(crate) fn reported_ms(&self, state: &State, now: Instant) -> Option<i64> {
         let mut clocks = self.managers.clocks_ms(now);
         let mut agreed = self.agreed.lock();

@@ -7,8 +7,8 @@
 //!
 //! By default the engine's log drivers get no output of containers, because they store it on disk. Instead, this worker
 //! attaches to a container before it starts. Containers that an earlier run has left behind are found by their labels.
-//! Those that are not adopted are stopped and removed before the worker starts. While the engine does not answer, a container may
-//! still use its files. So the worker keeps the files and retries until the engine answers.
+//! Those that are not adopted are stopped and removed before the worker starts. While the engine does not answer, a
+//! container may still use its files. So the worker keeps the files and retries until the engine answers.
 
 mod create;
 mod error;

@@ -9,7 +9,7 @@ use super::create::{Labels, NODE};
 use super::objects::InspectedContainer;
 use super::remove::{kill, left_behind};
 use super::running::DEFAULT_STOP_SIGNAL;
-use crate::task::TaskTimings;
+use crate::executor::DEFAULT_STOP_GRACE;
 
 /// How long an engine may take to list its containers. The start of a worker waits for that.
 const LIST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -29,7 +29,7 @@ async fn stop(docker: &Docker, id: &str) -> Result<(), EngineError> {
     if !state.running {
         return Ok(());
     }
-    let grace = config.stop_timeout.map_or(TaskTimings::default().stop_grace, Duration::from_secs);
+    let grace = config.stop_timeout.map_or(DEFAULT_STOP_GRACE, Duration::from_secs);
     tracing::info!(container = id, ?grace, "stopping a container of a worker that was killed");
     kill(docker, id, if config.stop_signal.is_empty() { DEFAULT_STOP_SIGNAL } else { &config.stop_signal }).await?;
     let mut ended = docker.objects(Method::POST, format!("/containers/{id}/wait?condition=not-running"), Vec::new());

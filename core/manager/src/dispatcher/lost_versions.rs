@@ -1,5 +1,5 @@
-//! Recognizes files with values that a restore has lost. The restored cluster gives their version numbers to new values,
-//! so the first report of a worker can seem to be about a version that the worker has never received.
+//! Recognizes files with values that a restore has lost. The restored cluster gives their version numbers to new
+//! values, so the first report of a worker can seem to be about a version that the worker has never received.
 
 use wardroom_state::State;
 use wardroom_state::command::Receipt;

@@ -101,9 +101,9 @@ async fn only_an_admin_can_set_a_hook() {
     control.update_secret(update(hook("make-db"))).await.unwrap();
     let schedule = |state: &State| state.find_secret("db").unwrap().schedule.clone();
     assert_eq!(fleet.managers[follower].replica().read(schedule), Some(Schedule::Hook("make-db".into()).into()));
-    // An operator may remove a hook, because that runs no program.
     let off = v1::UpdateSecretRequest { schedule_off: true, keep_ms: Some(86_400_000), ..update(None) };
-    hers.update_secret(off).await.unwrap();
+    assert_eq!(hers.update_secret(off.clone()).await.unwrap_err().code(), Code::PermissionDenied);
+    control.update_secret(off).await.unwrap();
     let reported = fleet.managers[follower].replica().read(|state| last(state, "secret.update"));
     let expected_text = "old versions kept for none -> 1d, next value by nobody";
     assert_eq!(reported.map(|(_, detail)| detail).as_deref(), Some(expected_text));
