@@ -89,11 +89,11 @@ fn a_pinned_service_that_is_updated_during_a_cut_never_runs_twice() {
     let steps = vec![
         Step::wardroom("secret create x_pw -").with_value("x_pw", "canary0001Qz"),
         new_service("process", "x_db", 1, options, vec![plain_grant("x_pw", "auto")]),
-        Step::shell("cut_off n2 && retry is_down n2").disturbing(Disturbs::Node("n2")),
-        Step::wardroom("service update --detach --force x_db")
+        // One step, because the service cannot converge while its node is away.
+        Step::shell("cut_off n2 && retry is_down n2 && w service update --detach --force x_db && heal")
             .about("x_db")
+            .disturbing(Disturbs::Node("n2"))
             .with_effect(Effect::Restart("x_db".into())),
-        actions::faults::healing(),
     ];
     let violations = run::run(&Scenario { powers, managers: 1, has_swarm: false, has_database: false, steps });
     assert!(violations.is_empty(), "{}", violations[0]);
