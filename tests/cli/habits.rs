@@ -4,6 +4,7 @@
 use std::fs;
 
 use harness::process::{CommandOutput, Demo};
+use harness::receiver::Receiver;
 
 use crate::binary;
 
@@ -33,6 +34,7 @@ fn habits_work_or_point_to_the_right_command() {
 struct Site {
     demo: Demo,
     folder: tempfile::TempDir,
+    receiver: Receiver,
 }
 
 impl Site {
@@ -40,7 +42,7 @@ impl Site {
         let folder = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
         let demo = Demo::at(&binary(), &folder.path().join("d"), &["--empty", "--managers", "1", "--workers", "2"]);
         fs::write(folder.path().join("data.txt"), "data").unwrap();
-        let site = Self { demo, folder };
+        let site = Self { demo, folder, receiver: Receiver::start() };
         for line in [
             "secret create db --generate 16",
             "config create page data.txt",
@@ -50,12 +52,16 @@ impl Site {
             "team create shop shop_*",
             "team create other other_*",
             "operator add ada --role operator --team shop",
-            "alert add pager webhook --url http://127.0.0.1:9/",
+            &site.alert_add(),
             &format!("context create prod --host {}", site.demo.host()),
         ] {
             site.line(line).ok();
         }
         site
+    }
+
+    fn alert_add(&self) -> String {
+        format!("alert add pager webhook --url {}", self.receiver.url("/"))
     }
 
     fn line(&self, line: &str) -> CommandOutput {
@@ -101,6 +107,10 @@ fn each_kind_of_object_has_a_next_step_that_works() {
         site.points_to(line, 3, command);
         site.line(command).ok();
     }
+    site.line("service create --name w --secret page -- true").refused(3, &["write --config instead of --secret"]);
+    site.line("secret create k --generate 32bytes").refused(2, &["expected a whole number", "without a unit"]);
+    site.line("scan -r .").refused(2, &["subdirectories are always searched"]);
+    site.line("rotation cancel db").refused(7, &["`wardroom secret rollback db`"]);
     site.line("team rm shpo").refused(3, &["did you mean shop?"]);
     site.points_to("secret create data.txt key", 1, "secret create NAME data.txt");
     site.points_to("source add pki certificate", 1, "source ls");
@@ -112,7 +122,7 @@ fn each_kind_of_object_has_a_next_step_that_works() {
         ("service create --name web -- true", "service update web", ""),
         ("operator add ada --role viewer --out new.bundle", "operator inspect ada", ""),
         ("team create shop more_*", "team update shop --add PATTERN", ""),
-        ("alert add pager webhook --url http://127.0.0.1:9/", "alert ls", ""),
+        (&site.alert_add(), "alert ls", ""),
         ("secret rm db --yes", "service update --secret-rm db web", ""),
         ("config rm page", "service update --config-rm page web", ""),
         ("source rm pki", "secret update --rotate-off tls", ""),

@@ -22,11 +22,10 @@ fn nodes_can_join_change_roles_and_leave() {
         .named("w1")
         .run(&["node", "ls"])
         .refused(7, &["This node is not a swarm manager. Worker nodes can't be used to view or modify cluster state."]);
-    machines.named("w1").run(&["swarm", "join", "--token", "x", "10.77.0.1:2377"]).refused(
-        7,
-        &["This node is already part of a swarm. Use \"wardroom swarm leave\" to leave this swarm and join another \
-            one."],
-    );
+    machines
+        .named("w1")
+        .run(&["swarm", "join", "--token", "x", "10.77.0.1:2377"])
+        .refused(7, &["This node is already part of a swarm.", "wardroom swarm info"]);
 
     // A promotion and demotion must not affect the files and tasks of a worker.
     machines.manager().feed(&["secret", "create", "db", "-"], VALUE).ok();

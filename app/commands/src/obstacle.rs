@@ -35,7 +35,9 @@ pub fn next_step(obstacle: &Obstacle, known: &Surroundings) -> String {
             "move its tasks with `wardroom node update --availability drain {name}`, stop the daemon on that machine, \
              and try again when the node is down"
         ),
-        Condition::Manager => format!("first run `wardroom node demote {name}`"),
+        Condition::Manager => {
+            format!("make sure that `wardroom node ls` lists another manager, then run `wardroom node demote {name}`")
+        }
     }
 }
 
@@ -59,7 +61,10 @@ fn change_existing(kind: ObjectKind, name: &str, known: &Surroundings) -> String
         ObjectKind::Secret => format!("give it a new value with `wardroom secret rotate {name} {value}`"),
         ObjectKind::Config => format!("give it new data with `wardroom config rotate {name} {value}`"),
         ObjectKind::Service => format!("change it by adding options to `wardroom service update {name}`"),
-        ObjectKind::Team => format!("give it another pattern with `wardroom team update {name} --add PATTERN`"),
+        ObjectKind::Team => format!(
+            "give it another pattern with `wardroom team update {name} --add PATTERN`, or a member with `wardroom \
+             operator update NAME --team {name}`"
+        ),
         ObjectKind::Context => format!("switch to it with `wardroom context use {name}`"),
         ObjectKind::Operator => format!(
             "see its access with `wardroom operator inspect {name}`; `wardroom operator update --help` shows what can \

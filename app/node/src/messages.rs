@@ -4,8 +4,9 @@ use crate::files::manifest::NodeRole;
 use crate::node_status::{MembershipState, NodeStatus};
 use crate::refusal::Refusal;
 
-pub const ALREADY: &str = "This node is already part of a swarm. Use \"wardroom swarm leave\" to leave this swarm and \
-                           join another one.";
+/// Unlike Docker's, it does not suggest leaving, which may erase the only copy of a cluster.
+pub const ALREADY: &str = "This node is already part of a swarm. \"wardroom swarm info\" shows which one; \"wardroom \
+                           help cluster\" explains how to add and remove nodes.";
 /// Leaving would delete what may be the only copy of the cluster.
 pub const RESTORE_ELSEWHERE: &str = "This node is already part of a swarm. Restore on a machine that is not in a \
                                      swarm; `wardroom help recovery` explains how to replace this node's data.";

@@ -108,6 +108,8 @@ fn not_started(program: &str, dir: Option<&str>, reason: &str) -> Report {
             report(Exit::NoProgram, &format!("its first line specifies {}, which does not exist", line.trim()))
                 .hint("install that interpreter, or correct the line")
         }
+        None if program.contains(' ') => report(Exit::NoProgram, reason)
+            .hint("write the program and its arguments without quotes around them, or use -- sh -c 'COMMAND'"),
         None => report(Exit::NoProgram, reason).hint(format!(
             "check the path of the program, or its name in PATH; if it is an image, write --image {shown}"
         )),

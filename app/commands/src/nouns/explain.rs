@@ -71,6 +71,11 @@ async fn about_object(obstacle: &Obstacle, has_hint: bool, command: &Noun, sessi
             }
             known.names = names(*kind, session).await.unwrap_or_default();
             known.namesake = namesake(*kind, name, session).await;
+            if let (Noun::Service(_), ObjectKind::Secret | ObjectKind::Config) = (command, kind)
+                && let Some(other @ (ObjectKind::Secret | ObjectKind::Config)) = known.namesake
+            {
+                return Some(format!("{name} is a {0}: write --{0} instead of --{1}", other.word(), kind.word()));
+            }
         }
         Condition::Exists if *kind == ObjectKind::Secret => {
             // A rotation by the name of a version would replace the value of another secret.

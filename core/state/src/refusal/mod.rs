@@ -278,7 +278,7 @@ refusals! {
         RunnersTooMany { name: String, most: usize },
         #[error("node {node} is a runner and cannot be promoted; join the machine with a join token instead")]
         NodeIsRunner { node: String },
-        #[error("attempting to demote the last manager of the swarm")]
+        #[error("attempting to demote the last manager of the swarm; first join or promote another manager")]
         LastManager,
         #[error("node {node} is still being demoted; promote it once it is a worker")]
         StillDemoting { node: String },

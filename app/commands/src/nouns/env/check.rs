@@ -51,8 +51,11 @@ pub fn run(template_file: &Path, files: &[PathBuf], input: &Input, output: &Outp
             output.note(&format!("all {} variables are set", template.len()));
             Ok(())
         }
-        count => Err(Report::failure(format!("{count} variables do not match {}", template_file.display()))
-            .hint("correct the variables or the template")),
+        count => {
+            let variables = if count == 1 { "variable does" } else { "variables do" };
+            Err(Report::failure(format!("{count} {variables} not match {}", template_file.display()))
+                .hint("correct the variables or the template"))
+        }
     }
 }
 

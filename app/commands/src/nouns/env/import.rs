@@ -80,7 +80,6 @@ struct PlannedImport {
 }
 
 pub async fn run(import: &EnvImport, session: &mut Session) -> Result<(), Report> {
-    session.check_confirmable()?;
     let mut problems = Problems::default();
     let (file, bytes) = file_bytes(&import.file, &session.input)?;
     let dollar = match import.dollar {
@@ -112,6 +111,7 @@ pub async fn run(import: &EnvImport, session: &mut Session) -> Result<(), Report
         return Err(Report::usage(format!("{file} contains no variables"))
             .hint("check that it is the right file, and that the command that generates it did not fail"));
     }
+    session.check_confirmable()?;
     warn_unless_ignored(&import.file, &session.output);
 
     let existing = session.secrets_below(&format!("{}.", import.name)).await?;

@@ -3,7 +3,9 @@
 //! The parser's own tips are dropped, because it suggests whatever looks similar, even `--secret-rm` for `--secret`.
 //! Arguments are not repeated, because any of them may be a secret value.
 
+use std::error::Error;
 use std::ffi::OsString;
+use std::num::{IntErrorKind, ParseIntError};
 
 use clap::Arg;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
@@ -37,6 +39,7 @@ pub fn with_next_step(error: &clap::Error, arguments: &[OsString]) -> Option<Rep
             }
         }
         ErrorKind::InvalidValue => swapped_choice(node, &shape),
+        ErrorKind::ValueValidation => not_a_number(error, &context(ContextKind::InvalidArg)?),
         ErrorKind::MissingRequiredArgument => missing_name(&shape, &context(ContextKind::InvalidArg)?),
         _ => None,
     }
@@ -135,6 +138,16 @@ fn swapped_choice(node: &clap::Command, shape: &Shape) -> Option<Report> {
     }
     let path = &shape.path;
     Some(Report::usage("the name comes before the kind").hint(format!("use `wardroom {path} NAME {first}`")))
+}
+
+/// For `--generate 32bytes`, of which the parser says "invalid digit found in string".
+fn not_a_number(error: &clap::Error, argument: &str) -> Option<Report> {
+    let cause = error.source()?.downcast_ref::<ParseIntError>()?;
+    if *cause.kind() != IntErrorKind::InvalidDigit {
+        return None;
+    }
+    let report = Report::usage(format!("invalid value for '{argument}': expected a whole number"));
+    Some(report.hint("write only digits, without a unit or a sign"))
 }
 
 /// For `service logs`: the parser names the argument, but not where to find its value.

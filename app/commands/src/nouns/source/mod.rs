@@ -229,7 +229,7 @@ async fn removal_plan(source: &v1::Secret, session: &Session) -> Result<Plan, Re
         secrets.filter(|secret| sources::source_of(secret) == Some(name)).map(|secret| secret.name).collect();
     if !followers.is_empty() {
         plan.refuse(format!(
-            "these secrets are synced from the source: {}; remove them, or turn their rotation off",
+            "these secrets are synced from the source: {}; turn their rotation off first",
             copies::list(&followers)
         ));
     }

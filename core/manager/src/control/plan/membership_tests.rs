@@ -116,7 +116,10 @@ fn a_promotion_needs_an_address_and_shows_the_tolerated_losses() {
 fn a_demotion_is_refused_with_docker_s_text() {
     let mut cluster = cluster();
     let last = update(&cluster, "m1", &role(Role::Worker));
-    assert_eq!(texts(&last, CheckLevel::Blocked), "attempting to demote the last manager of the swarm");
+    assert_eq!(
+        texts(&last, CheckLevel::Blocked),
+        "attempting to demote the last manager of the swarm; first join or promote another manager"
+    );
     cluster.apply(Command::SetDesiredRole { node: node_id("w1"), role: Role::Manager, raft_id: 9 });
     let called_off = update(&cluster, "w1", &role(Role::Worker));
     assert!(called_off.runnable && called_off.steps[0].detail.contains("cancelled"));

@@ -130,7 +130,10 @@ pub(crate) async fn steer(call: Call, request: v1::SteerRotationRequest) -> Call
 /// Finds a running rotation by its own id, or by its secret.
 fn running<'a>(state: &'a State, reference: &str) -> Result<&'a Rotation, Failure> {
     let over = |name: &str| {
-        let text = format!("no rotation of '{name}' is running; `wardroom secret inspect {name}` shows the last one");
+        let text = format!(
+            "no rotation of '{name}' is running; `wardroom rotation ls` lists the finished ones, and `wardroom secret \
+             rollback {name}` returns to the previous value"
+        );
         Failure::precondition(text)
     };
     if let Some(rotation) = state.rotations().get(&RotationId::new(reference)) {

@@ -46,7 +46,8 @@ fn a_worker_can_be_promoted_and_demoted_again() {
 #[test]
 fn the_last_manager_cannot_be_demoted() {
     let mut script = Script::new();
-    let last = "Precondition: attempting to demote the last manager of the swarm";
+    let last =
+        "Precondition: attempting to demote the last manager of the swarm; first join or promote another manager";
     expect(&script.play(desire_role("m1", Role::Worker, 0)), last);
     // A node that is still being promoted does not count as a manager.
     script.play(desire_role("n1", Role::Manager, 7));
