@@ -69,7 +69,7 @@ const LINES: &[&str] = &[
     "backup verify --record --identity-file DIR/identity DIR/backup.age",
     "alert add new webhook --url https://127.0.0.1:9/hook --heartbeat 9m",
     "alert rm ops",
-    "alert mute node-down --until 2099-01-01 --reason test",
+    "alert mute node-down --until NEXT_WEEK --reason test",
     "alert unmute secret-ends",
     "alert update --delay 9m",
 ];
@@ -140,7 +140,13 @@ fn every_command_that_changes_something_has_a_line() {
 #[test]
 fn the_console_and_the_command_line_send_the_same_requests() {
     let directory = tempfile::tempdir().unwrap();
-    let expand = |line: &str| line.replace("DIR", directory.path().to_str().unwrap()).replace("RECIPIENT", RECIPIENT);
+    // A duration would give each request another time.
+    let next_week = jiff::Timestamp::now() + jiff::SignedDuration::from_hours(7 * 24);
+    let next_week = next_week.strftime("%Y-%m-%d").to_string();
+    let expand = |line: &str| {
+        let line = line.replace("NEXT_WEEK", &next_week).replace("RECIPIENT", RECIPIENT);
+        line.replace("DIR", directory.path().to_str().unwrap())
+    };
     let receiver = Receiver::start();
     let demo = prepared_cluster(directory.path(), &receiver, &expand);
     let recorder = ChangeRecorder::start(&directory.path().join("recorder.sock"), &demo.host());
