@@ -132,6 +132,17 @@ fn undeclared_references_are_refused_by_name() {
 }
 
 #[test]
+fn a_file_of_another_kind_is_named_instead_of_its_keys() {
+    for (text, expected) in [
+        ("apiVersion: v1\nkind: Secret\n", "c.yml:1:1: this is a Kubernetes manifest"),
+        ("web: {image: x}\n", "c.yml:1:1: this looks like a service; indent it under"),
+    ] {
+        let lines = converted(text).1.lines();
+        assert!(lines[0].starts_with(expected) && !lines.concat().contains("remove it"), "{lines:?}");
+    }
+}
+
+#[test]
 fn invalid_and_duplicate_names_are_refused() {
     let (_, problems) = converted(
         "name: other\nservices: {a.b: {image: x}, Web: {image: x}, web: {image: x}}\n\

@@ -43,6 +43,22 @@ pub struct Compose {
 }
 
 pub fn shape(root: &Node, problems: &mut Problems) -> Compose {
+    if root.get("apiVersion").is_some() && root.get("kind").is_some() {
+        let text =
+            "this is a Kubernetes manifest; describe the services in a compose file (see `wardroom help stacks`)";
+        problems.refuse(&root.place, text);
+        return Compose::default();
+    }
+    let is_service = |entry: &&Entry| {
+        !entry.key.starts_with("x-") && ["image", "command"].iter().any(|key| entry.node.get(key).is_some())
+    };
+    let is_section = |entry: &Entry| ["secrets", "configs", "networks", "volumes"].contains(&entry.key.as_str());
+    if root.get("services").is_none()
+        && let Some(entry) = root.entries().iter().filter(|entry| !is_section(entry)).find(is_service)
+    {
+        problems.refuse(&entry.place, "this looks like a service; indent it under a line `services:`");
+        return Compose::default();
+    }
     let mut fields = Fields::of(root, "the compose file", problems);
     // Obsolete, and ignored since Compose has a specification.
     fields.take("version");
