@@ -72,7 +72,7 @@ fn operators_connect_with_a_certificate_and_have_its_role() {
     let folder = tempfile::tempdir().unwrap();
     let vera = add(&demo, folder.path(), "vera", "viewer");
     assert_eq!(mode(Path::new(&vera)), 0o600);
-    demo.run(&["operator", "add", "vera", "--role", "admin", "--out", &vera]).refused(7, &["already exists", "--out"]);
+    demo.run(&["operator", "add", "vic", "--role", "admin", "--out", &vera]).refused(7, &["already exists", "--out"]);
     let other = folder.path().join("other");
     demo.run(&["operator", "add", "VERA", "--role", "admin", "--out", other.to_str().unwrap()])
         .refused(7, &["already exists"]);

@@ -42,6 +42,7 @@ impl Site {
         let folder = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
         let demo = Demo::at(&binary(), &folder.path().join("d"), &["--empty", "--managers", "1", "--workers", "2"]);
         fs::write(folder.path().join("data.txt"), "data").unwrap();
+        fs::write(folder.path().join("new.txt"), "new data").unwrap();
         let site = Self { demo, folder, receiver: Receiver::start() };
         for line in [
             "secret create db --generate 16",
@@ -111,6 +112,13 @@ fn each_kind_of_object_has_a_next_step_that_works() {
     site.line("secret create k --generate 32bytes").refused(2, &["expected a whole number", "without a unit"]);
     site.line("scan -r .").refused(2, &["subdirectories are always searched"]);
     site.line("rotation cancel db").refused(7, &["`wardroom secret rollback db`"]);
+    site.line("rotation resume db").refused(7, &["`wardroom secret rotate db`"]);
+    site.line("secret rm db@1").refused(3, &["`wardroom secret revoke db@1`"]);
+    site.line("operator add ada --role viewer").refused(7, &["`wardroom operator renew ada --role operator`"]);
+    let misplaced = site.line("service create --plan worker --secret db").err;
+    assert!(misplaced.contains("--secret comes after the image"), "{misplaced}");
+    let refused = site.line("backup create --passphrase-file hunter2 b.age");
+    assert!(refused.code == 1 && !refused.err.contains("hunter2"), "{}", refused.err);
     site.line("team rm shpo").refused(3, &["did you mean shop?"]);
     site.points_to("secret create data.txt key", 1, "secret create NAME data.txt");
     site.points_to("source add pki certificate", 1, "source ls");
@@ -118,7 +126,7 @@ fn each_kind_of_object_has_a_next_step_that_works() {
     // Each step is taken, with what its placeholder stands for. The last ones make room for the removals below.
     for (line, command, ending) in [
         ("secret create db --generate 16", "secret rotate db --generate 16", " --yes"),
-        ("config create page data.txt", "config rotate page data.txt", " --yes"),
+        ("config create page new.txt", "config rotate page new.txt", " --yes"),
         ("service create --name web -- true", "service update web", ""),
         ("operator add ada --role viewer --out new.bundle", "operator inspect ada", ""),
         ("team create shop more_*", "team update shop --add PATTERN", ""),

@@ -185,7 +185,7 @@ fn a_stack_is_deployed_changed_pruned_and_removed() {
     assert_eq!(shop.json(&["stack", "ls"]), serde_json::json!([]));
     until("no file of a task is left", || before.iter().all(|(file, _)| !file.exists()).then_some(()));
     let said = shop.run(&["stack", "rm", "shop"]);
-    assert_eq!((said.code, said.err.trim()), (0, "Nothing found in stack: shop"));
+    assert_eq!((said.code, said.err.lines().next()), (0, Some("Nothing found in stack: shop")));
 }
 
 #[test]

@@ -67,8 +67,8 @@ fn change_existing(kind: ObjectKind, name: &str, known: &Surroundings) -> String
         ),
         ObjectKind::Context => format!("switch to it with `wardroom context use {name}`"),
         ObjectKind::Operator => format!(
-            "see its access with `wardroom operator inspect {name}`; `wardroom operator update --help` shows what can \
-             be changed"
+            "see its access with `wardroom operator inspect {name}`; `wardroom operator renew {name} --role operator` \
+             replaces its certificate with one for that role"
         ),
         ObjectKind::Source => {
             format!("add --replace to replace its credentials or its CA, which keeps its secrets; {list} shows it")
@@ -86,6 +86,12 @@ fn find_missing(Obstacle { kind, name, .. }: &Obstacle, known: &Surroundings) ->
         && matches!(kind, ObjectKind::Secret | ObjectKind::Config)
     {
         return format!("this command does not take a version after @; {}", list_versions(*kind, whole));
+    }
+    if name.contains('*') {
+        return format!("this command takes names, not patterns; {list}");
+    }
+    if known.namesake == Some(ObjectKind::Operator) {
+        return format!("{name} is an operator, and `wardroom operator inspect {name}` shows its access; {list}");
     }
     if let Some(other) = known.namesake {
         return format!("{name} is a {}, which `wardroom {} ls` shows; {list}", other.word(), noun(other));

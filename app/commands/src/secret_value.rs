@@ -28,7 +28,7 @@ pub fn checked(mut bytes: Zeroizing<Vec<u8>>, origin: &str) -> Result<SecretByte
 fn check_size(bytes: &[u8], origin: &str) -> Result<(), Report> {
     if bytes.is_empty() {
         return Err(Report::usage(format!("error reading from {origin}: data is empty"))
-            .hint("a secret must contain at least one byte; use --generate N for a random value"));
+            .hint("check the file or the variable that the value comes from; use --generate N for a random value"));
     }
     if bytes.len() >= TOO_LONG {
         return Err(Report::usage("secret data must be larger than 0 and less than 512000 bytes")

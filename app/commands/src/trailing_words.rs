@@ -1,5 +1,5 @@
-//! Refuses `--plan` or `--dry-run` at the end of the words that a command passes on to a program. Users of kubectl put
-//! the option last, and the change would be made.
+//! Finds wardroom's options among the words that a command passes on to a program. Users of kubectl put `--plan` or
+//! `--dry-run` last, and the change would be made.
 
 use wardroom_report::{Report, sanitize};
 
@@ -9,6 +9,20 @@ pub fn plan_option(words: &[String]) -> Option<&str> {
     // kubectl has `--dry-run=client`.
     let name = last.split_once('=').map_or(last.as_str(), |(name, _)| name);
     ["--plan", "--dry-run"].contains(&name).then_some(last)
+}
+
+/// For `service create web --secret db`. It is no error, because a program may have the same option.
+pub fn misplaced_option(words: &[String]) -> Option<String> {
+    let [image, option, ..] = words else { return None };
+    let option = option.split('=').next()?;
+    if !["--name", "--secret", "--replicas"].contains(&option) {
+        return None;
+    }
+    Some(format!(
+        "{option} comes after the image {}, so the program gets it; put wardroom's options before the image, and name \
+         the service with --name",
+        sanitize(image)
+    ))
 }
 
 /// Checks words that no `--` precedes. The hint is `instead`.

@@ -35,8 +35,8 @@ pub const JOIN_TIMED_OUT: &str = "Timeout was reached before node joined. The at
                                   status of your node.";
 
 const LEAVING: &str = "You are attempting to leave the swarm on a node that is participating as a manager. ";
-const LAST: &str = "Removing the last manager erases all current state of the swarm. Use `--force` to ignore this \
-                    message. ";
+const LAST: &str = "Removing the last manager erases all current state of the swarm, including every secret. \
+                    Save it with `wardroom backup create FILE` first. Use `--force` to ignore this message. ";
 const CLOSING: &str = "The only way to restore a swarm that has lost consensus is to reinitialize it with \
                        `--force-new-cluster`. Use `--force` to suppress this message.";
 

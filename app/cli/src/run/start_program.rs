@@ -108,6 +108,9 @@ fn not_started(program: &str, dir: Option<&str>, reason: &str) -> Report {
             report(Exit::NoProgram, &format!("its first line specifies {}, which does not exist", line.trim()))
                 .hint("install that interpreter, or correct the line")
         }
+        None if Path::new(dir.unwrap_or(".")).join(program).is_file() && !program.contains('/') => {
+            report(Exit::NoProgram, reason).hint(format!("write ./{shown} for the file in the current directory"))
+        }
         None if program.contains(' ') => report(Exit::NoProgram, reason)
             .hint("write the program and its arguments without quotes around them, or use -- sh -c 'COMMAND'"),
         None => report(Exit::NoProgram, reason).hint(format!(

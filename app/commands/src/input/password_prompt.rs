@@ -6,7 +6,7 @@ use std::path::Path;
 
 use rustix::termios::{LocalModes, OptionalActions, SpecialCodeIndex, Termios, tcgetattr, tcsetattr};
 use wardroom_keys::{SecretBytes, saved_text};
-use wardroom_report::{Report, sanitize};
+use wardroom_report::Report;
 use zeroize::{Zeroize, Zeroizing};
 
 use super::Input;
@@ -17,7 +17,7 @@ const LINE_BYTES_MAX: usize = 1024;
 /// Reads a file, or standard input for `-`, and removes the line end. More than `limit` bytes are refused.
 pub fn from_file(path: &Path, limit: usize, input: &Input) -> Result<SecretBytes, Report> {
     let is_stdin = path.as_os_str() == "-";
-    let shown = if is_stdin { "standard input".to_owned() } else { sanitize(&path.to_string_lossy()).into_owned() };
+    let shown = if is_stdin { "standard input".to_owned() } else { super::secret_value::shown(path) };
     if is_stdin && input.is_terminal() {
         return Err(Report::usage("standard input is a terminal, which would show the typed text")
             .hint("pipe the text in, specify a file, or omit the option to be prompted"));

@@ -103,7 +103,7 @@ fn open(path: &Path, input: &Input) -> Result<(Zeroizing<Vec<u8>>, String), Repo
 
 /// The path for error messages. A word that does not look like a path is hidden, because it may be a value that was
 /// typed in the wrong place.
-fn shown(path: &Path) -> String {
+pub(super) fn shown(path: &Path) -> String {
     let text = path.to_string_lossy();
     let has_extension = path.extension().is_some_and(|extension| extension.len() <= 5);
     let is_in_directory = path.parent().is_some_and(|parent| parent != Path::new("/") && parent.is_dir());

@@ -13,6 +13,7 @@ use crate::nouns::config::Config;
 use crate::nouns::env::Env;
 use crate::nouns::grammar::Noun;
 use crate::nouns::secret::Secret;
+use crate::nouns::service::Service;
 use crate::obstacle::{Surroundings, next_step};
 use crate::session::{self, Pages, Session};
 
@@ -62,7 +63,7 @@ async fn about_object(obstacle: &Obstacle, has_hint: bool, command: &Noun, sessi
     let mut known = Surroundings::default();
     match condition {
         Condition::Missing => {
-            if let Some(hint) = rollback_to(name, command) {
+            if let Some(hint) = for_one_version(name, command) {
                 return Some(hint);
             }
             // It says that a change needs a longer prefix of the id.
@@ -71,10 +72,12 @@ async fn about_object(obstacle: &Obstacle, has_hint: bool, command: &Noun, sessi
             }
             known.names = names(*kind, session).await.unwrap_or_default();
             known.namesake = namesake(*kind, name, session).await;
-            if let (Noun::Service(_), ObjectKind::Secret | ObjectKind::Config) = (command, kind)
+            if let (Noun::Service(verb), ObjectKind::Secret | ObjectKind::Config) = (command, kind)
                 && let Some(other @ (ObjectKind::Secret | ObjectKind::Config)) = known.namesake
             {
-                return Some(format!("{name} is a {0}: write --{0} instead of --{1}", other.word(), kind.word()));
+                let add = if matches!(verb, Service::Update(_)) { "-add" } else { "" };
+                let (right, typed) = (other.word(), kind.word());
+                return Some(format!("{name} is a {right}: write --{right}{add} instead of --{typed}{add}"));
             }
         }
         Condition::Exists if *kind == ObjectKind::Secret => {
@@ -98,16 +101,20 @@ async fn about_object(obstacle: &Obstacle, has_hint: bool, command: &Noun, sessi
     Some(next_step(obstacle, &known))
 }
 
-/// For `rollback NAME@N`.
-fn rollback_to(reference: &str, command: &Noun) -> Option<String> {
-    let noun = match command {
-        Noun::Secret(Secret::Rollback(_)) => "secret",
-        Noun::Config(Config::Rollback(_)) => "config",
-        _ => return None,
-    };
+/// For `NAME@N` after a command that takes a whole secret.
+fn for_one_version(reference: &str, command: &Noun) -> Option<String> {
     let (name, number) = reference.split_once('@')?;
     let number: u32 = number.trim_start_matches('v').parse().ok()?;
-    Some(format!("use `wardroom {noun} rollback {} --to {number}`", quoted(name)))
+    let name = quoted(name);
+    Some(match command {
+        Noun::Secret(Secret::Rollback(_)) => format!("use `wardroom secret rollback {name} --to {number}`"),
+        Noun::Config(Config::Rollback(_)) => format!("use `wardroom config rollback {name} --to {number}`"),
+        Noun::Secret(Secret::Rm(_)) => format!(
+            "`secret rm` takes no version; `wardroom secret versions {name}` lists the versions, and `wardroom secret \
+             revoke {name}@{number}` erases only this one"
+        ),
+        _ => return None,
+    })
 }
 
 async fn is_found_for_reading(kind: ObjectKind, reference: &str, session: &Session) -> bool {
@@ -167,7 +174,7 @@ async fn listed(kind: Kind, session: &Session) -> Result<Vec<String>, Report> {
 /// Another kind of object that has exactly this name.
 async fn namesake(missing: ObjectKind, name: &str, session: &Session) -> Option<ObjectKind> {
     let is_secret = async |name: &str| session.find::<v1::Secret>(name).await.is_ok_and(|found| found.name == name);
-    for kind in [ObjectKind::Secret, ObjectKind::Config, ObjectKind::Service, ObjectKind::Stack] {
+    for kind in [ObjectKind::Secret, ObjectKind::Config, ObjectKind::Service, ObjectKind::Stack, ObjectKind::Operator] {
         let exists = match kind {
             _ if kind == missing => false,
             ObjectKind::Secret => is_secret(name).await,

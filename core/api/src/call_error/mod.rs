@@ -239,7 +239,7 @@ impl CallError {
             Self::PermissionDenied(text) if is_of_source(text) => {
                 Some("grant the permission to the source's credentials, or add the source again with other credentials")
             }
-            Self::NotFound(text) if text.contains(" ls` lists") => None,
+            Self::NotFound(text) if text.contains("` lists") => None,
             // The managers word these as Docker does, without a next step.
             Self::Invalid(text) if text.starts_with("invalid name, only ") => {
                 Some("choose a name such as db_password, without spaces or slashes")
@@ -247,6 +247,8 @@ impl CallError {
             Self::Invalid(text) if text.contains("valid as a DNS name component") => {
                 Some("use only letters, digits, - and _, and start and end with a letter or a digit, as in web-1")
             }
+            Self::Invalid(text) if text.ends_with("'s labels") => Some("`inspect` shows the labels of an object"),
+            Self::NotFound(text) if text.starts_with("mute ") => Some("`wardroom status --all` shows what is muted"),
             Self::Precondition(text) if text.ends_with(" does not have a previous spec") => {
                 Some("there is nothing to roll back to; to change the service, see `wardroom service update --help`")
             }

@@ -170,7 +170,10 @@ refusals! {
         RaftIdTaken { raft_id: u64 },
     }
     Precondition {
-        #[error("pattern {pattern} overlaps {other} of team {team}; no name may match the patterns of two teams")]
+        #[error(
+            "pattern {pattern} overlaps {other} of team {team}; no name may match the patterns of two teams, so choose \
+             another pattern"
+        )]
         PatternsOverlap { pattern: String, other: String, team: String },
         #[error("team {team} still has members: {}; remove them, or move them to another team", shortened(.members))]
         TeamHasMembers { team: String, members: Vec<String> },

@@ -121,8 +121,10 @@ struct Access {
 
 fn access(render: &Render) -> Result<Access, Report> {
     let mode = u32::from_str_radix(&render.mode, 8).ok().filter(|mode| *mode <= 0o777);
-    let mode = mode
-        .ok_or_else(|| Report::usage(format!("'{}' is not a valid mode", sanitize(&render.mode))).hint("write 0440"))?;
+    let mode = mode.ok_or_else(|| {
+        Report::usage(format!("'{}' is not a valid mode", sanitize(&render.mode)))
+            .hint("write an octal mode, such as 0400")
+    })?;
     Ok(Access { owner: render.owner.as_deref().map(|owner| user::find(Some(owner))).transpose()?, mode })
 }
 
@@ -145,7 +147,8 @@ pub async fn lent(render: &Render, lender: Lender<'_>) -> Result<u8, Report> {
     secrets.sort_unstable();
     secrets.dedup();
     if secrets.is_empty() {
-        return Err(Report::usage("the templates do not use any secret").hint("write {{ secret \"NAME\" }}"));
+        return Err(Report::usage("the templates do not use any secret")
+            .hint("write {{ secret \"NAME\" }}, with the name in double quotes"));
     }
     let own = std::env::current_exe()
         .map_err(|error| Report::failure(format!("cannot find the wardroom binary: {error}")))?;

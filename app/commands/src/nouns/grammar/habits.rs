@@ -59,7 +59,8 @@ const WRITE_VALUE: Meaning = Advice(
 );
 pub(super) const VALUE_FROM_INPUT: &str =
     "pipe the value into `wardroom secret create NAME -` or `wardroom secret rotate NAME -`, or replace - with a file";
-const LITERAL_VALUE: Meaning = Because("other users of this machine can read command line arguments", VALUE_FROM_INPUT);
+const VISIBLE_ARGUMENTS: &str = "other users of this machine can read command line arguments";
+const LITERAL_VALUE: Meaning = Because(VISIBLE_ARGUMENTS, VALUE_FROM_INPUT);
 const LOGIN: Meaning = Because(
     "operators authenticate with a certificate",
     "ask an admin to run `wardroom operator add NAME --role viewer`, then save the bundle that it prints with \
@@ -73,6 +74,11 @@ const NAMESPACES: Meaning = Because(
     "wardroom has no namespaces",
     "use --context to select a cluster; within a cluster, teams separate secrets (see `wardroom help teams`)",
 );
+const ADD_MEMBER: Meaning = Advice(
+    "use `wardroom operator update NAME --team TEAM` to move an operator into a team; `wardroom team ls` lists the \
+     members",
+);
+const WATCH: Meaning = Advice("run `wardroom` to open the console, which shows changes live");
 const TASKS: Meaning = See(&["service ls", "service ps", "node ps"]);
 const CONTEXTS: Meaning = See(&["context ls", "context use", "context create"]);
 /// The commands to which people try to pass a secret value as an argument.
@@ -209,7 +215,8 @@ pub(super) const HABITS: &[Habit] = &[
     habit(In(&["", "service", "stack"]), "restart|redeploy",
         Advice("use `wardroom service update --force NAME` to restart all tasks")),
     habit(In(&["service"]), "start|stop", See(&["scale"])),
-    habit(In(&["service"]), "exec|run", See(&["run", "create"])),
+    habit(In(&["service"]), "exec", See(&["why", "logs", "run"])),
+    habit(In(&["service"]), "run", See(&["run", "create"])),
     habit(In(&["service"]), "status|tasks|top", See(&["ps"])),
     habit(In(&["service"]), "undo|revert", See(&["rollback"])),
     habit(In(&["service"]), "deploy|up", See(&["create", "stack deploy"])),
@@ -220,8 +227,7 @@ pub(super) const HABITS: &[Habit] = &[
     habit(In(&["node"]), "add|create|join", See(&["swarm join-token", "swarm join"])),
     habit(In(&["node"]), "drain", Advice("use `wardroom node update --availability drain NODE`")),
     habit(In(&["node"]), "cordon|uncordon|label", See(&["update"])),
-    habit(In(&["team"]), "add-member|member|members|invite|join", Advice("use `wardroom operator update NAME --team \
-        TEAM` to move an operator into a team; `wardroom team ls` lists the members")),
+    habit(In(&["team"]), "add-member|member|members|invite|join", ADD_MEMBER),
     habit(In(&["swarm"]), "create|new", See(&["init"])),
     habit(In(&["swarm"]), "token", See(&["join-token"])),
     habit(In(&["context"]), "current", See(&["ls"])),
@@ -249,7 +255,8 @@ pub(super) const HABITS: &[Habit] = &[
     habit(Verb(&["ls", "ps"]), "-a|--all", Advice("omit the option; the list is complete without it")),
     habit(In(&["service logs"]), "--lines|--last", Advice("use --tail N")),
     habit(Anywhere, "-help|-?", Advice("use --help")),
-    habit(Verb(&["ls", "ps"]), "-w|--watch", Advice("run `wardroom` to open the console, which shows changes live")),
+    habit(Verb(&["ls", "ps"]), "-w|--watch", WATCH),
+    habit(In(&["status"]), "-w|--watch|--follow", WATCH),
     habit(In(&["secret ls", "config ls", "service ls", "node ls"]), "-l|--selector|--label",
         Advice("use --filter label=KEY=VALUE")),
     habit(Start, "-v|-version", See(&["version"])),
@@ -287,6 +294,13 @@ pub(super) const HABITS: &[Habit] = &[
         now, run `wardroom service update --force NAME`")),
     habit(SERVICE_OPTIONS, "--scale|--instances|--count", Advice("use --replicas N")),
     habit(In(&["service scale"]), "--replicas", Advice("use `wardroom service scale NAME=N`")),
+    habit(In(&["context create"]), "--docker", Advice("use `wardroom context create NAME --host HOST`")),
+    habit(In(&["source add"]), "--password|--token", Because(VISIBLE_ARGUMENTS,
+        "put the value in a file, and pass that with --password-file or --token-file")),
+    habit(In(&["team create", "team update"]), "--member|--add-member|--user|--add-user", ADD_MEMBER),
+    habit(In(&["scan"]), "--exclude|--exclude-dir|--ignore", Advice("name only the paths that you want to search")),
+    habit(In(&["backup create", "backup verify", "backup restore"]), "--passphrase|--password",
+        Because(VISIBLE_ARGUMENTS, "omit the option to be asked, or use --passphrase-file FILE")),
     habit(In(&["scan"]), "-r|-R|--recursive", Advice("omit the option; subdirectories are always searched")),
     habit(In(&["backup schedule"]), "--passphrase-file|--passphrase", Because("managers store no passphrase",
         "create a key with `age-keygen`, and pass its public key with --recipient")),
@@ -313,6 +327,8 @@ pub(super) const HABITS: &[Habit] = &[
     habit(In(&["service update"]), ANOTHER_ARGUMENT, Advice("specify one service, and each change with an option, as \
         in `wardroom service update --secret-add SECRET --image IMAGE SERVICE`")),
     habit(In(&["context create"]), ANOTHER_ARGUMENT, Advice("use `wardroom context create NAME --host HOST`")),
+    habit(In(&["context import"]), ANOTHER_ARGUMENT, Advice("this command imports the secrets of a Docker Swarm; to \
+        save a bundle as a context, use `wardroom context create NAME --bundle FILE`")),
     habit(In(&["swarm join"]), ANOTHER_ARGUMENT, Advice("use `wardroom swarm join --token TOKEN HOST:PORT`")),
     habit(In(&["alert add"]), ANOTHER_ARGUMENT, Advice("omit the URL to be asked for it, or use --url-file FILE")),
     habit(In(&["source add"]), ANOTHER_ARGUMENT, Advice("use --endpoint for the address")),

@@ -38,11 +38,46 @@ pub fn with_next_step(error: &clap::Error, arguments: &[OsString]) -> Option<Rep
                 Some(unknown_option(&shape.path, &word))
             }
         }
+        ErrorKind::InvalidValue if context(ContextKind::InvalidValue)?.is_empty() => {
+            let option = context(ContextKind::InvalidArg)?;
+            Some(statement(error).hint(format!("add a value{}", purpose(node, &option))))
+        }
         ErrorKind::InvalidValue => swapped_choice(node, &shape),
+        ErrorKind::ArgumentConflict => {
+            Some(statement(error).hint(format!("omit one of the two; the command is {}", usage(node, &shape.path))))
+        }
         ErrorKind::ValueValidation => not_a_number(error, &context(ContextKind::InvalidArg)?),
-        ErrorKind::MissingRequiredArgument => missing_name(&shape, &context(ContextKind::InvalidArg)?),
+        ErrorKind::MissingRequiredArgument => {
+            let missing = context(ContextKind::InvalidArg)?;
+            let hint = format!("use {}{}", usage(node, &shape.path), purpose(node, &missing));
+            missing_name(&shape, &missing).or_else(|| Some(statement(error).hint(hint)))
+        }
         _ => None,
     }
+}
+
+/// What the parser says, on one line and without its usage.
+fn statement(error: &clap::Error) -> Report {
+    let text = error.to_string();
+    let first_paragraph = text.split("\n\n").next().unwrap_or_default().trim_start_matches("error: ");
+    Report::usage(first_paragraph.split_whitespace().collect::<Vec<_>>().join(" "))
+}
+
+/// The help of each argument that the parser names in `text`, as further lines of a hint.
+fn purpose(node: &clap::Command, text: &str) -> String {
+    let mut lines = Vec::new();
+    for argument in node.get_arguments() {
+        let spelling = match argument.get_long() {
+            Some(long) => format!("--{long} <{}>", value_name(argument)),
+            None => format!("<{}>", value_name(argument)),
+        };
+        if let Some(help) = argument.get_help()
+            && text.split(", ").any(|named| named.starts_with(&spelling))
+        {
+            lines.push(format!("\n      {spelling}: {help}"));
+        }
+    }
+    lines.concat()
 }
 
 /// Keeps only the tip for a mistyped value, if the rule for suggestions allows it.
@@ -154,7 +189,8 @@ fn not_a_number(error: &clap::Error, argument: &str) -> Option<Report> {
 fn missing_name(shape: &Shape, missing: &str) -> Option<Report> {
     let (noun, _) = shape.path.split_once(' ')?;
     let list = find_command(&format!("{noun} ls"))?;
-    let is_only_name = missing.starts_with(&format!("<{}", noun.to_uppercase())) && !missing.contains([',', '=']);
+    let is_only_name = (missing.starts_with(&format!("<{}", noun.to_uppercase())) || noun == "rotation")
+        && !missing.contains([',', '=']);
     if !is_only_name {
         return None;
     }

@@ -234,7 +234,13 @@ pub async fn renew(renew: &OperatorRenew, session: &mut Session) -> Result<(), R
 }
 
 async fn add_with_certificate(add: &OperatorAdd, occasion: Occasion<'_>, session: &mut Session) -> Result<(), Report> {
-    let out = free_file(add)?;
+    let out = match free_file(add) {
+        // The file is probably this operator's bundle, so another file name would not help.
+        Err(error) if error.exit == Exit::Conflict && !occasion.is_renewal() && exists(&add.name, session).await => {
+            return Err(Report::new(Exit::Conflict, format!("operator {} already exists", sanitize(&add.name))));
+        }
+        out => out?,
+    };
     let context = wanted_context(add)?;
     let request = KeyRequest::generate(&OsRandom);
     let message = v1::AddOperatorRequest {
@@ -278,6 +284,10 @@ async fn add_with_certificate(add: &OperatorAdd, occasion: Occasion<'_>, session
         ),
     );
     print_result(add, occasion, &answer, &out, context.as_deref(), session)
+}
+
+async fn exists(name: &str, session: &Session) -> bool {
+    session.find::<v1::Operator>(name).await.is_ok_and(|operator| operator.name == name)
 }
 
 /// Keeps the context of an admin working who has renewed their own certificate through it.

@@ -158,6 +158,9 @@ pub async fn create(create: &ServiceCreate, session: &mut Session) -> Result<(),
         let instead = "for a plan, put --plan before the image; to pass it on, put -- right after the image";
         trailing_words::check(&create.words, instead)?;
     }
+    if let Some(warning) = trailing_words::misplaced_option(&create.words) {
+        session.output.warn(&warning);
+    }
     let mut spec = create_spec::spec(create)?;
     let name = spec.name.clone();
     create.settings.notes.iter().for_each(|note| session.output.note(note));

@@ -52,6 +52,7 @@ async fn one(stack: &str, removed: &mut Vec<Value>, session: &mut Session) -> Re
     match networks(stack, session).await {
         Ok(networks) if networks.is_empty() && services.is_empty() && secrets.is_empty() => {
             session.output.info(&format!("Nothing found in stack: {stack}"));
+            session.output.note("`wardroom stack ls` lists the stacks, and `wardroom service ls` their services");
         }
         Ok(networks) => removed.extend(networks),
         Err(report) => failed.push(report),

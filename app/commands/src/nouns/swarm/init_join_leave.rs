@@ -181,7 +181,8 @@ fn join_token(argument: Option<&str>, file: Option<&Path>) -> Result<v1::Confide
         Some(file) => password_prompt::from_file(file, TOKEN_BYTES_MAX, &Input::Standard)?,
         None => password_prompt::ask(
             "Join token: ",
-            "use --token-file FILE, or pipe the token into --token-file -",
+            "get a token with `wardroom swarm join-token worker` on a manager, and use --token-file FILE, or pipe it \
+             into --token-file -",
             &Input::Standard,
         )?,
     };

@@ -120,7 +120,7 @@ pub(crate) async fn steer(call: Call, request: v1::SteerRotationRequest) -> Call
         }
     };
     let ids = |rotation: &Rotation| (rotation.id.clone(), rotation.secret.clone());
-    let (rotation, secret) = call.replica.read(|state| running(state, &request.reference).map(ids))?;
+    let (rotation, secret) = call.replica.read(|state| running(state, &request.reference, steer).map(ids))?;
     check_may_change(&call, secret.as_str())?;
     let command = Command::SteerRotation { rotation: rotation.clone(), steer };
     let committed = call.propose(command).await?;
@@ -128,13 +128,15 @@ pub(crate) async fn steer(call: Call, request: v1::SteerRotationRequest) -> Call
 }
 
 /// Finds a running rotation by its own id, or by its secret.
-fn running<'a>(state: &'a State, reference: &str) -> Result<&'a Rotation, Failure> {
+fn running<'a>(state: &'a State, reference: &str, steer: RotationSteer) -> Result<&'a Rotation, Failure> {
     let over = |name: &str| {
-        let text = format!(
-            "no rotation of '{name}' is running; `wardroom rotation ls` lists the finished ones, and `wardroom secret \
-             rollback {name}` returns to the previous value"
-        );
-        Failure::precondition(text)
+        let instead = match steer {
+            RotationSteer::Cancel => format!(", and `wardroom secret rollback {name}` undoes the last one"),
+            RotationSteer::Resume => format!(", and `wardroom secret rotate {name}` starts a new one"),
+            RotationSteer::Pause => String::new(),
+        };
+        let list = "`wardroom rotation ls` lists the finished ones";
+        Failure::precondition(format!("no rotation of '{name}' is running; {list}{instead}"))
     };
     if let Some(rotation) = state.rotations().get(&RotationId::new(reference)) {
         let name = state.secrets().get(&rotation.secret).map_or("", |secret| &secret.name);

@@ -212,7 +212,7 @@ pub fn apply(given: &[GivenSetting], spec: &mut v1::ServiceSpec) -> Result<Vec<S
         }
         if spec.global && option == "replicas" {
             return Err(Report::usage("replicas can only be used with replicated mode")
-                .hint("a global service has one task on every node that its constraints allow"));
+                .hint("omit --replicas; a global service has one task on every node that its constraints allow"));
         }
         if option == "log-opt" {
             spec.run.get_or_insert_default().options.get_or_insert_default().log_options.clear();
