@@ -119,6 +119,15 @@ fn each_kind_of_object_has_a_next_step_that_works() {
     assert!(misplaced.contains("--secret comes after the image"), "{misplaced}");
     let refused = site.line("backup create --passphrase-file hunter2 b.age");
     assert!(refused.code == 1 && !refused.err.contains("hunter2"), "{}", refused.err);
+    site.points_to("secret revoke db web --yes", 2, "service update --secret-rm NAME SERVICE");
+    site.points_to("service update --secret-add web db", 3, "service update --secret-add db SERVICE");
+    site.points_to("service update --secret-rm web db", 3, "service update --secret-rm db SERVICE");
+    let bundle = "operator add NAME --role ROLE --out FILE";
+    site.points_to("context create stage --host wardroom://127.0.0.1:1", 2, bundle);
+    let relative = site.line("service create --plan --name w -- cat data.txt").err;
+    assert!(relative.contains("tasks do not start in this directory"), "{relative}");
+    fs::write(site.folder.path().join("app.tmpl"), r#"{{ secret "db" }"#).unwrap();
+    site.line("render --on-disk app.tmpl:app.conf").refused(1, &["1:16", "correct the template at that line"]);
     site.line("team rm shpo").refused(3, &["did you mean shop?"]);
     site.points_to("secret create data.txt key", 1, "secret create NAME data.txt");
     site.points_to("source add pki certificate", 1, "source ls");

@@ -40,6 +40,8 @@ fn a_program_gets_the_variables_of_an_imported_env_file() {
     let show = "printf '%s|%s' \"$DB_PASSWORD\" \"$API_TOKEN\"";
     let said = demo.run(&["run", "--env-prefix", "prod.", "--", "sh", "-c", show]);
     assert_eq!((said.out.as_str(), said.code), ("Zq8-vT2mB x4|longer-than-before", 0));
+    let said = demo.run(&["run", "--env-prefix", "prod", "--", "true"]);
+    assert!(said.err.contains("did you mean --env-prefix prod.?"), "{}", said.err);
     let path = ["run", "--env-path", "PW_FILE=prod.DB_PASSWORD", "--", "sh", "-c", "cat $PW_FILE"];
     let said = demo.run(&path);
     assert_eq!((said.out.as_str(), said.err.as_str()), ("Zq8-vT2mB x4", ""));

@@ -37,6 +37,7 @@ impl Advice {
         if options.is_empty() {
             return text.to_owned();
         }
+        let needs_bundle = options.contains("--bundle ") || options.contains("--host wardroom:");
         let mut completed = String::with_capacity(text.len() + options.len());
         let mut rest = text;
         while let Some(at) = rest.find(PROGRAM) {
@@ -45,9 +46,9 @@ impl Advice {
             completed.push_str(before);
             // The first line of a bundle is quoted in errors, and is no command.
             let is_command = is_word && !before[..at].ends_with("# ");
-            // An admin does not use the bundle of the one who asks for help.
+            // An admin does not connect with the bundle of the one who asks for help, and cannot without one.
             let clause = before.rsplit([';', '\n']).next().unwrap_or_default();
-            let is_for_another = options.contains("--bundle ") && clause.contains("an admin");
+            let is_for_another = needs_bundle && clause.contains("an admin");
             if is_command && !is_for_another && self.needs_options(line) {
                 completed.push_str(options);
                 completed.push(' ');
@@ -125,5 +126,7 @@ mod tests {
         let text = "try `wardroom status`; or an admin allows it with `wardroom swarm update`";
         let expected = "try `wardroom --bundle b status`; or an admin allows it with `wardroom swarm update`";
         assert_eq!(with_options(text, "--bundle b"), expected);
+        let text = "an administrator creates the bundle with `wardroom operator add`";
+        assert_eq!(with_options(text, "--host wardroom://a:2377"), text);
     }
 }

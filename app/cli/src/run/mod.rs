@@ -37,7 +37,7 @@ use signals::{Signals, Termination};
 use start_program::ProgramLaunch;
 use supervisor::Supervisor;
 use wardroom_commands::arguments::{OnChange, Run};
-use wardroom_report::Report;
+use wardroom_report::{Report, sanitize};
 
 /// Returns the exit code of the program. If a signal has ended the program, it ends this process, too, once the files
 /// are erased.
@@ -103,6 +103,12 @@ async fn with_secrets(
     };
     if wanted.exposes_env() {
         warn(wanted);
+    }
+    // `env import prod` names its secrets `prod.NAME`.
+    if let Some(prefix) = &arguments.env_prefix
+        && wanted.variables.iter().any(|variable| variable.name.starts_with('.'))
+    {
+        note(&format!("the names of the variables keep the dot; did you mean --env-prefix {}.?", sanitize(prefix)));
     }
     if let Some(container) = container {
         let variables = grants::variables(wanted, &files, true)?;

@@ -121,6 +121,12 @@ pub enum ExpandError {
     NoValue { line: usize, source: Option<TemplateError> },
 }
 
+impl ExpandError {
+    pub fn is_syntax(&self) -> bool {
+        matches!(self, Self::Template(TemplateError::Lex { .. } | TemplateError::Parse { .. }))
+    }
+}
+
 /// Only the first line of an error is shown, because the following ones can quote the template.
 fn first_line(error: &TemplateError) -> String {
     sanitize(error.to_string().lines().next().unwrap_or_default()).into_owned()

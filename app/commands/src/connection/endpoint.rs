@@ -242,7 +242,8 @@ fn named(host: &str, bundle: Option<PathBuf>) -> Result<ClusterEndpoint, Report>
             let bundle = bundle.ok_or_else(|| {
                 Report::usage(format!("{host} requires a client certificate")).hint(
                     "specify --bundle FILE or WARDROOM_BUNDLE, or save the host and the bundle with `wardroom context \
-                     create`; an administrator creates the bundle with `wardroom operator add`",
+                     create`; an administrator creates the bundle with `wardroom operator add NAME --role ROLE --out \
+                     FILE`",
                 )
             })?;
             EndpointKind::Managers { addresses, bundle }

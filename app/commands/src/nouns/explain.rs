@@ -72,6 +72,13 @@ async fn about_object(obstacle: &Obstacle, has_hint: bool, command: &Noun, sessi
             }
             known.names = names(*kind, session).await.unwrap_or_default();
             known.namesake = namesake(*kind, name, session).await;
+            if let (Noun::Service(Service::Update(update)), ObjectKind::Service) = (command, kind)
+                && known.namesake == Some(ObjectKind::Secret)
+            {
+                let edit = if update.changes.secret_rm.is_empty() { "add" } else { "rm" };
+                let line = format!("wardroom service update --secret-{edit} {} SERVICE", quoted(name));
+                return Some(format!("{name} is a secret, and the service comes last, as in `{line}`"));
+            }
             if let (Noun::Service(verb), ObjectKind::Secret | ObjectKind::Config) = (command, kind)
                 && let Some(other @ (ObjectKind::Secret | ObjectKind::Config)) = known.namesake
             {

@@ -195,8 +195,14 @@ fn write_all<'a>(jobs: &'a [Job], access: &Access, dir: &Path) -> Vec<Failure<'a
 
 /// Expands the template with the secrets in the folder.
 fn contents(template: &Path, dir: &Path) -> Result<Zeroizing<Vec<u8>>, Report> {
-    expanded(&text(template)?, dir)
-        .map_err(|reason| Report::failure(format!("cannot expand {}: {reason}", template.display())))
+    expanded(&text(template)?, dir).map_err(|reason| {
+        let report = Report::failure(format!("cannot expand {}: {reason}", template.display()));
+        if reason.is_syntax() {
+            report.hint("correct the template at that line and column; a value is written as {{ secret \"NAME\" }}")
+        } else {
+            report
+        }
+    })
 }
 
 /// Writes the file if its contents, owner or mode differ. Its modification time is 1970 until its command has

@@ -101,8 +101,10 @@ fn create(name: &str, selection: &Selection, folder: &Path, output: &Output) -> 
         (Some(managers), Some(_)) => managers,
         (None, Some(bundle)) => Host::Managers(bundle.managers.clone()),
         (Some(_), None) => {
-            return Err(Report::usage("managers require a client certificate")
-                .hint("specify --bundle FILE; an administrator creates the bundle with `wardroom operator add`"));
+            return Err(Report::usage("managers require a client certificate").hint(
+                "specify --bundle FILE; an administrator creates the bundle with `wardroom operator add NAME --role \
+                 ROLE --out FILE`",
+            ));
         }
         (None, None) => {
             return Err(Report::usage("a context requires a cluster address").hint(

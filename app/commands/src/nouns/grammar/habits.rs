@@ -322,8 +322,9 @@ pub(super) const HABITS: &[Habit] = &[
     habit(In(&["stack deploy"]), ANOTHER_ARGUMENT, Advice("use `wardroom stack deploy -c FILE NAME`")),
     habit(In(&["stack config"]), ANOTHER_ARGUMENT, Advice("use `wardroom stack config -c FILE`")),
     habit(In(&["secret rollback", "config rollback"]), ANOTHER_ARGUMENT, Advice("use --to N to select the version")),
-    habit(In(&["secret revoke", "secret exposure"]), ANOTHER_ARGUMENT,
-        Advice("specify one secret, or one of its versions as NAME@N")),
+    habit(In(&["secret revoke"]), ANOTHER_ARGUMENT, Advice("to take a secret away from one service, use `wardroom \
+        service update --secret-rm NAME SERVICE`; `revoke` takes one NAME or NAME@N, and destroys the value for all")),
+    habit(In(&["secret exposure"]), ANOTHER_ARGUMENT, Advice("specify one secret, or one of its versions as NAME@N")),
     habit(In(&["service update"]), ANOTHER_ARGUMENT, Advice("specify one service, and each change with an option, as \
         in `wardroom service update --secret-add SECRET --image IMAGE SERVICE`")),
     habit(In(&["context create"]), ANOTHER_ARGUMENT, Advice("use `wardroom context create NAME --host HOST`")),

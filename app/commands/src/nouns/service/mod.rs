@@ -11,7 +11,7 @@ pub(crate) mod retry_on_conflict;
 pub(crate) mod settings;
 pub mod update;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use clap::Subcommand;
@@ -19,7 +19,7 @@ use serde_json::json;
 use wardroom_api::v1::Executor;
 use wardroom_api::v1::PlanAction;
 use wardroom_api::v1::{self};
-use wardroom_report::Report;
+use wardroom_report::{Report, sanitize};
 use wardroom_spec::compose::Problems;
 use wardroom_view::format::count;
 use wardroom_view::format::service_name;
@@ -169,6 +169,13 @@ pub async fn create(create: &ServiceCreate, session: &mut Session) -> Result<(),
     // Otherwise the program gets the dashes too, as in Docker.
     if trailing_words::plan_option(&create.words).is_some() && run.command.first().is_some_and(|word| word == "--") {
         run.command.remove(0);
+    }
+    let is_file_here = |word: &&String| Path::new(word).is_relative() && Path::new(word).is_file();
+    if run.dir.is_empty()
+        && let Some(file) = create.command.iter().find(is_file_here)
+    {
+        let file = sanitize(file);
+        session.output.warn(&format!("tasks do not start in this directory; if {file} is a file, give its full path"));
     }
     let mut problems = Problems::default();
     let in_files =

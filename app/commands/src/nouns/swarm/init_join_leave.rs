@@ -156,7 +156,8 @@ pub async fn join(join: &SwarmJoin, session: &mut Session) -> Result<(), Report>
         availability: join.availability.into(),
         token: Some(join_token(join.token.as_deref(), join.token_file.as_deref())?),
     };
-    let answer = enter_cluster(message, &join.addresses, session).await?;
+    let answer = enter_cluster(message, &join.addresses, session).await;
+    let answer = answer.map_err(|report| explain_default_port(report, &join.remotes))?;
     let role = answer.role().word();
     let document = json!({ "node_id": answer.node_id, "role": role });
     session.output.line_or_json(&format!("This node joined a swarm as a {role}."), &document)
@@ -170,6 +171,17 @@ fn remotes(texts: &[String]) -> Result<Vec<String>, Report> {
         })
     };
     texts.iter().map(read).collect()
+}
+
+/// A manager takes another port if the default is in use, so repeating the command would not help.
+fn explain_default_port(report: Report, given: &[String]) -> Report {
+    let mut completed = given.iter().filter_map(|text| manager_address(text).filter(|address| address != text));
+    if !completed.any(|address| report.message.contains(&address)) {
+        return report;
+    }
+    report.hint(format!(
+        "no port was given, so {PORT} was tried; use the address that `swarm join-token worker` prints on a manager"
+    ))
 }
 
 /// Reads the token from the argument, a file, standard input or a prompt.
@@ -236,5 +248,13 @@ mod tests {
         let texts = |list: &[&str]| list.iter().map(|&text| text.to_owned()).collect::<Vec<_>>();
         assert_eq!(remotes(&texts(&["10.0.0.1", "b:1"])).unwrap(), ["10.0.0.1:2377", "b:1"]);
         assert_eq!(remotes(&texts(&["a b"])).unwrap_err().exit, Exit::Usage);
+    }
+
+    #[test]
+    fn a_failure_at_the_default_port_says_that_no_port_was_given() {
+        let hint = |given: &str| explain_default_port(Report::failure("a:2377: refused"), &[given.to_owned()]).hint;
+        assert!(hint("a").is_some_and(|hint| hint.starts_with("no port was given")));
+        assert_eq!(hint("a:2377"), None);
+        assert_eq!(hint("b"), None);
     }
 }
