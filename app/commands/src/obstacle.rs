@@ -80,12 +80,10 @@ fn change_existing(kind: ObjectKind, name: &str, known: &Surroundings) -> String
 
 fn find_missing(Obstacle { kind, name, .. }: &Obstacle, known: &Surroundings) -> String {
     let list = format!("`wardroom {} ls` lists all {}s", noun(*kind), kind.word());
-    // The most similar name would be that of the whole secret, which `secret rm db@1` does not mean.
-    if let Some((whole, _)) = name.split_once('@')
-        && known.names.iter().any(|known| known == whole)
-        && matches!(kind, ObjectKind::Secret | ObjectKind::Config)
+    if matches!(kind, ObjectKind::Secret | ObjectKind::Config)
+        && let Some(step) = find_version(*kind, name, &known.names)
     {
-        return format!("this command does not take a version after @; {}", list_versions(*kind, whole));
+        return step;
     }
     if name.contains('*') {
         return format!("this command takes names, not patterns; {list}");
@@ -103,6 +101,19 @@ fn find_missing(Obstacle { kind, name, .. }: &Obstacle, known: &Surroundings) ->
         Some(command) => format!("{list}; to add one, run `{command}`"),
         None => list,
     }
+}
+
+/// For a name that ends in a version. The most similar name would be that of the whole secret, which `secret revoke
+/// db:1` does not mean.
+fn find_version(kind: ObjectKind, name: &str, names: &[String]) -> Option<String> {
+    let (typed, version) = name.split_once(['@', ':', '#']).or_else(|| name.rsplit_once("_v"))?;
+    let number = version.trim_start_matches('v').parse::<u32>().ok();
+    let exists = names.iter().any(|known| known == typed);
+    if exists && name.contains('@') {
+        return Some(format!("this command does not take a version after @; {}", list_versions(kind, typed)));
+    }
+    let whole = if exists { typed } else { similar_name(typed, names)? };
+    Some(format!("did you mean {whole}@{}? {}", number?, list_versions(kind, whole)))
 }
 
 /// A mistyped name, or one without the prefix of its stack or environment.
@@ -125,7 +136,7 @@ fn creation(kind: ObjectKind, name: &str) -> Option<String> {
         ObjectKind::Stack => format!("wardroom stack deploy -c FILE {name}"),
         ObjectKind::Operator => format!("wardroom operator add {name} --role viewer"),
         ObjectKind::Team => format!("wardroom team create {name} PATTERN"),
-        ObjectKind::Context => format!("wardroom context create {name} --host HOST"),
+        ObjectKind::Context => format!("wardroom context create {name} --bundle FILE"),
         ObjectKind::Source => "wardroom source add".to_owned(),
         ObjectKind::Receiver => "wardroom alert add".to_owned(),
         ObjectKind::Node | ObjectKind::Rotation => return None,
@@ -188,6 +199,9 @@ mod tests {
         assert!(missing("db_pasword").starts_with("did you mean db_password?"));
         assert!(missing("key").starts_with("did you mean shop_key?"));
         assert!(missing("db_password@1").starts_with("this command does not take a version"));
+        for name in ["db_password:1", "db_password#1", "db_password:v1", "db_password_v1", "db_pasword@1"] {
+            assert!(missing(name).starts_with("did you mean db_password@1?"), "{name}: {}", missing(name));
+        }
         assert!(missing("a b").ends_with("`wardroom secret create NAME -`"));
     }
 }
