@@ -121,7 +121,13 @@ fn each_kind_of_object_has_a_next_step_that_works() {
     assert!(refused.code == 1 && !refused.err.contains("hunter2"), "{}", refused.err);
     site.points_to("secret revoke db web --yes", 2, "service update --secret-rm NAME SERVICE");
     site.points_to("service update --secret-add web db", 3, "service update --secret-add db SERVICE");
-    site.points_to("service update --secret-rm web db", 3, "service update --secret-rm db SERVICE");
+    site.line("secret revoke db:1 --yes").refused(3, &["did you mean db@1?"]);
+    site.line("stack rm data.txt").refused(2, &["not its file"]);
+    site.line("render /dev/shm/none.conf:/etc/app.tmpl").refused(2, &["the template comes first"]);
+    site.line("service update web --secret-add source=tls,target=db").refused(2, &["also give --secret-rm"]);
+    fs::write(site.folder.path().join("pass"), "a long enough passphrase").unwrap();
+    site.line("backup create --passphrase-file pass d/").refused(7, &["such as d/cluster.age"]);
+    site.demo.feed(&["secret", "create", "db", "-"], b"new").refused(7, &["`wardroom secret rotate db - --yes`"]);
     let bundle = "operator add NAME --role ROLE --out FILE";
     site.points_to("context create stage --host wardroom://127.0.0.1:1", 2, bundle);
     let relative = site.line("service create --plan --name w -- cat data.txt").err;

@@ -28,7 +28,9 @@ fn a_program_gets_the_variables_of_an_imported_env_file() {
     let made = demo.run(&["env", "import", "prod", &app, "--yes"]).ok();
     assert_eq!(made, "prod.DB_PASSWORD\nprod.API_TOKEN\n");
     let changed = file("app.env", "DB_PASSWORD='Zq8-vT2mB x4'\nAPI_TOKEN=longer-than-before\n");
-    assert_eq!(demo.run(&["env", "import", "prod", &changed, "--yes"]).ok(), "prod.API_TOKEN\n");
+    let imported = demo.run(&["env", "import", "prod", &changed, "--yes"]);
+    assert!(imported.err.contains("1 of these had another value"), "{}", imported.err);
+    assert_eq!(imported.ok(), "prod.API_TOKEN\n");
     demo.run(&["env", "import", "test", &file("test.env", "DB_PASSWORD=a$b\n"), "--yes"])
         .refused(2, &["DB_PASSWORD has a dollar sign"]);
     let both = file("test.env", "http_proxy=a\nHTTP_PROXY=b\n");

@@ -144,6 +144,10 @@ fn folder_of(path: &Path) -> &Path {
 fn cannot_write(path: &Path, error: &io::Error) -> Report {
     let shown = path.display().to_string();
     let shown = sanitize(&shown);
+    if error.kind() == io::ErrorKind::AlreadyExists && path.is_dir() {
+        return Report::new(Exit::Conflict, format!("{shown} is a directory"))
+            .hint(format!("name a new file in it, such as {}/cluster.age", shown.trim_end_matches('/')));
+    }
     if error.kind() == io::ErrorKind::AlreadyExists {
         return Report::new(Exit::Conflict, format!("{shown} already exists"))
             .hint("a backup never overwrites a file; choose another name");

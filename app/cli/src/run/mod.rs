@@ -171,7 +171,7 @@ fn check(arguments: &Run) -> Result<(), Report> {
     let names_none = arguments.secrets.is_empty() && arguments.env.is_empty() && arguments.env_path.is_empty();
     if names_none && arguments.env_prefix.is_none() {
         let next = if arguments.container.plain_env.is_empty() {
-            "add --secret NAME, or start the command without wardroom"
+            "put --secret NAME or --env VAR=NAME before the command, or start the command without wardroom"
         } else {
             "-e sets only plain variables; use --env VAR=NAME for a secret, or --secret NAME for a file"
         };

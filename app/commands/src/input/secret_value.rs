@@ -19,7 +19,7 @@ use crate::secret_value::{Addition, TOO_LONG, additions, certificate_warnings, c
 use crate::time;
 
 const NO_ARGUMENT: &str =
-    "a value cannot be passed as an argument: use a file, or use - and pipe the value to standard input";
+    "check the path; a value cannot be passed as an argument, so use a file, or - for standard input";
 
 pub fn read(source: &Source, input: &Input, output: &Output) -> Result<v1::Value, Report> {
     if let Some(length) = source.generate {

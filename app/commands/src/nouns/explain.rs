@@ -74,9 +74,9 @@ async fn about_object(obstacle: &Obstacle, has_hint: bool, command: &Noun, sessi
             known.namesake = namesake(*kind, name, session).await;
             if let (Noun::Service(Service::Update(update)), ObjectKind::Service) = (command, kind)
                 && known.namesake == Some(ObjectKind::Secret)
+                && update.changes.secret_rm.is_empty()
             {
-                let edit = if update.changes.secret_rm.is_empty() { "add" } else { "rm" };
-                let line = format!("wardroom service update --secret-{edit} {} SERVICE", quoted(name));
+                let line = format!("wardroom service update --secret-add {} SERVICE", quoted(name));
                 return Some(format!("{name} is a secret, and the service comes last, as in `{line}`"));
             }
             if let (Noun::Service(verb), ObjectKind::Secret | ObjectKind::Config) = (command, kind)
@@ -100,9 +100,9 @@ async fn about_object(obstacle: &Obstacle, has_hint: bool, command: &Noun, sessi
                 let update = format!("wardroom secret update {} --from {}", quoted(name), quoted(from));
                 return Some(format!("choose another name, or sync the existing secret with `{update}`"));
             }
-            known.value = value_arguments(command);
+            known.value = value_arguments(command, session);
         }
-        Condition::Exists => known.value = value_arguments(command),
+        Condition::Exists => known.value = value_arguments(command, session),
         _ => {}
     }
     Some(next_step(obstacle, &known))
@@ -218,7 +218,7 @@ fn swapped(command: &Noun) -> Option<String> {
     Some(format!("the name comes before the file: `wardroom {path} NAME {}`", quoted(name)))
 }
 
-fn value_arguments(command: &Noun) -> Option<String> {
+fn value_arguments(command: &Noun, session: &Session) -> Option<String> {
     if let Noun::Secret(Secret::Create(create)) = command
         && let Some(length) = create.source.generate
     {
@@ -228,5 +228,7 @@ fn value_arguments(command: &Noun) -> Option<String> {
     let trim = matches!(command, Noun::Secret(Secret::Create(create)) if create.source.trim);
     // A pipe has been read, and anything but a file may be a secret value.
     let file = if file.is_file() { file.to_string_lossy() } else { "-".into() };
-    Some(format!("{}{}", quoted(&file), if trim { " --trim" } else { "" }))
+    // With the value on a pipe, nobody can be asked to confirm.
+    let yes = if file == "-" && !session.input.is_terminal() { " --yes" } else { "" };
+    Some(format!("{}{}{yes}", quoted(&file), if trim { " --trim" } else { "" }))
 }

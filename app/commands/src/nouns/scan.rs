@@ -259,9 +259,8 @@ fn verdict(rows: &BTreeSet<Leak>, seen: &PassagePlaces) -> Result<String, Report
     let size = seen.bytes.div_ceil(1_000_000);
     match seen.missed.as_slice() {
         [] => Ok(format!("no secret value found in {size} MB: {}", seen.named.join(", "))),
-        [missed] if seen.has_unknown_name => {
-            Err(Report::failure(format!("cannot search {missed}")).hint("check the name"))
-        }
+        [missed] if seen.has_unknown_name => Err(Report::failure(format!("cannot search {missed}"))
+            .hint("check the name; to search a remote repository, clone it first")),
         [missed] => Err(Report::failure(format!("cannot search {missed}"))
             .hint("unpack the file or make it readable, then search again; no secret value was found elsewhere")),
         missed => Err(Report::failure(format!("cannot search {} places completely", missed.len())).hint(

@@ -66,8 +66,8 @@ pub enum BackupError {
     #[error("specify either recipients (`age1...`) or a passphrase for the backup")]
     NoKey,
     #[error(
-        "'{text}' is not an age recipient{cause}; use the `age1...` public key that `age-keygen` prints when run \
-         without options"
+        "'{text}' is not an age recipient{cause}; use an `age1...` public key: `age-keygen -y FILE` prints that of \
+         a key file, and `age-keygen` without options creates a key"
     )]
     Recipient { text: String, cause: &'static str },
     #[error("a recipient is a private key; specify its public key, `age1...`, which `age-keygen -y FILE` prints")]

@@ -62,7 +62,14 @@ struct Job {
 impl Job {
     fn new(template: &Path, file: &Path, command: Option<&str>, on_disk: bool) -> Result<Self, Report> {
         check_kind(file)?;
-        check_place(file, on_disk)?;
+        // With the two paths swapped, --on-disk would be the wrong advice.
+        check_place(file, on_disk).map_err(|report| {
+            if template == Path::new("-") || template.exists() {
+                return report;
+            }
+            Report::usage(format!("there is no template {}", template.display()))
+                .hint("the template comes first: write TEMPLATE:FILE, e.g. app.conf.tmpl:/run/app/app.conf")
+        })?;
         let is_stream = template == Path::new("-") || std::fs::metadata(template).is_ok_and(|found| !found.is_file());
         let copy = is_stream.then(|| copy_to_memory(template)).transpose()?;
         let template = match &copy {

@@ -164,20 +164,34 @@ pub async fn run(import: &EnvImport, session: &mut Session) -> Result<(), Report
     if !session.approve_plan(Ask::Always, plan).await? {
         return Ok(());
     }
+    steps.retain(|planned| planned.step != ImportStep::Empty || !kept.contains_key(&planned.secret));
+    import_all(&import.name, steps, session).await?;
+    session.output.done(format!("imported environment {}", import.name));
+    Ok(())
+}
+
+/// A failure does not stop the others.
+async fn import_all(environment: &str, steps: Vec<PlannedImport>, session: &mut Session) -> Result<(), Report> {
     let mut missed = Vec::new();
+    let mut rotated = 0;
     for PlannedImport { secret, value, step } in steps {
-        if step == ImportStep::Empty && kept.contains_key(&secret) {
-            continue;
-        }
-        match import_one(&import.name, &secret, &value, step, session).await {
-            Ok(Some(index)) => session.output.line_or_json(&secret, &json!({ "name": secret, "index": index }))?,
+        let is_rotation = step == ImportStep::Rotate;
+        match import_one(environment, &secret, &value, step, session).await {
+            Ok(Some(index)) => {
+                rotated += usize::from(is_rotation);
+                session.output.line_or_json(&secret, &json!({ "name": secret, "index": index }))?;
+            }
             Ok(None) => {}
             Err(report) => missed.push(report),
         }
     }
-    batch::combine_errors(missed)?;
-    session.output.done(format!("imported environment {}", import.name));
-    Ok(())
+    // The output looks like that of a first import, also if the wrong file has replaced the real values.
+    if rotated > 0 {
+        session
+            .output
+            .note(&format!("{rotated} of these had another value; `wardroom secret rollback NAME` returns to it"));
+    }
+    batch::combine_errors(missed)
 }
 
 fn note_placeholders(steps: &[PlannedImport], output: &Output) {

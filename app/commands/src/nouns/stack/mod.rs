@@ -238,8 +238,12 @@ fn check_name(stack: &str) -> Result<(), Report> {
     if is_name(stack, 62, "-_") {
         return Ok(());
     }
-    Err(Report::usage(format!("invalid stack name: {stack:?}"))
-        .hint("use letters, digits, - and _, and start and end with a letter or digit"))
+    let hint = if std::path::Path::new(stack).is_file() {
+        "give the stack's name, not its file; `wardroom stack ls` lists all stacks"
+    } else {
+        "use letters, digits, - and _, and start and end with a letter or digit"
+    };
+    Err(Report::usage(format!("invalid stack name: {stack:?}")).hint(hint))
 }
 
 async fn members(stack: &str, session: &Session) -> Result<(Vec<v1::Service>, Vec<v1::Secret>), Report> {

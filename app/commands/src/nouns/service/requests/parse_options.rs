@@ -262,7 +262,12 @@ fn add(part: Part, edit: Edit, text: &str, spec: &mut v1::ServiceSpec) -> Result
                 grant.target = grant::config_target(&grant.target, is_container);
                 grant.secret_name.insert_str(0, CONFIG);
             }
-            grant::check_target(&spec.grants, &grant)?;
+            grant::check_target(&spec.grants, &grant).map_err(|report| match option.strip_suffix("-add") {
+                Some(kind) => report.hint(format!(
+                    "to replace the first, also give {kind}-rm with its name; to keep both, choose another target"
+                )),
+                None => report,
+            })?;
             spec.grants.push(grant);
         }
         Part::Networks => join(run, network(text)?),
