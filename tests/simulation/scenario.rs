@@ -40,6 +40,8 @@ pub(crate) const ONCE_FAILED: &[(Scenario, &[u64])] = &[
     (Scenario::Plain, &[7081]),
     // A restarted manager that heard no other clock trusted its own.
     (Scenario::RestoredDisk, &[71672]),
+    // A leader with a slow disk restarted its loops while their last proposal was still in the log.
+    (Scenario::ForcedRemoval, &[1_798_679_439_930]),
 ];
 
 impl Scenario {

@@ -138,6 +138,16 @@ impl Consensus {
         self.with_earlier_entries(committed).await.map(drop)
     }
 
+    /// Waits until everything that was handed to Raft before is applied here, also if its caller has stopped waiting.
+    /// It has no deadline, so drop it when this manager no longer leads.
+    pub(crate) async fn apply_proposed(&self) -> Result<(), ProposeError> {
+        // Raft takes requests in order, so the earlier writes are in the log when it answers.
+        self.raft.with_raft_state(|_| ()).await.map_err(|fatal| ProposeError::Stopped(fatal.into()))?;
+        let last = Some(self.log.pointers().last);
+        let waited = self.raft.wait(None).applied_index_at_least(last, "earlier proposals").await;
+        waited.map(drop).map_err(|error| ProposeError::Stopped(StopReason::Wait(Arc::new(error))))
+    }
+
     async fn ask_quorum(&self) -> Result<u64, ProposeError> {
         // Managers that are busy may miss the deadline of a single heartbeat.
         let until = Instant::now() + 2 * Duration::from_millis(self.timing.now().election_max_ms);

@@ -67,7 +67,13 @@ pub(crate) async fn lead(context: Context) {
     let mut changes = Changes::everything();
     let mut throttle = ScanThrottle::default();
     let mut full_round = Instant::now() + FULL_ROUND;
+    // A leader that misses its quorum for a moment drops these loops, and starts them again in the same term.
+    let mut may_have_proposed = true;
     loop {
+        // A proposal that was not confirmed can still be applied. A round before that would fill a slot twice.
+        if std::mem::take(&mut may_have_proposed) && context.consensus.apply_proposed().await.is_err() {
+            return;
+        }
         throttle.wait().await;
         if full_round <= Instant::now() {
             changes.everything = true;
@@ -77,8 +83,14 @@ pub(crate) async fn lead(context: Context) {
         throttle.record_scan(round.objects);
         let mut again = round.again;
         if !round.commands.is_empty() {
-            if propose_all(context, round.commands).await {
-                continue;
+            match propose_all(context, round.commands).await {
+                Ok(()) => continue,
+                // A worker's report changed the state in between; the next round takes it into account.
+                Err(ProposeError::Refused(refusal)) => tracing::debug!(%refusal, "a reconcile step was refused"),
+                Err(error) => {
+                    tracing::warn!(%error, "a reconcile step was not confirmed");
+                    may_have_proposed = true;
+                }
             }
             again = Some(Instant::now() + PAUSE);
         }
@@ -189,24 +201,13 @@ fn loops(state: &State, scope: &Scope, usage: &Usage, now_ms: i64, new_id: &mut 
 }
 
 /// Proposes the commands in order, and stops at the first that fails. Each is applied here when its call returns.
-async fn propose_all(context: &Context, commands: Vec<Command>) -> bool {
+async fn propose_all(context: &Context, commands: Vec<Command>) -> Result<(), ProposeError> {
     for command in commands {
         if let Command::SetNodeState { node, state: NodeState::Down, .. } = &command {
             // A worker that was only slow then has to register again, which makes it ready again.
             context.tables.sessions.drop_node(node);
         }
-        match context.proposer.propose_as_system(command).await {
-            Ok(_) => {}
-            Err(ProposeError::Refused(refusal)) => {
-                // A worker's report changed the state in between; the next round takes it into account.
-                tracing::debug!(%refusal, "a reconcile step was refused");
-                return false;
-            }
-            Err(error) => {
-                tracing::warn!(%error, "a reconcile step was not confirmed");
-                return false;
-            }
-        }
+        context.proposer.propose_as_system(command).await?;
     }
-    true
+    Ok(())
 }

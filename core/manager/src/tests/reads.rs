@@ -3,11 +3,13 @@
 use std::future::ready;
 use std::sync::atomic::Ordering;
 
+use futures_util::FutureExt;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tonic::{Code, Request, Status};
 use wardroom_api::v1;
-use wardroom_state::command::Command;
+use wardroom_state::command::{Command, Proposal};
+use wardroom_state::encode_proposal;
 use wardroom_state::model::ids::OperatorId;
 use wardroom_state::model::node::Certificate;
 use wardroom_state::model::operator::{Operator, OperatorRole};
@@ -147,4 +149,15 @@ async fn a_call_that_is_handled_again_has_the_same_value() {
     };
     write_unread(context, Request::new(request.clone()), refuse).await.unwrap_err();
     assert_eq!(*handled.lock(), [request.clone(), request]);
+}
+
+#[tokio::test]
+async fn a_leader_can_wait_for_a_proposal_whose_caller_has_left() {
+    let fleet = Fleet::begun(3, 1_000).await;
+    let context = fleet.manager(fleet.wait_leader().await).context();
+    let at_ms = context.replica.read(|state| context.time.now_ms(state));
+    let proposal = encode_proposal(&Proposal { at_ms, actor: actor(), command: secret(1) });
+    drop(context.consensus.write(proposal).now_or_never());
+    tokio::time::timeout(TEST_TIMEOUT, context.consensus.apply_proposed()).await.unwrap().unwrap();
+    assert!(context.replica.read(|state| state.find_secret("s1").is_ok()));
 }
