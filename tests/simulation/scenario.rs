@@ -42,6 +42,8 @@ pub(crate) const ONCE_FAILED: &[(Scenario, &[u64])] = &[
     (Scenario::RestoredDisk, &[71672]),
     // A leader with a slow disk restarted its loops while their last proposal was still in the log.
     (Scenario::ForcedRemoval, &[1_798_679_439_930]),
+    // A late receipt counted as proof that a newer version, which was on its way, had never arrived.
+    (Scenario::ForcedRemoval, &[1_798_683_449_356]),
 ];
 
 impl Scenario {

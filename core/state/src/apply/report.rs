@@ -164,11 +164,16 @@ fn change(step: &mut Transaction<'_>, key: &HoldingKey, state: HoldingState, mes
 }
 
 /// Marks versions as erased that were assigned and removed before the worker received them, so that it sends no receipt
-/// for them. A receipt for another version at the same target proves that they are not there.
+/// for them. A receipt for the version that has replaced them at the same target proves that they are not there.
 fn erase_undelivered(step: &mut Transaction<'_>, now_there: &HoldingKey) {
+    // A receipt may be late, and whatever was assigned after its file may still be on the way to the worker.
+    let is_current = is_needed(step, now_there);
+    let was_replaced = |key: &HoldingKey| {
+        step.state.format() < 8 || is_current && key.secret == now_there.secret && key.version < now_there.version
+    };
     let unseen = step.state.holdings_of_task(&now_there.task).filter(|(key, holding)| {
         let other = key.target == now_there.target && *key != now_there;
-        other && holding.state == HoldingState::Pending && holding.owed
+        other && holding.state == HoldingState::Pending && holding.owed && was_replaced(key)
     });
     let keys: Vec<HoldingKey> = unseen.map(|(key, _)| key.clone()).collect();
     for key in keys {

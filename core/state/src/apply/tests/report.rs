@@ -5,7 +5,7 @@ use crate::model::holding::HoldingState::{Erased, Failed, Pending, Present};
 use crate::model::ids::TaskId;
 use crate::model::secret::VersionState;
 use crate::model::task::TaskState::{self, Complete, Orphaned, Rejected, Running, Shutdown, Starting};
-use crate::testing::{Script, change, expect, inventory, receipt, receipts, revoke, rotate, status};
+use crate::testing::{Script, change, expect, files_wanted, inventory, receipt, receipts, revoke, rotate, status};
 
 #[test]
 fn a_receipt_is_recorded_once() {
@@ -70,6 +70,32 @@ fn a_file_that_never_arrived_counts_as_erased() {
          holding s-db v1 t1: Erased
          secret.erase db v1 -> ember web.1 [ok] the task ended without it",
     );
+}
+
+#[test]
+fn a_late_receipt_says_nothing_about_files_that_were_assigned_afterwards() {
+    // The task is given the versions in this order, and the receipt for one of them arrives only then.
+    let erased_by_receipt = |assigned: &[u8], late: u8| {
+        let mut script = Script::with_web(&["db"]);
+        script.play(Command::RaiseFormat { format: 8 });
+        let files_of = |script: &Script| script.state.tasks()[&TaskId::new("t1")].files.clone();
+        let mut versions = vec![files_of(&script)];
+        for number in 2..=3 {
+            script.play(rotate("db", number));
+            versions.push(files_wanted(&script.state, script.state.find_service("web").expect("it was created")));
+        }
+        for number in assigned {
+            let files = versions[usize::from(*number) - 1].clone();
+            let played = script.play(change(TaskChange::Files { task: TaskId::new("t1"), files }));
+            assert!(played.contains(&format!("holding s-db v{number} t1: Pending")), "{played}");
+        }
+        let played = script.play(receipts("n1", vec![receipt("t1", "db", late, Present)]));
+        (1..=3).filter(|number| played.contains(&format!("holding s-db v{number} t1: Erased"))).collect::<Vec<u8>>()
+    };
+    assert_eq!(erased_by_receipt(&[2, 3], 3), [1, 2]);
+    assert_eq!(erased_by_receipt(&[2, 3], 1), []);
+    assert_eq!(erased_by_receipt(&[2, 1], 1), []);
+    assert_eq!(erased_by_receipt(&[2, 1, 3], 2), []);
 }
 
 /// A report that the task has ended, with files that could not be written or erased.
