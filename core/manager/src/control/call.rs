@@ -174,6 +174,20 @@ impl Call {
     }
 }
 
+/// Repeats an attempt whose proposal came second to another change, as if the call had arrived after that change. The
+/// attempt must read the state anew, and do nothing outside it.
+pub(super) async fn retry_if_overtaken<T, F>(attempt: impl Fn() -> F) -> CallResult<T>
+where
+    F: Future<Output = CallResult<T>>,
+{
+    loop {
+        match attempt().await {
+            Err(Failure::Overtaken) => {}
+            done => return done,
+        }
+    }
+}
+
 /// Tells the rehearsal where its handler has got to, and waits to be dropped.
 async fn stop<T>(ends: &mpsc::UnboundedSender<RehearsalEnd>, end: RehearsalEnd) -> T {
     // The receiver is dropped only together with the handler.

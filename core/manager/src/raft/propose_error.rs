@@ -67,6 +67,7 @@ fn not_leader(leader: Option<&Peer>) -> String {
 impl From<ProposeError> for Failure {
     fn from(error: ProposeError) -> Self {
         match error {
+            ProposeError::Refused(Refusal::OutOfSequence) => Self::Overtaken,
             ProposeError::Refused(refusal) => refusal.into(),
             ProposeError::NotLeader { leader } => Self::NotLeader { leader: leader.map(|peer| peer.address) },
             ProposeError::TooLarge { .. } => Self::invalid(error.to_string()),

@@ -19,6 +19,9 @@ pub(crate) enum Failure {
     /// The state machine, or a check before it, refused the call.
     #[error("{text}")]
     Refused { kind: RefusalKind, text: String },
+    /// The proposal was based on an object that changed before the proposal was applied.
+    #[error("{}", Refusal::OutOfSequence)]
+    Overtaken,
     /// The source of a value did not do what was asked. The text begins with `source NAME: `. A script can tell from
     /// the code whether to try again.
     #[error("{text}")]
@@ -72,6 +75,7 @@ impl From<Failure> for Status {
                 RefusalKind::Precondition => Code::FailedPrecondition,
                 RefusalKind::Conflict => Code::Aborted,
             },
+            Failure::Overtaken => Code::Aborted,
             Failure::NoLeader | Failure::Unavailable(_) => Code::Unavailable,
             Failure::Source { kind, .. } => match kind {
                 io::ErrorKind::NotFound => Code::NotFound,

@@ -1,5 +1,6 @@
 //! Tests that services are created and changed exactly as requested, through a follower.
 
+use futures_util::future::join_all;
 use tonic::{Code, Status};
 use wardroom_api::v1;
 use wardroom_api::v1::control_client::ControlClient;
@@ -178,6 +179,39 @@ async fn an_update_replaces_only_the_spec_it_is_based_on() {
     spec.name.clear();
     let late = control.update_service(update(spec)).await.unwrap_err();
     assert_eq!((late.code(), late.message()), (Code::Aborted, "update out of sequence"));
+    fleet.stop().await;
+}
+
+/// The leader changes a service, too, whenever it records the progress of an update.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_change_that_names_no_version_is_made_after_a_concurrent_one() {
+    let fleet = Fleet::start(0).await;
+    let mut control = fleet.control(fleet.follower());
+    secret(&mut control, "db").await;
+    create(&mut control, container("cache")).await.unwrap();
+    let add = |number: u32| {
+        let mut control = control.clone();
+        let add = vec![grant("db", &format!("copy{number}"))];
+        async move {
+            if number.is_multiple_of(2) {
+                let request = v1::UpdateServiceRequest { reference: "cache".into(), add, ..Default::default() };
+                control.update_service(request).await.unwrap();
+            } else {
+                let changes = vec![v1::GrantChange { service: "cache".into(), add, remove: Vec::new() }];
+                control.update_grants(v1::UpdateGrantsRequest { changes, ..Default::default() }).await.unwrap();
+            }
+        }
+    };
+    join_all((0..8).map(add)).await;
+    let roll_back = |_| {
+        let mut control = control.clone();
+        let request = v1::RollbackServiceRequest { reference: "cache".into(), ..Default::default() };
+        async move { control.rollback_service(request).await.unwrap() }
+    };
+    join_all((0..5).map(roll_back)).await;
+    let service = listed(&mut control, "cache").await;
+    let grants = [service.spec, service.previous_spec].map(|spec| spec.unwrap().grants.len());
+    assert_eq!(grants, [2 + 7, 2 + 8], "an odd number of rollbacks undoes the last change");
     fleet.stop().await;
 }
 

@@ -18,13 +18,13 @@ use wardroom_state::command::{Command, CreateSecret, RotateSecret, UpdateRetenti
 use wardroom_state::model::ids::{RotationId, SecretId, VersionId};
 use wardroom_state::model::rotation::RotationCause;
 use wardroom_state::model::secret::{Schedule, SealedValue, Secret, Template, ValueEnd, Version};
-use wardroom_state::refusal::{Noun, Refusal, RefusalKind};
+use wardroom_state::refusal::{Noun, Refusal};
 use wardroom_state::{State, validate};
 
 pub(crate) use self::revocations::{remove, revoke};
 use crate::context::Context;
 use crate::control::admin_settings;
-use crate::control::call::{Call, CallResult};
+use crate::control::call::{Call, CallResult, retry_if_overtaken};
 use crate::control::nodes::labels;
 use crate::control::{operator_limits, plan};
 use crate::hooks::SourceReply;
@@ -275,13 +275,6 @@ pub(crate) fn read_config(call: &Call, request: &v1::ReadConfigRequest) -> Resul
     })
 }
 
-/// The commands of an update, and the version index of the secret that they were made from.
-struct SecretUpdate {
-    id: SecretId,
-    read_at: u64,
-    changes: Vec<Command>,
-}
-
 /// Changes a secret's labels and policy, but not its value. Checks the whole request before proposing anything.
 pub(crate) async fn update(call: Call, mut request: v1::UpdateSecretRequest) -> CallResult<v1::UpdateSecretResponse> {
     check_may_change(&call, &request.reference)?;
@@ -305,8 +298,8 @@ pub(crate) async fn update(call: Call, mut request: v1::UpdateSecretRequest) -> 
         call.replica.read(|state| admin_settings::check_secret_update(state, &call.caller, &id, &request, after));
     kept.map_err(|reason| call.denied(reason))?;
     rotations::check_hours(&call, request.rotate_hours(), after)?;
-    loop {
-        let SecretUpdate { id, read_at, changes } = call.replica.read(|state| {
+    retry_if_overtaken(|| async {
+        let (id, changes) = call.replica.read(|state| {
             let secret = whole_secret(state, &request.reference)?;
             let mut changes = changes(secret, &request, schedule.clone())?;
             // Hours that stayed without their schedule would surprise whoever sets the next one.
@@ -315,20 +308,11 @@ pub(crate) async fn update(call: Call, mut request: v1::UpdateSecretRequest) -> 
                 changes.push(rotations::set_hours(&secret.id, hours));
             }
             changes.extend(request.ends_at_ms.map(|at_ms| new_end(state, secret, at_ms)).transpose()?);
-            Ok::<_, Failure>(SecretUpdate { id: secret.id.clone(), read_at: secret.version_index, changes })
+            Ok::<_, Failure>((secret.id.to_string(), changes))
         })?;
-        let has_moved = |state: &State| {
-            let secret = state.secrets().get(&id);
-            secret.is_some_and(|secret| secret.version_index != read_at)
-        };
-        match call.propose_all(changes).await {
-            // Another change came first. Apply the request to the current labels.
-            Err(Failure::Refused { kind: RefusalKind::Conflict, .. }) if call.replica.read(has_moved) => {}
-            done => {
-                return Ok(v1::UpdateSecretResponse { index: done?, id: id.to_string() });
-            }
-        }
-    }
+        Ok(v1::UpdateSecretResponse { index: call.propose_all(changes).await?, id })
+    })
+    .await
 }
 
 fn check_new_end(call: &Call, reference: &str, at_ms: i64) -> Result<(), Failure> {

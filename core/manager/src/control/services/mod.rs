@@ -17,7 +17,7 @@ use wardroom_state::refusal::Refusal;
 
 use crate::context::Context;
 use crate::control::admin_settings;
-use crate::control::call::{Call, CallResult};
+use crate::control::call::{Call, CallResult, retry_if_overtaken};
 use crate::control::{operator_limits, plan};
 use crate::wire;
 use crate::wire::error::Failure;
@@ -128,6 +128,14 @@ struct SpecChange {
 
 pub(crate) async fn update(call: Call, mut request: v1::UpdateServiceRequest) -> CallResult<v1::UpdateServiceResponse> {
     let login = sealed_login(&call, request.registry_login.take());
+    retry_if_overtaken(|| try_update(&call, request.clone(), login.clone())).await
+}
+
+async fn try_update(
+    call: &Call,
+    mut request: v1::UpdateServiceRequest,
+    login: Option<Vec<u8>>,
+) -> CallResult<v1::UpdateServiceResponse> {
     let SpecChange { id, spec, expected, before } = call.replica.read(|state| {
         let service = state.find_service(&request.reference)?;
         if request.expected.is_some_and(|expected| expected != service.version_index) {
@@ -145,7 +153,7 @@ pub(crate) async fn update(call: Call, mut request: v1::UpdateServiceRequest) ->
             before,
         })
     })?;
-    let spec = operator_limits::check(&call, spec, Some(&before))?;
+    let spec = operator_limits::check(call, spec, Some(&before))?;
     check_new_settings(&spec, Some(&before))?;
     let plan = call.plan(&request.plan_basis, |state, health| {
         plan::update(state, state.find_service(id.as_str())?, &spec, health)
@@ -161,6 +169,10 @@ pub(crate) async fn roll_back(
     call: Call,
     request: v1::RollbackServiceRequest,
 ) -> CallResult<v1::RollbackServiceResponse> {
+    retry_if_overtaken(|| try_roll_back(&call, &request)).await
+}
+
+async fn try_roll_back(call: &Call, request: &v1::RollbackServiceRequest) -> CallResult<v1::RollbackServiceResponse> {
     let SpecChange { id, spec, expected, before } = call.replica.read(|state| {
         let service = state.find_service(&request.reference)?;
         let missing = || Refusal::NoPreviousSpec { service: service.spec.name.clone() };
@@ -172,7 +184,7 @@ pub(crate) async fn roll_back(
             before: service.spec.clone(),
         })
     })?;
-    operator_limits::check_rollback(&call, &spec, &before)?;
+    operator_limits::check_rollback(call, &spec, &before)?;
     let plan = call.plan(&request.plan_basis, |state, health| {
         plan::update(state, state.find_service(id.as_str())?, &spec, health)
     })?;
@@ -233,10 +245,14 @@ pub(crate) async fn update_grants(
     if request.changes.len() > SERVICES {
         return Err(Failure::invalid(format!("at most {SERVICES} services can be changed at once; send fewer")));
     }
+    retry_if_overtaken(|| try_update_grants(&call, &request)).await
+}
+
+async fn try_update_grants(call: &Call, request: &v1::UpdateGrantsRequest) -> CallResult<v1::UpdateGrantsResponse> {
     let mut updates = call.replica.read(|state| updates(state, &request.changes))?;
     for update in &mut updates {
         let before = call.replica.read(|state| state.services().get(&update.id).map(|service| service.spec.clone()));
-        update.spec = operator_limits::check(&call, update.spec.clone(), before.as_ref())?;
+        update.spec = operator_limits::check(call, update.spec.clone(), before.as_ref())?;
         check_new_settings(&update.spec, before.as_ref())?;
     }
     let plan = call.plan(&request.plan_basis, |state, health| plan::grants(state, &updates, health))?;
