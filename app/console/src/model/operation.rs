@@ -261,11 +261,12 @@ impl ChangeProgress {
         // A service can fail right after its change, while the screen still says that it runs.
         let may_fail = matches!(self.outcomes[..], [Outcome::Accepted(_, Change::Service { .. })])
             && self.progress.state == State::Done;
-        if !(self.is_under_way() || may_fail && self.is_shown(now_ms)) {
+        let may_change = (may_fail || self.progress.is_late) && self.is_shown(now_ms);
+        if !self.is_under_way() && !may_change {
             return None;
         }
         let progress = progress(&self.outcomes, view, now_ms);
-        if may_fail && progress.state == State::Done {
+        if may_change && progress.state == self.progress.state {
             return None;
         }
         self.progress = progress;

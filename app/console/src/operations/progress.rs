@@ -27,19 +27,21 @@ pub enum State {
 pub struct Progress {
     pub state: State,
     pub text: String,
+    /// Whether the failure is only a step that takes too long, and may still succeed.
+    pub is_late: bool,
 }
 
 impl Progress {
     pub fn under_way(text: String) -> Self {
-        Self { state: State::UnderWay, text }
+        Self { state: State::UnderWay, text, is_late: false }
     }
 
     fn done(text: String) -> Self {
-        Self { state: State::Done, text }
+        Self { state: State::Done, text, is_late: false }
     }
 
     fn failed(text: String) -> Self {
-        Self { state: State::Failed, text }
+        Self { state: State::Failed, text, is_late: false }
     }
 }
 
@@ -271,7 +273,7 @@ fn service(view: &ClusterView, id: &str, now_ms: i64) -> Progress {
         ServiceStatus::Done => Progress::done(format!("{name}: the job is done")),
         ServiceStatus::Waiting(wait) => Progress::under_way(format!("{name}: {}", wait.what)),
         ServiceStatus::Failed(failure) | ServiceStatus::Paused(failure) | ServiceStatus::RolledBack(failure) => {
-            Progress::failed(format!("{name}: {}", failure.reason))
+            Progress { is_late: failure.is_late, ..Progress::failed(format!("{name}: {}", failure.reason)) }
         }
     }
 }

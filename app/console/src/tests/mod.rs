@@ -26,6 +26,7 @@ mod raft;
 mod random;
 mod read_only;
 mod receivers;
+mod results;
 mod scale;
 mod screens;
 mod slips;
