@@ -1,8 +1,11 @@
 //! Types lines into a shell that has the functions of `lab.sh`.
 
+use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::rc::Rc;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
@@ -41,12 +44,16 @@ impl Output {
     }
 }
 
+/// Programs by their process, each with an old text that its worker believes to be replaced.
+pub(crate) type Misread = Rc<RefCell<BTreeSet<(u32, String)>>>;
+
 pub(crate) struct Lab {
     /// Has a directory for each machine, with its state and its log.
     pub disks: PathBuf,
     /// Has a directory for each machine, with its files in memory.
     pub memory: PathBuf,
     pub servers: Servers,
+    pub misread: Misread,
     shell: Child,
     exit_codes: Receiver<String>,
     output: NamedTempFile,
@@ -76,7 +83,8 @@ impl Lab {
         std::thread::spawn(move || lines.map_while(Result::ok).try_for_each(|line| sender.send(line)));
         let output = NamedTempFile::new().unwrap();
         let (disks, memory) = (PathBuf::new(), PathBuf::new());
-        let mut lab = Self { disks, memory, servers: Servers::default(), shell, exit_codes, output };
+        let mut lab =
+            Self { disks, memory, servers: Servers::default(), misread: Misread::default(), shell, exit_codes, output };
         let started = lab.run(setup);
         lab.disks = lab.run("printf %s \"$LAB\"").text.into();
         lab.memory = lab.run("printf %s \"$MEMORY\"").text.into();

@@ -6,7 +6,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use crate::lab::Lab;
+use crate::lab::{Lab, Misread};
 
 pub(crate) const NODES: [&str; 4] = ["n1", "n2", "n3", "n4"];
 /// Where the jobs of runners run.
@@ -52,6 +52,7 @@ pub(crate) struct Machines {
     pub tasks: BTreeMap<String, TaskDirectory>,
     disks: PathBuf,
     memory: PathBuf,
+    misread: Misread,
     programs: OnceCell<Vec<Program>>,
     files: OnceCell<Vec<File>>,
 }
@@ -73,6 +74,7 @@ impl Machines {
             tasks,
             disks: lab.disks.clone(),
             memory: lab.memory.clone(),
+            misread: lab.misread.clone(),
             programs: OnceCell::new(),
             files: OnceCell::new(),
         }
@@ -93,8 +95,25 @@ impl Machines {
         self.files.get_or_init(|| {
             let of = |machine| files_below(&self.memory.join(machine)).into_iter().map(move |path| (machine, path));
             let read = |(machine, path)| Some(File { machine, text: fs::read_to_string(&path).ok()?, path });
-            NODES.into_iter().chain([CI]).flat_map(of).filter_map(read).collect()
+            let files = NODES.into_iter().chain([CI]).flat_map(of).filter_map(read).collect();
+            if !rustix::process::geteuid().is_root() {
+                self.note_misread();
+            }
+            files
         })
+    }
+
+    /// Notes the programs for which the test has just read a new value. A rotation need not have ended by then, if a
+    /// machine has a fault.
+    fn note_misread(&self) {
+        for program in self.programs() {
+            for (target, text) in &program.has {
+                let file = fs::read_to_string(self.tasks[&program.task].path.join(target));
+                if file.is_ok_and(|content| !content.contains(text)) {
+                    self.misread.borrow_mut().insert((program.pid, text.clone()));
+                }
+            }
+        }
     }
 
     pub(crate) fn files_with<'a>(&'a self, marker: &'a str) -> impl Iterator<Item = &'a File> {

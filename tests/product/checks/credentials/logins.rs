@@ -176,12 +176,14 @@ impl Logins {
 }
 
 /// The programs of tasks and jobs, and those that use rendered files. Reads no file of a task, which a worker would
-/// notice. A machine that was removed by force has been given up.
+/// notice. A machine that was removed by force has been given up. Values that the test's own read has hidden from a
+/// worker without root are left out.
 fn holders(lab: &Lab, machines: &Machines) -> Vec<Holder> {
     let mut holders = Vec::new();
     for program in machines.programs().iter().filter(|program| machines.removed != Some(program.machine)) {
         let name = format!("the program {} of task {} on {}", program.pid, program.task, program.machine);
-        let values = program.has.values().flat_map(|text| markers(text));
+        let is_known = |text: &&String| !lab.misread.borrow().contains(&(program.pid, (*text).clone()));
+        let values = program.has.values().filter(is_known).flat_map(|text| markers(text));
         holders.extend(values.map(|marker| (name.clone(), marker.to_owned())));
     }
     for path in entries(&lab.memory.join("n1/rendered")).chain(entries(&lab.disks.join("loaded"))) {
