@@ -135,7 +135,7 @@ fn the_keys_act_on_the_first_service_until_its_stack_is_selected() {
 fn an_import_is_one_row_until_it_is_opened() {
     let mut play = showing(with_import());
     let rows = play.keys("7").rows().len();
-    play.shows("prod.KEY_0 and 1,999 more");
+    play.shows("prod.KEY_1999 and 1,999 more");
     assert_eq!(play.enter().rows().len(), rows + 2_000);
     assert_eq!(play.enter().rows().len(), rows);
     assert_eq!(play.filter("KEY_199").rows().len(), 11);

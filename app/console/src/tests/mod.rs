@@ -7,6 +7,7 @@ mod charts;
 mod confirming;
 mod fixture;
 mod fixture_work;
+mod folded_records;
 mod grants;
 mod habits;
 mod hidden;

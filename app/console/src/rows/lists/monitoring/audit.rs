@@ -147,27 +147,43 @@ fn set_rows(model: &Model, _: ListId, list: &mut List, most: usize) {
 /// Returns the keys of the rows. A burst has the key of its oldest record, which stays while the burst grows.
 fn fold_bursts(list: &mut List, newest_first: &[&AuditRecord]) -> Vec<String> {
     let mut keys = Vec::new();
-    for similar in newest_first.chunk_by(|newer, older| continues_burst(older, newer)) {
-        if let [.., oldest] = similar
-            && similar.len() >= BURST_MIN
-        {
-            let key = group_key(&oldest.sequence.to_string());
-            let is_open = list.open_bursts.contains(&key);
-            list.bursts.insert(key.clone(), similar.iter().map(|record| record.sequence).collect());
-            keys.push(key);
-            if !is_open {
-                continue;
-            }
+    for day in newest_first.chunk_by(|a, b| time::midnight(a.at_ms) == time::midnight(b.at_ms)) {
+        let (automatic, others): (Vec<_>, Vec<_>) = day.iter().copied().partition(|it| is_automatic_rotation(it));
+        let mut runs: Vec<&[&AuditRecord]> = others.chunk_by(|newer, older| continues_burst(older, newer)).collect();
+        // All automatic rotations of a day are one row, at the place of the newest.
+        if let Some(newest) = automatic.first() {
+            runs.insert(runs.partition_point(|run| run[0].sequence > newest.sequence), &automatic);
         }
-        keys.extend(similar.iter().map(|record| record.sequence.to_string()));
+        for similar in runs {
+            push_run(list, &mut keys, similar);
+        }
     }
     keys
+}
+
+fn push_run(list: &mut List, keys: &mut Vec<String>, similar: &[&AuditRecord]) {
+    if let [_, .., oldest] = similar
+        && (similar.len() >= BURST_MIN || is_automatic_rotation(oldest))
+    {
+        let key = group_key(&oldest.sequence.to_string());
+        let is_open = list.open_bursts.contains(&key);
+        list.bursts.insert(key.clone(), similar.iter().map(|record| record.sequence).collect());
+        keys.push(key);
+        if !is_open {
+            return;
+        }
+    }
+    keys.extend(similar.iter().map(|record| record.sequence.to_string()));
+}
+
+/// Whether the managers have rotated a secret by its schedule, or after a change in its source.
+fn is_automatic_rotation(record: &AuditRecord) -> bool {
+    record.actor == "system" && record.action == "secret.rotate" && record.outcome == "ok"
 }
 
 fn continues_burst(older: &AuditRecord, newer: &AuditRecord) -> bool {
     (&older.actor, &older.action, &older.outcome) == (&newer.actor, &newer.action, &newer.outcome)
         && newer.at_ms.saturating_sub(older.at_ms) <= BURST_GAP_MS
-        && time::midnight(older.at_ms) == time::midnight(newer.at_ms)
 }
 
 /// The records that a row stands for, if it is a burst. Newest first.
@@ -188,13 +204,20 @@ pub fn table(model: &Model) -> Table<'_> {
     let folds = *model.screen() == ScreenId::Audit(AuditView::People);
     let is_narrow = model.size.width < WIDE;
     let cells = move |key: &str| {
-        let record = model.record_of(key)?;
+        let record = match burst(model, key) {
+            Some([newest, ..]) => model.record(*newest)?,
+            _ => model.record_of(key)?,
+        };
         let time = dim(time::clock(record.at_ms));
         let who = plain(history::who(&model.cluster, &record.actor));
         let what = mark(record) + " ".into() + sentence(model, record);
         if let Some(records) = burst(model, key) {
             let is_open = model.list(ListId::Audit).is_some_and(|list| list.open_bursts.contains(key));
-            let more = accent(format!(" and {} more", format::number(records.len() - 1)));
+            let more = match records.len() - 1 {
+                count if is_automatic_rotation(record) => format::count(count, "earlier rotation"),
+                count => format!("{} more", format::number(count)),
+            };
+            let more = accent(format!(" and {more}"));
             return Some(vec![
                 time,
                 who,
