@@ -21,6 +21,7 @@ pub struct Gathered {
     /// The ids of the secrets that follow a source, by its name in lower case.
     pub followers: BTreeMap<String, Vec<String>>,
     pub stacks: BTreeMap<String, Stack>,
+    pub grants: GrantIndex,
     pub calendar: Calendar,
     /// The secrets that each team owns, by its name.
     pub secrets_of_team: BTreeMap<String, OwnedSecrets>,
@@ -33,6 +34,19 @@ pub struct Gathered {
     pub leaked_id: Option<String>,
     pub checklist: Vec<Checked>,
     pub keys: KeyFacts,
+}
+
+/// The secrets and configs that are granted.
+#[derive(Debug, Default)]
+pub struct GrantIndex {
+    /// By the id of a secret: the ids of its services.
+    pub services: BTreeMap<String, BTreeSet<String>>,
+    /// The ids of the secrets that share a prefix, by name. Empty while there are few.
+    pub groups: BTreeMap<String, Vec<String>>,
+    /// By the id of a secret in a group: its prefix.
+    pub prefixes: BTreeMap<String, String>,
+    pub grant_count: usize,
+    pub config_count: usize,
 }
 
 /// The ids of a stack's objects.

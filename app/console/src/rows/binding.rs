@@ -64,6 +64,9 @@ pub enum Action {
     NextHit,
     PreviousHit,
     Matrix,
+    /// The next service that has a grant in the selected row of the matrix, and the previous one.
+    NextGrant,
+    PreviousGrant,
     Join,
     SortByName,
     SortByAge,

@@ -67,7 +67,7 @@ fn grants_have_their_look() {
 fn granted_secrets_come_first_and_the_others_can_be_granted() {
     let mut play = showing((120, 40), with_more(2, 0));
     assert_eq!(play.rows()[4..], ["session_seed", "a_0", "a_1", "smtp_key"]);
-    play.shows("5 of 8 secrets granted, in 7 grants");
+    play.shows("7 grants: 5 of 8 secrets, 4 services");
     play.select("a_1").keys("<right> ").shows("+ batch gets a_1");
     play.keys(" *").shows("4 changes marked");
 }

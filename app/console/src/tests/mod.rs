@@ -32,6 +32,7 @@ mod scale;
 mod screens;
 mod slips;
 mod sorting;
+mod stacks;
 mod steps;
 mod swarm;
 mod teams;

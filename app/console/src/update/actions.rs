@@ -67,6 +67,7 @@ pub fn perform(model: &mut Model, action: Action) {
         Action::Hold => logs::hold(model),
         Action::Join => navigation::show(model, ScreenId::Join),
         Action::Matrix => navigation::show(model, ScreenId::Grants),
+        Action::NextGrant | Action::PreviousGrant => other_grant(model, action == Action::NextGrant),
         Action::UsedBy => {
             if let Some(name) = selection::secret(model).map(|secret| secret.name.clone()) {
                 navigation::filtered(model, ScreenId::Services, &format!("secrets={name}"));
@@ -186,6 +187,12 @@ fn test(model: &mut Model) {
 fn who_can_read(model: &mut Model) {
     if let Some(id) = selection::secret(model).map(|secret| secret.id.clone()) {
         navigation::selecting(model, ScreenId::Grants, &id);
+    }
+}
+
+fn other_grant(model: &mut Model, is_next: bool) {
+    if let Some(at) = lists::services::grants::other_grant(model, is_next) {
+        model.list_mut(ListId::Matrix).select_at(at);
     }
 }
 

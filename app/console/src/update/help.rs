@@ -49,6 +49,8 @@ fn group(binding: &Binding) -> Option<Group> {
         | Action::PageUp
         | Action::Left
         | Action::Right
+        | Action::NextGrant
+        | Action::PreviousGrant
         | Action::Next
         | Action::Previous
         | Action::Back

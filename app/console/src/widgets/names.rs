@@ -1,6 +1,7 @@
-//! Shortens names that have a beginning or an end in common, such as `prod_ident_0006_token` and
+//! Shortens names that have a beginning in common, such as `prod_ident_0006_token` and
 //! `prod_ident_0014_token`.
 
+use super::SafeText;
 use crate::theme::sign;
 
 /// The length in bytes of the beginning that all names have in common, up to a separator.
@@ -20,16 +21,19 @@ pub fn common_start<'a>(names: impl IntoIterator<Item = &'a str>) -> usize {
     end.map_or(0, |(at, separator)| at + separator.len_utf8())
 }
 
-/// Returns the names without their common beginning and end, and that common part, such as `prod_ident_…_token`.
-pub fn without_common(names: &[&str]) -> (String, Vec<String>) {
-    let start = common_start(names.iter().copied());
-    let rests: Vec<String> = names.iter().map(|name| name[start..].chars().rev().collect()).collect();
-    let end = common_start(rests.iter().map(String::as_str));
-    let parts: Vec<String> = rests.iter().map(|rest| rest[end..].chars().rev().collect()).collect();
-    let ending: String = rests.first().map_or("", |rest| &rest[..end]).chars().rev().collect();
-    let beginning = names.first().map_or("", |name| &name[..start]);
-    let common = if start + end == 0 { String::new() } else { format!("{beginning}{}{ending}", sign::MORE) };
-    (common, parts)
+/// Returns the name in at most `width` cells. It loses its first words, which others tend to have too.
+pub fn shortened(name: &str, width: usize) -> SafeText {
+    let rests = name.match_indices(['_', '-', '/', '.']).map(|(at, _)| &name[at + 1..]);
+    // A number alone, such as the slot of a task, names nothing.
+    let rests = rests.filter(|rest| rest.contains(char::is_alphabetic));
+    let mut text = SafeText::new(name);
+    for rest in rests {
+        if text.width() <= width {
+            break;
+        }
+        text = SafeText::from(format!("{}{rest}", sign::MORE));
+    }
+    text.cut_middle(width)
 }
 
 #[cfg(test)]
@@ -37,18 +41,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_keep_only_what_differs() {
-        let short = |names: &[&str]| {
-            let (common, parts) = without_common(names);
-            (common, parts.join(" "))
-        };
-        let is = |common: &str, parts: &str| (common.to_owned(), parts.to_owned());
-        let names = ["prod_ident_0006_token", "prod_ident_0014_token"];
-        assert_eq!(short(&names), is("prod_ident_…_token", "0006 0014"));
-        assert_eq!(short(&["db_password", "smtp_key"]), is("", "db_password smtp_key"));
-        assert_eq!(short(&["tls", "tls_key"]), is("", "tls tls_key"), "no name becomes empty");
-        assert_eq!(short(&["a_tls_cert", "a_tls_key"]), is("a_tls_…", "cert key"));
-        assert_eq!(short(&["db_password"]), is("", "db_password"));
-        assert_eq!(short(&[]), is("", ""));
+    fn only_whole_words_are_common() {
+        assert_eq!(common_start(["prod_ident_0006_token", "prod_ident_0014_token"]), "prod_ident_".len());
+        assert_eq!(common_start(["tls", "tls_key"]), 0, "no name becomes empty");
+        assert_eq!(common_start(["db_password"]), 0);
+    }
+
+    #[test]
+    fn a_long_name_loses_its_first_words() {
+        let short = |name, width| shortened(name, width).as_str().to_owned();
+        assert_eq!(short("shop_cart_worker.12", 19), "shop_cart_worker.12");
+        assert_eq!(short("shop_cart_worker.12", 18), "…cart_worker.12");
+        assert_eq!(short("shop_cart_worker.12", 10), "…worker.12");
+        assert!(short("shop_cart_worker.12", 8).ends_with(".12"));
     }
 }

@@ -9,13 +9,13 @@ use crate::operations::{Edit, Pair};
 use crate::theme::sign;
 use crate::widgets::{Text, accent, bad, dim, good, line, plain, warning};
 
-/// In the order of the legend.
+/// In the order of the legend. A group of secrets shows the last one that applies to any of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum CellState {
     Read,
-    Unread,
     /// No task runs, or the workers cannot see whether the file is read.
     Granted,
+    Unread,
     /// Some task does not have the version that the grant means.
     Pending,
     Revoked,

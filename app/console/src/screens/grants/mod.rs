@@ -2,6 +2,8 @@
 //! everyone who can read the selected secret.
 
 mod cell;
+mod columns;
+mod labels;
 mod matrix;
 mod panel;
 mod tree;
@@ -11,15 +13,13 @@ use wardroom_api::v1::Secret;
 use wardroom_view::format;
 
 use super::Canvas;
-use super::parts::layout::columns;
-use super::parts::{list, tabs};
-use crate::model::size::{WIDE, WIDEST};
-use crate::model::{List, ListId, Model};
-use crate::operations::catalog::edit_config::is_config;
+use super::parts::{layout, list, tabs};
+use crate::model::size::WIDEST;
+use crate::model::{FOLD, List, ListId, Model, group_name};
 use crate::rows::lists::secrets::versions::history_table;
-use crate::rows::lists::services::grants::{is_complete, selected_pair};
+use crate::rows::lists::services::grants::{is_complete, secrets_of_row, selected_pair};
 use crate::rows::lists::services::service::grants_table;
-use crate::widgets::{Text, below, dim, extent, warning};
+use crate::widgets::{Column, Text, below, dim, extent, plain, table, warning};
 use matrix::Matrix;
 
 /// The width that the panel needs beside the matrix.
@@ -41,14 +41,13 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let inner = below(inner, u16::from(is_roomy));
     // The height does not depend on the tree, so that the matrix stays in place while the selection moves.
     let top = Rect { height: (inner.height.saturating_mul(5) / 8).max(inner.height.min(5)), ..inner };
-    let reserved = if area.width >= WIDE { PANEL_MIN } else { 0 };
-    let matrix = Matrix::new(canvas, columns(top, top.width - reserved)[0], model, services, secrets, is_roomy);
+    let matrix = Matrix::new(canvas, top, model, services, secrets);
     matrix.draw(canvas);
 
     let panel_width = area.width.saturating_sub(matrix.width()).min((area.width / 2).max(PANEL_MIN));
     let rest = if panel_width >= PANEL_MIN {
         let height = matrix.height().max(panel::HEIGHT).min(top.height);
-        let [_, side] = columns(Rect { height, ..top }, area.width - panel_width);
+        let [_, side] = layout::columns(Rect { height, ..top }, area.width - panel_width);
         panel::draw(canvas, side, model, &matrix.legend());
         below(inner, height + 1)
     } else {
@@ -59,10 +58,32 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
         panel::draw_marks(canvas, Rect { height, ..rest }, model);
         below(rest, height)
     };
-    if let Some(secret) = secrets.selected.as_ref().and_then(|id| model.cluster.secrets.get(id)) {
+    let key = secrets.selected.as_deref().unwrap_or_default();
+    if let Some(secret) = model.cluster.secrets.get(key) {
         tree::draw(canvas, rest, model, secret, is_roomy);
         draw_related(canvas, below(canvas.unused(rest), 1), model, secret);
+    } else if let Some(prefix) = group_name(key) {
+        draw_group(canvas, rest, model, prefix, &secrets_of_row(model, key));
+    } else if key == FOLD {
+        let inner = canvas.section(rest, "Not granted to any service", Text::default(), false);
+        canvas.lines(inner, [dim("enter lists the first of them, and / finds any of them")]);
     }
+}
+
+/// Draws the services of each secret of a group.
+fn draw_group(canvas: &mut Canvas<'_>, area: Rect, model: &Model, prefix: &str, secrets: &[&Secret]) {
+    let note = dim(format::count(secrets.len(), "granted secret"));
+    let inner = canvas.section(area, format!("Services that read {prefix}*"), note, false);
+    let room = usize::from(inner.height);
+    let shown = if secrets.len() > room { room.saturating_sub(1) } else { secrets.len() };
+    let cells = |secret: &&Secret| {
+        vec![plain(secret.name.strip_prefix(prefix).unwrap_or_default()), dim(model.states.readers(&secret.id))]
+    };
+    let mut rows: Vec<Vec<Text>> = secrets[..shown].iter().map(cells).collect();
+    if shown < secrets.len() {
+        rows.push(vec![dim(format!("{} more", format::number(secrets.len() - shown)))]);
+    }
+    table::draw(canvas, inner, &[Column::untitled(), Column::untitled()], &rows);
 }
 
 /// Fills the rest of a large screen with the selected service's secrets and the selected secret's history.
@@ -80,7 +101,7 @@ fn draw_related(canvas: &mut Canvas<'_>, mut area: Rect, model: &Model, secret: 
 
 fn summary(model: &Model, services: &List, secrets: &List) -> Text {
     if is_complete(model, secrets) {
-        return dim(granted_summary(model, secrets));
+        return dim(granted_summary(model));
     }
     let all = format::count(model.cluster.secret_count(), "secret");
     let all = if model.secrets.has_configs() { format!("{all} and configs") } else { all };
@@ -95,16 +116,18 @@ fn summary(model: &Model, services: &List, secrets: &List) -> Text {
     }
 }
 
-/// `6 of 11 secrets and 1 config granted, in 9 grants`
-fn granted_summary(model: &Model, secrets: &List) -> String {
+/// `9 grants: 6 of 11 secrets and 1 config, 6 services`
+fn granted_summary(model: &Model) -> String {
     let view = &model.cluster;
-    let granted = &secrets.keys[..secrets.keys.partition_point(|id| is_granted(model, id))];
-    let configs = granted.iter().filter(|id| view.secrets.get(*id).is_some_and(is_config)).count();
+    let index = &model.gathered.grants;
+    let granted = format::number(index.services.len() - index.config_count);
     let all = format::count(view.secret_count().saturating_sub(model.secrets.config_count()), "secret");
-    let and_configs = if configs == 0 { String::new() } else { format!(" and {}", format::count(configs, "config")) };
-    let specs = view.services.values().filter_map(|service| service.spec.as_ref());
-    let grants = format::count(specs.map(|spec| spec.grants.len()).sum::<usize>(), "grant");
-    format!("{} of {all}{and_configs} granted, in {grants}", format::number(granted.len() - configs))
+    let configs = match index.config_count {
+        0 => String::new(),
+        count => format!(" and {}", format::count(count, "config")),
+    };
+    let services = format::count(view.services.len(), "service");
+    format!("{}: {granted} of {all}{configs}, {services}", format::count(index.grant_count, "grant"))
 }
 
 fn why_empty(model: &Model, services: &List, secrets: &List) -> &'static str {
@@ -117,8 +140,4 @@ fn why_empty(model: &Model, services: &List, secrets: &List) -> &'static str {
     } else {
         "nothing to grant yet: create a service and a secret first"
     }
-}
-
-fn is_granted(model: &Model, secret_id: &str) -> bool {
-    !model.states.readers(secret_id).is_empty()
 }

@@ -4,24 +4,27 @@ use std::collections::BTreeSet;
 
 use ratatui::layout::Rect;
 use wardroom_api::v1::{Secret, Task};
+use wardroom_view::order::Natural;
 use wardroom_view::{format, grants, time};
 
 use super::cell::{Reads, is_revoked};
 use crate::model::size::WIDE;
 use crate::model::{ListId, Model};
 use crate::rows::lists::secrets::readers::{self, Delivery, Reader};
-use crate::rows::lists::services::grants::people::{self, Person};
+use crate::rows::lists::services::grants::people::{self, Kind, Person};
 use crate::rows::lists::services::service::files_heading;
 use crate::screens::Canvas;
 use crate::theme::{Tint, Tone, sign};
-use crate::widgets::{
-    Column, SafeText, Text, bad, below, dim, extent, good, line, plain, strong, table, toned, warning,
-};
+use crate::widgets::text::{Dots, dots};
+use crate::widgets::{Column, Text, bad, below, dim, extent, line, names, plain, strong, table, toned, warning};
 
 /// The most columns for the name of the secret, and for aligning the names of people.
 const NAME_MAX: usize = 28;
 /// The columns of a joint, with the space behind it.
 const JOINT: usize = 4;
+/// Beyond these numbers, the tasks and the workers of a service are counted.
+const DOTS: usize = 6;
+const WORKERS_NAMED: usize = 3;
 
 /// What hangs on the trunk: a service with one of its files, or a person. Each row has the cells of a table.
 struct Branch {
@@ -42,24 +45,49 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, secret: &Secret,
     let files: Vec<&[Reader<'_>]> = readers.chunk_by(Reader::has_same_file).collect();
     let people = people::of(model, secret);
     let has_root = area.width >= WIDE;
-    let note = if has_root { Text::default() } else { version(secret) };
+    let note = if has_root { Text::default() } else { version(secret) + "   ".into() } + counts(&readers, &people);
     let inner = canvas.section(area, format!("Who can read {}", secret.name), note, false);
-    let inner = below(inner, u16::from(is_roomy));
+    let people = people_branches(&people);
+    let whole = files.iter().map(|file| file.len().max(2)).sum::<usize>() + people.len();
+    let inner = below(inner, u16::from(is_roomy && whole + 1 < usize::from(inner.height)));
     let height = usize::from(inner.height.saturating_sub(1));
     if height == 0 {
         return;
     }
 
-    let file_heading = files_heading(readers.iter().map(|reader| reader.grant));
-    let widths = Widths::of(&files, file_heading, area.width.into());
-    let branches = branches(model, secret, &files, &people, widths, height);
-    let name = SafeText::new(&secret.name).cut_middle(NAME_MAX);
+    let name = names::shortened(&secret.name, NAME_MAX);
     let root =
         if has_root { plain(" ") + strong(name) + " ".into() + version(secret) + " ".into() } else { Text::default() };
-    let columns = columns(&root, widths, file_heading, !files.is_empty());
+    let trunk = format!("{:<1$}", if has_root { "SECRET" } else { "" }, trunk_x(&root) + JOINT);
+    let file_heading = files_heading(readers.iter().map(|reader| reader.grant));
+    let widths = Widths::of(&files, file_heading, area.width.into());
+    let (columns, branches) = if files.is_empty() {
+        (
+            vec![Column::new(format!("{trunk}WHO")), Column::untitled()],
+            short_branches(model, secret, &[], people, height),
+        )
+    } else if whole <= height {
+        let mut branches = task_branches(model, &files, widths, whole + files.len() <= height);
+        branches.extend(people);
+        (task_columns(&trunk, widths, file_heading), branches)
+    } else {
+        (short_columns(&trunk), short_branches(model, secret, &files, people, height))
+    };
     table::draw(canvas, inner, &columns, &on_trunk(&root, branches));
     let tint = if secret.current == 0 { Tint::Bad } else { Tint::Good };
     canvas.tint(Rect::new(inner.x + 1, inner.y + 1, extent(root.width()), 1), tint);
+}
+
+/// `4 services, 9 tasks, 5 people`
+fn counts(readers: &[Reader<'_>], people: &[Person]) -> Text {
+    let services: BTreeSet<&String> = readers.iter().map(|reader| &reader.service.id).collect();
+    let tasks: BTreeSet<&String> = readers.iter().filter_map(|reader| Some(&reader.task?.id)).collect();
+    let people = match people.iter().filter(|person| person.kind == Kind::Named).count() {
+        0 => String::new(),
+        1 => ", 1 person".to_owned(),
+        count => format!(", {} people", format::number(count)),
+    };
+    dim(format!("{}, {}{people}", format::count(services.len(), "service"), format::count(tasks.len(), "task")))
 }
 
 fn version(secret: &Secret) -> Text {
@@ -83,12 +111,7 @@ impl Widths {
     }
 }
 
-fn columns(root: &Text, widths: Widths, file_heading: &str, has_services: bool) -> Vec<Column> {
-    let secret = if root.width() == 0 { "" } else { "SECRET" };
-    let trunk = format!("{secret:<0$}", trunk_x(root) + JOINT);
-    if !has_services {
-        return vec![Column::new(format!("{trunk}WHO")), Column::untitled()];
-    }
+fn task_columns(trunk: &str, widths: Widths, file_heading: &str) -> Vec<Column> {
     let (service, file) = (widths.service + JOINT, widths.file + JOINT + 2);
     vec![
         Column::new(format!("{trunk}{:<service$}{file_heading:<file$}TASK", "SERVICE")),
@@ -98,53 +121,81 @@ fn columns(root: &Text, widths: Widths, file_heading: &str, has_services: bool) 
     ]
 }
 
-/// Fits the branches into `height` lines. It first drops the empty lines, then joins the tasks of a file into one line,
-/// and then leaves out the last services and people.
-fn branches(
-    model: &Model,
-    secret: &Secret,
-    files: &[&[Reader<'_>]],
-    people: &[Person],
-    widths: Widths,
-    height: usize,
-) -> Vec<Branch> {
-    let selected = model.selected(ListId::Matrix);
-    let is_selected = |file: &[Reader<'_>]| selected == Some(file[0].service.id.as_str());
-    let whole = files.iter().map(|file| file.len().max(2)).sum::<usize>() + people.len();
-    let is_cut = files.len() + people.len() > height;
-    // Services and people share the lines, so that many of one kind do not hide the other.
-    let lines = if is_cut { height - 1 } else { height };
-    let people_shown = people.len().min((lines / 2).max(lines.saturating_sub(files.len())));
-    let files_shown = files.len().min(lines - people_shown);
-    // The selected service stays in view.
-    let from = files.iter().position(|file| is_selected(file)).map_or(0, |at| (at + 1).saturating_sub(files_shown));
+fn short_columns(trunk: &str) -> Vec<Column> {
+    vec![
+        Column::new(format!("{trunk}SERVICE")),
+        Column::new("TASKS"),
+        Column::new("HAS"),
+        Column::new("WORKERS").optional(2),
+        Column::new("LAST READ").optional(1).unknown_to_docker(),
+    ]
+}
 
+/// The branch of the selected service is lit.
+fn tone_of(model: &Model, file: &[Reader<'_>]) -> Tone {
+    if model.selected(ListId::Matrix) == Some(&file[0].service.id) { Tone::Accent } else { Tone::Line }
+}
+
+/// A branch for each file, with a row for each task.
+fn task_branches(model: &Model, files: &[&[Reader<'_>]], widths: Widths, is_spaced: bool) -> Vec<Branch> {
     let mut branches = Vec::new();
-    let mut spare = height.saturating_sub(files.len() + people.len());
-    for file in files.iter().skip(from).take(files_shown) {
-        let tone = if is_selected(file) { Tone::Accent } else { Tone::Line };
-        let more = file.len().max(2) - 1;
-        let mut rows = if more <= spare {
-            spare -= more;
-            task_rows(model, file, widths, tone)
-        } else {
-            vec![summary_row(model, secret, file, widths, tone)]
-        };
-        if whole + files.len() <= height {
+    for file in files {
+        let tone = tone_of(model, file);
+        let mut rows = task_rows(model, file, widths, tone);
+        if is_spaced {
             rows.push(vec![Text::default()]);
         }
         branches.push(Branch { rows, tone, is_broken: false });
     }
-    let name_width = people.iter().map(|person| plain(&person.name).width()).max().unwrap_or(0).min(NAME_MAX);
-    for person in &people[..people_shown] {
-        let name = if person.is_former { dim(&person.name) } else { plain(&person.name) };
-        let row = name.padded(name_width) + "  ".into() + person.reason.clone();
-        branches.push(Branch { rows: vec![vec![row]], tone: Tone::Line, is_broken: person.is_former });
+    branches
+}
+
+/// One row for each file. If those are more than `height` lines, the last services and people are left out.
+fn short_branches(
+    model: &Model,
+    secret: &Secret,
+    files: &[&[Reader<'_>]],
+    people: Vec<Branch>,
+    height: usize,
+) -> Vec<Branch> {
+    let all = files.len() + people.len();
+    // Services and people share the lines, so that many of one kind do not hide the other.
+    let lines = if all > height { height - 1 } else { height };
+    let people_shown = people.len().min((lines / 3).max(lines.saturating_sub(files.len())));
+    let files_shown = files.len().min(lines - people_shown);
+    let selected = files.iter().position(|file| tone_of(model, file) == Tone::Accent);
+    let from = selected.map_or(0, |at| (at + 1).saturating_sub(files_shown));
+
+    let mut branches = Vec::new();
+    for file in files.iter().skip(from).take(files_shown) {
+        let tone = tone_of(model, file);
+        branches.push(Branch { rows: vec![short_row(model, secret, file, tone)], tone, is_broken: false });
     }
-    if is_cut {
-        let hidden = format::number(files.len() + people.len() - files_shown - people_shown);
-        let row = dim(format!("{hidden} more; the details show the full list"));
+    branches.extend(people.into_iter().take(people_shown));
+    if all > height {
+        let row = dim("and more; the details show the full list");
         branches.push(Branch { rows: vec![vec![row]], tone: Tone::Line, is_broken: false });
+    }
+    branches
+}
+
+/// A few people with the same reason share a row.
+fn people_branches(people: &[Person]) -> Vec<Branch> {
+    let mut groups: Vec<(String, &Person)> = Vec::new();
+    for person in people {
+        let has_room = |names: &str| names.len() + person.name.len() + 2 <= NAME_MAX;
+        match groups.iter_mut().find(|(names, first)| first.reason == person.reason && has_room(names)) {
+            Some((names, _)) => *names = format!("{names}, {}", person.name),
+            None => groups.push((person.name.clone(), person)),
+        }
+    }
+    let width = groups.iter().map(|(names, _)| plain(names).width()).max().unwrap_or(0).min(NAME_MAX);
+    let mut branches = Vec::new();
+    for (names, first) in groups {
+        let is_broken = first.kind == Kind::Former;
+        let names = if is_broken { dim(names) } else { plain(names) };
+        let row = names.padded(width) + "  ".into() + first.reason.clone();
+        branches.push(Branch { rows: vec![vec![row]], tone: Tone::Line, is_broken });
     }
     branches
 }
@@ -156,7 +207,7 @@ fn rule(width: usize, tone: Tone) -> Text {
 /// `web ──── db_password ───`, up to the joint of the tasks.
 fn service_and_file(reader: &Reader<'_>, widths: Widths, tone: Tone) -> Text {
     let linked = |name: &str, name_tone: Tone, width: usize| {
-        let name = SafeText::new(name).cut_middle(width);
+        let name = names::shortened(name, width);
         let rule = rule(width.saturating_sub(name.width()) + 2, tone);
         toned(name, name_tone) + " ".into() + rule
     };
@@ -202,34 +253,49 @@ fn task_rows(model: &Model, file: &[Reader<'_>], widths: Widths, tone: Tone) -> 
 }
 
 /// One row for all tasks of a file.
-fn summary_row(model: &Model, secret: &Secret, file: &[Reader<'_>], widths: Widths, tone: Tone) -> Vec<Text> {
-    if file.len() == 1 {
-        return task_rows(model, file, widths, tone).swap_remove(0);
-    }
+fn short_row(model: &Model, secret: &Secret, file: &[Reader<'_>], tone: Tone) -> Vec<Text> {
     let view = &model.cluster;
-    let grant = file[0].grant;
-    let stem = service_and_file(&file[0], widths, tone) + rule(2, tone) + " ".into();
+    let Reader { service, grant, .. } = file[0];
+    let name = names::shortened(format::service_name(service), usize::from(model.size.width) / 3);
+    let name = if tone == Tone::Accent { strong(name) } else { plain(name) };
     let users: Vec<_> = file.iter().filter_map(|reader| reader.in_swarm).collect();
     if let Some(oldest) = users.iter().min_by_key(|user| user.holding.version) {
         let names: BTreeSet<&String> = users.iter().map(|user| &user.service.name).collect();
         let [_, place, has] = readers::swarm_cells(model, oldest);
-        return vec![stem + plain(format::count(names.len(), "service")), place, has];
+        return vec![name, plain(format::count(names.len(), "service")), has, place];
     }
     let tasks: Vec<&Task> = file.iter().filter_map(|reader| reader.task).collect();
-    let workers: BTreeSet<&str> = tasks.iter().map(|task| task.node_id.as_str()).filter(|id| !id.is_empty()).collect();
+    if tasks.is_empty() {
+        return vec![name, dim("no running task")];
+    }
     let version = grants::version(secret, grant);
-    let has = match grants::proven(view, &tasks, grant, version) {
+    let verified = grants::proven(view, &tasks, grant, version);
+    let has = match version {
         _ if is_revoked(secret, version) => bad(format!("{} revoked", sign::BAD)),
-        _ if version == 0 => warning("no value"),
-        verified if verified == tasks.len() => plain(format!("v{version} ")) + good(sign::GOOD),
-        verified => plain(format!("v{version} ")) + warning(format!("{} in {verified}", sign::WAITING)),
+        0 => warning("no value"),
+        _ if verified == tasks.len() => plain(format!("v{version}")),
+        _ => warning(format!("v{version} in {} of {}", format::number(verified), format::number(tasks.len()))),
     };
+    let groups = [
+        Dots { count: verified, sign: sign::GOOD, tone: Tone::Good },
+        Dots { count: tasks.len() - verified, sign: sign::UNDER_WAY, tone: Tone::Accent },
+    ];
     let read = match Reads::of(view, &tasks, &secret.id) {
-        Reads::Last(at_ms) => plain(time::clock_or_day(model.now_ms, at_ms)),
-        Reads::None => dim("not yet"),
+        Reads::Last(at_ms) => plain(time::relative(model.now_ms, at_ms.min(model.now_ms))),
+        Reads::None => warning("not read"),
         Reads::Unknown => dim("-"),
     };
-    vec![stem + plain(format::count(tasks.len(), "task")), plain(format::count(workers.len(), "worker")), has, read]
+    vec![name, dots(&groups, DOTS), has, workers(model, &tasks), read]
+}
+
+fn workers(model: &Model, tasks: &[&Task]) -> Text {
+    let ids: BTreeSet<&str> = tasks.iter().map(|task| task.node_id.as_str()).filter(|id| !id.is_empty()).collect();
+    if ids.len() > WORKERS_NAMED {
+        return plain(format::count(ids.len(), "worker"));
+    }
+    let mut names: Vec<&str> = ids.into_iter().map(|id| model.cluster.hostname(id)).collect();
+    names.sort_by_key(|name| Natural(*name));
+    plain(names.join(", "))
 }
 
 /// Where one of several branches leaves a line that comes from the left.

@@ -43,6 +43,12 @@ pub fn of_service(service: &Service) -> Option<&str> {
     Some(service.spec.as_ref()?.labels.get(NAMESPACE)?)
 }
 
+/// The name of a service without that of its stack.
+pub fn own_name(service: &Service) -> &str {
+    let name = format::service_name(service);
+    of_service(service).and_then(|stack| name.strip_prefix(stack)?.strip_prefix('_')).unwrap_or(name)
+}
+
 pub fn gather(model: &Model, gathered: &mut Gathered) {
     for service in model.cluster.services.values() {
         let Some(stack) = of_service(service) else { continue };

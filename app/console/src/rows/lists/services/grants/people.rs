@@ -12,28 +12,45 @@ use crate::widgets::{Text, dim, warning};
 pub struct Person {
     pub name: String,
     pub reason: Text,
-    /// Whether the access has ended.
-    pub is_former: bool,
+    pub kind: Kind,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    Named,
+    Runner,
+    /// Whoever has an account with enough rights on a manager.
+    Local,
+    /// The access has ended.
+    Former,
 }
 
 /// People first, then runners, those who need no role, and those who have lost their access.
 pub fn of(model: &Model, secret: &Secret) -> Vec<Person> {
     let view = &model.cluster;
-    let current = |name: &str, reason: String| Person { name: name.to_owned(), reason: dim(reason), is_former: false };
     if keys::is_docker_swarm(view) {
-        return vec![current("root", "and everyone who can use Docker on a manager".to_owned())];
+        return vec![local("root", "and everyone who can use Docker on a manager")];
     }
     let mut readers = access::readers(view, secret);
     readers.sort_by_key(|(operator, _)| operator.role() == OperatorRole::Runner);
-    let mut people: Vec<Person> = readers.iter().map(|(it, way)| current(&it.name, reason(it, way))).collect();
-    people.push(current("local admins", access::unnamed_admins(view).to_owned()));
+    let mut people: Vec<Person> = readers.iter().map(|(it, way)| named(it, way)).collect();
+    people.push(local("local admins", access::unnamed_admins(view)));
     for reader in history::readers(view, secret, Span::since(secret.created_at_ms), model.now_ms) {
         if reader.is_former {
             let reason = former_reason(model, secret, reader.time.until_ms);
-            people.push(Person { name: reader.name, reason, is_former: true });
+            people.push(Person { name: reader.name, reason, kind: Kind::Former });
         }
     }
     people
+}
+
+fn local(name: &str, reason: &str) -> Person {
+    Person { name: name.to_owned(), reason: dim(reason), kind: Kind::Local }
+}
+
+fn named(operator: &Operator, way: &Way<'_>) -> Person {
+    let kind = if operator.role() == OperatorRole::Runner { Kind::Runner } else { Kind::Named };
+    Person { name: operator.name.clone(), reason: dim(reason(operator, way)), kind }
 }
 
 fn reason(operator: &Operator, way: &Way<'_>) -> String {

@@ -1,0 +1,106 @@
+//! Tests the lists on a cluster with many stacks, services and grants.
+
+use wardroom_api::ClusterView;
+use wardroom_api::v1::{Grant, Secret, Service};
+use wardroom_spec::compose::NAMESPACE;
+
+use super::fixture::cluster;
+use super::looks::looks;
+use super::play::{Play, empty};
+use crate::model::{ListId, ScreenId};
+
+const STACKS: [&str; 6] = ["checkout", "customer_support_platform", "ident", "payments", "report", "search"];
+const SERVICES: [&str; 10] =
+    ["api", "cart", "export", "gateway", "indexer", "ledger", "mail", "reconciliation_worker", "settle", "web"];
+
+/// Each stack has 10 services, and 30 secrets of which the first 10 are granted. Every `api` reads the session seed.
+fn with_stacks() -> ClusterView {
+    let mut view = cluster();
+    let grant = |secret: &Secret| Grant {
+        secret_id: secret.id.clone(),
+        secret_name: secret.name.clone(),
+        target: secret.name.clone(),
+        ..Grant::default()
+    };
+    for stack in STACKS {
+        let label = (NAMESPACE.to_owned(), stack.to_owned());
+        for number in 0..30 {
+            let name = format!("{stack}_key_{number}");
+            let labels = [label.clone()].into();
+            let secret = Secret { id: name.clone(), name, labels, ..view.secrets["s-smtp_key"].clone() };
+            view.secrets.insert(secret.id.clone(), secret);
+        }
+        for (number, name) in SERVICES.into_iter().enumerate() {
+            let mut service = Service { id: format!("{stack}_{name}"), ..view.services["v-batch"].clone() };
+            let spec = service.spec.as_mut().unwrap();
+            spec.name.clone_from(&service.id);
+            spec.labels = [label.clone()].into();
+            spec.replicas = 0;
+            spec.grants = vec![grant(&view.secrets[&format!("{stack}_key_{number}")])];
+            if name == "api" {
+                spec.grants.push(grant(&view.secrets["s-session_seed"]));
+            }
+            view.services.insert(service.id.clone(), service);
+        }
+    }
+    view
+}
+
+fn showing(size: (u16, u16), screen: ScreenId) -> Play {
+    let mut play = empty(size);
+    play.show(with_stacks());
+    play.open(screen);
+    play
+}
+
+#[test]
+fn the_grants_of_stacks_have_their_look() {
+    looks("grants_of_stacks", &with_stacks(), |play| _ = play.open(ScreenId::Grants).select("session_seed"));
+}
+
+#[test]
+fn the_grants_are_counted_whether_they_are_shown_or_not() {
+    let mut play = showing((80, 24), ScreenId::Grants);
+    play.shows("73 grants: 65 of 186 secrets, 64 services");
+    play.shows(" more ");
+    play.select("session_seed").shows("+5");
+    play.last_row().shows("121 not granted");
+}
+
+#[test]
+fn enter_opens_and_folds_the_secrets_with_one_prefix() {
+    let mut play = showing((120, 40), ScreenId::Grants);
+    play.hides("key_9");
+    play.last_row().keys("k").shows("Services that read search_*");
+    play.enter().down().shows("Who can read search_key_0");
+    play.keys("k").enter().down().shows("Not granted to any service");
+    play.enter().down().shows("Who can read checkout_key_10");
+}
+
+#[test]
+fn a_secret_in_a_folded_group_is_reached_from_its_menu() {
+    let mut play = showing((80, 24), ScreenId::Secrets);
+    play.filter("report_key_3").act("who can read it").shows("Who can read report_key_3");
+}
+
+#[test]
+fn tab_goes_to_the_next_grant_and_brings_it_into_view() {
+    let mut play = showing((80, 24), ScreenId::Grants);
+    assert_eq!(play.model.selected(ListId::Matrix), Some("v-api"), "it begins at the first grant");
+    play.select("session_seed").keys("<tab><tab><tab><tab><tab>");
+    assert_eq!(play.model.selected(ListId::Matrix), Some("report_api"));
+    play.shows("report_api");
+    play.shows("[#]");
+    play.keys("<shift-tab>");
+    assert_eq!(play.model.selected(ListId::Matrix), Some("payments_api"));
+}
+
+#[test]
+fn the_selected_cell_of_many_is_shown_at_every_size() {
+    for size in [(40, 10), (41, 13), (60, 17), (80, 24), (110, 30), (250, 70)] {
+        let mut play = showing(size, ScreenId::Grants);
+        for _ in 0..70 {
+            assert!(play.keys("<left>").screen().contains('['), "{size:?}");
+        }
+    }
+}
