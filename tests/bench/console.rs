@@ -1,10 +1,12 @@
-//! Measures the console's start time, the output of its map, and the memory and idle processor time of the whole demo.
+//! Measures the console's start time, the output of its map, the memory and idle processor time of the whole demo, and
+//! how soon each screen answers a key.
 
 use std::time::{Duration, Instant};
 
+use harness::daemon::Daemon;
 use harness::terminal::Terminal;
 
-use crate::{binary, ms, row};
+use crate::{binary, ms, percentile, row};
 
 const RUNS: usize = 5;
 /// The cluster counts as stable when the screen has not changed for this long.
@@ -14,6 +16,35 @@ const IDLE: Duration = Duration::from_secs(10);
 const DRAWN: Duration = Duration::from_millis(150);
 /// The unit of processor time in `/proc`, the same on every Linux architecture.
 const USER_HZ: u64 = 100;
+
+/// Each screen with the keys that lead to it, and the keys that are measured there. The first of those opens it. None
+/// of them changes the cluster.
+const TOUR: [(&str, &str, &str); 23] = [
+    ("Map", "2", "1jG\tj"),
+    ("Health", "1", "]jG\tj"),
+    ("Alerts", "1]", "]j"),
+    ("Backups", "1]]", "]j"),
+    ("Raft", "1", "2j\tj"),
+    ("Keys", "1", "3j\tj"),
+    ("Secrets", "1", "4jGg\rj"),
+    ("Secrets, sorted", "14", "Aooooooooj"),
+    ("Secrets, filtered", "14", "/e\rj"),
+    ("one secret", "14N", "\rj\tjG"),
+    ("Configs", "14", "]j"),
+    ("Environments", "14]", "]j"),
+    ("Sources", "14]]", "]j"),
+    ("Services", "1", "5jG"),
+    ("one service", "15", "\rjG"),
+    ("Grants", "15", "]jG"),
+    ("Nodes", "1", "6jG"),
+    ("one node", "16G", "\rj"),
+    ("Audit", "1", "7jG"),
+    ("Tasks", "1", "8jG\tj"),
+    ("People", "1", "9j"),
+    ("the menu", "14N", ".j\x1b"),
+    ("the help", "14N", "?j\x1b"),
+];
+const TOURS: usize = 3;
 
 pub(crate) fn report() {
     let mut frames = Vec::new();
@@ -37,21 +68,36 @@ pub(crate) fn has_all_secrets(screen: &str) -> bool {
 }
 
 /// The time from a key to the beginning of its frame. Zero if it draws nothing, as a step in an empty list does.
-pub(crate) fn answer_time(terminal: &mut Terminal, key: &str) -> Duration {
+fn answer_time(terminal: &mut Terminal, key: &str) -> Duration {
     terminal.is_quiet_for(DRAWN);
     let pressed = Instant::now();
     if terminal.press_and_await_output(key) { pressed.elapsed() } else { Duration::ZERO }
 }
 
-/// Visits every tab of every screen. Returns the longest answer time: of the key that opens it, or of `step` if there
-/// is one.
-pub(crate) fn slowest_on_every_screen(terminal: &mut Terminal, step: &str) -> Duration {
-    let mut slowest = Duration::ZERO;
-    for key in "1]]]234]]]5]6789".split_inclusive(|_| true) {
-        let opened = answer_time(terminal, key);
-        slowest = slowest.max(if step.is_empty() { opened } else { answer_time(terminal, step) });
+/// Prints the slowest key of each screen, by its median time, and names the slowest screen.
+pub(crate) fn report_every_screen(manager: &Daemon, cluster: &str) {
+    let host = format!("unix://{}", manager.socket.display());
+    let mut terminal = Terminal::open(&binary(), &["--host", &host], &[], 40, 120);
+    terminal.keys("4");
+    terminal.until("all secrets are read", has_all_secrets);
+    let mut slowest = (Duration::ZERO, String::new());
+    for (screen, way, keys) in TOUR {
+        let tours: Vec<Vec<Duration>> = (0..TOURS).map(|_| visit(&mut terminal, way, keys)).collect();
+        let median = |at: usize| percentile(&mut tours.iter().map(|times| times[at]).collect::<Vec<_>>(), 0.5);
+        let (time, key) = keys.chars().enumerate().map(|(at, key)| (median(at), key)).max().unwrap();
+        row(&format!("{cluster}: {screen}"), &ms(time), &format!("key {key:?}; {} for the first", ms(median(0))));
+        slowest = slowest.max((time, format!("{screen}, key {key:?}")));
     }
-    slowest
+    row(&format!("{cluster}: the slowest screen"), &ms(slowest.0), &format!("{}; goal 16 ms", slowest.1));
+    terminal.is_quiet_for(DRAWN);
+    quit(terminal);
+}
+
+/// Returns the answer time of each key after the way.
+fn visit(terminal: &mut Terminal, way: &str, keys: &str) -> Vec<Duration> {
+    let all = way.chars().chain(keys.chars());
+    let mut times: Vec<Duration> = all.map(|key| answer_time(terminal, &key.to_string())).collect();
+    times.split_off(way.len())
 }
 
 /// Counts the bytes that the map sends to a terminal of 80x24 in the busiest second of a rotation.

@@ -33,7 +33,7 @@ use std::time::Duration;
 /// The name of a part, its title, and the function that runs it.
 type Part = (&'static str, &'static str, fn());
 
-const PARTS: [Part; 9] = [
+const PARTS: [Part; 10] = [
     ("console", "console", console::report),
     ("cluster", "a cluster of daemons", cluster::report),
     ("writes", "writes", writes::report),
@@ -43,6 +43,10 @@ const PARTS: [Part; 9] = [
     ("size", "many secrets", size::report),
     ("teams", "many teams", teams::report),
     ("thousand", "a thousand workers", thousand::report),
+    ("screens", "the console's answer to a key", || {
+        size::report_screens();
+        thousand::report_screens();
+    }),
 ];
 
 fn binary() -> PathBuf {

@@ -7,7 +7,7 @@ use harness::terminal::Terminal;
 use tokio::runtime::Runtime;
 use wardroom_api::v1;
 
-use crate::console::{has_all_secrets, quit, slowest_on_every_screen, spin};
+use crate::console::{has_all_secrets, quit, report_every_screen, spin};
 use crate::keys::FullManager;
 use crate::store::{BYTES, Store, WRITERS, create_all};
 use crate::{binary, ms, percentile, row};
@@ -23,7 +23,7 @@ const PAGE: u32 = 1_000;
 /// Does the work once on this manager, and returns how long it took.
 type Work = fn(&Runtime, &mut FullManager, usize) -> Duration;
 
-const WORK: [(&str, Work); 11] = [
+const WORK: [(&str, Work); 9] = [
     ("create a secret", create),
     ("rotate a secret", rotate),
     ("list a page of 1,000 secrets", |runtime, manager, _| pages(runtime, manager, |_| "secret-".to_owned())),
@@ -37,16 +37,14 @@ const WORK: [(&str, Work); 11] = [
     ("open the console: first full frame", |_, manager, _| {
         console(manager, "", |screen| screen.contains("1 of 1 manager"))
     }),
-    // One of the secrets that `create` has made. It is among the first, but not in a summary.
+    // The fold of the secrets that `create` has made. They are among the first, but not in a summary.
     ("open the console: first page of secrets", |_, manager, _| {
-        console(manager, "4", |screen| screen.contains("new-0-0-12"))
+        console(manager, "4", |screen| screen.contains("new-*"))
     }),
     ("open the console: all secrets, for each 1,000", |runtime, manager, _| {
         let secrets = runtime.block_on(Store::Wardroom(manager.client.clone()).list());
         console(manager, "4", has_all_secrets).mul_f64(1_000.0 / secrets as f64)
     }),
-    ("console: the slowest list to open", |_, manager, _| slowest_key(manager, "")),
-    ("console: the slowest step in a list", |_, manager, _| slowest_key(manager, "j")),
 ];
 
 /// A start reads all secrets, so it has a goal of its own.
@@ -57,7 +55,7 @@ const RESTART: (&str, Work) = ("restart and unlock the manager", |runtime, manag
 const RESTART_GOAL: &str = "with 100,000 no longer than etcd with 10,000";
 
 pub(crate) fn report() {
-    let many = std::env::var(MANY).map_or(100_000, |text| text.parse().unwrap());
+    let many = many();
     let runtime = Runtime::new().unwrap();
     let folders = [FEW, many].map(|secrets| (secrets, tempfile::Builder::new().prefix("wr-").tempdir().unwrap()));
     let mut managers =
@@ -75,6 +73,17 @@ pub(crate) fn report() {
             &format!("{} with {FEW}, {} with {}; goal {goal}", ms(few), ms(many), folders[1].0),
         );
     }
+}
+
+fn many() -> usize {
+    std::env::var(MANY).map_or(100_000, |text| text.parse().unwrap())
+}
+
+pub(crate) fn report_screens() {
+    let runtime = Runtime::new().unwrap();
+    let folder = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
+    let manager = FullManager::new(&runtime, folder.path(), many(), 0);
+    report_every_screen(&manager.daemon, &format!("{} secrets", manager.secrets));
 }
 
 fn create(runtime: &Runtime, manager: &mut FullManager, round: usize) -> Duration {
@@ -130,15 +139,4 @@ fn console(manager: &FullManager, keys: &str, is_done: fn(&str) -> bool) -> Dura
     let taken = spin(|| is_done(&terminal.contents()).then(|| started.elapsed()));
     quit(terminal);
     taken
-}
-
-/// Returns the longest time until a frame begins: for the key that opens a list, or for `step` if there is one.
-fn slowest_key(manager: &FullManager, step: &str) -> Duration {
-    let host = format!("unix://{}", manager.daemon.socket.display());
-    let mut terminal = Terminal::open(&binary(), &["--host", &host], &[], 40, 120);
-    terminal.keys("4");
-    terminal.until("all secrets are read", has_all_secrets);
-    let slowest = slowest_on_every_screen(&mut terminal, step);
-    quit(terminal);
-    slowest
 }

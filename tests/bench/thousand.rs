@@ -9,7 +9,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use harness::daemon::Daemon;
-use harness::terminal::Terminal;
 use harness::until::{DEADLINE, until};
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
@@ -18,9 +17,9 @@ use wardroom_api::v1::object::Kind as Thing;
 use wardroom_api::v1::watch_message::Body;
 use wardroom_api::{Client, FeedEvent, WatchFeed, v1};
 
-use crate::console::{answer_time, cpu, quit, rss_mib, slowest_on_every_screen};
+use crate::console::{cpu, report_every_screen, rss_mib};
 use crate::worker_group::{WorkerGroup, raise_descriptors};
-use crate::{binary, cluster, keys, ms, percentile, row, workloads};
+use crate::{cluster, keys, ms, percentile, row, workloads};
 
 /// Sets the number of workers.
 const WORKERS: &str = "WARDROOM_BENCH_WORKERS";
@@ -33,7 +32,7 @@ const IDLE: Duration = Duration::from_secs(2);
 const HEARTBEAT: Duration = Duration::from_secs(5);
 
 pub(crate) fn report() {
-    let workers = std::env::var(WORKERS).map_or(1_000, |text| text.parse().unwrap());
+    let workers = worker_count();
     raise_descriptors();
     let folder = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
     let runtime = Runtime::new().unwrap();
@@ -70,6 +69,30 @@ pub(crate) fn report() {
     workloads::clear(&runtime, &client);
     restart(&runtime, leader, &mut worker_groups, workers);
     one_worker(&runtime, &client, &mut worker_groups, workers);
+}
+
+/// Measures the console while every worker has a task with the same secret.
+pub(crate) fn report_screens() {
+    let workers = worker_count();
+    raise_descriptors();
+    let folder = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
+    let runtime = Runtime::new().unwrap();
+    let daemons = cluster::three(folder.path());
+    let leader = &daemons[cluster::leader(&runtime, &daemons)];
+    let _inside = runtime.enter();
+    let client = &Client::unix(&leader.socket);
+    let mut worker_groups = worker_groups(workers, &leader.address);
+    join(leader, &mut worker_groups, workers);
+    open(&runtime, client, &mut worker_groups, workers);
+    let seen = &mut ObjectWatch::new(client, v1::Kind::Holding);
+    runtime.block_on(workloads::create_secret(client));
+    runtime.block_on(grant(client, seen, workers, "node.role==worker"));
+    settled(&runtime, client);
+    report_every_screen(leader, &format!("{workers} workers"));
+}
+
+fn worker_count() -> usize {
+    std::env::var(WORKERS).map_or(1_000, |text| text.parse().unwrap())
 }
 
 /// Starts the workers, divided among several processes.
@@ -138,25 +161,8 @@ fn deliveries(runtime: &Runtime, leader: &Daemon, workers: usize) {
     let seen = &mut ObjectWatch::new(client, v1::Kind::Holding);
     runtime.block_on(workloads::create_secret(client));
     delivery(runtime, leader, workers, "grant to", grant(client, seen, workers, "node.role==worker"));
-    console(leader, workers);
     delivery(runtime, leader, workers, "rotation for", workloads::rotate(client, seen, workers, 2));
     delivery(runtime, leader, workers, "revocation for", workloads::revoke(client, seen, workers));
-}
-
-/// Measures the console while every worker has the secret.
-fn console(leader: &Daemon, workers: usize) {
-    const RIGHT: &str = "\x1b[C";
-    const DOWN: &str = "\x1b[B";
-    let host = format!("unix://{}", leader.socket.display());
-    let mut terminal = Terminal::open(&binary(), &["--host", &host], &[], 40, 120);
-    terminal.shows("mutual TLS");
-    let steps = [RIGHT, DOWN, RIGHT, RIGHT, DOWN, DOWN, RIGHT, DOWN, "G", "g", DOWN];
-    let mut times = steps.map(|key| answer_time(&mut terminal, key));
-    let goal = format!("goal 16 ms; worst {}", ms(percentile(&mut times, 1.0)));
-    row(&format!("console: a step on the map of {workers} workers, p50"), &ms(percentile(&mut times, 0.5)), &goal);
-    row("console: the slowest list to open", &ms(slowest_on_every_screen(&mut terminal, "")), "goal 16 ms");
-    row("console: the slowest step in a list", &ms(slowest_on_every_screen(&mut terminal, "j")), "goal 16 ms");
-    quit(terminal);
 }
 
 /// Measures a change that returns the time until all workers have confirmed it.
