@@ -76,9 +76,18 @@ fn by_age(secret: &Secret) -> Option<(i64, Renewal)> {
     Some((at_ms, Renewal::ByPerson))
 }
 
+/// The id of a secret that has a value, and what [`of_secret`] says about it.
+pub type SecretDate<'a> = (&'a String, Option<(i64, Renewal)>);
+
 pub fn calendar(view: &ClusterView) -> Calendar {
+    let with_value = view.secrets.iter().filter(|(_, secret)| secret.current > 0);
+    calendar_with(view, with_value.map(|(id, secret)| (id, of_secret(secret))))
+}
+
+/// The same for a caller that keeps the dates of the secrets.
+pub fn calendar_with<'a>(view: &ClusterView, dates: impl Iterator<Item = SecretDate<'a>>) -> Calendar {
     let mut calendar = Calendar::default();
-    add_secrets(view, &mut calendar);
+    add_secrets(view, dates, &mut calendar);
     calendar
         .items
         .extend(of_operators(view).chain(of_sources(view)).chain(of_tokens(view)).chain(of_certificates(view)));
@@ -87,23 +96,24 @@ pub fn calendar(view: &ClusterView) -> Calendar {
     calendar
 }
 
-fn add_secrets(view: &ClusterView, calendar: &mut Calendar) {
+fn add_secrets<'a>(view: &ClusterView, dates: impl Iterator<Item = SecretDate<'a>>, calendar: &mut Calendar) {
     let mut by_person = Vec::new();
     let mut automatic = Vec::new();
-    for secret in view.secrets.values().filter(|secret| secret.current > 0) {
-        match of_secret(secret) {
-            Some((at_ms, Renewal::ByPerson)) => by_person.push((at_ms, Renewal::ByPerson, secret)),
-            Some((at_ms, renewal)) => automatic.push((at_ms, renewal, secret)),
+    for (id, date) in dates {
+        match date {
+            Some((at_ms, Renewal::ByPerson)) => by_person.push((at_ms, Renewal::ByPerson, id)),
+            Some((at_ms, renewal)) => automatic.push((at_ms, renewal, id)),
             None => calendar.undated += 1,
         }
     }
     for mut group in [by_person, automatic] {
         if group.len() > SECRETS_LISTED {
-            group.select_nth_unstable_by_key(SECRETS_LISTED, |(at_ms, _, secret)| (*at_ms, &secret.id));
+            group.select_nth_unstable_by_key(SECRETS_LISTED, |(at_ms, _, id)| (*at_ms, *id));
             calendar.later += group.len() - SECRETS_LISTED;
             group.truncate(SECRETS_LISTED);
         }
-        calendar.items.extend(group.into_iter().map(|(at_ms, renewal, secret)| Due {
+        let listed = group.into_iter().filter_map(|(at_ms, renewal, id)| Some((at_ms, renewal, view.secrets.get(id)?)));
+        calendar.items.extend(listed.map(|(at_ms, renewal, secret)| Due {
             key: format!("secret/{}", secret.id),
             name: secret.name.clone(),
             at_ms,

@@ -19,10 +19,12 @@ pub struct Offer {
 pub fn offers(model: &Model, context: Context) -> Vec<Offer> {
     let all = bindings(&model.options.keys, context, model.read_only()).into_iter();
     let row = selection::of(model);
-    let useful = all.filter(|(_, binding)| {
-        !matches!(context, Context::List(_)) || (applies(model, &row, binding) && rights::may(model, binding))
-    });
+    let useful = all.filter(|(_, binding)| is_offered(model, context, &row, binding));
     useful.map(|(keys, binding)| Offer { keys, binding }).collect()
+}
+
+fn is_offered(model: &Model, context: Context, row: &Selection<'_>, binding: &'static Binding) -> bool {
+    !matches!(context, Context::List(_)) || (applies(model, row, binding) && rights::may(model, binding))
 }
 
 /// Whether the action does something with the selected row.
@@ -36,8 +38,12 @@ fn applies(model: &Model, row: &Selection<'_>, binding: &Binding) -> bool {
     if let Some(condition) = binding.condition {
         return condition(model, row);
     }
-    let has_row = || model.selected(model.focused()).is_some();
+    // The row of a fold is no object, but the rows that are marked are.
+    let list = model.list(model.focused());
+    let is_fold = list.is_some_and(|list| list.prefixes.contains_key(row.key));
+    let has_row = || list.is_some_and(|list| list.selected.is_some() && !(is_fold && list.marked.is_empty()));
     match binding.action {
+        Action::Open | Action::Mark if is_fold => true,
         Action::Next | Action::Previous => lists::shown(model).filter(|list| list.is_part).count() > 1,
         Action::Open | Action::Details | Action::Mark | Action::EditSecret | Action::Edit | Action::Test => has_row(),
         Action::Logs => row.service.is_some() && model.focused() != ListId::Logs,
@@ -60,7 +66,7 @@ fn applies(model: &Model, row: &Selection<'_>, binding: &Binding) -> bool {
             selection::rotates(model) || row.secret.is_some_and(|secret| rollback::candidates(view, secret).is_ok())
         }
         Action::Change(OperationId::WriteOffCopies) => {
-            row.secret.is_some_and(|it| open_copies::needs_write_off(view, &it.name))
+            row.secret.is_some_and(|it| open_copies::needs_write_off(view, it))
         }
         Action::Change(OperationId::MuteOrUnmute) => selection::finding_to_mute(model).is_some(),
         Action::Change(OperationId::EndBackupSchedule) => {
@@ -78,12 +84,17 @@ fn applies(model: &Model, row: &Selection<'_>, binding: &Binding) -> bool {
 pub fn bar(model: &Model) -> Vec<(Key, Action, &'static str)> {
     let context = context(model);
     let typing = takes_text(model);
-    let shown = offers(model, context).into_iter().filter_map(|Offer { keys, binding }| {
-        let key = keys.iter().find(|key| !typing || key.typed().is_none())?;
+    let row = selection::of(model);
+    let mut shown = Vec::new();
+    for (keys, binding) in bindings(&model.options.keys, context, model.read_only()) {
+        let Some(key) = keys.iter().find(|key| !typing || key.typed().is_none()) else { continue };
         let label = label(model, context, typing, binding);
-        (!label.is_empty()).then_some((*key, binding.action, label))
-    });
-    shown.collect()
+        // This runs for each frame, so the conditions of what only the menu offers are not tested.
+        if !label.is_empty() && is_offered(model, context, &row, binding) {
+            shown.push((*key, binding.action, label));
+        }
+    }
+    shown
 }
 
 /// The label of a key on the last line. Empty if the key does nothing now, or is not shown there.

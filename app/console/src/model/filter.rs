@@ -30,6 +30,11 @@ impl Fields {
         line.split_once('=').map_or(line, |(_, text)| text)
     }
 
+    /// Whether the first field, which has this name, begins with the text. It is much faster than [`Self::first`].
+    pub fn begins_with(&self, name: &str, text: &str) -> bool {
+        self.0.as_bytes().get(name.len() + 1..).is_some_and(|rest| rest.starts_with(text.as_bytes()))
+    }
+
     pub fn add_labels<'a>(&mut self, labels: impl IntoIterator<Item = (&'a String, &'a String)>) {
         labels.into_iter().for_each(|(key, value)| self.add(key, &format!("{key}={value}")));
     }

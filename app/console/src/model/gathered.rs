@@ -15,11 +15,9 @@ use crate::effect::Ticket;
 #[derive(Debug, Default)]
 pub struct Gathered {
     pub map: super::map::MapFacts,
-    pub environments: BTreeSet<String>,
-    /// For each variable, the id of its secret in each environment that has it.
-    pub variables: BTreeMap<String, BTreeMap<String, String>>,
-    /// The ids of the secrets that follow a source, by its name in lower case.
-    pub followers: BTreeMap<String, Vec<String>>,
+    pub environments: Environments,
+    /// The secrets that follow a source, by its name in lower case.
+    pub followers: BTreeMap<String, Followers>,
     pub stacks: BTreeMap<String, Stack>,
     pub grants: GrantIndex,
     pub calendar: Calendar,
@@ -47,6 +45,58 @@ pub struct GrantIndex {
     pub prefixes: BTreeMap<String, String>,
     pub grant_count: usize,
     pub config_count: usize,
+}
+
+#[derive(Debug, Default)]
+pub struct Environments {
+    /// The first one is that with which the others are compared.
+    pub names: Vec<String>,
+    /// For each variable, the id of its secret in each environment that has it.
+    pub variables: BTreeMap<String, BTreeMap<String, String>>,
+    /// The ids of the secrets without a value, and of those that have the value of another environment.
+    pub revoked: BTreeSet<String>,
+    pub shared: BTreeSet<String>,
+    /// The number of cells that are [`Presence::Missing`].
+    pub missing: usize,
+}
+
+/// What an environment has of a variable.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Presence {
+    Set,
+    /// Another environment has the same value.
+    Shared,
+    /// The value is revoked, or the reference has the variable and this environment does not.
+    Missing,
+    /// The reference does not have it either.
+    Absent,
+}
+
+impl Environments {
+    pub fn reference(&self) -> &str {
+        self.names.first().map_or("", String::as_str)
+    }
+
+    pub fn presence(&self, variable: &str, environment: &str) -> Presence {
+        let Some(in_each) = self.variables.get(variable) else { return Presence::Absent };
+        match in_each.get(environment) {
+            Some(id) if self.revoked.contains(id) => Presence::Missing,
+            Some(id) if self.shared.contains(id) => Presence::Shared,
+            Some(_) => Presence::Set,
+            None if in_each.contains_key(self.reference()) => Presence::Missing,
+            None => Presence::Absent,
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+pub struct Followers {
+    /// In the order of their names.
+    pub ids: Vec<String>,
+    /// The shortest time between two checks, if one of them is copied from the source.
+    pub every_ms: Option<i64>,
+    /// When the source has to create the next value for one of them.
+    pub next_value_ms: Option<i64>,
 }
 
 /// The ids of a stack's objects.

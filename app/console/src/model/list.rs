@@ -4,7 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use wardroom_view::due::Renewal;
 use wardroom_view::format;
+use wardroom_view::secrets::SecretState;
+use wardroom_view::states::FileCounts;
 
 use super::geometry::Viewport;
 use super::{Fields, Filter};
@@ -56,6 +59,23 @@ pub struct Folded {
     pub newest_ms: i64,
 }
 
+/// The row that stands for the secrets whose names begin alike.
+#[derive(Debug, Default)]
+pub struct Prefix {
+    pub text: String,
+    /// The number of folds that it is in.
+    pub depth: usize,
+    pub is_open: bool,
+    pub count: usize,
+    /// The number of secrets in each state.
+    pub states: [usize; SecretState::ALL.len()],
+    pub files: FileCounts,
+    /// Of the secret that is due first.
+    pub due: Option<(i64, Renewal)>,
+    /// The secrets that were marked when the rows were built.
+    pub marked: Vec<String>,
+}
+
 /// One list: its rows in order, and the user's selection, filter and marks.
 #[derive(Debug, Default)]
 pub struct List {
@@ -82,6 +102,8 @@ pub struct List {
     /// The audit records that are folded into one row, by the key of that row, and which of these rows are open.
     pub bursts: BTreeMap<String, Vec<u64>>,
     pub open_bursts: BTreeSet<String>,
+    /// The folds of a long list of secrets, by the keys of their rows.
+    pub prefixes: BTreeMap<String, Prefix>,
     /// The number of columns behind the first one that are scrolled out of view.
     pub skipped_columns: usize,
     /// In a list whose cells are objects: the selected one of the columns behind the first.
@@ -156,9 +178,28 @@ impl List {
         self.marked = if all { BTreeSet::new() } else { rows().cloned().collect() };
     }
 
+    /// Marks these rows. If all of them are marked, removes their marks.
+    pub fn toggle_marks(&mut self, keys: Vec<String>) {
+        let mut keys = BTreeSet::from_iter(keys);
+        if keys.is_subset(&self.marked) {
+            self.marked.retain(|key| !keys.contains(key));
+        } else {
+            self.marked.append(&mut keys);
+        }
+    }
+
+    /// The marked rows that a row stands for: itself, or those in its closed fold.
+    pub fn marks_of<'a>(&'a self, key: &'a String) -> impl Iterator<Item = &'a String> {
+        let rows = match self.prefixes.get(key) {
+            Some(fold) if !fold.is_open => fold.marked.as_slice(),
+            _ => std::slice::from_ref(key),
+        };
+        rows.iter().filter(|row| self.marked.contains(*row))
+    }
+
     /// The marked rows that are shown, in order.
     pub fn marked_and_shown(&self) -> Vec<String> {
-        self.keys.iter().filter(|key| self.marked.contains(*key)).cloned().collect()
+        self.keys.iter().flat_map(|key| self.marks_of(key)).cloned().collect()
     }
 
     /// Scrolls the columns sideways. Returns false if there is nothing to scroll to on that side of an unscrolled list.
@@ -175,14 +216,9 @@ impl List {
         true
     }
 
-    /// Selects the next or the previous of so many cells, and scrolls the columns to it.
+    /// Selects the next or the previous of so many cells.
     pub fn step_cell(&mut self, right: bool, cells: usize) {
         self.cell = self.cell.saturating_add_signed(if right { 1 } else { -1 }).min(cells.saturating_sub(1));
-        let columns = &self.viewport.columns;
-        let is_shown = columns.headings.iter().any(|heading| heading.column == self.cell + 1);
-        if !is_shown {
-            self.skipped_columns = self.cell;
-        }
     }
 
     /// The number of rows that pass the filter: `12`, or `200+` while more are not searched yet.

@@ -1,17 +1,22 @@
-//! Keeps the secrets in the natural order of their names, each with what a filter and the most frequent orders need. A
-//! change moves only the secrets that it concerns.
+//! Keeps the secrets in the natural order of their names, each with what filters, orders and counts need. A change
+//! moves only the secrets that it concerns.
+//!
+//! Whatever a screen needs from all secrets comes from these entries. They lie side by side in memory, and 100,000 of
+//! them are read in a millisecond. Going through the secrets of the view takes longer than a key may.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::Secret;
+use wardroom_api::patterns::glob;
+use wardroom_api::v1::{Follow, Secret, schedule};
 use wardroom_spec::compose::NAMESPACE;
 use wardroom_spec::config_name::CONFIG;
+use wardroom_view::due::{self, Renewal};
 use wardroom_view::order::natural_order;
 use wardroom_view::secrets::{SecretState, created_at_ms};
-use wardroom_view::sources;
-use wardroom_view::states::States;
+use wardroom_view::states::{FileCounts, States};
+use wardroom_view::{environments, keys, sources};
 
 use super::Fields;
 
@@ -27,12 +32,46 @@ pub struct SecretOrder {
     entries: Vec<Entry>,
 }
 
+/// Where the next value of a secret comes from.
 #[derive(Debug)]
+pub enum Origin {
+    Manual,
+    Generated,
+    Hook,
+    Source(Box<Follow>),
+}
+
+impl Origin {
+    pub fn of(secret: &Secret) -> Self {
+        let newest = secret.current_version().or(secret.versions.last());
+        match secret.schedule.as_ref().and_then(|schedule| schedule.source.as_ref()) {
+            Some(schedule::Source::Follow(follow)) => Self::Source(Box::new(follow.clone())),
+            Some(schedule::Source::Hook(_)) => Self::Hook,
+            Some(schedule::Source::Generate(_)) => Self::Generated,
+            None if newest.is_some_and(|version| version.generated) => Self::Generated,
+            None => Self::Manual,
+        }
+    }
+}
+
+#[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "each is an independent fact")]
 pub struct Entry {
     /// The name, then the labels and the source.
     pub text: Fields,
     pub is_held: bool,
     pub is_config: bool,
+    /// Whether it belongs to an environment.
+    pub is_variable: bool,
+    pub has_labels: bool,
+    pub is_granted: bool,
+    /// The number and the size of the current version. 0 if there is none.
+    pub version: u32,
+    pub size: u32,
+    pub data_keys: usize,
+    pub origin: Origin,
+    pub due: Option<(i64, Renewal)>,
+    pub files: FileCounts,
     pub state: SecretState,
     pub at_ms: i64,
     /// Since when the current value exists, also as an earlier version. `None` if there is none.
@@ -48,19 +87,37 @@ impl Entry {
         if let Some(source) = sources::source_of(secret) {
             text.add("source", source);
         }
-        let is_held = states.files(&secret.id).sum() > 0;
+        let files = states.files(&secret.id);
         let is_config = secret.name.starts_with(CONFIG);
         let first =
             secret.current_version().map(|current| secret.version(current.first_with_value()).unwrap_or(current));
         Self {
             text,
-            is_held,
+            is_held: files.sum() > 0,
             is_config,
+            is_variable: environments::variable(secret).is_some(),
+            has_labels: !secret.labels.is_empty(),
+            is_granted: !states.readers(&secret.id).is_empty(),
+            version: secret.current,
+            size: secret.current_version().map_or(0, |version| version.size),
+            data_keys: keys::data_keys(secret),
+            origin: Origin::of(secret),
+            due: due::of_secret(secret),
+            files,
             state: states.state(secret, now_ms),
             at_ms: created_at_ms(secret),
             value_since_ms: first.map(|version| version.created_at_ms),
             stack: secret.labels.get(NAMESPACE).map(|stack| stack.as_str().into()),
         }
+    }
+
+    /// In lower case.
+    pub fn name(&self) -> &str {
+        self.text.first()
+    }
+
+    pub fn begins_with(&self, prefix: &str) -> bool {
+        self.text.begins_with("name", prefix)
     }
 }
 
@@ -79,20 +136,43 @@ impl SecretOrder {
         self.all.iter().zip(&self.entries)
     }
 
+    /// In the order of `all`.
+    pub fn entries(&self) -> &[Entry] {
+        &self.entries
+    }
+
     /// The ids of the secrets whose names begin with this word, which is in lower case.
     pub fn beginning_with<'a>(&'a self, word: &'a str) -> impl Iterator<Item = &'a String> {
+        self.entries_beginning_with(word).map(|(id, _)| id)
+    }
+
+    fn entries_beginning_with<'a>(&'a self, word: &str) -> impl Iterator<Item = (&'a String, &'a Entry)> {
         // `key_1` begins `key_1`, `key_10` to `key_19` and so on: one range for each number of further digits.
         let ends_in_number = word.ends_with(|last: char| last.is_ascii_digit());
         let most_digits = if ends_in_number { DIGITS_MAX } else { 0 };
         (0..=most_digits).flat_map(move |digits| {
             let first = format!("{word}{}", "0".repeat(digits));
-            let from = self.entries.partition_point(|entry| natural_order(entry.text.first(), &first).is_lt());
+            let from = self.entries.partition_point(|entry| natural_order(entry.name(), &first).is_lt());
             let is_in_range = move |(_, entry): &(&String, &Entry)| {
-                let Some(rest) = entry.text.first().strip_prefix(word) else { return false };
+                let Some(rest) = entry.name().strip_prefix(word) else { return false };
                 !ends_in_number || rest.bytes().take_while(u8::is_ascii_digit).count() == digits
             };
-            self.all[from..].iter().zip(&self.entries[from..]).take_while(is_in_range).map(|(id, _)| id)
+            self.all[from..].iter().zip(&self.entries[from..]).take_while(is_in_range)
         })
+    }
+
+    /// The ids of the secrets whose names match one of the patterns, without configs.
+    pub fn matching(&self, patterns: &[String]) -> Vec<&String> {
+        let patterns: Vec<String> = patterns.iter().map(|pattern| pattern.to_lowercase()).collect();
+        let mut ids = Vec::new();
+        for (at, pattern) in patterns.iter().enumerate() {
+            for (id, entry) in self.entries_beginning_with(pattern.split('*').next().unwrap_or_default()) {
+                if !entry.is_config && patterns.iter().position(|first| glob(first, entry.name())) == Some(at) {
+                    ids.push(id);
+                }
+            }
+        }
+        ids
     }
 
     pub fn has_configs(&self) -> bool {
@@ -101,8 +181,8 @@ impl SecretOrder {
 
     /// The names of the configs follow each other, so they need not be visited.
     pub fn config_count(&self) -> usize {
-        let from = self.entries.partition_point(|entry| natural_order(entry.text.first(), CONFIG).is_lt());
-        self.entries[from..].partition_point(|entry| entry.text.first().starts_with(CONFIG))
+        let from = self.entries.partition_point(|entry| natural_order(entry.name(), CONFIG).is_lt());
+        self.entries[from..].partition_point(|entry| entry.name().starts_with(CONFIG))
     }
 
     fn collect_held(&mut self) {

@@ -1,6 +1,9 @@
 //! Defines [`Cell`]: what a row shows in one column, and the value by which that column sorts it.
 
+use std::borrow::Cow;
+
 use wardroom_commands::output::columns::Column;
+use wardroom_view::format;
 use wardroom_view::order::Natural;
 
 use crate::theme::Tone;
@@ -18,14 +21,19 @@ pub struct Cell {
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SortKey {
     Value(i64),
-    Name(Natural<String>),
+    Name(Natural<Cow<'static, str>>),
     Empty,
 }
 
 impl SortKey {
     /// Ignores case.
     pub fn name(name: &str) -> Self {
-        if name.is_empty() { Self::Empty } else { Self::Name(Natural(name.to_lowercase())) }
+        if name.is_empty() { Self::Empty } else { Self::Name(Natural(name.to_lowercase().into())) }
+    }
+
+    /// For a word in lower case.
+    pub fn word(word: &'static str) -> Self {
+        Self::Name(Natural(word.into()))
     }
 }
 
@@ -93,6 +101,11 @@ impl Status {
 
     pub fn text(self) -> Text {
         toned(format!("{} ", self.glyph), self.tone) + self.word.into()
+    }
+
+    /// `● 12 in use`
+    pub fn counted(self, count: usize) -> Text {
+        toned(format!("{} ", self.glyph), self.tone) + plain(format!("{} {}", format::number(count), self.word))
     }
 }
 

@@ -111,7 +111,7 @@ impl<'a> Table<'a> {
         }
     }
 
-    /// A table of a few objects that are found together.
+    /// A table of objects that are found together.
     pub fn of<T: 'a, C: Into<Cell>>(
         columns: impl Into<Vec<Column>>,
         found: Vec<T>,
@@ -125,7 +125,13 @@ impl<'a> Table<'a> {
             let row = Rc::clone(&row);
             move || found.iter().map(&*row).collect()
         };
-        let cells = move |key: &str| found.iter().find(|it| row(it).key == key).map(&cells);
+        // A frame asks for neighbouring rows, so each search begins where the last one has ended.
+        let last = std::cell::Cell::new(0);
+        let cells = move |key: &str| {
+            let at = (last.get()..found.len()).chain(0..last.get()).find(|at| row(&found[*at]).key == key)?;
+            last.set(at);
+            Some(cells(&found[at]))
+        };
         Self::new(columns, rows, cells)
     }
 

@@ -116,6 +116,7 @@ fn screen(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
         ScreenId::Alerts => charts::alerts::draw(canvas, area, model),
         ScreenId::Backups => charts::backups::draw(canvas, area, model),
         ScreenId::Secrets => charts::secrets::draw(canvas, area, model),
+        ScreenId::Environments => charts::variable::draw(canvas, area, model),
         ScreenId::Nodes => charts::cards::draw(canvas, area, model),
         ScreenId::Leak { secret, version } => leak::draw(canvas, area, model, secret, *version),
         ScreenId::Join => nodes::draw_join(canvas, area, model),
@@ -154,6 +155,7 @@ fn is_short(area: Rect, model: &Model) -> bool {
     if matches!(screen, ScreenId::Service(_) | ScreenId::Why { .. }) {
         return false;
     }
-    let rows: usize = screen.lists().iter().filter_map(|id| model.list(*id)).map(|list| list.total).sum();
+    let lists = screen.lists().iter().filter_map(|id| model.list(*id));
+    let rows: usize = lists.map(|list| if list.prefixes.is_empty() { list.total } else { list.keys.len() }).sum();
     rows <= usize::from(area.height / 2)
 }

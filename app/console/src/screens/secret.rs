@@ -1,4 +1,4 @@
-//! Draws one secret: versions, readers, rotation and history.
+//! Draws one secret: versions, readers, rotation, history, and the people who can read it.
 
 use std::collections::BTreeSet;
 
@@ -10,15 +10,18 @@ use wardroom_view::{credentials, format, rotations, secrets, time};
 
 use super::Canvas;
 use super::charts::axis;
-use super::parts::layout::{Height, flow, gone, stack, subject};
+use super::parts::layout::{Height, columns, flow, gone, stack, subject};
 use super::parts::list::{self, height};
 use super::rotation::{self, Outcome};
+use crate::model::size::WIDE;
 use crate::model::{ListId, Model};
-use crate::operations::catalog::open_copies;
+use crate::operations::catalog::{edit_config, open_copies};
 use crate::rows::lists::secrets::readers;
-use crate::rows::lists::secrets::versions::{copies_table, history_table, lifetime, versions_table};
+use crate::rows::lists::secrets::versions::{copies_table, history_table, lifetime, pinned_by, versions_table};
+use crate::rows::lists::services::grants::people;
+use crate::rows::{Row, Table};
 use crate::theme::{Tone, sign};
-use crate::widgets::{Text, accent, bad, below, dim, extent, good, plain, table, warning};
+use crate::widgets::{Column, Text, accent, bad, below, dim, extent, good, plain, table, warning};
 
 /// The most open copies on the page of a secret.
 const COPIES_SHOWN: u16 = 5;
@@ -62,28 +65,58 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
     if let Some(rotation) = rotation {
         self::rotation(canvas, parts[2], model, rotation);
     }
-    if history > 0 {
-        let table = history_table(model, secret);
-        list::draw_static(canvas, parts[4], "History", Text::default(), &table);
-    }
+    // The selected reader is drawn below, if there is room.
+    let rest = Rect { height: area.bottom().saturating_sub(parts[4].y), ..parts[4] };
+    history_and_people(canvas, if model.focused() == ListId::Readers { parts[4] } else { rest }, model, secret);
     if open > 0 {
-        let can_write_off = open_copies::needs_write_off(&model.cluster, &secret.name);
+        let can_write_off = open_copies::needs_write_off(&model.cluster, secret);
         let note = dim(format!("{open}{}", if can_write_off { "; press . (dot) to write them off" } else { "" }));
         list::draw_static(canvas, parts[3], "Copies that no worker will erase", note, &copies_table(model, id));
     }
 }
 
 pub fn draw_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model, secret: &Secret) {
-    let id = secret.id.as_str();
-
     let mut area = newest_versions(canvas, area, model, secret);
     if let Some(rotation) = shown_rotation(model, secret).filter(|it| rotations::is_running(it)) {
         let height = progress_height(rotation, false);
         self::rotation(canvas, Rect { height: height.min(area.height), ..area }, model, rotation);
         area = below(area, height + 1);
     }
-    let area = list::draw_static(canvas, area, "Who reads it", in_memory(model, secret), &readers::table(model, id));
-    list::draw_static(canvas, area, "History", Text::default(), &history_table(model, secret));
+    draw_readers(canvas, area, model, secret);
+}
+
+/// Draws the tasks that read the secret, and below them its history.
+pub fn draw_readers(canvas: &mut Canvas<'_>, area: Rect, model: &Model, secret: &Secret) {
+    let readers = readers::table(model, &secret.id);
+    let area = list::draw_static(canvas, area, "Who reads it", in_memory(model, secret), &readers);
+    history_and_people(canvas, area, model, secret);
+}
+
+/// Draws both side by side if there is room, and else the history first.
+fn history_and_people(canvas: &mut Canvas<'_>, area: Rect, model: &Model, secret: &Secret) {
+    let history = history_table(model, &[secret]);
+    // Every viewer can read a config.
+    if edit_config::is_config(secret) {
+        list::draw_filling(canvas, area, "History", Text::default(), &history);
+        return;
+    }
+    let rest = if area.width >= WIDE {
+        let [left, right] = columns(area, area.width / 2);
+        list::draw_filling(canvas, left, "History", Text::default(), &history);
+        right
+    } else {
+        list::draw_static(canvas, area, "History", Text::default(), &history)
+    };
+    let people = people::of(model, secret);
+    let count = people.len();
+    let note = if count >= usize::from(rest.height) { dim(format!("{count} total")) } else { Text::default() };
+    let table = Table::of(
+        vec![Column::untitled(); 2],
+        people,
+        |person| Row::new(person.name.clone(), ""),
+        |person| vec![plain(&person.name), person.reason.clone()],
+    );
+    list::draw_filling(canvas, rest, "People with access", note, &table);
 }
 
 fn facts(model: &Model, secret: &Secret) -> Text {
@@ -171,7 +204,9 @@ fn rotation(canvas: &mut Canvas<'_>, area: Rect, model: &Model, rotation: &Rotat
     let erased = (rotation.erases_old && rotation.from > 0 && (is_running || is_destroyed)).then(|| {
         let left = Erasure::after_rotation(&model.cluster, rotation);
         let text = format!(" v{} is erased everywhere", rotation.from);
-        if !left.lost.is_empty() {
+        if !pinned_by(model, &rotation.secret_id, rotation.from).is_empty() {
+            warning(sign::WARNING) + plain(format!(" v{} stays, because it is pinned", rotation.from))
+        } else if !left.lost.is_empty() {
             bad(format!("{} v{} is not erased everywhere", sign::BAD, rotation.from))
         } else if left.is_complete() && open_copies::is_synced(&model.cluster, &rotation.secret_id) {
             accent(sign::UNVERIFIED)

@@ -5,11 +5,11 @@ use wardroom_api::v1::{
     ReceiverKind, Schedule, Secret, Severity, schedule,
 };
 use wardroom_api::{CallError, ClusterView};
-use wardroom_view::environments::LABEL;
 
 use super::fixture::{DAY, MINUTE, NOW, cluster};
 use super::looks::looks;
 use super::play::{Play, sized};
+use super::secrets::with_environments;
 use super::steps::{on, on_sized};
 use crate::effect::{Effect, Ticket};
 use crate::model::{ListId, ScreenId, VISITED};
@@ -24,13 +24,13 @@ fn showing(view: ClusterView, screen: ScreenId) -> Play {
 }
 
 #[track_caller]
-fn line_with(play: &mut Play, words: &str) -> String {
+pub(super) fn line_with(play: &mut Play, words: &str) -> String {
     let screen = play.screen();
     screen.lines().find(|line| line.contains(words)).unwrap_or_else(|| panic!("no '{words}' in\n{screen}")).to_owned()
 }
 
 /// Adds a copy of a secret with one version.
-fn add_secret<'a>(view: &'a mut ClusterView, name: &str) -> &'a mut Secret {
+pub(super) fn add_secret<'a>(view: &'a mut ClusterView, name: &str) -> &'a mut Secret {
     let secret = Secret { id: name.into(), name: name.into(), ..view.secrets["s-smtp_key"].clone() };
     view.secrets.entry(name.into()).or_insert(secret)
 }
@@ -78,33 +78,6 @@ fn a_config_shows_its_last_change() {
         play.shows("2 | + workers 8");
     };
     looks("config_change", &view, act);
-}
-
-fn with_environments() -> ClusterView {
-    let mut view = cluster();
-    let variables = [("KEY", [32, 32]), ("PORT", [4, 4]), ("URL", [31, 39])]
-        .map(|(name, sizes)| ["prod", "test"].into_iter().zip(sizes).map(move |it| (name, it)));
-    for (name, (environment, size)) in variables.into_iter().flatten().chain([("USER", ("test", 6))]) {
-        let secret = add_secret(&mut view, &format!("{environment}.{name}"));
-        secret.labels.insert(LABEL.into(), environment.into());
-        secret.versions[0].size = size;
-    }
-    let secret_ids = vec!["prod.KEY".into(), "test.KEY".into()];
-    let same = Finding { name: "same-value/prod.KEY".into(), secret_ids, ..Finding::default() };
-    view.monitoring = Some(Monitoring { findings: vec![same], ..Monitoring::default() });
-    view
-}
-
-#[test]
-fn values_are_only_called_equal_or_different_if_that_is_known() {
-    looks("environments", &with_environments(), |play| _ = play.open(ScreenId::Environments));
-    let mut play = showing(with_environments(), ScreenId::Environments);
-    for (variable, words) in
-        [("KEY", "prod = test"), ("PORT", "unknown"), ("URL", "!= all differ"), ("USER", "missing")]
-    {
-        let row = line_with(&mut play, &format!(" {variable} "));
-        assert!(row.contains(words), "{row}");
-    }
 }
 
 fn with_source() -> ClusterView {
@@ -271,8 +244,11 @@ fn refused_output_shows_the_refusal() {
 
 #[test]
 fn every_chart_fits_into_every_size() {
-    let view =
-        ClusterView { monitoring: with_monitoring().monitoring, sources: with_source().sources, ..with_environments() };
+    let view = ClusterView {
+        monitoring: with_monitoring().monitoring,
+        sources: with_source().sources,
+        ..with_environments(&["prod", "test"])
+    };
     let screens = [
         ScreenId::Alerts,
         ScreenId::Backups,

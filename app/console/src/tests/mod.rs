@@ -30,6 +30,7 @@ mod receivers;
 mod results;
 mod scale;
 mod screens;
+mod secrets;
 mod slips;
 mod sorting;
 mod stacks;

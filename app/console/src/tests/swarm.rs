@@ -122,9 +122,9 @@ fn no_screen_draws_dockers_copy_as_verified() {
 #[test]
 fn a_write_off_is_offered_once_no_service_looks_after_the_copy() {
     let mut view = syncing(1);
-    assert!(!open_copies::needs_write_off(&view, "db_password"));
+    assert!(!open_copies::needs_write_off(&view, &view.secrets["s-db_password"]));
     view.services.remove("v-batch");
-    assert!(open_copies::needs_write_off(&view, "db_password"));
+    assert!(open_copies::needs_write_off(&view, &view.secrets["s-db_password"]));
 }
 
 #[test]

@@ -13,6 +13,7 @@ use crate::keymap::{self, Action, Offer};
 use crate::model::{Access, AuditView, FOLD, Level, ListId, Model, Overlay, Rebuild, RevealKind, ScreenId, Sort};
 use crate::operations::catalog::edit_config::is_config;
 use crate::operations::{Call, OperationId};
+use crate::rows::lists::secrets::prefixes;
 use crate::rows::{Destination, lists, selection};
 
 pub fn perform(model: &mut Model, action: Action) {
@@ -95,12 +96,7 @@ pub fn perform(model: &mut Model, action: Action) {
         }
         Action::Change(OperationId::RotateUnlockKey) => operation::open_selected(model, key_rotation(model)),
         Action::Change(id) => operation::open_selected(model, id),
-        Action::Mark => {
-            let list = model.list_mut(list);
-            list.mark();
-            list.step(1);
-        }
-        Action::MarkAll => model.list_mut(list).mark_all(),
+        Action::Mark | Action::MarkAll => mark(model, list, action),
         Action::Edit => edit::service(model),
         Action::EditSecret if selection::secret(model).is_some_and(is_config) => edit::config(model),
         Action::EditSecret => operation::open_selected(model, OperationId::EditPolicy),
@@ -154,6 +150,32 @@ fn sort(model: &mut Model, list: ListId, action: Action) {
         _ => model.list_mut(list).reverse_order(),
     }
     model.needs(Rebuild::Rows);
+}
+
+/// Marks the selected row or all rows. A fold stands for its secrets.
+fn mark(model: &mut Model, id: ListId, action: Action) {
+    let Some(list) = model.list(id) else { return };
+    let is_folded = !list.prefixes.is_empty();
+    let key = list.selected.as_deref().unwrap_or_default();
+    match action {
+        Action::MarkAll if is_folded => {
+            let secrets =
+                model.secrets.iter().filter(|(_, entry)| !entry.is_config).map(|(id, _)| id.clone()).collect();
+            model.list_mut(id).toggle_marks(secrets);
+        }
+        Action::MarkAll => model.list_mut(id).mark_all(),
+        _ if list.prefixes.contains_key(key) => {
+            let secrets = prefixes::members(model, key).cloned().collect();
+            model.list_mut(id).toggle_marks(secrets);
+        }
+        _ => model.list_mut(id).mark(),
+    }
+    if action == Action::Mark {
+        model.list_mut(id).step(1);
+    }
+    if is_folded {
+        model.needs(Rebuild::Rows);
+    }
 }
 
 /// The rotation for the selected row of the key tree.
@@ -228,14 +250,29 @@ fn sideways(model: &mut Model, list: ListId, action: Action) {
     }
     match list {
         ListId::Variables => {
-            let environments = model.gathered.environments.len();
+            let environments = model.gathered.environments.names.len();
             model.list_mut(list).step_cell(right, environments);
         }
         ListId::Logs => logs::adjust_view(model, action),
         ListId::Audit => other_day(model, right),
         list if model.list_mut(list).scroll_sideways(right) => {}
+        ListId::Secrets if !right => close_fold(model),
         _ => navigation::part(model, if right { 1 } else { -1 }),
     }
+}
+
+/// Closes the fold around the selected row, which may be thousands of rows below that of the fold.
+fn close_fold(model: &mut Model) {
+    let name = match (selection::secret(model), prefixes::selected(model)) {
+        (Some(secret), _) => &secret.name,
+        (None, Some(fold)) => &fold.text,
+        (None, None) => return,
+    };
+    let Some(key) = prefixes::around(model, name).map(|(key, _)| key.clone()) else { return };
+    let list = model.list_mut(ListId::Secrets);
+    list.open_bursts.remove(&key);
+    list.select(&key);
+    model.needs(Rebuild::Rows);
 }
 
 fn open(model: &mut Model) {
@@ -248,7 +285,7 @@ fn open(model: &mut Model) {
     }
     let list = model.list_mut(focused);
     let Some(key) = list.selected.clone() else { return };
-    if list.bursts.contains_key(&key) {
+    if list.bursts.contains_key(&key) || list.prefixes.contains_key(&key) {
         if !list.open_bursts.remove(&key) {
             list.open_bursts.insert(key);
         }

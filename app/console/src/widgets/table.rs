@@ -264,11 +264,16 @@ fn shared_with_twin(rows: &[Vec<Text>], at: usize, cell: &Text, width: usize) ->
         return 0;
     }
     let name = cell.string();
-    if name.contains(' ') {
+    if name.trim_start().contains(' ') {
         return 0;
     }
     let mut longest = 0;
-    for other in rows.iter().filter_map(|row| row.get(at)).map(Text::string).filter(|other| *other != name) {
+    for other in rows
+        .iter()
+        .filter_map(|row| row.get(at))
+        .map(Text::string)
+        .filter(|other| *other != name && !other.contains(", "))
+    {
         let same = name.chars().zip(other.chars()).take_while(|(own, other)| own == other);
         longest = longest.max(same.map(|(own, _)| own.len_utf8()).sum());
     }

@@ -154,10 +154,9 @@ pub fn memory_of(live: &KeyStatus) -> &str {
     }
 }
 
-/// The number of sealed versions. Each has its own data key.
-pub fn data_keys(view: &ClusterView) -> usize {
-    let versions = view.secrets.values().flat_map(|secret| &secret.versions);
-    versions.filter(|version| !version.key_check.is_empty()).count()
+/// The number of the secret's sealed versions. Each has its own data key.
+pub fn data_keys(secret: &wardroom_api::v1::Secret) -> usize {
+    secret.versions.iter().filter(|version| !version.key_check.is_empty()).count()
 }
 
 /// The managers that respond but have another sealing root than the cluster, which is an error.

@@ -27,6 +27,7 @@ pub mod monitoring {
 pub mod secrets {
     pub mod due;
     pub mod leak;
+    pub mod prefixes;
     pub mod readers;
     pub mod rotation;
     pub mod search;

@@ -1,4 +1,4 @@
-//! Draws the text of the selected config with its last change marked, and then its versions and readers.
+//! Draws the text of the selected config with its last change marked, and then its readers and its history.
 
 use ratatui::layout::Rect;
 use similar::ChangeTag;
@@ -13,6 +13,8 @@ use crate::widgets::{Text, bad, below, dim, extent, good, line, plain};
 
 /// The unchanged lines above the first change, if the text is too long to begin at its top.
 const CONTEXT: usize = 2;
+/// The lines that a long text leaves to the readers.
+const READERS_HEIGHT: u16 = 7;
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, config: Option<&Secret>) {
     let Some(config) = config else {
@@ -22,6 +24,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, config: Option<&
         return;
     };
     let text = model.config_text.as_ref();
+    let whole = area;
+    let area = Rect { height: area.height - READERS_HEIGHT.min(area.height / 2), ..area };
     let used = if let Some(difference) = text.and_then(|text| text.difference.as_ref()) {
         let title = format!("Changes from v{} to v{}", difference.since_version, config.current);
         let inner = canvas.section(area, title, counts(difference), false);
@@ -36,7 +40,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, config: Option<&
         canvas.lines(inner, lines);
         used
     };
-    secret::draw_preview(canvas, below(area, used + 2), model, config);
+    secret::draw_readers(canvas, below(whole, used + 2), model, config);
 }
 
 fn counts(difference: &Difference) -> Text {

@@ -9,15 +9,14 @@ mod config;
 pub mod diagram;
 pub mod secrets;
 mod source;
-mod variable;
+pub mod variable;
 
 use ratatui::layout::Rect;
 use wardroom_api::v1::Task;
 
-use super::parts::details;
 use super::{Canvas, nodes, preview, rotation, secret, service, tasks};
 use crate::model::{ListId, Model, ScreenId};
-use crate::rows::lists::secrets::versions;
+use crate::rows::lists::secrets::prefixes;
 use crate::rows::{Selection, selection};
 
 /// With fewer lines, a title would stand over almost nothing.
@@ -42,16 +41,19 @@ pub fn takes_whole_width(screen: &ScreenId) -> bool {
 /// Draws the selected row as a diagram, if its list has one, and else as its facts.
 pub fn draw_selected(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let row = selection::of(model);
+    if let Some(fold) = prefixes::selected(model) {
+        return secrets::draw_fold(canvas, area, model, row.key, fold);
+    }
     match (model.focused(), row.task, row.node) {
+        (ListId::Secrets, ..) => {
+            let rest = secrets::draw_time_lines(canvas, area, model);
+            preview::draw(canvas, rest, model);
+        }
         (ListId::Configs, ..) => config::draw(canvas, area, model, row.secret),
-        (ListId::Variables, ..) => variable::draw(canvas, area, model, &row),
         (ListId::Sources, ..) => source::draw(canvas, area, model, row.source.as_ref()),
         (ListId::Nodes, _, Some(node)) => nodes::draw_preview(canvas, area, model, node),
-        (ListId::Versions, ..) => {
-            if let Some(summary) = versions::summary(model, &row) {
-                details::draw(canvas, area, &summary);
-            }
-        }
+        // Their screens have drawn all about them.
+        (ListId::Variables | ListId::Versions, ..) => {}
         (ListId::Rotations, ..) => {
             if let Some(rotation) = model.cluster.rotations.get(row.key) {
                 rotation::draw_preview(canvas, area, model, rotation);

@@ -1,31 +1,103 @@
-//! Draws the list of secrets, with a bracket around the rows that share a prefix.
+//! Draws the list of secrets, with a bracket around the rows that share a prefix, the selected fold, and a time
+//! line of all secrets.
 
 use ratatui::layout::Rect;
+use wardroom_api::v1::{Secret, VersionState};
+use wardroom_view::format;
 
+use super::axis;
+use crate::model::list::Prefix;
 use crate::model::{List, ListId, Model};
-use crate::rows::lists::secrets::secret::{own_team, shared_prefix};
+use crate::rows::lists::secrets::prefixes;
+use crate::rows::lists::secrets::secret::{name_in, own_team, shared_prefix};
+use crate::rows::lists::secrets::versions::lifetime;
+use crate::rows::{lists, selection};
 use crate::screens::Canvas;
+use crate::screens::parts::layout::flow;
 use crate::screens::parts::list;
 use crate::theme::{Tone, sign};
-use crate::widgets::{Text, below, dim, extent, strong, toned};
+use crate::widgets::text::Track;
+use crate::widgets::{Text, below, dim, extent, good, key, strong, table, toned};
 
 /// The lines of the title and the headings.
 const HEAD: u16 = 2;
+/// The lines that the time lines leave to the selected secret.
+const PREVIEW_HEIGHT: u16 = 22;
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
+    let Some(list) = model.list(ListId::Secrets) else { return };
     let note = match own_team(model) {
         Some(team) => strong("bold") + dim(format!(": team {} owns it", team.name)),
-        None => Text::default(),
+        None if list.prefixes.is_empty() => Text::default(),
+        None => match selection::secret(model).and_then(|secret| prefixes::around(model, &secret.name)) {
+            // The row of the fold may be far above.
+            Some((_, fold)) => key("left") + dim(format!(" closes {}*", fold.text)),
+            None => dim(format::count(list.total, "secret")),
+        },
     };
     list::draw(canvas, area, model, ListId::Secrets, "", note);
-    let Some(list) = model.list(ListId::Secrets) else { return };
     if model.cluster.secret_count() == 0 {
         let text = "A secret is stored encrypted on the managers. When you grant a secret to a service, the service \
             gets it as an in-memory file.";
         canvas.paragraph(below(area, HEAD), text, Tone::Dim);
-    } else if list.sort.is_none() {
+    } else if list.sort.is_none() && list.prefixes.is_empty() {
         brackets(canvas, below(area, HEAD), model, list);
     }
+}
+
+/// Draws the states of the fold's secrets, and the first of them.
+pub fn draw_fold(canvas: &mut Canvas<'_>, area: Rect, model: &Model, row: &str, fold: &Prefix) {
+    let inner = canvas.section(area, format!("{}*", fold.text), dim(prefixes::count(model, fold)), false);
+    let used = flow(canvas, inner, prefixes::states(model, fold));
+    let rest = below(inner, used + u16::from(inner.height > 8));
+    if rest.height < 3 {
+        return;
+    }
+    let secrets = lists::table(model, ListId::Secrets);
+    let room = usize::from(rest.height - 1);
+    let shown = if fold.count > room { room - 1 } else { room };
+    let mut rows = Vec::new();
+    for secret in prefixes::members(model, row).take(shown).filter_map(|id| model.cluster.secrets.get(id)) {
+        let mut cells = secrets.cells(&secret.id);
+        cells[0] = name_in(model, secret, Some(fold));
+        rows.push(cells);
+    }
+    if fold.count > shown {
+        rows.push(vec![dim(format!("and {} more", format::number(fold.count - shown)))]);
+    }
+    table::draw(canvas, rest, &secrets.columns, &rows);
+}
+
+/// Draws the versions of all rows on one time line, at the bottom of a screen that has room for it. Returns the area
+/// above.
+pub fn draw_time_lines(canvas: &mut Canvas<'_>, area: Rect, model: &Model) -> Rect {
+    let Some(list) = model.list(ListId::Secrets) else { return area };
+    let height = extent(list.keys.len()).saturating_add(2);
+    if list.keys.len() < 2 || !list.prefixes.is_empty() || area.height < height.saturating_add(PREVIEW_HEIGHT) {
+        return area;
+    }
+    let secrets: Vec<&Secret> = list.keys.iter().filter_map(|id| model.cluster.secrets.get(id)).collect();
+    let Some(period) = secrets.iter().map(|secret| lifetime(model, secret)).min_by_key(|it| it.start) else {
+        return area;
+    };
+    let legend = good(sign::FULL.to_string()) + dim(format!(" current value   {} earlier ones", sign::FULL));
+    let inner = canvas.section(below(area, area.height - height), "Values over time", legend, false);
+    let names_width = extent(secrets.iter().map(|secret| secret.name.len()).max().unwrap_or(0)).min(inner.width / 3);
+    let place = inner.x + names_width + 3..inner.right().saturating_sub(1);
+    for (row, secret) in inner.rows().zip(secrets) {
+        let mut track = Track::new(period.clone(), place.len());
+        for version in &secret.versions {
+            match version.state() {
+                VersionState::Current => track.span(version.created_at_ms, None, Tone::Good),
+                _ => track.span(version.created_at_ms, Some(version.state_since_ms), Tone::Dim),
+            }
+        }
+        let name = if list.selected.as_ref() == Some(&secret.id) { strong(&secret.name) } else { dim(&secret.name) };
+        canvas.text((row.x + 1, row.y), names_width, name);
+        canvas.text((place.start, row.y), extent(place.len()), track.text());
+    }
+    axis::draw(canvas, place, inner.bottom() - 1, &period);
+    Rect { height: area.height - height - 1, ..area }
 }
 
 fn brackets(canvas: &mut Canvas<'_>, area: Rect, model: &Model, list: &List) {

@@ -7,14 +7,20 @@ use wardroom_view::{format, secrets, time};
 
 use super::diagram::{Station, chain};
 use crate::model::Model;
+use crate::model::size::WIDE;
+use crate::rows::details::Details;
 use crate::rows::lists::secrets::secret::file_dots;
-use crate::rows::lists::secrets::sources::{cause, checks, first_followers, followers, path};
-use crate::screens::{Canvas, secret};
+use crate::rows::lists::secrets::sources::{cause, facts, first_followers, followers, next_sync, path};
+use crate::rows::lists::secrets::versions::history_table;
+use crate::screens::Canvas;
+use crate::screens::parts::{details, list};
 use crate::theme::{Tone, sign};
 use crate::widgets::text::hint;
 use crate::widgets::{Border, Text, below, dim, plain, warning};
 
 const FILE_DOTS: usize = 8;
+/// With fewer lines below the diagram, the history gets them all.
+const FACTS_FROM: u16 = 9;
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, source: Option<&Source<'_>>) {
     let Some(source) = source else {
@@ -25,19 +31,22 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, source: Option<&
     };
     let shown = first_followers(model, source);
     let cause = cause(source, &shown);
-    let mut rest = canvas.section(area, "From the source to the tasks", Text::default(), false);
+    let next = next_sync(model, source);
+    let note = if next.width() == 0 { next } else { dim("next sync ") + next };
+    let mut rest = canvas.section(area, format!("From {} to the tasks", source.name()), note, false);
     if !cause.is_empty() {
         rest = canvas.paragraph(rest, cause, Tone::Warning);
     }
-    canvas.lines(rest, [dim("checks  ") + checks(model, source, &shown)]);
-    rest = below(rest, 1);
     if shown.is_empty() {
-        return canvas.lines(below(rest, 1), [hint("no secret uses this source yet: press i to import secrets")]);
+        return canvas.lines(rest, [hint("no secret uses this source yet: press i to import secrets")]);
     }
     rest = flow(canvas, rest, model, source, &shown);
-    if let Some(newest) = shown.iter().max_by_key(|secret| secrets::created_at_ms(secret)) {
-        secret::draw_preview(canvas, below(rest, 1), model, newest);
+    rest = below(rest, 1);
+    if rest.height >= FACTS_FROM {
+        rest = details::draw(canvas, rest, &Details::new(source.name(), facts(model, source, &shown)));
     }
+    let title = if shown.len() < followers(model, source).len() { "History of these secrets" } else { "History" };
+    list::draw_filling(canvas, rest, title, Text::default(), &history_table(model, &shown));
 }
 
 /// Draws a box for the source, the managers and the tasks. Each secret is one line through all three. Returns the area
@@ -62,7 +71,9 @@ fn flow(canvas: &mut Canvas<'_>, area: Rect, model: &Model, source: &Source<'_>,
 
 fn version(model: &Model, secret: &Secret) -> Text {
     let name = format!("{} v{}", secret.name, secret.current);
-    if secret.schedule_error.is_empty() {
+    if secret.schedule_error.is_empty() && model.size.width < WIDE {
+        plain(name)
+    } else if secret.schedule_error.is_empty() {
         plain(name) + dim(format!("  {}", time::clock_or_day(model.now_ms, secrets::created_at_ms(secret))))
     } else {
         warning(format!("{} {name} keeps its last value", sign::WARNING))

@@ -96,7 +96,7 @@ fn draw_related(canvas: &mut Canvas<'_>, mut area: Rect, model: &Model, secret: 
         area = list::draw_static(canvas, area, &title, Text::default(), &grants_table(model, &service.id));
     }
     let title = format!("History of {}", secret.name);
-    list::draw_static(canvas, area, &title, Text::default(), &history_table(model, secret));
+    list::draw_static(canvas, area, &title, Text::default(), &history_table(model, &[secret]));
 }
 
 fn summary(model: &Model, services: &List, secrets: &List) -> Text {

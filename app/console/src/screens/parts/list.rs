@@ -13,7 +13,7 @@ use crate::rows::{Fold, Row, Table, Tree};
 use crate::screens::Canvas;
 use crate::theme::sign;
 use crate::widgets::text::hint;
-use crate::widgets::{Column, Text, below, dim, extent, key, line, strong, table, warning};
+use crate::widgets::{Column, Text, below, dim, extent, line, strong, table, warning};
 
 /// The height that the whole list needs, with its title and headings.
 pub fn height(model: &Model, id: ListId) -> u16 {
@@ -34,11 +34,12 @@ pub fn is_focused(model: &Model, id: ListId) -> bool {
 }
 
 pub fn condition(list: &List, columns: &[Column]) -> Text {
+    let marked = format::number(list.marked.len());
     let mut text = match list.marked.len() {
         0 => Text::default(),
-        marked => match list.marked_and_shown().len() {
-            shown if shown == marked => dim(format!("{marked} marked  ")),
-            shown => warning(format!("{marked} marked, {shown} of them shown  ")),
+        all => match list.keys.iter().flat_map(|key| list.marks_of(key)).count() {
+            shown if shown == all => dim(format!("{marked} marked  ")),
+            shown => warning(format!("{marked} marked, {} of them shown  ", format::number(shown))),
         },
     };
     if !list.filter.is_empty() {
@@ -146,7 +147,7 @@ pub fn draw_body(canvas: &mut Canvas<'_>, inner: Rect, model: &Model, id: ListId
                 continue;
             }
         };
-        if list.marked.contains(key) {
+        if list.marks_of(key).next().is_some() {
             canvas.text((inner.x, y), 1, crate::widgets::accent(sign::MARK));
         }
         if let Some(folded) = list.folded.filter(|_| key == FOLD) {
@@ -155,20 +156,6 @@ pub fn draw_body(canvas: &mut Canvas<'_>, inner: Rect, model: &Model, id: ListId
         }
     }
     select(canvas, below, id, list, is_focused(model, id));
-    if id == ListId::Variables {
-        mark_cell(canvas, below, id, list);
-    }
-}
-
-/// Puts brackets around the selected cell, in the space between the columns.
-fn mark_cell(canvas: &mut Canvas<'_>, area: Rect, id: ListId, list: &List) {
-    let viewport = canvas.geometry.viewport(id, list);
-    let Some(line) = list.position().and_then(|at| viewport.line_of(at)) else { return };
-    let heading = viewport.columns.headings.iter().find(|heading| heading.column == list.cell + 1);
-    let Some(x) = heading.map(|heading| heading.x.clone()) else { return };
-    let y = area.y.saturating_add(extent(line));
-    canvas.text((x.start.saturating_sub(1), y), 1, key("["));
-    canvas.text((x.end, y), 1, key("]"));
 }
 
 enum Line {
@@ -283,6 +270,15 @@ fn fold_text(model: &Model, list: &List, table: &Table<'_>, folded: Folded) -> S
 /// Draws the first rows of a table that takes no keys, as far as they fit into half of the area. Returns the area
 /// below.
 pub fn draw_static(canvas: &mut Canvas<'_>, area: Rect, title: &str, note: Text, table: &Table<'_>) -> Rect {
+    let half = Rect { height: (area.height / 2).max(8).min(area.height), ..area };
+    match draw_filling(canvas, half, title, note, table) {
+        0 => below(area, area.height),
+        used => below(area, used + 1),
+    }
+}
+
+/// The same as far as they fit into the whole area. Returns the number of lines.
+pub fn draw_filling(canvas: &mut Canvas<'_>, area: Rect, title: &str, note: Text, table: &Table<'_>) -> u16 {
     let rows = table.rows().into_iter().filter(|row| !row.is_old);
     let keys: Vec<String> = rows.map(|row| row.key.into_owned()).collect();
     draw_rows(canvas, area, title, note, table, &keys)
@@ -296,14 +292,13 @@ pub fn draw_rows(
     note: Text,
     table: &Table<'_>,
     rows: &[String],
-) -> Rect {
+) -> u16 {
     let headed = u16::from(table.is_headed() && !rows.is_empty());
     // A title or headings without a row would say nothing.
     if area.height < 2 + headed {
-        return below(area, area.height);
+        return 0;
     }
-    let wanted = extent(rows.len().max(1)).saturating_add(1 + headed);
-    let height = wanted.min((area.height / 2).max(8)).min(area.height);
+    let height = extent(rows.len().max(1)).saturating_add(1 + headed).min(area.height);
     let inner = canvas.section(Rect { height, ..area }, title, note, false);
     if rows.is_empty() {
         canvas.lines(inner, [hint(table.empty)]);
@@ -312,7 +307,7 @@ pub fn draw_rows(
         let cells: Vec<Vec<Text>> = rows.iter().take(shown).map(|key| table.cells(key)).collect();
         table::draw(canvas, inner, &table.columns, &cells);
     }
-    below(area, height + 1)
+    height
 }
 
 /// Draws the first rows with a problem that pass the filter.

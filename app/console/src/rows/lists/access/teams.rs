@@ -1,6 +1,6 @@
 //! Describes the teams, whose rows head the groups of the list of people, and what each can access.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use wardroom_api::ClusterView;
 use wardroom_api::teams::owns;
@@ -10,10 +10,9 @@ use wardroom_view::{access, format};
 
 use super::people;
 use crate::input::{char_key, ctrl};
-use crate::model::gathered::{Gathered, OwnedSecrets};
+use crate::model::gathered::Gathered;
 use crate::model::{ListId, Model, ScreenId, Tab, group_name};
 use crate::operations::OperationId;
-use crate::operations::catalog::edit_config::is_config;
 use crate::rows::binding::{Binding, NO_KEY};
 use crate::rows::details::{Details, labelled};
 use crate::rows::{Cell, Description, cells};
@@ -52,23 +51,17 @@ const UNREAD_LISTED: usize = 5;
 
 pub fn gather(model: &Model, gathered: &mut Gathered) {
     let view = &model.cluster;
-    let read_by = |team| access::services(view, team).into_iter().flat_map(access::granted).collect::<BTreeSet<&str>>();
-    let read_by_team: BTreeMap<&str, BTreeSet<&str>> =
-        access::teams(view).iter().map(|team| (team.name.as_str(), read_by(team))).collect();
-    for secret in view.secrets.values().filter(|secret| !is_config(secret)) {
-        if let Some(team) = access::owner(view, &secret.name) {
-            let is_read = read_by_team[team.name.as_str()].contains(secret.id.as_str());
-            count(gathered.secrets_of_team.entry(team.name.clone()).or_default(), &secret.name, is_read);
-        }
-    }
-}
-
-fn count(owned: &mut OwnedSecrets, name: &str, is_read: bool) {
-    owned.count += 1;
-    if !is_read {
-        owned.unread_count += 1;
-        if owned.unread_count <= UNREAD_LISTED {
-            owned.unread_names.push(name.to_owned());
+    for team in access::teams(view) {
+        let read: BTreeSet<&str> = access::services(view, team).into_iter().flat_map(access::granted).collect();
+        let owned = gathered.secrets_of_team.entry(team.name.clone()).or_default();
+        for id in model.secrets.matching(&team.patterns) {
+            owned.count += 1;
+            if !read.contains(id.as_str()) {
+                owned.unread_count += 1;
+                if owned.unread_count <= UNREAD_LISTED {
+                    owned.unread_names.extend(view.secrets.get(id).map(|secret| secret.name.clone()));
+                }
+            }
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use wardroom_api::v1::Secret;
 use wardroom_view::attention::About;
-use wardroom_view::due::{Calendar, Due, Renewal, SOON_MS, calendar};
+use wardroom_view::due::{Calendar, Due, Renewal, SOON_MS, calendar_with};
 use wardroom_view::format;
 use wardroom_view::time::{self, DAY};
 
@@ -18,7 +18,10 @@ use crate::widgets::{Column, Text, dim, line, plain, toned};
 
 pub static DUE: Description = Description {
     tabs: &[Tab::new(1, "Due", ScreenId::Checks).part(ListId::Due)],
-    gather: |model, gathered| gathered.calendar = calendar(&model.cluster),
+    gather: |model, gathered| {
+        let with_value = model.secrets.iter().filter(|(_, entry)| entry.version > 0);
+        gathered.calendar = calendar_with(&model.cluster, with_value.map(|(id, entry)| (id, entry.due)));
+    },
     select,
     details: |model, row| Some(details(model, row.due?, row.secret)),
     open,

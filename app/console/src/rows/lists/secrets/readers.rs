@@ -18,6 +18,9 @@ use crate::rows::{Cell, Description, Destination, Row, Selection, Table, cells};
 use crate::theme::sign;
 use crate::widgets::{Column, Text, accent, bad, dim, good, line, plain, strong, warning};
 
+/// A longer name of a service is not repeated in those of its tasks.
+const REPEATED_MAX: usize = 9;
+
 pub static READERS: Description = Description {
     select,
     details: tasks::details,
@@ -107,24 +110,38 @@ pub fn table<'a>(model: &'a Model, secret_id: &str) -> Table<'a> {
         Column::new("READ").optional(2).unknown_to_docker(),
         Column::new("ON ROTATION").optional(3),
     ];
-    let all = found.clone();
-    let row = |it: &Reader<'a>| Row::new(it.key(), format::service_name(it.service));
-    let cells = move |it: &Reader<'_>| reader_cells(model, &all, it);
+    let width = file_width(&found);
+    let mut placed = Vec::new();
+    for of_service in found.chunk_by(|a, b| a.service.id == b.service.id) {
+        for (file, group) in of_service.chunk_by(Reader::has_same_file).enumerate() {
+            for (at, reader) in group.iter().enumerate() {
+                placed.push((*reader, Place { is_first_of_service: file == 0 && at == 0, at, of: group.len() }));
+            }
+        }
+    }
+    let row = |(reader, _): &(Reader<'a>, Place)| Row::new(reader.key(), format::service_name(reader.service));
+    let cells = move |(reader, place): &(Reader<'_>, Place)| reader_cells(model, reader, *place, width);
     let has_value = model.cluster.secrets.get(secret_id).is_some_and(|secret| secret.current > 0);
     let empty = if has_value {
         "no service may read this secret: press a to grant access"
     } else {
         "this secret has no value: press r to set one"
     };
-    Table::of(columns, found, row, cells).or_empty(empty)
+    Table::of(columns, placed, row, cells).or_empty(empty)
 }
 
-fn reader_cells(model: &Model, all: &[Reader<'_>], reader: &Reader<'_>) -> Vec<Cell> {
-    let group: Vec<&Reader<'_>> = all.iter().filter(|it| it.has_same_file(reader)).collect();
-    let at = group.iter().position(|it| it.key() == reader.key()).unwrap_or(0);
+/// Where a reader is in the tree.
+#[derive(Clone, Copy)]
+struct Place {
+    is_first_of_service: bool,
+    /// Its index among the readers of the same file, and their number.
+    at: usize,
+    of: usize,
+}
+
+fn reader_cells(model: &Model, reader: &Reader<'_>, place: Place, file_width: usize) -> Vec<Cell> {
+    let at = place.at;
     let name = format::service_name(reader.service);
-    let same_service =
-        all.iter().take_while(|it| it.key() != reader.key()).any(|it| it.service.id == reader.service.id);
     let grant = reader.grant;
     let file = match at {
         0 => plain(&grant.target),
@@ -132,9 +149,9 @@ fn reader_cells(model: &Model, all: &[Reader<'_>], reader: &Reader<'_>) -> Vec<C
         _ => Text::default(),
     };
     let [.., down, _, across] = sign::JOINTS;
-    let missing = file_width(all).saturating_sub(file.width());
+    let missing = file_width.saturating_sub(file.width());
     let rule = |count: usize| std::iter::repeat_n(across, count).collect::<String>();
-    let branch = match (at, group.len()) {
+    let branch = match (at, place.of) {
         (0, 1) => line(format!(" {} ", rule(missing + 2))),
         (0, _) => line(format!(" {}{down}{across} ", rule(missing))),
         (at, all) => {
@@ -147,16 +164,24 @@ fn reader_cells(model: &Model, all: &[Reader<'_>], reader: &Reader<'_>) -> Vec<C
         return cells![Text::default(), file + branch + name, place, has + " ".into() + caveat(&model.cluster, user)];
     }
     let Some(task) = reader.task else { return cells![strong(name), file + dim("   no running task")] };
-    let view = &model.cluster;
     let delivery = Delivery::of(model, reader, task);
     cells![
-        if same_service { Text::default() } else { strong(name) },
-        file + branch + plain(format::with_hostnames(view, &task.name)),
+        if place.is_first_of_service { strong(name) } else { Text::default() },
+        file + branch + task_name(model, name, task),
         worker(model, task),
         delivery.state + delivery.verification,
         read(model, reader, task),
         if at == 0 { dim(service::on_rotation(reader.service, grant)) } else { Text::default() },
     ]
+}
+
+/// Only its end tells a task from the others of its service, so a long name loses its beginning.
+fn task_name(model: &Model, service: &str, task: &Task) -> Text {
+    let name = format::with_hostnames(&model.cluster, &task.name);
+    match name.strip_prefix(service) {
+        Some(end) if service.len() > REPEATED_MAX => dim(sign::MORE.to_string()) + plain(end),
+        _ => plain(name),
+    }
 }
 
 /// The name, the place and the version of a Swarm's service.

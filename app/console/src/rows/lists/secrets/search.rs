@@ -1,14 +1,14 @@
 //! Filters and sorts the lists of all secrets. They may have 100,000 rows, so no cell is built unless it is needed.
 
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use crate::model::secret_order::Entry;
+use crate::model::secret_order::{Entry, Origin};
 use crate::model::{Filter, List, ListId, Model, Sort, SortOrder};
+use crate::rows::lists::secrets::prefixes;
 use crate::rows::lists::secrets::secret::{self, SecretColumn};
 use crate::rows::lists::services::grants;
-use crate::rows::{Table, filtering, lists};
+use crate::rows::{SortKey, Table, filtering, lists};
 
 /// The secrets of a list, by name, unless it shows only those of some services.
 pub fn in_order(model: &Model, id: ListId) -> Option<&Rc<Vec<String>>> {
@@ -42,7 +42,7 @@ pub fn search<'a>(
             let is_searched = |column| name.is_none_or(|name| name == column);
             entry.text.has(name, word)
                 || is_searched("state") && secret::status_of(entry.state).word.contains(word)
-                || is_searched("used") && granted[word].contains(id.as_str())
+                || entry.is_granted && is_searched("used") && granted[word].contains(id.as_str())
                 || name.is_some_and(|name| !["name", "state", "used"].contains(&name) && table.has(id, name, word))
         })
     };
@@ -54,16 +54,16 @@ pub fn set_rows(model: &Model, id: ListId, list: &mut List, most: usize) {
     let Some(all) = in_order(model, id) else { return filtering::set_rows(model, id, list, most) };
     let table = &lists::table(model, id);
     list.searched.clear();
+    list.prefixes.clear();
     list.marked.retain(|id| model.cluster.secrets.contains_key(id));
-    let is_age = |column: usize| id == ListId::Secrets && SecretColumn::ALL.get(column) == Some(&SecretColumn::Age);
     let order = list.sort.unwrap_or(SortOrder::by(Sort::Name));
     let is_reversed = order.is_reversed;
-    let by = match order.by {
-        // The entries have these times, so no cell has to be built.
-        Sort::Column(at) if is_age(at) => Sort::Age,
-        by => by,
-    };
+    let by = if order.by == Sort::Column(0) && id == ListId::Secrets { Sort::Name } else { order.by };
     let is_plain = by == Sort::Name && !is_reversed && list.filter.is_empty();
+    let may_fold = id == ListId::Secrets && is_plain && list.sort.is_none() && !model.problems_only;
+    if may_fold && prefixes::set_rows(model, list) {
+        return;
+    }
     // Secrets and configs have a list each. Other lists have both.
     let configs = match id {
         ListId::Configs => Some(true),
@@ -83,14 +83,19 @@ pub fn set_rows(model: &Model, id: ListId, list: &mut List, most: usize) {
         if is_reversed && by == Sort::Name { found.rev().take(most).collect() } else { found.take(most).collect() };
     match by {
         Sort::Name => {}
-        Sort::Age => found.sort_by_key(|(_, entry)| Reverse(entry.at_ms)),
-        Sort::Column(column) => {
-            // Objects are found much faster in the order of their ids.
-            let mut by_id: Vec<usize> = (0..found.len()).collect();
-            by_id.sort_unstable_by_key(|at| found[*at].0);
-            let mut keys: Vec<_> = by_id.into_iter().map(|at| (table.sort_key(found[at].0, column), at)).collect();
-            keys.sort_unstable();
-            found = keys.into_iter().map(|(_, at)| found[at]).collect();
+        Sort::Age => found.sort_by_key(|(_, entry)| entry.at_ms.saturating_neg()),
+        Sort::Column(at) => {
+            let column = if id == ListId::Secrets { SecretColumn::ALL.get(at) } else { None };
+            let mut keyed: Vec<_> =
+                found.iter().map(|row| (column.and_then(|it| sort_key(*it, row.1)), *row)).collect();
+            // The other keys need their cells. Objects are found much faster in the order of their ids.
+            let mut unknown: Vec<_> = keyed.iter_mut().filter(|(key, _)| key.is_none()).collect();
+            unknown.sort_unstable_by_key(|(_, (id, _))| *id);
+            for (key, (id, _)) in unknown {
+                *key = Some(table.sort_key(id, at));
+            }
+            keyed.sort_by(|(a, _), (b, _)| a.cmp(b));
+            found = keyed.into_iter().map(|(_, row)| row).collect();
         }
     }
     if is_reversed && by != Sort::Name {
@@ -99,4 +104,29 @@ pub fn set_rows(model: &Model, id: ListId, list: &mut List, most: usize) {
     list.has_more = found.len() == most;
     let keys: Vec<String> = found.into_iter().map(|(id, _)| id.clone()).collect();
     list.set_keys(keys, total);
+}
+
+/// The sort key of a secret's cell, if its entry tells it.
+pub fn sort_key(column: SecretColumn, entry: &Entry) -> Option<SortKey> {
+    Some(match column {
+        SecretColumn::Version => value(entry.version.into()),
+        SecretColumn::State => SortKey::word(secret::status_of(entry.state).word),
+        SecretColumn::Origin => match entry.origin {
+            Origin::Manual => SortKey::word(secret::MANUAL),
+            Origin::Generated => SortKey::word(secret::GENERATED),
+            Origin::Hook | Origin::Source(_) => return None,
+        },
+        SecretColumn::Due => value(entry.due.map_or(0, |(at_ms, _)| at_ms)),
+        SecretColumn::InMemory => value(i64::try_from(entry.files.sum()).ok()?),
+        SecretColumn::Age => value(entry.at_ms.saturating_neg()),
+        SecretColumn::Size => value(entry.size.into()),
+        SecretColumn::UsedBy if !entry.is_granted => SortKey::Empty,
+        SecretColumn::Labels if !entry.has_labels => SortKey::Empty,
+        SecretColumn::Name | SecretColumn::UsedBy | SecretColumn::Labels => return None,
+    })
+}
+
+/// A cell without a number is empty.
+fn value(number: i64) -> SortKey {
+    if number == 0 { SortKey::Empty } else { SortKey::Value(number) }
 }

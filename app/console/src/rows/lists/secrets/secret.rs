@@ -10,11 +10,13 @@ use wardroom_view::states::FileCounts;
 use wardroom_view::{format, sources, time};
 
 use crate::input::{char_key, ctrl};
+use crate::model::list::Prefix;
+use crate::model::secret_order::Origin;
 use crate::model::{Model, ScreenId, Tab};
 use crate::operations::OperationId;
 use crate::rows::binding::{Action, Binding};
 use crate::rows::lists::actions;
-use crate::rows::lists::secrets::search;
+use crate::rows::lists::secrets::{prefixes, search};
 use crate::rows::{Cell, Description, Destination, Selection, Status, Table};
 use crate::theme::{Tone, sign};
 use crate::widgets::text::{Dots, dots};
@@ -22,6 +24,8 @@ use crate::widgets::{Column, Text, accent, dim, good, plain, strong, toned, warn
 
 /// The most symbols for the files of one secret.
 const FILE_DOTS: usize = 6;
+pub const MANUAL: &str = "manual";
+pub const GENERATED: &str = "generated";
 
 pub static SECRETS: Description = Description {
     tabs: &[Tab::new(4, "Secrets", ScreenId::Secrets).noun("secret").aliases(&["sec"])],
@@ -158,16 +162,13 @@ fn origin(secret: &Secret) -> Text {
         (Some(Source::Follow(_)), false) => failed(sources::source_of(secret).unwrap_or_default()),
         (Some(Source::Hook(name)), true) => plain(format!("hook {name}")),
         (Some(Source::Hook(name)), false) => failed(&format!("hook {name}")),
-        (Some(Source::Generate(_)), _) => dim("generated"),
-        (None, _) if secret.current_version().or(secret.versions.last()).is_some_and(|version| version.generated) => {
-            dim("generated")
-        }
-        (None, _) => dim("manual"),
+        _ if matches!(Origin::of(secret), Origin::Generated) => dim(GENERATED),
+        _ => dim(MANUAL),
     }
 }
 
-fn due_cell(model: &Model, secret: &Secret) -> Cell {
-    let Some((at_ms, renewal)) = due::of_secret(secret) else { return Text::default().into() };
+pub fn due_cell(model: &Model, due: Option<(i64, Renewal)>) -> Cell {
+    let Some((at_ms, renewal)) = due else { return Text::default().into() };
     let when = match at_ms.saturating_sub(model.now_ms) {
         ..=0 => format!("{} ago", time::age(model.now_ms, at_ms)),
         left if left < 2 * time::DAY => format!("in {}", time::span(left)),
@@ -194,6 +195,10 @@ pub fn file_dots(files: FileCounts, most: usize) -> Text {
     dots(&groups, most)
 }
 
+pub fn files_cell(files: FileCounts) -> Cell {
+    if files.sum() == 0 { dim(sign::NOTHING).into() } else { file_dots(files, FILE_DOTS).by_number(files.sum()) }
+}
+
 /// The team that limits the operator of this session.
 pub fn own_team(model: &Model) -> Option<&Team> {
     let myself = model.myself()?;
@@ -208,17 +213,32 @@ pub fn shared_prefix<'a>(model: &Model, name: &'a str) -> Option<&'a str> {
 }
 
 fn name_cell(model: &Model, secret: &Secret) -> Text {
+    let fold = prefixes::around(model, shown(&secret.name)).map(|(_, fold)| fold);
+    prefixes::indent_of_secret(model, fold) + name_in(model, secret, fold)
+}
+
+/// The name of a secret that is shown in this fold, or in none.
+pub fn name_in(model: &Model, secret: &Secret, fold: Option<&Prefix>) -> Text {
     let name = shown(&secret.name);
-    match (own_team(model), shared_prefix(model, name)) {
-        (Some(team), _) if owns(&team.patterns, &secret.name) => strong(name),
-        (Some(_), _) => dim(name),
-        (None, Some(prefix)) => toned(prefix, Tone::FirstTask) + plain(&name[prefix.len()..]),
-        (None, None) => plain(name),
+    let (prefix, rest) = match fold {
+        Some(fold) => prefixes::split_name(name, fold),
+        None => {
+            let (prefix, rest) = name.split_at(shared_prefix(model, name).map_or(0, str::len));
+            (prefix.to_owned(), rest)
+        }
+    };
+    match own_team(model) {
+        Some(team) if owns(&team.patterns, &secret.name) => strong(prefix + rest),
+        Some(_) => dim(prefix + rest),
+        None => toned(prefix, Tone::FirstTask) + plain(rest),
     }
 }
 
 fn with_columns<'a>(model: &'a Model, columns: &'static [SecretColumn]) -> Table<'a> {
     let cell = move |id: &str, column: usize| {
+        if let Some(fold) = prefixes::of_key(model, id) {
+            return Some(prefixes::cell(model, fold, *columns.get(column)?));
+        }
         let secret = model.cluster.secrets.get(id)?;
         Some(match columns.get(column)? {
             SecretColumn::Name => name_cell(model, secret).into(),
@@ -228,13 +248,10 @@ fn with_columns<'a>(model: &'a Model, columns: &'static [SecretColumn]) -> Table
             },
             SecretColumn::State => status_of(model.states.state(secret, model.now_ms)).text().into(),
             SecretColumn::Age => plain(time::age(model.now_ms, created_at_ms(secret))).by_age(created_at_ms(secret)),
-            SecretColumn::InMemory => match model.states.files(id) {
-                files if files.sum() == 0 => dim(sign::NOTHING).into(),
-                files => file_dots(files, FILE_DOTS).by_number(files.sum()),
-            },
+            SecretColumn::InMemory => files_cell(model.states.files(id)),
             SecretColumn::UsedBy => plain(model.states.readers(id)).into(),
             SecretColumn::Origin => origin(secret).into(),
-            SecretColumn::Due => due_cell(model, secret),
+            SecretColumn::Due => due_cell(model, due::of_secret(secret)),
             SecretColumn::Size => match secret.current_version().map_or(0, |version| version.size) {
                 0 => dim("-").into(),
                 size => plain(format::size(size.into())).by_number(size),

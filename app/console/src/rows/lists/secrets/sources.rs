@@ -1,17 +1,18 @@
 //! Describes the list of the sources.
 
 use wardroom_api::v1::{Secret, SourceCheck};
-use wardroom_view::order::Natural;
+use wardroom_view::due::Renewal;
 use wardroom_view::sources::{self, Source};
 use wardroom_view::{format, history, secrets, time};
 
 use crate::input::{char_key, ctrl};
 use crate::model::gathered::Gathered;
+use crate::model::secret_order::Origin;
 use crate::model::{Model, ScreenId, Tab};
 use crate::operations::OperationId;
 use crate::operations::catalog::sources::kind_name;
 use crate::rows::binding::{Action, Binding, ENTER};
-use crate::rows::details::{Details, labelled};
+use crate::rows::details::{Details, Facts, labelled};
 use crate::rows::{Description, Destination, Row, Table, cells};
 use crate::theme::sign;
 use crate::widgets::{Column, Text, accent, dim, good, line, plain, warning};
@@ -51,15 +52,43 @@ const FOLLOWERS_SHOWN: usize = 20;
 const SAME_CHECK_MS: i64 = 60_000;
 
 fn gather(model: &Model, gathered: &mut Gathered) {
-    for secret in model.cluster.secrets.values() {
-        let Some(source) = sources::source_of(secret) else { continue };
-        gathered.followers.entry(source.to_lowercase()).or_default().push(secret.id.clone());
+    for (id, entry) in model.secrets.iter() {
+        let Origin::Source(follow) = &entry.origin else { continue };
+        let source = follow.from.split(':').next().unwrap_or_default();
+        let followers = gathered.followers.entry(source.to_lowercase()).or_default();
+        followers.ids.push(id.clone());
+        // The source is not asked for a revoked secret.
+        if follow.every_ms > 0 && entry.version > 0 {
+            followers.every_ms = followers.every_ms.into_iter().chain(i64::try_from(follow.every_ms).ok()).min();
+        }
+        if let Some((at_ms, Renewal::Automatic { .. })) = entry.due {
+            followers.next_value_ms = followers.next_value_ms.into_iter().chain([at_ms]).min();
+        }
     }
 }
 
 /// The ids of the secrets that follow the source.
 pub fn followers<'a>(model: &'a Model, source: &Source<'_>) -> &'a [String] {
-    model.gathered.followers.get(&source.name().to_lowercase()).map_or(&[], Vec::as_slice)
+    model.gathered.followers.get(&source.name().to_lowercase()).map_or(&[], |followers| &followers.ids)
+}
+
+/// When the leader asks the source again. Empty if no secret follows it.
+pub fn next_sync(model: &Model, source: &Source<'_>) -> Text {
+    let Some(followers) = model.gathered.followers.get(&source.name().to_lowercase()) else { return Text::default() };
+    match (followers.every_ms, followers.next_value_ms) {
+        (Some(_), _) if source.error().is_some() => warning("as soon as the source answers again"),
+        (Some(every_ms), _) => {
+            // Each secret has its own times, which only the leader knows.
+            let when = match source.checks.last().map(|last| last.at_ms.saturating_add(every_ms)) {
+                Some(at_ms) if at_ms > model.now_ms => format!("by {}", time::clock_or_day(model.now_ms, at_ms)),
+                _ => format!("within {}", time::long(every_ms)),
+            };
+            plain(when) + dim(format!(", {}", time::every(every_ms)))
+        }
+        (None, Some(at_ms)) if at_ms <= model.now_ms => plain("due now"),
+        (None, Some(at_ms)) => plain(time::relative(model.now_ms, at_ms)) + dim(", for a new value"),
+        (None, None) => dim("when one of its secrets is rotated"),
+    }
 }
 
 fn state(model: &Model, source: &Source<'_>) -> Text {
@@ -114,7 +143,7 @@ fn table<'a>(model: &'a Model) -> Table<'a> {
 }
 
 /// One bar for each check, oldest first, and a sentence that counts them in the same colours.
-pub fn checks(model: &Model, source: &Source<'_>, followers: &[&Secret]) -> Text {
+fn checks(model: &Model, source: &Source<'_>, followers: &[&Secret]) -> Text {
     let shown = &source.checks[source.checks.len().saturating_sub(CHECKS_SHOWN)..];
     let Some(first) = shown.first() else {
         return dim("none recorded yet; press t to test the source");
@@ -157,9 +186,7 @@ pub fn path(secret: &Secret) -> &str {
 /// The first of the secrets that follow the source, by name.
 pub fn first_followers<'a>(model: &'a Model, source: &Source<'_>) -> Vec<&'a Secret> {
     let first = followers(model, source).iter().take(FOLLOWERS_SHOWN);
-    let mut secrets: Vec<&Secret> = first.filter_map(|id| model.cluster.secrets.get(id)).collect();
-    secrets.sort_by_key(|secret| Natural(&secret.name));
-    secrets
+    first.filter_map(|id| model.cluster.secrets.get(id)).collect()
 }
 
 /// Why the source fails, or one of these secrets. Empty if none does.
@@ -180,9 +207,8 @@ fn way(model: &Model, secret: &Secret) -> Text {
     plain(path(secret)) + arrow() + plain(format!("{} v{}", secret.name, secret.current)) + arrow() + readers + end
 }
 
-fn details(model: &Model, source: &Source<'_>) -> Details {
-    let all = followers(model, source);
-    let shown = first_followers(model, source);
+/// What the source's row has no room for.
+pub fn facts(model: &Model, source: &Source<'_>, followers: &[&Secret]) -> Facts<'static> {
     let stored = source.login.current_version().map_or_else(String::new, |version| {
         format!(
             "stored on {} by {}",
@@ -190,13 +216,23 @@ fn details(model: &Model, source: &Source<'_>) -> Details {
             history::who(&model.cluster, &version.created_by)
         )
     });
+    vec![
+        // The state says all about a single check.
+        ("checks", if source.checks.len() == 1 { Text::default() } else { checks(model, source, followers) }),
+        ("address", plain(source.address())),
+        (if source.has_login() { "credentials" } else { "settings" }, plain(stored)),
+    ]
+}
+
+fn details(model: &Model, source: &Source<'_>) -> Details {
+    let all = followers(model, source);
+    let shown = first_followers(model, source);
     let mut facts = vec![
         ("state", state(model, source)),
         ("cause", warning(cause(source, &shown))),
-        ("checks", checks(model, source, &shown)),
-        ("address", plain(source.address())),
-        (if source.has_login() { "credentials" } else { "settings" }, plain(stored)),
+        ("next sync", next_sync(model, source)),
     ];
+    facts.extend(self::facts(model, source, &shown));
     let none =
         all.is_empty().then(|| dim("none yet: press i to import secrets, or choose this source for a new secret"));
     let more = (all.len() > shown.len()).then(|| dim(format!("and {} more", format::number(all.len() - shown.len()))));

@@ -1,5 +1,6 @@
 //! Describes the list of one secret's versions, and builds the tables of its open copies and its history.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use wardroom_api::audit::Event;
@@ -10,6 +11,7 @@ use wardroom_view::{format, history, keys, rotations, time};
 
 use crate::input::char_key;
 use crate::model::Model;
+use crate::model::size::WIDE;
 use crate::operations::OperationId;
 use crate::operations::catalog::{open_copies, revoke};
 use crate::rows::binding::Binding;
@@ -44,22 +46,33 @@ pub static VERSIONS: Description = Description {
     ..Description::new(|model| versions_table(model, model.screen().object_id(), model.size.width))
 };
 
-/// The least width of the time line, and the room that the other columns need.
-const TIME_LINE_MIN: u16 = 22;
-const BESIDE_TIME_LINE: u16 = 62;
+const TIME_LINE_MIN: usize = 22;
+/// The margins, and the gaps between the four columns.
+const AROUND_COLUMNS: usize = 11;
+/// The newest versions decide how wide the time line is.
+const VERSIONS_MEASURED: usize = 8;
 
 /// The most records that the history of a secret shows.
-const HISTORY: usize = 20;
+const HISTORY: usize = 40;
 
 /// The time line takes what the other columns leave of `width`.
 pub fn versions_table<'a>(model: &'a Model, id: &str, width: u16) -> Table<'a> {
-    let time_line = usize::from(width.saturating_sub(BESIDE_TIME_LINE).max(TIME_LINE_MIN));
     let secret = model.cluster.secrets.get(id).into_iter();
     let versions = secret.flat_map(|secret| secret.versions.iter().rev().map(move |version| (secret, version)));
+    let is_brief = width < WIDE;
+    let mut widths = [0; 4];
+    for (secret, version) in versions.clone().take(VERSIONS_MEASURED) {
+        for (width, cell) in widths.iter_mut().zip(version_cells(model, secret, version, TIME_LINE_MIN, is_brief)) {
+            *width = cell.width().max(*width);
+        }
+    }
+    let [number, status, _, note] = widths;
+    let time_line = usize::from(width).saturating_sub(number + status + note + AROUND_COLUMNS).max(TIME_LINE_MIN);
     let row = |(_, version): &(&Secret, &'a Version)| {
         Row::new(version.number.to_string(), &version.name).at(version.created_at_ms)
     };
-    let cells = move |(secret, version): &(&Secret, &Version)| version_cells(model, secret, version, time_line);
+    let cells =
+        move |(secret, version): &(&Secret, &Version)| version_cells(model, secret, version, time_line, is_brief);
     Table::of(
         vec![Column::untitled(), Column::untitled(), Column::untitled().optional(1).time_line(), Column::untitled()],
         versions.collect(),
@@ -81,6 +94,7 @@ enum VersionPhase {
     Arriving,
     Unused,
     InUse,
+    Pinned,
     Failed,
     NotErased,
     Revoked,
@@ -95,6 +109,7 @@ impl VersionPhase {
             Self::Arriving => Status::new(sign::UNDER_WAY, Tone::Accent, "deploying"),
             Self::Unused => Status::new(sign::WAITING, Tone::Dim, "unused"),
             Self::InUse => Status::new(sign::GOOD, Tone::Good, "in use"),
+            Self::Pinned => Status::new(sign::GOOD, Tone::Warning, "pinned"),
             Self::Failed => Status::new(sign::BAD, Tone::Bad, "failed"),
             Self::NotErased => Status::new(sign::BAD, Tone::Bad, "not erased"),
             Self::Revoked => Status::new(sign::NOTHING, Tone::Dim, "revoked"),
@@ -104,17 +119,32 @@ impl VersionPhase {
     }
 }
 
-fn version_cells(model: &Model, secret: &Secret, version: &Version, time_line: usize) -> Vec<Text> {
+/// The names of the services that keep this version whatever the current one is.
+pub fn pinned_by(model: &Model, secret_id: &str, version: u32) -> Vec<String> {
+    let specs = model.cluster.services.values().filter_map(|service| service.spec.as_ref());
+    let pinning = specs.filter(|spec| spec.grants.iter().any(|it| it.pinned == version && it.secret_id == secret_id));
+    let mut names: Vec<String> = pinning.map(|spec| spec.name.clone()).collect();
+    names.sort();
+    names
+}
+
+/// A brief note leaves out what the time line and the title say.
+fn version_cells(model: &Model, secret: &Secret, version: &Version, time_line: usize, is_brief: bool) -> Vec<Text> {
     let view = &model.cluster;
     let running = view.rotation_of_secret(&secret.id).filter(|it| rotations::is_running(it));
     let arrives = running.is_some_and(|it| it.to == version.number);
     let leaves = running.is_some_and(|it| it.from == version.number);
     let owed = model.states.pending_erasures(view, &secret.id).filter(|it| it.version == version.number).count();
-    let left = Erasure::after_revoke(view, &secret.id, version.number);
+    let left = match version.state() {
+        VersionState::Revoked | VersionState::Destroyed => Erasure::after_revoke(view, &secret.id, version.number),
+        _ => Erasure::default(),
+    };
     let is_current = version.state() == VersionState::Current;
     let is_unused = matches!(model.states.state(secret, model.now_ms), SecretState::Unused);
+    let pins = pinned_by(model, &secret.id, version.number);
     // Tasks that were replaced still owe the erasure of a version that others use.
     let phase = match version.state() {
+        VersionState::Superseded if !pins.is_empty() => VersionPhase::Pinned,
         _ if owed > 0 && !arrives && !leaves && !is_current => VersionPhase::ToBeErased,
         _ if arrives => VersionPhase::Arriving,
         _ if is_current && is_unused => VersionPhase::Unused,
@@ -129,15 +159,20 @@ fn version_cells(model: &Model, secret: &Secret, version: &Version, time_line: u
     let day = |at_ms| time::clock_or_day(model.now_ms, at_ms);
     let from = version.created_at_ms;
     let until = version.state_since_ms;
-    let lives = is_current || leaves;
+    let lives = is_current || leaves || matches!(phase, VersionPhase::Pinned);
     let life = span(lifetime(model, secret), from, (!lives).then_some(until), time_line, status.tone);
     let who = history::who(view, &version.created_by);
     // Docker does not report the size.
     let size = match version.size {
+        _ if is_brief => String::new(),
         0 => String::new(),
         size => format!(", {}", format::size(size.into())),
     };
+    let period = if is_brief { format!("until {}", day(until)) } else { format!("{} to {}", day(from), day(until)) };
     let note = match phase {
+        VersionPhase::Pinned if pins.len() == 1 => plain(format!("{} pins it", pins[0])),
+        VersionPhase::Pinned if is_brief => plain(format!("{} services pin it", format::number(pins.len()))),
+        VersionPhase::Pinned => plain(format!("{} pin it", copies::list(&pins))),
         VersionPhase::ToBeErased if keys::is_docker_swarm(view) => {
             bad(format!("still in {}", format::count(owed, "file")))
         }
@@ -152,7 +187,7 @@ fn version_cells(model: &Model, secret: &Secret, version: &Version, time_line: u
         VersionPhase::InUse if leaves => {
             let next = running.map_or(0, |it| it.to);
             let done = if open_copies::is_synced(view, &secret.id) { "in the Swarm" } else { secrets::proved(view) };
-            plain(format!("since {}, until v{next} is {done}", day(from)))
+            plain(format!("until v{next} is {done}"))
         }
         VersionPhase::Arriving | VersionPhase::InUse | VersionPhase::Unused if who.is_empty() => {
             plain(format!("since {}{size}", day(from)))
@@ -165,9 +200,8 @@ fn version_cells(model: &Model, secret: &Secret, version: &Version, time_line: u
         }
         // Docker does not record when a version has ended.
         _ if keys::is_docker_swarm(view) => dim(format!("created {}", day(from))),
-        VersionPhase::Kept if model.read_only() => dim(format!("{} to {}", day(from), day(until))),
-        VersionPhase::Kept => dim(format!("{} to {}; b rolls back", day(from), day(until))),
-        _ => dim(format!("{} to {}", day(from), day(until))),
+        VersionPhase::Kept if !is_brief && !model.read_only() => dim(format!("{period}; b rolls back")),
+        _ => dim(period),
     };
     let note = if version.same_as == 0 { note } else { plain(format!("as v{}; ", version.same_as)) + note };
     let number = format!("v{}", version.number);
@@ -197,11 +231,11 @@ fn is_receipt(record: &AuditRecord) -> bool {
     matches!(record.event(), Some(Event::Receipt(_) | Event::CopyErased { .. }))
 }
 
-/// The changes of the secret, newest first. Deliveries, reads and erasures are shown in the parts above.
-pub fn history_table<'a>(model: &'a Model, secret: &Secret) -> Table<'a> {
-    let name = secret.name.clone();
+/// The changes of the secrets, newest first. Deliveries, reads and erasures are shown in the parts above.
+pub fn history_table<'a>(model: &'a Model, secrets: &[&Secret]) -> Table<'a> {
+    let names: BTreeSet<String> = secrets.iter().map(|secret| secret.name.clone()).collect();
     let rows = move || {
-        let of_it = model.records().rev().filter(|record| record.object_name() == name && !is_receipt(record));
+        let of_it = model.records().rev().filter(|record| names.contains(record.object_name()) && !is_receipt(record));
         of_it.take(HISTORY).map(audit::row).collect()
     };
     let cells = move |key: &str| {
@@ -232,12 +266,6 @@ fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
     let mut facts = version_facts(model, &secret.id, version);
     facts.extend([("name", dim(&version.name)), ("key check", dim(&version.key_check))]);
     Some(Details::new(format!("{} v{}", secret.name, version.number), facts))
-}
-
-/// The details without what only identifies the version.
-pub fn summary(model: &Model, row: &Selection<'_>) -> Option<Details> {
-    let (secret, version) = selected(row)?;
-    Some(Details::new(format!("{} v{}", secret.name, version.number), version_facts(model, &secret.id, version)))
 }
 
 fn selected<'a>(row: &Selection<'a>) -> Option<(&'a Secret, &'a Version)> {

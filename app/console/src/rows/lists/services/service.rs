@@ -338,6 +338,7 @@ pub fn grants_table<'a>(model: &'a Model, service_id: &str) -> Table<'a> {
 /// What happens to a task when its secret gets a new value.
 pub fn on_rotation(service: &Service, grant: &Grant) -> String {
     match grant.on_change() {
+        _ if grant.pinned > 0 => format!("pinned to v{}", grant.pinned),
         _ if swarm::syncs(service) => "Docker replaces tasks".to_owned(),
         OnChange::Unspecified | OnChange::Auto => "restarts if not re-read".to_owned(),
         OnChange::Swap => "no restart".to_owned(),

@@ -213,7 +213,7 @@ fn version_key(secret: Option<&Secret>) -> Layer {
 
 fn gather(model: &Model, gathered: &mut Gathered) {
     let view = &model.cluster;
-    gathered.keys.version_keys = keys::data_keys(view);
+    gathered.keys.version_keys = model.secrets.entries().iter().map(|entry| entry.data_keys).sum();
     // The cluster does not store whether the key was split, but each reading is on record.
     let object = format!("epoch {}", keys::unlock_epoch(view));
     let mut readings = view.audit.values().filter(|it| it.action == "unlock-key.read" && it.outcome == "ok");
