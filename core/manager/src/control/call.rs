@@ -151,7 +151,8 @@ impl Call {
 
     /// Applies the caller's command to a copy of the state.
     pub(crate) fn try_on(&self, copy: &mut State, command: Command) -> Result<(), Failure> {
-        let proposal = Proposal { at_ms: self.time.now_ms(copy), actor: self.caller.actor(), command };
+        // The time must not be read with the copy: it would take the real state for one that was set back.
+        let proposal = Proposal { at_ms: self.now_ms(), actor: self.caller.actor(), command };
         copy.apply(copy.index() + 1, &proposal)?;
         Ok(())
     }
