@@ -2,9 +2,12 @@
 //!
 //! The first of these that is set applies: `--host`, `--context`, `WARDROOM_HOST`, `WARDROOM_CONTEXT`, the current
 //! context. Without any, it is the daemon of this machine, if this user may use its socket, or else the user's embedded
-//! cluster. A daemon that is down still counts, unless the user's own cluster runs.
+//! cluster. A daemon that is down still counts, unless the user's own cluster runs. A running demo is only named
+//! in the error, so that no real secret goes into it by surprise.
 
 use std::ffi::OsString;
+use std::fs::{self, DirEntry};
+use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::{fmt, io};
@@ -15,6 +18,7 @@ use wardroom_report::Report;
 
 use super::context_store::{self, Contexts};
 use super::remote;
+use crate::advice::quoted;
 use crate::arguments::Selection;
 use crate::daemon_paths::{DAEMON_SOCKET, DAEMON_STATE, MEMBERSHIP};
 
@@ -137,6 +141,10 @@ impl ClusterEndpoint {
             }
             EndpointKind::Own(folder) => {
                 let socket = folder.join(SOCKET);
+                let demos = running_demos(&std::env::temp_dir());
+                if !demos.is_empty() && !is_listening(&socket) {
+                    return Err(only_demos_run(&demos));
+                }
                 if socket.exists() {
                     return Ok(Client::unix(socket));
                 }
@@ -266,6 +274,28 @@ fn of_context(name: &str, variable: Variable<'_>) -> Result<Option<ClusterEndpoi
 pub fn no_config_dir() -> Report {
     Report::failure("neither XDG_CONFIG_HOME nor HOME is set, so there is no directory for contexts")
         .hint("set one of these variables")
+}
+
+/// The sockets of this user's demos in the directory for temporary files. Anybody can create a folder with such a name
+/// there, so those of other users do not count.
+pub fn running_demos(temp_dir: &Path) -> Vec<PathBuf> {
+    let is_own_demo = |entry: &DirEntry| {
+        entry.file_name().to_string_lossy().starts_with("wardroom-")
+            && entry.metadata().is_ok_and(|found| found.uid() == rustix::process::geteuid().as_raw())
+    };
+    let demos = fs::read_dir(temp_dir).into_iter().flatten().filter_map(Result::ok).filter(is_own_demo);
+    let mut sockets: Vec<PathBuf> = demos.map(|demo| demo.path().join(SOCKET)).filter(|it| is_listening(it)).collect();
+    sockets.sort();
+    sockets
+}
+
+fn only_demos_run(sockets: &[PathBuf]) -> Report {
+    let hosts: Vec<String> =
+        sockets.iter().map(|socket| format!("--host {}", quoted(&format!("unix://{}", socket.display())))).collect();
+    Report::failure("no cluster is running here except a temporary demo, which is not for real secrets").hint(format!(
+        "to use the demo, add {} (or set WARDROOM_HOST); to start your own cluster, run `wardroom`",
+        hosts.join(" or ")
+    ))
 }
 
 /// Whether a process listens on the socket and accepts this user. A crash can leave a socket file without a listener.

@@ -112,3 +112,15 @@ fn a_daemon_that_has_left_its_socket_or_its_state_is_down() {
     let chosen = choose_in(folder.path(), &Selection::default(), &[("HOME", home)]).unwrap();
     assert_eq!(chosen.place, EndpointKind::Socket(socket), "no new cluster takes its place");
 }
+
+#[test]
+fn only_demos_that_listen_are_named() {
+    let temp_dir = tempfile::tempdir().unwrap();
+    let listen = |folder: &str| {
+        fs::create_dir(temp_dir.path().join(folder)).unwrap();
+        std::os::unix::net::UnixListener::bind(temp_dir.path().join(folder).join(SOCKET)).unwrap()
+    };
+    let _listeners = [listen("wardroom-running"), listen("other")];
+    drop(listen("wardroom-killed"));
+    assert_eq!(running_demos(temp_dir.path()), [temp_dir.path().join("wardroom-running").join(SOCKET)]);
+}
