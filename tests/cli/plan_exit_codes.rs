@@ -21,6 +21,7 @@ const PEOPLE: [&str; 3] = ["viewer", "member", "admin"];
 const LINES: &str = "
     4 4 0  demo fault cut worker-2
     4 4 0  demo fault join worker-2
+    4 4 0  demo slow off
     4 4 0  secret create new value
     4 4 7  secret create new value
     4 4 2  secret create a:b value

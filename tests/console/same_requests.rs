@@ -19,6 +19,7 @@ use crate::cli::backup::{IDENTITY, RECIPIENT};
 /// `DIR` stands for the directory with [`FILES`].
 const LINES: &[&str] = &[
     "demo fault freeze worker-2",
+    "demo slow on",
     "swarm join-token --rotate --ttl 1h worker",
     "swarm update --task-history-limit 3",
     "swarm unlock-key --rotate",

@@ -27,6 +27,8 @@ pub struct Faults {
     link: watch::Sender<Link>,
     /// While this is set, the disk behaves as if it had no room.
     pub is_disk_full: Arc<AtomicBool>,
+    /// While this is set, the node's manager starts in slow motion.
+    pub is_slowed: Arc<AtomicBool>,
 }
 
 impl Faults {

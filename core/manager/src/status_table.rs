@@ -134,6 +134,14 @@ impl ManagerStatuses {
         });
     }
 
+    /// Records that every clock that was heard shows this time now.
+    pub(crate) fn note_all_clocks(&self, at_ms: i64) {
+        self.0.send_if_modified(|table| {
+            table.clocks.values_mut().for_each(|clock| *clock = (at_ms, Instant::now()));
+            false
+        });
+    }
+
     /// What the clocks of the other managers show at `now`, in Unix milliseconds.
     pub(crate) fn clocks_ms(&self, now: Instant) -> Vec<i64> {
         let passed = |at: Instant| i64::try_from(now.saturating_duration_since(at).as_millis()).unwrap_or(i64::MAX);

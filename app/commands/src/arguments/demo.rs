@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use clap::{Args, Subcommand};
+use clap::{Args, Subcommand, ValueEnum};
 
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true, disable_help_subcommand = true)]
@@ -21,7 +21,7 @@ pub struct Demo {
     /// Set the number of workers in a new cluster
     #[arg(long, value_name = "N", default_value_t = 2, value_parser = clap::value_parser!(u8).range(0..=32))]
     pub workers: u8,
-    /// Do not create sample secrets and services
+    /// Do not create sample secrets and services, or a past
     #[arg(long)]
     pub empty: bool,
     /// Derive ids and sample values from this seed; unsafe for real secrets
@@ -45,6 +45,17 @@ pub struct Sharing {
 #[derive(Debug, Subcommand)]
 pub enum DemoCommand {
     Fault(DemoFault),
+    Slow {
+        /// Whether deliveries and elections take seconds
+        #[arg(value_name = "on|off", hide_possible_values = true)]
+        state: Switch,
+    },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Switch {
+    On,
+    Off,
 }
 
 const FAULTS: [&str; 8] = ["stop", "start", "freeze", "thaw", "cut", "join", "fill-disk", "free-disk"];

@@ -1,16 +1,14 @@
-//! `wardroom demo fault`: causes and ends faults in the nodes of a running demo.
+//! `wardroom demo fault` and `slow`: cause and end faults and slow motion in the nodes of a running demo.
 
-use std::os::unix::net::UnixStream;
-use std::path::PathBuf;
 use std::time::Duration;
 
+use wardroom_api::CallError;
 use wardroom_api::v1::{Fault, FaultRequest, FaultResponse, Kind, PlanAction, Role};
-use wardroom_api::{CallError, SOCKET};
 use wardroom_report::Report;
 use wardroom_view::managers::Quorum;
 
 use super::swarm::plans::managers_view;
-use crate::arguments::DemoFault;
+use crate::arguments::{DemoFault, Switch};
 use crate::connection::endpoint::{self, ClusterEndpoint, EndpointKind};
 use crate::nouns::grammar::Arguments;
 use crate::output::{Ask, Plan};
@@ -42,15 +40,33 @@ pub const FAULTS: [FaultOption; 8] = [
 pub async fn fault(command: &DemoFault, session: &Session) -> Result<(), Report> {
     let option = FAULTS.iter().find(|option| option.word == command.fault);
     let option = option.ok_or_else(|| Report::usage(format!("unknown fault {}", command.fault)))?;
+    cause_as_planned(option.fault, &command.node, plan(option, &command.node, session), session).await
+}
+
+pub async fn slow(state: Switch, session: &Session) -> Result<(), Report> {
+    let (fault, title, effect) = match state {
+        Switch::On => (Fault::SlowDown, "Start slow motion", "take seconds for each delivery and each election"),
+        Switch::Off => (Fault::SpeedUp, "End slow motion", "work at full speed"),
+    };
+    let plan = Plan::new(title, "do it", "demo").with_step(PlanAction::Swap, "the managers", effect);
+    cause_as_planned(fault, "", async { Ok(plan) }, session).await
+}
+
+async fn cause_as_planned(
+    fault: Fault,
+    node: &str,
+    plan: impl Future<Output = Result<Plan, Report>>,
+    session: &Session,
+) -> Result<(), Report> {
     let plan = async {
         check_may_cause(session).await?;
-        plan(option, &command.node, session).await
+        plan.await
     };
     // The demo causes faults, not a manager.
     if !session.approve(Ask::Never, Calls::default().partial(), plan).await? {
         return Ok(());
     }
-    let caused = cause(option.fault, &command.node, session).await.map_err(|error| explained(error, session))?;
+    let caused = cause(fault, node, session).await.map_err(|error| explained(error, session))?;
     session.output.done(&caused.text);
     session.output.line(&caused.text)
 }
@@ -114,10 +130,7 @@ pub fn target(arguments: &Arguments) -> Result<ClusterEndpoint, Report> {
     if is_selected || chosen.context.is_some() {
         return Ok(chosen);
     }
-    let folders = std::fs::read_dir(std::env::temp_dir()).into_iter().flatten().filter_map(Result::ok);
-    let demos = folders.filter(|entry| entry.file_name().to_string_lossy().starts_with("wardroom-"));
-    let sockets = demos.map(|entry| entry.path().join(SOCKET)).filter(|socket| UnixStream::connect(socket).is_ok());
-    match sockets.collect::<Vec<PathBuf>>().as_slice() {
+    match endpoint::running_demos(&std::env::temp_dir()).as_slice() {
         [only] => Ok(ClusterEndpoint { place: EndpointKind::Socket(only.clone()), context: None }),
         _ => Ok(chosen),
     }

@@ -99,6 +99,7 @@ async fn dispatch(command: &Noun, session: &mut Session) -> Result<(), Report> {
         Noun::Status(it) => status::run(it, session).await,
         Noun::Metrics { listen } => status::metrics::run(listen.as_deref(), session).await,
         Noun::Demo(Demo { command: Some(DemoCommand::Fault(it)), .. }) => demo::fault(it, session).await,
+        Noun::Demo(Demo { command: Some(DemoCommand::Slow { state }), .. }) => demo::slow(*state, session).await,
         Noun::Version => status::version::version(session).await,
         Noun::Info => status::version::info(session).await,
         Noun::Why { of, secret } => why::run(of, secret, session).await,

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::error::Error;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use wardroom_agent::{Agent, AgentConfig, AgentSeams, Host, TaskTimings as AgentPace};
 use wardroom_api::{Net, TcpNet};
@@ -135,13 +136,15 @@ impl DaemonEnvironment {
     ) -> Result<Manager, Report> {
         let about = |error: &dyn Error| explain_with("the manager failed to start", error);
         let started = Manager::start(self.manager_config(manifest), keys.ring(), tls.clone(), self.seams(home)?).await;
-        started.map_err(|error| match &error {
+        let manager = started.map_err(|error| match &error {
             StartError::Bind { .. } => about(&error).hint(
                 "check which process is listening on the address with `ss -ltnp`, and that this machine has the \
                  address",
             ),
             _ => about(&error),
-        })
+        })?;
+        manager.set_slow_motion(self.faults.is_slowed.load(Ordering::Relaxed));
+        Ok(manager)
     }
 
     pub fn host(&self, manifest: &Manifest) -> Host {

@@ -55,6 +55,9 @@ impl Demo for Service {
 impl Cluster {
     pub(super) async fn cause_fault(&mut self, request: &FaultRequest) -> Result<FaultResponse, Refusal> {
         let fault = request.fault();
+        if matches!(fault, Fault::SlowDown | Fault::SpeedUp) {
+            return Ok(self.set_slow_motion(fault == Fault::SlowDown));
+        }
         let effect = EFFECTS.iter().find(|(known, _)| *known == fault).map(|(_, effect)| *effect);
         let effect = effect.ok_or_else(|| Refusal::invalid("this version of wardroom does not support that fault"))?;
         let Some(place) = self.nodes.iter().position(|node| node.hostname() == request.node) else {
@@ -78,6 +81,11 @@ impl Cluster {
             let why = "; it was the leader, and too few managers remain to accept writes";
             return Ok(FaultResponse { text: text + if ends_writes { why } else { "" }, gap_ms: 0 });
         }
+        // The caller wants to watch a slow election, and not to wait for its end.
+        if node.environment.faults.is_slowed.load(Ordering::Relaxed) {
+            self.apply(place, fault).await?;
+            return Ok(FaultResponse { text: text + "; it was the leader", gap_ms: 0 });
+        }
         let router = self.router.clone();
         let (applied, gap) = longest_gap(&router, self.apply(place, fault)).await;
         applied?;
@@ -93,6 +101,21 @@ impl Cluster {
         Ok(FaultResponse { text, gap_ms: u64::try_from(gap.as_millis()).unwrap_or(u64::MAX) })
     }
 
+    fn set_slow_motion(&self, is_on: bool) -> FaultResponse {
+        for node in &self.nodes {
+            node.environment.faults.is_slowed.store(is_on, Ordering::Relaxed);
+        }
+        for manager in self.router.managers() {
+            manager.set_slow_motion(is_on);
+        }
+        let text = if is_on {
+            "slow motion is on: each delivery and each election takes seconds"
+        } else {
+            "slow motion is off"
+        };
+        FaultResponse { text: text.to_owned(), gap_ms: 0 }
+    }
+
     async fn apply(&mut self, place: usize, fault: Fault) -> Result<(), Refusal> {
         let node = &mut self.nodes[place];
         let link = match fault {
@@ -103,7 +126,8 @@ impl Cluster {
             Fault::Start => return Ok(node.start().await?),
             Fault::Freeze => Link::Frozen,
             Fault::Cut => Link::Cut,
-            Fault::Thaw | Fault::Join | Fault::Unspecified => Link::Up,
+            Fault::Thaw | Fault::Join => Link::Up,
+            Fault::SlowDown | Fault::SpeedUp | Fault::Unspecified => return Ok(()),
             Fault::FillDisk | Fault::FreeDisk => {
                 node.environment.faults.is_disk_full.store(fault == Fault::FillDisk, Ordering::Relaxed);
                 // The manager notices the state of its disk when it needs room.

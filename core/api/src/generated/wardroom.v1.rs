@@ -3404,6 +3404,9 @@ pub struct ManagerStatus {
     /// the newest terms in its log, oldest first, at most 16; empty before 0.5
     #[prost(message, repeated, tag = "31")]
     pub terms: ::prost::alloc::vec::Vec<TermStart>,
+    /// it belongs to a demo in slow motion
+    #[prost(bool, tag = "32")]
+    pub is_slowed: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SourceStatus {
@@ -9889,6 +9892,9 @@ pub enum Fault {
     /// leaves no room on a manager's disk; FREE_DISK undoes it
     FillDisk = 7,
     FreeDisk = 8,
+    /// slow motion for the whole demo, whatever the node; SPEED_UP undoes it
+    SlowDown = 9,
+    SpeedUp = 10,
 }
 impl Fault {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -9906,6 +9912,8 @@ impl Fault {
             Self::Join => "FAULT_JOIN",
             Self::FillDisk => "FAULT_FILL_DISK",
             Self::FreeDisk => "FAULT_FREE_DISK",
+            Self::SlowDown => "FAULT_SLOW_DOWN",
+            Self::SpeedUp => "FAULT_SPEED_UP",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -9920,6 +9928,8 @@ impl Fault {
             "FAULT_JOIN" => Some(Self::Join),
             "FAULT_FILL_DISK" => Some(Self::FillDisk),
             "FAULT_FREE_DISK" => Some(Self::FreeDisk),
+            "FAULT_SLOW_DOWN" => Some(Self::SlowDown),
+            "FAULT_SPEED_UP" => Some(Self::SpeedUp),
             _ => None,
         }
     }

@@ -1,7 +1,10 @@
 //! Sends a worker its assignments whenever a change that concerns it is applied.
 
+use std::time::Duration;
+
 use futures_util::{Stream, stream};
 use tokio::sync::{broadcast, watch};
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use wardroom_api::v1;
@@ -15,6 +18,9 @@ use crate::dispatcher::assignments::{Sent, receipts_for_unsent_files};
 use crate::dispatcher::delivery;
 use crate::dispatcher::instructions::removed;
 use crate::wire::limits;
+
+/// How long a message is held back in slow motion. Heartbeats and reports are not, so no worker seems to have failed.
+const SLOW_MOTION_PAUSE: Duration = Duration::from_secs(3);
 
 /// One worker's stream of assignments. No messages are queued: a slow worker's next message contains all changes since
 /// the last one.
@@ -59,7 +65,11 @@ impl AssignmentStream {
         Ok(stream::unfold(Some(feed), |feed| async {
             let mut feed = feed?;
             match feed.next().await? {
-                Ok(message) => Some((Ok(message), Some(feed))),
+                Ok(message) => {
+                    let mut is_slowed = feed.context.consensus.timing.slow_motion();
+                    let _ = timeout(SLOW_MOTION_PAUSE, is_slowed.wait_for(|is_slowed| !is_slowed)).await;
+                    Some((Ok(message), Some(feed)))
+                }
                 Err(status) => Some((Err(status), None)),
             }
         }))

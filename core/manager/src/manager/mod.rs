@@ -271,6 +271,20 @@ impl Manager {
         context.keyring.sealing_root().open_unlock_key(&context.config.cluster_id, epoch, &sealed).ok()
     }
 
+    /// For a demo: makes this manager take seconds to deliver a change to a worker, and to replace a lost leader. All
+    /// managers need the same setting, because a leader relies on the others' election timeouts.
+    pub fn set_slow_motion(&self, is_on: bool) {
+        self.0.context.consensus.timing.set_slow_motion(is_on);
+    }
+
+    /// For a demo, whose managers share one clock: follows that clock at once after it was set ahead.
+    pub fn follow_shared_clock(&self) {
+        let context = &self.0.context;
+        let now_ms = context.clock.now_ms();
+        context.managers.note_all_clocks(now_ms);
+        context.time.set_ahead(now_ms);
+    }
+
     /// Starts a snapshot of the applied state in the background.
     pub fn take_snapshot(&self) -> BoxFuture<'_, Result<(), ProposeError>> {
         Box::pin(async move { self.0.context.consensus.snapshot().await })

@@ -98,6 +98,7 @@ impl Reporter {
         let mut clock_problem = self.clock_problem.clone();
         let mut sources = self.context.tables.sources.subscribe();
         let mut lost_entries = self.context.consensus.acknowledgements.changes();
+        let mut slow_motion = self.context.consensus.timing.slow_motion();
         let failure = &self.context.consensus.failure;
         let mut next = Instant::now();
         let mut next_data = next;
@@ -133,6 +134,7 @@ impl Reporter {
             Ok(()) = problems.changed() => pending = true,
             Ok(()) = clock_problem.changed() => pending = true,
             Ok(()) = sources.changed() => pending = true,
+            Ok(()) = slow_motion.changed() => pending = true,
             () = at(memory.next_disk_check) => {
                 // `room` updates whether the disk is full.
                 self.context.consensus.log.room(0).await;
@@ -260,6 +262,7 @@ impl Reporter {
             is_disk_full: is_full,
             sources: self.context.tables.sources.all(),
             is_embedded: self.context.config.is_embedded,
+            is_slowed: *self.context.consensus.timing.slow_motion().borrow(),
             terms: terms.map(|(term, index)| v1::TermStart { term, index }).collect(),
         }
     }

@@ -55,6 +55,8 @@ const PAUSE: Duration = Duration::from_millis(500);
 /// How often a round looks at everything. So a dependency that `worklist/scope.rs` does not know delays a service, but
 /// does not stop it for good. This needs no timer, because the loop wakes often to check the workers' heartbeats.
 const FULL_ROUND: Duration = Duration::from_secs(600);
+/// How much later workers may register in slow motion: during a long election they come to look only this often.
+const SLOW_MOTION_GRACE: Duration = Duration::from_secs(8);
 
 /// Runs the loops for one term. Returns only if the replica is gone; the caller drops the future when the term ends.
 pub(crate) async fn lead(context: Context) {
@@ -156,10 +158,13 @@ impl Leader {
     /// Marks workers as down, unknown or ready. Without such a change, sets when to look again.
     fn lost_workers(&mut self, context: &Context, state: &State, now: Instant) -> Vec<Command> {
         let period = Duration::from_millis(heartbeat_ms(state));
-        let Some(liveness) = context.tables.sessions.liveness(period) else {
+        let Some(mut liveness) = context.tables.sessions.liveness(period) else {
             return Vec::new();
         };
         let seen = self.seen.get_or_insert_with(|| FirstSeen::begin(state, liveness.leading_since));
+        if *context.consensus.timing.slow_motion().borrow() {
+            liveness.leading_since += SLOW_MOTION_GRACE;
+        }
         seen.update(state, now);
         let lost = lost_workers::decide(state, &liveness, seen, now);
         self.workers_again = if lost.is_empty() { lost_workers::next(state, &liveness, seen) } else { Some(now) };

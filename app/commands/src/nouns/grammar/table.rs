@@ -37,6 +37,7 @@ const WITHOUT_NOUN: &[Command] = &[
     command("", "demo", "Start a temporary cluster with sample secrets and services"),
     command("", "learn", "Take interactive lessons on a temporary cluster"),
     command("demo", "fault", "Inject or clear a node fault in a running demo").changing(),
+    command("demo", "slow", "Turn slow motion on or off in a running demo").key("Z").changing(),
     command("", "daemon", "Run a manager or worker on this machine"),
     command("", "status", "Show the state of the cluster and what needs attention").key("1"),
     command("", "doctor", "Check this machine's secret files, managers, clock, ports and disk"),

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::sync::watch;
 use wardroom_api::v1;
 use wardroom_keys::failpoint::is_planted;
 
@@ -26,6 +27,8 @@ const WRITES_OF_SILENCE: u32 = 6;
 const WRITES_PER_ANSWER: u32 = 5;
 /// Longest write that the timeouts follow. A leader whose disk is slower is better replaced.
 const DELAY_MAX: Duration = Duration::from_secs(1);
+/// In slow motion the timeouts are those for writes of this length, so an election begins after five to seven seconds.
+const SLOW_MOTION_DELAY: Duration = Duration::from_millis(750);
 
 /// Cheap to clone. All clones share the measurements.
 #[derive(Clone)]
@@ -35,6 +38,7 @@ struct Inner {
     /// The timeouts for quick disks.
     configured: Timing,
     measured: Mutex<Measurements>,
+    is_slowed: watch::Sender<bool>,
 }
 
 #[derive(Default)]
@@ -51,7 +55,16 @@ struct Measurements {
 
 impl AdaptiveTiming {
     pub(crate) fn new(configured: Timing) -> Self {
-        Self(Arc::new(Inner { configured, measured: Mutex::default() }))
+        Self(Arc::new(Inner { configured, measured: Mutex::default(), is_slowed: watch::Sender::new(false) }))
+    }
+
+    /// Whether the manager is in slow motion.
+    pub(crate) fn slow_motion(&self) -> watch::Receiver<bool> {
+        self.0.is_slowed.subscribe()
+    }
+
+    pub(crate) fn set_slow_motion(&self, is_on: bool) {
+        self.0.is_slowed.send_replace(is_on);
     }
 
     /// The timeouts in force.
@@ -66,9 +79,10 @@ impl AdaptiveTiming {
 
     /// How long a write and its answer take, at most [`DELAY_MAX`].
     fn delay(&self) -> Duration {
+        let least = if *self.0.is_slowed.borrow() { SLOW_MOTION_DELAY } else { Duration::ZERO };
         let measured = self.0.measured.lock();
         // This manager's own writes count without a leader too, as after a restart of the whole cluster.
-        (measured.leader_write.max(measured.writes.median()) + measured.leader_answer).min(DELAY_MAX)
+        (measured.leader_write.max(measured.writes.median()) + measured.leader_answer).clamp(least, DELAY_MAX)
     }
 
     /// How long another manager may take to answer.
