@@ -1,7 +1,7 @@
 //! The `wardroom` program: parses the command line, runs the command, and prints errors with the next step.
 //!
 //! Most commands are run by `wardroom_cli`. The modules here have those that need the console or a manager as well:
-//! `own_cluster` and `share` (`wardroom`, `demo`),  `learn`, `offer_docker_swarm` and `open_backup`.
+//! `own_cluster`, `samples` and `share` (`wardroom`, `demo`), `learn`, `offer_docker_swarm` and `open_backup`.
 //! `c_library` has settings of the process.
 #![allow(unreachable_pub)] // in a binary, `pub` means "for the other modules"
 
@@ -15,6 +15,8 @@ mod offer_docker_swarm;
 mod open_backup;
 #[cfg(feature = "embedded")]
 mod own_cluster;
+#[cfg(feature = "embedded")]
+mod samples;
 #[cfg(feature = "embedded")]
 mod share;
 

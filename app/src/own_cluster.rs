@@ -2,6 +2,7 @@
 
 use std::future::Future;
 use std::path::Path;
+use std::time::Duration;
 
 use tokio::task::JoinError;
 use wardroom_api::{Client, SOCKET};
@@ -9,7 +10,7 @@ use wardroom_commands::advice::quoted;
 use wardroom_commands::arguments::Demo;
 use wardroom_commands::connection::endpoint;
 use wardroom_commands::output::Output;
-use wardroom_console::lesson::{self, Request};
+use wardroom_console::lesson::{DEMO_AGE, DemoFiles};
 use wardroom_keys::{OsRandom, Random, SeededRandom, process_hardening};
 use wardroom_node::daemon::asked_to_end;
 use wardroom_node::embedded::cluster_dir::{self, ClusterDir, Opened};
@@ -20,6 +21,7 @@ use wardroom_node::embedded::temp_dir::{self, TempClusterDir};
 use wardroom_node::logging;
 use wardroom_report::{Exit, Report};
 
+use crate::samples;
 use crate::share::{self, SharedFolder};
 
 pub type Ended = Result<wardroom_console::Exit, Report>;
@@ -33,10 +35,10 @@ const WORKERS: u8 = 2;
 pub fn run_own_cluster<F: Future<Output = Ended>>(console: impl FnOnce(Client, bool) -> F) -> Ended {
     process_hardening::lock_all_memory();
     let home = endpoint::own_cluster_dir(&|name| std::env::var_os(name))?;
-    let wanted = NewCluster { name: "local".to_owned(), managers: MANAGERS, workers: WORKERS };
+    let wanted = NewCluster { name: "local".to_owned(), managers: MANAGERS, workers: WORKERS, age: Duration::ZERO };
     match cluster_dir::open(&home, &wanted, &OsRandom)? {
         Opened::Mine(cluster_dir) => {
-            runtime()?.block_on(with_console(cluster_dir, DemoOptions::default(), false, None, console))
+            runtime()?.block_on(with_console(cluster_dir, DemoOptions::default(), None, None, console))
         }
         Opened::Running { socket, .. } => runtime()?.block_on(async { console(Client::unix(socket), false).await }),
     }
@@ -49,20 +51,25 @@ pub fn demo<F: Future<Output = Ended>>(
     console: impl FnOnce(Client, bool) -> F,
 ) -> Ended {
     process_hardening::lock_all_memory();
-    let wanted = NewCluster { name: "demo".to_owned(), managers: demo.managers, workers: demo.workers };
+    let age = if demo.empty { Duration::ZERO } else { DEMO_AGE };
+    let wanted = NewCluster { name: "demo".to_owned(), managers: demo.managers, workers: demo.workers, age };
     let random: Box<dyn Random> = match demo.seed {
         Some(seed) => Box::new(SeededRandom::new(seed)),
         None => Box::new(OsRandom),
     };
     let (cluster_dir, scratch) = demo_directory(demo, &wanted, &*random)?;
     let dir = cluster_dir.dir.clone();
-    let with_samples = cluster_dir.first_change.is_some() && !demo.empty;
+    let samples = if cluster_dir.first_change.is_some() && !demo.empty {
+        Some(samples::create_files(&cluster_dir).map_err(|error| cannot_write(&dir, &error))?)
+    } else {
+        None
+    };
     let options = DemoOptions { seed: demo.seed, has_faults: true };
     if demo.headless {
-        runtime()?.block_on(headless(cluster_dir, options, with_samples, shared, output))?;
+        runtime()?.block_on(headless(cluster_dir, options, samples, shared, output))?;
         return Ok(wardroom_console::Exit::Quit);
     }
-    let ended = runtime()?.block_on(with_console(cluster_dir, options, with_samples, shared, console))?;
+    let ended = runtime()?.block_on(with_console(cluster_dir, options, samples, shared, console))?;
     let kept = demo.dir.is_some() || demo.keep;
     drop(scratch);
     // After a signal the terminal may be closed.
@@ -126,25 +133,31 @@ fn runtime() -> Result<tokio::runtime::Runtime, Report> {
 async fn with_console<F: Future<Output = Ended>>(
     cluster_dir: Box<ClusterDir>,
     options: DemoOptions,
-    with_samples: bool,
+    samples: Option<DemoFiles>,
     shared: Option<&SharedFolder>,
     console: impl FnOnce(Client, bool) -> F,
 ) -> Ended {
     if let Err(error) = logging::to_file(&cluster_dir.log_file()) {
         return Err(cannot_write(&cluster_dir.dir, &error));
     }
-    let (client, streams) = in_process_client::open(format!("unix://{}", cluster_dir.socket().display()));
-    let samples = with_samples.then(|| client.clone());
-    let address = client.address().to_owned();
+    let address = format!("unix://{}", cluster_dir.socket().display());
+    let (client, streams) = in_process_client::open(address.clone());
+    let samples = samples.map(|files| (address.clone(), files));
     let admitted = shared.map(|folder| share::admit(address.clone(), folder.path().to_owned()));
     let mut starting = tokio::spawn(async move {
         let cluster = embedded_cluster::start(cluster_dir, options, streams).await?;
-        if let Some(client) = samples {
-            tokio::spawn(async move { create_samples(&client).await });
-        }
-        if let Some(admitted) = admitted {
-            tokio::spawn(async move { admitted.await.inspect_err(|report| tracing::error!(%report)) });
-        }
+        let set_clock = cluster.clock_setter();
+        tokio::spawn(async move {
+            if let Some((address, files)) = samples {
+                samples::fill(&address, &files, set_clock).await;
+            }
+            // Only now, because a certificate from the demo's past may have expired.
+            if let Some(admitted) = admitted
+                && let Err(report) = admitted.await
+            {
+                tracing::error!(%report);
+            }
+        });
         Ok::<Embedded, Report>(cluster)
     });
     let console = console(client, true);
@@ -180,17 +193,11 @@ fn start_result(started: Result<Result<Embedded, Report>, JoinError>) -> Result<
     started.unwrap_or_else(|panic| Err(Report::failure(format!("the cluster did not start: {panic}"))))
 }
 
-async fn create_samples(client: &Client) {
-    if let Err(error) = lesson::execute(client, Request::Samples { before: Vec::new() }).await {
-        tracing::warn!(%error, "some sample secrets or services could not be created");
-    }
-}
-
 /// Prints how to reach the cluster, then runs it until SIGINT, SIGTERM or SIGHUP.
 async fn headless(
     cluster_dir: Box<ClusterDir>,
     options: DemoOptions,
-    with_samples: bool,
+    samples: Option<DemoFiles>,
     shared: Option<&SharedFolder>,
     output: &Output,
 ) -> Result<(), Report> {
@@ -199,7 +206,7 @@ async fn headless(
     tokio::pin!(stop_signal);
     let address = format!("unix://{}", cluster_dir.socket().display());
     let host = quoted(&address);
-    let (client, streams) = in_process_client::open(address.clone());
+    let (_client, streams) = in_process_client::open(address.clone());
     let mut cluster = embedded_cluster::start(cluster_dir, options, streams).await?;
     let failure = cluster.failure();
     tokio::pin!(failure);
@@ -210,8 +217,8 @@ async fn headless(
             output.flush()?;
             cluster.led().await;
         }
-        if with_samples {
-            create_samples(&client).await;
+        if let Some(files) = &samples {
+            samples::fill(&address, files, cluster.clock_setter()).await;
         }
         if let Some(folder) = shared {
             share::admit(address.clone(), folder.path().to_owned()).await?;

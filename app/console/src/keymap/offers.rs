@@ -154,6 +154,7 @@ fn label(model: &Model, context: Context, typing: bool, binding: &'static Bindin
         {
             "unmute"
         }
+        (_, Action::SlowMotion) if model.is_in_slow_motion() => "full speed",
         (Context::List(ListId::Variables), Action::Fix) => "set it",
         (_, Action::Change(OperationId::PauseOrResumeRotation)) if is_paused() => "resume",
         (_, Action::Change(OperationId::EditOperator)) => match selection::of(model).operator {

@@ -42,6 +42,7 @@ fn callers(model: &Model, action: Action) -> Option<Callers> {
         Action::ShowUnlockKey => Rpc::GetUnlockKey,
         Action::Test if list == ListId::Alerts => Rpc::TestReceiver,
         Action::Test => Rpc::TestSource,
+        Action::SlowMotion => Rpc::CauseFault,
         Action::Logs => Rpc::Logs,
         // The selected cell of the grants changes its service.
         Action::Toggle if *model.screen() == ScreenId::Grants => {

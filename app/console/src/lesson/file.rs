@@ -17,9 +17,13 @@ use crate::toml_file;
 pub struct Lesson {
     pub format: Format,
     pub title: String,
+    /// How long a learner needs.
+    pub minutes: Option<u16>,
     pub story: Prose,
     /// Asked at the end.
     pub question: Prose,
+    /// Shown on request, after the question.
+    pub answer: Prose,
     /// Files beside which the console and the commands run: name and content.
     pub files: Vec<(String, String)>,
     /// Commands that create the starting state.
@@ -98,7 +102,7 @@ pub fn keys(step: &str) -> Vec<Key> {
     Key::named(step).map_or_else(|| step.chars().map(char_key).collect(), |key| vec![key])
 }
 
-const IN_LESSON: [&str; 7] = ["format", "title", "story", "question", "files", "start", "goal"];
+const IN_LESSON: [&str; 9] = ["format", "title", "minutes", "story", "question", "answer", "files", "start", "goal"];
 const IN_GOAL: [&str; 8] = ["task", "keys", "until", "show", "hint", "look", "notice", "slip"];
 const IN_SLIP: [&str; 2] = ["when", "say"];
 
@@ -182,8 +186,10 @@ impl Reader<'_> {
         Lesson {
             format: self.format(table),
             title,
+            minutes: self.minutes(table),
             story,
             question: self.prose(table, "question"),
+            answer: self.prose(table, "answer"),
             files: self.files(table),
             start: self.texts(table, "start").into_iter().filter_map(|(line, at)| self.line(&line, at)).collect(),
             goals: goals.into_iter().flatten().collect(),
@@ -200,6 +206,15 @@ impl Reader<'_> {
                 Format::Second
             }
         }
+    }
+
+    fn minutes(&mut self, table: &dyn TableLike) -> Option<u16> {
+        let item = table.get("minutes")?;
+        let minutes = item.as_integer().and_then(|minutes| u16::try_from(minutes).ok());
+        if minutes.is_none() {
+            self.wrong(item.span(), Cause::NotMinutes);
+        }
+        minutes
     }
 
     fn goal(&mut self, table: &dyn TableLike, at: Place) -> Option<Goal> {

@@ -27,6 +27,8 @@ pub enum Cause {
     OpenBrace,
     #[error("expected format = 1 or format = 2; a later format needs a later version of wardroom")]
     UnknownFormat,
+    #[error("expected a whole number: minutes = 5")]
+    NotMinutes,
     #[error("a lesson needs a story: story = \"...\"")]
     NoStory,
     #[error("a lesson needs a goal, which starts with the line [[goal]]")]

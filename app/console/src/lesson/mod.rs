@@ -18,12 +18,15 @@ mod samples;
 mod tests;
 
 pub use prepare::{
-    CommandError, OWN_EXECUTABLE, Request, RequestError, execute, finished, folder, list, read_file, run_command,
+    CommandError, OWN_EXECUTABLE, Request, RequestError, execute, fill_new_demo, finished, folder, list, read_file,
+    run_command,
 };
+pub use samples::{DEMO_AGE, DemoFiles};
 
 use std::collections::BTreeSet;
 
 use file::Lesson;
+use wardroom_commands::output::Table;
 
 macro_rules! lessons {
     ($($name:literal),+ $(,)?) => {
@@ -48,6 +51,9 @@ pub const LESSONS: &[(&str, &str)] = &lessons!(
     "teams",
 );
 
+/// The lessons of a short training, by their numbers.
+const ROUTE: [usize; 4] = [1, 6, 2, 12];
+
 /// The operator whose certificate `--share` gives to others. It stays when a lesson empties the demo.
 pub const WATCHER: &str = "watcher";
 
@@ -67,6 +73,24 @@ pub fn next_after(finished: &BTreeSet<String>) -> Opened {
 /// The lesson with this number, from 1.
 pub fn numbered(number: usize) -> Option<Lesson> {
     number.checked_sub(1).filter(|at| *at < LESSONS.len()).map(read)
+}
+
+/// The list of the lessons, for the console and for the command line.
+pub(crate) fn table(finished: &BTreeSet<String>) -> Table {
+    let mut table = Table::new(&["LESSON", "TITLE", "MINUTES", "PROGRESS"]);
+    for (at, (name, _)) in LESSONS.iter().enumerate() {
+        let lesson = read(at);
+        let minutes = lesson.minutes.map(|minutes| minutes.to_string()).unwrap_or_default();
+        let progress = if finished.contains(*name) { "finished" } else { "" };
+        table.row([(at + 1).to_string().as_str(), &lesson.title, &minutes, progress]);
+    }
+    table
+}
+
+/// The sentence below the list that suggests a short training.
+pub(crate) fn route() -> String {
+    let minutes: u16 = ROUTE.iter().filter_map(|number| numbered(*number)?.minutes).sum();
+    format!("For a training of {minutes} minutes, take lessons {}.", ROUTE.map(|number| number.to_string()).join(", "))
 }
 
 fn read(at: usize) -> Lesson {

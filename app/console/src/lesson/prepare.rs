@@ -1,6 +1,7 @@
 //! Runs the commands of a lesson with this program, as a user would in a shell. Remembers finished lessons in the
 //! user's state folder, one empty file for each, and lists the lessons.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
@@ -12,14 +13,14 @@ use tokio::time::{Instant, sleep, timeout};
 use wardroom_api::v1::StatusRequest;
 use wardroom_api::{CallError, Client};
 use wardroom_commands::connection::endpoint;
-use wardroom_commands::output::{Output, Table};
+use wardroom_commands::output::Output;
 use wardroom_report::sanitize::sanitize;
 use wardroom_report::{Exit, Report};
 
 use super::file::{Lesson, Line, Outcome};
 use super::mistake::Mistake;
-use super::samples;
-use super::{LESSONS, numbered};
+use super::samples::{self, DatedLine, DemoFiles};
+use super::{route, table};
 use crate::toml_file;
 
 pub const OWN_EXECUTABLE: &str = "/proc/self/exe";
@@ -93,12 +94,34 @@ pub async fn execute(client: &Client, request: Request) -> Result<u64, RequestEr
         },
         Request::Prepare { files, lines } => prepare(client, &files, &lines).await,
         Request::Samples { before } => {
-            let prepared = prepare(client, &samples::files(), &[before, samples::lines()].concat()).await;
-            // Nobody needs the keys of the sample people afterwards.
-            let removed = folder(client.address()).map_or(Ok(()), fs::remove_dir_all);
-            prepared.and_then(|index| removed.map(|()| index).map_err(RequestError::WriteFiles))
+            let lines: Vec<Line> = before.into_iter().chain(samples::lines().into_iter().map(|it| it.line)).collect();
+            let prepared = prepare(client, &samples::files(), &lines).await;
+            let removed = remove_sample_files(client.address());
+            prepared.and_then(|index| removed.map(|()| index))
         }
     }
+}
+
+/// Fills the new demo at this address. Before each command, `set_clock` is told how long ago it is to run.
+pub async fn fill_new_demo(address: &str, files: &DemoFiles, set_clock: impl Fn(Duration)) -> Result<(), RequestError> {
+    let folder = folder(address).ok_or(RequestError::NoSocket)?;
+    write(&folder, &samples::files()).map_err(RequestError::WriteFiles)?;
+    let mut lines = samples::lines();
+    lines.extend(samples::cluster_history(files));
+    lines.sort_by_key(|line| Reverse(line.ago));
+    let filled = async {
+        for DatedLine { ago, line } in &lines {
+            set_clock(*ago);
+            run(address, &folder, line).await?;
+        }
+        Ok(())
+    };
+    filled.await.and(remove_sample_files(address))
+}
+
+/// Nobody needs the keys of the sample people afterwards.
+fn remove_sample_files(address: &str) -> Result<(), RequestError> {
+    folder(address).map_or(Ok(()), fs::remove_dir_all).map_err(RequestError::WriteFiles)
 }
 
 async fn prepare(client: &Client, files: &[(String, String)], lines: &[Line]) -> Result<u64, RequestError> {
@@ -185,13 +208,7 @@ pub fn read_file(path: &Path, read: fn(&str) -> Result<Lesson, Vec<Mistake>>) ->
 
 /// Implements `wardroom learn --list`.
 pub fn list(output: &Output) -> Result<(), Report> {
-    let finished = finished();
-    let mut table = Table::new(&["LESSON", "TITLE", "PROGRESS"]);
-    for (at, (name, _)) in LESSONS.iter().enumerate() {
-        let title = numbered(at + 1).map_or_else(String::new, |lesson| lesson.title);
-        let progress = if finished.contains(*name) { "finished" } else { "" };
-        table.row([(at + 1).to_string().as_str(), &title, progress]);
-    }
-    output.rows(&table)?;
+    output.rows(&table(&finished()))?;
+    output.info(&route());
     output.flush()
 }

@@ -1,5 +1,8 @@
 //! Lists the commands that fill a demo. Its services are local processes that read their secret files.
 
+use std::path::PathBuf;
+use std::time::Duration;
+
 use wardroom_commands::advice::quoted;
 
 use super::file::{Line, Outcome};
@@ -30,25 +33,51 @@ const FILES: [(&str, &str); 5] = [
     ("prod.env", "DATABASE_URL=postgres://db.internal/shop\nMAIL_FROM=orders@shop.example\n"),
 ];
 
-const SECRETS: [&str; 17] = [
-    "secret create jwt_key --generate 24 --label team=platform --max-age 30d",
-    "secret create api_token --generate 40 --label team=platform --max-age 20d --rotate-generate 40",
-    "secret create session_key --generate 64 --label team=web --max-age 1m --rotate-generate 64",
-    "secret create tracking_key --generate 20 --label team=web",
-    "secret create payment_key --generate 32 --label team=shop",
-    "source add services certificate",
-    "secret create tls_key --from services:shop.example --max-age 1d --label team=platform",
-    "config create web_conf web-1.conf",
-    "config rotate -y web_conf web.conf",
-    "operator add ada --role admin --save-context",
-    "team create shop shop_* staging.*",
-    "operator add ben --role operator --team shop --expiry 48h --save-context",
-    "operator add cleo --role viewer --save-context",
-    "operator add ci --role runner --secret staging.* --ttl 30d",
-    "--context ada secret rotate -y jwt_key --generate 24",
-    "--context ada env import -y prod prod.env",
-    "--context ben env import -y staging staging.env",
+/// How long ago a new demo was created.
+pub const DEMO_AGE: Duration = days(30);
+
+/// The commands before the services start, each with how long ago it ran. Some are in the last day, which the chart of
+/// the audit log shows first. An open console judges by the real time, so no secret is ever near its maximum age.
+const HISTORY: [(Duration, &str); 22] = [
+    (DEMO_AGE, "operator add ada --role admin --save-context"),
+    (DEMO_AGE, "secret create payment_key --generate 32 --label team=shop"),
+    (days(28), "secret create tracking_key --generate 20 --label team=web"),
+    (days(25), "config create web_conf web-1.conf"),
+    (days(22), "operator add cleo --role viewer --save-context"),
+    (days(19), "--context ada secret rotate -y payment_key --generate 32 --erase-old"),
+    (days(17), "secret create api_token --generate 40 --label team=platform --max-age 20d --rotate-generate 40"),
+    (days(15), "secret create jwt_key --generate 24 --label team=platform --max-age 30d"),
+    (days(10), "config rotate -y web_conf web.conf"),
+    (days(8), "--context ada secret rotate -y jwt_key --generate 24"),
+    (days(6), "--context ada env import -y prod prod.env"),
+    (days(4), "secret rotate -y api_token --generate 40"),
+    (hours(21), "--context ada secret rotate -y tracking_key --generate 20 --erase-old"),
+    (hours(17), "team create shop shop_* staging.*"),
+    (hours(14), "! --context cleo secret rm jwt_key"),
+    (hours(7), "--context ada secret rotate -y payment_key --generate 32 --erase-old"),
+    (NOW, "operator add ci --role runner --secret staging.* --ttl 30d"),
+    (NOW, "operator add ben --role operator --team shop --expiry 48h --save-context"),
+    (NOW, "--context ben env import -y staging staging.env"),
+    (NOW, "secret create session_key --generate 64 --label team=web --max-age 1m --rotate-generate 64"),
+    (NOW, "source add services certificate"),
+    (NOW, "secret create tls_key --from services:shop.example --max-age 1d --label team=platform"),
 ];
+
+const NOW: Duration = Duration::ZERO;
+
+const fn hours(count: u64) -> Duration {
+    Duration::from_secs(count * 3_600)
+}
+
+const fn days(count: u64) -> Duration {
+    hours(count * 24)
+}
+
+/// A command, and how long ago it runs in a new demo.
+pub struct DatedLine {
+    pub ago: Duration,
+    pub line: Line,
+}
 
 struct SampleService {
     name: &'static str,
@@ -90,15 +119,51 @@ pub fn files() -> Vec<(String, String)> {
     FILES.iter().map(|(name, content)| ((*name).to_owned(), (*content).to_owned())).collect()
 }
 
-pub fn lines() -> Vec<Line> {
-    let line = |outcome, text: &str| Line { words: shlex::split(text).expect("a test reads every sample"), outcome };
-    let mut lines: Vec<Line> = SECRETS.iter().map(|text| line(Outcome::Success, text)).collect();
-    lines.extend(SERVICES.iter().map(|service| line(Outcome::Success, &service.command())));
-    lines.push(line(Outcome::Success, "--context ada stack deploy -c shop.yml shop"));
-    lines.push(line(Outcome::Refusal, "--context cleo secret rm jwt_key"));
+/// The oldest first.
+pub fn lines() -> Vec<DatedLine> {
+    let mut lines: Vec<DatedLine> = HISTORY.iter().map(|(ago, text)| dated(*ago, text)).collect();
+    lines.extend(SERVICES.iter().map(|service| dated(NOW, &service.command())));
+    lines.push(dated(NOW, "--context ada stack deploy -c shop.yml shop"));
     // Last, so that it travels to running tasks while a newcomer has the first look at the map.
-    lines.push(line(Outcome::Success, "secret rotate -y jwt_key --generate 24"));
+    lines.push(dated(NOW, "secret rotate -y jwt_key --generate 24"));
     lines
+}
+
+/// What has happened to the cluster itself, which a demo does not repeat when it restores its samples. It goes on
+/// without one of these: a single manager cannot step down, and some file systems run no hooks.
+pub fn cluster_history(files: &DemoFiles) -> Vec<DatedLine> {
+    let DemoFiles { alert_hook, backup_recipient, backups } = files;
+    let backup = |name: &str| {
+        let file = backups.join(name).display().to_string();
+        format!("backup create --recipient {backup_recipient} {}", quoted(&file))
+    };
+    let history = [
+        (days(27), format!("alert add on-call hook --program {alert_hook}")),
+        (days(12), backup("first.age")),
+        (hours(10), backup("second.age")),
+        // Last, because a leader cannot step down in the first 600 ms of its term.
+        (hours(3), "swarm step-down".to_owned()),
+    ];
+    let optional = |(ago, text): (Duration, String)| DatedLine { ago, line: line(Outcome::Any, &text) };
+    history.into_iter().map(optional).collect()
+}
+
+/// What a new demo has in its directory for its receiver and its backups.
+pub struct DemoFiles {
+    pub alert_hook: &'static str,
+    pub backup_recipient: String,
+    pub backups: PathBuf,
+}
+
+fn dated(ago: Duration, text: &str) -> DatedLine {
+    match text.strip_prefix("! ") {
+        Some(refused) => DatedLine { ago, line: line(Outcome::Refusal, refused) },
+        None => DatedLine { ago, line: line(Outcome::Success, text) },
+    }
+}
+
+fn line(outcome: Outcome, text: &str) -> Line {
+    Line { words: shlex::split(text).expect("a test reads every sample"), outcome }
 }
 
 impl SampleService {
@@ -129,9 +194,13 @@ impl SampleService {
 mod tests {
     use wardroom_commands::nouns::grammar;
 
+    use super::*;
+
     #[test]
     fn every_sample_is_a_command() {
-        for line in super::lines() {
+        let files = DemoFiles { alert_hook: "log", backup_recipient: "age1".to_owned(), backups: "/a b's".into() };
+        assert!(lines().is_sorted_by(|first, next| first.ago >= next.ago));
+        for DatedLine { line, .. } in lines().into_iter().chain(cluster_history(&files)) {
             let parsed = grammar::parser().try_get_matches_from(["wardroom".to_owned()].iter().chain(&line.words));
             assert!(parsed.is_ok(), "{line:?}: {parsed:?}");
         }

@@ -15,8 +15,11 @@ pub struct Coach {
     /// `None` for a trainer's own lesson.
     pub number: Option<usize>,
     pub stage: LessonStage,
+    /// The changes up to this Raft index belong to earlier lessons, or have prepared this one.
+    pub earlier_index: u64,
     /// The number of goals that are reached. The next one is checked.
     pub reached: usize,
+    /// At the end of the lesson, the answer to its question takes the place of the hint.
     pub shows_hint: bool,
     pub is_hidden: bool,
     /// The keys that the coach still presses, each with the pause after it.
@@ -54,6 +57,7 @@ impl Coach {
             lesson,
             number,
             stage,
+            earlier_index: 0,
             reached: 0,
             shows_hint: false,
             is_hidden: false,
@@ -76,6 +80,17 @@ impl Model {
     /// The lesson, unless the user has hidden it.
     pub fn shown_coach(&self) -> Option<&Coach> {
         self.coach.as_deref().filter(|coach| !coach.is_hidden)
+    }
+
+    /// Whether a change at this Raft index was made before the current lesson began.
+    pub fn is_before_lesson(&self, index: u64) -> bool {
+        self.coach.as_ref().is_some_and(|coach| index <= coach.earlier_index)
+    }
+
+    pub fn is_in_slow_motion(&self) -> bool {
+        // A manager that is lost keeps its last status.
+        let mut managers = self.cluster.managers.iter();
+        managers.any(|(id, status)| status.is_slowed && !self.cluster.lost_managers.contains_key(id))
     }
 
     /// When the coach presses its next key.

@@ -77,6 +77,8 @@ pub enum Action {
     NextRefused,
     /// Lists other audit records: the changes, everything, or what was refused.
     NextAuditView,
+    /// Turns the slow motion of a demo on or off.
+    SlowMotion,
     Refresh,
     Redraw,
     Suspend,

@@ -4,6 +4,7 @@ use ratatui::layout::Rect;
 
 use super::Canvas;
 use crate::input::Key;
+use crate::keymap::{self, Action};
 use crate::lesson::{LESSONS, file};
 use crate::model::Model;
 use crate::model::coach::{Coach, LessonStage};
@@ -12,22 +13,15 @@ use crate::rows::lesson::facts;
 use crate::rows::lesson::prose_text;
 use crate::theme::{Tint, sign};
 use crate::widgets::warning;
-use crate::widgets::{SafeText, Text, accent, bad, below, dim, good, key, plain, strong, wrap};
+use crate::widgets::{SafeText, Text, accent, bad, below, dim, extent, good, key, plain, strong, wrap};
 
-/// The lines below the screen.
-const LINES: u16 = 7;
-struct CoachKey {
-    name: &'static str,
-    label: &'static str,
-}
-
-const KEYS: [CoachKey; 5] = [
-    CoachKey { name: "F1", label: "hint" },
-    CoachKey { name: "F2", label: "show me" },
-    CoachKey { name: "F3", label: "next lesson" },
-    CoachKey { name: "F4", label: "start again" },
-    CoachKey { name: "F5", label: "hide" },
-];
+/// The most lines that a lesson takes below the screen.
+const LINES_MAX: u16 = 7;
+/// The title and the keys.
+const FRAME_LINES: u16 = 2;
+/// The name of a row begins at most so far from the left edge, after its symbol.
+const NAME_INDENT: u16 = 3;
+const KEYS: [&str; 5] = ["F1", "F2", "F3", "F4", "F5"];
 
 /// Splits off the room for the lesson.
 pub fn split(model: &Model, area: Rect) -> [Rect; 2] {
@@ -37,9 +31,11 @@ pub fn split(model: &Model, area: Rect) -> [Rect; 2] {
             let width = area.width - LESSON_WIDTH;
             [Rect { width, ..area }, Rect { x: area.x + width, width: LESSON_WIDTH, ..area }]
         }
-        Some(_) if area.height > 2 * LINES => {
-            let height = area.height - LINES;
-            [Rect { height, ..area }, Rect { y: area.y + height, height: LINES, ..area }]
+        Some(coach) if area.height > 2 * LINES_MAX => {
+            let text = short(model, coach, usize::from(area.width.saturating_sub(2)));
+            let lines = LINES_MAX.min(extent(text.len()).saturating_add(FRAME_LINES));
+            let height = area.height - lines;
+            [Rect { height, ..area }, Rect { y: area.y + height, height: lines, ..area }]
         }
         _ => [area, none],
     }
@@ -53,10 +49,11 @@ pub fn heading(model: &Model) -> Option<String> {
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let Some(coach) = model.shown_coach().filter(|_| area.height > 0) else { return };
-    let is_at_side = area.height > LINES;
+    let is_at_side = area.height > LINES_MAX;
     let number = coach.number.map_or_else(String::new, |number| format!("{number} {} ", sign::NOTHING));
-    let progress = match coach.stage {
-        LessonStage::Ended => "finished".to_owned(),
+    let progress = match (&coach.stage, coach.lesson.minutes) {
+        (LessonStage::Confirming, Some(minutes)) => format!("{minutes} min"),
+        (LessonStage::Ended, _) => "finished".to_owned(),
         _ => format!("goal {} of {}", coach.reached + 1, coach.lesson.goals.len()),
     };
     // A long title leaves room for the progress.
@@ -66,9 +63,13 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let inner = if is_at_side { below(inner, 1) } else { inner };
     let width = usize::from(inner.width.saturating_sub(2));
     let mut lines = if is_at_side { page(model, coach, width, true) } else { short(model, coach, width) };
-    let room = usize::from(inner.height).saturating_sub(if is_at_side { 4 } else { 1 });
+    let keys = keys(model, coach, width);
+    let room = usize::from(inner.height).saturating_sub(if is_at_side { keys.len() + 2 } else { 1 });
     if lines.len() > room && is_at_side {
         lines = page(model, coach, width, false);
+    }
+    if lines.len() > room && is_at_side {
+        lines = short(model, coach, width);
     }
     lines.truncate(room);
     if is_at_side {
@@ -76,32 +77,51 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     } else {
         lines.resize(room, Text::default());
     }
-    lines.extend(keys(coach, width));
+    lines.extend(keys);
     canvas.lines(inner, lines);
 }
 
-/// Highlights the text that the goal tells the learner to look at. The screen has to be drawn in `area` already.
+/// Marks the one row that the goal tells the learner to look at. The screen has to be drawn in `area` already.
 pub fn highlight(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let Some(goal) = model.shown_coach().and_then(Coach::latest_goal) else { return };
-    for place in canvas.find(area, prose_text(model, &goal.look).trim()) {
+    // The first row that has the text as its name, or else the first that has it anywhere.
+    let places = canvas.find(area, prose_text(model, &goal.look).trim());
+    if let Some(place) = places.into_iter().min_by_key(|place| place.x > area.x + NAME_INDENT) {
         canvas.tint(place, Tint::Warning);
         canvas.text((area.x, place.y), 1, warning(sign::RIGHT));
     }
 }
 
-/// The keys that work now, on as many lines as they need.
-fn keys(coach: &Coach, width: usize) -> Vec<Text> {
-    let begins = matches!(coach.stage, LessonStage::Confirming | LessonStage::Ended | LessonStage::Failed(_));
-    let works =
-        |name: &str| coach.stage == LessonStage::Running || matches!(name, "F3" | "F5") || (name == "F4" && begins);
+/// The keys that work now, with their labels.
+fn offers(model: &Model, coach: &Coach) -> Vec<(String, &'static str)> {
+    let (next, again, hide, list) =
+        (("F3", "next lesson"), ("F4", "start again"), ("F5", "hide"), (":learn list", "all lessons"));
+    let own = match coach.stage {
+        LessonStage::Confirming => vec![("F4", "start"), next, hide, list],
+        LessonStage::Running => vec![("F1", "hint"), ("F2", "show me"), next, again, hide],
+        LessonStage::Ended if !coach.lesson.answer.0.is_empty() => vec![("F1", "answer"), next, again, hide, list],
+        LessonStage::Ended | LessonStage::Failed(_) => vec![next, again, hide, list],
+        LessonStage::Starting | LessonStage::Preparing(_) | LessonStage::CatchingUp(_) => vec![next, hide],
+    };
+    let mut offers: Vec<_> = own.into_iter().map(|(name, label)| (name.to_owned(), label)).collect();
+    let slow_motion = keymap::bar(model).into_iter().find(|(_, action, _)| *action == Action::SlowMotion);
+    if let Some((pressed, ..)) = slow_motion
+        && coach.stage == LessonStage::Running
+    {
+        offers.push((pressed.name(), if model.is_in_slow_motion() { "full speed" } else { "slow" }));
+    }
+    offers
+}
+
+/// The keys on as many lines as they need.
+fn keys(model: &Model, coach: &Coach, width: usize) -> Vec<Text> {
     let mut lines = vec![Text::default()];
-    for CoachKey { name, label } in KEYS.into_iter().filter(|key| works(key.name)) {
-        let label = if coach.stage == LessonStage::Confirming && name == "F4" { "start" } else { label };
+    for (name, label) in offers(model, coach) {
         let item = key(name) + dim(format!(" {label}"));
         let line = lines.pop().unwrap_or_default();
         match line.width() {
             0 => lines.push(item),
-            used if used + 3 + item.width() <= width => lines.push(line + "   ".into() + item),
+            used if used + 2 + item.width() <= width => lines.push(line + "  ".into() + item),
             _ => lines.extend([line, item]),
         }
     }
@@ -140,7 +160,7 @@ fn with_keys(line: &str, tone: fn(String) -> Text) -> Text {
 }
 
 fn is_key(name: &str) -> bool {
-    Key::named(name).is_some() || KEYS.iter().any(|key| key.name == name)
+    Key::named(name).is_some() || KEYS.contains(&name)
 }
 
 /// The keys of a goal. Words that name no key are typed, or chosen from a menu.
@@ -208,6 +228,11 @@ fn question(model: &Model, coach: &Coach) -> String {
     if coach.stage == LessonStage::Ended { prose_text(model, &coach.lesson.question) } else { String::new() }
 }
 
+fn answer(model: &Model, coach: &Coach) -> String {
+    let is_wanted = coach.stage == LessonStage::Ended && coach.shows_hint;
+    if is_wanted { prose_text(model, &coach.lesson.answer) } else { String::new() }
+}
+
 /// The whole lesson, for the side of a wide terminal.
 fn page(model: &Model, coach: &Coach, width: usize, with_story: bool) -> Vec<Text> {
     let mut lines = Vec::new();
@@ -231,11 +256,16 @@ fn page(model: &Model, coach: &Coach, width: usize, with_story: bool) -> Vec<Tex
     part("Hint", wrapped(&hint(model, coach), width, plain).collect());
     part("What to notice", wrapped(&notice(model, coach), width, plain).collect());
     part("Question", wrapped(&question(model, coach), width, dim).collect());
+    part("Answer", wrapped(&answer(model, coach), width, plain).collect());
     lines
 }
 
 /// The current goal, and the text that matters most now, for a few lines below the screen.
 fn short(model: &Model, coach: &Coach, width: usize) -> Vec<Text> {
+    let answer = answer(model, coach);
+    if !answer.is_empty() {
+        return wrapped(&question(model, coach), width, dim).chain(wrapped(&answer, width, plain)).collect();
+    }
     let current = coach.lesson.goals.get(coach.reached).filter(|_| coach.stage == LessonStage::Running);
     let task = current.map(|it| goal(coach, coach.reached, it, width));
     let slip = slip(model, coach);

@@ -12,7 +12,7 @@ use crate::input::{Key, LineInput, char_key};
 use crate::keymap::{self, Action, Offer};
 use crate::model::{Access, AuditView, FOLD, Level, ListId, Model, Overlay, Rebuild, RevealKind, ScreenId, Sort};
 use crate::operations::catalog::edit_config::is_config;
-use crate::operations::{Call, OperationId};
+use crate::operations::{Call, Operation, OperationId};
 use crate::rows::lists::secrets::prefixes;
 use crate::rows::{Destination, lists, selection};
 
@@ -104,6 +104,7 @@ pub fn perform(model: &mut Model, action: Action) {
         Action::Undo => grants::undo(model),
         Action::Plan => grants::plan(model),
         Action::Copy => copy(model),
+        Action::SlowMotion => toggle_slow_motion(model),
         Action::Refresh => _ = model.call(Call::Status),
         Action::Redraw
         | Action::Suspend
@@ -139,6 +140,18 @@ pub fn unknown(model: &mut Model, key: Key) {
         None => "press . (dot) to list the actions".to_owned(),
     };
     model.show_message(Level::Info, format!("{} does nothing here; {next}", key.name()));
+}
+
+/// Asks no question, because the same key undoes it.
+fn toggle_slow_motion(model: &mut Model) {
+    if !model.is_demo {
+        return model.show_message(Level::Info, "slow motion works only in `wardroom demo` and in lessons");
+    }
+    let state = if model.is_in_slow_motion() { "off" } else { "on" };
+    match Operation::of_lines(vec![["demo", "slow", state].map(str::to_owned).to_vec()]) {
+        Ok(change) => operation::run_unconfirmed(model, change),
+        Err(error) => model.show_message(Level::Warn, error.to_string()),
+    }
 }
 
 fn sort(model: &mut Model, list: ListId, action: Action) {

@@ -14,7 +14,7 @@ use crate::effect::{Effect, Ticket};
 use crate::input::{Code, Key, key};
 use crate::keymap::{self, Action, Context};
 use crate::lesson::file::{self, Format, Line, Outcome};
-use crate::lesson::{LESSONS, Opened, Request, RequestError, WATCHER, next_after, numbered};
+use crate::lesson::{LESSONS, Opened, Request, RequestError, WATCHER, next_after, numbered, route, table};
 use crate::model::coach::{Coach, DemoReset, LessonStage};
 use crate::model::operation::LastKey;
 use crate::model::overlay::{Overlay, TextPage};
@@ -52,8 +52,11 @@ pub fn open(model: &mut Model, finished: BTreeSet<String>) {
     }
 }
 
-/// `:learn`, `:learn 5`, `:learn off`.
+/// `:learn`, `:learn 5`, `:learn list`, `:learn off`.
 pub fn command(model: &mut Model, words: &[&str]) {
+    if matches!(words, ["list" | "--list"]) {
+        return list(model);
+    }
     if !model.is_demo || model.read_only() {
         return model.show_message(Level::Info, "lessons need their own cluster: run `wardroom learn` in a shell");
     }
@@ -77,11 +80,17 @@ pub fn command(model: &mut Model, words: &[&str]) {
         return model.show_message(Level::Warn, text);
     }
     let Some(opened) = opened else {
-        let text = format!("type `learn` and a number from 1 to {}, or `learn off`", LESSONS.len());
+        let text = format!("type `learn` and a number from 1 to {}, `learn list` or `learn off`", LESSONS.len());
         return model.show_message(Level::Warn, text);
     };
     set_coach(model, opened, LessonStage::Confirming);
     fit(model);
+}
+
+fn list(model: &mut Model) {
+    let table = table(&model.finished_lessons).render();
+    let text = format!("{table}\n{}\nType :learn and a number to open a lesson.", route());
+    model.overlay = Some(Overlay::Page(TextPage::new("Lessons", text.lines().map(Text::from).collect())));
 }
 
 fn set_coach(model: &mut Model, mut opened: Opened, stage: LessonStage) {
@@ -198,6 +207,8 @@ fn begin(model: &mut Model) {
     let Some(coach) = &mut model.coach else { return };
     let is_new = coach.stage == LessonStage::Starting;
     coach.stage = LessonStage::Preparing(ticket);
+    // The index is known once the demo is prepared.
+    coach.earlier_index = u64::MAX;
     coach.reached = 0;
     coach.shows_hint = false;
     let lines = reset(&model.cluster).into_iter().chain(coach.lesson.start.iter().cloned()).collect();
@@ -261,8 +272,14 @@ pub fn prepared(model: &mut Model, ticket: Ticket, response: Result<u64, Request
     }
     let waits = model.coach.as_mut().filter(|coach| coach.stage == LessonStage::Preparing(ticket));
     match (waits, response) {
-        (Some(coach), Ok(index)) => coach.stage = LessonStage::CatchingUp(index),
-        (Some(coach), Err(error)) => coach.stage = LessonStage::Failed(error.to_string()),
+        (Some(coach), Ok(index)) => {
+            coach.stage = LessonStage::CatchingUp(index);
+            coach.earlier_index = index;
+        }
+        (Some(coach), Err(error)) => {
+            coach.stage = LessonStage::Failed(error.to_string());
+            coach.earlier_index = 0;
+        }
         (None, Err(error)) => model.show_message(Level::Warn, error.to_string()),
         (None, Ok(_)) => {}
     }

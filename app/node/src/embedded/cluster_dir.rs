@@ -5,14 +5,17 @@ use std::fs::{self, DirBuilder, File};
 use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use wardroom_api::SOCKET;
+use wardroom_ca::durable_file;
 use wardroom_keys::Random;
 use wardroom_manager::state::command::Command;
 use wardroom_report::Report;
 use wardroom_report::private_file::LOST_AND_FOUND;
 
 use super::create_cluster::{self, EARLIER_MARK, NewCluster, cannot_write};
+use super::earlier_clock::EarlierClock;
 use super::manifest::Manifest;
 use super::temp_dir::EPHEMERAL;
 use crate::daemon::state_dir::{IDENTITY, STORE};
@@ -20,6 +23,7 @@ use crate::files::dir_lock::{self, LOCK, Lock, LockOutcome};
 use crate::files::key_store::KEYRING;
 use crate::files::manifest::CLUSTER_MANIFEST;
 use crate::files::manifest::MANIFEST as NODE_MANIFEST;
+use crate::hooks;
 
 /// The longest path that a unix socket can have.
 const SOCKET_PATH_BYTES: usize = 107;
@@ -30,6 +34,8 @@ pub struct ClusterDir {
     pub manifest: Manifest,
     /// The first change of a cluster that was just created. None of its nodes has run yet.
     pub first_change: Option<Command>,
+    /// The clock of its nodes. Only that of a new cluster can be behind.
+    pub(super) clock: EarlierClock,
     _lock: Lock,
 }
 
@@ -49,6 +55,13 @@ impl ClusterDir {
 
     pub fn log_file(&self) -> PathBuf {
         self.dir.join("wardroom.log")
+    }
+
+    /// Creates a hook that the managers of this cluster can run.
+    pub fn add_hook(&self, name: &str, script: &str) -> io::Result<()> {
+        let folder = self.dir.join(hooks::FOLDER);
+        DirBuilder::new().recursive(true).mode(0o700).create(&folder)?;
+        durable_file::replace(&folder.join(name), script.as_bytes(), 0o700)
     }
 
     /// Saves the manifest of a new cluster, whose first change is committed.
@@ -92,7 +105,8 @@ fn open_existing(dir: &Path, wanted: &NewCluster, random: &dyn Random) -> Result
 pub fn enter(dir: &Path, lock: Lock, wanted: &NewCluster, random: &dyn Random) -> Result<Box<ClusterDir>, Report> {
     match read_or_create(dir, wanted, random) {
         Ok((manifest, first_change)) => {
-            Ok(Box::new(ClusterDir { dir: dir.to_owned(), manifest, first_change, _lock: lock }))
+            let clock = EarlierClock::new(if first_change.is_some() { wanted.age } else { Duration::ZERO });
+            Ok(Box::new(ClusterDir { dir: dir.to_owned(), manifest, first_change, clock, _lock: lock }))
         }
         Err(report) => {
             if matches!(Manifest::read(dir), Ok(None)) {
@@ -170,7 +184,7 @@ mod tests {
     use super::*;
 
     fn open_with_one_manager(dir: &Path) -> Result<Opened, Report> {
-        let wanted = NewCluster { name: "test".into(), managers: 1, workers: 0 };
+        let wanted = NewCluster { name: "test".into(), managers: 1, workers: 0, age: Duration::ZERO };
         open(dir, &wanted, &SeededRandom::new(1))
     }
 

@@ -6,14 +6,16 @@ use std::io;
 use std::net::TcpListener;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
+use std::time::Duration;
 
-use wardroom_ca::{Clock, FilesError, IssueError, KeyStorage, Role, Root, SystemClock, durable_file};
+use wardroom_ca::{Clock, FilesError, IssueError, KeyStorage, Role, Root, durable_file};
 use wardroom_keys::{Keyring, Random, SealingRoot};
 use wardroom_manager::issuer::Issuer;
 use wardroom_manager::state::command::Command;
 use wardroom_manager::state::model::node::Node;
 use wardroom_report::Report;
 
+use super::earlier_clock::EarlierClock;
 use super::manifest::{Manifest, NodeEntry};
 use crate::daemon::state_dir::{IDENTITY, STORE};
 use crate::files::dir_lock::cannot_use;
@@ -32,6 +34,8 @@ pub struct NewCluster {
     pub name: String,
     pub managers: u8,
     pub workers: u8,
+    /// How far the clock of its nodes is behind at first.
+    pub age: Duration,
 }
 
 /// Creates the files of a cluster in an empty directory. Returns its manifest and its first change. On failure
@@ -57,9 +61,10 @@ fn make(
 ) -> Result<(Manifest, Command), Report> {
     let io = |error: io::Error| cannot_write(dir, &error);
     let refused = |error: IssueError| Report::failure(format!("cannot create the cluster's certificates: {error}"));
-    let root = Root::create(&manifest.cluster_id, &SystemClock, random).map_err(refused)?;
+    let clock = EarlierClock::new(wanted.age);
+    let root = Root::create(&manifest.cluster_id, &clock, random).map_err(refused)?;
     let sealing_root = SealingRoot::generate(random);
-    let now_ms = SystemClock.now_ms();
+    let now_ms = clock.now_ms();
     let (cluster, _token) = new_cluster(&root, &sealing_root, &wanted.name, now_ms, random);
     let issuer = Issuer::new(root, &cluster);
     let managers = (1..=wanted.managers).map(|number| (Role::Manager, number));
@@ -146,7 +151,7 @@ mod tests {
     use super::*;
 
     fn wanted() -> NewCluster {
-        NewCluster { name: "test".into(), managers: 3, workers: 2 }
+        NewCluster { name: "test".into(), managers: 3, workers: 2, age: Duration::ZERO }
     }
 
     #[test]

@@ -18,7 +18,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 use wardroom_api::v1;
-use wardroom_ca::{Clock, SystemClock};
+use wardroom_ca::Clock;
 use wardroom_docker::api::Access;
 use wardroom_manager::state::command::{Actor, Command};
 use wardroom_manager::{InitializeError, Manager, NO_LEADER, Peer};
@@ -27,6 +27,7 @@ use wardroom_report::{Exit, Report};
 use super::cluster_dir::ClusterDir;
 use super::cluster_node::ClusterNode;
 use super::create_cluster::cannot_write;
+use super::earlier_clock::EarlierClock;
 use super::{cause_fault, node_care};
 use crate::files::manifest::NodeRole;
 use crate::initial_state::system;
@@ -47,6 +48,7 @@ const WORKERS: Duration = Duration::from_secs(2);
 const ORDERS: usize = 4;
 
 pub struct Embedded {
+    clock: EarlierClock,
     is_complete: watch::Receiver<bool>,
     locks: Locks,
     router: ControlRouter,
@@ -89,7 +91,8 @@ pub fn start(
     options: DemoOptions,
     connections: Queue,
 ) -> BoxFuture<'static, Result<Embedded, Report>> {
-    start_at(cluster_dir, options, connections, Arc::new(SystemClock)).boxed()
+    let clock = Arc::new(cluster_dir.clock.clone());
+    start_at(cluster_dir, options, connections, clock).boxed()
 }
 
 /// Does the same as [`start`], with the given clock.
@@ -132,6 +135,7 @@ async fn start_at(
         cluster.end().await;
         return Err(report);
     }
+    let clock = cluster.dir.clock.clone();
     let stop = CancellationToken::new();
     let (failed, failure) = oneshot::channel();
     let stopped = stop.clone();
@@ -144,7 +148,7 @@ async fn start_at(
             let _ = failed.send(report);
         }
     });
-    Ok(Embedded { is_complete, locks, router, stop, running, failure: Some(failure) })
+    Ok(Embedded { clock, is_complete, locks, router, stop, running, failure: Some(failure) })
 }
 
 impl Cluster {
@@ -336,6 +340,16 @@ impl Embedded {
             } else {
                 pending().await
             }
+        }
+    }
+
+    /// Returns a function that sets the nodes' clock ahead, until it is only so far behind.
+    pub fn clock_setter(&self) -> impl Fn(Duration) + use<> {
+        let clock = self.clock.clone();
+        let router = self.router.clone();
+        move |behind| {
+            clock.catch_up(behind);
+            router.managers().iter().for_each(Manager::follow_shared_clock);
         }
     }
 

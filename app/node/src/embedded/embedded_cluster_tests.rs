@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use wardroom_api::Client;
-use wardroom_ca::{CertificateFacts, KeyStorage, ManualClock, NodeFiles, Role};
+use wardroom_ca::{CertificateFacts, KeyStorage, ManualClock, NodeFiles, Role, SystemClock};
 use wardroom_keys::OsRandom;
 use wardroom_manager::issuer::Issuer;
 use wardroom_manager::state::model::ids::NodeId;

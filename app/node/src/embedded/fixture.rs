@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use wardroom_api::{Client, ClusterObject};
+use wardroom_ca::SystemClock;
 use wardroom_keys::OsRandom;
 use wardroom_manager::state::State;
 
@@ -13,7 +14,7 @@ use crate::embedded::in_process_client;
 pub const DEADLINE: Duration = Duration::from_secs(60);
 
 pub fn open(dir: &Path, managers: u8, workers: u8) -> Box<ClusterDir> {
-    let wanted = NewCluster { name: "test".into(), managers, workers };
+    let wanted = NewCluster { name: "test".into(), managers, workers, age: Duration::ZERO };
     match cluster_dir::open(dir, &wanted, &OsRandom).unwrap() {
         Opened::Mine(cluster_dir) => cluster_dir,
         Opened::Running { .. } => panic!("another process has the lock"),

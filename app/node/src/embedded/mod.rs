@@ -8,6 +8,7 @@ mod cause_fault;
 pub mod cluster_dir;
 mod cluster_node;
 pub mod create_cluster;
+mod earlier_clock;
 pub mod embedded_cluster;
 pub mod in_process_client;
 pub(super) mod manifest;

@@ -19,6 +19,11 @@ pub static BINDINGS: &[Binding] = &[
     Binding::new("logs", &[char_key('l')], Action::Logs).bar("logs").help("show the logs of the task or service"),
     Binding::new("why", &[char_key('w')], Action::Why).bar("why").help("trace each step from the grant to the program"),
     Binding::new("audit", &[char_key('h')], Action::AuditOf).bar("history").help("show the audit records for this row"),
+    Binding::new("slow-motion", &[char_key('Z')], Action::SlowMotion)
+        .writing()
+        .bar("slow motion")
+        .only_if(|model, _| model.is_demo)
+        .help("demo only: slow down deliveries and elections; press again for full speed"),
     Binding::new("details", &[char_key('d')], Action::Details).menu("details").help("show all details of this row"),
     Binding::new("copy", &[char_key('c')], Action::Copy).menu("copy").help("copy the name or command to the clipboard"),
     Binding::new("menu", &[char_key('.')], Action::Menu).bar("more").help("list all actions for this row"),

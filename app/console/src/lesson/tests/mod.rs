@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
 
 mod format_1;
+mod training;
 
 use std::collections::BTreeSet;
 
@@ -65,8 +66,8 @@ fn mistakes_are_reported_with_line_column_and_what_is_expected() {
         (
             "title = \"Small\"",
             "titel = \"Small\"",
-            "line 1, column 1: expected format, title, story, question, files, start or goal, found 'titel'; did you \
-             mean title?",
+            "line 1, column 1: expected format, title, minutes, story, question, answer, files, start or goal, found \
+             'titel'; did you mean title?",
         ),
         (
             "\"One secret.\"",
@@ -100,6 +101,7 @@ fn mistakes_are_reported_with_line_column_and_what_is_expected() {
              of the text",
         ),
         ("show = [\"6\"]", "show = \"6\"", "line 8, column 8: expected a list of strings: show = [\"...\", \"...\"]"),
+        ("title =", "minutes = -1\ntitle =", "line 1, column 11: expected a whole number: minutes = 5"),
         ("title =", "format = 3\ntitle =", "line 1, column 10: expected format = 1 or format = 2"),
         ("task = \"go back\"\n", "", "line 11, column 1: task is missing: task = \"...\""),
         ("hint = \"Press 6.\"", "hint = Press 6.", "line 9, column 8: "),

@@ -64,7 +64,8 @@ fn events(model: &Model, room: usize, is_wide: bool) -> Vec<Vec<Text>> {
         times if !is_wide => dim(format!("  {}{times}", sign::TIMES)),
         times => dim(format!("   {}{times} since {}", sign::TIMES, when(first_ms))),
     };
-    let records: Vec<&AuditRecord> = changes(view).take(LATEST_SEARCHED).collect();
+    let records: Vec<&AuditRecord> =
+        changes(view).filter(|it| !model.is_before_lesson(it.index)).take(LATEST_SEARCHED).collect();
     let different: BTreeSet<_> = records.iter().map(|record| (&record.action, &record.object)).collect();
     let are_many = different.len() > FLOOD;
     let mut groups: Vec<RecordGroup<'_>> = Vec::new();

@@ -99,7 +99,9 @@ fn facts(model: &Model, wide: bool) -> Vec<Text> {
     if matches!(model.link, Link::Stale { .. }) {
         facts = facts.into_iter().map(Text::dimmed).collect();
     }
-    if wide {
+    if model.is_in_slow_motion() {
+        facts.push(accent(if wide { "slow motion" } else { "slow" }));
+    } else if wide {
         facts.push(dim(format!("{} UTC", time::minute(model.now_ms))));
     }
     facts.push(match model.old_since_ms() {

@@ -17,8 +17,8 @@ pub fn of_demo(model: &Model) -> Option<&'static str> {
         return None;
     }
     Some(match model.screen() {
-        ScreenId::Cluster => "Try: press r, then y, to rotate the selected secret. :learn starts lessons",
-        ScreenId::Raft => "Try: press D, then y, to stop the leader. Another manager takes over",
+        ScreenId::Cluster => "Try: press r, then y, to rotate. Z is slow motion; :learn starts lessons",
+        ScreenId::Raft => "Try: press D, then y, to stop the leader. Z shows the election in slow motion",
         ScreenId::Keys => "Try: press tab, then move down to see what each theft would expose",
         ScreenId::People => "Try: n adds a person or a runner. F4 resets the demo",
         ScreenId::Backups => "Try: n creates a backup, and v verifies it",

@@ -32,7 +32,7 @@ struct ConsoleCommand {
 const CONSOLE_COMMANDS: [ConsoleCommand; 10] = [
     ConsoleCommand { name: "logs", help: "the logs of the selected service or task" },
     ConsoleCommand { name: "manual", help: "open the manual" },
-    ConsoleCommand { name: "learn", help: "start a lesson in this demo" },
+    ConsoleCommand { name: "learn", help: "start a lesson in this demo; learn list shows all" },
     ConsoleCommand { name: "messages", help: "earlier messages" },
     ConsoleCommand { name: "leak", help: "find which secret a leaked value belongs to" },
     ConsoleCommand { name: "sort", help: "choose the order and columns of this list" },

@@ -11,6 +11,7 @@ use super::config_text;
 use super::operation::{edit, grants};
 use super::{lock, logs, reveal};
 use crate::effect::Ticket;
+use crate::model::activity::HOUR_MS;
 use crate::model::motion::Motion;
 use crate::model::{Dirty, Level, Link, Model};
 use crate::operations::{Call, Response};
@@ -91,7 +92,11 @@ fn live(model: &mut Model) {
 /// Reports a new leader as information, not as a warning.
 fn observe(model: &mut Model) {
     let before = model.leadership.last.clone();
-    if let Some(sentence) = model.leadership.observe(&model.cluster, model.now_ms) {
+    // A new demo changes its leader while its clock is still hours behind. That is no news.
+    let is_past = model.is_demo && model.cluster.leader().is_some_and(|leader| model.now_ms - leader.at_ms > HOUR_MS);
+    if let Some(sentence) = model.leadership.observe(&model.cluster, model.now_ms)
+        && !is_past
+    {
         if let Some(before) = before.filter(|_| model.shows_motion()) {
             model.motions.start(Motion::Replaced { node_id: before.node_id }, model.now_ms);
         }

@@ -1,0 +1,34 @@
+//! Gives the nodes of a new demo a clock that begins in the past, so that its first commands have earlier dates.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::Duration;
+
+use wardroom_ca::{Clock, SystemClock};
+
+/// Runs as the system's clock does, but behind it. Clones are the same clock.
+#[derive(Clone)]
+pub struct EarlierClock {
+    behind_ms: Arc<AtomicI64>,
+}
+
+impl EarlierClock {
+    pub fn new(behind: Duration) -> Self {
+        Self { behind_ms: Arc::new(AtomicI64::new(milliseconds(behind))) }
+    }
+
+    /// Sets the clock ahead until it is only so far behind. It never goes back.
+    pub fn catch_up(&self, behind: Duration) {
+        self.behind_ms.fetch_min(milliseconds(behind), Ordering::Relaxed);
+    }
+}
+
+impl Clock for EarlierClock {
+    fn now_ms(&self) -> i64 {
+        SystemClock.now_ms() - self.behind_ms.load(Ordering::Relaxed)
+    }
+}
+
+fn milliseconds(duration: Duration) -> i64 {
+    i64::try_from(duration.as_millis()).unwrap_or(i64::MAX)
+}
