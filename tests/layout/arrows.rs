@@ -32,7 +32,7 @@ fn crates_depend_only_on_the_allowed_crates() {
         ),
         (
             "wardroom-node",
-            &["api", "agent", "ca", "docker", "engine", "keys", "log", "manager", "report", "sources"][..],
+            &["api", "agent", "ca", "docker", "engine", "keys", "log", "manager", "report", "sources", "view"][..],
         ),
         ("wardroom-view", &["api"][..]),
         ("wardroom-scan", &["api"][..]),

@@ -95,13 +95,19 @@ pub fn learns(view: &ClusterView, node: &Node) -> bool {
 }
 
 /// The elections that any manager knows, oldest first. A manager that was restarted knows the current leader only since
-/// then, so the earliest time counts, and the longest time without a leader.
+/// then, so the earliest time counts. Each manager measures the time without a leader by itself. The winner's figure
+/// counts, because it is known as soon as there is a leader, and else the longest.
 pub fn elections(view: &ClusterView) -> Vec<Election> {
     let mut by_term: BTreeMap<u64, Election> = BTreeMap::new();
     for election in view.managers.values().flat_map(|status| &status.elections) {
         let known = by_term.entry(election.term).or_insert_with(|| election.clone());
         known.at_ms = known.at_ms.min(election.at_ms);
         known.gap_ms = known.gap_ms.max(election.gap_ms);
+    }
+    for status in view.managers.values() {
+        for won in status.elections.iter().filter(|it| it.leader == status.node_id && it.gap_ms > 0) {
+            by_term.entry(won.term).and_modify(|known| known.gap_ms = won.gap_ms);
+        }
     }
     by_term.into_values().collect()
 }
@@ -200,6 +206,8 @@ mod tests {
             [status("a", vec![election(3, 900, 0)]), status("b", vec![election(2, 100, 0), election(3, 500, 6)])]
                 .into();
         assert_eq!(elections(&view), [election(2, 100, 0), election(3, 500, 6)]);
+        view.managers.extend([status("a", vec![election(3, 499, 4)])]);
+        assert_eq!(elections(&view)[1].gap_ms, 4, "the winner has measured it");
     }
 
     #[test]

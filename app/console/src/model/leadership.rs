@@ -2,7 +2,7 @@
 //! last facts with their age.
 
 use wardroom_api::ClusterView;
-use wardroom_view::time;
+use wardroom_view::{managers, time};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Leader {
@@ -32,7 +32,7 @@ impl Leadership {
         if self.last.as_ref() == Some(&now) {
             return None;
         }
-        let elected = status.elections.last().filter(|election| election.term == now.term);
+        let elected = managers::elections(view).into_iter().rfind(|election| election.term == now.term);
         let gap_ms = match elected {
             Some(election) => election.gap_ms,
             None => gone_since_ms.map_or(0, |since| u64::try_from(now_ms.saturating_sub(since)).unwrap_or(0)),

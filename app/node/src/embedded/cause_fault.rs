@@ -1,15 +1,16 @@
-//! Causes faults in the nodes of a demo, and measures for how long a fault of the leader stops all writes.
+//! Causes faults in the nodes of a demo, and reports for how long a fault of the leader leaves the cluster without one.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 use tonic::{Code, Request, Response, Status};
 use wardroom_api::v1::demo_server::{Demo, DemoServer};
 use wardroom_api::v1::{Fault, FaultRequest, FaultResponse};
 use wardroom_manager::state::command::Command;
 use wardroom_report::sanitize::sanitize;
+use wardroom_view::time;
 
 use super::cluster_node::ClusterNode;
 use super::embedded_cluster::{Cluster, ClusterRequest};
@@ -21,7 +22,7 @@ use crate::server::control_router::ControlRouter;
 /// How long the managers may take to accept a write after a fault. Shorter than the default deadline of a call. The
 /// test sets its own deadline, because an election takes long on a machine that runs many tests.
 const RECOVERY: Duration = Duration::from_secs(if cfg!(test) { 50 } else { 8 });
-/// Pause between two writes that measure a gap.
+/// Pause between two writes during a fault.
 const BETWEEN: Duration = Duration::from_millis(2);
 /// How long a manager may take to publish its status, and that status to reach the clients.
 const STATUS_WAIT: Duration = Duration::from_millis(400);
@@ -87,18 +88,14 @@ impl Cluster {
             return Ok(FaultResponse { text: text + "; it was the leader", gap_ms: 0 });
         }
         let router = self.router.clone();
-        let (applied, gap) = longest_gap(&router, self.apply(place, fault)).await;
-        applied?;
-        let Some(gap) = gap else {
+        while_writing(&router, self.apply(place, fault)).await?;
+        let Ok((successor, gap_ms)) = timeout(RECOVERY, election(&router)).await else {
             let text = format!("{text}; it was the leader, and no write was accepted for {} s", RECOVERY.as_secs());
             return Ok(FaultResponse { text, gap_ms: 0 });
         };
-        let successor = router.leader().await.status().borrow().hostname.clone();
-        let seconds = gap.as_secs_f64();
-        let text = format!(
-            "{text}; it was the leader, {successor} is the new leader, and no write was accepted for {seconds:.2} s"
-        );
-        Ok(FaultResponse { text, gap_ms: u64::try_from(gap.as_millis()).unwrap_or(u64::MAX) })
+        let gap = time::precise(gap_ms);
+        let text = format!("{text}; {successor} replaced it as the leader, after {gap} without a leader");
+        Ok(FaultResponse { text, gap_ms })
     }
 
     fn set_slow_motion(&self, is_on: bool) -> FaultResponse {
@@ -198,26 +195,29 @@ fn word(fault: Fault) -> String {
     fault.as_str_name().trim_start_matches("FAULT_").to_lowercase().replace('_', "-")
 }
 
-/// Carries out `fault`, and returns the longest time without an accepted write, from the last one before it to the
-/// first one after it. `None` if none is accepted in time.
-async fn longest_gap<T>(router: &ControlRouter, fault: impl Future<Output = T>) -> (T, Option<Duration>) {
-    // The managers may refuse all writes already.
-    let _ = timeout(RECOVERY, write(router)).await;
-    let mut last = Instant::now();
-    let mut longest = Duration::ZERO;
+/// Carries out `fault` while changes arrive, as they do in a cluster that is in use.
+async fn while_writing<T>(router: &ControlRouter, fault: impl Future<Output = T>) -> T {
     tokio::pin!(fault);
-    let outcome = loop {
+    loop {
         tokio::select! {
             biased;
-            outcome = &mut fault => break outcome,
-            () = write(router) => {
-                longest = longest.max(last.elapsed());
-                last = Instant::now();
-            }
+            outcome = &mut fault => return outcome,
+            () = write(router) => {}
         }
-    };
-    let recovered = timeout(RECOVERY, write(router)).await.is_ok();
-    (outcome, recovered.then(|| longest.max(last.elapsed())))
+    }
+}
+
+/// Waits until a new leader accepts writes. Returns its hostname, and the time without a leader that it has measured.
+async fn election(router: &ControlRouter) -> (String, u64) {
+    loop {
+        write(router).await;
+        let leader = router.leader().await;
+        let term = leader.leadership().borrow().term;
+        let status = leader.status().borrow().clone();
+        if let Some(won) = status.elections.last().filter(|election| election.term == term) {
+            return (status.hostname.clone(), won.gap_ms);
+        }
+    }
 }
 
 /// Has a real change accepted, which repeats what the state has already. Retries until then.

@@ -33,11 +33,12 @@ async fn another_manager_replaces_a_leader_with_a_fault() {
     for (fault, end) in [(Fault::Cut, Fault::Join), (Fault::Freeze, Fault::Thaw), (Fault::Stop, Fault::Start)] {
         let node = leader(&cluster).await;
         let caused = cause(&client, fault, &node).await.unwrap();
-        assert!(caused.gap_ms > 100 && caused.text.contains("no write was accepted for"), "{caused:?}");
-        assert!(
-            caused.text.starts_with(&node) && !caused.text.contains(&format!("{node} is the new leader")),
-            "{caused:?}"
-        );
+        let successor = leader(&cluster).await;
+        let statuses = cluster.managers().into_iter().map(|manager| manager.status().borrow().clone());
+        let won = statuses.filter(|status| status.hostname == successor).find_map(|it| it.elections.last().cloned());
+        assert_eq!(caused.gap_ms, won.unwrap().gap_ms, "the console shows the same figure");
+        let replaced = format!("{successor} replaced it as the leader, after {}", time::precise(caused.gap_ms));
+        assert!(successor != node && caused.text.starts_with(&node) && caused.text.contains(&replaced), "{caused:?}");
         let refused = cause(&client, fault, &node).await.unwrap_err().to_string();
         assert!(refused.contains("available actions: "), "{refused}");
         assert_eq!(cause(&client, end, &node).await.unwrap().gap_ms, 0);
