@@ -99,7 +99,7 @@ fn a_failed_update_returns_an_error() {
     let demo = Demo::reused(&binary());
     demo.line("service create --name web --update-monitor 1s --restart-delay 1s -- sleep 1000").ok();
     demo.line("service update --args false web")
-        .refused(1, &["service update paused: update paused due to failure or early termination of task"]);
+        .refused(1, &["service update paused due to failure or early termination of task"]);
     demo.run(&["service", "update", "--update-failure-action", "rollback", "--args", "sleep 3000", "web"]).ok();
     demo.run(&["service", "update", "--args", "false", "web"]).refused(1, &["service rolled back"]);
     assert_eq!(spec(&demo, "web")["Command"], serde_json::json!(["sleep", "3000"]));

@@ -115,14 +115,16 @@ pub fn verdict(
     let together = together(&case);
     let Some(status) = service.update_status.as_ref().filter(|status| before != Some(status)) else { return together };
     match (status.state(), together) {
-        (UpdateState::Paused, _) => ServiceStatus::Paused(update_failure(&case, "update paused", status)),
-        (UpdateState::RollbackPaused, _) => ServiceStatus::Paused(update_failure(&case, "rollback paused", status)),
+        (UpdateState::Paused | UpdateState::RollbackPaused, _) => {
+            // The message begins with "update paused" or "rollback paused".
+            ServiceStatus::Paused(update_failure(&case, &status.message, status))
+        }
         (UpdateState::Updating, together) => rolling(&case, Phase::Updating, together),
         (UpdateState::RollbackStarted, together) => rolling(&case, Phase::RollingBack, together),
         (UpdateState::RollbackCompleted, ServiceStatus::Settled | ServiceStatus::Done)
             if is_after_failed_update(view, service, status) =>
         {
-            ServiceStatus::RolledBack(update_failure(&case, "rolled back", status))
+            ServiceStatus::RolledBack(update_failure(&case, "update rolled back", status))
         }
         (_, together) => together,
     }
@@ -226,7 +228,7 @@ fn update_failure(case: &ServiceContext<'_>, what: &str, status: &UpdateStatus) 
     let named = with_problem.find(|task| status.message.contains(&task.id));
     let task = named.or_else(|| failed.max_by_key(|task| task.state_since_ms));
     let because = task.map_or_else(String::new, |task| format!(" ({})", case.describe_end(task)));
-    case.failure(format!("{what}: {}{because}", status.message), Remedy::Correct)
+    case.failure(format!("{what}{because}"), Remedy::Correct)
 }
 
 /// Combines the states of all slots. Names the first one with a problem.

@@ -268,12 +268,12 @@ fn the_leader_decides_how_an_update_ends() {
     let old = |task: &mut Task| task.generation = 1;
     let failed = |state, message| with(state, message).task(1, TaskState::Failed, 10, old);
     assert_eq!(
-        failed(UpdateState::Paused, "because of task t2").says(0),
-        "paused: update paused: because of task t2 (web.1: exit code 3)"
+        failed(UpdateState::Paused, "update paused due to task t2").says(0),
+        "paused: update paused due to task t2 (web.1: exit code 3)"
     );
     assert_eq!(
         failed(UpdateState::RollbackCompleted, "rollback completed").says(6_000),
-        "rolled back: rolled back: rollback completed (web.1: exit code 3)"
+        "rolled back: update rolled back (web.1: exit code 3)"
     );
     let mut asked_for = with(UpdateState::RollbackCompleted, "rollback completed");
     asked_for.service.previous_spec = Some(ServiceSpec::default());

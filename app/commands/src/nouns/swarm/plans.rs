@@ -80,7 +80,7 @@ fn lock_plan(view: &ClusterView, connected: &str, is_embedded: bool) -> Plan {
     let what = if is_embedded { format!("the whole cluster {cluster}") } else { view.hostname(connected).to_owned() };
     let epoch = keys::unlock_epoch(view);
     let mut plan = Plan::new(format!("Lock {what}"), "lock it", &cluster)
-        .caution(format!("make sure that you have the unlock key of epoch {epoch}: without it, {what} stays locked"));
+        .caution(format!("make sure that you have unlock key {epoch}: without it, {what} stays locked"));
     let mut locked = managers(view);
     locked.retain(|manager| is_embedded || manager.node.id == connected);
     for manager in &locked {
@@ -98,7 +98,12 @@ fn lock_plan(view: &ClusterView, connected: &str, is_embedded: bool) -> Plan {
     let quorum = Quorum::of(view);
     let left = quorum.answering.saturating_sub(locked.len());
     if left * 2 <= quorum.members {
-        plan.warn(format!("only {left} of {} managers will remain: the cluster will lose its quorum", quorum.members));
+        let running = if left == 0 {
+            "no manager".to_owned()
+        } else {
+            format!("only {left} of {}", count(quorum.members, "manager"))
+        };
+        plan.warn(format!("{running} will keep running: the cluster will lose its quorum"));
     }
     plan
 }
