@@ -1,5 +1,7 @@
 //! Describes the backups that are on record, and their schedule, and finds those that contain a value.
 
+use std::collections::HashMap;
+use std::ops::Range;
 use std::path::Path;
 
 use wardroom_api::ClusterView;
@@ -92,6 +94,38 @@ pub fn sentence(backups: &[Containing]) -> Option<String> {
         [only] => Some(format!("The backup from {only} contains the value")),
         all => Some(format!("{} backups contain the value: {}", all.len(), copies::list(all))),
     }
+}
+
+/// A value that was revoked, and that the backups from its time still contain.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RevokedValue {
+    /// `db v2`, or `db` if all versions were revoked.
+    pub name: String,
+    /// The Raft indexes of the states that have it.
+    pub stored: Range<u64>,
+}
+
+/// The revoked values, newest first. `records` are all audit records, oldest first. They also tell of secrets that
+/// were removed since.
+pub fn revoked_values<'a>(records: impl Iterator<Item = &'a AuditRecord>) -> Vec<RevokedValue> {
+    let mut created: HashMap<(&str, u32), u64> = HashMap::new();
+    let mut revoked = Vec::new();
+    for record in records.filter(|record| record.outcome == "ok") {
+        match record.action.as_str() {
+            "secret.create" => _ = created.insert((record.object_name(), 1), record.index),
+            "secret.rotate" | "secret.revoke" => match record.event() {
+                Some(Event::Rotated { secret, to, .. }) => _ = created.insert((secret, to), record.index),
+                Some(Event::Revoked { versions, .. }) => {
+                    let first = created.get(&(versions.secret, versions.number.unwrap_or(1))).copied().unwrap_or(0);
+                    revoked.push(RevokedValue { name: versions.to_string(), stored: first..record.index });
+                }
+                _ => {}
+            },
+            _ => {}
+        }
+    }
+    revoked.reverse();
+    revoked
 }
 
 /// When the managers deleted the value. A revoked version counts as destroyed only later, with the last receipt.

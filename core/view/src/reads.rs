@@ -115,7 +115,7 @@ mod tests {
         for task in view.tasks.values_mut() {
             task.files.clear();
         }
-        assert!(said(&view, ROTATED)[0].contains("still uses a revoked value of db_password"));
+        assert!(said(&view, ROTATED)[0].contains("still uses db_password, although v1 was revoked"));
         for spec in view.services.values_mut().flat_map(|service| &mut service.spec) {
             spec.grants.clear();
         }

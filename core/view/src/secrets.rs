@@ -64,6 +64,13 @@ pub(crate) fn too_old_from_ms(secret: &Secret) -> Option<i64> {
     Some(allowed_ms.saturating_add(1))
 }
 
+/// From when on its age is a problem. A schedule starts its rotation only then, and gets some time for that.
+pub(crate) fn stale_from_ms(secret: &Secret) -> Option<i64> {
+    const START_MS: i64 = 30_000;
+    let is_about_to_rotate = secret.schedule.is_some() && secret.schedule_error.is_empty();
+    Some(too_old_from_ms(secret)?.saturating_add(if is_about_to_rotate { START_MS } else { 0 }))
+}
+
 /// When a schedule creates the next value. Managers of an earlier release do not say, and go by the maximum age.
 pub(crate) fn scheduled_at_ms(secret: &Secret) -> Option<i64> {
     if secret.due_at_ms > 0 { Some(secret.due_at_ms) } else { too_old_from_ms(secret) }

@@ -222,7 +222,10 @@ impl States {
         let running = newest.filter(|it| rotations::is_running(it));
         about.rolling = running.map(|it| it.paused);
         let kept = old_values::kept(view, view.rotations.of(id));
-        let reported = kept.iter().map(|rotation| old_values::reported_from_ms(rotation)).min();
+        // After a rollback the old value is in use again, so nothing waits for its erasure.
+        let current = view.secrets.get(id).map(|secret| secret.current);
+        let to_erase = kept.iter().filter(|it| it.phase() != RotationPhase::RolledBack || Some(it.from) != current);
+        let reported = to_erase.map(|rotation| old_values::reported_from_ms(rotation)).min();
         about.owed_from_ms = if about.owed.is_empty() { reported } else { Some(0) };
         set(&mut self.with_old_value, id, !kept.is_empty());
         // This version is in use until the next one is proved, unless it was revoked.
@@ -274,7 +277,7 @@ impl States {
             self.ends.insert((at_ms, id.clone()));
         }
         let owed = self.secrets.get(id).and_then(|about| about.owed_from_ms);
-        let times = [owed, secrets::too_old_from_ms(secret)];
+        let times = [owed, secrets::stale_from_ms(secret)];
         self.due.extend(times.into_iter().flatten().filter(|at| *at > now_ms).map(|at| (at, id.clone())));
     }
 
@@ -289,7 +292,7 @@ impl States {
             }
             None if secret.current_version().is_none() => SecretState::Revoked,
             None if newest == Some(VersionState::Failed) => SecretState::Failed,
-            None if secrets::too_old_from_ms(secret).is_some_and(|from| from <= now_ms) => SecretState::Stale,
+            None if secrets::stale_from_ms(secret).is_some_and(|from| from <= now_ms) => SecretState::Stale,
             None if about.is_some_and(|about| !about.readers.is_empty()) => SecretState::Ok,
             None => SecretState::Unused,
         }

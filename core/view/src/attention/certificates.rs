@@ -1,11 +1,10 @@
 //! Reports expiring certificates, unfinished root rotations, risky join tokens, and problems with the managers' keys.
 
-use std::ops::Range;
-
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{Cluster, Node, Role};
+use wardroom_api::v1::{Cluster, Node, Operator, Role};
 
 use super::{About, Check, FindingName, Findings, Severity};
+use crate::due::SOON_MS;
 use crate::keys::{self, ManagerKeyInfo};
 use crate::{format, key_changes, members, time};
 
@@ -60,37 +59,45 @@ fn future_certificates(view: &ClusterView, now_ms: i64, findings: &mut Findings)
 }
 
 fn certificates(view: &ClusterView, now_ms: i64, findings: &mut Findings) {
-    let mut ends = |name: FindingName, what: String, life_ms: Range<i64>, command: &str, about| {
-        if is_expiring(now_ms, life_ms.start, life_ms.end) {
-            let left = time::left(now_ms, life_ms.end);
-            let end = if left == "expired" { "has expired".to_owned() } else { format!("expires in {left}") };
-            findings.add(Severity::Warning, name, format!("{what} {end}"), about).command(command);
-        }
+    let mut report = |name: FindingName, what: &str, ends_ms: i64, command: &str, about| {
+        let left = time::left(now_ms, ends_ms);
+        let end = if ends_ms > now_ms { format!("expires in {left}") } else { "has expired".to_owned() };
+        findings.add(Severity::Warning, name, format!("{what} {end}"), about).command(command);
     };
     // A node that has left the cluster needs no certificate, and that of a runner is never renewed.
     for node in view.nodes.values().filter(|node| !node.has_left() && !node.runner) {
-        let life = node.certificate_not_before_ms..node.certificate_not_after_ms;
-        let what = format!("the certificate of {}", node.hostname);
-        ends(Check::Certificate.about(&node.hostname), what, life, "wardroom node ls", About::Keys);
+        let ends_ms = node.certificate_not_after_ms;
+        if is_expiring(now_ms, node.certificate_not_before_ms, ends_ms) {
+            let what = format!("the certificate of {}", node.hostname);
+            report(Check::Certificate.about(&node.hostname), &what, ends_ms, "wardroom node ls", About::Keys);
+        }
     }
     for operator in view.operators.values() {
         let name = &operator.name;
         let renew = format!("wardroom operator renew {name}");
-        let life = operator.certificate_not_before_ms..operator.certificate_not_after_ms;
-        let what = format!("the certificate of {} {name}", members::operator_role(operator));
-        ends(Check::Certificate.about(name), what, life, &renew, About::Operators);
-        let life = operator.created_at_ms..operator.ends_at_ms;
+        if needs_renewal(now_ms, operator) {
+            let what = format!("the certificate of {} {name}", members::operator_role(operator));
+            report(Check::Certificate.about(name), &what, operator.certificate_not_after_ms, &renew, About::Operators);
+        }
+        let (from_ms, ends_ms) = (operator.created_at_ms, operator.ends_at_ms);
         // A token for one day ends as planned.
-        if life.end.saturating_sub(life.start) > DAY_MS {
+        if ends_ms.saturating_sub(from_ms) > DAY_MS && is_expiring(now_ms, from_ms, ends_ms) {
             let what = format!("the token of runner {name}");
-            ends(Check::RunnerToken.about(name), what, life, &renew, About::Operators);
+            report(Check::RunnerToken.about(name), &what, ends_ms, &renew, About::Operators);
         }
     }
-    if let Some(cluster) = &view.cluster {
-        let life = cluster.created_at_ms..cluster.root_not_after_ms;
-        let what = "the root certificate".to_owned();
-        ends(Check::Certificate.about("root"), what, life, "wardroom swarm ca --rotate", About::Keys);
+    if let Some(cluster) = &view.cluster
+        && is_expiring(now_ms, cluster.created_at_ms, cluster.root_not_after_ms)
+    {
+        let (name, rotate) = (Check::Certificate.about("root"), "wardroom swarm ca --rotate");
+        report(name, "the root certificate", cluster.root_not_after_ms, rotate, About::Keys);
     }
+}
+
+/// Nothing renews a person's certificate, so it is reported as early as everything else that needs a person.
+fn needs_renewal(now_ms: i64, operator: &Operator) -> bool {
+    let (from_ms, ends_ms) = (operator.certificate_not_before_ms, operator.certificate_not_after_ms);
+    ends_ms > 0 && (ends_ms.saturating_sub(now_ms) < SOON_MS || is_expiring(now_ms, from_ms, ends_ms))
 }
 
 fn roots(view: &ClusterView, cluster: &Cluster, now_ms: i64, findings: &mut Findings) {
@@ -200,8 +207,6 @@ fn about_keys(view: &ClusterView, now_ms: i64, manager: &ManagerKeyInfo<'_>, fin
 
 #[cfg(test)]
 mod tests {
-    use wardroom_api::v1::Operator;
-
     use super::*;
 
     #[test]
@@ -237,6 +242,16 @@ mod tests {
             findings.iter().any(|finding| finding.check == Check::FutureCertificate)
         };
         assert!(is_reported(0) && !is_reported(2));
+    }
+
+    #[test]
+    fn a_person_s_certificate_is_reported_two_weeks_before_it_expires() {
+        let is_reported = |day: i64| {
+            let ben = Operator { name: "ben".into(), certificate_not_after_ms: 20 * DAY_MS, ..Operator::default() };
+            let view = ClusterView { operators: [("o1".to_owned(), ben)].into(), ..ClusterView::default() };
+            crate::attention::attention(&view, day * DAY_MS).iter().any(|entry| entry.name == "certificate/ben")
+        };
+        assert!(!is_reported(6) && is_reported(7));
     }
 
     #[test]

@@ -117,7 +117,7 @@ checks! {
     OldCluster "old-cluster" Own "nothing is on hold after a restore";
     Source "source" Own "source credentials can be renewed";
     OldValue "old-value" Every "rotations have erased old values as requested" {
-        Failure "secrets still have an old value" "secret ls" About::Secrets("state=erased");
+        Failure "secrets still have an old value" "secret ls" About::Secrets("state=erased|rolled");
     };
     Erasure "erasure" Every "the workers have confirmed every erasure" {
         Failure "secrets have unconfirmed erasures" "secret ls" About::Secrets("state=erased");

@@ -15,7 +15,7 @@ const POLL_MS: i64 = 60_000;
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Change {
     GrantRemoved,
-    Revoked,
+    Revoked(u32),
     Rotated,
 }
 
@@ -38,7 +38,7 @@ pub(super) fn add_findings(
             let target = read.insertion().map_or(read.target.as_str(), |insertion| insertion.input);
             let Some(file) = task.files.iter().find(|file| file.target == target) else {
                 let is_granted = spec.grants.iter().any(|it| it.target == target && it.secret_id == read.secret_id);
-                let change = if is_granted { Change::Revoked } else { Change::GrantRemoved };
+                let change = if is_granted { Change::Revoked(read.version) } else { Change::GrantRemoved };
                 old.entry((&read.secret_id, change)).or_default().insert(&task.name);
                 continue;
             };
@@ -63,7 +63,7 @@ pub(super) fn add_findings(
         let names = names.into_iter().collect::<Vec<_>>().join(", ");
         let what = match change {
             Change::GrantRemoved => format!("service {name} still uses {secret}, although the grant was removed"),
-            Change::Revoked => format!("service {name} still uses a revoked value of {secret}"),
+            Change::Revoked(number) => format!("service {name} still uses {secret}, although v{number} was revoked"),
             Change::Rotated => format!("service {name} still uses an earlier value of {secret}"),
         };
         let when = if change == Change::Rotated { "before the rotation, but not since" } else { "earlier" };

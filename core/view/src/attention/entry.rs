@@ -26,6 +26,8 @@ pub struct Attention {
     /// The command that solves the problem or shows more.
     pub command: String,
     pub about: About,
+    /// The number of findings that it stands for. More than 1 only after [`super::summed`].
+    pub findings: usize,
 }
 
 impl Attention {
@@ -79,6 +81,7 @@ impl Findings {
             why: String::new(),
             command: String::new(),
             about,
+            findings: 1,
         });
         &mut self.0[position]
     }

@@ -234,7 +234,7 @@ fn about_schedules(view: &ClusterView, states: &States, now_ms: i64, findings: &
 
 #[cfg(test)]
 mod tests {
-    use wardroom_api::v1::{HoldingState, Rotation, Task, Version};
+    use wardroom_api::v1::{HoldingState, Rotation, Schedule, Task, Version};
 
     use super::*;
     use crate::attention::{Attention, attention};
@@ -285,6 +285,19 @@ mod tests {
         assert!(!fails(TaskState::Running, ROTATED + 500), "the file was delivered long ago, but replaced just now");
         assert!(fails(TaskState::Running, ROTATED + ERASURE_MS));
         assert!(!fails(TaskState::Shutdown, ROTATED + ERASURE_MS), "the task is in its grace period");
+    }
+
+    #[test]
+    fn a_schedule_has_time_to_rotate_before_the_secret_is_too_old() {
+        let is_reported = |schedule: Option<Schedule>, now_ms| {
+            let mut view = view(1);
+            let secret = Secret { max_age_ms: 60_000, schedule, ..view.secrets["s0"].clone() };
+            view.secrets.insert("s0".to_owned(), secret);
+            attention(&view, now_ms).iter().any(|finding| finding.check == Check::SecretAge)
+        };
+        assert!(is_reported(None, 61_000));
+        assert!(!is_reported(Some(Schedule::default()), 61_000));
+        assert!(is_reported(Some(Schedule::default()), 91_000));
     }
 
     #[test]

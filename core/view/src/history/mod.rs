@@ -120,6 +120,11 @@ pub fn sentence(view: &ClusterView, record: &AuditRecord) -> Sentence {
         add_facts(view, &mut sentence, &event);
     }
     sentence.object = format::with_hostnames(view, &sentence.object);
+    if record.action.starts_with("unlock-key.") || record.action == "cluster.autolock" {
+        // The console's word for an epoch.
+        sentence.object = sentence.object.replace("epoch ", "generation ");
+        sentence.rest = sentence.rest.replace("epoch ", "generation ");
+    }
     sentence
 }
 
@@ -137,6 +142,8 @@ fn plain_sentence(record: &AuditRecord) -> Sentence {
             verb = format!("{verb} {noun}");
             object = name;
         }
+        // Its beginning and its end have the same action.
+        "rotation.rollback" if record.outcome == "failed" => "started to roll back".clone_into(&mut verb),
         "node.state" | "node.role" | "node.availability" | "service.update" | "secret.update" | "cluster.update"
         | "cluster.autolock" | "operator.update" | "team.create" | "team.update"
             if !record.detail.is_empty() =>
@@ -330,7 +337,7 @@ mod tests {
         assert_eq!(described(Event::RotatedOnSwarm { secret: "db", from: "db", to: "db_v2" }), "rotated db to db_v2");
         let added = Event::OperatorAdded { name: "ci", role: "runner", note: "for prod.*, ends in 1d" };
         assert_eq!(described(added), "added ci as runner");
-        assert_eq!(described(change("unlock-key.read", "epoch 2")), "read unlock key epoch 2");
+        assert_eq!(described(change("unlock-key.read", "epoch 2")), "read unlock key generation 2");
         assert_eq!(described(change("secret.create", "db")), "created secret db");
         assert_eq!(described(change("secret.remove", "config/web")), "removed config web");
         assert_eq!(described(receipt(ReceiptKind::Delivery, "db", 2, "ember", "web.1")), "received db v2 for web.1");
