@@ -57,7 +57,7 @@ enum Colours {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Theme {
     colours: Colours,
-    /// Whether the terminal takes RGB colours. Among the 256 there are no quiet tints.
+    /// Whether the terminal takes RGB colours.
     has_rgb: bool,
     /// Whether the terminal can only show ASCII.
     pub is_ascii: bool,
@@ -123,20 +123,22 @@ impl Theme {
         }
     }
 
-    /// With fewer than 256 colours there are no tints.
+    /// The 256 colours have no quiet dark tints, so there the text has the colour, on grey. With fewer colours there
+    /// are no tints.
     pub fn tint(self, tint: Tint) -> Style {
-        let (rgb, index) = match (self.colours, tint) {
-            (Colours::Dark, Tint::Accent) => (0x0017_424a, 23),
-            (Colours::Dark, Tint::Good) => (0x0020_402a, 22),
-            (Colours::Dark, Tint::Warning) => (0x004a_3f17, 58),
-            (Colours::Dark, Tint::Bad) => (0x0054_232a, 52),
-            (Colours::Light, Tint::Accent) => (0x00cd_eeee, 195),
-            (Colours::Light, Tint::Good) => (0x00d5_f0da, 194),
-            (Colours::Light, Tint::Warning) => (0x00f8_ecc2, 230),
-            (Colours::Light, Tint::Bad) => (0x00fb_d9dc, 224),
-            _ => return Style::new(),
+        let (tone, dark, light, pale) = match tint {
+            Tint::Accent => (Tone::Accent, 0x0017_424a, 0x00cd_eeee, 195),
+            Tint::Good => (Tone::Good, 0x0020_402a, 0x00d5_f0da, 194),
+            Tint::Warning => (Tone::Warning, 0x004a_3f17, 0x00f8_ecc2, 230),
+            Tint::Bad => (Tone::Bad, 0x0054_232a, 0x00fb_d9dc, 224),
         };
-        Style::new().bg(if self.has_rgb { Color::from_u32(rgb) } else { Color::Indexed(index) })
+        match (self.colours, self.has_rgb) {
+            (Colours::Dark, true) => Style::new().bg(Color::from_u32(dark)),
+            (Colours::Dark, false) => self.style(tone).bg(Color::Indexed(235)),
+            (Colours::Light, true) => Style::new().bg(Color::from_u32(light)),
+            (Colours::Light, false) => Style::new().bg(Color::Indexed(pale)),
+            _ => Style::new(),
+        }
     }
 
     /// The style of the selected row. The row keeps its colours.
@@ -308,6 +310,12 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn a_tint_in_256_colours_is_coloured_text_on_grey() {
+        let theme = Theme::new(false, "xterm-256color", "");
+        assert_eq!(theme.tint(Tint::Good), theme.style(Tone::Good).bg(Color::Indexed(235)));
     }
 
     #[test]

@@ -58,7 +58,6 @@ pub struct Failure {
 pub struct RepeatedFailure<'a> {
     pub newest: &'a Failure,
     pub times: usize,
-    pub first_ms: i64,
 }
 
 #[derive(Debug)]
@@ -174,7 +173,7 @@ impl Activity {
         self.counts.clear();
         let mut add = |event: Event, id: &str, at_ms: i64| {
             let counts = self.counts.entry(id.to_owned()).or_insert_with(|| self.quiet.clone());
-            count(&mut counts[event as usize], now_ms, at_ms)
+            count(&mut counts[event as usize], now_ms, at_ms);
         };
         for restart in self.restarts.values() {
             add(Event::Restart, &restart.service_id, restart.at_ms);
@@ -205,9 +204,8 @@ impl Activity {
         let mut found = BTreeMap::new();
         for failure in self.failures.values() {
             let key = [&failure.service_id, &failure.task, &failure.why];
-            let known = found.entry(key).or_insert(RepeatedFailure { newest: failure, times: 0, first_ms: i64::MAX });
+            let known = found.entry(key).or_insert(RepeatedFailure { newest: failure, times: 0 });
             known.times += 1;
-            known.first_ms = known.first_ms.min(failure.at_ms);
             if known.newest.at_ms < failure.at_ms {
                 known.newest = failure;
             }
@@ -221,11 +219,12 @@ fn slot(task: &Task) -> (&str, &str) {
     (&task.service_id, &task.name)
 }
 
-/// Adds an event to its minute. Returns false if it is older than all of them.
-pub fn count(minutes: &mut [Option<u32>], now_ms: i64, at_ms: i64) -> bool {
+/// Adds an event to its minute.
+fn count(minutes: &mut [Option<u32>], now_ms: i64, at_ms: i64) {
     let ago = usize::try_from(now_ms.saturating_sub(at_ms).max(0) / MINUTE_MS).unwrap_or(usize::MAX);
-    let minute = minutes.iter_mut().rev().nth(ago);
-    minute.map(|count| *count = Some(count.unwrap_or(0) + 1)).is_some()
+    if let Some(count) = minutes.iter_mut().rev().nth(ago) {
+        *count = Some(count.unwrap_or(0) + 1);
+    }
 }
 
 #[cfg(test)]
@@ -260,7 +259,6 @@ mod tests {
         let repeated = activity.repeated();
         assert_eq!(repeated.len(), 1);
         assert_eq!(repeated[0].times, 10);
-        assert_eq!(repeated[0].first_ms, NOW);
         assert_eq!(repeated[0].newest.at_ms, NOW + 9_000);
         activity.observe(&view(9..10), NOW + MINUTE_MS);
         assert_eq!(activity.of("s", Event::Restart)[57..], [None, Some(0), Some(9)], "the first task replaced none");

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use wardroom_view::attention::Checked;
+use wardroom_view::backups::RevokedValue;
 use wardroom_view::due::Calendar;
 use wardroom_view::exposure::Exposure;
 use wardroom_view::history::index::AuditIndex;
@@ -32,6 +33,9 @@ pub struct Gathered {
     pub leaked_id: Option<String>,
     pub checklist: Vec<Checked>,
     pub keys: KeyFacts,
+    pub revoked: Vec<RevokedValue>,
+    /// The entry that the Raft screen has selected by itself. `None` once the user has chosen another one.
+    pub followed_entry: Option<u64>,
 }
 
 /// The secrets and configs that are granted.

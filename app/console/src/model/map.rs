@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use ratatui::layout::Rect;
+use wardroom_view::states::FileCounts;
 
 /// A manager that runs tasks is on the map twice, once in each role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,7 +51,9 @@ pub struct MachinePlace {
 pub struct SecretGroup {
     pub prefix: String,
     pub first_id: String,
+    /// The number of its secrets.
     pub count: usize,
+    pub files: FileCounts,
 }
 
 impl SecretGroup {

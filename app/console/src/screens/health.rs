@@ -13,14 +13,14 @@ use crate::rows::lists::secrets::due;
 use crate::theme::sign;
 use crate::widgets::{Text, dim, extent, good};
 
-/// The lines that are left for the selected row, from this height on.
+/// The lines that are left for the selected date, from this height on.
 const SELECTED: u16 = 6;
 const HIGH: u16 = 26;
 /// A lower screen has only the two lists.
 const REMEDY_FROM: u16 = 14;
 
 pub fn draw(canvas: &mut Canvas<'_>, mut area: Rect, model: &Model) {
-    if area.height >= HIGH {
+    if area.height >= HIGH && model.focused() == ListId::Due {
         area.height -= SELECTED;
     }
     let selected = model.selected(ListId::Checks).filter(|_| area.height >= REMEDY_FROM);

@@ -5,7 +5,7 @@ use ratatui::layout::Rect;
 use super::parts::{details, list};
 use super::{Canvas, health, nodes, secret, service};
 use crate::model::gathered::Stack;
-use crate::model::{ListId, Model, ScreenId, TABS};
+use crate::model::{ListId, Model, ScreenId};
 use crate::rows::lists;
 use crate::rows::selection;
 use crate::widgets::{Text, below};
@@ -39,7 +39,10 @@ pub fn room_below(canvas: &Canvas<'_>, area: Rect, model: &Model) -> Option<Rect
 }
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
-    selected_row(canvas, area, model);
+    // Health says what to do directly below its findings.
+    if model.focused() != ListId::Checks {
+        selected_row(canvas, area, model);
+    }
     if *model.screen() == ScreenId::Checks {
         let rest = canvas.unused(area);
         health::draw_passed(canvas, below(rest, u16::from(rest != area)), model);
@@ -48,16 +51,11 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
 
 /// Draws the facts about the row, then the secret, service or node that it belongs to.
 fn selected_row(canvas: &mut Canvas<'_>, mut area: Rect, model: &Model) {
-    // Health has these facts directly below its findings.
-    if let Some(details) = selection::details(model).filter(|_| model.focused() != ListId::Checks) {
+    if let Some(details) = selection::details(model) {
         area = details::draw(canvas, area, &details);
     }
     if area.height < HEIGHT_MIN {
         return;
-    }
-    if let Some(item) = selection::of(model).finding.filter(|item| !item.about.filter().is_empty()) {
-        let screen = ScreenId::about(&item.about);
-        return list::matching(canvas, area, model, screen.lists()[0], TABS[screen.tab()].name, item.about.filter());
     }
     if let Some(stack) = selection::of(model).stack.and_then(|name| model.gathered.stacks.get(name)) {
         return stack_parts(canvas, area, model, stack);

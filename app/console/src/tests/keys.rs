@@ -149,10 +149,10 @@ fn a_key_opens_something_only_with_what_it_encrypts() {
     assert_eq!(opens(&view, "the unlock key"), Opens::Nothing);
     assert_eq!(opens(&view, "disk and unlock key"), Opens::Everything);
     assert_eq!(opens(&view, "a backup"), Opens::Nothing);
-    assert_eq!(opens(&view, "a backup and its key"), Opens::Backup(None));
+    assert_eq!(opens(&view, "backup and its key"), Opens::Backup(None));
     let backups = vec![BackupRecord { at_ms: NOW - DAY, ..BackupRecord::default() }];
     view.monitoring = Some(Monitoring { backups, ..Monitoring::default() });
-    assert_eq!(opens(&view, "a backup and its key"), Opens::Backup(Some(5)), "db_password was rotated since");
+    assert_eq!(opens(&view, "backup and its key"), Opens::Backup(Some(5)), "db_password was rotated since");
 }
 
 #[test]
@@ -216,7 +216,7 @@ fn f_opens_the_fix_of_a_theft() {
     let fix = |view, name| shell(select_theft(&mut keys_of(view), name).keys("f"));
     assert_eq!(fix(unlocked(false), "a manager's disk"), "wardroom swarm update --autolock=true");
     assert_eq!(fix(cluster(), "a manager's disk"), "wardroom swarm unlock-key --rotate");
-    assert_eq!(fix(cluster(), "a backup and its key"), "wardroom swarm ca --rotate");
+    assert_eq!(fix(cluster(), "backup and its key"), "wardroom swarm ca --rotate");
     assert_eq!(fix(cluster(), "the manager token"), "wardroom swarm join-token --rotate manager");
     assert_eq!(fix(cluster(), "wrk-1"), "wardroom node rm --force wrk-1");
     assert!(fix(cluster(), "jo's certificate").starts_with("wardroom operator renew"));

@@ -2,9 +2,7 @@
 //! stores new pictures.
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{
-    AuditRecord, HoldingState, LogLine, NodeState, RotationPhase, RotationProgress, Service, Task, TaskState,
-};
+use wardroom_api::v1::{HoldingState, LogLine, NodeState, RotationPhase, RotationProgress, Service, Task, TaskState};
 
 use super::fixture::{MINUTE, NOW, cluster};
 use super::play::{Play, sized};
@@ -373,23 +371,6 @@ fn what_an_unreachable_worker_has_is_not_called_verified() {
     play.show(view);
     play.shows("files are on unreachable workers");
     play.hides("every file in memory is verified");
-}
-
-#[test]
-fn reading_a_secret_is_no_change() {
-    let changes = |view: ClusterView| {
-        let mut play = sized((120, 40), "");
-        play.show(view);
-        let screen = play.screen();
-        screen.lines().find(|line| line.contains("changes per minute")).unwrap().to_owned()
-    };
-    let mut view = cluster();
-    let last = view.audit.values().next_back().unwrap().clone();
-    for sequence in last.sequence + 1..last.sequence + 9 {
-        let read = AuditRecord { sequence, action: "secret.read".into(), at_ms: NOW, ..last.clone() };
-        view.audit.insert(sequence, read);
-    }
-    assert_eq!(changes(view), changes(cluster()));
 }
 
 #[test]

@@ -13,7 +13,7 @@ use crate::model::motion::DURATION_MS;
 use crate::model::{ListId, ScreenId};
 use crate::msg::{Mouse, Msg};
 use crate::rows::selection;
-use crate::theme::Tint;
+use crate::theme::{Theme, Tint};
 
 fn showing(size: (u16, u16), view: ClusterView) -> Play {
     let mut play = empty(size);
@@ -113,6 +113,7 @@ fn the_map_is_drawn_at_every_size() {
 fn only_the_workers_with_the_selected_secret_are_lit() {
     let mut play = showing((120, 40), with_workers(3));
     play.filter("session_seed");
+    play.theme = Theme::new(false, "xterm", "truecolor").in_ascii(true);
     let good = play.theme.tint(Tint::Good).bg.unwrap();
     let buffer = play.buffer();
     let is_lit = |row: &&[ratatui::buffer::Cell]| row.iter().any(|cell| cell.bg == good);
@@ -168,7 +169,7 @@ fn the_first_finding_is_fixed_with_one_key_from_the_secrets() {
     let mut view = cluster();
     view.managers.get_mut("id-mgr-2").unwrap().followers.iter_mut().for_each(|follower| follower.matched = 18_842);
     let mut play = showing((80, 24), view);
-    play.act("copy");
+    play.send(Msg::Tick).act("copy");
     assert!(matches!(play.effects.last(), Some(Effect::Copy(copied)) if copied == "db_password"));
     play.keys("f").shows("Rotate pay_webhook_sig to v2");
 }

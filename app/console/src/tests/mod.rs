@@ -11,6 +11,7 @@ mod folded_records;
 mod grants;
 mod habits;
 mod hidden;
+mod home;
 mod idle;
 mod keys;
 mod leader;

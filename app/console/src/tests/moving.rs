@@ -129,6 +129,7 @@ fn a_refusal_takes_the_place_of_the_output() {
 fn ctrl_z_does_not_stop_a_program_that_runs_managers() {
     let mut play = play("");
     play.model.options.is_own = true;
+    play.send(Msg::Tick).effects.clear();
     play.keys("<ctrl-z>");
     assert!(play.effects.is_empty());
     play.shows("ctrl-z would also stop the managers");

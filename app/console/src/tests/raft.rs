@@ -2,7 +2,7 @@
 
 use ratatui::layout::Position;
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{Follower, ManagerStatus, Node, Role, TermStart, watch_message};
+use wardroom_api::v1::{AuditRecord, Follower, ManagerStatus, Node, Role, TermStart, watch_message};
 
 use super::fixture::{MINUTE, NOW, cluster};
 use super::looks::looks;
@@ -77,8 +77,8 @@ fn leader_has_every_committed_entry_even_if_its_status_is_older() {
 #[test]
 fn left_and_right_move_the_entry_and_up_and_down_the_manager() {
     let mut play = showing((120, 40), cluster());
-    play.shows("Entry 18,842");
-    play.keys("<left>").shows("jo rotated db_password");
+    play.shows("Entry 18,841");
+    play.shows("jo rotated db_password");
     play.shows("term 41, stored on mgr-1 and mgr-2");
     play.keys("<down>");
     assert_eq!(play.model.selected(ListId::Managers), Some("id-mgr-3"));
@@ -90,7 +90,7 @@ fn left_and_right_move_the_entry_and_up_and_down_the_manager() {
 }
 
 #[test]
-fn the_selection_follows_new_entries_until_it_is_moved() {
+fn the_selection_follows_new_changes_until_it_is_moved() {
     let mut play = showing((120, 40), cluster());
     let append = |play: &mut Play| {
         let mut leader = play.model.cluster.managers["id-mgr-2"].clone();
@@ -99,11 +99,14 @@ fn the_selection_follows_new_entries_until_it_is_moved() {
         play.feed(watch_message::Body::Manager(leader), 18_842);
     };
     append(&mut play);
-    play.shows("Entry 18,843");
-    play.shows("internal state, such as the status of a task");
-    play.keys("<left>");
+    play.shows("Entry 18,841");
+    let change = play.model.cluster.audit[&90_411].clone();
+    play.model.cluster.audit.insert(90_413, AuditRecord { sequence: 90_413, index: 18_843, ..change });
     append(&mut play);
-    play.shows("Entry 18,842");
+    play.shows("Entry 18,843");
+    play.keys("<right>").shows("internal state, such as the status of a task");
+    append(&mut play);
+    play.shows("Entry 18,844");
 }
 
 #[test]
@@ -119,7 +122,7 @@ fn the_last_entries_of_a_leader_that_was_cut_off_stay_uncommitted() {
     assert!(cells(&mut play, "mgr-1").contains("## :: :: .."));
     assert!(cells(&mut play, "mgr-2").contains("##|::"));
     play.shows("2 entries of term 40 never committed; last known log, 11:58:09");
-    play.shows("not committed, so it has changed nothing");
+    play.keys("<right><right>").shows("not committed, so it has changed nothing");
     play.shows("mgr-2 was elected after mgr-1 became unreachable");
 }
 

@@ -32,7 +32,8 @@ impl<G> Canvas<'_, G> {
             self.text((area.right() - 1, y), 1, toned(down, tone));
         }
         let padded = |text: Text| Text::from(" ") + text + " ".into();
-        let end = self.text((area.x + 2, area.y), area.width - 3, padded(title));
+        let indent = if extent(title.width()).saturating_add(5) <= area.width { 2 } else { 1 };
+        let end = self.text((area.x + indent, area.y), area.width - indent - 1, padded(title));
         let room = area.right().saturating_sub(end + 3);
         if note.width() > 0 && extent(note.width() + 2) <= room {
             self.right((end + 1, area.y), room, padded(note));

@@ -1,13 +1,14 @@
 //! Draws the receivers of alerts, and a strip of the deliveries to each. Without a receiver, draws where alerts stop.
 
+use std::cmp::Reverse;
 use std::ops::Range;
 
 use ratatui::layout::Rect;
 use wardroom_api::v1::{Finding, Monitoring, Receiver, Severity};
 use wardroom_spec::duration;
 use wardroom_view::attention::Check;
-use wardroom_view::format;
 use wardroom_view::order::Natural;
+use wardroom_view::{format, time};
 
 use super::axis;
 use super::diagram::{Station, chain};
@@ -23,8 +24,7 @@ use crate::widgets::{Border, Column, Text, below, dim, extent, good, line, plain
 /// The most findings on the time line.
 const FINDINGS_MAX: usize = 6;
 const WAITING_DOTS: usize = 4;
-/// The room for the names before the strips and for the notes after them.
-const NAME_WIDTH: usize = 20;
+/// The room for the notes after the strips.
 const NOTE_WIDTH: usize = 18;
 const GOAL_WIDTH: u16 = 60;
 const RECEIVER_KINDS: [(&str, &str); 4] = [
@@ -46,9 +46,10 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
 }
 
 fn without_receiver(canvas: &mut Canvas<'_>, area: Rect, model: &Model, monitoring: &Monitoring) {
+    let findings: usize = model.problems.iter().map(|line| line.findings).sum();
     let nobody = warning(format!("{} none", sign::WARNING));
     let stations = [
-        Station::new("checks", plain(format::count(model.problems.len(), "finding"))),
+        Station::new("checks", plain(format::count(findings, "finding"))),
         Station::new("leader", plain(format!("waits {}", duration::short(monitoring.delay_ms)))),
         Station::new("receivers", nobody).bordered(Border::Broken(Tone::Warning)),
     ];
@@ -88,15 +89,25 @@ fn strips(canvas: &mut Canvas<'_>, area: Rect, model: &Model, monitoring: &Monit
     let note = dim("latest, and history since the console opened");
     let inner = canvas.section(area, "Deliveries", note, false);
     let period = period(model, monitoring);
-    let width = usize::from(inner.width).saturating_sub(NAME_WIDTH + NOTE_WIDTH + 8).max(10);
-    let new_track = || Track::new(period.clone(), width);
     let mut receivers: Vec<&Receiver> = monitoring.receivers.iter().collect();
     receivers.sort_by_key(|receiver| Natural(&receiver.name));
+    let mut findings: Vec<&Finding> = monitoring.findings.iter().collect();
+    findings.retain(|finding| matches!(finding.severity(), Severity::Failure | Severity::Warning));
+    findings.sort_by_key(|finding| (finding.severity() != Severity::Failure, Reverse(finding.since_ms)));
+    let room = usize::from(inner.height.saturating_sub(1));
+    let for_findings = room.saturating_sub(receivers.len()).min(FINDINGS_MAX);
+    let shown = if findings.len() > for_findings { for_findings.saturating_sub(1) } else { for_findings };
+    let others = findings.split_off(shown.min(findings.len()));
+
+    let names = receivers.iter().map(|it| it.name.len()).chain(findings.iter().map(|it| it.name.len()));
+    let width = usize::from(inner.width).saturating_sub(names.max().unwrap_or(0) + NOTE_WIDTH + 8).max(10);
+    let new_track = || Track::new(period.clone(), width);
     let mut rows: Vec<Vec<Text>> = receivers.iter().map(|it| receiver_strip(model, it, new_track())).collect();
-    let findings =
-        monitoring.findings.iter().filter(|it| matches!(it.severity(), Severity::Failure | Severity::Warning));
-    rows.extend(findings.take(FINDINGS_MAX).map(|finding| finding_strip(finding, new_track())));
-    rows.truncate(usize::from(inner.height.saturating_sub(1)));
+    rows.extend(findings.iter().map(|finding| finding_strip(model, finding, new_track())));
+    if !others.is_empty() {
+        rows.push(vec![dim(format::count(others.len(), "more finding"))]);
+    }
+    rows.truncate(room);
     let columns = [Column::untitled(), Column::untitled().time_line(), Column::untitled().optional(1)];
     let layout = table::draw_with(canvas, inner, &columns, &rows, table::Options::default());
     if let Some(place) = layout.time_line {
@@ -134,8 +145,8 @@ fn receiver_strip(model: &Model, receiver: &Receiver, mut track: Track) -> Vec<T
     vec![plain(&receiver.name), track.text(), note]
 }
 
-fn finding_strip(finding: &Finding, mut track: Track) -> Vec<Text> {
+fn finding_strip(model: &Model, finding: &Finding, mut track: Track) -> Vec<Text> {
     let tone = if finding.severity() == Severity::Failure { Tone::Bad } else { Tone::Warning };
     track.span(finding.since_ms, None, tone);
-    vec![dim("finding"), track.text(), toned(&finding.what, tone)]
+    vec![toned(&finding.name, tone), track.text(), dim(format!("for {}", time::age(model.now_ms, finding.since_ms)))]
 }

@@ -23,7 +23,7 @@ const CHART_HEIGHT: u16 = 6;
 const FIRST_CHANGES: u16 = 8;
 const LABEL_WIDTH: usize = 10;
 /// How the actions end that change what a backup contains.
-const CHANGING: [&str; 6] = [".create", ".add", ".update", ".rotate", ".revoke", ".rm"];
+const CHANGING: [&str; 7] = [".create", ".add", ".update", ".rotate", ".revoke", ".rm", ".remove"];
 /// The lines that the facts about the selected backup need.
 const DETAILS_HEIGHT: u16 = 7;
 
@@ -72,9 +72,9 @@ fn without_backup(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     uncovered_changes(canvas, Rect { height: rest.height.min(FIRST_CHANGES + 1), ..rest }, model, 0);
 }
 
-/// The changes among the newest audit records, newest first. Their number is limited, so a frame may go through them.
+/// The changes among the audit records, newest first.
 fn changes(model: &Model) -> impl Iterator<Item = &AuditRecord> {
-    let records = model.cluster.audit.values().rev();
+    let records = model.records().rev();
     records.filter(|record| record.outcome == "ok" && CHANGING.iter().any(|end| record.action.ends_with(end)))
 }
 
@@ -118,7 +118,7 @@ fn time_line(canvas: &mut Canvas<'_>, area: Rect, model: &Model, newest_ms: i64)
 
 /// The number of changes at each cell of the track. The time before the oldest record that is at hand stays empty.
 fn change_bars(model: &Model, track: &Track, period: &Range<i64>, width: usize) -> Text {
-    let oldest_ms = model.cluster.audit.values().next().map_or(model.now_ms, |record| record.at_ms);
+    let oldest_ms = model.records().next().map_or(model.now_ms, |record| record.at_ms);
     let mut counts = vec![None; width];
     counts[track.place(oldest_ms)..].fill(Some(0));
     for record in changes(model).filter(|record| record.at_ms >= period.start) {

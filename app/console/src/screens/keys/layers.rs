@@ -8,14 +8,15 @@ use wardroom_view::{format, keys};
 
 use super::gap_below_title;
 use crate::model::geometry::NO_ROW;
+use crate::model::key_facts::Theft;
 use crate::model::{ListId, Model};
 use crate::rows::lists::access::keys::layers::{self, Alert, Layer};
-use crate::rows::lists::access::keys::values;
+use crate::rows::lists::access::keys::{stolen, values};
 use crate::rows::selection;
 use crate::screens::Canvas;
 use crate::screens::parts::{details, list};
 use crate::theme::{Tint, Tone, sign};
-use crate::widgets::{Border, Text, bar, below, dim, extent, key, line, plain, strong, toned, warning, wrap};
+use crate::widgets::{Border, Text, bad, bar, below, dim, extent, key, line, plain, strong, toned, warning, wrap};
 
 /// Taller boxes would only hold more air.
 const HEIGHT_PER_BOX: u16 = 6;
@@ -34,6 +35,8 @@ struct Picture<'a> {
     /// The disk keys of the other managers.
     others: Vec<Layer>,
     selected: Option<&'a str>,
+    /// The selected theft, while its list has the focus. What it opens is red.
+    theft: Option<&'a Theft>,
 }
 
 /// How the boxes use their room.
@@ -89,7 +92,8 @@ impl<'a> Picture<'a> {
         let open = disks().find(|disk| Some(disk.key.as_str()) == selected).or_else(|| disks().next());
         let open = open.map(|disk| disk.key.clone());
         let (nested, others) = all.into_iter().partition(|it| it.hostname.is_none() || Some(&it.key) == open.as_ref());
-        Self { model, nested, others, selected }
+        let theft = if list::is_focused(model, ListId::Stolen) { stolen::selected(model) } else { None };
+        Self { model, nested, others, selected, theft }
     }
 
     fn spacing(&self, area: Rect) -> Spacing {
@@ -176,13 +180,19 @@ impl<'a> Picture<'a> {
     /// Draws the border of a key with its title. Returns the area inside.
     fn frame(&self, canvas: &mut Canvas<'_>, area: Rect, layer: &Layer, name: &str, note: &str) -> Rect {
         let is_selected = self.selected == Some(layer.key.as_str());
-        let tone = if is_selected { Tone::Accent } else { layer.tone };
-        let border = if layer.is_broken { Border::Broken(tone) } else { Border::Solid(tone) };
-        let title = symbol(layer) + strong(format!(" {name}"));
+        // Of the disks, a thief has only the one that is drawn open.
+        let is_nested = self.nested.iter().any(|nested| nested.key == layer.key);
+        let is_opened = is_nested && self.theft.is_some_and(|theft| layer.is_opened_by(theft));
+        let (tone, title, note) = if is_opened {
+            (Tone::Bad, bad(format!("{} {name}", sign::BAD)), "open")
+        } else {
+            (if is_selected { Tone::Accent } else { layer.tone }, symbol(layer) + strong(format!(" {name}")), note)
+        };
+        let border = if layer.is_broken || is_opened { Border::Broken(tone) } else { Border::Solid(tone) };
         // A note that does not fit loses its second part.
         let fits = title.width() + note.len() + 10 <= usize::from(area.width);
         let note = if fits { note } else { note.split(';').next().unwrap_or_default() };
-        let inner = canvas.boxed(area, border, title, dim(note));
+        let inner = canvas.boxed(area, border, title, if is_opened { bad(note) } else { dim(note) });
         if is_selected && area.height > 1 {
             canvas.highlight(Rect { height: 1, ..area });
             // The terminal's cursor would hide the corner.
@@ -228,7 +238,9 @@ impl<'a> Picture<'a> {
         let area = below(area, (spare - gap) / 2);
         match values::chosen(self.model) {
             Some(secret) if secret.current != 0 => {
-                canvas.chip((area.x, area.y), area.width, value(secret, area.width), Tint::Good)
+                let is_exposed = self.theft.is_some_and(|theft| stolen::exposes(self.model, theft, secret));
+                let tint = if is_exposed { Tint::Bad } else { Tint::Good };
+                canvas.chip((area.x, area.y), area.width, value(secret, is_exposed, area.width), tint)
             }
             Some(secret) => canvas.text((area.x, area.y), area.width, plain(shown(&secret.name)) + dim(": no value")),
             None => canvas.text((area.x, area.y), area.width, dim(why_no_value(self.model))),
@@ -254,7 +266,8 @@ fn wrapped(text: &str, width: u16, tone: Tone) -> Vec<Text> {
 
 /// What the key encrypts, and what is wrong with it.
 fn caption(layer: &Layer, width: u16) -> Vec<Text> {
-    let mut lines = wrapped(&layer.purpose, width, Tone::Dim);
+    let size = layer.bytes.map(|bytes| format!(", {}", format::size(bytes))).unwrap_or_default();
+    let mut lines = wrapped(&format!("{}{size}", layer.purpose), width, Tone::Dim);
     if let Some(alert) = &layer.alert {
         lines.extend(wrapped(&alert.text(), width, alert.tone()));
     }
@@ -265,7 +278,7 @@ fn caption(layer: &Layer, width: u16) -> Vec<Text> {
 fn short_caption(layer: &Layer) -> Text {
     match &layer.alert {
         Some(alert) => toned(alert.text(), alert.tone()),
-        None => dim(layer.purpose.split(',').next().unwrap_or_default()),
+        None => dim(&layer.purpose),
     }
 }
 
@@ -320,8 +333,12 @@ fn other_versions(secret: &Secret, width: u16) -> Text {
 }
 
 /// The name and version of the value, and dots in its place as far as they fit.
-fn value(secret: &Secret, width: u16) -> Text {
+fn value(secret: &Secret, is_exposed: bool, width: u16) -> Text {
     let name = strong(shown(&secret.name)) + plain(format!(" v{}", secret.current));
+    if is_exposed {
+        let fits = name.width() + " readable".len() + 4 <= usize::from(width);
+        return bad(format!("{} ", sign::BAD)) + name + bad(if fits { " readable" } else { "" });
+    }
     match usize::from(width).saturating_sub(name.width() + 3).min(8) {
         0 => name,
         dots => name + dim(format!(" {}", sign::HIDDEN.repeat(dots))),

@@ -1,106 +1,122 @@
 //! Draws what needs attention, and below it the most important checks that have passed.
 
 use ratatui::layout::Rect;
-use wardroom_view::attention::{Attention, Severity};
+use wardroom_view::attention::{Attention, Check, Severity};
 use wardroom_view::copies::swarm;
-use wardroom_view::{due, format, keys, secrets, time};
+use wardroom_view::{format, keys, secrets, time};
 
+use crate::model::records::OlderRecords;
 use crate::model::size::WIDE;
 use crate::model::{Link, ListId, Model};
 use crate::rows::lists::cluster::overview::{first_fix, mark};
 use crate::screens::Canvas;
 use crate::screens::parts::list;
-use crate::theme::sign;
-use crate::widgets::{Text, bad, dim, extent, good, key, plain, warning, wrap};
+use crate::theme::{Tone, sign};
+use crate::widgets::{Text, bad, below, dim, extent, good, key, plain, toned, warning, wrap};
+
+/// The column of the figures of the passed checks.
+const FIGURES_X: u16 = 42;
 
 /// The height that shows the first findings in full.
 pub fn height(model: &Model, area: Rect) -> u16 {
     let width = if area.width < WIDE { area.width } else { area.width / 2 };
-    let lines = |finding: &Attention| wrap(&finding.text(), width.saturating_sub(5).into()).len();
+    let lines = |finding: &Attention| wrap(&text(finding), width.saturating_sub(5).into()).len();
     let findings: usize = model.problems.iter().take(area.height.into()).map(lines).sum();
-    extent((findings + usize::from(expiring_certificate(model).is_some())).max(1) + 1)
+    extent(findings.max(1) + 1)
 }
 
-/// Draws the problems in full, however long they are. Below them it lists the passed checks.
+fn text(finding: &Attention) -> String {
+    if finding.severity == Severity::Advice { format!("advice: {}", finding.what) } else { finding.text() }
+}
+
+/// Draws the findings, and below them the passed checks.
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
-    let focused = list::is_focused(model, ListId::Attention);
-    let is_advice = |item: &Attention| item.severity == Severity::Advice;
-    let note = if model.problems.is_empty() {
-        Text::default()
-    } else if focused {
-        key("enter") + dim(" shows why")
-    } else if model.focused() == ListId::Memory && !model.read_only() && first_fix(model).is_some() {
-        key("f") + dim(" next step  ") + key("tab") + dim(" selects")
-    } else {
-        key("tab") + dim(" selects")
-    };
-    let inner = canvas.section(
-        area,
-        if model.problems.iter().all(is_advice) && expiring_certificate(model).is_none() {
-            "Nothing needs attention"
-        } else {
-            "Needs attention"
-        },
-        note,
-        focused,
-    );
     let Some(list) = model.list(ListId::Attention) else { return };
-    let width = usize::from(inner.width.saturating_sub(5));
-    let text = |item: &Attention| if is_advice(item) { format!("advice: {}", item.what) } else { item.text() };
-    let texts: Vec<(Severity, Vec<String>)> = list
-        .keys
-        .iter()
-        .filter_map(|key| model.problems.iter().find(|item| item.name == *key))
-        .map(|item| (item.severity, wrap(&text(item), width)))
-        .collect();
-    let room = usize::from(inner.height);
+    let focused = list::is_focused(model, ListId::Attention);
+    let findings: Vec<&Attention> =
+        list.keys.iter().filter_map(|key| model.problems.iter().find(|item| item.name == *key)).collect();
+    let room = usize::from(area.height.saturating_sub(1));
+    let width = usize::from(area.width.saturating_sub(5));
     let at = list.position().unwrap_or(0);
-    // The selected problem is always shown completely.
-    let mut from = canvas.geometry.viewport(ListId::Attention, list).scroll_to(Some(at), texts.len(), room);
-    while from < at && texts[from..=at].iter().map(|(_, lines)| lines.len()).sum::<usize>() > room {
-        from += 1;
-    }
-    let lines = texts.iter().enumerate().skip(from);
-    let lines = lines.flat_map(|(row, (severity, lines))| {
-        lines.iter().enumerate().map(move |(part, text)| (row, (part == 0).then_some(*severity), text))
-    });
-    let mut shown = Vec::new();
-    for (y, (row, first, text)) in (inner.y..inner.bottom()).zip(lines) {
+    let first = canvas.geometry.viewport(ListId::Attention, list).scroll_to(Some(at), findings.len(), room);
+    let shown = lay_out(&findings, first, if focused { Some(at) } else { None }, (width, room));
+
+    let is_quiet = model.problems.iter().all(|item| item.severity == Severity::Advice);
+    let title = if is_quiet { "Nothing needs attention" } else { "Needs attention" };
+    let inner = canvas.section(area, title, note(model, findings.len() - shown.len(), area.width), focused);
+    let mut rows = Vec::new();
+    for (row, lines) in shown {
+        let place = below(inner, extent(rows.len()));
+        rows.extend(std::iter::repeat_n(row, lines.len()));
         // A lost quorum is why the other data is old.
-        let is_current = model.link == Link::Live && list.keys.get(row).is_some_and(|key| key == "quorum");
-        let draw = |canvas: &mut Canvas<'_>| {
-            if let Some(severity) = first {
-                canvas.text((inner.x + 1, y), 1, mark(severity));
-            }
-            canvas.text((inner.x + 3, y), inner.width - 3, if is_current { bad(text) } else { plain(text) });
-        };
-        if is_current {
-            canvas.unfaded(draw);
+        if model.link == Link::Live && findings[row].check == Check::Quorum {
+            canvas.unfaded(|canvas| draw_finding(canvas, place, findings[row], lines, Tone::Bad));
         } else {
-            draw(canvas);
+            draw_finding(canvas, place, findings[row], lines, Tone::Plain);
         }
-        shown.push(row);
     }
-    let used = extent(shown.len());
-    canvas.geometry.viewport(ListId::Attention, list).set_lines(inner, shown);
+    let rest = below(inner, extent(rows.len()));
+    canvas.geometry.viewport(ListId::Attention, list).set_lines(inner, rows);
     list::select(canvas, inner, ListId::Attention, list, focused);
-    let rest = (inner.y + used..inner.bottom()).zip(checked(model));
-    for (y, (text, figure)) in rest {
-        canvas.text((inner.x + 1, y), inner.width - 2, text);
-        canvas.text((inner.x + 42, y), inner.width.saturating_sub(43), dim(figure));
+    for (y, (text, figure)) in (rest.y..rest.bottom()).zip(checked(model)) {
+        let end = canvas.text((rest.x + 1, y), rest.width - 2, text);
+        let x = (rest.x + FIGURES_X).min(rest.right().saturating_sub(extent(figure.len()) + 1));
+        if x > end {
+            canvas.text((x, y), rest.right() - x, dim(figure));
+        }
     }
 }
 
-/// The first certificate that Keys and People warn of.
-fn expiring_certificate(model: &Model) -> Option<Text> {
-    let nodes = model.cluster.nodes.values().filter(|node| !node.runner);
-    let nodes = nodes.map(|node| (node.certificate_not_after_ms, &node.hostname));
-    let people = model.cluster.operators.values().map(|it| (it.certificate_not_after_ms, &it.name));
-    let (at_ms, name) = nodes.chain(people).filter(|(at_ms, _)| *at_ms > model.now_ms).min()?;
-    let is_reported = |finding: &Attention| finding.object() == Some(name) && finding.name.starts_with("certificate");
-    let text = format!(" {name}'s certificate expires {}", time::relative(model.now_ms, at_ms));
-    let is_soon = at_ms.saturating_sub(model.now_ms) < due::SOON_MS;
-    (is_soon && !model.problems.iter().any(is_reported)).then(|| warning(sign::WARNING) + plain(text))
+/// The rows from `first` on that fit, each with its lines. The selected finding is complete. Each other one gets one
+/// line, and spare lines complete the first of them.
+fn lay_out(
+    findings: &[&Attention],
+    first: usize,
+    selected: Option<usize>,
+    (width, room): (usize, usize),
+) -> Vec<(usize, Vec<String>)> {
+    let mut shown: Vec<(usize, Vec<String>)> = Vec::new();
+    for (row, finding) in findings.iter().enumerate().skip(first).take(room) {
+        let mut lines = if selected == Some(row) { wrap(&text(finding), width) } else { vec![text(finding)] };
+        lines.truncate(room);
+        shown.push((row, lines));
+    }
+    let mut used: usize = shown.iter().map(|(_, lines)| lines.len()).sum();
+    while used > room {
+        let is_last_selected = shown.last().map(|(row, _)| *row) == selected;
+        shown.remove(if is_last_selected { 0 } else { shown.len() - 1 });
+        used -= 1;
+    }
+    for (row, lines) in &mut shown {
+        let complete = wrap(&text(findings[*row]), width);
+        let needed = used + complete.len() - lines.len();
+        if needed <= room {
+            (used, *lines) = (needed, complete);
+        }
+    }
+    shown
+}
+
+fn draw_finding(canvas: &mut Canvas<'_>, area: Rect, finding: &Attention, lines: Vec<String>, tone: Tone) {
+    canvas.text((area.x + 1, area.y), 1, mark(finding.severity));
+    for (y, line) in (area.y..area.bottom()).zip(lines) {
+        canvas.text((area.x + 3, y), area.width.saturating_sub(4), toned(line, tone));
+    }
+}
+
+/// The number of findings without a line, and the keys.
+fn note(model: &Model, hidden: usize, width: u16) -> Text {
+    if model.problems.is_empty() {
+        return Text::default();
+    }
+    let more = if hidden == 0 { Text::default() } else { plain(format!("{} more  ", format::number(hidden))) };
+    if list::is_focused(model, ListId::Attention) {
+        return more + key("enter") + dim(" shows why");
+    }
+    let select = key("tab") + dim(" selects");
+    let can_fix = model.focused() == ListId::Memory && !model.read_only() && first_fix(model).is_some();
+    let with_fix = more.clone() + key("f") + dim(" next step  ") + select.clone();
+    if can_fix && extent(with_fix.width()) + 20 <= width { with_fix } else { more + select }
 }
 
 /// Lists the passed checks, each with its figure. A failed check is shown as failed.
@@ -127,20 +143,28 @@ fn checked(model: &Model) -> Vec<(Text, String)> {
         facts.push((text, format!("{} of {}", format::number(proved), format::number(all))));
     }
     let (count, expires_ms) = keys::certificates(&model.cluster);
-    if let Some(text) = expiring_certificate(model) {
-        facts.insert(0, (text, String::new()));
-    } else if count > 0 && expires_ms.saturating_sub(model.now_ms) >= due::SOON_MS {
+    if count > 0 && expires_ms > model.now_ms && model.problems.iter().all(|it| it.check != Check::Certificate) {
         facts.push((passed("certificates are valid"), time::long_left(model.now_ms, expires_ms)));
     }
-    match (model.broken_record, model.cluster.audit.len()) {
-        (Some(record), _) => {
-            let text = bad(sign::BAD) + plain(format!(" the audit log's hash chain is broken at record {record}"));
-            facts.insert(0, (text, String::new()));
-        }
-        (None, 0) => {}
-        // Changes by Docker's own client are in no chain.
-        (None, _) if keys::is_docker_swarm(&model.cluster) => {}
-        (None, records) => facts.push((passed("audit log is intact"), format::count(records, "record"))),
+    let broken_earlier = if let OlderRecords::Read(read) = &model.older_records { read.broken } else { None };
+    if let Some(record) = broken_earlier.or(model.broken_record) {
+        let text = bad(sign::BAD) + plain(format!(" the audit log's hash chain is broken at record {record}"));
+        facts.insert(0, (text, String::new()));
+    } else if let Some(records) = checked_records(model) {
+        facts.push((passed("audit log is intact"), format::count(records, "record")));
     }
     facts
+}
+
+/// The length of the chain that the cluster keeps, once the console has checked all of it.
+fn checked_records(model: &Model) -> Option<u64> {
+    // Changes by Docker's own client are in no chain.
+    if keys::is_docker_swarm(&model.cluster) || !model.has_all_records() {
+        return None;
+    }
+    let newest = *model.cluster.audit.keys().next_back()?;
+    Some(match model.cluster.cluster.as_ref()?.audit_kept {
+        0 => newest,
+        kept => newest.min(kept.into()),
+    })
 }

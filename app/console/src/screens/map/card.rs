@@ -10,14 +10,16 @@ use super::Scene;
 use crate::model::ListId;
 use crate::model::map::Machine;
 use crate::model::motion::{Motion, Progress};
-use crate::rows::lists::cluster::files::{self, File, FileState};
+use crate::rows::lists::cluster::files::{self, File, FileState, Spread};
 use crate::rows::lists::cluster::machines::{ShownTask, tasks_on};
 use crate::screens::Canvas;
 use crate::theme::{Tint, Tone, sign};
-use crate::widgets::{Border, SafeText, Text, accent, bad, dim, extent, good, plain, strong, toned, warning};
+use crate::widgets::{Border, SafeText, Text, accent, bad, dim, extent, good, names, plain, strong, toned, warning};
 
 /// From this width on, a file has a line of its own, and from the next one also its path.
 const FOR_FILES: u16 = 24;
+/// From this width on, a task without the selected secret names its own secrets.
+const FOR_OTHERS: u16 = 30;
 const FOR_PATHS: u16 = 46;
 /// The border and the last line.
 const FRAME_LINES: u16 = 3;
@@ -85,13 +87,36 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>, node: &Node,
         return;
     }
     let width = inner.width - 2;
-    canvas.text((inner.x + 1, inner.bottom() - 1), width, summary(scene, node, is_cut, width));
     let room = Rect { height: inner.height - 1, ..inner };
-    let tasks = tasks_on(scene.model, &node.id, scene.spread.as_ref());
+    let mut tasks = tasks_on(scene.model, &node.id, scene.spread.as_ref());
+    let mut last_line = summary(scene, node, is_cut, width);
+    let mut instead_of_tasks = dim("no tasks");
+    let mut files = files;
+    // A small card leaves out the tasks that do not have the selected secret.
+    let is_small = !scene.is_roomy || tasks.len() > usize::from(room.height);
+    // Whoever has entered the worker moves among all its tasks.
+    let is_entered = scene.entered_worker() == Some(&node.id);
+    if let Some(spread) = &scene.spread
+        && is_small
+        && !(is_entered || is_cut || tasks.is_empty())
+    {
+        tasks.retain(|task| task.is_lit || task_state(scene, task).is_some());
+        instead_of_tasks = std::mem::replace(&mut last_line, other_files_on(scene, spread, node));
+        files = FileLines::None;
+    }
+    canvas.text((inner.x + 1, inner.bottom() - 1), width, last_line);
     if tasks.is_empty() {
-        return canvas.lines(room, [dim("no tasks")]);
+        return canvas.lines(room, [instead_of_tasks]);
     }
     draw_tasks(canvas, room, scene, node, &tasks, files);
+}
+
+fn other_files_on(scene: &Scene<'_>, spread: &Spread<'_>, node: &Node) -> Text {
+    let states = &scene.model.states;
+    match states.files_of_node(&node.id).sum() - states.files_on(&spread.secret.id, &node.id).sum() {
+        0 => dim("no other files"),
+        count => dim(format::count(count, "other file")),
+    }
 }
 
 fn draw_tasks(
@@ -113,7 +138,8 @@ fn draw_tasks(
     for (y, line) in (room.y..room.bottom()).zip(lines) {
         let width = room.width - 2;
         let from = canvas.right((room.x + 1, y), width, line.right);
-        canvas.text((room.x + 1, y), from.saturating_sub(room.x + 2), line.left);
+        let left = from.saturating_sub(room.x + 2);
+        canvas.text((room.x + 1, y), left, if line.task.is_some() { shortened(line.left, left) } else { line.left });
         let row = Rect { y, height: 1, ..room };
         // What an unreachable worker has is only what it said last.
         if let Some(tint) = line.tint.filter(|tint| !is_cut || *tint == Tint::Bad) {
@@ -127,6 +153,11 @@ fn draw_tasks(
     if let Some(list) = model.list(ListId::MachineTasks).filter(|_| is_entered) {
         canvas.geometry.viewport(ListId::MachineTasks, list).set_lines(room, rows);
     }
+}
+
+/// The name of a task keeps its end, which has the slot.
+fn shortened(name: Text, width: u16) -> Text {
+    Text(name.0.into_iter().map(|(part, tone)| (names::shortened(part.as_str(), width.into()), tone)).collect())
 }
 
 /// As much as fits: a line for every file, only for those of the selected secret, or one line for each task.
@@ -203,9 +234,13 @@ fn summary(scene: &Scene<'_>, node: &Node, is_cut: bool, width: u16) -> Text {
     toned(fitting.unwrap_or_default(), tone)
 }
 
+/// The task of a global service is named after its node, which the map names already.
+pub fn short_name<'a>(task: &'a str, node: &Node) -> &'a str {
+    task.strip_suffix(&node.id).map_or(task, |service| service.trim_end_matches('.'))
+}
+
 fn task_name(scene: &Scene<'_>, node: &Node, task: &ShownTask<'_>) -> Text {
-    // The task of a global service is named after its node, which the box names already.
-    let name = task.name.strip_suffix(&node.id).map_or(task.name, |service| service.trim_end_matches('.'));
+    let name = short_name(task.name, node);
     if task.is_lit || scene.spread.is_none() { plain(name) } else { dim(name) }
 }
 
@@ -230,12 +265,13 @@ fn task_state(scene: &Scene<'_>, shown: &ShownTask<'_>) -> Option<Text> {
 }
 
 /// What a task does with its file of the selected secret.
-fn file_word(file: &File<'_>) -> Text {
+fn file_word(scene: &Scene<'_>, file: &File<'_>) -> Text {
     match (file.state, file.holding.reading()) {
         (FileState::MustBeErased, _) => bad("must erase it"),
         (FileState::Failed, _) => bad("failed"),
         (FileState::Unknown, _) => warning("unknown"),
         (FileState::Arriving, _) => accent("receiving"),
+        (FileState::Stopping, _) => accent(files::stopping_word(&scene.model.cluster, &file.holding.secret_id)),
         (FileState::Old, _) => warning("old version"),
         (FileState::Erased, _) => good("erased"),
         (FileState::Verified, Reading::Read) => dim("has read it"),
@@ -274,7 +310,7 @@ fn fading(name: &str, progress: Progress) -> String {
 
 fn task_with_lit_files(scene: &Scene<'_>, node: &Node, task: &ShownTask<'_>, at: usize, width: u16) -> Vec<Line> {
     let lit = lit_files(scene, node, task);
-    let right = task_state(scene, task).or_else(|| lit.first().map(file_word)).unwrap_or_default();
+    let right = task_state(scene, task).or_else(|| lit.first().map(|file| file_word(scene, file))).unwrap_or_default();
     let mut lines = vec![Line { left: task_name(scene, node, task), right, tint: None, task: Some(at) }];
     lines.extend(lit.iter().map(|file| file_line(scene, file, true, width)));
     lines
@@ -320,19 +356,23 @@ fn task_in_one_line(scene: &Scene<'_>, node: &Node, task: &ShownTask<'_>, at: us
             let right = FileState::MustBeErased.symbol() + bad(" to erase");
             return Line { left, right, tint: None, task: Some(at) };
         }
-        let right = task_state(scene, task).or_else(|| Some(other_files(task_of(scene, task)?, room)));
-        return Line { left, right: right.unwrap_or_default(), tint: None, task: Some(at) };
+        let right = match (task_state(scene, task), task_of(scene, task)) {
+            (Some(state), _) => state,
+            (None, Some(task)) if width >= FOR_OTHERS || scene.spread.is_none() => other_files(task, room),
+            (None, _) => Text::default(),
+        };
+        return Line { left, right, tint: None, task: Some(at) };
     };
     let version = format!("v{}", file.holding.version);
     let right = match erasing(scene, file) {
         Some(progress) => dim(fading(&version, progress)),
         None if file.is_in_memory() => {
             let state = file.state.symbol() + plain(format!(" {version}"));
-            let word = task_state(scene, task).unwrap_or_else(|| file_word(file));
+            let word = task_state(scene, task).unwrap_or_else(|| file_word(scene, file));
             let fits = left.width() + word.width() + state.width() + 5 <= usize::from(width);
             if fits { word + " ".into() + state } else { state }
         }
-        None => file_word(file),
+        None => file_word(scene, file),
     };
     Line { left, right, tint: tint(scene, file, true), task: Some(at) }
 }

@@ -3,103 +3,114 @@
 use std::collections::BTreeSet;
 
 use ratatui::layout::Rect;
-use wardroom_api::ClusterView;
 use wardroom_api::v1::AuditRecord;
+use wardroom_api::{CONFIG, SOURCE};
+use wardroom_view::history::index;
 use wardroom_view::{format, history, time};
 
 use crate::model::Model;
-use crate::model::activity::{self, RepeatedFailure};
+use crate::model::activity::RepeatedFailure;
 use crate::rows::lists::monitoring::audit;
 use crate::screens::Canvas;
-use crate::theme::{Tone, sign};
-use crate::widgets::{Column, Text, accent, bad, dim, plain, spark, table};
+use crate::theme::sign;
+use crate::widgets::{Column, Text, accent, bad, dim, plain, strong, table};
 
-const MINUTES: usize = 12;
-/// The number of newest records in which repeated ones are counted.
-const LATEST_SEARCHED: usize = 200;
-/// From this number of different records among them, similar ones are one line.
-const FLOOD: usize = 100;
+/// Changes that are further apart are not one line.
+const NEIGHBOURS_MS: i64 = 5 * 60_000;
+/// The actions whose neighbouring records are one line even if their objects differ: `created 16 secrets`.
+const COUNTED: [(&str, &str, &str); 6] = [
+    ("secret.create", "created", "secret"),
+    ("secret.remove", "removed", "secret"),
+    ("secret.revoke", "revoked", "secret"),
+    ("secret.rotate", "rotated", "secret"),
+    ("service.create", "created", "service"),
+    ("service.remove", "removed", "service"),
+];
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
-    let note = dim("changes per minute ") + spark(&changes_a_minute(model), Tone::Accent);
-    let inner = canvas.section(area, "Latest", note, false);
-    let rows = events(model, usize::from(inner.height), inner.width >= 80);
+    let inner = canvas.section(area, "Latest", Text::default(), false);
+    let rows = events(model, usize::from(inner.height));
     table::draw(canvas, inner, &vec![Column::untitled(); 3], &rows);
 }
 
-/// The audit records of changes, newest first. A program that reads a delivered secret does not change the cluster.
-fn changes(view: &ClusterView) -> impl Iterator<Item = &AuditRecord> {
-    view.audit.values().rev().filter(|record| record.action != "secret.read")
+/// The audit records of changes, newest first, without the receipts and other routine that follow from them.
+fn changes(model: &Model) -> impl Iterator<Item = &AuditRecord> {
+    model.records().rev().filter(|record| !index::is_routine(record) && !model.is_before_lesson(record.index))
 }
 
-/// The changes of each of the last minutes, oldest first.
-fn changes_a_minute(model: &Model) -> [Option<u32>; MINUTES] {
-    let mut minutes = [Some(0); MINUTES];
-    for record in changes(&model.cluster) {
-        if !activity::count(&mut minutes, model.now_ms, record.at_ms) {
-            break;
+/// The verb and the noun with which such records are counted. Configs and sources are stored as secrets, but are none.
+fn counted_as(record: &AuditRecord) -> Option<(&'static str, &'static str)> {
+    if record.outcome != "ok" || record.object.starts_with(CONFIG) || record.object.starts_with(SOURCE) {
+        return None;
+    }
+    COUNTED.iter().find(|(action, ..)| *action == record.action).map(|(_, verb, noun)| (*verb, *noun))
+}
+
+fn are_one_line(newer: &AuditRecord, older: &AuditRecord) -> bool {
+    let is_alike = (&newer.actor, &newer.action, &newer.outcome) == (&older.actor, &older.action, &older.outcome);
+    let is_equal = (&newer.object, &newer.detail) == (&older.object, &older.detail);
+    is_alike
+        && newer.at_ms.saturating_sub(older.at_ms) <= NEIGHBOURS_MS
+        && (is_equal || (counted_as(newer).is_some() && counted_as(older).is_some()))
+}
+
+/// The records of the newest lines, newest first.
+fn runs(model: &Model, most: usize) -> Vec<Vec<&AuditRecord>> {
+    let mut runs: Vec<Vec<&AuditRecord>> = Vec::new();
+    for record in changes(model) {
+        let is_full = runs.len() == most;
+        match runs.last_mut() {
+            Some(run) if run.last().is_some_and(|newer| are_one_line(newer, record)) => run.push(record),
+            _ if is_full => break,
+            _ => runs.push(vec![record]),
         }
     }
-    minutes
+    runs
 }
 
-/// Audit records that are shown as one line.
-struct RecordGroup<'a> {
-    newest: &'a AuditRecord,
-    times: usize,
-    first_ms: i64,
-    /// Whether some of them are only similar to the newest.
-    has_similar: bool,
-}
-
-/// The newest changes, elections and failures of tasks, as cells. A service that fails again and again repeats the same
-/// records, so equal ones are one line. After a change of many objects, one line stands for all records of one kind.
-fn events(model: &Model, room: usize, is_wide: bool) -> Vec<Vec<Text>> {
-    let view = &model.cluster;
-    let when = |at_ms| time::clock_or_day(model.now_ms, at_ms);
-    let event =
-        |at_ms: i64, who: &str, what: Text, more: Text| (at_ms, vec![dim(when(at_ms)), plain(who), what + more]);
-    let since = |times: usize, first_ms| match times {
-        1 => Text::default(),
-        times if !is_wide => dim(format!("  {}{times}", sign::TIMES)),
-        times => dim(format!("   {}{times} since {}", sign::TIMES, when(first_ms))),
+fn describe(model: &Model, run: &[&AuditRecord]) -> Text {
+    let newest = run[0];
+    let Some((verb, noun)) = counted_as(newest).filter(|_| run.len() > 1) else {
+        return audit::sentence(model, newest) + times(run.len());
     };
-    let records: Vec<&AuditRecord> =
-        changes(view).filter(|it| !model.is_before_lesson(it.index)).take(LATEST_SEARCHED).collect();
-    let different: BTreeSet<_> = records.iter().map(|record| (&record.action, &record.object)).collect();
-    let are_many = different.len() > FLOOD;
-    let mut groups: Vec<RecordGroup<'_>> = Vec::new();
-    for record in records {
-        let is_equal =
-            |it: &AuditRecord| it.actor == record.actor && it.object == record.object && it.detail == record.detail;
-        let same = |it: &AuditRecord| it.action == record.action && (are_many || is_equal(it));
-        let has_room = groups.len() < room;
-        match groups.iter_mut().find(|group| same(group.newest)) {
-            Some(group) => {
-                group.times += 1;
-                group.first_ms = record.at_ms;
-                group.has_similar |= !is_equal(group.newest);
-            }
-            None if has_room => {
-                groups.push(RecordGroup { newest: record, times: 1, first_ms: record.at_ms, has_similar: false });
-            }
-            None => {}
-        }
+    let objects: BTreeSet<&str> = run.iter().map(|record| record.object_name()).collect();
+    let verb = plain(format!("{verb} "));
+    match Vec::from_iter(objects).as_slice() {
+        [only] => verb + strong(*only) + times(run.len()),
+        [one, other] => verb + strong(*one) + plain(" and ") + strong(*other),
+        several if is_cut_off(model, run) => verb + plain("at least ") + strong(format::count(several.len(), noun)),
+        several => verb + strong(format::count(several.len(), noun)),
     }
-    let changes = groups.into_iter().map(|RecordGroup { newest: record, times, first_ms, has_similar }| {
-        let more = if has_similar && is_wide { dim("   and others") } else { since(times, first_ms) };
-        event(record.at_ms, history::who(view, &record.actor), audit::sentence(model, record), more)
-    });
-    let terms = history::leader_terms(view).into_iter().map(|tenure| {
-        let name = view.hostname(&tenure.leader);
-        let what = accent(sign::LEADER) + plain(format!(" {name} was elected for term {}", tenure.term));
-        event(tenure.from_ms, "cluster", what, Text::default())
-    });
-    let failures = model.activity.repeated().into_iter().map(|RepeatedFailure { newest: failure, times, first_ms }| {
-        let what = bad(format!("{}: {}", format::with_hostnames(view, &failure.task), failure.why));
-        event(failure.at_ms, view.hostname(&failure.node_id), what, since(times, first_ms))
-    });
-    let mut events: Vec<(i64, Vec<Text>)> = changes.chain(terms).chain(failures).collect();
-    events.sort_by_key(|(at_ms, _)| std::cmp::Reverse(*at_ms));
-    events.into_iter().take(room).map(|(_, cells)| cells).collect()
+}
+
+/// Whether the run begins with the oldest record that is known, so that there may have been more.
+fn is_cut_off(model: &Model, run: &[&AuditRecord]) -> bool {
+    let (Some(oldest), Some(first)) = (model.records().next(), run.last()) else { return false };
+    oldest.sequence > 1 && oldest.sequence == first.sequence
+}
+
+fn times(count: usize) -> Text {
+    if count == 1 { Text::default() } else { dim(format!(" {} times", format::number(count))) }
+}
+
+/// The newest changes, elections and failures of tasks, as cells.
+fn events(model: &Model, room: usize) -> Vec<Vec<Text>> {
+    let view = &model.cluster;
+    let mut events: Vec<(i64, &str, Text)> = Vec::new();
+    for run in runs(model, room) {
+        events.push((run[0].at_ms, history::who(view, &run[0].actor), describe(model, &run)));
+    }
+    for term in history::leader_terms(view) {
+        let what = format!(" {} was elected for term {}", view.hostname(&term.leader), term.term);
+        events.push((term.from_ms, "cluster", accent(sign::LEADER) + plain(what)));
+    }
+    for RepeatedFailure { newest, times: count } in model.activity.repeated() {
+        let task = format::with_hostnames(view, &newest.task);
+        let what = bad(format!("{task} failed")) + times(count) + bad(format!(": {}", newest.why));
+        events.push((newest.at_ms, view.hostname(&newest.node_id), what));
+    }
+    events.sort_by_key(|(at_ms, ..)| std::cmp::Reverse(*at_ms));
+    events.truncate(room);
+    let when = |at_ms| dim(time::clock_or_day(model.now_ms, at_ms));
+    events.into_iter().map(|(at_ms, who, what)| vec![when(at_ms), plain(who), what]).collect()
 }

@@ -17,6 +17,8 @@ use crate::widgets::{Border, Text, accent, bad, dim, extent, line, plain, strong
 const WIDTH_MIN: u16 = 15;
 const WIDTH_MAX: u16 = 40;
 const GAP_MIN: u16 = 3;
+/// A shorter bar would say nothing about the log.
+const LOG_CELLS_MIN: usize = 5;
 
 /// What the connections to the workers need to know.
 pub struct Row {
@@ -146,7 +148,7 @@ fn draw_one(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>, manager: &Ma
     if has_state_below {
         canvas.right((area.x, area.bottom() - 1), area.width - 2, Text::from(" ") + state(manager) + " ".into());
     }
-    let shows_state = has_state_in_title || has_state_below;
+    let mut shows_state = has_state_in_title || has_state_below;
     let machine = Machine::Manager(&manager.node.id);
     place(canvas, machine, area, false);
     if scene.is_selected(machine) {
@@ -154,7 +156,16 @@ fn draw_one(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>, manager: &Ma
     }
     let (x, width) = (inner.x + 1, inner.width - 2);
     if inner.height > 1 {
-        canvas.text((x, inner.y), width, log(scene, manager, width));
+        let position = log_position(scene.model, manager);
+        let text = match log_bar(&position, manager, width) {
+            Some(bar) => bar,
+            None if shows_state || manager.lost.is_some() => last_entry(&position),
+            None => {
+                shows_state = true;
+                state(manager)
+            }
+        };
+        canvas.text((x, inner.y), width, text);
     }
     let y = inner.bottom() - 1;
     let is_well = manager.answers() && manager.lag < LAG_NOTED && !manager.lacks_quorum() && !manager.learns;
@@ -174,47 +185,52 @@ fn draw_one(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>, manager: &Ma
     }
 }
 
-/// How much of the cluster's log this manager has. Even one missing entry shows.
-fn log(scene: &Scene<'_>, manager: &Manager<'_>, width: u16) -> Text {
-    let LogPosition { stored, last, .. } = log_position(scene.model, manager);
+/// How much of the cluster's log this manager has. Even one missing entry shows. `None` if no bar fits.
+fn log_bar(position: &LogPosition, manager: &Manager<'_>, width: u16) -> Option<Text> {
+    let (stored, last) = (position.stored?, position.last);
     let index = format!(" {}", format::number(stored));
     let cells = usize::from(width).saturating_sub("log ".len() + index.len());
-    let missing =
-        usize::try_from(manager.lag.saturating_mul(cells as u64).div_ceil(last.max(1))).unwrap_or(cells).min(cells);
+    if cells < LOG_CELLS_MIN {
+        return None;
+    }
+    let missing = (last - stored).saturating_mul(cells as u64).div_ceil(last);
+    let missing = usize::try_from(missing).unwrap_or(cells).min(cells);
     let tone = if manager.lost.is_some() { Tone::Dim } else { Tone::FirstTask };
-    dim("log ") + toned(sign::ENTRY.repeat(cells - missing), tone) + line(sign::NOTHING.repeat(missing)) + dim(index)
+    let bar = toned(sign::ENTRY.repeat(cells - missing), tone) + line(sign::NOTHING.repeat(missing));
+    Some(dim("log ") + bar + dim(index))
 }
 
-/// The versions of the selected secret whose values the manager stores.
+fn last_entry(position: &LogPosition) -> Text {
+    match position.stored {
+        Some(stored) => dim(format!("log {}", format::number(stored))),
+        None => dim("log unknown"),
+    }
+}
+
+/// The versions of the selected secret whose values the manager stores. The current one is lit.
 fn draw_versions(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>, manager: &Manager<'_>, secret: &Secret) {
     let Rect { x, y, width, .. } = area;
     let is_behind = manager.lost.is_some() || manager.lag >= LAG_NOTED;
-    if is_behind && log_position(scene.model, manager).stored < secret.version_index {
-        canvas.text((x, y), width, warning("missing last change"));
+    if is_behind && log_position(scene.model, manager).stored.is_some_and(|stored| stored < secret.version_index) {
+        canvas.text((x, y), width, warning(if width > 18 { "missing last change" } else { "outdated" }));
         return;
     }
-    let is_stored = |number: &u32| secrets::is_sealed(&scene.model.cluster, &secret.id, *number);
-    let mut stored = secret.versions.iter().rev().map(|version| version.number).filter(is_stored);
-    let Some(newest) = stored.next() else {
-        canvas.text((x, y), width, dim("revoked"));
+    let current = format!("v{}", secret.current);
+    let end = match secret.current {
+        0 => canvas.text((x, y), width, dim("revoked")),
+        _ if manager.lost.is_some() => canvas.text((x, y), width, dim(format!(" {current} "))),
+        _ => canvas.chip((x, y), width, accent(current), Tint::Accent),
+    };
+    let mut others: Vec<u32> = secret.versions.iter().rev().map(|version| version.number).collect();
+    others.retain(|number| *number != secret.current && secrets::is_sealed(&scene.model.cluster, &secret.id, *number));
+    if secret.current == 0 && others.is_empty() {
         return;
-    };
-    let version = format!("v{newest}");
-    let end = if manager.lost.is_some() {
-        canvas.text((x, y), width, dim(format!(" {version} ")))
-    } else {
-        canvas.chip((x, y), width, accent(version), Tint::Accent)
-    };
-    let room = usize::from(area.right() - end);
-    let older: Vec<u32> = stored.collect();
-    let older = match older.as_slice() {
-        [] => String::new(),
-        [only] => format!(" v{only}"),
-        several => format!(" +{}", several.len()),
-    };
-    let texts = [format!("{older} encrypted"), older];
-    let text = texts.into_iter().find(|text| text.len() <= room).unwrap_or_default();
-    canvas.text((end, y), area.right() - end, dim(text));
+    }
+    let names = others.iter().map(|number| format!(" v{number}")).collect::<Vec<_>>().concat();
+    let counted = format!(" {} more", others.len());
+    let choices = [format!("{names} encrypted"), names, format!("{counted} encrypted"), counted];
+    let text = choices.into_iter().find(|text| text.len() <= usize::from(area.right() - end));
+    canvas.text((end, y), area.right() - end, dim(text.unwrap_or_default()));
 }
 
 /// One box for all managers, if they do not fit side by side.

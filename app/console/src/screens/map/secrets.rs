@@ -20,6 +20,7 @@ use crate::theme::sign;
 use crate::widgets::{Text, bad, below, dim, extent, plain};
 
 const NAMES_MEASURED: usize = 60;
+const LABEL_WIDTH: usize = 11;
 const VERSIONS_SHOWN: usize = 3;
 /// The title, the versions, an empty line and three facts.
 const FACTS_HEIGHT: u16 = 8;
@@ -82,9 +83,13 @@ fn facts(model: &Model, spread: &Spread<'_>, width: usize) -> Vec<Text> {
     let versions = secret.versions.iter().rev().take(VERSIONS_SHOWN);
     let mut lines: Vec<Text> = versions.map(|version| version_line(model, spread, version, width)).collect();
     lines.push(Text::default());
-    let fact = |name: &str, value: String| dim(format!("{name:<11}")) + plain(value);
-    let readers = model.states.readers(&secret.id);
-    lines.push(fact("granted to", if readers.is_empty() { "no service".to_owned() } else { readers }));
+    let fact = |name: &str, value: String| dim(format!("{name:<LABEL_WIDTH$}")) + plain(value);
+    let readers = match model.states.readers(&secret.id) {
+        names if names.is_empty() => "no service".to_owned(),
+        names if LABEL_WIDTH + names.len() <= width => names,
+        _ => format::count(model.cluster.services_granted(&secret.id).count(), "service"),
+    };
+    lines.push(fact("granted to", readers));
     lines.extend(sources::source_of(secret).map(|source| fact("origin", source.to_owned())));
     lines.extend(renewal(model, secret).map(|(name, value)| fact(name, value)));
     lines

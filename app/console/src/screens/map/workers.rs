@@ -1,5 +1,7 @@
 //! Draws the workers with as much detail as fits: a card for each, a tile with its name, or a single symbol.
 
+use std::collections::BTreeSet;
+
 use ratatui::layout::{Rect, Size};
 use wardroom_api::v1::Node;
 use wardroom_view::{format, members};
@@ -13,7 +15,7 @@ use crate::rows::lists::cluster::files::{self, FileState};
 use crate::rows::lists::cluster::machines;
 use crate::screens::Canvas;
 use crate::theme::{Tint, Tone, sign};
-use crate::widgets::{Border, SafeText, Text, bad, dim, extent, good, line, plain, strong};
+use crate::widgets::{Border, SafeText, Text, bad, dim, extent, good, line, names, plain, strong};
 
 const CARD_WIDTH_MIN: u16 = 18;
 const CARD_WIDTH_MAX: u16 = 76;
@@ -21,6 +23,8 @@ const CARD_WIDTH_MAX: u16 = 76;
 const CARD_HEIGHT_MIN: u16 = 5;
 const TILE_DOTS: usize = 4;
 const TILE_NAME_MAX: usize = 14;
+/// A tile, three of its tasks and an empty line.
+const TILE_HEIGHT_MAX: u16 = 5;
 
 pub struct Drawn {
     pub height: u16,
@@ -132,6 +136,10 @@ fn draw_together(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>, mut wor
         if (first..first + per_page).contains(&at) && room.height > 0 {
             drawn = cell(row % rows_per_page);
             draw_cell(canvas, drawn, scene, node, grid.detail);
+            if grid.detail == Detail::Tile {
+                let lines = Rect { y: drawn.y + 1, height: grid.cell.height.saturating_sub(2), ..drawn };
+                draw_holders(canvas, lines, scene, node);
+            }
         }
         let key = Machine::Worker(&node.id).key();
         let shows_tasks = grid.detail == Detail::Card;
@@ -157,14 +165,11 @@ fn choose_grid(room: Rect, workers: &[&Node]) -> Grid {
     };
     let name = workers.iter().map(|node| node.hostname.len()).max().unwrap_or(0).min(TILE_NAME_MAX);
     let tile = extent(name + TILE_DOTS + 4);
+    let mut roomy_tiles = grid(Detail::Tile, room.width / (room.width / (tile + 1)).max(1), 1);
+    roomy_tiles.cell.height = (room.height / rows(&roomy_tiles)).clamp(2, TILE_HEIGHT_MAX);
     let symbols = grid(Detail::Symbol, 1, 1);
-    let grids = [
-        cards(28),
-        cards(CARD_WIDTH_MIN + 1),
-        grid(Detail::Tile, tile + 1, 2),
-        grid(Detail::Tile, tile, 1),
-        grid(Detail::Symbol, 2, 1),
-    ];
+    let grids =
+        [cards(28), cards(CARD_WIDTH_MIN + 1), roomy_tiles, grid(Detail::Tile, tile, 1), grid(Detail::Symbol, 2, 1)];
     grids.into_iter().find(|grid| rows(grid).saturating_mul(grid.cell.height) <= room.height).unwrap_or(symbols)
 }
 
@@ -175,7 +180,7 @@ fn state(scene: &Scene<'_>, node: &Node) -> Option<FileState> {
 
 fn draw_cell(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>, node: &Node, detail: Detail) {
     if detail == Detail::Card {
-        return card::draw(canvas, area, scene, node, FileLines::Lit);
+        return card::draw(canvas, area, scene, node, FileLines::None);
     }
     let is_cut = members::is_silent(&scene.model.cluster, node);
     let state = state(scene, node);
@@ -223,18 +228,35 @@ fn draw_tile(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>, node: &Node
     canvas.text((area.x, area.y), area.width, name + if is_cut { dots.dimmed() } else { dots });
 }
 
+/// Names the tasks that have the selected secret, below the tile of their worker.
+fn draw_holders(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>, node: &Node) {
+    let files = scene.spread.iter().flat_map(|spread| spread.on(&node.id)).filter(|file| file.is_in_memory());
+    let tasks: BTreeSet<&str> = files.map(|file| card::short_name(&file.holding.task_name, node)).collect();
+    let (width, height) = (usize::from(area.width.saturating_sub(2)), usize::from(area.height));
+    let named = if tasks.len() > height { height.saturating_sub(1) } else { height };
+    let names = tasks.iter().take(named).map(|name| dim(names::shortened(name, width)));
+    let rest = match tasks.len().saturating_sub(named) {
+        0 => String::new(),
+        all if named == 0 => format::count(all, "task"),
+        more => format!("and {} more", format::number(more)),
+    };
+    canvas.lines(area, names.chain([dim(rest)]));
+}
+
 /// Counts the workers by what they have of the selected secret, also those on other pages.
 fn totals(scene: &Scene<'_>, workers: &[&Node], width: u16) -> Text {
     let (cut, reachable): (Vec<&Node>, Vec<&Node>) =
         workers.iter().partition(|node| members::is_silent(&scene.model.cluster, node));
     let states: Vec<Option<FileState>> = reachable.iter().map(|node| state(scene, node)).collect();
     let count = |state: Option<FileState>| states.iter().filter(|known| **known == state).count();
+    let stopping = scene.spread.as_ref().map_or("", |it| files::stopping_word(&scene.model.cluster, &it.secret.id));
     let mut parts = vec![(bad(sign::BAD), cut.len(), "unreachable")];
     for (state, word) in [
         (FileState::MustBeErased, "must erase it"),
         (FileState::Failed, "failed"),
-        (FileState::Verified, "have it"),
+        (FileState::Verified, "with it"),
         (FileState::Arriving, "receiving"),
+        (FileState::Stopping, stopping),
         (FileState::Old, "old"),
     ] {
         parts.push((state.symbol(), count(Some(state)), word));

@@ -86,14 +86,13 @@ fn facts(model: &Model, wide: bool) -> Vec<Text> {
     let workers = if model.old_since_ms().is_some() { workers.dimmed() } else { workers };
     // In a small cluster the managers run all tasks.
     let mut facts = if all == 0 { vec![managers] } else { vec![managers, workers] };
-    let problems = |severity| model.problems.iter().filter(|it| it.severity == severity).count();
-    let failures = problems(Severity::Failure);
-    let warnings = problems(Severity::Warning);
-    if failures > 0 {
-        facts.push(bad(format!("{} {failures}", sign::BAD)));
-    }
-    if warnings > 0 {
-        facts.push(warning(format!("{} {warnings}", sign::WARNING)));
+    for (severity, symbol, tone) in
+        [(Severity::Failure, sign::BAD, Tone::Bad), (Severity::Warning, sign::WARNING, Tone::Warning)]
+    {
+        let findings: usize = model.problems.iter().filter(|it| it.severity == severity).map(|it| it.findings).sum();
+        if findings > 0 {
+            facts.push(toned(format!("{symbol} {}", format::number(findings)), tone));
+        }
     }
     // Without a connection, nobody knows whether the managers and workers are reachable.
     if matches!(model.link, Link::Stale { .. }) {

@@ -5,11 +5,11 @@ use wardroom_view::{format, time};
 
 use super::tabs;
 use crate::model::geometry::NO_ROW;
-use crate::model::{FOLD, Filter, Folded, List, ListId, Model, Sort, SortOrder};
+use crate::model::{FOLD, Folded, List, ListId, Model, Sort, SortOrder};
 use crate::rows::details::wrapped;
 use crate::rows::lists;
 use crate::rows::lists::secrets::search;
-use crate::rows::{Fold, Row, Table, Tree};
+use crate::rows::{Fold, Table, Tree};
 use crate::screens::Canvas;
 use crate::theme::sign;
 use crate::widgets::text::hint;
@@ -308,26 +308,6 @@ pub fn draw_rows(
         table::draw(canvas, inner, &table.columns, &cells);
     }
     height
-}
-
-/// Draws the first rows with a problem that pass the filter.
-pub fn matching(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: ListId, title: &str, filter: &str) {
-    let table = lists::table(model, id);
-    let filter = Filter::new(filter);
-    let inner = canvas.section(area, title, dim("enter lists them"), false);
-    let shown = usize::from(inner.height.saturating_sub(1));
-    let keys: Vec<String> = if id == ListId::Secrets {
-        search::search(model, &table, &filter, |_| true).take(shown).map(|(id, _)| id.clone()).collect()
-    } else {
-        let has = |row: &Row<'_>| {
-            let text = table.text(row);
-            filter.passes(|name, word| text.has(name, word))
-        };
-        let passes = |row: &Row<'_>| row.problem && has(row);
-        table.rows().into_iter().filter(passes).take(shown).map(|row| row.key.into_owned()).collect()
-    };
-    let cells: Vec<Vec<Text>> = keys.iter().map(|key| table.cells(key)).collect();
-    table::draw(canvas, inner, &table.columns, &cells);
 }
 
 /// Highlights the selected row, if it is visible.

@@ -60,11 +60,14 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, logs: &Logs<'_>,
         return;
     }
     let selected = entries::selected(model);
-    let window = window(inner, logs, selected);
+    // The ends of the logs leave the screen only if the user goes back.
+    let window = window(inner, logs, if selected == model.gathered.followed_entry { None } else { selected });
     let rows = Rect { y: inner.y + 2, height: inner.height - 2 - footer, ..inner };
     draw_headings(canvas, inner.y, logs, &window);
     if let Some(selected) = selected {
-        canvas.text((window.x(selected), inner.y + 1), 1, strong(sign::DOWN));
+        let x =
+            if selected <= window.earlier() { window.earlier_x + window.earlier_width - 1 } else { window.x(selected) };
+        canvas.text((x, inner.y + 1), 1, strong(sign::DOWN));
     }
     // The remarks are drawn over the line, so that it never cuts a word.
     let label_x = draw_commit_line(canvas, rows, logs, &window);

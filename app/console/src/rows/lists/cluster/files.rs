@@ -4,9 +4,9 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{Holding, HoldingState, RotationPhase, Secret, Task};
+use wardroom_api::v1::{Holding, HoldingState, RotationPhase, Secret, Task, TaskState};
 use wardroom_view::copies::swarm;
-use wardroom_view::states::FileCounts;
+use wardroom_view::states::{FileCounts, States};
 use wardroom_view::{format, members, rotations, secrets};
 
 use crate::theme::{Tint, Tone, sign};
@@ -20,6 +20,8 @@ pub enum FileState {
     /// Its worker is down, so nobody knows what has become of it.
     Unknown,
     Arriving,
+    /// Its task is being stopped, and keeps the file until it has exited.
+    Stopping,
     Verified,
     /// It is in a synced Docker Swarm, which sends no receipts.
     Unverified,
@@ -40,6 +42,7 @@ impl FileState {
                 }
             }
             _ if is_being_replaced(view, holding) => Self::Old,
+            _ if is_stopping(view, holding) => Self::Stopping,
             _ if holding.owed => Self::MustBeErased,
             HoldingState::Failed => Self::Failed,
             _ if secrets::is_proof(holding) => Self::Verified,
@@ -63,7 +66,7 @@ impl FileState {
         match self {
             Self::MustBeErased | Self::Failed => toned(sign::BAD, Tone::Bad),
             Self::Unknown => toned("?", Tone::Warning),
-            Self::Arriving => toned(sign::UNDER_WAY, Tone::Accent),
+            Self::Arriving | Self::Stopping => toned(sign::UNDER_WAY, Tone::Accent),
             Self::Verified => toned(sign::GOOD, Tone::Good),
             Self::Unverified => toned(sign::UNVERIFIED, Tone::Accent),
             Self::Old => toned(sign::WAITING, Tone::Warning),
@@ -74,7 +77,7 @@ impl FileState {
     pub fn tint(self) -> Option<Tint> {
         match self {
             Self::MustBeErased | Self::Failed => Some(Tint::Bad),
-            Self::Arriving | Self::Unverified => Some(Tint::Accent),
+            Self::Arriving | Self::Stopping | Self::Unverified => Some(Tint::Accent),
             Self::Verified => Some(Tint::Good),
             Self::Old | Self::Unknown => Some(Tint::Warning),
             Self::Erased => None,
@@ -83,8 +86,16 @@ impl FileState {
 
     /// The state that stands for several files: the one that is furthest from done.
     pub fn of_all(files: &[File<'_>]) -> Option<Self> {
-        let by_urgency =
-            [Self::MustBeErased, Self::Failed, Self::Unknown, Self::Arriving, Self::Old, Self::Verified, Self::Erased];
+        let by_urgency = [
+            Self::MustBeErased,
+            Self::Failed,
+            Self::Unknown,
+            Self::Arriving,
+            Self::Stopping,
+            Self::Old,
+            Self::Verified,
+            Self::Erased,
+        ];
         by_urgency.into_iter().find(|state| files.iter().any(|file| file.state == *state))
     }
 }
@@ -96,6 +107,29 @@ fn is_being_replaced(view: &ClusterView, holding: &Holding) -> bool {
         && rotation.phase() != RotationPhase::RollingBack
         && rotation.from == holding.version
         && secrets::is_sealed(view, &holding.secret_id, holding.version)
+}
+
+/// A revoked value does not wait for the end of its task.
+fn is_stopping(view: &ClusterView, holding: &Holding) -> bool {
+    let Some(task) = view.tasks.get(&holding.task_id) else { return false };
+    holding.owed
+        && holding.state() != HoldingState::Failed
+        && task.desired() > TaskState::Running
+        && task.state() <= TaskState::Running
+        && secrets::is_sealed(view, &holding.secret_id, holding.version)
+}
+
+/// What becomes of the tasks that are being stopped: a rotation starts them again.
+pub fn stopping_word(view: &ClusterView, secret_id: &str) -> &'static str {
+    if view.rotation_of_secret(secret_id).is_some_and(rotations::is_running) { "restarting" } else { "stopping" }
+}
+
+/// The files of a secret. Those of stopping tasks count as under way, because their erasure is not due yet.
+pub fn counts(view: &ClusterView, states: &States, secret_id: &str) -> FileCounts {
+    let counts = states.files(secret_id);
+    let pending = states.pending_erasures(view, secret_id);
+    let stopping = pending.filter(|holding| FileState::of(view, holding) == FileState::Stopping).count();
+    FileCounts { waiting: counts.waiting + stopping, owed: counts.owed - stopping, ..counts }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -185,6 +219,6 @@ pub fn counted(counts: FileCounts, is_rotating: bool) -> Text {
     let state = if counts.waiting > 0 || is_rotating { FileState::Arriving } else { FileState::Verified };
     let parts = [(state, counts.proved + counts.waiting), (FileState::MustBeErased, counts.owed)];
     let parts = parts.into_iter().filter(|(_, count)| *count > 0);
-    let texts = parts.map(|(state, count)| state.symbol() + format::number(count).into());
+    let texts = parts.map(|(state, count)| state.symbol() + format!(" {}", format::number(count)).into());
     texts.reduce(|all, text| all + " ".into() + text).unwrap_or_default()
 }

@@ -8,23 +8,27 @@ use wardroom_api::v1::Secret;
 use wardroom_spec::config_name::{CONFIG, shown};
 use wardroom_view::format;
 use wardroom_view::secrets::{self, SecretState};
+use wardroom_view::states::FileCounts;
 
 use super::{files, overview};
 use crate::model::gathered::Gathered;
 use crate::model::map::SecretGroup;
+use crate::model::size::WIDE;
 use crate::model::{List, ListId, Model, ScreenId, Tab};
 use crate::rows::binding::Binding;
 use crate::rows::lists::actions;
 use crate::rows::lists::secrets::{search, secret};
 use crate::rows::{Description, Destination, Selection, Table, cells};
 use crate::theme::sign;
-use crate::widgets::{Column, Text, dim, names, plain};
+use crate::widgets::{Column, SafeText, Text, dim, names, plain};
 
 /// With more secrets in memory, the list shows groups. With more groups, it lists the secrets again.
 const LISTED_MAX: usize = 60;
 /// The most secrets that are listed above the groups, because something happens to them.
 const ABOVE_GROUPS_MAX: usize = 8;
 const DOTS_MAX: usize = 7;
+/// A longer prefix would push the number of its secrets out of the column.
+const PREFIX_MAX: usize = 14;
 
 pub static MEMORY: Description = Description {
     tabs: &[Tab::new(1, "Map", ScreenId::Cluster)],
@@ -107,6 +111,7 @@ fn gather(model: &Model, gathered: &mut Gathered) {
             prefix: prefix.to_owned(),
             first_id: held[rows.start].clone(),
             count: rows.len(),
+            files: held[rows].iter().map(|id| file_counts(model, id)).fold(FileCounts::default(), FileCounts::with),
         };
         gathered.map.groups = groups.into_iter().map(group).collect();
     }
@@ -199,8 +204,12 @@ fn open(model: &Model, row: &Selection<'_>) -> Option<Destination> {
     }
 }
 
+fn file_counts(model: &Model, secret_id: &str) -> FileCounts {
+    files::counts(&model.cluster, &model.states, secret_id)
+}
+
 fn files_text(model: &Model, secret_id: &str) -> Text {
-    let counts = model.states.files(secret_id);
+    let counts = file_counts(model, secret_id);
     if counts.sum() > DOTS_MAX {
         // A secret may have thousands of files, so these are not examined for each row.
         let is_rotating = model.states.in_state(SecretState::Rolling).contains(secret_id);
@@ -213,8 +222,11 @@ fn files_text(model: &Model, secret_id: &str) -> Text {
 fn table(model: &Model) -> Table<'_> {
     let cells = |key: &str| {
         if let Some(group) = group_of(model, key) {
-            let name = dim(format!("{} ", sign::INTO)) + plain(shown(&group.prefix)) + dim("*");
-            return Some(cells![name, dim(format::number(group.count))]);
+            let prefix = SafeText::new(shown(&group.prefix)).cut_middle(PREFIX_MAX);
+            let count =
+                if model.size.width >= WIDE { format!(" {}", format::number(group.count)) } else { String::new() };
+            let name = dim(format!("{} ", sign::INTO)) + plain(prefix) + dim(format!("*{count}"));
+            return Some(cells![name, files::counted(group.files, false)]);
         }
         let secret = model.cluster.secrets.get(key)?;
         let kind = if secret.name.starts_with(CONFIG) { dim(CONFIG) } else { Text::default() };

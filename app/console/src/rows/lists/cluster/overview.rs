@@ -14,6 +14,8 @@ use crate::widgets::{Column, Text, bad, dim, plain, warning};
 
 pub static ATTENTION: Description = Description {
     follows_records: true,
+    // The map counts the latest changes, and says whether the whole chain is intact.
+    needs_older_records: true,
     select: |model, row| row.set_finding(&model.cluster, model.problems.iter().find(|it| it.name == row.key)),
     details: checks::finding_details,
     open: Destination::finding,

@@ -1,7 +1,9 @@
 //! Describes the list of the backups that are on record, newest first.
 
+use std::collections::BTreeSet;
+
 use wardroom_api::v1::BackupRecord;
-use wardroom_view::{backups, due, format, history, time};
+use wardroom_view::{backups, copies, due, format, history, time};
 
 use crate::input::char_key;
 use crate::model::{Model, ScreenId, Tab};
@@ -15,7 +17,9 @@ use crate::widgets::{Column, Text, accent, dim, good, plain, warning, wrap};
 
 pub static BACKUPS: Description = Description {
     tabs: &[Tab::new(1, "Backups", ScreenId::Backups).noun("backup").not_on_docker_swarm()],
+    gather: |model, gathered| gathered.revoked = backups::revoked_values(model.records()),
     follows_records: true,
+    needs_older_records: true,
     remarks: Some(remarks),
     select: |model, row| {
         row.backup = of_key(model, row.key);
@@ -68,6 +72,25 @@ fn verified(model: &Model, backup: &BackupRecord) -> Text {
     }
 }
 
+/// The revoked values that whoever has the backup and its key can still read.
+fn revoked(model: &Model, backup: &BackupRecord, list: fn(&[String]) -> String) -> Text {
+    if !model.has_all_records() {
+        return dim("unknown");
+    }
+    let mut seen = BTreeSet::new();
+    let contained =
+        model.gathered.revoked.iter().filter(|it| it.stored.contains(&backup.index) && seen.insert(&it.name));
+    let names: Vec<String> = contained.map(|value| value.name.clone()).collect();
+    if names.is_empty() { dim("none") } else { warning(format!("{} {}", sign::WARNING, list(&names))) }
+}
+
+fn first_and_count(names: &[String]) -> String {
+    match names {
+        [first, others @ ..] if others.len() > 1 => format!("{first} and {} more", format::number(others.len())),
+        _ => copies::list(names),
+    }
+}
+
 fn table(model: &Model) -> Table<'_> {
     let rows = || all(model).map(|backup| Row::new(key(backup), &backup.file).at(backup.at_ms)).collect();
     let cells = |key: &str| {
@@ -79,15 +102,17 @@ fn table(model: &Model) -> Table<'_> {
             plain(format::size(backup.bytes)).by_number(backup.bytes),
             plain(by(model, backup)),
             verified(model, backup).by_time(backup.verified_at_ms),
+            revoked(model, backup, first_and_count),
         ])
     };
     let columns = [
         Column::new("CREATED"),
-        Column::new("FILE"),
-        Column::new("ON").optional(1),
-        Column::new("SIZE").right_aligned().optional(3),
-        Column::new("BY").optional(2),
+        Column::new("FILE").optional(1),
+        Column::new("ON").optional(2),
+        Column::new("SIZE").right_aligned().optional(4),
+        Column::new("BY").optional(3),
         Column::new("VERIFIED"),
+        Column::new("REVOKED VALUES"),
     ];
     Table::new(columns, rows, cells)
         .or_empty("without a backup, a lost cluster cannot be restored: press n to create one")
@@ -113,9 +138,9 @@ fn remarks(model: &Model, width: usize) -> Vec<Text> {
 fn details(model: &Model, backup: &BackupRecord) -> Details {
     let unverified = if backup.verified_at_ms == 0 { "; press v to verify it with its passphrase or key" } else { "" };
     let facts = vec![
-        ("file", plain(backups::place(backup))),
+        ("file", plain(backups::place(backup)) + dim(format!(", {}", format::size(backup.bytes)))),
         ("created", when(model, backup.at_ms) + plain(format!(", by {}", by(model, backup)))),
-        ("size", plain(format::size(backup.bytes))),
+        ("revoked values", revoked(model, backup, |names| names.join(", "))),
         ("verified", verified(model, backup) + dim(unverified)),
         ("restore", dim("$ ") + plain("wardroom backup restore FILE") + dim(", on a machine without a cluster")),
     ];

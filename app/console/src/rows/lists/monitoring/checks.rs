@@ -73,10 +73,8 @@ pub fn details(model: &Model, key: &str) -> Option<Details> {
         Checked::Met(check) => Details::new("Passed", vec![("check", plain(check.goal()))])
             .with_technical(vec![("name", dim(check.name()))]),
         // The list has the whole sentence already.
-        Checked::Found(finding) => {
-            let facts = [vec![("goal", plain(finding.check.goal()))], fix_and_state(model, finding)].concat();
-            Details::new("What to do", facts).with_technical([cause(finding), identity(finding)].concat())
-        }
+        Checked::Found(finding) => Details::new("What to do", fix_and_state(model, finding))
+            .with_technical([cause(finding), identity(finding)].concat()),
     })
 }
 
@@ -93,7 +91,7 @@ fn cause(finding: &Attention) -> Facts<'static> {
 fn fix_and_state(model: &Model, finding: &Attention) -> Facts<'static> {
     let mute = finding.mute.as_ref().map(|mute| alerts::mute(&model.cluster, mute));
     vec![
-        ("fix", fix_command(&finding.command)),
+        ("next step", fix_command(&finding.command)),
         ("since", when(model, finding.since_ms)),
         ("muted", plain(mute.unwrap_or_default())),
     ]

@@ -125,7 +125,8 @@ fn joined(group: Vec<Certificate>) -> Option<Certificate> {
         _ if names.len() == 1 => return Some(first),
         CertificateKind::Manager => ("managers".to_owned(), format::count(names.len(), "manager")),
         CertificateKind::Worker => ("workers".to_owned(), format::count(names.len(), "worker")),
-        _ => (format!("with/{}", first.key), copies::list(&names)),
+        _ if names.len() == 2 => (format!("with/{}", first.key), copies::list(&names)),
+        _ => (format!("with/{}", first.key), format!("{} and {} more", names[0], format::number(names.len() - 1))),
     };
     Some(Certificate { key, name, holders, ..first })
 }

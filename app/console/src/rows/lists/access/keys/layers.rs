@@ -10,6 +10,7 @@ use super::theft::Protection;
 use super::{AUTOLOCK, LOCK, ROTATE_DISK_KEYS, ROTATE_KEY, ROTATE_ROOT, SHOW_UNLOCK_KEY, values};
 use crate::input::{Code, char_key, key};
 use crate::model::gathered::Gathered;
+use crate::model::key_facts::{Item, Opens, Theft};
 use crate::model::{ListId, Model, ScreenId, Tab};
 use crate::rows::binding::{Action, Binding};
 use crate::rows::details::{Details, when};
@@ -65,6 +66,8 @@ pub struct Layer {
     /// A short fact, such as its age.
     pub note: String,
     pub purpose: String,
+    /// The size of what it encrypts, if that is known.
+    pub bytes: Option<u64>,
     pub alert: Option<Alert>,
     /// Whether it protects nothing, or nobody knows its state.
     pub is_broken: bool,
@@ -106,7 +109,30 @@ impl Alert {
 impl Layer {
     fn new(key: impl Into<String>, name: impl Into<String>, tone: Tone, purpose: impl Into<String>) -> Self {
         let (key, name, purpose) = (key.into(), name.into(), purpose.into());
-        Self { key, hostname: None, name, tone, note: String::new(), purpose, alert: None, is_broken: false }
+        Self {
+            key,
+            hostname: None,
+            name,
+            tone,
+            note: String::new(),
+            purpose,
+            bytes: None,
+            alert: None,
+            is_broken: false,
+        }
+    }
+
+    /// Whether a thief who has this can decrypt what the key protects.
+    pub fn is_opened_by(&self, theft: &Theft) -> bool {
+        let is_master_or_inside = self.key == MASTER || self.key == VERSION;
+        match (&theft.item, theft.opens) {
+            (Item::UnlockKey, _) => self.key == UNLOCK,
+            (Item::Disk | Item::DiskAndKey, Opens::Everything) => true,
+            // A backup has the master key, and so does a machine that joins as a manager.
+            (Item::BackupAndKey, _) | (Item::JoinToken(_), Opens::Everything) => is_master_or_inside,
+            // The others get values that a manager has decrypted for them.
+            _ => false,
+        }
     }
 }
 
@@ -150,10 +176,8 @@ fn unlock_key(model: &Model) -> Layer {
 fn disk_key(model: &Model, manager: &ManagerKeyInfo<'_>) -> Layer {
     let hostname = &manager.node.hostname;
     let uses = manager.live().into_iter().flat_map(|live| &live.uses);
-    let purpose = match uses.map(|used| used.log_bytes.saturating_add(used.snapshot_bytes)).sum() {
-        0 => "encrypts log and snapshots".to_owned(),
-        bytes => format!("encrypts log and snapshots, {}", format::size(bytes)),
-    };
+    let bytes: u64 = uses.map(|used| used.log_bytes.saturating_add(used.snapshot_bytes)).sum();
+    let purpose = "encrypts log and snapshots";
     let note = match manager.dek_since_ms() {
         0 => String::new(),
         since_ms if model.now_ms.saturating_sub(since_ms) < NEW_MS => "just created".to_owned(),
@@ -162,6 +186,7 @@ fn disk_key(model: &Model, manager: &ManagerKeyInfo<'_>) -> Layer {
     Layer {
         hostname: Some(hostname.clone()),
         note,
+        bytes: if bytes == 0 { None } else { Some(bytes) },
         alert: disk_alert(model, manager),
         is_broken: manager.silent,
         ..Layer::new(format!("{DISK}{}", manager.node.id), format!("Disk key of {hostname}"), Tone::FirstTask, purpose)
@@ -187,7 +212,10 @@ fn disk_alert(model: &Model, manager: &ManagerKeyInfo<'_>) -> Option<Alert> {
 }
 
 fn master_key(model: &Model) -> Layer {
-    let purpose = format!("encrypts {}", format::count(model.gathered.keys.version_keys, "version key"));
+    let purpose = match model.cluster.left_out.all {
+        0 => format!("encrypts {}", format::count(model.gathered.keys.version_keys, "version key")),
+        _ => "encrypts the version keys".to_owned(),
+    };
     let note = "one for the cluster".to_owned();
     Layer { note, alert: master_alert(&model.cluster), ..Layer::new(MASTER, "Master key", Tone::SecondTask, purpose) }
 }
@@ -207,8 +235,8 @@ fn version_key(secret: Option<&Secret>) -> Layer {
         return Layer { is_broken: true, ..layer("Version key", "no version is current") };
     };
     let number = version.number;
-    let purpose = format!("XChaCha20-Poly1305, {}", format::size(version.size.into()));
-    Layer { note: format!("only for v{number}"), ..layer(&format!("Key of v{number}"), &purpose) }
+    let (note, bytes) = (format!("only for v{number}"), Some(version.size.into()));
+    Layer { note, bytes, ..layer(&format!("Key of v{number}"), "XChaCha20-Poly1305") }
 }
 
 fn gather(model: &Model, gathered: &mut Gathered) {

@@ -1,8 +1,9 @@
 //! Describes the list of the things that a thief could take, each with the secrets that it opens.
 
 use wardroom_api::Word;
-use wardroom_api::v1::OperatorRole;
-use wardroom_view::format;
+use wardroom_api::v1::{OperatorRole, Secret};
+use wardroom_view::access::Reach;
+use wardroom_view::{format, secrets};
 
 use super::{AUTOLOCK, theft};
 use crate::model::gathered::Gathered;
@@ -38,7 +39,8 @@ fn gather(model: &Model, gathered: &mut Gathered) {
         in_backup += usize::from(backup.is_some_and(|backup| since_ms <= backup.at_ms));
     }
     gathered.keys.secrets = secrets;
-    gathered.keys.thefts = theft::all(model, backup.and(Some(in_backup)));
+    let is_known = backup.is_some() && view.left_out.all == 0;
+    gathered.keys.thefts = theft::all(model, if is_known { Some(in_backup) } else { None });
 }
 
 fn key_of(item: &Item) -> &str {
@@ -59,6 +61,23 @@ fn of_key<'a>(model: &'a Model, key: &str) -> Option<&'a Theft> {
 
 pub fn selected(model: &Model) -> Option<&Theft> {
     of_key(model, model.selected(ListId::Stolen)?)
+}
+
+/// Whether the thief can read the current value of this secret.
+pub fn exposes(model: &Model, theft: &Theft, secret: &Secret) -> bool {
+    let view = &model.cluster;
+    match (&theft.item, theft.opens) {
+        (_, Opens::Nothing | Opens::Unknown) => false,
+        (_, Opens::Everything) => true,
+        (Item::Worker(id), _) => {
+            let mut files = view.holdings.of(&secret.id).chain(view.insertions.of(&secret.id));
+            files.any(|it| it.node_id == *id && it.version == secret.current && secrets::is_in_memory(it))
+        }
+        (Item::Operator(id), _) => view.operators.get(id).is_some_and(|it| Reach::of(view, it).way(secret).is_some()),
+        (Item::JoinToken(_), _) => view.services_granted(&secret.id).next().is_some(),
+        // A backup that is not on record may be from today.
+        _ => theft::newest_backup(view).is_none_or(|backup| secrets::created_at_ms(secret) <= backup.at_ms),
+    }
 }
 
 /// The command that `f` opens. All of them are for admins.
@@ -95,8 +114,7 @@ fn answer(opens: Opens, all: usize, has_noun: bool) -> Text {
         Opens::Unknown => "unknown".to_owned(),
         Opens::Backup(None | Some(0)) if has_noun => "all its secrets".to_owned(),
         Opens::Backup(None | Some(0)) => "all saved".to_owned(),
-        Opens::Exactly(count) | Opens::Backup(Some(count)) if has_noun => secrets(count),
-        Opens::Exactly(count) | Opens::Backup(Some(count)) => format!("{} of {}", secrets(count), secrets(all)),
+        Opens::Exactly(count) | Opens::Backup(Some(count)) => secrets(count),
         Opens::UpTo(count) => format!("up to {}", secrets(count)),
         Opens::Everything if all < 2 => "all".to_owned(),
         Opens::Everything => format!("all {}", secrets(all)),

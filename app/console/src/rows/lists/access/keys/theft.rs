@@ -181,7 +181,7 @@ fn backup_and_key(view: &ClusterView, secrets_in_backup: Option<usize>) -> Theft
     };
     Theft {
         item: Item::BackupAndKey,
-        name: "a backup and its key".to_owned(),
+        name: "backup and its key".to_owned(),
         opens: Opens::Backup(secrets_in_backup),
         reason: format!("A backup contains all secrets and keys, and does not need the unlock key. {counted}"),
         fix: Fix::afterwards(

@@ -1,13 +1,15 @@
 //! Describes the list of the newest log entries, newest first. The key of a row is its index.
 
 use wardroom_api::v1::AuditRecord;
+use wardroom_view::history::index::is_routine;
 use wardroom_view::{format, history, time};
 
 use super::logs::{Logs, Slot};
 use super::{NEWER_ENTRY, OLDER_ENTRY};
-use crate::model::{ListId, Model};
+use crate::model::gathered::Gathered;
+use crate::model::{List, ListId, Model};
 use crate::rows::lists::monitoring::audit;
-use crate::rows::{Description, Row, Selection, Table, cells};
+use crate::rows::{Description, Row, Selection, Table, cells, filtering};
 use crate::theme::sign;
 use crate::widgets::{Column, Text, dim, good, plain, warning};
 
@@ -16,12 +18,44 @@ const ENTRIES_MAX: usize = 500;
 
 pub static CHANGES: Description = Description {
     across: Some(ListId::Changes),
+    keeps_selection: true,
     follows_records: true,
+    gather,
+    set_rows,
     select,
     details: audit::details,
     actions: &[OLDER_ENTRY, NEWER_ENTRY],
     ..Description::new(table)
 };
+
+/// The selection follows the newest change, until the user chooses another entry.
+fn gather(model: &Model, gathered: &mut Gathered) {
+    let newest = newest_change(model);
+    if selected(model).is_none_or(|index| index == newest || Some(index) == model.gathered.followed_entry) {
+        gathered.followed_entry = Some(newest);
+    }
+}
+
+/// Most entries are receipts and states of tasks. An entry that waits to be committed says more than any of them.
+fn newest_change(model: &Model) -> u64 {
+    let logs = Logs::of(&model.cluster);
+    if logs.newest > logs.committed && model.cluster.leader().is_none() {
+        return logs.newest;
+    }
+    let oldest = logs.newest.saturating_sub(ENTRIES_MAX as u64);
+    let mut listed = model.records().rev().take_while(|record| record.index > oldest);
+    match listed.find(|record| record.index <= logs.newest && !is_routine(record)) {
+        Some(change) => change.index,
+        None => logs.newest,
+    }
+}
+
+fn set_rows(model: &Model, id: ListId, list: &mut List, most: usize) {
+    filtering::set_rows(model, id, list, most);
+    if let Some(index) = model.gathered.followed_entry {
+        list.select(&index.to_string());
+    }
+}
 
 fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
     row.record = row.key.parse().ok().and_then(|index| records(model, index).first().copied());

@@ -18,6 +18,7 @@ use crate::rows::{Description, Destination, Row, Selection, Table, cells};
 use crate::theme::{Tone, sign};
 use crate::widgets::{Column, Text, accent, bad, bar, dim, good, plain, strong, warning};
 pub use entries::CHANGES;
+use logs::{Log, Logs};
 
 pub static MANAGERS: Description = Description {
     across: Some(ListId::Changes),
@@ -81,7 +82,8 @@ pub fn state_text(manager: &Manager<'_>) -> Text {
 
 /// How far a manager's log reaches.
 pub struct LogPosition {
-    pub stored: u64,
+    /// The last known index. `None` if nothing is known about the log.
+    pub stored: Option<u64>,
     /// The last index of the cluster.
     pub last: u64,
     /// The tone for the difference.
@@ -89,15 +91,15 @@ pub struct LogPosition {
 }
 
 pub fn log_position(model: &Model, manager: &Manager<'_>) -> LogPosition {
-    let known = model.cluster.managers.values().map(|status| status.last_index);
-    let last = model.cluster.leader().map_or_else(|| known.max().unwrap_or(0), |leader| leader.last_index);
+    let logs = Logs::of(&model.cluster);
+    let stored = logs.all.iter().find(|log| log.manager.node.id == manager.node.id).and_then(Log::last_index);
     let tone = match manager {
         _ if manager.leads() => Tone::Accent,
         _ if manager.lost.is_some() => Tone::Bad,
         _ if manager.lag >= LAG_NOTED => Tone::Warning,
         _ => Tone::Good,
     };
-    LogPosition { stored: last.saturating_sub(manager.lag), last, tone }
+    LogPosition { stored, last: logs.newest, tone }
 }
 
 /// `0.2 ms`
@@ -124,11 +126,15 @@ pub fn managers_table<'a>(model: &'a Model) -> Table<'a> {
     };
     let cells = |manager: &Manager<'_>| {
         let LogPosition { stored, last, tone } = log_position(model, manager);
+        let log = match stored {
+            Some(stored) => bar(stored, last, 12, tone) + plain(format!(" {}", format::number(stored))),
+            None => dim("unknown"),
+        };
         let write_us = manager.status.and_then(|status| status.log.as_ref()).map_or(u64::MAX, |log| log.fsync_p50_us);
         cells![
             name(manager),
             state_text(manager),
-            (bar(stored, last, 12, tone) + plain(format!(" {}", format::number(stored)))).by_number(stored),
+            log.by_number(stored.unwrap_or(0)),
             disk(manager).by_number(write_us),
         ]
     };
