@@ -235,7 +235,10 @@ fn is_receipt(record: &AuditRecord) -> bool {
 pub fn history_table<'a>(model: &'a Model, secrets: &[&Secret]) -> Table<'a> {
     let names: BTreeSet<String> = secrets.iter().map(|secret| secret.name.clone()).collect();
     let rows = move || {
-        let of_it = model.records().rev().filter(|record| names.contains(record.object_name()) && !is_receipt(record));
+        // Few records are parsed, because this runs for each frame.
+        let candidates =
+            model.records().rev().filter(|record| names.iter().any(|name| record.object.starts_with(name)));
+        let of_it = candidates.filter(|record| !is_receipt(record) && names.contains(record.object_name()));
         of_it.take(HISTORY).map(audit::row).collect()
     };
     let cells = move |key: &str| {
