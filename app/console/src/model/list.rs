@@ -99,8 +99,9 @@ pub struct List {
     /// The older rows, if there are any, and whether they are shown.
     pub folded: Option<Folded>,
     pub unfolded: bool,
-    /// The audit records that are folded into one row, by the key of that row, and which of these rows are open.
+    /// The audit records that are folded into one row, by the key of that row.
     pub bursts: BTreeMap<String, Vec<u64>>,
+    /// The keys of the folds that are open, of whatever kind.
     pub open_bursts: BTreeSet<String>,
     /// The folds of a long list of secrets, by the keys of their rows.
     pub prefixes: BTreeMap<String, Prefix>,

@@ -162,5 +162,5 @@ fn the_tasks_of_a_service_with_a_long_name_keep_their_numbers() {
     for task in view.tasks.values_mut().filter(|task| task.service_id == "v-api") {
         task.name = format!("{name}.{}", task.slot);
     }
-    showing(view, ScreenId::Secrets).keys("/session<enter><enter>").shows("`- ~.3");
+    showing(view, ScreenId::Secrets).keys("/session<enter><enter>").shows("`- 3 ");
 }

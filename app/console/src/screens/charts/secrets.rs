@@ -2,14 +2,14 @@
 //! line of all secrets.
 
 use ratatui::layout::Rect;
-use wardroom_api::v1::{Secret, VersionState};
+use wardroom_api::v1::Secret;
 use wardroom_view::format;
 
 use super::axis;
 use crate::model::list::Prefix;
 use crate::model::{List, ListId, Model};
 use crate::rows::lists::secrets::prefixes;
-use crate::rows::lists::secrets::secret::{name_in, own_team, shared_prefix};
+use crate::rows::lists::secrets::secret::{name_in, own_team, shared_prefix, status_of};
 use crate::rows::lists::secrets::versions::lifetime;
 use crate::rows::{lists, selection};
 use crate::screens::Canvas;
@@ -17,7 +17,7 @@ use crate::screens::parts::layout::flow;
 use crate::screens::parts::list;
 use crate::theme::{Tone, sign};
 use crate::widgets::text::Track;
-use crate::widgets::{Text, below, dim, extent, good, key, strong, table, toned};
+use crate::widgets::{Text, below, dim, extent, key, line, strong, table, toned};
 
 /// The lines of the title and the headings.
 const HEAD: u16 = 2;
@@ -77,27 +77,42 @@ pub fn draw_time_lines(canvas: &mut Canvas<'_>, area: Rect, model: &Model) -> Re
         return area;
     }
     let secrets: Vec<&Secret> = list.keys.iter().filter_map(|id| model.cluster.secrets.get(id)).collect();
-    let Some(period) = secrets.iter().map(|secret| lifetime(model, secret)).min_by_key(|it| it.start) else {
+    time_lines(canvas, below(area, area.height - height), model, &secrets);
+    Rect { height: area.height - height - 1, ..area }
+}
+
+/// Draws the versions of each secret on a line. The current one has the colour of the secret's state. Returns the area
+/// below.
+pub fn time_lines(canvas: &mut Canvas<'_>, area: Rect, model: &Model, secrets: &[&Secret]) -> Rect {
+    let height = extent(secrets.len()).saturating_add(2);
+    let period = secrets.iter().map(|secret| lifetime(model, secret)).min_by_key(|period| period.start);
+    let Some(period) = period else { return area };
+    if height > area.height {
         return area;
-    };
-    let legend = good(sign::FULL.to_string()) + dim(format!(" current value   {} earlier ones", sign::FULL));
-    let inner = canvas.section(below(area, area.height - height), "Values over time", legend, false);
+    }
+    let legend = line(format!("{0}{0}{1}", sign::FULL, sign::END)) + dim(" an earlier value");
+    let inner = canvas.section(Rect { height, ..area }, "Values over time", legend, false);
     let names_width = extent(secrets.iter().map(|secret| secret.name.len()).max().unwrap_or(0)).min(inner.width / 3);
     let place = inner.x + names_width + 3..inner.right().saturating_sub(1);
     for (row, secret) in inner.rows().zip(secrets) {
         let mut track = Track::new(period.clone(), place.len());
-        for version in &secret.versions {
-            match version.state() {
-                VersionState::Current => track.span(version.created_at_ms, None, Tone::Good),
-                _ => track.span(version.created_at_ms, Some(version.state_since_ms), Tone::Dim),
-            }
+        // The end of a version shares its cell with the beginning of the next one.
+        for version in secret.versions.iter().rev().filter(|version| version.number != secret.current) {
+            track.span(version.created_at_ms, Some(version.state_since_ms), Tone::Line);
         }
-        let name = if list.selected.as_ref() == Some(&secret.id) { strong(&secret.name) } else { dim(&secret.name) };
-        canvas.text((row.x + 1, row.y), names_width, name);
+        if let Some(current) = secret.current_version() {
+            track.span(current.created_at_ms, None, status_of(model.states.state(secret, model.now_ms)).tone);
+        }
+        let is_selected = model.selected(ListId::Secrets) == Some(&secret.id);
+        canvas.text(
+            (row.x + 1, row.y),
+            names_width,
+            if is_selected { strong(&secret.name) } else { dim(&secret.name) },
+        );
         canvas.text((place.start, row.y), extent(place.len()), track.text());
     }
     axis::draw(canvas, place, inner.bottom() - 1, &period);
-    Rect { height: area.height - height - 1, ..area }
+    below(area, height + 1)
 }
 
 fn brackets(canvas: &mut Canvas<'_>, area: Rect, model: &Model, list: &List) {

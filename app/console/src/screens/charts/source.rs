@@ -6,6 +6,7 @@ use wardroom_view::sources::Source;
 use wardroom_view::{format, secrets, time};
 
 use super::diagram::{Station, chain};
+use super::secrets::time_lines;
 use crate::model::Model;
 use crate::model::size::WIDE;
 use crate::rows::details::Details;
@@ -45,6 +46,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, source: Option<&
     if rest.height >= FACTS_FROM {
         rest = details::draw(canvas, rest, &Details::new(source.name(), facts(model, source, &shown)));
     }
+    rest = time_lines(canvas, rest, model, &shown);
     let title = if shown.len() < followers(model, source).len() { "History of these secrets" } else { "History" };
     list::draw_filling(canvas, rest, title, Text::default(), &history_table(model, &shown));
 }

@@ -11,11 +11,12 @@ use crate::model::gathered::{Environments, Presence};
 use crate::model::size::{WIDEST, left_width};
 use crate::model::{List, ListId, Model};
 use crate::rows::lists::secrets::variables::{self, Comparison, USED_BY, symbol};
+use crate::rows::lists::secrets::versions::history_table;
 use crate::rows::lists::services::grants::people;
 use crate::rows::{Selection, lists, selection};
+use crate::screens::Canvas;
 use crate::screens::parts::layout::{columns, flow};
 use crate::screens::parts::{list, tabs};
-use crate::screens::{Canvas, secret};
 use crate::theme::{Tint, Tone, sign};
 use crate::widgets::table::Heading;
 use crate::widgets::{SafeText, Text, bad, below, dim, extent, good, heading, key, plain, strong, toned, warning};
@@ -218,10 +219,11 @@ fn draw_selected(canvas: &mut Canvas<'_>, area: Rect, model: &Model, row: &Selec
     if usize::from(rest.height) <= environments.names.len() {
         return;
     }
-    let rest = in_each_environment(canvas, rest, model, row.key);
-    if let Some(secret) = row.secret {
-        secret::draw_preview(canvas, below(rest, 1), model, secret);
-    }
+    let secrets: Vec<Option<&Secret>> =
+        environments.names.iter().map(|it| variables::secret_in(model, row.key, it)).collect();
+    let rest = in_each_environment(canvas, rest, model, row.key, &secrets);
+    let history = history_table(model, &secrets.into_iter().flatten().collect::<Vec<_>>());
+    list::draw_filling(canvas, below(rest, 1), "History", Text::default(), &history);
 }
 
 /// `v1, 32 bytes, 8 months old`
@@ -266,12 +268,17 @@ fn access_lines(model: &Model, secret: &Secret) -> Vec<Text> {
 }
 
 /// Draws a branch for each environment. Returns the area below.
-fn in_each_environment(canvas: &mut Canvas<'_>, area: Rect, model: &Model, variable: &str) -> Rect {
+fn in_each_environment(
+    canvas: &mut Canvas<'_>,
+    area: Rect,
+    model: &Model,
+    variable: &str,
+    secrets: &[Option<&Secret>],
+) -> Rect {
     let names = &model.gathered.environments.names;
-    let secrets: Vec<Option<&Secret>> = names.iter().map(|it| variables::secret_in(model, variable, it)).collect();
     let longest = secrets.iter().flatten().filter_map(|secret| Some(secret.current_version()?.size)).max().unwrap_or(0);
     let branches =
-        names.iter().zip(secrets).map(|(name, it)| [vec![plain(name)], value_cells(model, it, longest)].concat());
+        names.iter().zip(secrets).map(|(name, it)| [vec![plain(name)], value_cells(model, *it, longest)].concat());
     let inner = canvas.section(area, "In each environment", Text::default(), false);
     fan(canvas, inner, strong(variable), names.len(), branches)
 }

@@ -18,8 +18,8 @@ use crate::rows::{Cell, Description, Destination, Row, Selection, Table, cells};
 use crate::theme::sign;
 use crate::widgets::{Column, Text, accent, bad, dim, good, line, plain, strong, warning};
 
-/// A longer name of a service is not repeated in those of its tasks.
-const REPEATED_MAX: usize = 9;
+/// If a service has a longer name, the tasks are shown without the names of their services.
+const REPEATED_MAX: usize = 14;
 
 pub static READERS: Description = Description {
     select,
@@ -111,6 +111,7 @@ pub fn table<'a>(model: &'a Model, secret_id: &str) -> Table<'a> {
         Column::new("ON ROTATION").optional(3),
     ];
     let width = file_width(&found);
+    let is_brief = found.iter().any(|reader| format::service_name(reader.service).len() > REPEATED_MAX);
     let mut placed = Vec::new();
     for of_service in found.chunk_by(|a, b| a.service.id == b.service.id) {
         for (file, group) in of_service.chunk_by(Reader::has_same_file).enumerate() {
@@ -120,7 +121,7 @@ pub fn table<'a>(model: &'a Model, secret_id: &str) -> Table<'a> {
         }
     }
     let row = |(reader, _): &(Reader<'a>, Place)| Row::new(reader.key(), format::service_name(reader.service));
-    let cells = move |(reader, place): &(Reader<'_>, Place)| reader_cells(model, reader, *place, width);
+    let cells = move |(reader, place): &(Reader<'_>, Place)| reader_cells(model, reader, *place, width, is_brief);
     let has_value = model.cluster.secrets.get(secret_id).is_some_and(|secret| secret.current > 0);
     let empty = if has_value {
         "no service may read this secret: press a to grant access"
@@ -139,7 +140,7 @@ struct Place {
     of: usize,
 }
 
-fn reader_cells(model: &Model, reader: &Reader<'_>, place: Place, file_width: usize) -> Vec<Cell> {
+fn reader_cells(model: &Model, reader: &Reader<'_>, place: Place, file_width: usize, is_brief: bool) -> Vec<Cell> {
     let at = place.at;
     let name = format::service_name(reader.service);
     let grant = reader.grant;
@@ -167,7 +168,7 @@ fn reader_cells(model: &Model, reader: &Reader<'_>, place: Place, file_width: us
     let delivery = Delivery::of(model, reader, task);
     cells![
         if place.is_first_of_service { strong(name) } else { Text::default() },
-        file + branch + task_name(model, name, task),
+        file + branch + task_name(model, task, is_brief),
         worker(model, task),
         delivery.state + delivery.verification,
         read(model, reader, task),
@@ -175,11 +176,11 @@ fn reader_cells(model: &Model, reader: &Reader<'_>, place: Place, file_width: us
     ]
 }
 
-/// Only its end tells a task from the others of its service, so a long name loses its beginning.
-fn task_name(model: &Model, service: &str, task: &Task) -> Text {
+/// A brief name is the slot, or the worker of a global service's task.
+fn task_name(model: &Model, task: &Task, is_brief: bool) -> Text {
     let name = format::with_hostnames(&model.cluster, &task.name);
-    match name.strip_prefix(service) {
-        Some(end) if service.len() > REPEATED_MAX => dim(sign::MORE.to_string()) + plain(end),
+    match name.split_once('.') {
+        Some((_, end)) if is_brief => plain(end),
         _ => plain(name),
     }
 }
