@@ -19,7 +19,7 @@ const USER_HZ: u64 = 100;
 
 /// Each screen with the keys that lead to it, and the keys that are measured there. The first of those opens it. None
 /// of them changes the cluster.
-const TOUR: [(&str, &str, &str); 23] = [
+const TOUR: [(&str, &str, &str); 24] = [
     ("Map", "2", "1jG\tj"),
     ("Health", "1", "]jG\tj"),
     ("Alerts", "1]", "]j"),
@@ -30,6 +30,7 @@ const TOUR: [(&str, &str, &str); 23] = [
     ("Secrets, sorted", "14", "Aooooooooj"),
     ("Secrets, filtered", "14", "/e\rj"),
     ("one secret", "14N", "\rj\tjG"),
+    ("Why", "14N", "wj"),
     ("Configs", "14", "]j"),
     ("Environments", "14]", "]j"),
     ("Sources", "14]]", "]j"),

@@ -8,6 +8,7 @@ use wardroom_view::backups::RevokedValue;
 use wardroom_view::due::Calendar;
 use wardroom_view::exposure::Exposure;
 use wardroom_view::history::index::AuditIndex;
+use wardroom_view::why::Why;
 
 use super::key_facts::KeyFacts;
 use crate::effect::Ticket;
@@ -33,6 +34,8 @@ pub struct Gathered {
     pub leaked_id: Option<String>,
     pub checklist: Vec<Checked>,
     pub keys: KeyFacts,
+    /// For each pair of the Why screen.
+    pub whys: Vec<Why>,
     pub revoked: Vec<RevokedValue>,
     /// The entry that the Raft screen has selected by itself. `None` once the user has chosen another one.
     pub followed_entry: Option<u64>,

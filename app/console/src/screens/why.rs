@@ -68,7 +68,7 @@ fn copies_to_erase(canvas: &mut Canvas<'_>, area: Rect, model: &Model) -> Rect {
 
 /// Explains the first step that does not hold, and what to do. The key for that works on the selected chain. Returns
 /// the area below.
-fn explain(canvas: &mut Canvas<'_>, area: Rect, chain: &Chain, is_selected: bool) -> Rect {
+fn explain(canvas: &mut Canvas<'_>, area: Rect, chain: &Chain<'_>, is_selected: bool) -> Rect {
     let Some(link) = chain.problem() else {
         let inner = canvas.section(area, format!("{}: complete", chain.name), Text::default(), false);
         return below(complete_steps(canvas, inner, chain), 1);
@@ -80,7 +80,7 @@ fn explain(canvas: &mut Canvas<'_>, area: Rect, chain: &Chain, is_selected: bool
         _ => format!("{} fails at the {} step", chain.name, link.step.name()),
     };
     let inner = canvas.section(area, title, Text::default(), false);
-    let mut rest = canvas.paragraph(inner, &link.text, Tone::Plain);
+    let mut rest = canvas.paragraph(inner, chain.text(link), Tone::Plain);
     if !link.next.is_empty() && link.next != link.command {
         let label = strong("Fix") + " ".into();
         let end = canvas.text((rest.x + 1, rest.y), rest.width.saturating_sub(2), label);
@@ -96,21 +96,23 @@ fn explain(canvas: &mut Canvas<'_>, area: Rect, chain: &Chain, is_selected: bool
 }
 
 /// Draws a line for each step of a chain without a problem. Returns the area below.
-fn complete_steps(canvas: &mut Canvas<'_>, area: Rect, chain: &Chain) -> Rect {
+fn complete_steps(canvas: &mut Canvas<'_>, area: Rect, chain: &Chain<'_>) -> Rect {
     let step = |link: &Link| {
         let mark = match link.holds {
             _ if chain.is_unverified(link) => accent(sign::UNVERIFIED),
             StepResult::Open => dim(sign::NOTHING),
             _ => good(sign::GOOD),
         };
-        let text = match link.text.split_once(", ") {
+        let text = chain.text(link);
+        let text = match text.split_once(", ") {
             // The second path, on the host, consists of ids. The details have it.
             Some((in_task, _)) if link.step == Step::File => in_task,
-            _ => &link.text,
+            _ => &text,
         };
         (link.step.name(), mark + dim(format!(" {text}")))
     };
-    let lines = Details::new("", chain.links.iter().map(step).collect()).lines(area.width.saturating_sub(2).into());
+    let lines =
+        Details::new("", chain.links.iter().copied().map(step).collect()).lines(area.width.saturating_sub(2).into());
     let used = extent(lines.len());
     canvas.lines(area, lines);
     below(area, used)

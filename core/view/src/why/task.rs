@@ -78,8 +78,10 @@ fn assignment(view: &ClusterView, task: &v1::Task, grant: &v1::Grant, version: u
         let text = format!("{place} with v{} instead of v{version}", given.version);
         return link(StepResult::NotYet, text).command(format!("wardroom rotation ls {}", given.secret_name));
     }
-    let before = last_failure(view, &task.service_id, Some(task));
-    let after = match before.filter(|_| task.state() < TaskState::Running) {
+    // The search goes through all tasks of the service.
+    let before =
+        if task.state() < TaskState::Running { last_failure(view, &task.service_id, Some(task)) } else { None };
+    let after = match before {
         Some(before) => format!("; the previous task {}", ending(before)),
         None => String::new(),
     };

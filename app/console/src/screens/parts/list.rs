@@ -37,6 +37,8 @@ pub fn condition(list: &List, columns: &[Column]) -> Text {
     let marked = format::number(list.marked.len());
     let mut text = match list.marked.len() {
         0 => Text::default(),
+        // A list with folds has no filter.
+        _ if !list.prefixes.is_empty() => dim(format!("{marked} marked  ")),
         all => match list.keys.iter().flat_map(|key| list.marks_of(key)).count() {
             shown if shown == all => dim(format!("{marked} marked  ")),
             shown => warning(format!("{marked} marked, {} of them shown  ", format::number(shown))),

@@ -1,9 +1,11 @@
 //! Describes the list of the chains from the grants to the programs. A chain ends where it breaks.
 
+use wardroom_api::ClusterView;
 use wardroom_view::format;
 use wardroom_view::why::{self, Link, Step, StepResult, TaskChain, Why};
 
 use crate::input::char_key;
+use crate::model::gathered::Gathered;
 use crate::model::{ListId, Model, ScreenId};
 use crate::operations::Pair;
 use crate::rows::binding::{Action, Binding};
@@ -15,6 +17,7 @@ use crate::theme::sign;
 use crate::widgets::{Column, Text, accent, bad, dim, good, plain, warning};
 
 pub static WHY: Description = Description {
+    gather,
     select,
     details: tasks::details,
     fix: |model, _| selected_chain(model)?.fix(),
@@ -27,26 +30,32 @@ pub static WHY: Description = Description {
 };
 
 /// One row: a file of one task, or a service without tasks for it.
-pub struct Chain {
+pub struct Chain<'a> {
+    view: &'a ClusterView,
     pub key: String,
     /// The place of the pair in the screen's list of pairs.
     pub pair: usize,
-    pub service: String,
-    pub secret: String,
+    pub service: &'a str,
+    pub secret: &'a str,
     /// The name of the task, or of the service.
     pub name: String,
     /// The steps of the service, then those of the task.
-    pub links: Vec<Link>,
+    pub links: Vec<&'a Link>,
     /// The step from which on only Docker's word counts, if the chain leads into a synced Docker Swarm.
     unverified_from: Option<Step>,
 }
 
-impl Chain {
+impl Chain<'_> {
+    /// The text of a step, with the names of nodes in place of their ids.
+    pub fn text(&self, link: &Link) -> String {
+        format::with_hostnames(self.view, &link.text)
+    }
+
     /// The step that fails or is waiting, or whose program uses an old value, if there is one.
     pub fn problem(&self) -> Option<&Link> {
         let first = |holds| self.links.iter().find(|link| link.holds == holds);
         let old = || self.links.iter().find(|link| link.uses_old());
-        first(StepResult::No).or_else(|| first(StepResult::NotYet)).or_else(old)
+        first(StepResult::No).or_else(|| first(StepResult::NotYet)).or_else(old).copied()
     }
 
     pub fn is_unverified(&self, link: &Link) -> bool {
@@ -59,20 +68,25 @@ impl Chain {
     }
 }
 
-pub fn chains(model: &Model) -> Vec<Chain> {
-    let ScreenId::Why { pairs, task } = model.screen() else { return Vec::new() };
+fn gather(model: &Model, gathered: &mut Gathered) {
+    let ScreenId::Why { pairs, task } = model.screen() else { return };
+    for Pair { service_id, secret_id } in pairs {
+        gathered.whys.push(why::why(&model.cluster, service_id, secret_id, task.as_deref()));
+    }
+}
+
+pub fn chains(model: &Model) -> Vec<Chain<'_>> {
     let mut found = Vec::new();
-    for (pair, Pair { service_id, secret_id }) in pairs.iter().enumerate() {
-        let why = why::why(&model.cluster, service_id, secret_id, task.as_deref());
+    for (pair, why) in model.gathered.whys.iter().enumerate() {
         if why.tasks.is_empty() {
-            found.push(chain(model, pair, &why, None));
+            found.push(chain(model, pair, why, None));
         }
-        found.extend(why.tasks.iter().map(|task| chain(model, pair, &why, Some(task))));
+        found.extend(why.tasks.iter().map(|task| chain(model, pair, why, Some(task))));
     }
     found
 }
 
-fn chain(model: &Model, pair: usize, why: &Why, task: Option<&TaskChain>) -> Chain {
+fn chain<'a>(model: &'a Model, pair: usize, why: &'a Why, task: Option<&'a TaskChain>) -> Chain<'a> {
     let in_swarm = task.filter(|task| task.task_id.is_empty());
     let id = match task {
         Some(task) if in_swarm.is_some() => format!("/{}/{}", task.target, task.task),
@@ -84,23 +98,19 @@ fn chain(model: &Model, pair: usize, why: &Why, task: Option<&TaskChain>) -> Cha
         .is_some_and(|task| is_sync_task(&model.cluster, task));
     // A grant is followed by its version.
     let of_service = task.map_or(&why.links[..], |task| &why.links[task.grant..task.grant + 2]);
-    let with_hostnames = |link: &Link| {
-        let mut link = link.clone();
-        link.text = format::with_hostnames(&model.cluster, &link.text);
-        link
-    };
     Chain {
+        view: &model.cluster,
         key: format!("{pair}/{id}"),
         pair,
         unverified_from: in_swarm.map(|_| Step::Assignment).or(is_sync.then_some(Step::Digest)),
-        service: why.service.clone(),
-        secret: why.secret.clone(),
+        service: &why.service,
+        secret: &why.secret,
         name: task.map_or_else(|| why.service.clone(), |task| format::with_hostnames(&model.cluster, &task.task)),
-        links: of_service.iter().chain(task.into_iter().flat_map(|task| &task.links)).map(with_hostnames).collect(),
+        links: of_service.iter().chain(task.into_iter().flat_map(|task| &task.links)).collect(),
     }
 }
 
-pub fn selected_chain(model: &Model) -> Option<Chain> {
+pub fn selected_chain(model: &Model) -> Option<Chain<'_>> {
     let key = model.selected(ListId::Why)?;
     chains(model).into_iter().find(|chain| chain.key == key)
 }
@@ -108,10 +118,10 @@ pub fn selected_chain(model: &Model) -> Option<Chain> {
 pub fn table(model: &Model) -> Table<'_> {
     let found = chains(model);
     let one_secret = found.iter().all(|chain| chain.secret == found[0].secret);
-    let row = |chain: &Chain| {
+    let row = |chain: &Chain<'_>| {
         Row::new(chain.key.clone(), format!("{} {}", chain.name, chain.secret)).problem(chain.problem().is_some())
     };
-    let cells = move |chain: &Chain| {
+    let cells = move |chain: &Chain<'_>| {
         let secret = if one_secret { Text::default() } else { plain(format!(" {}", chain.secret)) };
         std::iter::once(plain(&chain.name) + secret).chain(short(chain)).collect()
     };
@@ -135,16 +145,16 @@ const COLUMNS: [&[Step]; 5] =
     [&[Step::Grant], &[Step::Version], &[Step::Assignment], &[Step::Delivery, Step::File, Step::Digest], &[Step::Read]];
 
 /// The short text of each link, up to the first that does not hold.
-fn short(chain: &Chain) -> Vec<Text> {
+fn short(chain: &Chain<'_>) -> Vec<Text> {
     let mut shown = Vec::new();
     for steps in COLUMNS {
         let links = || chain.links.iter().filter(|link| steps.contains(&link.step));
         let broken = links().find(|link| matches!(link.holds, StepResult::No | StepResult::NotYet));
         let Some(link) = broken.or_else(|| links().next_back()) else { break };
         shown.push(match link.holds {
-            StepResult::No => bad(format!("{} {}", sign::BAD, link.text)),
-            StepResult::NotYet => warning(format!("{} {}", sign::WAITING, link.text)),
-            _ if link.uses_old() => warning(format!("{} {}", sign::WARNING, link.text)),
+            StepResult::No => bad(format!("{} {}", sign::BAD, chain.text(link))),
+            StepResult::NotYet => warning(format!("{} {}", sign::WAITING, chain.text(link))),
+            _ if link.uses_old() => warning(format!("{} {}", sign::WARNING, chain.text(link))),
             _ if chain.is_unverified(link) => accent(sign::UNVERIFIED) + plain(format!(" {}", link.short)),
             StepResult::Open if matches!(link.step, Step::File | Step::Read) => {
                 dim(format!("{} {}", sign::NOTHING, link.short))
