@@ -54,21 +54,21 @@ fn a_locked_manager_shows_which_key_it_needs() {
      wardroom  unix:///run/w.sock                                          x locked
 
 
-    |This manager is locked -------------------------------------------------------
-     It cannot serve requests until you enter its unlock key or enough shares.
+    |mgr-1 is locked --------------------------------------------------------------
 
-                mgr-1 needs unlock key 7  check 9f2c11aa
+     +- mgr-1 --------------+
+     |       ! locked       |
+     |     %%%%%%%%%%%%     |
+     |  needs unlock key 7  |
+     `----------------------'
 
-     key
-                SWMKEY-1-... or SWMSHARE-1-..., typed or pasted; never shown
+     Running programs keep their files. Nothing can change unless more than half of
+     the managers are unlocked.
 
+     Unlock key
+                 Paste the key (SWMKEY-1-...), or one share at a time.
 
-     in a shell wardroom swarm unlock
-
-
-
-
-
+     In a shell  $ wardroom swarm unlock
 
 
 
@@ -79,9 +79,9 @@ fn a_locked_manager_shows_which_key_it_needs() {
     insta::assert_snapshot!(locked((40, 10)).screen(), @r"
      wardroom  unix:///run/w.sock  x locked
 
-    |This manager is locked ---------------
-                mgr-1 needs unlock key 7  ~
-     key
+    |mgr-1 is locked ----------------------
+     mgr-1 needs unlock key 7
+     Unlock key
 
 
 
@@ -107,7 +107,7 @@ fn the_key_unlocks_the_manager_and_the_previous_screen_returns() {
     play.down();
     refused(&mut play);
     respond_with(&mut play, facts(&["mgr-1"]));
-    play.shows("This manager is locked");
+    play.shows(" is locked -");
     for character in KEY.chars() {
         play.keys(&character.to_string());
         assert_no_canary(&mut play);
@@ -255,7 +255,7 @@ fn a_lost_manager_is_not_shown_as_locked() {
     assert!(play.model.lock.is_none());
     play.shows("connection reset");
     refused(&mut play);
-    play.shows("This manager is locked");
+    play.shows(" is locked -");
 }
 
 #[test]
@@ -277,7 +277,7 @@ fn a_call_to_a_locked_manager_opens_the_unlock_screen() {
     let mut play = on(ScreenId::Keys);
     play.act("rotate").confirm();
     play.fail(CallError::Locked(LOCKED.into()));
-    play.shows("This manager is locked");
+    play.shows(" is locked -");
 }
 
 #[test]
