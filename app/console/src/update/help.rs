@@ -4,7 +4,8 @@ use crate::keymap::{self, Action, Binding, Offer};
 use crate::model::overlay::TextPage;
 use crate::model::{Model, Overlay};
 use crate::rows::details::wrapped;
-use crate::widgets::{Text, key as key_text, plain, strong};
+use crate::theme::{Tone, sign};
+use crate::widgets::{Text, key as key_text, plain, strong, toned};
 
 /// A section of the help.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -63,6 +64,18 @@ fn group(binding: &Binding) -> Option<Group> {
     })
 }
 
+const SYMBOLS: [(&str, Tone, &str); 8] = [
+    (sign::GOOD, Tone::Good, "works, verified"),
+    (sign::UNDER_WAY, Tone::Accent, "under way"),
+    (sign::WAITING, Tone::Warning, "not yet"),
+    (sign::WARNING, Tone::Warning, "needs attention"),
+    (sign::BAD, Tone::Bad, "failed"),
+    (sign::LEADER, Tone::Accent, "the leader"),
+    (sign::UNVERIFIED, Tone::Accent, "not verified"),
+    (sign::NOTHING, Tone::Dim, "none, or ended"),
+];
+const SYMBOL_COLUMN: usize = 19;
+
 const COMMANDS: [(&str, &str); 6] = [
     (":db_pass", "go to a name"),
     (":scale web 5", "any wardroom command"),
@@ -106,7 +119,7 @@ impl Entry {
     }
 }
 
-/// Shows every key that works here, in groups, and what the words on the screens mean.
+/// Shows what the symbols mean, every key that works here in groups, and what the words on the screens mean.
 pub fn open(model: &mut Model) {
     let offers = keymap::offers(model, keymap::context(model));
     let width = usize::from(model.size.width.saturating_sub(2));
@@ -123,14 +136,28 @@ pub fn open(model: &mut Model) {
     sections.push(("Terms", WORDS.map(Entry::new).into()));
     sections.retain(|(_, entries)| !entries.is_empty());
     let grid = Grid::new(width, sections.iter().flat_map(|(_, entries)| entries));
-    let mut lines = Vec::new();
+    let mut lines = legend(width);
     for (title, entries) in &sections {
         lines.push(strong(*title));
         lines.extend(grid.lines(entries));
         lines.push(Text::default());
     }
     lines.pop();
-    model.overlay = Some(Overlay::Page(TextPage::new("Keys for this screen", lines)));
+    model.overlay = Some(Overlay::Page(TextPage::new("Symbols and keys", lines)));
+}
+
+/// The symbols in as many columns as fit, and an empty line.
+fn legend(width: usize) -> Vec<Text> {
+    let mut lines = Vec::new();
+    for symbols in SYMBOLS.chunks((width / SYMBOL_COLUMN).max(1)) {
+        let mut line = Text::default();
+        for (symbol, tone, meaning) in symbols {
+            line = line + (toned(*symbol, *tone) + plain(format!(" {meaning}"))).padded(SYMBOL_COLUMN);
+        }
+        lines.push(line);
+    }
+    lines.push(Text::default());
+    lines
 }
 
 /// The columns that all sections share.
