@@ -38,12 +38,17 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let service = model.cluster.services.get(service).map_or("a removed service", format::service_name);
     let task = task.as_ref().and_then(|id| model.cluster.tasks.get(id));
     let name = task.map_or_else(|| service.to_owned(), |task| format::with_hostnames(&model.cluster, &task.name));
-    let area = subject(canvas, area, "Services", &name, dim("logs"));
-    let Some(logs) = model.logs.as_deref().filter(|logs| matches!(logs.about, Subject::Screen(_))) else {
+    let logs = model.logs.as_deref().filter(|logs| matches!(logs.about, Subject::Screen(_)));
+    // One task needs no legend.
+    let (facts, tasks) = match logs.map_or(&[][..], |logs| &logs.tasks) {
+        [only] => (dim("logs of ") + about_task(model, only), Vec::new()),
+        tasks => (dim("logs"), tasks.iter().enumerate().map(|(at, task)| mark(at) + about_task(model, task)).collect()),
+    };
+    let area = subject(canvas, area, "Services", &name, facts);
+    let Some(logs) = logs else {
         canvas.section(area, "Logs", dim("opening"), true);
         return;
     };
-    let tasks: Vec<Text> = logs.tasks.iter().enumerate().map(|(at, task)| about_task(model, at, task)).collect();
     let head = Rect { height: if area.height > 22 { 3 } else { 1 }.min(area.height), ..area };
     let used = if tasks.is_empty() { 0 } else { flow(canvas, head, tasks) };
     let area = below(area, if area.height > 22 && used > 0 { used + 1 } else { used });
@@ -60,13 +65,17 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     }
 }
 
-/// The colour of a task, its name and its worker, and how it has ended.
-fn about_task(model: &Model, at: usize, task: &LoggedTask) -> Text {
+/// The colour of the task at this place.
+fn mark(place: usize) -> Text {
+    toned(sign::FOCUS.to_string(), TASKS[place % TASKS.len()])
+}
+
+/// The name of a task and its worker, and how it has ended.
+fn about_task(model: &Model, task: &LoggedTask) -> Text {
     let view = &model.cluster;
-    let mark = toned(sign::FOCUS.to_string(), TASKS[at % TASKS.len()]);
     let worker = if task.node_id.is_empty() { "" } else { view.hostname(&task.node_id) };
     let ended = task.ended.as_ref().map(|how| dim(format!(" {} {how}", sign::NOTHING)));
-    mark + plain(format::with_hostnames(view, &task.name)) + dim(format!(" {worker}")) + ended.unwrap_or_default()
+    plain(format::with_hostnames(view, &task.name)) + dim(format!(" {worker}")) + ended.unwrap_or_default()
 }
 
 fn note(logs: &Logs, list: Option<&List>) -> Text {
@@ -145,7 +154,8 @@ fn lines(canvas: &mut Canvas<'_>, area: Rect, model: &Model, logs: &Logs, list: 
     let names: Vec<SafeText> = logs.tasks.iter().map(short).collect();
     let widest = names.iter().map(SafeText::width).max().unwrap_or(0);
     let name_width = extent(widest);
-    let text_x = area.x + 1 + TIME + 2 + 1 + name_width + 1;
+    let tells_tasks_apart = names.len() > 1;
+    let text_x = area.x + 1 + TIME + 2 + if tells_tasks_apart { name_width + 2 } else { 0 };
     let width = usize::from(area.right().saturating_sub(text_x + 1));
     let line = |key: &String| logs.get(key.parse().ok()?);
     let parts = |key: &String| {
@@ -180,9 +190,8 @@ fn lines(canvas: &mut Canvas<'_>, area: Rect, model: &Model, logs: &Logs, list: 
                 canvas.text((area.x + 1, y), TIME, dim(time::clock(line.at_ms)));
             }
             let place = logs.place_of(&line.task);
-            if !line.task.is_empty() {
-                let mark = toned(sign::FOCUS.to_string(), TASKS[place % TASKS.len()]);
-                canvas.text((area.x + TIME + 3, y), 1, mark);
+            if tells_tasks_apart && !line.task.is_empty() {
+                canvas.text((area.x + TIME + 3, y), 1, mark(place));
                 let name = names.get(place).filter(|_| number == 0);
                 canvas.text((area.x + TIME + 4, y), name_width, name.cloned().map_or_else(Text::default, dim));
             }
@@ -263,6 +272,10 @@ fn broken(text: &str, width: usize) -> Vec<&str> {
 /// Draws the last lines of the service's failed tasks, if they are known.
 pub fn last_lines(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let Some((logs, failed)) = failures(model) else { return };
+    // A title without a line would say nothing.
+    if area.height < 2 {
+        return;
+    }
     let names = logs.tasks.iter().map(|task| format::with_hostnames(&model.cluster, &task.name));
     let names: Vec<String> = names.collect();
     let title = match names.as_slice() {
@@ -275,8 +288,8 @@ pub fn last_lines(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     for (y, line) in (inner.y..inner.bottom()).zip(shown.into_iter().rev()) {
         let place = logs.place_of(&line.task);
         let name = if names.len() > 1 { names.get(place).map_or("", String::as_str) } else { "" };
-        let mark = toned(sign::FOCUS.to_string(), TASKS[place % TASKS.len()]);
-        let text = dim(time::clock(line.at_ms)) + "  ".into() + mark + dim(name) + " ".into() + levels(&line.text);
+        let text =
+            dim(time::clock(line.at_ms)) + "  ".into() + mark(place) + dim(name) + " ".into() + levels(&line.text);
         canvas.text((inner.x + 1, y), inner.width.saturating_sub(2), text);
     }
 }

@@ -45,10 +45,10 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let selected = list.selected.as_ref().and_then(|key| found.iter().find(|chain| chain.key == *key));
     let others = found.iter().filter(|chain| chain.problem().is_some() && Some(&chain.key) != list.selected.as_ref());
     for chain in selected.into_iter().chain(others) {
-        rest = explain(canvas, rest, chain, Some(&chain.key) == list.selected.as_ref());
         if rest.height < 3 {
             break;
         }
+        rest = explain(canvas, rest, chain, Some(&chain.key) == list.selected.as_ref());
     }
     logs::last_lines(canvas, Rect { height: logs::last_lines_height(model).min(rest.height), ..rest }, model);
 }

@@ -217,6 +217,14 @@ fn lines() -> Vec<LogLine> {
 }
 
 #[test]
+fn the_output_of_one_task_has_no_legend() {
+    let mut play = sized((80, 24), "");
+    output(play.open(ScreenId::Services).act("logs"), vec![log(1, "api.1", "GET /cart")]);
+    play.shows("logs of api.1 wrk-1");
+    play.shows("12:03:12  GET /cart");
+}
+
+#[test]
 fn every_line_of_output_has_its_time_and_task() {
     let show = |keys: &'static str| {
         move |play: &mut Play| {

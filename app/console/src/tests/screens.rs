@@ -60,3 +60,13 @@ fn a_version_that_no_service_uses_is_not_in_use() {
     console.shows("unused");
     console.hides("in use");
 }
+
+#[test]
+fn why_draws_no_heading_without_a_line_below_it() {
+    for height in 10..30 {
+        let screen = on_sized((80, height), ScreenId::Secrets).enter().act("why").screen();
+        // The last two lines are those of the message and of the keys.
+        let last = screen.lines().rev().skip(2).find(|line| !line.is_empty()).unwrap();
+        assert!(!last.ends_with("---"), "{screen}");
+    }
+}
