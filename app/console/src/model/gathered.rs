@@ -25,6 +25,11 @@ pub struct Gathered {
     pub calendar: Calendar,
     /// The secrets that each team owns, by its name.
     pub secrets_of_team: BTreeMap<String, OwnedSecrets>,
+    /// By the id of an operator: how many secrets of each team it can read, then how many of the others.
+    pub readable: BTreeMap<String, Vec<usize>>,
+    /// By hostname, newest first: the recent changes of a node's state, and those of its availability.
+    pub outages: BTreeMap<String, Vec<NodeChange>>,
+    pub drains: BTreeMap<String, Vec<NodeChange>>,
     pub audit: AuditIndex,
     /// The audit records of the current view, by the start of their bar in the chart.
     pub audit_counts: BTreeMap<i64, AuditCount>,
@@ -110,8 +115,16 @@ pub struct Followers {
 #[derive(Debug, Default)]
 pub struct Stack {
     pub services: Vec<String>,
-    /// Configs too.
+    /// The first ones. Configs too.
     pub secrets: Vec<String>,
+    pub secret_count: usize,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct NodeChange {
+    pub at_ms: i64,
+    /// Whether the node was down, or drained, until then.
+    pub was_so: bool,
 }
 
 #[derive(Debug, Default)]

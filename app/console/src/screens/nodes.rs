@@ -1,6 +1,7 @@
 //! Draws one node with the secrets in its memory, and the page on which a machine joins.
 
 use ratatui::layout::Rect;
+use wardroom_api::Word;
 use wardroom_api::v1::Node;
 use wardroom_view::{format, keys, members, time};
 
@@ -117,17 +118,19 @@ fn join_diagram(canvas: &mut Canvas<'_>, area: Rect, model: &Model) -> Rect {
 }
 
 fn join_steps(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
+    let role = selection::token_role(model).word();
     let (install, token) = if keys::is_docker_swarm(&model.cluster) {
-        ("Install Docker on the new machine.", "Replace TOKEN with the join token. Press enter to see it.")
+        ("Install Docker on the new machine.", format!("Replace TOKEN with the token for {role}s."))
     } else {
         (
             "Install wardroom on the new machine, and start its daemon.",
-            "Paste the join token when prompted. Press enter to see it.",
+            format!("Paste the token for {role}s when prompted."),
         )
     };
+    let token = format!("{token} Press enter to see it.");
     let step = |number: &str, text: &str| key(number) + plain(format!("  {text}"));
     let mut steps =
-        vec![step("1", install), step("2", "Run this command on the new machine:"), Text::default(), step("3", token)];
+        vec![step("1", install), step("2", "Run this command on the new machine:"), Text::default(), step("3", &token)];
     if model.is_embedded {
         steps.push(warning("This cluster runs in one process, and only this machine can reach it."));
     }

@@ -2,13 +2,11 @@
 
 use ratatui::layout::Rect;
 
-use super::parts::{details, list};
+use super::parts::details;
 use super::{Canvas, health, nodes, secret, service};
-use crate::model::gathered::Stack;
 use crate::model::{ListId, Model, ScreenId};
-use crate::rows::lists;
 use crate::rows::selection;
-use crate::widgets::{Text, below};
+use crate::widgets::below;
 
 /// With fewer lines, a title would stand over almost nothing.
 const HEIGHT_MIN: u16 = 4;
@@ -25,6 +23,9 @@ fn fills_the_screen(screen: &ScreenId) -> bool {
             | ScreenId::Raft
             | ScreenId::Keys
             | ScreenId::Grants
+            | ScreenId::Nodes
+            | ScreenId::People
+            | ScreenId::Services
             | ScreenId::Logs { .. }
             | ScreenId::Leak { .. }
             | ScreenId::Join
@@ -57,9 +58,6 @@ fn selected_row(canvas: &mut Canvas<'_>, mut area: Rect, model: &Model) {
     if area.height < HEIGHT_MIN {
         return;
     }
-    if let Some(stack) = selection::of(model).stack.and_then(|name| model.gathered.stacks.get(name)) {
-        return stack_parts(canvas, area, model, stack);
-    }
     let is_elsewhere = |screen: ScreenId| *model.screen() != screen;
     let secret = selection::secret(model).filter(|it| is_elsewhere(ScreenId::Secret(it.id.clone())));
     let service = || selection::service(model).filter(|it| is_elsewhere(ScreenId::Service(it.id.clone())));
@@ -70,20 +68,5 @@ fn selected_row(canvas: &mut Canvas<'_>, mut area: Rect, model: &Model) {
         service::draw_preview(canvas, area, model, service);
     } else if let Some(node) = node() {
         nodes::draw_preview(canvas, area, model, node);
-    }
-}
-
-fn stack_parts(canvas: &mut Canvas<'_>, area: Rect, model: &Model, stack: &Stack) {
-    let tasks = lists::services::tasks::table(model, |task| stack.services.contains(&task.service_id));
-    let area = list::draw_static(canvas, area, "Tasks", Text::default(), &tasks);
-    if !stack.secrets.is_empty() {
-        list::draw_rows(
-            canvas,
-            area,
-            "Secrets",
-            Text::default(),
-            &lists::table(model, ListId::Secrets),
-            &stack.secrets,
-        );
     }
 }

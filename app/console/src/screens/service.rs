@@ -1,29 +1,99 @@
-//! Draws one service: tasks, secrets and settings.
+//! Draws the list of services, and one service: tasks, secrets and settings.
 
 use ratatui::layout::Rect;
-use wardroom_api::Word;
-use wardroom_api::v1::{Port, Service, ServiceSpec};
+use wardroom_api::v1::{AuditRecord, Port, Service, ServiceSpec};
+use wardroom_api::{Word, service_of};
 use wardroom_view::{copies, format, service_status, time};
 
 use super::charts::axis;
-use super::parts::layout::{Height, gone, stack, subject};
+use super::parts::layout::{Height, columns, gone, stack, subject};
 use super::parts::list::{self, height};
 use super::parts::swarm;
 use super::{Canvas, logs, tasks};
 use crate::model::activity::Event;
+use crate::model::gathered::Stack;
+use crate::model::size::{WIDEST, left_width};
 use crate::model::{ListId, Model};
-use crate::rows::Table;
 use crate::rows::details::Details;
 use crate::rows::lists;
 use crate::rows::lists::services::service::{grants_table, image, status_text, tasks_table};
 use crate::rows::lists::services::tasks::{TIME_LINE, recent_period, time_line_width};
+use crate::rows::{Table, selection};
 use crate::theme::Tone;
-use crate::widgets::{SafeText, Text, below, dim, plain};
+use crate::widgets::{SafeText, Text, below, dim, plain, table};
 
 /// A longer command is a script, which the editor shows better.
 const PROGRAM_WIDTH: usize = 50;
 /// With this many lines for the settings, the last hour gets a chart of its own below them.
 const CHART_FROM: u16 = 12;
+/// The lines that the selected row needs, and the height from which a long list leaves room for it.
+const SELECTED_MIN: u16 = 4;
+const SELECTED_FROM: u16 = 28;
+
+/// Draws the list of services, and below it the selected service or stack. A wide screen has two columns for that.
+pub fn draw_list(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
+    let most = if area.height >= SELECTED_FROM { area.height * 3 / 5 } else { area.height };
+    let above = Rect { height: list::height_within(model, ListId::Services, area).min(most), ..area };
+    list::draw(canvas, above, model, ListId::Services, "", totals(model));
+    let rest = below(area, above.height + 1);
+    if rest.height < SELECTED_MIN {
+        return;
+    }
+    let row = selection::of(model);
+    match (row.service, row.stack.and_then(|name| model.gathered.stacks.get_key_value(name))) {
+        (Some(service), _) if rest.width < WIDEST => draw_preview(canvas, rest, model, service),
+        (Some(service), _) => draw_wide_preview(canvas, rest, model, service),
+        (None, Some((name, stack))) => draw_stack(canvas, rest, model, name, stack),
+        (None, None) => {}
+    }
+}
+
+fn totals(model: &Model) -> Text {
+    let services = format::count(model.cluster.services.len(), "service");
+    match model.gathered.stacks.len() {
+        0 => Text::default(),
+        stacks => dim(format!("{services}, {}", format::count(stacks, "stack"))),
+    }
+}
+
+fn draw_wide_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model, service: &Service) {
+    let [left, right] = columns(area, left_width(area.width));
+    let rest = draw_tasks(canvas, left, model, service, &tasks_table(model, &service.id, left.width));
+    let rest = list::draw_static(canvas, rest, "Secrets", Text::default(), &grants_table(model, &service.id));
+    settings(canvas, rest, model, service);
+    let height = logs::last_lines_height(model).min(right.height);
+    logs::last_lines(canvas, Rect { height, ..right }, model);
+    let name = format::service_name(service);
+    let is_own = |record: &AuditRecord| match record.receipt() {
+        Some(receipt) => service_of(receipt.task) == name,
+        None => record.object == name && record.action.starts_with("service."),
+    };
+    tasks::draw_latest(canvas, below(right, height + u16::from(height > 0)), model, "Latest", is_own);
+}
+
+/// Draws the tasks of a stack, and its secrets beside or below them.
+fn draw_stack(canvas: &mut Canvas<'_>, area: Rect, model: &Model, name: &str, stack: &Stack) {
+    let tasks = lists::services::tasks::table(model, |task| stack.services.contains(&task.service_id));
+    let active: Vec<_> = tasks.rows().into_iter().filter(|row| !row.is_old).map(|row| row.key.into_owned()).collect();
+    let [left, right] = columns(area, if area.width >= WIDEST { area.width * 2 / 5 } else { area.width });
+    draw_first(canvas, left, &format!("Tasks of {name}"), &tasks, &active, active.len());
+    let rest = if right.width > 0 { right } else { below(canvas.unused(area), 1) };
+    if stack.secret_count > 0 && rest.height >= SELECTED_MIN {
+        let secrets = lists::table(model, ListId::Secrets);
+        draw_first(canvas, rest, "Secrets and configs", &secrets, &stack.secrets, stack.secret_count);
+    }
+}
+
+/// Draws as many of the rows as fit, and says how many there are.
+fn draw_first(canvas: &mut Canvas<'_>, area: Rect, title: &str, table: &Table<'_>, keys: &[String], total: usize) {
+    let rows: Vec<_> = keys.iter().take(area.height.saturating_sub(2).into()).map(|key| table.cells(key)).collect();
+    let note = if rows.len() < total { format!("{} of {}", rows.len(), format::number(total)) } else { String::new() };
+    let inner = canvas.section(area, title, dim(note), false);
+    if rows.is_empty() {
+        return canvas.lines(inner, [dim(table.empty)]);
+    }
+    table::draw(canvas, inner, &table.columns, &rows);
+}
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
     let Some(service) = model.cluster.services.get(id) else { return gone(canvas, area, "service") };
@@ -74,7 +144,7 @@ fn draw_tasks(canvas: &mut Canvas<'_>, area: Rect, model: &Model, service: &Serv
     let rest = list::draw_static(canvas, area, format::service_name(service), facts(model, service), table);
     let headings = Rect { height: 1, ..below(area, 1) };
     if let Some(heading) = canvas.find(headings, TIME_LINE).first() {
-        let width = time_line_width(area.width);
+        let width = time_line_width(model, area.width);
         axis::draw(canvas, heading.x..heading.x + width, heading.y, &recent_period(model));
     }
     rest

@@ -1,7 +1,7 @@
 //! Draws the rotations and the tasks of the cluster.
 
 use ratatui::layout::Rect;
-use wardroom_api::v1::{SecretFile, Task};
+use wardroom_api::v1::{AuditRecord, SecretFile, Task};
 use wardroom_spec::config_name::shown;
 use wardroom_view::{format, time};
 
@@ -12,10 +12,14 @@ use super::parts::list::{self, height};
 use super::{Canvas, logs};
 use crate::model::activity::Event;
 use crate::model::{ListId, Model};
+use crate::rows::lists::monitoring::audit;
 use crate::rows::lists::services::tasks::{event_bars, file_read, file_state, recent_period, status};
 use crate::rows::{Row, Table};
 use crate::theme::{Tone, sign};
 use crate::widgets::{Column, Text, accent, bad, below, dim, key, plain, strong};
+
+/// So many of the newest audit records are searched for each frame.
+const RECORDS_SEARCHED: usize = 5_000;
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let rotations = height(model, ListId::Rotations);
@@ -68,6 +72,27 @@ pub fn draw_recent(canvas: &mut Canvas<'_>, area: Rect, model: &Model, service_i
     activity(canvas, if height > 0 { below(area, height + 1) } else { area }, model, service_id);
 }
 
+/// Draws the newest audit records that are wanted.
+pub fn draw_latest(
+    canvas: &mut Canvas<'_>,
+    area: Rect,
+    model: &Model,
+    title: &str,
+    wanted: impl Fn(&AuditRecord) -> bool,
+) {
+    if area.height < 2 {
+        return;
+    }
+    let inner = canvas.section(area, title, Text::default(), false);
+    let records =
+        model.records().rev().take(RECORDS_SEARCHED).filter(|record| wanted(record)).take(inner.height.into());
+    let mut lines: Vec<Text> = records.map(|record| audit::line(model, record)).collect();
+    if lines.is_empty() {
+        lines.push(dim("no recent records"));
+    }
+    canvas.lines(inner, lines);
+}
+
 /// Draws the restarts and reads of a service or node, with one bar for each minute, if there is room. Returns the area
 /// below.
 pub fn activity(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) -> Rect {
@@ -78,7 +103,11 @@ pub fn activity(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) ->
     let cells = |event: &Event| {
         let minutes = model.activity.of(id, *event);
         let sum = minutes.iter().flatten().copied().reduce(|a, b| a + b);
-        let sum = sum.map_or_else(|| dim("-"), |sum| plain(sum.to_string()));
+        let sum = match (sum, minutes.iter().flatten().count()) {
+            (None, _) => dim("-"),
+            (Some(sum), known) if known == minutes.len() => plain(format::number(sum)),
+            (Some(sum), known) => plain(format::number(sum)) + dim(format!(" in {known} min")),
+        };
         vec![dim(event.label()), event_bars(minutes, *event), sum]
     };
     let events = if canvas.is_docker_swarm { vec![Event::Restart] } else { vec![Event::Restart, Event::Read] };

@@ -170,9 +170,9 @@ fn with_workers(count: usize) -> ClusterView {
 fn the_selected_one_of_many_nodes_has_a_card() {
     looks("nodes_many", &with_workers(1_000), |play| _ = play.open(ScreenId::Nodes).select("wrk-2"));
     let mut play = showing(with_workers(1_000), ScreenId::Nodes);
-    play.last_row().shows("> wrk-1000 ");
+    play.last_row().shows("+- wrk-1000 ");
     VISITED.set(0);
-    play.keys("k").shows("> wrk-999 ");
+    play.keys("k").shows("+- wrk-999 ");
     assert!(VISITED.get() < 100, "{}", VISITED.get());
 }
 

@@ -115,7 +115,7 @@ fn the_keys_act_on_the_selected_team_or_on_its_member() {
 #[test]
 fn an_admin_reads_everything_and_the_hash_is_only_in_the_details() {
     let mut play = showing(cluster());
-    play.open(ScreenId::People).select("jo").shows("read and change: 6 secrets and 4 services");
+    play.open(ScreenId::People).select("jo").shows("pay_webhook_sig  * read and change");
     play.hides("7710aa");
     play.act("details").shows("7710aa");
 }

@@ -22,6 +22,7 @@ mod looks;
 mod map;
 mod merged;
 mod moving;
+mod nodes;
 mod open_copies;
 pub mod play;
 mod raft;

@@ -1,10 +1,10 @@
 //! Tests the lists on a cluster with many stacks, services and grants.
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{Grant, Secret, Service};
+use wardroom_api::v1::{Grant, Operator, OperatorRole, Secret, Service, TaskState, Team, Teams};
 use wardroom_spec::compose::NAMESPACE;
 
-use super::fixture::cluster;
+use super::fixture::{DAY, cluster, operator};
 use super::looks::looks;
 use super::play::{Play, empty};
 use crate::model::{ListId, ScreenId};
@@ -63,7 +63,7 @@ fn the_grants_are_counted_whether_they_are_shown_or_not() {
     let mut play = showing((80, 24), ScreenId::Grants);
     play.shows("73 grants: 65 of 186 secrets, 64 services");
     play.shows(" more ");
-    play.select("session_seed").shows("+5");
+    play.select("session_seed").shows("+4");
     play.last_row().shows("121 not granted");
 }
 
@@ -86,7 +86,6 @@ fn a_secret_in_a_folded_group_is_reached_from_its_menu() {
 #[test]
 fn tab_goes_to_the_next_grant_and_brings_it_into_view() {
     let mut play = showing((80, 24), ScreenId::Grants);
-    assert_eq!(play.model.selected(ListId::Matrix), Some("v-api"), "it begins at the first grant");
     play.select("session_seed").keys("<tab><tab><tab><tab><tab>");
     assert_eq!(play.model.selected(ListId::Matrix), Some("report_api"));
     play.shows("report_api");
@@ -96,11 +95,78 @@ fn tab_goes_to_the_next_grant_and_brings_it_into_view() {
 }
 
 #[test]
+fn the_selection_follows_grants_that_are_out_of_view_until_a_change_is_marked() {
+    let mut play = showing((80, 24), ScreenId::Grants);
+    play.screen();
+    play.last_row().keys("k").shows("search_api");
+    play.keys("g").screen();
+    assert_eq!(play.model.selected(ListId::Matrix), Some("v-api"));
+    play.keys(" ").last_row().keys("k");
+    assert_eq!(play.model.selected(ListId::Matrix), Some("v-api"));
+}
+
+#[test]
 fn the_selected_cell_of_many_is_shown_at_every_size() {
     for size in [(40, 10), (41, 13), (60, 17), (80, 24), (110, 30), (250, 70)] {
         let mut play = showing(size, ScreenId::Grants);
         for _ in 0..70 {
-            assert!(play.keys("<left>").screen().contains('['), "{size:?}");
+            assert!(play.keys("<right>").screen().contains('['), "{size:?}");
         }
     }
+}
+
+#[test]
+fn many_stacks_are_folded_and_their_services_do_not_repeat_their_name() {
+    looks("services_of_stacks", &with_stacks(), |play| _ = play.open(ScreenId::Services));
+    let mut play = showing((80, 24), ScreenId::Services);
+    assert_eq!(play.rows().len(), 10);
+    assert_eq!(play.keys("g").enter().rows()[..3], ["▼ checkout", "api", "cart"]);
+    assert_eq!(play.enter().rows().len(), 10);
+    assert_eq!(play.filter("search_web").rows(), ["search_web"]);
+    assert_eq!(play.back().rows().len(), 20, "the stack of the selected service is open");
+}
+
+#[test]
+fn a_failed_service_is_listed_in_a_folded_stack() {
+    let mut view = with_stacks();
+    view.services.get_mut("report_mail").unwrap().spec.as_mut().unwrap().replicas = 1;
+    let mut task = view.tasks["t-batch.1"].clone();
+    (task.id, task.service_id, task.error) = ("t-mail".into(), "report_mail".into(), "no such image".into());
+    task.set_state(TaskState::Rejected);
+    view.tasks.insert(task.id.clone(), task);
+    let mut play = empty((80, 24));
+    play.show(view);
+    assert_eq!(play.open(ScreenId::Services).rows()[4..7], ["▶ report", "mail", "▶ search"]);
+}
+
+#[test]
+fn a_long_name_leaves_a_task_its_files_and_its_time_line() {
+    let mut view = with_stacks();
+    let mut task = view.tasks["t-api.1"].clone();
+    task.name = "customer_support_platform_reconciliation_worker.1".into();
+    view.tasks.insert(task.id.clone(), task);
+    for size in [(80, 24), (120, 40)] {
+        let mut play = empty(size);
+        play.show(view.clone());
+        play.open(ScreenId::Tasks);
+        for words in ["worker.1", "FILES", "====*>"] {
+            play.shows(words);
+        }
+    }
+}
+
+#[test]
+fn people_have_the_number_of_secrets_that_they_can_read_in_each_team() {
+    let mut view = with_stacks();
+    let team = |name: &str| Team { name: name.into(), patterns: vec![format!("{name}_*")] };
+    view.teams = Some(Teams { teams: vec![team("ident"), team("search")], history: None });
+    let ben = Operator { team: "ident".into(), ..operator("ben", OperatorRole::Operator, 50 * DAY) };
+    let ci = Operator { secrets: vec!["search_key_1*".into()], ..operator("ci", OperatorRole::Runner, 50 * DAY) };
+    view.operators.extend([ben, ci].map(|operator| (operator.id.clone(), operator)));
+    looks("people_of_teams", &view, |play| _ = play.open(ScreenId::People));
+    let mut play = empty((120, 40));
+    play.show(view);
+    play.open(ScreenId::People).screen();
+    let counts = |id: &str| play.model.gathered.readable[id].clone();
+    assert_eq!(["o-jo", "o-kim", "o-ben", "o-ci"].map(counts), [[30, 30, 126], [0, 0, 0], [30, 0, 1], [0, 11, 0]]);
 }

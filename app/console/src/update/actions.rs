@@ -114,6 +114,9 @@ pub fn perform(model: &mut Model, action: Action) {
         | Action::Clear
         | Action::Erase => {}
     }
+    if list == ListId::MatrixSecrets {
+        follow_grants(model, action);
+    }
 }
 
 /// Answers a key that has no meaning in this list. As in k9s, a capital letter sorts by the column that begins with it.
@@ -222,6 +225,18 @@ fn test(model: &mut Model) {
 fn who_can_read(model: &mut Model) {
     if let Some(id) = selection::secret(model).map(|secret| secret.id.clone()) {
         navigation::selecting(model, ScreenId::Grants, &id);
+    }
+}
+
+/// Scrolls to the grants of the newly selected row. While changes are marked, the selected service stays.
+fn follow_grants(model: &mut Model, action: Action) {
+    let is_vertical =
+        matches!(action, Action::Down | Action::Up | Action::Top | Action::Bottom | Action::PageDown | Action::PageUp);
+    if is_vertical
+        && model.staged.is_empty()
+        && let Some(at) = lists::services::grants::grant_out_of_view(model)
+    {
+        model.list_mut(ListId::Matrix).select_at(at);
     }
 }
 

@@ -17,6 +17,7 @@ pub mod cluster {
     pub mod nodes;
     pub mod overview;
     pub mod raft;
+    pub mod uptime;
 }
 pub mod monitoring {
     pub mod alerts;

@@ -1,12 +1,13 @@
-//! Draws the charts around the lists: time lines, cards, and diagrams of the selected row. `axis` and `diagram` are
+//! Draws the charts around the lists: time lines, and diagrams of the selected row. `axis` and `diagram` are
 //! what they share; each of the other files belongs to one list.
 
 pub mod alerts;
 pub mod axis;
 pub mod backups;
-pub mod cards;
 mod config;
 pub mod diagram;
+pub mod node;
+pub mod people;
 pub mod secrets;
 mod source;
 pub mod variable;
@@ -14,7 +15,7 @@ pub mod variable;
 use ratatui::layout::Rect;
 use wardroom_api::v1::Task;
 
-use super::{Canvas, nodes, preview, rotation, secret, service, tasks};
+use super::{Canvas, preview, rotation, secret, service, tasks};
 use crate::model::{ListId, Model, ScreenId};
 use crate::rows::lists::secrets::prefixes;
 use crate::rows::{Selection, selection};
@@ -30,7 +31,6 @@ pub fn takes_whole_width(screen: &ScreenId) -> bool {
             | ScreenId::Backups
             | ScreenId::Configs
             | ScreenId::Environments
-            | ScreenId::Nodes
             | ScreenId::Rotation(_)
             | ScreenId::Secret(_)
             | ScreenId::Sources
@@ -44,14 +44,13 @@ pub fn draw_selected(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     if let Some(fold) = prefixes::selected(model) {
         return secrets::draw_fold(canvas, area, model, row.key, fold);
     }
-    match (model.focused(), row.task, row.node) {
+    match (model.focused(), row.task) {
         (ListId::Secrets, ..) => {
             let rest = secrets::draw_time_lines(canvas, area, model);
             preview::draw(canvas, rest, model);
         }
         (ListId::Configs, ..) => config::draw(canvas, area, model, row.secret),
         (ListId::Sources, ..) => source::draw(canvas, area, model, row.source.as_ref()),
-        (ListId::Nodes, _, Some(node)) => nodes::draw_preview(canvas, area, model, node),
         // Their screens have drawn all about them.
         (ListId::Variables | ListId::Versions, ..) => {}
         (ListId::Rotations, ..) => {
@@ -67,7 +66,6 @@ pub fn draw_selected(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
             | ListId::Readers
             | ListId::Why,
             Some(task),
-            _,
         ) => draw_task(canvas, area, model, &row, task),
         _ => preview::draw(canvas, area, model),
     }

@@ -44,6 +44,7 @@ impl<'a> Columns<'a> {
     pub fn new(canvas: &mut Canvas<'_>, area: Rect, left: u16, model: &'a Model, list: &List) -> Self {
         let services: Vec<&Service> = list.keys.iter().filter_map(|id| model.cluster.services.get(id)).collect();
         let selected = services.iter().position(|service| list.selected.as_ref() == Some(&service.id));
+        canvas.geometry.viewport(ListId::Matrix, list).set_lines(Rect::default(), 0..services.len());
         let named = NAMED_PITCHES.into_iter().find_map(|pitch| Self::named(area, left, pitch, &services, selected));
         named.unwrap_or_else(|| Self::stacked(canvas, area, left, list, &services, selected))
     }
@@ -97,12 +98,13 @@ impl<'a> Columns<'a> {
         }
         let start = viewport.scroll_to(selected.map(|at| offsets[at]), width, room);
         let [first, end] = [start, start + room].map(|cell| offsets.partition_point(|offset| *offset < cell));
+        viewport.set_lines(Rect::default(), first..end);
         let shown = (first..end).map(|at| Column { service: services[at], x: left + extent(offsets[at] - start) });
         Self {
             shown: shown.collect(),
             hidden: [first, services.len() - end],
             selected: selected.map(|at| at - first),
-            levels: (area.height / 5).clamp(1, 5),
+            levels: if area.height < 10 { 1 } else { (area.height / 6).clamp(2, 4) },
             all_labels: Vec::new(),
             area,
         }
@@ -162,7 +164,8 @@ impl<'a> Columns<'a> {
         if !self.is_stacked() {
             return SafeText::new(format::service_name(service));
         }
-        let name = if self.is_selected(column) { format::service_name(service) } else { stacks::own_name(service) };
+        let stack = if self.is_selected(column) { None } else { stacks::of_service(service) };
+        let name = stacks::within(stack, format::service_name(service));
         let x = self.shown[column].x;
         let Range { start, end } = room(self.area);
         let widest = (x + 1).saturating_sub(start).max(end.saturating_sub(x));
@@ -170,6 +173,8 @@ impl<'a> Columns<'a> {
     }
 
     fn draw_labels(&self, canvas: &mut Canvas<'_>, labels: &[Label], bottom: u16) {
+        // The highest name is on the first line.
+        let highest = labels.iter().map(|label| label.level).max().unwrap_or(0);
         for label in labels {
             let Name { column, x, width } = label.name;
             let (name_tone, tone) =
@@ -181,7 +186,7 @@ impl<'a> Columns<'a> {
             } else {
                 toned(to_right, tone) + " ".into() + name
             };
-            let top = self.area.y + self.levels - 1 - label.level;
+            let top = self.area.y + highest - label.level;
             canvas.text((label.cells().start, top), width + CORNER, text);
             for y in top + 1..bottom {
                 canvas.text((x, y), 1, toned(sign::VERTICAL, tone));

@@ -14,8 +14,9 @@ use crate::screens::Canvas;
 use crate::theme::{Tint, Tone, sign};
 use crate::widgets::{SafeText, Text, accent, dim, extent, names, plain, toned};
 
-/// The least width of the names of the secrets.
+/// The least width of the names of the secrets, and the most on a narrow screen.
 const NAME_MIN: u16 = 12;
+const NAME_MAX_NARROW: u16 = 20;
 /// The free cells before and behind a name.
 const AROUND_NAME: u16 = 4;
 
@@ -46,7 +47,7 @@ impl<'a> Matrix<'a> {
         let reach = usize::from(area.height);
         let near = list.keys.iter().skip(list.position().unwrap_or(0).saturating_sub(reach)).take(2 * reach);
         let widest = near.map(|key| name(model, list, key, usize::MAX).width()).max().unwrap_or(0);
-        let name_width = extent(widest).max(NAME_MIN).min(area.width / 4);
+        let name_width = extent(widest).max(NAME_MIN).min((area.width / 5).max(NAME_MAX_NARROW).min(area.width / 4));
         let columns = Columns::new(canvas, area, area.x + name_width + AROUND_NAME, model, services);
 
         let height = usize::from(area.height.saturating_sub(columns.height() + 1));
@@ -202,7 +203,7 @@ fn name(model: &Model, list: &List, key: &str, width: usize) -> Text {
         _ if group_name(key).is_some() || index.services.contains_key(key) => Tone::Plain,
         _ => Tone::Dim,
     };
-    let fold = |is_open| dim(format!("{} ", if is_open { sign::DOWN } else { sign::INTO }));
+    let fold = |is_open| dim(format!("{} ", if is_open { sign::DOWN } else { sign::RIGHT }));
     if let Some(folded) = list.folded.filter(|_| key == FOLD) {
         return fold(list.unfolded) + toned(format!("{} not granted", format::number(folded.count)), tone);
     }

@@ -22,6 +22,8 @@ use crate::widgets::{Column, Text, bad, below, dim, extent, line, names, plain, 
 const NAME_MAX: usize = 28;
 /// The columns of a joint, with the space behind it.
 const JOINT: usize = 4;
+/// The columns behind the name of a task: its worker, its version and its last read.
+const BEHIND_TASK: usize = 28;
 /// Beyond these numbers, the tasks and the workers of a service are counted.
 const DOTS: usize = 6;
 const WORKERS_NAMED: usize = 3;
@@ -38,6 +40,7 @@ struct Branch {
 struct Widths {
     service: usize,
     file: usize,
+    task: usize,
 }
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, secret: &Secret, is_roomy: bool) {
@@ -60,13 +63,13 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, secret: &Secret,
         if has_root { plain(" ") + strong(name) + " ".into() + version(secret) + " ".into() } else { Text::default() };
     let trunk = format!("{:<1$}", if has_root { "SECRET" } else { "" }, trunk_x(&root) + JOINT);
     let file_heading = files_heading(readers.iter().map(|reader| reader.grant));
-    let widths = Widths::of(&files, file_heading, area.width.into());
+    let widths = Widths::of(model, &files, file_heading, area.width.into());
     let (columns, branches) = if files.is_empty() {
         (
             vec![Column::new(format!("{trunk}WHO")), Column::untitled()],
             short_branches(model, secret, &[], people, height),
         )
-    } else if whole <= height {
+    } else if whole <= height && trunk.len() + widths.with_tasks() <= usize::from(area.width) {
         let mut branches = task_branches(model, &files, widths, whole + files.len() <= height);
         branches.extend(people);
         (task_columns(&trunk, widths, file_heading), branches)
@@ -100,14 +103,23 @@ fn version(secret: &Secret) -> Text {
 
 impl Widths {
     /// The lines get longer on a wide screen.
-    fn of(files: &[&[Reader<'_>]], file_heading: &str, screen: usize) -> Self {
+    fn of(model: &Model, files: &[&[Reader<'_>]], file_heading: &str, screen: usize) -> Self {
         let most = screen / 5;
-        let mut widths = Self { service: "SERVICE".len().max(screen / 12), file: file_heading.len().max(screen / 6) };
+        let mut widths =
+            Self { service: "SERVICE".len().max(screen / 12), file: file_heading.len().max(screen / 6), task: 0 };
         for Reader { service, grant, .. } in files.iter().map(|file| file[0]) {
             widths.service = widths.service.max(plain(format::service_name(service)).width().min(most));
             widths.file = widths.file.max(plain(&grant.target).width().min(most));
         }
+        for task in files.iter().filter_map(|file| file.last()?.task) {
+            widths.task = widths.task.max(format::with_hostnames(&model.cluster, &task.name).len() + 1).min(screen / 7);
+        }
         widths
+    }
+
+    /// The width of a row for a task, behind the trunk.
+    fn with_tasks(self) -> usize {
+        self.service + self.file + 2 * JOINT + 2 + self.task + BEHIND_TASK
     }
 }
 
@@ -238,7 +250,7 @@ fn task_rows(model: &Model, file: &[Reader<'_>], widths: Widths, tone: Tone) -> 
         }
         rows.push(match reader.task {
             Some(task) => vec![
-                stem + plain(format::with_hostnames(&model.cluster, &task.name)),
+                stem + plain(names::shortened(&format::with_hostnames(&model.cluster, &task.name), widths.task)),
                 readers::worker(model, task),
                 Delivery::of(model, reader, task).state,
                 readers::read(model, reader, task).text,

@@ -1,7 +1,11 @@
 //! Describes the list of the people and runners that may use the cluster, grouped by team.
 
-use wardroom_api::FormerAccess;
+use std::collections::BTreeSet;
+
+use wardroom_api::teams::owns;
 use wardroom_api::v1::{AuditRecord, Operator, OperatorRole};
+use wardroom_api::{FormerAccess, SOURCE};
+use wardroom_view::access::Way;
 use wardroom_view::attention::certificates::is_expiring;
 use wardroom_view::attention::{Attention, Check, Checked};
 use wardroom_view::due::Renewal;
@@ -9,8 +13,10 @@ use wardroom_view::order::Natural;
 use wardroom_view::{access, format, history, members, time};
 
 use crate::input::char_key;
+use crate::model::gathered::Gathered;
 use crate::model::{ListId, Model, ScreenId, Tab, group_key, group_name};
 use crate::operations::OperationId;
+use crate::operations::catalog::edit_config::is_config;
 use crate::rows::binding::Binding;
 use crate::rows::details::{Details, labelled};
 use crate::rows::lists::access::teams;
@@ -18,8 +24,8 @@ use crate::rows::lists::actions;
 use crate::rows::lists::monitoring::{audit, checks};
 use crate::rows::lists::secrets::due::is_soon;
 use crate::rows::{Cell, Description, Row, Selection, Table, cells};
-use crate::theme::sign;
-use crate::widgets::{Column, Text, dim, good, plain, warning};
+use crate::theme::{Tone, sign};
+use crate::widgets::{Column, Text, bar, dim, line, plain, warning};
 
 pub static PEOPLE: Description = Description {
     tabs: &[Tab::new(9, "People", ScreenId::People).noun("operator").not_on_docker_swarm()],
@@ -27,12 +33,12 @@ pub static PEOPLE: Description = Description {
         checks::gather(model, gathered);
         audit::gather(model, gathered);
         teams::gather(model, gathered);
+        gather_readable(model, gathered);
     },
     groups: Some(ListId::Teams),
     first_row: |model| Some(rows(model).into_iter().find(|row| group_name(&row.key).is_none())?.key.into_owned()),
     follows_records: true,
     needs_older_records: true,
-    remarks: Some(|model, _| vec![dim(format!("Also admins: {}.", access::unnamed_admins(&model.cluster)))]),
     select: |model, row| {
         row.operator = model.cluster.operators.get(row.key);
         row.finding = checks::of_key(model, row.key).and_then(Checked::finding);
@@ -58,6 +64,80 @@ pub static PEOPLE: Description = Description {
 
 /// How many of an operator's records its details show.
 const LATEST: usize = 5;
+
+/// The cells of the bar that shows which part of the secrets somebody can read.
+const BAR: usize = 8;
+
+pub fn unnamed_admins(model: &Model) -> Text {
+    dim(format!("Also admins: {}.", access::unnamed_admins(&model.cluster)))
+}
+
+fn secret_count(model: &Model) -> usize {
+    model.cluster.secret_count().saturating_sub(model.secrets.config_count())
+}
+
+/// Counts the secrets that each operator can read, by the team that owns them.
+fn gather_readable(model: &Model, gathered: &mut Gathered) {
+    let view = &model.cluster;
+    let teams = access::teams(view);
+    let mut all: Vec<usize> =
+        teams.iter().map(|team| gathered.secrets_of_team.get(&team.name).map_or(0, |owned| owned.count)).collect();
+    all.push(secret_count(model).saturating_sub(all.iter().sum()));
+    let owner = |name: &str| teams.iter().position(|team| owns(&team.patterns, name)).unwrap_or(teams.len());
+    for operator in view.operators.values() {
+        let own = teams.iter().position(|team| team.name == operator.team);
+        // What a role or a team gives is counted already. Only the exceptions are checked one by one.
+        let mut counts = vec![0; all.len()];
+        let mut candidates: BTreeSet<&str> = BTreeSet::new();
+        match (operator.role(), own) {
+            (OperatorRole::Admin, _) | (OperatorRole::Operator, None) => counts.clone_from(&all),
+            (OperatorRole::Operator, Some(own)) => {
+                counts[own] = all[own];
+                candidates.extend(access::services(view, &teams[own]).into_iter().flat_map(access::granted));
+            }
+            (OperatorRole::Runner, _) => {
+                candidates.extend(model.secrets.matching(&operator.secrets).into_iter().map(String::as_str))
+            }
+            _ => {}
+        }
+        let reach = access::Reach::of(view, operator);
+        for secret in candidates.into_iter().filter_map(|id| view.secrets.get(id)).filter(|it| !is_config(it)) {
+            if matches!(reach.way(secret), Some(Way::Shared(_) | Way::Token)) {
+                counts[owner(&secret.name)] += 1;
+            }
+        }
+        // Only admins can read the credentials of sources.
+        if operator.role() == OperatorRole::Operator {
+            let credentials = model.secrets.beginning_with(SOURCE).filter_map(|id| view.secrets.get(id));
+            for at in credentials.map(|secret| owner(&secret.name)).filter(|at| own.is_none_or(|own| own == *at)) {
+                counts[at] = counts[at].saturating_sub(1);
+            }
+        }
+        gathered.readable.insert(operator.id.clone(), counts);
+    }
+}
+
+/// How many secrets the operator can read: in all, of each team, and of no team.
+fn readable_cells(model: &Model, operator: &Operator) -> Vec<Cell> {
+    let counts = model.gathered.readable.get(&operator.id).map_or(&[][..], Vec::as_slice);
+    let is_loading = model.cluster.left_out.all > 0;
+    let number = |count: usize| match count {
+        _ if is_loading => dim("?").by_number(0),
+        0 => line(sign::NOTHING).by_number(0),
+        count => plain(format::number(count)).by_number(count),
+    };
+    let sum: usize = counts.iter().sum();
+    let share = bar(sum as u64, secret_count(model) as u64, BAR, Tone::Accent);
+    let mut cells = match sum {
+        _ if is_loading => cells![dim("loading")],
+        0 => cells![(share + dim(" none")).by_number(0)],
+        _ => cells![(share + plain(format!(" {}", format::number(sum)))).by_number(sum)],
+    };
+    if counts.len() > 1 {
+        cells.extend(counts.iter().copied().map(number));
+    }
+    cells
+}
 
 /// The name of the operator in audit records.
 pub fn actor(operator: &Operator) -> String {
@@ -134,29 +214,32 @@ fn cells(model: &Model, key: &str) -> Option<Vec<Cell>> {
         return Some(cells![dim(name), dim("removed, ") + warning(format!("{} {known}", sign::WARNING))]);
     }
     let operator = model.cluster.operators.get(key)?;
-    Some(cells![
-        plain(&operator.name),
-        plain(members::operator_role(operator)),
-        if operator.team.is_empty() { dim("all") } else { plain(&operator.team) },
+    let team = if operator.team.is_empty() { dim("all") } else { plain(&operator.team) };
+    let mut cells = cells![plain(&operator.name), plain(members::operator_role(operator)), team];
+    cells.extend(readable_cells(model, operator));
+    cells.extend(cells![
         plain(members::comes_in_with(operator)),
         match last_record(model, operator) {
             Some(record) => plain(time::relative(model.now_ms, record.at_ms)).by_age(record.at_ms),
             None => dim("-").into(),
         },
         access_ends(model, operator).by_time(members::operator_life(operator).1),
-    ])
+    ]);
+    Some(cells)
 }
 
 pub fn table(model: &Model) -> Table<'_> {
     let view = &model.cluster;
-    let columns = [
-        Column::new("NAME"),
-        Column::new("ROLE"),
-        Column::new("TEAM"),
-        Column::new("SIGNS IN WITH").optional(2),
-        Column::new("LAST ACTION").optional(1),
+    let mut columns = Vec::from(["NAME", "ROLE", "TEAM", "CAN READ"].map(Column::new));
+    if !access::teams(view).is_empty() {
+        let owners = access::teams(view).iter().map(|team| team.name.as_str()).chain(["no team"]);
+        columns.extend(owners.map(|name| Column::new(name).right_aligned().optional(2)));
+    }
+    columns.extend([
+        Column::new("SIGNS IN WITH").optional(4),
+        Column::new("LAST ACTION").optional(3),
         Column::new("EXPIRES"),
-    ];
+    ]);
     let table = Table::new(columns, || rows(model), |key| cells(model, key))
         .or_empty("nobody has a role yet: press n to add a person or a runner");
     if access::teams(view).is_empty() {
@@ -172,8 +255,11 @@ pub fn table(model: &Model) -> Table<'_> {
 
 /// `11 secrets and 6 services`
 fn everything(model: &Model) -> String {
-    let secrets = model.cluster.secret_count().saturating_sub(model.secrets.config_count());
-    format!("{} and {}", format::count(secrets, "secret"), format::count(model.cluster.services.len(), "service"))
+    format!(
+        "{} and {}",
+        format::count(secret_count(model), "secret"),
+        format::count(model.cluster.services.len(), "service")
+    )
 }
 
 /// What the role allows, and what it does not.
@@ -215,13 +301,8 @@ pub fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
         format!("{} by {}", time::date(operator.created_at_ms), history::who(&model.cluster, &operator.created_by));
     let claims = operator.identity.iter().flat_map(|identity| &identity.claims);
     let mut facts = vec![("can", plain(can))];
-    if matches!(operator.role(), OperatorRole::Operator | OperatorRole::Admin) {
-        match access::team_of(&model.cluster, operator) {
-            Some(team) => facts.extend(labelled("access", teams::tree(model, team))),
-            None => {
-                facts.push(("access", good(sign::GOOD) + plain(format!(" read and change: {}", everything(model)))));
-            }
-        }
+    if let Some(reach) = teams::Reach::of(model, row) {
+        facts.extend(teams::access_facts(model, reach));
     }
     facts.extend([
         ("cannot", plain(cannot)),

@@ -4,18 +4,19 @@ use std::collections::BTreeSet;
 
 use wardroom_api::ClusterView;
 use wardroom_api::teams::owns;
-use wardroom_api::v1::{Service, Team};
+use wardroom_api::v1::{OperatorRole, Service, Team};
 use wardroom_view::order::Natural;
 use wardroom_view::{access, format};
 
 use super::people;
 use crate::input::{char_key, ctrl};
 use crate::model::gathered::Gathered;
+use crate::model::size::WIDEST;
 use crate::model::{ListId, Model, ScreenId, Tab, group_name};
 use crate::operations::OperationId;
 use crate::rows::binding::{Binding, NO_KEY};
-use crate::rows::details::{Details, labelled};
-use crate::rows::{Cell, Description, cells};
+use crate::rows::details::{Details, Facts, labelled};
+use crate::rows::{Cell, Description, Selection, cells};
 use crate::theme::sign;
 use crate::widgets::{Text, dim, good, line, plain, strong, warning};
 
@@ -85,7 +86,7 @@ fn details(model: &Model, team: &Team) -> Details {
         ("patterns", plain(team.patterns.join(" "))),
         ("members", or_none(access::members(view, team), "none yet")),
     ];
-    facts.extend(labelled("access", tree(model, team)));
+    facts.extend(access_facts(model, Reach::Team(team)));
     facts.push((
         "own nodes",
         or_none(access::nodes(view, team), "none: members can run containers only without host access"),
@@ -105,11 +106,41 @@ enum Leaf<'a> {
     Count(usize),
 }
 
-/// Each service of the team with its secrets, then the team's secrets that none of them reads.
-pub fn tree(model: &Model, team: &Team) -> Vec<Text> {
+/// What somebody can read and change.
+#[derive(Clone, Copy)]
+pub enum Reach<'a> {
+    Everything,
+    Team(&'a Team),
+}
+
+impl<'a> Reach<'a> {
+    /// `None` for a viewer or a runner, who can change no service.
+    pub fn of(model: &'a Model, row: &Selection<'a>) -> Option<Self> {
+        let Some(operator) = row.operator else { return row.team.map(Self::Team) };
+        match (operator.role(), access::team_of(&model.cluster, operator)) {
+            (OperatorRole::Operator, Some(team)) => Some(Self::Team(team)),
+            (OperatorRole::Operator | OperatorRole::Admin, _) => Some(Self::Everything),
+            _ => None,
+        }
+    }
+}
+
+/// The tree as one of the facts about a row. A wide screen draws it beside them.
+pub fn access_facts(model: &Model, reach: Reach<'_>) -> Facts<'static> {
+    if model.size.width >= WIDEST {
+        return Vec::new();
+    }
     // The other facts need the rest of the screen.
-    let lines_max = usize::from(model.size.height / 3).max(4);
-    let services = access::services(&model.cluster, team);
+    labelled("access", tree(model, reach, usize::from(model.size.height / 5).max(4)))
+}
+
+/// Each service with its secrets on at most `lines_max` lines, then the team's secrets that none of them reads.
+pub fn tree(model: &Model, reach: Reach<'_>, lines_max: usize) -> Vec<Text> {
+    let mut services = match reach {
+        Reach::Everything => model.cluster.services.values().collect(),
+        Reach::Team(team) => access::services(&model.cluster, team),
+    };
+    services.sort_by_key(|service| Natural(format::service_name(service)));
     let mut branches = Vec::new();
     let mut room = lines_max;
     for service in &services {
@@ -121,8 +152,10 @@ pub fn tree(model: &Model, team: &Team) -> Vec<Text> {
         branches.push(branch);
     }
     let left_out = services.len() - branches.len();
-    branches.extend(unread_branch(model, team));
-    let mut lines = branch_lines(&branches, team);
+    if let Reach::Team(team) = reach {
+        branches.extend(unread_branch(model, team));
+    }
+    let mut lines = branch_lines(&branches, reach);
     if left_out > 0 {
         lines.push(dim(format!("and {}", format::count(left_out, "more service"))));
     }
@@ -158,7 +191,7 @@ fn unread_branch<'a>(model: &'a Model, team: &Team) -> Option<Branch<'a>> {
     Some(Branch { root: "no service", leaves })
 }
 
-fn branch_lines(branches: &[Branch<'_>], team: &Team) -> Vec<Text> {
+fn branch_lines(branches: &[Branch<'_>], reach: Reach<'_>) -> Vec<Text> {
     let root_width = branches.iter().map(|branch| branch.root.len()).max().unwrap_or(0);
     let width_of = |leaf: &Leaf<'_>| if let Leaf::Secret(name) = leaf { name.len() } else { 0 };
     let name_width = branches.iter().flat_map(|branch| &branch.leaves).map(width_of).max().unwrap_or(0);
@@ -177,7 +210,7 @@ fn branch_lines(branches: &[Branch<'_>], team: &Team) -> Vec<Text> {
                 (false, true) => indent() + line(sign::LAST_BRANCH),
             };
             let text = match leaf {
-                Leaf::Secret(name) => plain(format!("{name:<name_width$}  ")) + rights(team, name),
+                Leaf::Secret(name) => plain(format!("{name:<name_width$}  ")) + rights(reach, name),
                 Leaf::Count(count) => dim(format::count(*count, if at == 0 { "secret" } else { "more secret" })),
             };
             lines.push(stem + text);
@@ -186,10 +219,11 @@ fn branch_lines(branches: &[Branch<'_>], team: &Team) -> Vec<Text> {
     lines
 }
 
-fn rights(team: &Team, secret: &str) -> Text {
-    if owns(&team.patterns, secret) {
-        good(sign::GOOD) + dim(" read and change")
-    } else {
-        warning(sign::GOOD) + plain(" read") + dim(", shared by an admin")
+fn rights(reach: Reach<'_>, secret: &str) -> Text {
+    match reach {
+        Reach::Team(team) if !owns(&team.patterns, secret) => {
+            warning(sign::GOOD) + plain(" read") + dim(", shared by an admin")
+        }
+        _ => good(sign::GOOD) + dim(" read and change"),
     }
 }

@@ -1,29 +1,34 @@
 //! Describes the lists of the nodes, of one node's files and tasks, and of the nodes that have just joined.
 
-use wardroom_api::v1::{Availability, Holding, HoldingState, Node, NodeState, Reading};
-use wardroom_view::members::RaftStatus;
+use std::collections::BTreeSet;
+
+use wardroom_api::v1::{Availability, Holding, HoldingState, Node, NodeState, Reading, Role, Service};
+use wardroom_view::managers::{LAG_NOTED, Manager, managers};
 use wardroom_view::order::Natural;
-use wardroom_view::{format, keys, members, secrets, time};
+use wardroom_view::{format, history, keys, members, secrets, time};
 
 use crate::input::{char_key, ctrl};
 use crate::model::{Model, ScreenId, Tab};
 use crate::operations::OperationId;
 use crate::rows::binding::{Action, Binding, NO_KEY};
 use crate::rows::lists::actions;
-use crate::rows::lists::cluster::raft;
-use crate::rows::lists::secrets::secret::file_dots;
+use crate::rows::lists::cluster::{raft, uptime};
 use crate::rows::lists::services::tasks;
 use crate::rows::{Cell, Description, Destination, Fold, Row, Status, Table, cells};
 use crate::theme::{Tone, sign};
 use crate::widgets::text::{Dots, dots};
-use crate::widgets::{Column, Text, accent, bad, bar, dim, good, plain, warning};
+use crate::widgets::{Column, Text, accent, bad, dim, good, plain, toned, warning};
 
 /// The most symbols for the tasks or the files of one node.
 const DOTS: usize = 10;
-const CERTIFICATE_BAR: usize = 6;
+/// The room that the other columns need beside the time line.
+const BESIDE_TIME_LINE: u16 = 90;
 
 pub static NODES: Description = Description {
     tabs: &[Tab::new(6, "Nodes", ScreenId::Nodes).noun("node").aliases(&["no"])],
+    gather: uptime::gather,
+    follows_records: true,
+    needs_older_records: true,
     select: |model, row| row.node = model.cluster.nodes.get(row.key),
     details: raft::manager_details,
     open: Destination::node,
@@ -101,25 +106,46 @@ pub fn status(model: &Model, node: &Node) -> Status {
     }
 }
 
-/// The role, and for a manager its part in Raft.
-pub fn role_text(model: &Model, node: &Node) -> Text {
-    let role = plain(members::role_words(node, "becomes"));
-    match members::manager_status(&model.cluster, node) {
-        RaftStatus::Leader => role + accent(format!(" {} leader", sign::LEADER)),
-        RaftStatus::Learner | RaftStatus::Waiting => role + warning(", copying the log"),
-        RaftStatus::Voter | RaftStatus::Unreachable | RaftStatus::Unknown | RaftStatus::Worker => role,
+/// For a manager that works, its part in Raft. For a node that does not answer, also for how long.
+fn state_cell(model: &Model, node: &Node, manager: Option<&Manager<'_>>) -> Text {
+    let status = status(model, node);
+    if let Some(since_ms) = uptime::silent_since_ms(model, node).filter(|_| !node.has_left()) {
+        return status.text() + dim(format!(", {}", time::age(model.now_ms, since_ms)));
+    }
+    match manager {
+        Some(manager) if status.tone == Tone::Good && manager.leads() => accent(sign::LEADER) + plain(" leader"),
+        Some(manager) if status.tone == Tone::Good => {
+            let is_well = manager.answers() && !manager.lacks_quorum() && !manager.learns && manager.lag < LAG_NOTED;
+            let words = raft::state_text(manager);
+            if is_well {
+                good(sign::GOOD) + plain(format!(" {}", words.string()))
+            } else {
+                warning(sign::WAITING) + " ".into() + words
+            }
+        }
+        _ if members::is_changing(node) => status.text() + dim(format!(", {}", members::role_words(node, "becomes"))),
+        _ => status.text(),
     }
 }
 
 /// How much of the certificate's validity is left.
-pub fn certificate_text(model: &Model, node: &Node) -> Text {
-    let until_expiry = |from_ms: i64| u64::try_from(node.certificate_not_after_ms.saturating_sub(from_ms)).unwrap_or(0);
-    let left = until_expiry(model.now_ms);
-    let whole = until_expiry(node.certificate_not_before_ms);
+fn certificate_cell(model: &Model, node: &Node) -> Cell {
+    let Node { certificate_not_before_ms: from_ms, certificate_not_after_ms: until_ms, .. } = *node;
+    let left = time::long_left(model.now_ms, until_ms);
     // A node renews its certificate long before that.
-    let tone = if left < whole / 10 { Tone::Warning } else { Tone::Dim };
-    let words = time::long_left(model.now_ms, node.certificate_not_after_ms);
-    bar(left, whole, CERTIFICATE_BAR, tone) + plain(format!(" {words}"))
+    let is_late = until_ms.saturating_sub(model.now_ms) < until_ms.saturating_sub(from_ms) / 10;
+    (if is_late { warning(format!("{} {left}", sign::WARNING)) } else { dim(left) }).by_time(until_ms)
+}
+
+/// The services with a task on the node: those that another node is known to run too, and the others.
+pub fn services_by_redundancy<'a>(model: &'a Model, node: &Node) -> (Vec<&'a Service>, Vec<&'a Service>) {
+    let view = &model.cluster;
+    let ids: BTreeSet<&String> = model.activity.active_tasks(view, &node.id).map(|task| &task.service_id).collect();
+    let mut services: Vec<&Service> = ids.into_iter().filter_map(|id| view.services.get(id)).collect();
+    services.sort_by_key(|service| Natural(format::service_name(service)));
+    services.into_iter().partition(|service| {
+        view.tasks.of(&service.id).any(|task| task.node_id != node.id && members::is_running(view, task))
+    })
 }
 
 fn tasks_cell(model: &Model, node: &Node) -> Cell {
@@ -145,14 +171,17 @@ fn tasks_cell(model: &Model, node: &Node) -> Cell {
     (dots(&groups, DOTS) + words).by_number(count)
 }
 
-fn memory_cell(model: &Model, node: &Node) -> Cell {
+/// A bar in proportion to `most`, the number of files of the node that has the most.
+fn memory_cell(model: &Model, node: &Node, most: usize) -> Cell {
     let files = model.states.files_of_node(&node.id);
-    let text = if files.owed > 0 {
-        bad(format!("{} {} to be erased", sign::BAD, files.owed))
-    } else if members::is_silent(&model.cluster, node) {
-        file_dots(files, DOTS).dimmed()
-    } else {
-        file_dots(files, DOTS)
+    let bar = sign::ENTRY.repeat((files.sum() * DOTS).div_ceil(most.max(DOTS)));
+    let count = format!(" {}", format::number(files.sum()));
+    let text = match files.sum() {
+        0 if node.runs_tasks => dim("none"),
+        0 => Text::default(),
+        _ if files.owed > 0 => bad(format!("{} {} to be erased", sign::BAD, format::number(files.owed))),
+        _ if members::is_silent(&model.cluster, node) => dim(bar + &count),
+        _ => toned(bar, Tone::FirstTask) + plain(count),
     };
     text.by_number(files.sum())
 }
@@ -162,7 +191,7 @@ pub fn table<'a>(model: &'a Model) -> Table<'a> {
     let view = &model.cluster;
     let rows = || {
         let mut nodes: Vec<&Node> = view.nodes.values().collect();
-        nodes.sort_by_key(|node| (node.role, Natural(&node.hostname)));
+        nodes.sort_by_key(|node| (node.role, node.runner, Natural(&node.hostname)));
         let row = |node: &'a Node| {
             Row::new(&node.id, &node.hostname)
                 .at(node.state_since_ms)
@@ -171,33 +200,45 @@ pub fn table<'a>(model: &'a Model) -> Table<'a> {
         };
         nodes.into_iter().map(row).collect()
     };
-    let cells = |id: &str| {
+    let managers = managers(view);
+    let most_files = view.nodes.keys().map(|id| model.states.files_of_node(id).sum()).max().unwrap_or(0);
+    let terms = history::leader_terms(view);
+    let width = usize::from(model.size.width.saturating_sub(BESIDE_TIME_LINE).clamp(16, 80));
+    let cells = move |id: &str| {
         let node = view.nodes.get(id)?;
         Some(cells![
             plain(&node.hostname),
-            role_text(model, node),
-            status_text(model, node),
+            plain(members::role_words(node, "becomes")),
+            state_cell(model, node, managers.iter().find(|manager| manager.node.id == id)),
+            uptime::time_line(model, node, &terms, width).by_age(node.state_since_ms),
             tasks_cell(model, node),
-            memory_cell(model, node),
-            certificate_text(model, node).by_time(node.certificate_not_after_ms),
+            memory_cell(model, node, most_files),
+            certificate_cell(model, node),
             dim(&node.version),
             if node.labels.is_empty() { Text::default() } else { dim(format::labels(&node.labels)) },
         ])
     };
-    Table::new(
-        vec![
-            Column::new("NODE"),
-            Column::new("ROLE"),
-            Column::new("STATE"),
-            Column::new("TASKS").optional(2),
-            Column::new("IN MEMORY").optional(1),
-            Column::new("CERTIFICATE").optional(3).unknown_to_docker(),
-            Column::new("VERSION").optional(4),
-            Column::new("LABELS").optional(5),
-        ],
-        rows,
-        cells,
-    )
+    let columns = [
+        Column::new("NODE"),
+        Column::new("ROLE"),
+        Column::new("STATE"),
+        Column::new("LAST HOUR").optional(3).time_line(),
+        Column::new("TASKS").optional(2),
+        Column::new("IN MEMORY").optional(1),
+        Column::new("CERTIFICATE").optional(4).unknown_to_docker(),
+        Column::new("VERSION").optional(5),
+        Column::new("LABELS").optional(6),
+    ];
+    let group = |id: &str| Some(group_of(view.nodes.get(id)?).to_owned());
+    Table::new(columns, rows, cells).grouped(group).with_tree("ROLE", group)
+}
+
+fn group_of(node: &Node) -> &'static str {
+    match node.role() {
+        Role::Manager => "Managers",
+        _ if node.runner => "Runners",
+        _ => "Workers",
+    }
 }
 
 /// Whether the worker has confirmed that the file is erased.

@@ -87,6 +87,14 @@ pub fn sentence(model: &Model, record: &AuditRecord) -> Text {
     plain(sentence.verb) + " ".into() + strong(sentence.object) + plain(sentence.rest.replace("->", sign::TO))
 }
 
+/// When a record was made, and who did what.
+pub fn line(model: &Model, record: &AuditRecord) -> Text {
+    let who = history::who(&model.cluster, &record.actor);
+    dim(format!("{:<8}", time::clock_or_day(model.now_ms, record.at_ms)))
+        + plain(format!("  {who} "))
+        + sentence(model, record)
+}
+
 /// The text after `/`: the terms that `audit ls --filter` has too, and words to search for.
 pub struct Search {
     terms: Terms,
@@ -218,12 +226,12 @@ pub fn table(model: &Model) -> Table<'_> {
                 count => format!("{} more", format::number(count)),
             };
             let more = accent(format!(" and {more}"));
-            return Some(vec![
-                time,
-                who,
-                what + more,
-                dim(if is_open { "enter hides them" } else { "enter shows them" }),
-            ]);
+            let hint = match (is_narrow, is_open) {
+                (true, _) => "enter",
+                (false, true) => "enter hides them",
+                (false, false) => "enter shows them",
+            };
+            return Some(vec![time, who, what + more, dim(hint)]);
         }
         let effects = model.gathered.audit.effects.get(&record.sequence).filter(|_| folds);
         // The details have the port too.
@@ -306,12 +314,8 @@ fn technical_facts(model: &Model, record: &AuditRecord) -> Facts<'static> {
 
 /// A line for each of the first records.
 fn record_lines(model: &Model, sequences: &[u64]) -> Vec<Text> {
-    let line = |record: &AuditRecord| {
-        let who = history::who(&model.cluster, &record.actor);
-        dim(time::clock(record.at_ms)) + plain(format!("  {who} ")) + sentence(model, record)
-    };
     let records = sequences.iter().take(RECORDS_LISTED).filter_map(|sequence| model.record(*sequence));
-    let mut lines: Vec<Text> = records.map(line).collect();
+    let mut lines: Vec<Text> = records.map(|record| line(model, record)).collect();
     if sequences.len() > RECORDS_LISTED {
         lines.push(dim(format!("and {} more", format::number(sequences.len() - RECORDS_LISTED))));
     }

@@ -1,24 +1,25 @@
 //! Describes the lists of the services, grouped by stack, and of one service's tasks and grants.
 
 use std::cell::OnceCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 
 use wardroom_api::Word;
 use wardroom_api::v1::{Grant, OnChange, RotationProgress, Service, Task};
 use wardroom_view::copies::swarm;
 use wardroom_view::order::Natural;
 use wardroom_view::service_status::{self, ServiceStatus};
-use wardroom_view::{format, grants, members, rotations, secrets, time};
+use wardroom_view::{access, format, grants, members, rotations, secrets, time};
 
 use crate::input::{char_key, ctrl};
 use crate::model::size::{WIDE, WIDEST, left_width};
-use crate::model::{ListId, Model, ScreenId, Tab, group_key, group_name};
+use crate::model::{List, ListId, Model, ScreenId, Tab, group_key, group_name};
 use crate::operations::OperationId;
 use crate::rows::binding::{Action, Binding};
 use crate::rows::lists::actions;
 use crate::rows::lists::secrets::readers;
 use crate::rows::lists::services::{stacks, tasks};
-use crate::rows::{Cell, Description, Destination, Row, Status, Table, cells};
+use crate::rows::{Cell, Description, Destination, Row, Status, Table, cells, filtering};
 use crate::theme::{Tone, sign};
 use crate::widgets::{Column, Text, accent, bad, bar, dim, good, plain, strong, warning};
 
@@ -26,6 +27,8 @@ pub static SERVICES: Description = Description {
     tabs: &[Tab::new(5, "Services", ScreenId::Services).noun("service").aliases(&["svc", "deploy", "dp"])],
     groups: Some(ListId::Stacks),
     gather: stacks::gather,
+    needs_older_records: true,
+    set_rows,
     first_row: first_service,
     select: |model, row| row.service = model.cluster.services.get(row.key),
     open: Destination::service,
@@ -94,6 +97,8 @@ pub const SHOW_GRANTS: Binding = Binding::new("matrix", &[char_key('m')], Action
 
 /// Up to this number, each task is one dot. More tasks are shown as a bar.
 const DOTS: usize = 10;
+/// From this number of services on, stacks are folded.
+const FOLDED_FROM: usize = 20;
 
 /// The tasks of a service, with their time lines if those leave room for the causes of failures.
 pub fn tasks_table<'a>(model: &'a Model, service_id: &'a str, width: u16) -> Table<'a> {
@@ -172,6 +177,32 @@ fn rows<'a>(model: &'a Model) -> Vec<Row<'a>> {
     rows
 }
 
+/// Whether the services are listed below their stacks.
+fn is_tree(model: &Model, list: &List) -> bool {
+    list.sort.is_none() && list.filter.is_empty() && !model.problems_only
+}
+
+/// Folds the stacks of a long list. A service that has failed, or is marked or selected, is always listed.
+fn set_rows(model: &Model, id: ListId, list: &mut List, most: usize) {
+    let selected = list.selected.clone();
+    filtering::set_rows(model, id, list, most);
+    list.bursts.clear();
+    if model.cluster.services.len() < FOLDED_FROM || !is_tree(model, list) {
+        return;
+    }
+    let stack_of = |key: &str| Some(group_key(group(model, model.cluster.services.get(key)?)?));
+    list.open_bursts.extend(selected.as_deref().and_then(stack_of));
+    list.bursts = model.gathered.stacks.keys().map(|name| (group_key(name), Vec::new())).collect();
+    let failed: BTreeSet<_> = rows(model).into_iter().filter(|row| row.problem).map(|row| row.key).collect();
+    let mut keys = Rc::unwrap_or_clone(std::mem::take(&mut list.keys));
+    keys.retain(|key| {
+        failed.contains(key.as_str())
+            || list.marked.contains(key)
+            || stack_of(key).is_none_or(|stack| list.open_bursts.contains(&stack))
+    });
+    list.set_keys(keys, list.total);
+}
+
 pub fn table(model: &Model) -> Table<'_> {
     let view = &model.cluster;
     let by_service = OnceCell::new();
@@ -221,8 +252,10 @@ impl Replicas {
         Self { running: active().filter(|task| members::is_running(&model.cluster, task)).count(), wanted }
     }
 
-    fn text(&self) -> Text {
-        plain(format!("{} of {}", self.running, self.wanted))
+    /// In a long list, the dots behind it begin in one column.
+    fn text(&self, model: &Model) -> Text {
+        let width = if model.cluster.services.len() < FOLDED_FROM { 0 } else { "99 of 99".len() };
+        plain(format!("{} of {}", format::number(self.running), format::number(self.wanted))).padded(width)
     }
 }
 
@@ -254,11 +287,14 @@ fn service_cells(model: &Model, tasks: &TasksByService<'_>, service: &Service) -
     let verdict = verdict(model, tasks, service);
     let tasks = tasks_of(tasks, service);
     let replicas = Replicas::of(model, service, tasks);
-    let mut secrets: Vec<&str> = spec.grants.iter().map(|grant| grant.secret_name.as_str()).collect();
+    // Below the row of a stack, names do not repeat it.
+    let is_below_stack = model.list(ListId::Services).is_some_and(|list| is_tree(model, list));
+    let stack = if is_below_stack { stacks::of_service(service) } else { None };
+    let mut secrets: Vec<&str> = spec.grants.iter().map(|grant| stacks::within(stack, &grant.secret_name)).collect();
     secrets.dedup();
     Some(cells![
-        plain(&spec.name),
-        (replicas.text() + " ".into() + dots(model, tasks, &replicas)).by_number(replicas.running),
+        plain(stacks::within(stack, &spec.name)),
+        (replicas.text(model) + " ".into() + dots(model, tasks, &replicas)).by_number(replicas.running),
         rotating(model, &service.id, &verdict).unwrap_or_else(|| status_text(&verdict)),
         if secrets.is_empty() { dim("-") } else { plain(secrets.join(", ")) },
         stacks::of_service(service).map_or_else(|| dim("-"), plain),
@@ -284,10 +320,23 @@ fn stack_cells(model: &Model, tasks: &TasksByService<'_>, name: &str) -> Option<
     let worst = services.iter().map(|service| verdict(model, tasks, service)).max_by_key(|state| {
         (state.failure().is_some(), matches!(state, ServiceStatus::Waiting(_)), *state == ServiceStatus::Settled)
     });
+    let state = worst.map_or_else(|| dim("no service"), |state| status_text(&state));
+    let key = group_key(name);
+    let Some(list) = model.list(ListId::Services).filter(|list| list.bursts.contains_key(&key)) else {
+        return Some(cells![strong(format!("Stack {name}")), sum.text(model), state]);
+    };
+    let fold = if list.open_bursts.contains(&key) { sign::DOWN } else { sign::RIGHT };
+    let tasks: Vec<&Task> = services.iter().flat_map(|service| tasks_of(tasks, service)).copied().collect();
+    let granted: BTreeSet<&str> = services.iter().copied().flat_map(access::granted).collect();
+    let mut counts = format::count(granted.len(), "secret");
+    if model.size.width >= WIDE {
+        counts = format!("{counts} in {}", format::count(services.len(), "service"));
+    }
     Some(cells![
-        strong(format!("Stack {name}")),
-        sum.text(),
-        worst.map_or_else(|| dim("no service"), |state| status_text(&state)),
+        dim(format!("{fold} ")) + strong(name),
+        sum.text(model) + " ".into() + dots(model, &tasks, &sum),
+        state,
+        dim(counts)
     ])
 }
 

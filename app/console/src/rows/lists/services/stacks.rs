@@ -16,6 +16,9 @@ use crate::rows::lists::actions;
 use crate::rows::{Description, Selection};
 use crate::widgets::plain;
 
+/// More secrets of a stack than a screen shows.
+const SECRETS_LISTED: usize = 100;
+
 pub static STACKS: Description = Description {
     tabs: &[Tab::new(5, "Stacks", ScreenId::Services).noun("stack").part(ListId::Stacks)],
     select: |_, row| {
@@ -43,10 +46,9 @@ pub fn of_service(service: &Service) -> Option<&str> {
     Some(service.spec.as_ref()?.labels.get(NAMESPACE)?)
 }
 
-/// The name of a service without that of its stack.
-pub fn own_name(service: &Service) -> &str {
-    let name = format::service_name(service);
-    of_service(service).and_then(|stack| name.strip_prefix(stack)?.strip_prefix('_')).unwrap_or(name)
+/// A name without the prefix that the stack has given it.
+pub fn within<'a>(stack: Option<&str>, name: &'a str) -> &'a str {
+    stack.and_then(|stack| name.strip_prefix(stack)?.strip_prefix('_')).unwrap_or(name)
 }
 
 pub fn gather(model: &Model, gathered: &mut Gathered) {
@@ -55,8 +57,15 @@ pub fn gather(model: &Model, gathered: &mut Gathered) {
         gathered.stacks.entry(stack.to_owned()).or_default().services.push(service.id.clone());
     }
     for (id, entry) in model.secrets.iter() {
-        let Some(stack) = &entry.stack else { continue };
-        gathered.stacks.entry(stack.to_string()).or_default().secrets.push(id.clone());
+        let Some(name) = &entry.stack else { continue };
+        let stack = match gathered.stacks.get_mut(&**name) {
+            Some(stack) => stack,
+            None => gathered.stacks.entry(name.to_string()).or_default(),
+        };
+        stack.secret_count += 1;
+        if stack.secrets.len() < SECRETS_LISTED {
+            stack.secrets.push(id.clone());
+        }
     }
 }
 
@@ -69,9 +78,7 @@ pub fn services<'a>(model: &'a Model, stack: &Stack) -> Vec<&'a Service> {
 fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
     let (name, stack) = model.gathered.stacks.get_key_value(row.stack?)?;
     let names: Vec<&str> = services(model, stack).into_iter().map(format::service_name).collect();
-    let facts = vec![
-        ("services", plain(names.join(", "))),
-        ("secrets and configs", plain(format::number(stack.secrets.len()))),
-    ];
+    let facts =
+        vec![("services", plain(names.join(", "))), ("secrets and configs", plain(format::number(stack.secret_count)))];
     Some(Details::new(format!("Stack {name}"), facts))
 }

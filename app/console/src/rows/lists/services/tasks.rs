@@ -16,7 +16,7 @@ use crate::rows::lists::services::swarm::{is_sync_task, task_state};
 use crate::rows::{Cell, Description, Destination, Fold, Row, Selection, Status, Table, cells};
 use crate::theme::{Tone, sign};
 use crate::widgets::text::{Dots, Track, dots};
-use crate::widgets::{Column, Text, bad, bar, dim, good, line, plain, spark, strong, warning};
+use crate::widgets::{Column, Text, bad, bar, dim, extent, good, line, names, plain, spark, strong, warning};
 
 pub static TASKS: Description = Description {
     select,
@@ -38,9 +38,11 @@ pub static ROTATIONS: Description = Description {
 const BAR: usize = 16;
 /// The most symbols for the files of one task.
 const FILE_DOTS: usize = 6;
-/// The least width of a task's time line, and the room that the other columns need.
-const TIME_LINE_MIN: u16 = 20;
-const BESIDE_TIME_LINE: u16 = 72;
+/// The least width of a task's time line, and the room that the other columns need beside it and the name.
+const TIME_LINE_MIN: u16 = 14;
+const BESIDE_TIME_LINE: u16 = 60;
+/// A name is not shortened below this width.
+const NAME_MIN: u16 = 18;
 pub const TIME_LINE: &str = "TIMELINE";
 /// The place of the time line among the columns.
 const TIME_LINE_COLUMN: usize = 4;
@@ -60,16 +62,17 @@ fn sorted<'a>(model: &Model, tasks: impl Iterator<Item = &'a Task>) -> Vec<&'a T
 
 /// The tasks that are wanted.
 pub fn table<'a>(model: &'a Model, wanted: impl Fn(&Task) -> bool + 'a) -> Table<'a> {
-    table_of(model, wanted, columns(), |task| cells(model, task))
+    table_of(model, wanted, columns(), |task| cells(model, task, name_max(model.size.width)))
 }
 
 /// The same with time lines that fill a table of this width.
 pub fn table_with_time_lines<'a>(model: &'a Model, wanted: impl Fn(&Task) -> bool + 'a, width: u16) -> Table<'a> {
     let mut columns = columns();
     columns.insert(TIME_LINE_COLUMN, Column::new(TIME_LINE).optional(2).time_line());
+    let line_width = time_line_width(model, width);
     let cells = move |task: &Task| {
-        let mut cells = cells(model, task);
-        cells.insert(TIME_LINE_COLUMN, time_line(model, task, width).by_time(task.created_at_ms));
+        let mut cells = cells(model, task, name_max(width));
+        cells.insert(TIME_LINE_COLUMN, time_line(model, task, line_width).by_time(task.created_at_ms));
         cells
     };
     table_of(model, wanted, columns, cells)
@@ -113,15 +116,22 @@ pub fn recent_period(model: &Model) -> Range<i64> {
     start..model.now_ms.max(start + 1)
 }
 
-pub fn time_line_width(table_width: u16) -> u16 {
-    table_width.saturating_sub(BESIDE_TIME_LINE).max(TIME_LINE_MIN)
+/// A long name is shortened before it takes the room of other columns.
+fn name_max(table_width: u16) -> u16 {
+    (table_width / 4).max(NAME_MIN)
+}
+
+pub fn time_line_width(model: &Model, table_width: u16) -> u16 {
+    let longest = model.cluster.services.values().map(|service| format::service_name(service).len()).max();
+    let name = extent(longest.unwrap_or(0) + ".99".len()).min(name_max(table_width));
+    table_width.saturating_sub(BESIDE_TIME_LINE + name).max(TIME_LINE_MIN)
 }
 
 /// The life of a task, with the arrival of its files and the failures in its slot.
-fn time_line(model: &Model, task: &Task, table_width: u16) -> Text {
+fn time_line(model: &Model, task: &Task, width: u16) -> Text {
     let period = recent_period(model);
     let end = if format::is_active(task) { None } else { Some(task.state_since_ms) };
-    let mut track = Track::new(period.clone(), time_line_width(table_width).into());
+    let mut track = Track::new(period.clone(), width.into());
     if end.is_none_or(|end| end >= period.start) {
         track.span(task.created_at_ms, end, status(model, task).tone);
     }
@@ -169,7 +179,7 @@ pub fn file_dots(model: &Model, task: &Task) -> Text {
     dots(&groups, FILE_DOTS)
 }
 
-fn cells(model: &Model, task: &Task) -> Vec<Cell> {
+fn cells(model: &Model, task: &Task, name_max: u16) -> Vec<Cell> {
     let view = &model.cluster;
     let verified = verified_files(model, task);
     let files = if task.files.is_empty() || !format::is_active(task) {
@@ -189,7 +199,7 @@ fn cells(model: &Model, task: &Task) -> Vec<Cell> {
         None => dim(&task.message),
     };
     cells![
-        plain(format::with_hostnames(view, &task.name)),
+        plain(names::shortened(&format::with_hostnames(view, &task.name), name_max.into())),
         status(model, task).text(),
         plain(if task.node_id.is_empty() { "-" } else { view.hostname(&task.node_id) }),
         files.by_number(verified),

@@ -78,7 +78,7 @@ const ACTIONS: &[Binding] = &[
     Binding::new("left", &[key(Code::Left)], Action::Left).help("previous service"),
 ];
 
-/// By stack and name. Those without a stack come last.
+/// By stack and name. Those without a stack come first, like the secrets without a prefix.
 pub fn services_table<'a>(model: &'a Model) -> Table<'a> {
     let rows = || {
         let row = |service: &'a Service| {
@@ -86,10 +86,7 @@ pub fn services_table<'a>(model: &'a Model) -> Table<'a> {
             Row::new(&service.id, format::service_name(service)).at(service.created_at_ms).labels(labels)
         };
         let mut services: Vec<&Service> = model.cluster.services.values().collect();
-        services.sort_by_cached_key(|service| {
-            let stack = stacks::of_service(service);
-            (stack.is_none(), stack.map(Natural), Natural(format::service_name(service)))
-        });
+        services.sort_by_cached_key(|it| (stacks::of_service(it).map(Natural), Natural(format::service_name(it))));
         services.into_iter().map(row).collect()
     };
     let cells = |id: &str| {
@@ -186,6 +183,16 @@ fn services_of_row(model: &Model) -> BTreeSet<&String> {
 fn first_grant(model: &Model) -> Option<String> {
     let granted = services_of_row(model);
     services_table(model).rows().into_iter().map(|row| row.key.into_owned()).find(|id| granted.contains(id))
+}
+
+/// The place of the first grant of the selected row, if all of its grants are scrolled out of view.
+pub fn grant_out_of_view(model: &Model) -> Option<usize> {
+    let services = model.list(ListId::Matrix)?;
+    // Nothing is out of view before the first frame.
+    services.viewport.line_of(services.position()?)?;
+    let granted = services_of_row(model);
+    let mut places = (0..services.keys.len()).filter(|at| granted.contains(&services.keys[*at]));
+    if places.clone().any(|at| services.viewport.line_of(at).is_some()) { None } else { places.next() }
 }
 
 /// The place of the next or the previous service that has a grant in the selected row. The first follows the last.

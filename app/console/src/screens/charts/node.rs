@@ -1,0 +1,200 @@
+//! Draws the list of nodes, and the selected node in full: what it has, what its loss means, and its latest records.
+
+use ratatui::layout::Rect;
+use wardroom_api::v1::{AuditRecord, Node, Role, Service, Task};
+use wardroom_spec::config_name::shown;
+use wardroom_view::history::index;
+use wardroom_view::managers::{Quorum, learns};
+use wardroom_view::order::Natural;
+use wardroom_view::{format, keys, members};
+
+use super::axis;
+use crate::model::{ListId, Model};
+use crate::rows::details::wrapped;
+use crate::rows::lists::cluster::files::{self, File, FileState};
+use crate::rows::lists::cluster::{nodes, raft, uptime};
+use crate::rows::lists::services::tasks::{recent_period, status};
+use crate::rows::selection;
+use crate::screens::parts::layout::columns;
+use crate::screens::parts::list;
+use crate::screens::{Canvas, tasks};
+use crate::theme::{Tone, sign};
+use crate::widgets::{
+    Border, Column, Text, bad, below, dim, extent, good, names, plain, strong, table, toned, warning,
+};
+
+/// The lines that the selected node needs, with the empty one above it.
+const SELECTED_MIN: u16 = 7;
+/// Up to this number, services are named.
+const SERVICES_NAMED: usize = 2;
+/// The lines of the charts below the box, and the height from which they are drawn.
+const CHARTS: u16 = 4;
+const CHARTS_FROM: u16 = 20;
+
+pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
+    let reserved = if area.height > 2 * SELECTED_MIN { (area.height * 2 / 5).max(SELECTED_MIN) } else { 0 };
+    let above = Rect { height: list::height_within(model, ListId::Nodes, area).min(area.height - reserved), ..area };
+    list::draw(canvas, above, model, ListId::Nodes, "", uptime::legend(model));
+    axis::over_heading(canvas, above, ListId::Nodes, &recent_period(model));
+    let rest = below(area, above.height + 1);
+    let Some(node) = selection::of(model).node.filter(|_| rest.height >= SELECTED_MIN - 1) else { return };
+    let [left, right] = columns(rest, rest.width / 2);
+    if node.runs_tasks {
+        draw_worker(canvas, left, model, node);
+    } else {
+        draw_manager(canvas, left, model, node);
+    }
+    let inner = canvas.section(right, "If it is lost", Text::default(), false);
+    let width = usize::from(inner.width.saturating_sub(2));
+    canvas.lines(inner, consequences(model, node).iter().flat_map(|text| wrapped(text, width)));
+    draw_latest(canvas, below(canvas.unused(right), 1), model, node);
+}
+
+/// Draws the box of a node with its address and version on the last line. Returns the room above that line.
+fn draw_box(canvas: &mut Canvas<'_>, area: Rect, model: &Model, node: &Node) -> Rect {
+    let is_silent = members::is_silent(&model.cluster, node);
+    let (border, note) = if is_silent {
+        (Border::Broken(Tone::Line), dim("as last reported"))
+    } else {
+        (Border::Solid(Tone::Line), Text::default())
+    };
+    let area = Rect { x: area.x + 1, width: area.width.saturating_sub(2), ..area };
+    let inner = canvas.boxed(area, border, strong(&node.hostname), note);
+    if !node.runs_tasks {
+        return inner;
+    }
+    let program = if keys::is_docker_swarm(&model.cluster) { "Docker" } else { "wardroom" };
+    let mut facts = vec![node.address.clone(), format!("{program} {}", node.version)];
+    if !node.labels.is_empty() {
+        facts.push(format::labels(&node.labels));
+    }
+    let room = inner.height.saturating_sub(1);
+    canvas.lines(below(inner, room), [dim(facts.join("   ").trim_start())]);
+    Rect { height: room, ..inner }
+}
+
+fn draw_manager(canvas: &mut Canvas<'_>, area: Rect, model: &Model, node: &Node) {
+    let width = usize::from(area.width.saturating_sub(6));
+    let lines = raft::manager_details(model, &selection::of(model)).map(|it| it.lines(width)).unwrap_or_default();
+    let height = extent(lines.len()).saturating_add(2).min(area.height);
+    let inner = draw_box(canvas, Rect { height, ..area }, model, node);
+    canvas.lines(inner, lines);
+    let rest = below(area, height + 1);
+    let table = raft::managers_table(model);
+    if usize::from(rest.height) >= table.rows().len() + 2 {
+        list::draw_static(canvas, rest, "All managers", Text::default(), &table);
+    }
+}
+
+fn draw_worker(canvas: &mut Canvas<'_>, area: Rect, model: &Model, node: &Node) {
+    let height = if area.height >= CHARTS_FROM { area.height - CHARTS } else { area.height };
+    let inner = draw_box(canvas, Rect { height, ..area }, model, node);
+    tasks::activity(canvas, below(area, height + 1), model, &node.id);
+    let mut active: Vec<&Task> = model.activity.active_tasks(&model.cluster, &node.id).collect();
+    if active.is_empty() {
+        return canvas.lines(inner, [dim("no tasks")]);
+    }
+    active.sort_by_cached_key(|task| (status(model, task).tone == Tone::Good, Natural(&task.name)));
+    let room = usize::from(inner.height);
+    let has_file_lines = active.iter().map(|task| 1 + task.files.len()).sum::<usize>() <= room;
+    let listed = if active.len() > room { room.saturating_sub(1) } else { active.len() };
+    let mut rows = Vec::new();
+    for task in &active[..listed] {
+        let mut files = files::of_task(&model.cluster, task);
+        files.retain(File::is_in_memory);
+        let name = task_name(model, task, usize::from(inner.width) * 3 / 5);
+        if has_file_lines {
+            rows.push(vec![name]);
+            rows.extend(files.iter().map(file_cells));
+        } else {
+            let targets: Vec<&str> = files.iter().map(|file| file.holding.target.as_str()).collect();
+            rows.push(vec![name, files::dots(&files, 6), dim(targets.join(", "))]);
+        }
+    }
+    if listed < active.len() {
+        rows.push(vec![dim(format::count(active.len() - listed, "more task"))]);
+    }
+    table::draw(canvas, inner, &[Column::untitled(), Column::untitled(), Column::untitled().optional(1)], &rows);
+}
+
+fn task_name(model: &Model, task: &Task, width: usize) -> Text {
+    // The task of a global service has the id of its node in its name, which the box shows already.
+    let name = task.name.strip_suffix(task.node_id.as_str()).map_or(task.name.as_str(), |it| it.trim_end_matches('.'));
+    let name = names::shortened(name, width);
+    match status(model, task).tone {
+        Tone::Good => plain(name),
+        tone => toned(name, tone),
+    }
+}
+
+fn file_cells(file: &File<'_>) -> Vec<Text> {
+    let remark = match file.state {
+        FileState::MustBeErased => bad("must be erased"),
+        FileState::Failed => bad(&file.holding.message),
+        _ => Text::default(),
+    };
+    let name = plain("  ") + file.state.symbol() + plain(format!(" {}", shown(&file.holding.secret_name)));
+    vec![name, dim(format!("v{}", file.holding.version)), remark]
+}
+
+fn consequences(model: &Model, node: &Node) -> Vec<Text> {
+    let mut lines = Vec::new();
+    if node.role() == Role::Manager {
+        lines.push(quorum_without(model, node));
+        lines.push(dim("Keys (3) shows what its disk would reveal"));
+    }
+    if !node.runs_tasks {
+        return lines;
+    }
+    let files = model.states.files_of_node(&node.id);
+    let verb = if members::is_silent(&model.cluster, node) { "may have" } else { "has" };
+    lines.push(match files.sum() {
+        0 => good(sign::GOOD) + plain(" it has no secrets in memory"),
+        count => {
+            warning(sign::WARNING) + plain(format!(" it {verb} {}: rotate those secrets", format::count(count, "file")))
+        }
+    });
+    if files.owed > 0 {
+        lines.push(bad(format!("{} {} still to be erased", sign::BAD, format::count(files.owed, "file"))));
+    }
+    let (elsewhere, only_here) = nodes::services_by_redundancy(model, node);
+    if !only_here.is_empty() {
+        lines.push(warning(sign::WARNING) + plain(format!(" no other node runs {}", listed(&only_here))));
+    }
+    if !elsewhere.is_empty() {
+        lines.push(good(sign::GOOD) + plain(format!(" other nodes run {}", listed(&elsewhere))));
+    }
+    lines
+}
+
+fn listed(services: &[&Service]) -> String {
+    if services.len() > SERVICES_NAMED {
+        return format!("{} of its services", format::number(services.len()));
+    }
+    services.iter().map(|service| format::service_name(service)).collect::<Vec<_>>().join(" and ")
+}
+
+fn quorum_without(model: &Model, node: &Node) -> Text {
+    let view = &model.cluster;
+    let Quorum { members, answering, stalled, .. } = Quorum::of(view);
+    let is_stalled = view.leader().is_some_and(|leader| leader.stalled.contains(&node.id));
+    let answers = view.managers.contains_key(&node.id) && !view.lost_managers.contains_key(&node.id);
+    let counts = answers && !is_stalled && !learns(view, node);
+    let left = (answering - stalled).saturating_sub(counts.into());
+    if left * 2 > members {
+        good(sign::GOOD) + plain(format!(" {left} of {members} managers keep the quorum"))
+    } else {
+        bad(sign::BAD) + plain(" no quorum: nothing can change")
+    }
+}
+
+/// The records by and about the node. A manager stores all changes, so it gets those.
+fn draw_latest(canvas: &mut Canvas<'_>, area: Rect, model: &Model, node: &Node) {
+    if !node.runs_tasks {
+        return tasks::draw_latest(canvas, area, model, "Latest in the cluster", |record| !index::is_routine(record));
+    }
+    let is_own = |record: &AuditRecord| {
+        record.actor.ends_with(&node.id) || (record.object == node.hostname && record.action.starts_with("node."))
+    };
+    tasks::draw_latest(canvas, area, model, "Latest", is_own);
+}

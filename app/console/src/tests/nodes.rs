@@ -1,0 +1,84 @@
+//! Tests the list of nodes: the last hour of each, and the selected one.
+
+use wardroom_api::ClusterView;
+use wardroom_api::audit::Event;
+use wardroom_api::v1::{AuditRecord, NodeState};
+
+use super::fixture::{MINUTE, NOW, cluster};
+use super::looks::looks;
+use super::play::{Play, empty};
+use crate::model::ScreenId;
+
+/// wrk-1 was down from 40 to 20 minutes ago, and wrk-2 has been down for 4 minutes.
+fn with_outages() -> ClusterView {
+    let mut view = cluster();
+    let changes = [(100, "wrk-1", "unknown", "ready"), (40, "wrk-1", "ready", "down"), (20, "wrk-1", "down", "ready")];
+    let changes = changes.into_iter().chain([(4, "wrk-2", "ready", "down")]);
+    view.audit.clear();
+    for (sequence, (minutes, hostname, from, to)) in (1..).zip(changes) {
+        let at_ms = NOW - minutes * MINUTE;
+        let event = Event::NodeState { hostname, from, to, reason: "" };
+        view.audit.insert(sequence, AuditRecord { sequence, at_ms, actor: "system".into(), ..event.into() });
+        view.nodes.get_mut(&format!("id-{hostname}")).unwrap().state_since_ms = at_ms;
+    }
+    view.nodes.get_mut("id-wrk-2").unwrap().set_state(NodeState::Down);
+    view
+}
+
+fn showing(view: ClusterView) -> Play {
+    let mut play = empty((120, 40));
+    play.show(view);
+    play.theme = play.theme.in_ascii(false);
+    play.open(ScreenId::Nodes);
+    play
+}
+
+/// The signs of a node's time line, with each run as one.
+fn last_hour(play: &mut Play, hostname: &str) -> String {
+    let screen = play.screen();
+    let line = screen.lines().find_map(|line| line.split_once(hostname)).unwrap().1;
+    let mut signs: Vec<char> = line.chars().filter(|sign| "━╌─".contains(*sign)).collect();
+    signs.dedup();
+    signs.into_iter().collect()
+}
+
+#[test]
+fn a_lost_worker_has_its_look() {
+    looks("nodes_lost", &with_outages(), |play| _ = play.open(ScreenId::Nodes).last_row());
+}
+
+#[test]
+fn the_last_hour_shows_each_outage() {
+    let mut play = showing(with_outages());
+    assert_eq!(last_hour(&mut play, "wrk-1"), "━╌━");
+    assert_eq!(last_hour(&mut play, "wrk-2"), "━╌");
+}
+
+#[test]
+fn a_time_without_records_is_not_drawn_as_up() {
+    let mut view = with_outages();
+    view.audit.retain(|sequence, _| *sequence > 2);
+    let mut play = showing(view);
+    assert_eq!(last_hour(&mut play, "wrk-1"), "─╌━");
+    assert_eq!(last_hour(&mut play, "mgr-3"), "─━", "nothing records the outages of a manager");
+}
+
+#[test]
+fn the_selected_node_says_what_its_loss_means() {
+    let mut play = showing(cluster());
+    play.shows("2 of 3 managers keep the quorum");
+    play.select("wrk-2").shows("no other node runs batch and worker");
+    play.shows("other nodes run api and edge");
+    let mut view = cluster();
+    view.lost_managers.insert("id-mgr-3".into(), "no answer".into());
+    let mut play = showing(view);
+    play.shows("no quorum: nothing can change");
+    play.select("mgr-3").shows("2 of 3 managers keep the quorum");
+}
+
+#[test]
+fn the_steps_to_join_name_the_selected_token() {
+    let mut play = showing(cluster());
+    play.act("new").shows("the token for workers");
+    play.down().shows("the token for managers");
+}
