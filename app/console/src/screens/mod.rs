@@ -87,7 +87,7 @@ fn all(canvas: &mut Canvas<'_>, model: &Model) {
 fn body(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     match (&model.lock, &model.overlay, &model.operation) {
         (Some(locked), None | Some(Overlay::Command(_) | Overlay::Filter(..)), _) => {
-            lock::draw(canvas, area, model, locked);
+            canvas.unfaded(|canvas| lock::draw(canvas, area, model, locked));
         }
         (_, Some(Overlay::Page(page)), _) => overlay::page(canvas, area, page),
         (_, Some(Overlay::Shown(shown)), _) => overlay::shown(canvas, area, model, shown),

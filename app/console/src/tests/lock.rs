@@ -11,6 +11,7 @@ use crate::effect::Effect;
 use crate::model::ScreenId;
 use crate::msg::Msg;
 use crate::operations::{Call, Response};
+use crate::theme::Tone;
 
 const KEY: &str = "SWMKEY-1-c4n4ryKEYc4n4ryKEYc4n4ryKEYc4n4ryKEYc4n4r";
 const LOCKED: &str = "Swarm is encrypted and needs to be unlocked before it can be used.";
@@ -334,4 +335,15 @@ fn every_size_is_drawn() {
             play.screen();
         }
     }
+}
+
+#[test]
+fn the_unlock_screen_keeps_its_colours_while_the_cluster_data_is_old() {
+    let mut play = play("");
+    refused(&mut play);
+    respond_with(&mut play, facts(&["mgr-1"]));
+    let screen = play.screen();
+    let (y, line) = (0..).zip(screen.lines()).find(|(_, line)| line.contains("! locked")).unwrap();
+    let x = u16::try_from(line.find('!').unwrap()).unwrap();
+    assert_eq!(Some(play.buffer()[(x, y)].fg), play.theme.style(Tone::Warning).fg);
 }
