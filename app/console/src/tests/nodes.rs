@@ -2,7 +2,7 @@
 
 use wardroom_api::ClusterView;
 use wardroom_api::audit::Event;
-use wardroom_api::v1::{AuditRecord, NodeState};
+use wardroom_api::v1::{AuditRecord, Holding, NodeState};
 
 use super::fixture::{MINUTE, NOW, cluster};
 use super::looks::looks;
@@ -81,4 +81,15 @@ fn the_steps_to_join_name_the_selected_token() {
     let mut play = showing(cluster());
     play.act("new").shows("the token for workers");
     play.down().shows("the token for managers");
+}
+
+#[test]
+fn the_files_of_ended_tasks_are_listed_until_they_are_erased() {
+    let mut view = with_outages();
+    let holdings: Vec<_> = view.holdings.values().filter(|it| it.task_id == "t-worker.1").cloned().collect();
+    for holding in holdings {
+        view.holdings.insert(holding.id(), Holding { owed: true, ..holding });
+    }
+    view.tasks.remove("t-worker.1");
+    showing(view).select("wrk-2").shows("must be erased");
 }

@@ -1,12 +1,12 @@
 //! Draws the list of nodes, and the selected node in full: what it has, what its loss means, and its latest records.
 
-use ratatui::layout::Rect;
-use wardroom_api::v1::{AuditRecord, Node, Role, Service, Task};
+use ratatui::layout::{Rect, Size};
+use wardroom_api::v1::{AuditRecord, Holding, Node, Role, Service, Task};
 use wardroom_spec::config_name::shown;
 use wardroom_view::history::index;
 use wardroom_view::managers::{Quorum, learns};
 use wardroom_view::order::Natural;
-use wardroom_view::{format, keys, members};
+use wardroom_view::{format, keys, members, secrets};
 
 use super::axis;
 use crate::model::{ListId, Model};
@@ -27,9 +27,9 @@ use crate::widgets::{
 const SELECTED_MIN: u16 = 7;
 /// Up to this number, services are named.
 const SERVICES_NAMED: usize = 2;
-/// The lines of the charts below the box, and the height from which they are drawn.
+/// The lines of the charts below the box, and the size from which they are drawn.
 const CHARTS: u16 = 4;
-const CHARTS_FROM: u16 = 20;
+const CHARTS_FROM: Size = Size { width: 90, height: 20 };
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let reserved = if area.height > 2 * SELECTED_MIN { (area.height * 2 / 5).max(SELECTED_MIN) } else { 0 };
@@ -87,18 +87,22 @@ fn draw_manager(canvas: &mut Canvas<'_>, area: Rect, model: &Model, node: &Node)
 }
 
 fn draw_worker(canvas: &mut Canvas<'_>, area: Rect, model: &Model, node: &Node) {
-    let height = if area.height >= CHARTS_FROM { area.height - CHARTS } else { area.height };
+    let height = if area.height >= CHARTS_FROM.height && area.width >= CHARTS_FROM.width {
+        area.height - CHARTS
+    } else {
+        area.height
+    };
     let inner = draw_box(canvas, Rect { height, ..area }, model, node);
     tasks::activity(canvas, below(area, height + 1), model, &node.id);
     let mut active: Vec<&Task> = model.activity.active_tasks(&model.cluster, &node.id).collect();
-    if active.is_empty() {
+    let mut rows = files_left_behind(model, node, (inner.height / if active.is_empty() { 1 } else { 2 }).into());
+    if active.is_empty() && rows.is_empty() {
         return canvas.lines(inner, [dim("no tasks")]);
     }
     active.sort_by_cached_key(|task| (status(model, task).tone == Tone::Good, Natural(&task.name)));
-    let room = usize::from(inner.height);
+    let room = usize::from(inner.height).saturating_sub(rows.len());
     let has_file_lines = active.iter().map(|task| 1 + task.files.len()).sum::<usize>() <= room;
     let listed = if active.len() > room { room.saturating_sub(1) } else { active.len() };
-    let mut rows = Vec::new();
     for task in &active[..listed] {
         let mut files = files::of_task(&model.cluster, task);
         files.retain(File::is_in_memory);
@@ -115,6 +119,24 @@ fn draw_worker(canvas: &mut Canvas<'_>, area: Rect, model: &Model, node: &Node) 
         rows.push(vec![dim(format::count(active.len() - listed, "more task"))]);
     }
     table::draw(canvas, inner, &[Column::untitled(), Column::untitled(), Column::untitled().optional(1)], &rows);
+}
+
+/// At most `room` rows for the files of ended tasks whose erasure the node has not confirmed.
+fn files_left_behind(model: &Model, node: &Node, room: usize) -> Vec<Vec<Text>> {
+    let view = &model.cluster;
+    if model.states.files_of_node(&node.id).owed == 0 {
+        return Vec::new();
+    }
+    let has_ended = |holding: &&Holding| !view.tasks.get(&holding.task_id).is_some_and(format::is_active);
+    let owed = secrets::holdings_on(view, &node.id).filter(|holding| holding.owed && secrets::is_in_memory(holding));
+    let left: Vec<&Holding> = owed.filter(has_ended).collect();
+    let listed = if left.len() > room { room.saturating_sub(1) } else { left.len() };
+    let files = left[..listed].iter().map(|holding| File { holding, state: FileState::MustBeErased });
+    let mut rows: Vec<Vec<Text>> = files.map(|file| file_cells(&file)).collect();
+    if listed < left.len() {
+        rows.push(vec![bad(format!("  {} to be erased", format::count(left.len() - listed, "more file")))]);
+    }
+    rows
 }
 
 fn task_name(model: &Model, task: &Task, width: usize) -> Text {

@@ -293,7 +293,7 @@ fn short_row(model: &Model, secret: &Secret, file: &[Reader<'_>], tone: Tone) ->
         Dots { count: tasks.len() - verified, sign: sign::UNDER_WAY, tone: Tone::Accent },
     ];
     let read = match Reads::of(view, &tasks, &secret.id) {
-        Reads::Last(at_ms) => plain(time::relative(model.now_ms, at_ms.min(model.now_ms))),
+        Reads::Last(at_ms) => plain(format!("{} ago", time::age(model.now_ms, at_ms))),
         Reads::None => warning("not read"),
         Reads::Unknown => dim("-"),
     };

@@ -179,7 +179,7 @@ fn memory_cell(model: &Model, node: &Node, most: usize) -> Cell {
     let text = match files.sum() {
         0 if node.runs_tasks => dim("none"),
         0 => Text::default(),
-        _ if files.owed > 0 => bad(format!("{} {} to be erased", sign::BAD, format::number(files.owed))),
+        _ if files.owed > 0 => bad(format!("{} {} to erase", sign::BAD, format::number(files.owed))),
         _ if members::is_silent(&model.cluster, node) => dim(bar + &count),
         _ => toned(bar, Tone::FirstTask) + plain(count),
     };

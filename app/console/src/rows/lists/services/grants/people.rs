@@ -58,6 +58,9 @@ fn reason(operator: &Operator, way: &Way<'_>) -> String {
         Way::Role(OperatorRole::Admin) => "an admin".to_owned(),
         Way::Role(role) => format!("{}, not limited by a team", role.word()),
         Way::Team(team) => format!("in team {team}, which owns it"),
+        Way::Shared(services) if services.len() > 2 => {
+            format!("in team {}, through {} services", operator.team, services.len())
+        }
         Way::Shared(services) => format!("in team {}, through {}", operator.team, services.join(", ")),
         Way::Token => format!("a runner for {}", operator.secrets.join(" ")),
     }
