@@ -107,7 +107,8 @@ fn learn(terminal: &mut Terminal, number: usize, lesson: &Lesson) {
             terminal.keys(SHOW_ME);
         } else if goal.task.starts_with("lock the cluster") {
             press(terminal, &[":", "swarm lock", "enter", "demo", "enter"].map(str::to_owned));
-            terminal.shows("locked");
+            // Keys that come before the field for the unlock key are lost.
+            terminal.shows("enter unlock");
             press(terminal, &[unlock_key.take().expect("the console has shown the key"), "enter".to_owned()]);
         } else if !goal.keys.is_empty() {
             unlock_key = press(terminal, &goal.show).or(unlock_key);
