@@ -16,8 +16,8 @@ const GROUPS: [&str; 3] = ["ident", "pay", "shop"];
 /// Together they read so many secrets that the map folds them.
 const SERVICES: usize = 6;
 const GRANTS_PER_SERVICE: usize = 14;
-const ROUNDS: usize = 3;
-const CHANGES_PER_ROUND: usize = 5;
+const ROUNDS: usize = 2;
+const CHANGES_PER_ROUND: usize = 6;
 
 struct Scene {
     demo: Demo,

@@ -124,7 +124,7 @@ pub fn verdict(
         (UpdateState::RollbackCompleted, ServiceStatus::Settled | ServiceStatus::Done)
             if is_after_failed_update(view, service, status) =>
         {
-            ServiceStatus::RolledBack(update_failure(&case, "update rolled back", status))
+            ServiceStatus::RolledBack(update_failure(&case, "rolled back", status))
         }
         (_, together) => together,
     }

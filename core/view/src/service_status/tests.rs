@@ -273,7 +273,7 @@ fn the_leader_decides_how_an_update_ends() {
     );
     assert_eq!(
         failed(UpdateState::RollbackCompleted, "rollback completed").says(6_000),
-        "rolled back: update rolled back (web.1: exit code 3)"
+        "rolled back: rolled back (web.1: exit code 3)"
     );
     let mut asked_for = with(UpdateState::RollbackCompleted, "rollback completed");
     asked_for.service.previous_spec = Some(ServiceSpec::default());
