@@ -218,6 +218,7 @@ fn an_erased_file_fades_and_its_secret_stays_selected() {
     assert!(after(&mut play, DURATION_MS / 2).contains("......._cert"), "{}", play.screen());
     assert!(after(&mut play, DURATION_MS).contains("pay_tls_cert is not on any worker"));
     assert_eq!(play.model.selected(ListId::Memory), Some("s-pay_tls_cert"));
+    play.shows("2 not on a worker");
 }
 
 #[test]

@@ -71,19 +71,14 @@ pub fn followed(model: &Model) -> Option<&Secret> {
     model.cluster.secrets.get(model.selected(ListId::Memory)?)
 }
 
-/// The number of secrets and configs that the list leaves out because no worker has them.
+/// The number of secrets and configs that no worker has. The list leaves them out, unless one is selected.
 pub fn left_out(model: &Model) -> usize {
     let held = model.secrets.held.len() + model.gathered.map.inserted.len();
     let Some(list) = model.list(ListId::Memory) else { return 0 };
     if held == 0 || !is_plain(model, list) {
         return 0;
     }
-    let is_extra = followed(model).is_some_and(|secret| !is_held(model, &secret.id));
-    model.cluster.secret_count().saturating_sub(held + usize::from(is_extra))
-}
-
-fn is_held(model: &Model, id: &str) -> bool {
-    model.states.files(id).sum() > 0 || model.gathered.map.inserted.contains(id)
+    model.cluster.secret_count().saturating_sub(held)
 }
 
 fn is_plain(model: &Model, list: &List) -> bool {
