@@ -87,8 +87,8 @@ pub(crate) fn failed_restarts_are_failures(m1: &Machine) {
     m1.run("printf bad | wardroom secret rotate pw - --erase-old --yes").refused(1, &["rolled back"]);
     m1.wait_until("systemctl is-active slow");
     m1.run(&format!("{create} --name typo --restart-unit sloe")).refused(1, &["sloe.service not found"]);
-    let revoked = m1.ok("wardroom secret revoke pw --yes");
-    assert!(revoked.ends_with("no file contains it"), "a stopped unit is no reader: {revoked}");
+    let revoked = m1.ok("wardroom secret revoke pw --yes 2>&1");
+    assert!(revoked.ends_with("no task has a file with it"), "a stopped unit is no reader: {revoked}");
     m1.ok("wardroom service rm slow typo; wardroom secret rm pw");
 }
 

@@ -301,7 +301,7 @@ fn a_command_that_hangs_keeps_the_old_copy_but_holds_up_no_revoke() {
     let is_erased = |row: &Value| row["version"] == 1 && row["state"] == "erased";
     until("the worker has erased the old file", || site.holders().iter().any(is_erased).then_some(()));
     assert_eq!(site.copies(), [1, 2]);
-    assert!(site.demo.line("secret revoke key --yes").ok().contains("no file contains it"));
+    assert!(site.demo.line("secret revoke key --yes").ok().contains("no task has a file with it"));
     assert!(!site.path("conf").exists());
     job.end();
     // Nobody may be there to reap it.

@@ -51,7 +51,7 @@ fn a_rendered_file_is_erased_while_it_is_watched_and_named_otherwise() {
     let rotated = demo.feed(&["secret", "rotate", "watched", "-", "--erase-old", "--yes"], b"two").ok();
     assert!(rotated.contains("v1 is erased"), "{rotated}");
     assert_eq!(std::fs::read_to_string(&file).unwrap(), "two");
-    assert!(demo.run(&["secret", "revoke", "watched", "--yes"]).ok().contains("no file contains it"));
+    assert!(demo.run(&["secret", "revoke", "watched", "--yes"]).ok().contains("no task has a file with it"));
     assert!(!file.exists());
     let pid = rustix::process::Pid::from_child(&watching);
     rustix::process::kill_process(pid, rustix::process::Signal::TERM).unwrap();

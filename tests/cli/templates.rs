@@ -27,7 +27,7 @@ fn a_template_is_erased_with_its_input_and_returns_with_it() {
     assert!(demo.line("secret holders pw").ok().contains("inserted by its template"));
     assert!(demo.line("secret revoke pw --plan").ok().contains("template url of app"));
 
-    assert!(demo.line("secret revoke pw@1 --yes").ok().contains("no file contains it"));
+    assert!(demo.line("secret revoke pw@1 --yes").ok().contains("no task has a file with it"));
     assert!(!url.exists());
     let cause = "the template of url needs pw, which the task no longer has";
     until("status names the cause", || demo.line("status").out.contains(cause).then_some(()));

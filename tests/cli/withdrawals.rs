@@ -144,7 +144,7 @@ fn the_console_shows_a_failed_step_until_it_is_done() {
     assert!(site.logs_in(&url));
 
     site.server.sql("ALTER ROLE keeper LOGIN");
-    terminal.shows("closed, 7 of 7 steps");
+    terminal.shows("closed, 5 of 5 done");
     assert!(!site.logs_in(&url));
 }
 

@@ -7,4 +7,5 @@ mod lessons;
 mod lists;
 mod plans;
 mod same_requests;
+mod same_warnings;
 mod terminal;

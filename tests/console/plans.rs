@@ -45,10 +45,10 @@ fn the_plan_of_a_removal_names_what_stops_what_is_destroyed_and_what_stays() {
     demo.line("secret create --label com.docker.stack.namespace=shop shop_db --generate 8").ok();
     let texts = [
         "Remove the stack shop",
-        "STOPS - shop_cart 1 task",
+        "STOPS shop_cart 1 task",
         "shop_conf a config, 1 version",
         "shop_db a secret, 1 version; the value was generated",
-        "KEEPS = payment_key no other service uses it",
+        "KEEPS payment_key no other service uses it",
         "Type shop to confirm",
     ];
     plan_shows(&demo, "stack rm shop", &texts);

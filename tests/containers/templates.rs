@@ -46,7 +46,7 @@ fn no_file_has_the_input_of_a_template_after_its_rotation_or_revoke() {
     assert_ne!(task()["id"], first["id"], "the program had read the old value in the template");
     assert_eq!(in_container("cat /run/secrets/db_url"), format!("postgres://app:{SECOND}@db/shop"));
 
-    assert!(demo.line("secret revoke db_password --yes").ok().contains("no file contains it"));
+    assert!(demo.line("secret revoke db_password --yes").ok().contains("no task has a file with it"));
     assert_eq!(files_with(SECOND), [""; 0]);
     assert_eq!(in_container("grep -rl postgres /run/secrets/ || true"), "");
     demo.line("service rm app").ok();

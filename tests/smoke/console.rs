@@ -61,7 +61,7 @@ fn a_secret_is_created_granted_rotated_and_revoked_by_keys() {
     terminal.keys("\t\t ");
     terminal.shows("--erase-old");
     terminal.press_until("y", "Rotation to v2");
-    terminal.shows("that reads it (4); v1 is erased everywhere");
+    terminal.shows("; v1 is erased");
     // Without root, this test's reads may count as reads by the programs. The tasks are then replaced, and their paths
     // change.
     let paths = until("four tasks have 32 generated characters", || {
@@ -74,9 +74,9 @@ fn a_secret_is_created_granted_rotated_and_revoked_by_keys() {
     terminal.keys("4");
     terminal.shows("1 of 1");
     terminal.keys("x");
-    terminal.shows("this cannot be undone");
+    terminal.shows("cannot be undone");
     terminal.keys("pin");
-    terminal.press_until("\r", "no worker has it in memory");
+    terminal.press_until("\r", "pin: revoked and destroyed");
     for path in &paths {
         assert!(!path.exists(), "{} is gone", path.display());
     }

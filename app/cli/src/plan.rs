@@ -3,23 +3,13 @@
 use std::fmt::Write as _;
 
 use serde_json::{Value, json};
-use wardroom_api::{ClusterView, Word, v1};
+use wardroom_api::{Word, v1};
 use wardroom_commands::output::{Plan, Table};
 use wardroom_report::sanitize;
 use wardroom_view::plan_text::{PlanLine, PlanText};
 
-pub const UNCHECKED: &str = "not fully checked, so the command may still fail";
-
-/// The plan in sentences. Only a plan that is checked can have found no problem.
-pub fn text(plan: &Plan, view: &ClusterView, now_ms: i64) -> PlanText {
-    let mut text = PlanText::new(&plan.effects, plan.rotated.as_ref(), view, now_ms);
-    if text.level == v1::CheckLevel::Ok && !plan.is_checked {
-        UNCHECKED.clone_into(&mut text.verdict);
-    }
-    text
-}
-
-pub fn json(plan: &v1::Plan, is_checked: bool, text: &PlanText) -> Value {
+pub fn json(whole: &Plan, text: &PlanText) -> Value {
+    let plan = &whole.effects;
     let step =
         |step: &v1::PlanStep| json!({ "action": step.action().word(), "subject": step.subject, "detail": step.detail });
     let check = |check: &v1::PlanCheck| json!({ "level": check.level().word(), "text": check.text });
@@ -27,9 +17,9 @@ pub fn json(plan: &v1::Plan, is_checked: bool, text: &PlanText) -> Value {
         "index": plan.index,
         "basis": plan.basis,
         "runnable": plan.runnable,
-        "checked": is_checked,
+        "checked": whole.is_checked,
         "steps": plan.steps.iter().map(step).collect::<Value>(),
-        "checks": plan.checks.iter().map(check).collect::<Value>(),
+        "checks": whole.all_checks().iter().map(check).collect::<Value>(),
         "leaves": plan.leaves,
         "stays": plan.stays,
         "arrives": plan.arrives,
@@ -78,6 +68,7 @@ pub fn page(plan: &v1::Plan, text: &PlanText) -> String {
 
 #[cfg(test)]
 mod tests {
+    use wardroom_api::ClusterView;
 
     use super::*;
 
@@ -110,7 +101,7 @@ mod tests {
              Old files erased on: worker-1, worker-2\n\
              blocked: a rotation is running\n"
         );
-        let document = json(&plan(), true, &text());
+        let document = json(&Plan { effects: plan(), ..Plan::new("", "", "") }, &text());
         assert_eq!(
             (&document["steps"][0]["action"], &document["verdict"]["level"]),
             (&"swap".into(), &"blocked".into())

@@ -83,15 +83,15 @@ impl Frontend for Terminal {
     }
 
     fn review(&self, plan: Plan, cluster: &ReviewedCluster<'_>, output: &Output) -> Result<bool, Report> {
-        let text = plan::text(&plan, cluster.view, time::now_ms());
+        let text = plan.text(cluster.view, time::now_ms());
         match (&plan.listing, self.only_plans && output.is_json()) {
             (Some(listing), true) => output.json(&listing.document)?,
             (Some(listing), false) => output.table(&listing.table)?,
-            (None, true) => output.json(&plan::json(&plan.effects, plan.is_checked, &text))?,
+            (None, true) => output.json(&plan::json(&plan, &text))?,
             (None, false) if self.only_plans => {
                 output.text(&plan::page(&plan.effects, &text))?;
-                if !plan.is_checked && plan.effects.runnable && text.verdict != plan::UNCHECKED {
-                    output.note(&format!("this plan is {}", plan::UNCHECKED));
+                if !plan.is_checked && plan.effects.runnable && text.verdict != Plan::UNCHECKED {
+                    output.note(&format!("this plan is {}", Plan::UNCHECKED));
                 }
             }
             (None, false) => {

@@ -8,7 +8,7 @@
 //! | [`command`], [`arguments`] | the row that describes a command, and the options that several share |
 //! | [`output`] | what a command reports to its front end: plans, outcomes, notes, tables and JSON |
 //! | [`session`], [`batch`] | its calls and the approval of its plan; the same for several objects |
-//! | [`follow`] | waits for the result of a change |
+//! | [`verdict`], [`follow`] | the progress, result and warnings of a change; waits for them |
 //! | [`connection`], [`daemon_paths`] | which cluster is meant, and a client of it |
 //! | [`inspect`], `filter`, `tasks`, [`go_template`] | descriptions of single objects, and rows of lists |
 //! | [`time`], [`advice`], [`obstacle`] | times; command lines in advice; what to type if an object is in the way |
@@ -43,3 +43,4 @@ pub mod session;
 mod tasks;
 pub mod time;
 pub mod trailing_words;
+pub mod verdict;

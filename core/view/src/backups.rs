@@ -84,14 +84,14 @@ pub fn containing(view: &ClusterView, secret: &Secret, versions: &[u32], records
     all
 }
 
-/// `The backup of 3 Nov 09:12 (…) contains it`, or the same for several. Names the newest, and removed ones last.
+/// `1 backup contains the value: 3 Nov 09:12 (…)`, or the same for several. Names the newest, and removed ones last.
 pub fn sentence(backups: &[Containing]) -> Option<String> {
     let mut newest: Vec<&Containing> = backups.iter().rev().collect();
     newest.sort_by_key(|backup| backup.is_removed);
     let texts: Vec<String> = newest.into_iter().map(Containing::text).collect();
     match texts.as_slice() {
         [] => None,
-        [only] => Some(format!("The backup from {only} contains the value")),
+        [only] => Some(format!("1 backup contains the value: {only}")),
         all => Some(format!("{} backups contain the value: {}", all.len(), copies::list(all))),
     }
 }

@@ -113,7 +113,7 @@ impl fmt::Display for Obstacle {
 }
 
 /// Joins obstacles. Many services that have to run are counted.
-fn all<'a>(obstacles: impl IntoIterator<Item = &'a Obstacle>) -> String {
+pub fn all<'a>(obstacles: impl IntoIterator<Item = &'a Obstacle>) -> String {
     let obstacles: BTreeSet<&Obstacle> = obstacles.into_iter().collect();
     let failing = obstacles.iter().filter(|it| matches!(it, Obstacle::FailingService(_))).count();
     let mut texts: Vec<String> = obstacles.iter().map(ToString::to_string).collect();

@@ -1,6 +1,8 @@
 //! Counts the tasks of a rotation that have proved the new version, and says how a failed rotation ended.
 
-use wardroom_api::v1::{Node, Rotation, RotationPhase, RotationProgress};
+use std::collections::BTreeSet;
+
+use wardroom_api::v1::{Node, OnChange, Rotation, RotationPhase, RotationProgress, TaskState};
 use wardroom_api::{ClusterView, RotationMessage};
 
 use crate::{format, keys, members};
@@ -55,6 +57,45 @@ pub fn count(rotation: &Rotation) -> Count {
     Count { tasks: sum(|it| it.tasks), proven: sum(|it| it.proven), settled: sum(|it| it.settled) }
 }
 
+/// The tasks that a rotation is done with, of a total that does not change while tasks are replaced.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Progress {
+    pub done: u64,
+    pub tasks: u64,
+}
+
+pub fn progress(view: &ClusterView, rotation: &Rotation) -> Progress {
+    let mut all = Progress::default();
+    for part in &rotation.services {
+        let Progress { done, tasks } = service_progress(view, rotation, part);
+        all.done += done;
+        all.tasks += tasks;
+    }
+    all
+}
+
+/// The leader counts the tasks that exist at the moment, and those that have the file even if they will be replaced.
+pub fn service_progress(view: &ClusterView, rotation: &Rotation, part: &RotationProgress) -> Progress {
+    let spec = view.services.get(&part.service_id).and_then(|service| service.spec.as_ref());
+    let Some(spec) = spec.filter(|spec| is_running(rotation) && !spec.one_off) else {
+        return Progress { done: part.proven.into(), tasks: part.tasks.into() };
+    };
+    let tasks = if spec.global {
+        let concerned = view
+            .tasks_of_service(&part.service_id)
+            .filter(|task| task.state() <= TaskState::Running || task.state_since_ms >= rotation.started_at_ms);
+        let nodes: BTreeSet<&String> = concerned.map(|task| &task.node_id).collect();
+        (nodes.len() as u64).max(part.tasks.into())
+    } else {
+        spec.replicas.into()
+    };
+    let mut grants = spec.grants.iter().filter(|grant| grant.secret_id == rotation.secret_id);
+    let may_restart = grants.any(|grant| matches!(grant.on_change(), OnChange::Auto | OnChange::Unspecified));
+    let is_open = may_restart && rotation.phase() == RotationPhase::Rolling && !keys::is_docker_swarm(view);
+    let done = if is_open { part.settled } else { part.proven };
+    Progress { done: u64::from(done).min(tasks), tasks }
+}
+
 /// Why the rotation failed, such as `failure of task web.1: exit code 3`. Empty if nothing has failed.
 pub fn cause(rotation: &Rotation) -> &str {
     match RotationMessage::parse(&rotation.message) {
@@ -72,7 +113,29 @@ pub fn way_back(rotation: &Rotation) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use wardroom_api::v1::{Grant, Service, ServiceSpec};
+
     use super::*;
+
+    #[test]
+    fn progress_only_grows_while_the_readers_of_the_old_value_are_replaced() {
+        let grant = Grant { secret_id: "x".into(), on_change: OnChange::Auto.into(), ..Grant::default() };
+        let spec = ServiceSpec { replicas: 6, grants: vec![grant], ..ServiceSpec::default() };
+        let service = Service { spec: Some(spec), ..Service::default() };
+        let view = ClusterView { services: [("s".to_owned(), service)].into(), ..ClusterView::default() };
+        let (rolling, verifying) = (RotationPhase::Rolling, RotationPhase::Verifying);
+        let reports =
+            [(rolling, 6, 6, 0), (rolling, 3, 3, 0), (rolling, 6, 6, 3), (rolling, 3, 3, 3), (verifying, 6, 6, 3)];
+        let shown = reports.map(|(phase, tasks, proven, settled)| {
+            let part =
+                RotationProgress { service_id: "s".into(), tasks, proven, settled, ..RotationProgress::default() };
+            let rotation =
+                Rotation { secret_id: "x".into(), phase: phase.into(), services: vec![part], ..Rotation::default() };
+            let Progress { done, tasks } = progress(&view, &rotation);
+            (done, tasks)
+        });
+        assert_eq!(shown, [(0, 6), (0, 6), (3, 6), (3, 6), (6, 6)]);
+    }
 
     #[test]
     fn a_failed_rotation_has_a_cause_and_says_what_its_tasks_use() {

@@ -110,9 +110,20 @@ pub fn rollback_target(secret: &Secret) -> Option<&Version> {
     kept.filter(is_other).find(|version| !is_withdrawn(version))
 }
 
-/// `v1 and v3`.
+/// `v1, v3 and v5 to v9`, from ascending numbers.
 pub fn version_names(numbers: impl IntoIterator<Item = u32>) -> String {
-    numbers.into_iter().map(|number| format!("v{number}")).collect::<Vec<_>>().join(" and ")
+    let numbers: Vec<u32> = numbers.into_iter().collect();
+    let mut names = Vec::new();
+    for run in numbers.chunk_by(|number, next| number.checked_add(1) == Some(*next)) {
+        match run {
+            [first, _, _, .., last] => names.push(format!("v{first} to v{last}")),
+            few => names.extend(few.iter().map(|number| format!("v{number}"))),
+        }
+    }
+    match names.split_last() {
+        Some((last, others @ [_, ..])) => format!("{} and {last}", others.join(", ")),
+        _ => names.concat(),
+    }
 }
 
 /// The number that a rotation gives the next version. It skips the names of other secrets.

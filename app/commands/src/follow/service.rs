@@ -12,7 +12,7 @@ use wardroom_view::service_status::{self, ServiceStatus, Wait};
 
 use super::wait::{self, LiveView, Observation};
 use crate::session::Session;
-use crate::time;
+use crate::{time, verdict};
 
 const WATCHED: &[Kind] = &[Kind::Service, Kind::Task, Kind::Holding, Kind::Node, Kind::Rotation];
 
@@ -54,12 +54,12 @@ pub async fn wait(
     let command = format!("wardroom service ps {}", change.service_id);
     let ended = wait::unless_interrupted(&command, follow(view, change, clock, on_progress)).await;
     session.output.end_progress();
-    let (spec, verdict) = ended??;
+    let (spec, status) = ended??;
     let name = &spec.name;
     let id = &change.service_id;
     let condition = spec.restart_or_default().condition();
     let may_end = matches!(condition, v1::RestartCondition::None | v1::RestartCondition::OnFailure);
-    let message = match verdict {
+    let message = match status {
         // Such a program may still fail, so this is not its result.
         ServiceStatus::Settled if may_end && (spec.global || spec.replicas > 0) => {
             format!(
@@ -68,12 +68,8 @@ pub async fn wait(
         }
         ServiceStatus::Settled | ServiceStatus::Waiting(_) => format!("verify: Service {id} converged"),
         ServiceStatus::Done => format!("verify: Service {id} converged: its job is done"),
-        ServiceStatus::Failed(failure) => {
-            let exit = if failure.is_late { Exit::Timeout } else { Exit::Failure };
-            return Err(Report::new(exit, format!("service {name}: {}", failure.reason)).hint(failure.next));
-        }
-        ServiceStatus::Paused(failure) | ServiceStatus::RolledBack(failure) => {
-            return Err(Report::failure(format!("service {}", failure.reason)).hint(failure.next));
+        ServiceStatus::Failed(_) | ServiceStatus::Paused(_) | ServiceStatus::RolledBack(_) => {
+            return verdict::of_service_status(name, status).into_result();
         }
     };
     if !quiet {

@@ -11,7 +11,7 @@ use wardroom_report::{Exit, Report};
 use crate::output::Output;
 
 /// How long a command waits for the workers' answers.
-pub const DEADLINE: Duration = Duration::from_secs(10);
+pub const DEADLINE: Duration = crate::verdict::PATIENCE;
 /// How long a lost connection may take to return, for example while a manager restarts.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 /// After a lost connection is restored, missed events arrive within this time.

@@ -20,12 +20,14 @@ pub mod config_names;
 mod frontend;
 mod outcome;
 mod plan;
+mod plan_text;
 mod recorder;
 mod table;
 
 pub use frontend::{Ask, Frontend, Note, NoteLevel, ReviewedCluster};
 pub use outcome::{Change, Created, CreatedKind, Outcome};
 pub use plan::{Basis, Listing, Plan, check_runnable};
+pub use plan_text::Overview;
 pub use recorder::{Recorder, Stage, Transcript};
 pub use table::{PrintedPages, Table};
 pub use wardroom_view::order::natural_order;
@@ -102,6 +104,12 @@ impl Output {
 
     pub fn warn(&self, text: &str) {
         self.add_note(NoteLevel::Warning, text);
+    }
+
+    pub fn notes(&self, notes: &[Note]) {
+        for note in notes {
+            self.add_note(note.level, &note.text);
+        }
     }
 
     fn add_note(&self, level: NoteLevel, text: &str) {

@@ -21,7 +21,10 @@ pub enum Outcome {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
     Rotation {
+        id: String,
         secret_id: String,
+        /// Whether the way back is the expected end.
+        is_cancelled: bool,
     },
     Erasure {
         secret_id: String,

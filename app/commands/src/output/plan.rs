@@ -3,7 +3,8 @@
 use serde_json::Value;
 use wardroom_api::v1::{self, CheckLevel, Kind, PlanAction, PlanCheck, PlanStep};
 use wardroom_report::{Exit, Report, sanitize};
-use wardroom_view::plan_text::Rotated;
+use wardroom_view::exposure::remains::Remainder;
+use wardroom_view::plan_text::{GrantEdit, Revoked, Rotated};
 
 use super::Table;
 use crate::files_read::FilesRead;
@@ -32,6 +33,10 @@ pub struct Plan {
     pub caution: Option<String>,
     /// The secrets that get a new value.
     pub rotated: Option<Rotated>,
+    pub revoked: Vec<Revoked>,
+    /// Where a revoked value will remain.
+    pub remains: Vec<Remainder>,
+    pub grants: Vec<GrantEdit>,
     /// What the command line prints in place of the steps.
     pub listing: Option<Listing>,
 }
@@ -87,6 +92,8 @@ fn outdated(what: &str) -> Report {
 }
 
 impl Plan {
+    pub const UNCHECKED: &str = "not fully checked, so the command may still fail";
+
     pub fn new(title: impl Into<String>, verb: &'static str, name: &str) -> Self {
         Self {
             title: title.into(),
@@ -100,6 +107,9 @@ impl Plan {
             files: FilesRead::default(),
             caution: None,
             rotated: None,
+            revoked: Vec::new(),
+            remains: Vec::new(),
+            grants: Vec::new(),
             listing: None,
         }
     }

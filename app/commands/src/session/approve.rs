@@ -6,6 +6,7 @@ use std::rc::Rc;
 use wardroom_api::v1::{self, Kind};
 use wardroom_api::{CallError, ClusterView, Method, Written};
 use wardroom_report::{Exit, Report};
+use wardroom_view::copies;
 
 use super::{Calls, Session};
 use crate::output::{Ask, Plan, ReviewedCluster};
@@ -13,6 +14,13 @@ use crate::output::{Ask, Plan, ReviewedCluster};
 /// The objects that the text of a rotation's plan needs.
 const ROTATION_KINDS: &[Kind] =
     &[Kind::Cluster, Kind::Secret, Kind::Service, Kind::Task, Kind::Node, Kind::Holding, Kind::Rotation];
+
+/// The copies of values, the backups and the audit records. The view has only the secrets that need attention.
+pub struct Evidence {
+    pub view: ClusterView,
+    /// The error says why they cannot be read, which must not prevent a revocation.
+    pub records: Result<Vec<v1::AuditRecord>, Report>,
+}
 
 impl Session {
     /// Whether the command ends with its plan, as with `--plan`.
@@ -22,6 +30,11 @@ impl Session {
 
     pub fn needs_plan(&self, ask: Ask) -> Result<bool, Report> {
         self.output.frontend.needs_plan(ask)
+    }
+
+    /// Whether somebody will read the plan. The console makes it a second time, only to compare its basis.
+    pub fn shows_plan(&self, ask: Ask) -> Result<bool, Report> {
+        Ok(self.needs_plan(ask)? && (self.only_plans() || !self.output.frontend.follows_changes()))
     }
 
     /// Fails before any work if a change that always needs a confirmation cannot get one.
@@ -119,6 +132,23 @@ impl Session {
         };
         self.plan_view.set(Some((kinds.to_vec(), Rc::clone(&view))));
         Ok(view)
+    }
+
+    /// Reads what a plan needs to tell where a value will remain, or takes what [`Self::keep_evidence`] has kept.
+    pub async fn take_evidence(&self) -> Result<Box<Evidence>, Report> {
+        if let Some(kept) = self.evidence.take() {
+            return Ok(kept);
+        }
+        let view = self.summary(&[copies::KINDS, &[Kind::Monitoring]].concat()).await?;
+        let records = self.audit_records(v1::AuditFilter::default()).await.map(|(_, records)| records);
+        Ok(Box::new(Evidence { view, records }))
+    }
+
+    /// While nothing is changed, the plans of many objects share one answer.
+    pub fn keep_evidence(&self, evidence: Box<Evidence>) {
+        if self.only_plans() {
+            self.evidence.set(Some(evidence));
+        }
     }
 
     /// Refuses new secrets that the managers would refuse for their names, without creating any.

@@ -51,6 +51,7 @@ pub struct Session {
     has_changed: Arc<AtomicBool>,
     /// The last answer of [`Self::view_for_plan`], with its kinds.
     plan_view: Cell<Option<(Vec<Kind>, Rc<ClusterView>)>>,
+    evidence: Cell<Option<Box<approve::Evidence>>>,
     /// Whether the manager can rehearse calls, once that is known.
     rehearses: Cell<Option<bool>>,
 }
@@ -72,6 +73,7 @@ impl Session {
             prefixes: ExplainedPrefixes::default(),
             has_changed: Arc::default(),
             plan_view: Cell::default(),
+            evidence: Cell::default(),
             rehearses: Cell::default(),
         }
     }

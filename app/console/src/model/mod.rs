@@ -4,6 +4,7 @@
 pub mod activity;
 pub mod coach;
 pub mod filter;
+mod followed;
 pub mod gathered;
 pub mod geometry;
 pub mod key_facts;
@@ -38,13 +39,14 @@ use crate::theme::Tone;
 use activity::Activity;
 use coach::{Coach, DemoReset};
 pub use filter::{Fields, Filter};
+pub use followed::FollowedChanges;
 use gathered::{ConfigText, Gathered};
 use leadership::Leadership;
 pub use list::{FOLD, Folded, List, Sort, SortOrder, group_key, group_name};
 pub use lock::{Locked, PendingRequest};
 use logs::Logs;
 pub use navigation::{AuditView, History, ListId, ScreenId, TABS, Tab};
-pub use operation::{ChangeProgress, Editing, OperationPage, UnmarkedPaste};
+pub use operation::{Editing, OperationPage, UnmarkedPaste};
 pub use overlay::{Overlay, RevealKind, RevealStage};
 use records::OlderRecords;
 use secret_order::SecretOrder;
@@ -214,7 +216,7 @@ pub struct Model {
     /// Changes that were sent, and whose page was closed before the answer.
     pub detached_jobs: Vec<operation::DetachedJob>,
     /// The last accepted change, and its progress.
-    pub last_change: Option<ChangeProgress>,
+    pub last_change: Option<FollowedChanges>,
     /// Set while the connected manager is locked. The unlock screen then hides all others.
     pub lock: Option<Box<Locked>>,
     pub coach: Option<Box<Coach>>,
@@ -325,14 +327,6 @@ impl Model {
             self.messages.pop_front();
         }
         self.wants_frame(Dirty::Now);
-    }
-
-    /// Updates the progress of the last change. Its result stays in the list of messages.
-    pub fn refresh_progress(&mut self) {
-        let Some(last_change) = &mut self.last_change else { return };
-        if let Some((level, text)) = last_change.refresh_progress(&self.cluster, self.now_ms) {
-            self.show_message(level, text);
-        }
     }
 
     /// The latest message, while it is shown.
@@ -460,7 +454,7 @@ impl Model {
         // The next whole second, so that keys in between do not delay it.
         let second = now_ms.saturating_sub(now_ms.rem_euclid(1000)).saturating_add(1000);
         let is_rotating = |id| self.cluster.rotations.get(id).is_some_and(rotations::is_running);
-        let counts = self.last_change.as_ref().is_some_and(ChangeProgress::is_under_way)
+        let counts = self.last_change.as_ref().is_some_and(FollowedChanges::is_under_way)
             || self.lacks_secrets()
             || self.old_since_ms().is_some_and(|since| now_ms.saturating_sub(since) < 60_000)
             || matches!(self.screen(), ScreenId::Rotation(id) if is_rotating(id))

@@ -82,8 +82,10 @@ pub enum ScreenId {
     Leak {
         /// The name, because the report outlasts the secret.
         secret: String,
-        /// 0 for the last one of a removed secret.
+        /// 0 for all of a revoked secret, or for the last one of a removed secret.
         version: u32,
+        /// Whether the screen follows a revocation, and not a report of a leak.
+        is_result: bool,
     },
     Rotation(String),
     Services,

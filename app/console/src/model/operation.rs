@@ -1,18 +1,14 @@
-//! Keeps the state of an operation's page, and of changes that were accepted. No change is sent before its plan has
-//! been shown.
+//! Keeps the state of an operation's page. No change is sent before its plan has been shown.
 
 use wardroom_api::ClusterView;
-use wardroom_commands::output::Change;
-use wardroom_commands::output::Outcome;
-use wardroom_view::plan_text::PlanText;
+use wardroom_commands::output::Overview;
 
-use super::{Level, MESSAGE_SHOWN_MS, Model};
+use super::{Level, Model};
 use crate::effect::PathFacts;
 use crate::effect::Ticket;
 use crate::input::{LineInput, SecretInput};
 use crate::operations::ShownPlan;
 use crate::operations::form::PathUse;
-use crate::operations::progress::{Progress, State, progress};
 use crate::operations::{Edited, EditedConfig, Operation, OperationError, Page};
 use crate::widgets::Text;
 
@@ -27,7 +23,7 @@ pub struct OperationPage {
     pub plan: Option<ShownPlan>,
     pub is_plan_outdated: bool,
     /// The plan in sentences, and when it appeared.
-    pub text: Option<PlanText>,
+    pub overview: Option<Overview>,
     pub planned_ms: i64,
     /// The job that makes a plan, and whether the input has changed since it began.
     pub planning: Option<(Ticket, bool)>,
@@ -113,7 +109,7 @@ impl OperationPage {
             operation,
             plan: None,
             is_plan_outdated: true,
-            text: None,
+            overview: None,
             planned_ms: 0,
             planning: None,
             printed: Vec::new(),
@@ -139,8 +135,8 @@ impl OperationPage {
 
     /// Puts the plan and the warnings about the value into sentences.
     pub fn describe_plan(&mut self, view: &ClusterView, now_ms: i64) {
-        if let (Ok(operation), Some(plan)) = (&self.operation, &self.plan) {
-            self.text = Some(plan.text(operation, &self.value_warnings, view, now_ms));
+        if let (Ok(_), Some(shown)) = (&self.operation, &self.plan) {
+            self.overview = Some(shown.plan.overview(&self.value_warnings, view, now_ms));
             self.planned_ms = now_ms;
         }
     }
@@ -223,60 +219,5 @@ impl Model {
     pub fn changes_under_way(&self) -> Vec<Ticket> {
         let detached = self.detached_jobs.iter().filter(|job| !job.operation.only_reads()).map(|job| job.ticket);
         detached.chain(self.operation.as_ref().and_then(|page| page.sent)).collect()
-    }
-}
-
-/// A change that was accepted, with its progress.
-#[derive(Debug)]
-pub struct ChangeProgress {
-    outcomes: Vec<Outcome>,
-    pub progress: Progress,
-    began_ms: i64,
-    /// When the change was complete or failed; 0 if it is still running.
-    ended_ms: i64,
-}
-
-impl ChangeProgress {
-    pub fn new(outcomes: Vec<Outcome>, began_ms: i64) -> Self {
-        Self { outcomes, progress: Progress::under_way(String::new()), began_ms, ended_ms: 0 }
-    }
-
-    pub fn is_under_way(&self) -> bool {
-        self.ended_ms == 0
-    }
-
-    /// When the change reached its current state.
-    pub fn since_ms(&self) -> i64 {
-        self.ended_ms.max(self.began_ms)
-    }
-
-    /// Whether the result is still shown. A failure is shown longer than a success.
-    pub fn is_shown(&self, now_ms: i64) -> bool {
-        let length = if self.progress.state == State::Failed { 6 * MESSAGE_SHOWN_MS } else { MESSAGE_SHOWN_MS };
-        self.is_under_way() || now_ms.saturating_sub(self.ended_ms) < length
-    }
-
-    /// Updates the progress. Returns each result once, for the list of messages.
-    pub fn refresh_progress(&mut self, view: &ClusterView, now_ms: i64) -> Option<(Level, String)> {
-        // A service can fail right after its change, while the screen still says that it runs.
-        let may_fail = matches!(self.outcomes[..], [Outcome::Accepted(_, Change::Service { .. })])
-            && self.progress.state == State::Done;
-        let may_change = (may_fail || self.progress.is_late) && self.is_shown(now_ms);
-        if !self.is_under_way() && !may_change {
-            return None;
-        }
-        let progress = progress(&self.outcomes, view, now_ms);
-        if may_change && progress.state == self.progress.state {
-            return None;
-        }
-        self.progress = progress;
-        self.ended_ms = 0;
-        let level = match self.progress.state {
-            State::UnderWay => return None,
-            State::Done => Level::Good,
-            State::Failed => Level::Bad,
-        };
-        self.ended_ms = now_ms;
-        Some((level, self.progress.text.clone()))
     }
 }

@@ -1,9 +1,11 @@
 //! Defines why a page cannot be opened, and why its command lines describe no operation.
 
 use clap::error::ContextKind;
+use wardroom_api::ClusterView;
 use wardroom_commands::output::config_names::with_config_names;
-use wardroom_report::Report;
+use wardroom_report::{Exit, Report};
 use wardroom_spec::compose::Problems;
+use wardroom_view::managers;
 
 use super::form::{Form, FormError};
 
@@ -155,6 +157,21 @@ pub fn usage_line(error: &clap::Error) -> String {
 
 /// The causes of a failure and the next step, on one line.
 pub fn one_line(report: &Report) -> String {
-    let lines: Vec<&str> = report.message.lines().chain(report.hint.as_deref()).map(str::trim).collect();
-    with_config_names(&lines.join("; ").replace(":; ", ": "))
+    let lines = report.message.lines().chain(report.hint.as_deref());
+    let sentences: Vec<&str> = lines.map(|line| line.trim().trim_end_matches('.')).collect();
+    with_config_names(&sentences.join("; ").replace(":; ", ": "))
+}
+
+/// The same for an error from the cluster. Unlike a shell, the console knows which managers are missing for a quorum.
+pub fn in_cluster(report: &Report, view: &ClusterView) -> String {
+    if report.exit != Exit::NoQuorum {
+        return one_line(report);
+    }
+    let all = managers::managers(view);
+    let down: Vec<&str> = all.iter().filter(|it| !it.answers()).map(|it| it.node.hostname.as_str()).collect();
+    match (all.len() / 2 + 1).saturating_sub(all.len() - down.len()) {
+        0 => "the cluster has no leader: try again after the election".to_owned(),
+        1 => format!("no quorum: start {}", down.join(" or ")),
+        missing => format!("no quorum: start {missing} of {}", down.join(", ")),
+    }
 }

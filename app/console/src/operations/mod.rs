@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! key -> OperationId --\
-//! typed command --------+-> Page with a form -> command lines -> Job -> plan -> y -> Job -> outcome -> progress
+//! typed command --------+-> Page with a form -> command lines -> Job -> plan -> y -> Job -> outcome -> verdict
 //! ```
 //!
 //! A page only fills in command lines. The runtime runs them with the code of the command line: once for the plan, and
@@ -17,7 +17,6 @@ mod job;
 pub mod lookup;
 mod page;
 mod plan;
-pub mod progress;
 mod selected;
 mod subject;
 mod versions;
@@ -28,11 +27,10 @@ pub use catalog::edit_config::EditedConfig;
 pub use catalog::edit_service::Edited;
 pub use catalog::grant_secret::{Edit, Pair};
 pub use created::row_key;
-pub use error::{EditError, LookupError, OperationError, PageError, one_line, usage_line};
+pub use error::{EditError, LookupError, OperationError, PageError, in_cluster, one_line, usage_line};
 pub use job::{Job, Operation, Request, parse};
 pub use page::{ConsoleChange, Origin, Page};
 pub use plan::ShownPlan;
-pub use progress::State;
 pub use selected::Selected;
 pub use subject::Subject;
 pub use versions::VersionChange;

@@ -219,8 +219,12 @@ impl Page {
     }
 
     /// The title while the command line is not valid yet.
-    pub fn title(&self) -> &str {
-        self.title.as_deref().unwrap_or_else(|| title_of(&(self.compose)(&self.form, 0)))
+    pub fn title(&self) -> String {
+        let title = self.title.as_deref().unwrap_or_else(|| title_of(&(self.compose)(&self.form, 0)));
+        match self.subjects.as_slice() {
+            [only] if !title.contains(only.name()) => format!("{title}: {}", only.name()),
+            _ => title.to_owned(),
+        }
     }
 
     /// `None` if the form has no field for the value of a secret.

@@ -1,8 +1,9 @@
-//! Draws a leak: who had the value, the steps that close it, and what wardroom cannot know.
+//! Draws a leak, and the result of a revocation: who had the value, the steps that close it, and what wardroom cannot
+//! know.
 
 use ratatui::layout::Rect;
-use wardroom_view::exposure::Exposure;
-use wardroom_view::{credentials, time};
+use wardroom_view::exposure::{Exposure, Goal};
+use wardroom_view::{backups, credentials, time};
 
 use super::Canvas;
 use super::charts::axis;
@@ -10,19 +11,23 @@ use super::parts::layout::{Height, stack, subject};
 use super::parts::list::{self, height};
 use crate::model::records::OlderRecords;
 use crate::model::{ListId, Model};
-use crate::rows::lists::secrets::leak::{has_secret, period};
-use crate::theme::sign;
-use crate::widgets::{Text, bad, dim, extent, good, key, plain, warning, wrap};
+use crate::rows::lists::secrets::leak::{StepRow, has_secret, is_result, period, step_in_view, step_rows};
+use crate::rows::selection;
+use crate::theme::{Tone, sign};
+use crate::widgets::{Text, bad, dim, extent, good, key, plain, toned, warning, wrap};
 
 /// People and backups matter more than the limits, which are the same for every leak.
 const OTHERS_ROWS: u16 = 6;
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, name: &str, version: u32) {
     let leaked = if version == 0 { name.to_owned() } else { format!("{name} v{version}") };
-    if let Some(exposure) = model.gathered.exposure.as_ref().filter(|it| it.credentials.iter().any(|it| it.revoked)) {
-        return draw_revoked(canvas, area, model, &leaked, exposure);
+    let title = format!("{leaked} {}", if is_result(model) { "is revoked" } else { "has leaked" });
+    if let Some(exposure) = &model.gathered.exposure
+        && is_result(model)
+    {
+        return draw_result(canvas, area, model, &title, exposure);
     }
-    let area = subject(canvas, area, "Secrets", &format!("{leaked} has leaked"), Text::default());
+    let area = subject(canvas, area, "Secrets", &title, Text::default());
     let Some(exposure) = &model.gathered.exposure else {
         let text = match &model.older_records {
             OlderRecords::Failed(cause) => warning(format!("cannot read the audit log: {cause}")),
@@ -60,8 +65,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, name: &str, vers
         others.push(warning(format!("{} more possible holders: see the report", sign::MORE)));
     }
     canvas.lines(below_holders, others);
-    list::draw(canvas, closing, model, ListId::LeakSteps, "Closing the leak", progress(exposure));
-    if let Some(command) = exposure.next_command().filter(|_| closing.height == steps) {
+    list::draw(canvas, closing, model, ListId::LeakSteps, "Closing the leak", progress(model, exposure));
+    if let Some(command) = selection::fix(model).filter(|_| closing.height == steps) {
         canvas.lines(Rect { y: closing.bottom() - 1, height: 1, ..closing }, [key("f") + dim("  $ ") + plain(command)]);
     }
     let is_cut = limits.len() >= usize::from(cannot.height);
@@ -73,45 +78,79 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, name: &str, vers
     canvas.lines(inner, sentences(&exposure.limits[..whole]));
 }
 
-/// After the revoke of a credential, the steps come first, with the whole reason for the one that is held up.
-fn draw_revoked(canvas: &mut Canvas<'_>, area: Rect, model: &Model, revoked: &str, exposure: &Exposure) {
-    let unfinished = exposure.credentials.iter().rfind(|credential| credentials::is_open(credential));
-    let verdict = match unfinished {
+/// After a revocation the steps come first, and then an open one in full.
+fn draw_result(canvas: &mut Canvas<'_>, area: Rect, model: &Model, title: &str, exposure: &Exposure) {
+    let verdict = match exposure.credentials.iter().rfind(|credential| credentials::is_open(credential)) {
         Some(credential) if credentials::is_key(credential) => bad("the key still works, "),
         Some(credential) if credentials::works(credential) => bad("the password still works, "),
         Some(_) => bad("its sessions may be open, "),
         None => Text::default(),
     };
-    let area = subject(canvas, area, "Secrets", &format!("{revoked} is revoked"), Text::default());
-    let wrapped = |text: &str| wrap(text, area.width.saturating_sub(2).into());
-    let mut lines: Vec<Text> = Vec::new();
-    let mut title = "What wardroom cannot know or do";
-    if let Some(credential) = unfinished.filter(|credential| credentials::is_held_up(credential)) {
-        title = "What is left";
-        lines.extend(wrapped(&credentials::problem(credential)).into_iter().map(plain));
-        if let Some(failure) = &credential.failure {
-            let next = time::relative(model.now_ms, failure.retry_at_ms.max(model.now_ms + 1_000));
-            lines.push(dim(format!("wardroom tries again {next}, also after a restart.")));
+    let width = usize::from(area.width.saturating_sub(2));
+    let (heading, lines) = match step_in_view(model) {
+        Some(row) => (row.title.clone(), open_step(model, exposure, &row, width)),
+        None => {
+            let limits = exposure.limits.iter().flat_map(|sentence| wrap(sentence, width));
+            ("What wardroom cannot know or do".to_owned(), limits.map(dim).collect())
         }
-        if let Some(sql) = exposure.next_sql() {
-            lines.extend(wrapped(&format!("To do it yourself: {sql}")).into_iter().map(plain));
-        }
-    } else {
-        lines.extend(wrapped(&exposure.limits[0]).into_iter().map(dim));
-    }
-    let steps = list::height_within(model, ListId::LeakSteps, area);
+    };
+    let steps = list::height_within(model, ListId::LeakSteps, area) + 1;
     let text = extent(lines.len()) + 1;
-    let holders = Height::new(3, height(model, ListId::LeakHolders));
-    let [closing, left, holders] = stack(area, [Height::new(steps, steps), Height::new(text, text), holders]);
-    list::draw(canvas, closing, model, ListId::LeakSteps, "Steps", verdict + progress(exposure));
-    let inner = canvas.section(left, title, Text::default(), false);
+    // Without air between the parts, the steps would not stand out.
+    let holders = height(model, ListId::LeakHolders);
+    let holders = Height::new(0, if steps + text + holders + 2 <= area.height { holders } else { 0 });
+    let [closing, selected, holders] = stack(area, [Height::new(steps, steps), Height::new(text, text), holders]);
+    list::draw_spaced(canvas, closing, model, ListId::LeakSteps, title, verdict + progress(model, exposure), 1);
+    let inner = canvas.section(selected, heading, Text::default(), false);
     canvas.lines(inner, lines);
     let title = format!("Who had {}", exposure.version_names());
     list::draw(canvas, holders, model, ListId::LeakHolders, &title, dim(exposure.period()));
     axis::over_heading(canvas, holders, ListId::LeakHolders, &period(model));
 }
 
-fn progress(exposure: &Exposure) -> Text {
-    let steps = format!("{} of {} steps", exposure.steps_done(), exposure.steps.len());
-    if exposure.is_closed() { good(format!("{} closed, {steps}", sign::GOOD)) } else { warning(steps) }
+/// Why a step is open, and how to do it.
+fn open_step(model: &Model, exposure: &Exposure, row: &StepRow<'_>, width: usize) -> Vec<Text> {
+    let mut paragraphs = Vec::new();
+    let Some(step) = row.step else {
+        let backups = backups::sentence(&exposure.backups_left()).unwrap_or_default();
+        let text = format!("{backups}. Whoever has the key of such a backup can read the value there.");
+        return wrap(&text, width).into_iter().map(plain).collect();
+    };
+    let failed = exposure.credentials.iter().rfind(|credential| credential.failure.is_some());
+    match failed.filter(|_| step.has_failed) {
+        Some(credential) => {
+            let retry_at_ms = credential.failure.as_ref().map_or(0, |failure| failure.retry_at_ms);
+            let next = time::relative(model.now_ms, retry_at_ms.max(model.now_ms + 1_000));
+            paragraphs.push((credentials::problem(credential), Tone::Plain));
+            paragraphs.push((format!("wardroom tries again {next}, also after a restart."), Tone::Dim));
+        }
+        None => paragraphs.push((step.proof.clone(), Tone::Plain)),
+    }
+    if step.goal == Goal::Unused {
+        paragraphs.push(("A program keeps what it has read in its memory until it exits.".to_owned(), Tone::Dim));
+    }
+    if !step.sql.is_empty() {
+        paragraphs.push((format!("To do it yourself: {}", step.sql), Tone::Plain));
+    }
+    let mut lines = Vec::new();
+    for (text, tone) in paragraphs {
+        lines.extend(wrap(&text, width).into_iter().map(|line| toned(line, tone)));
+    }
+    if !step.command.is_empty() && step.sql.is_empty() {
+        lines.push(key("f") + dim("  $ ") + plain(&step.command));
+    }
+    lines
+}
+
+/// Green only if nothing remains.
+fn progress(model: &Model, exposure: &Exposure) -> Text {
+    let rows = step_rows(model);
+    let done = rows.iter().filter(|row| row.is_done()).count();
+    if done == rows.len() {
+        good(format!("{} {}, {done} of {done} done", sign::GOOD, exposure.state()))
+    } else if exposure.is_closed() {
+        warning(format!("{} {}", sign::WARNING, exposure.state()))
+    } else {
+        warning(format!("{done} of {} done", rows.len()))
+    }
 }

@@ -120,7 +120,7 @@ fn screen(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
         ScreenId::Nodes => charts::node::draw(canvas, area, model),
         ScreenId::People => charts::people::draw(canvas, area, model),
         ScreenId::Services => service::draw_list(canvas, area, model),
-        ScreenId::Leak { secret, version } => leak::draw(canvas, area, model, secret, *version),
+        ScreenId::Leak { secret, version, .. } => leak::draw(canvas, area, model, secret, *version),
         ScreenId::Join => nodes::draw_join(canvas, area, model),
         ScreenId::Secret(id) => secret::draw(canvas, area, model, id),
         ScreenId::Rotation(id) => rotation::draw(canvas, area, model, id),

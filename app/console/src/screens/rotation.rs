@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use ratatui::layout::Rect;
-use wardroom_api::Word;
 use wardroom_api::host_files::SYNCING;
 use wardroom_api::v1::{Rotation, RotationPhase, RotationProgress, Task, TaskState};
+use wardroom_api::{ClusterView, Word};
 use wardroom_spec::config_name::shown;
 use wardroom_view::{copies, format, history, rotations, secrets, time};
 
@@ -115,11 +115,11 @@ pub fn keys(model: &Model, rotation: &Rotation) -> Text {
 }
 
 /// The estimated time until every task has the new version, from the time that the others took.
-fn time_to_go(rotation: &Rotation, now_ms: i64) -> Option<i64> {
-    let count = rotations::count(rotation);
+fn time_to_go(view: &ClusterView, rotation: &Rotation, now_ms: i64) -> Option<i64> {
     let forwards = matches!(rotation.phase(), RotationPhase::Rolling | RotationPhase::Verifying);
-    let proven = i64::try_from(count.proven).ok()?;
-    let left = i64::try_from(count.tasks.saturating_sub(count.proven)).ok()?;
+    let progress = rotations::progress(view, rotation);
+    let proven = i64::try_from(progress.done).ok()?;
+    let left = i64::try_from(progress.tasks.saturating_sub(progress.done)).ok()?;
     let estimate = (now_ms - rotation.started_at_ms).max(0).saturating_mul(left).checked_div(proven)?;
     (forwards && !rotation.paused && left > 0).then_some(estimate)
 }
@@ -138,6 +138,15 @@ fn progress(model: &Model, rotation: &Rotation, service_id: Option<&str>) -> Tas
         let all = parts.map(|part| part.tasks as usize).sum();
         return TaskCount { has: all, all };
     }
+    if matches!(rotation.phase(), RotationPhase::Rolling | RotationPhase::Verifying) {
+        let mut count = TaskCount { has: 0, all: 0 };
+        for part in rotation.services.iter().filter(|part| counts(&part.service_id)) {
+            let rotations::Progress { done, tasks } = rotations::service_progress(&model.cluster, rotation, part);
+            count.has += usize::try_from(done).unwrap_or(usize::MAX);
+            count.all += usize::try_from(tasks).unwrap_or(usize::MAX);
+        }
+        return count;
+    }
     let mut found = signs(model, rotation);
     found.retain(|(task, _)| counts(&task.service_id));
     TaskCount { has: found.iter().filter(|(_, sign)| *sign == Sign::Has).count(), all: found.len() }
@@ -153,8 +162,8 @@ pub fn measure(model: &Model, rotation: &Rotation, width: u16) -> Text {
         return status.text() + dim(format!(", {}", lists::services::tasks::without_tasks(rotation)));
     }
     let what = if to < from { format!("back on v{to}") } else { word.to_owned() };
-    let left =
-        time_to_go(rotation, model.now_ms).map(|left| format!("   about {} to go", time::counted(left.max(1000))));
+    let left = time_to_go(&model.cluster, rotation, model.now_ms)
+        .map(|left| format!("   about {} to go", time::counted(left.max(1000))));
     let figure = format!("  {has} of {}, {what}{}", format::count(all, "task"), left.unwrap_or_default());
     let width = usize::from(width.saturating_sub(3)).saturating_sub(figure.len());
     let tone = if to < from && has == all { Tone::Good } else { tone };
@@ -177,7 +186,7 @@ pub fn service_state(model: &Model, rotation: &Rotation, part: &RotationProgress
         () if has == all && part.settled >= part.tasks => good(sign::GOOD) + plain(format!(" every task has v{to}")),
         () if has == all => accent(sign::UNDER_WAY) + plain(" is being monitored"),
         () if is_syncing => accent(sign::UNDER_WAY) + plain(" is syncing"),
-        () if has > 0 => accent(sign::UNDER_WAY) + plain(format!(" {has} of {all}")),
+        () if has > 0 || part.proven > 0 => accent(sign::UNDER_WAY) + plain(format!(" {has} of {all}")),
         () => dim(format!("{} waiting", sign::WAITING)),
     }
 }
@@ -275,10 +284,11 @@ fn draw_services(canvas: &mut Canvas<'_>, area: Rect, model: &Model, rotation: &
         let service = model.cluster.services.get(&part.service_id);
         let grants = service.and_then(|service| service.spec.as_ref()).map_or(&[][..], |spec| &spec.grants);
         let grant = grants.iter().find(|grant| grant.secret_id == rotation.secret_id);
+        let TaskCount { has, all } = progress(model, rotation, Some(&part.service_id));
         vec![
             strong(&part.service_name),
             service.zip(grant).map_or_else(|| dim("-"), |(service, grant)| plain(service::on_rotation(service, grant))),
-            plain(format!("{} of {}", part.proven, part.tasks)),
+            plain(format!("{has} of {all}")),
             service_state(model, rotation, part),
         ]
     };
@@ -305,9 +315,13 @@ mod tests {
             ..Default::default()
         };
         let running = rotation(vec![part(10, 10), part(20, 5)]);
-        assert_eq!(time_to_go(&running, 31_000), Some(30_000));
-        assert_eq!(time_to_go(&Rotation { paused: true, ..running }, 31_000), None);
-        assert_eq!(time_to_go(&rotation(vec![part(10, 0)]), 31_000), None, "nothing is known yet");
-        assert_eq!(time_to_go(&rotation(vec![part(10, 10)]), 31_000), None);
+        assert_eq!(time_to_go(&ClusterView::default(), &running, 31_000), Some(30_000));
+        assert_eq!(time_to_go(&ClusterView::default(), &Rotation { paused: true, ..running }, 31_000), None);
+        assert_eq!(
+            time_to_go(&ClusterView::default(), &rotation(vec![part(10, 0)]), 31_000),
+            None,
+            "nothing is known yet"
+        );
+        assert_eq!(time_to_go(&ClusterView::default(), &rotation(vec![part(10, 10)]), 31_000), None);
     }
 }

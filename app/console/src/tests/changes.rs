@@ -19,7 +19,10 @@ use crate::msg::Msg;
 use crate::operations::{Call, Request};
 
 fn rotated() -> Outcome {
-    Outcome::Accepted(18_900, Change::Rotation { secret_id: "s-pay_tls_key".into() })
+    Outcome::Accepted(
+        18_900,
+        Change::Rotation { id: "r-new".into(), secret_id: "s-pay_tls_key".into(), is_cancelled: false },
+    )
 }
 
 #[test]

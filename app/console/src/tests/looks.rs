@@ -95,6 +95,7 @@ fn travelling() -> ClusterView {
         }
         view.tasks.insert(task.id.clone(), task);
     }
+    view.services.get_mut(&service.id).unwrap().spec.as_mut().unwrap().replicas = 240;
     let rotation = view.rotations.get_mut("r-1").unwrap();
     rotation.started_at_ms = NOW - MINUTE;
     rotation.services = vec![RotationProgress {

@@ -1,24 +1,40 @@
 //! Tests that the result of a change stays true while it is shown.
 
+use wardroom_api::ClusterView;
 use wardroom_api::v1::TaskState;
 use wardroom_commands::output::{Change, Outcome};
+use wardroom_commands::verdict::Facts;
 
-use super::play::play;
-use crate::model::{ChangeProgress, Level};
+use super::fixture::{NOW, cluster};
+use crate::model::{FollowedChanges, Level};
+
+fn refresh(followed: &mut FollowedChanges, view: &ClusterView, after_ms: i64) -> Option<(Level, String)> {
+    followed.refresh(&Facts { view, records: Ok(&[]), now_ms: NOW + after_ms, has_stalled: false }, true)
+}
 
 #[test]
-fn a_service_that_starts_late_is_no_longer_shown_as_failed() {
-    let play = play("");
-    let (running, now_ms) = (&play.model.cluster, play.model.now_ms);
-    let mut late = super::fixture::cluster();
+fn a_service_that_starts_late_is_no_longer_shown_as_late() {
+    let mut late = cluster();
     let task = late.tasks.values_mut().find(|task| task.service_id == "v-api").unwrap();
     task.set_state(TaskState::Assigned);
-    task.state_since_ms = now_ms - 11_000;
+    task.state_since_ms = NOW - 11_000;
 
-    let mut change = ChangeProgress::new(vec![Outcome::Accepted(0, Change::Service { id: "v-api".into() })], now_ms);
-    let (level, text) = change.refresh_progress(&late, now_ms).unwrap();
-    assert!(level == Level::Bad && text.contains("assigned on"), "{text}");
-    assert_eq!(change.refresh_progress(&late, now_ms + 500), None, "the failure is reported once");
+    let mut followed = FollowedChanges::new(vec![Outcome::Accepted(0, Change::Service { id: "v-api".into() })], NOW);
+    let (level, text) = refresh(&mut followed, &late, 0).unwrap();
+    assert!(level == Level::Warn && text.contains("assigned on"), "{text}");
+    assert_eq!(refresh(&mut followed, &late, 500), None, "the delay is reported once");
     let recovered = Some((Level::Good, "api: every task is running and has its files".to_owned()));
-    assert_eq!(change.refresh_progress(running, now_ms + 1_000), recovered);
+    assert_eq!(refresh(&mut followed, &cluster(), 1_000), recovered);
+}
+
+#[test]
+fn a_change_that_has_stalled_is_reported_once_and_then_leaves_the_screen() {
+    let view = cluster();
+    let change = Change::Rotation { id: "unknown".into(), secret_id: String::new(), is_cancelled: false };
+    let mut followed = FollowedChanges::new(vec![Outcome::Accepted(0, change)], NOW);
+    assert_eq!(refresh(&mut followed, &view, 0), None);
+    assert_eq!(refresh(&mut followed, &view, 9_000), None);
+    assert_eq!(refresh(&mut followed, &view, 10_000).unwrap().0, Level::Warn);
+    assert_eq!(refresh(&mut followed, &view, 80_000), None);
+    assert!(!followed.is_under_way() && !followed.is_shown(NOW + 80_000));
 }

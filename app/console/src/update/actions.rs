@@ -251,7 +251,10 @@ fn leak(model: &mut Model) {
         return model.show_message(Level::Info, "select the leaked secret, or type :leak to find it by its value");
     };
     match exposed_version(secret, selection::of(model).version.unwrap_or(0)) {
-        Ok(version) => navigation::show(model, ScreenId::Leak { secret: secret.name.clone(), version: version.number }),
+        Ok(version) => navigation::show(
+            model,
+            ScreenId::Leak { secret: secret.name.clone(), version: version.number, is_result: false },
+        ),
         Err(report) => model.show_message(Level::Warn, report.message),
     }
 }
@@ -332,7 +335,7 @@ fn open(model: &mut Model) {
 fn copy(model: &mut Model) {
     // On the map, the fix belongs to a finding, and not to the selected secret.
     let fix = selection::fix(model).filter(|_| model.focused() != ListId::Memory);
-    let Some(name) = fix.or_else(|| selection::name(model)) else {
+    let Some(name) = lists::secrets::leak::statement(model).or(fix).or_else(|| selection::name(model)) else {
         model.show_message(Level::Info, "nothing is selected");
         return;
     };

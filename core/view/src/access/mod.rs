@@ -168,6 +168,17 @@ pub fn readers<'a>(view: &'a ClusterView, secret: &Secret) -> Vec<(&'a Operator,
     readers
 }
 
+/// The members of the service's team who cannot read the secret now, and can once the service is granted it.
+pub fn gained_through<'a>(view: &'a ClusterView, secret: &Secret, service: &str) -> Vec<&'a Operator> {
+    let Some(team) = owner(view, service) else { return Vec::new() };
+    let gains = |member: &&Operator| {
+        let follows_team =
+            matches!(by_role(member.role(), Some(team), &member.secrets, &secret.name), ByRole::LikeTeam(_));
+        follows_team && Reach::of(view, member).way(secret).is_none()
+    };
+    view.operators.values().filter(|operator| operator.team == team.name).filter(gains).collect()
+}
+
 /// Who is an admin without being an operator.
 pub fn unnamed_admins(view: &ClusterView) -> &'static str {
     let is_refused = view.cluster.as_ref().is_some_and(|cluster| cluster.refuses_group_admins);

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{Credential, CredentialStage, Secret};
 
-use super::{Step, when};
+use super::{Goal, Step, when};
 use crate::{credentials, time};
 
 /// Has no steps for a value that wardroom does not manage.
@@ -18,7 +18,7 @@ pub(super) fn all(view: &ClusterView, secret: &Secret, all: &[Credential]) -> Ve
         steps.push(disconnected(view, secret, &accounts));
     }
     if let Some(newest) = keys.last() {
-        let goal = "the key is retired at its provider".to_owned();
+        let goal = Goal::Retired;
         steps.push(match keys.iter().rfind(|key| credentials::is_open(key)) {
             Some(key) => open(goal, view, secret, key),
             None => Step::done(goal, format!("its hook succeeded on {}", when(newest.since_ms))),
@@ -26,13 +26,13 @@ pub(super) fn all(view: &ClusterView, secret: &Secret, all: &[Credential]) -> Ve
     }
     if let Some(given_up) = all.iter().rfind(|credential| credential.stage() == CredentialStage::WrittenOff) {
         let proof = format!("unknown: wardroom stopped trying on {}", when(given_up.since_ms));
-        steps.push(Step::open("the value no longer works".to_owned(), proof, String::new()));
+        steps.push(Step::open(Goal::Withdrawn, proof, String::new()));
     }
     steps
 }
 
 fn disabled(view: &ClusterView, secret: &Secret, accounts: &[&Credential]) -> Step {
-    let goal = "its database account is disabled".to_owned();
+    let goal = Goal::Disabled;
     if let Some(enabled) = accounts.iter().rfind(|account| credentials::works(account)) {
         return Step { sql: sql_of(accounts, true), ..open(goal, view, secret, enabled) };
     }
@@ -41,7 +41,7 @@ fn disabled(view: &ClusterView, secret: &Secret, accounts: &[&Credential]) -> St
 }
 
 fn disconnected(view: &ClusterView, secret: &Secret, accounts: &[&Credential]) -> Step {
-    let goal = "the account's sessions have ended".to_owned();
+    let goal = Goal::Disconnected;
     if accounts.iter().any(|account| credentials::works(account)) {
         return Step::open(goal, "after the step above".to_owned(), String::new());
     }
@@ -52,7 +52,7 @@ fn disconnected(view: &ClusterView, secret: &Secret, accounts: &[&Credential]) -
     Step::done(goal, format!("the database listed none on {}", when(checked_ms)))
 }
 
-fn open(goal: String, view: &ClusterView, secret: &Secret, credential: &Credential) -> Step {
+fn open(goal: Goal, view: &ClusterView, secret: &Secret, credential: &Credential) -> Step {
     if credential.version == secret.current {
         return Step::open(goal, "once the value is replaced and unused".to_owned(), String::new());
     }

@@ -5,6 +5,7 @@ mod credential_steps;
 mod holders;
 pub mod known_values;
 mod recorded;
+pub mod remains;
 mod report;
 mod steps;
 #[cfg(test)]
@@ -16,7 +17,7 @@ use wardroom_api::v1::{AuditRecord, Credential, Kind, Secret, SuspectMachine, Ve
 
 pub use self::holders::Holder;
 pub use self::recorded::Leaked;
-pub use self::steps::Step;
+pub use self::steps::{Goal, Step};
 use crate::access::history::{Reader, Span, gap, readers};
 use crate::backups::{self, Containing};
 use crate::{copies, credentials, format, history, keys, secrets, time};
@@ -40,6 +41,8 @@ pub struct Exposure {
     pub secret: String,
     /// All versions that have the value, oldest first. After a rollback there are several.
     pub versions: Vec<u32>,
+    /// Whether these are all versions of a revoked secret, whatever their values.
+    pub is_whole: bool,
     /// 0 if that is no longer on record.
     pub created_at_ms: i64,
     /// When the managers deleted the last of them; 0 if that is no longer on record.
@@ -72,6 +75,7 @@ impl Exposure {
         let is_destroyed = same.iter().all(|version| !secrets::is_sealed(view, &secret.id, version.number));
         let mut exposure = Self {
             secret: secret.name.clone(),
+            is_whole: leaked.is_whole,
             versions: same.iter().map(|version| version.number).collect(),
             created_at_ms: same.iter().map(|version| version.created_at_ms).min().unwrap_or(0),
             destroyed_at_ms: same.iter().map(|version| version.state_since_ms).max().filter(|_| is_destroyed),
@@ -96,14 +100,8 @@ impl Exposure {
         exposure
     }
 
-    /// `v7`, `v1 and v3`, or `v1 to v9`.
     pub fn version_names(&self) -> String {
-        if let [first, _, _, .., last] = self.versions[..]
-            && self.versions.windows(2).all(|pair| pair[0] + 1 == pair[1])
-        {
-            return format!("v{first} to v{last}");
-        }
-        self.versions.iter().map(|number| format!("v{number}")).collect::<Vec<_>>().join(" and ")
+        secrets::version_names(self.versions.iter().copied())
     }
 
     /// `3 Nov 09:12 until now`.
@@ -126,6 +124,20 @@ impl Exposure {
 
     pub fn is_closed(&self) -> bool {
         self.steps_done() == self.steps.len()
+    }
+
+    /// The backups that contain the value and that no schedule has removed.
+    pub fn backups_left(&self) -> Vec<Containing> {
+        self.backups.iter().filter(|backup| !backup.is_removed).cloned().collect()
+    }
+
+    /// `not closed`, `closed`, or `closed, except for 1 backup`.
+    pub fn state(&self) -> String {
+        match self.backups_left().len() {
+            _ if !self.is_closed() => "not closed".to_owned(),
+            0 => "closed".to_owned(),
+            backups => format!("closed, except for {}", format::count(backups, "backup")),
+        }
     }
 
     /// The command for a step that has failed, or else for the first one that is open and has one.

@@ -14,7 +14,7 @@ pub struct Leaked<'a> {
     pub version: Version,
     /// When the whole secret was removed.
     pub removed_at_ms: Option<i64>,
-    /// Whether all versions are meant, because no version was named and the secret's credentials were revoked together.
+    /// Whether all versions are meant, because no version was named and they were revoked together.
     pub is_whole: bool,
 }
 
@@ -26,7 +26,8 @@ impl<'a> Leaked<'a> {
         if let Some(secret) = view.secret_named(name) {
             let last = secret.current_version().or(secret.versions.last());
             if let Some(version) = if number == 0 { last } else { secret.version(number) } {
-                let is_whole = number == 0 && secret.current == 0 && !secret.credentials.is_empty();
+                let is_revoked = !secret.versions.iter().any(Version::has_value);
+                let is_whole = number == 0 && secret.current == 0 && (is_revoked || !secret.credentials.is_empty());
                 let version = version.clone();
                 return Some(Self { secret: Cow::Borrowed(secret), version, removed_at_ms: None, is_whole });
             }

@@ -5,7 +5,7 @@ use crate::time;
 
 impl Exposure {
     pub fn markdown(&self, cluster: &str, now_ms: i64) -> String {
-        let state = if self.is_closed() { "closed" } else { "not closed" };
+        let state = self.state();
         let mut lines = vec![
             format!("# Leak of {} {}: {state}", escaped(&self.secret), self.version_names()),
             String::new(),
@@ -32,7 +32,7 @@ impl Exposure {
         lines.push(format!("\n## Steps to close the leak: {} of {}\n", self.steps_done(), self.steps.len()));
         for step in &self.steps {
             let mark = if step.is_done { 'x' } else { ' ' };
-            lines.push(format!("- [{mark}] {}: {}", step.goal, escaped(&step.proof)));
+            lines.push(format!("- [{mark}] {}: {}", step.goal.text(), escaped(&step.proof)));
             if !step.sql.is_empty() {
                 lines.push(format!("  - To do it yourself: {}", escaped(&step.sql)));
             }

@@ -4,16 +4,66 @@ use std::collections::BTreeSet;
 
 use wardroom_api::ClusterView;
 use wardroom_api::service_of;
-use wardroom_api::v1::{CredentialUse, CredentialUseEnd, Holding, Secret, Task, TaskState};
+use wardroom_api::v1::{CredentialUse, CredentialUseEnd, Secret, Task, TaskState};
 
 use super::{Exposure, when};
 use crate::copies::{self, Copies};
-use crate::{credentials, format, history, keys, reads, rotations, secrets};
+use crate::{credentials, format, history, keys, rotations, secrets};
+
+/// What has to be true for a leak to be closed, in the order in which a revocation gets there.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Goal {
+    Replaced,
+    Delivered,
+    Destroyed,
+    RemovedFromDocker,
+    Erased,
+    RemovedFromContainers,
+    Disabled,
+    Disconnected,
+    Retired,
+    Withdrawn,
+    Unused,
+}
+
+impl Goal {
+    /// The goal as a statement. Scripts read it.
+    pub fn text(self) -> &'static str {
+        self.words()[0]
+    }
+
+    /// The goal as an order, and what to say once it is carried out.
+    pub fn title(self, is_done: bool) -> &'static str {
+        self.words()[if is_done { 2 } else { 1 }]
+    }
+
+    #[rustfmt::skip] // a table reads by its rows
+    fn words(self) -> [&'static str; 3] {
+        match self {
+            Self::Replaced => ["the value is no longer current", "Replace the value", "No longer current"],
+            Self::Delivered =>
+                ["every running task has a different value", "Deliver another value", "No task is given it"],
+            Self::Destroyed =>
+                ["the value is destroyed on the managers", "Destroy it on the managers", "Destroyed on the managers"],
+            Self::RemovedFromDocker =>
+                ["Docker no longer stores the value", "Remove it from Docker", "Removed from Docker"],
+            Self::Erased =>
+                ["every worker has confirmed the erasure", "Erase it on the workers", "Erased on the workers"],
+            Self::RemovedFromContainers =>
+                ["no container has the value", "Remove it from the containers", "Removed from the containers"],
+            Self::Disabled => ["its database account is disabled", "Disable the account", "Account disabled"],
+            Self::Disconnected => ["the account's sessions have ended", "End its sessions", "Sessions ended"],
+            Self::Retired => ["the key is retired at its provider", "Retire the key", "Key retired"],
+            Self::Withdrawn => ["the value no longer works", "Withdraw it yourself", "Withdrawn"],
+            Self::Unused =>
+                ["no running program still uses the value", "Restart its readers", "No running program uses it"],
+        }
+    }
+}
 
 #[derive(Debug, PartialEq, Eq)]
 pub struct Step {
-    /// What has to be true.
-    pub goal: String,
+    pub goal: Goal,
     pub is_done: bool,
     /// Whether the last attempt at a database or a provider has failed.
     pub has_failed: bool,
@@ -26,11 +76,11 @@ pub struct Step {
 }
 
 impl Step {
-    pub(super) fn done(goal: String, proof: String) -> Self {
+    pub(super) fn done(goal: Goal, proof: String) -> Self {
         Self { goal, is_done: true, has_failed: false, proof, command: String::new(), sql: String::new() }
     }
 
-    pub(super) fn open(goal: String, proof: String, command: String) -> Self {
+    pub(super) fn open(goal: Goal, proof: String, command: String) -> Self {
         Self { goal, is_done: false, has_failed: false, proof, command, sql: String::new() }
     }
 }
@@ -58,7 +108,7 @@ fn is_rotating(view: &ClusterView, secret: &Secret) -> bool {
 }
 
 fn replaced(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Step {
-    let goal = "the value is no longer current".to_owned();
+    let goal = Goal::Replaced;
     match secret.current_version() {
         None if !view.secrets.contains_key(&secret.id) => Step::done(goal, "the secret is removed".to_owned()),
         None => Step::done(goal, "the secret is revoked".to_owned()),
@@ -76,7 +126,7 @@ fn replaced(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Step {
 }
 
 fn delivered(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Step {
-    let goal = "every running task has a different value".to_owned();
+    let goal = Goal::Delivered;
     let files = running(view).flat_map(|task| task.files.iter().map(move |file| (task, file)));
     let files: Vec<_> = files.filter(|(_, file)| file.secret_id == secret.id).collect();
     let others = files.iter().filter(|(_, file)| !leak.versions.contains(&file.version));
@@ -100,14 +150,13 @@ fn use_in_swarm(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Option<
 }
 
 fn unused(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Step {
-    let goal = "no running program still uses the value".to_owned();
+    let goal = Goal::Unused;
     // For a credential the leader has looked further, also at programs that may have read it.
     let lasts = |reason: &&CredentialUse| matches!(reason.end(), CredentialUseEnd::Timed | CredentialUseEnd::ByPerson);
     if let Some(reason) = leak.credentials.iter().flat_map(|credential| &credential.uses).find(lasts) {
         return Step::open(goal, reason.text.clone(), reason.command.clone());
     }
-    let is_leaked = |file: &&Holding| file.secret_id == secret.id && leak.versions.contains(&file.version);
-    let users: Vec<&Holding> = running(view).flat_map(|task| reads::used(view, task)).filter(is_leaked).collect();
+    let users = super::remains::readers(view, &secret.id, |number| leak.versions.contains(&number));
     let services: BTreeSet<&str> = users.iter().map(|file| service_of(&file.task_name)).collect();
     let Some(first) = services.first() else {
         return match use_in_swarm(view, secret, leak) {
@@ -126,15 +175,14 @@ fn unused(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Step {
 
 fn destroyed(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Step {
     let is_swarm = keys::is_docker_swarm(view);
-    let goal = if is_swarm { "Docker no longer stores the value" } else { "the value is destroyed on the managers" }
-        .to_owned();
+    let goal = if is_swarm { Goal::RemovedFromDocker } else { Goal::Destroyed };
     if let Some(kept) = leak.credentials.iter().find(|credential| credential.value_kept) {
         return Step::open(goal, format!("v{} is kept until its retire hook has run", kept.version), String::new());
     }
     let Some(stored) = leak.versions.iter().find(|number| secrets::is_sealed(view, &secret.id, **number)) else {
         return match leak.destroyed_at_ms {
             None | Some(0) => Step::done(goal, "it is no longer listed".to_owned()),
-            Some(at_ms) => Step::done(goal, format!("on {}", when(at_ms))),
+            Some(at_ms) => Step::done(goal, format!("{}, on {}", leak.version_names(), when(at_ms))),
         };
     };
     if !is_current(secret, leak) && is_rotating(view, secret) {
@@ -154,11 +202,7 @@ fn destroyed(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Step {
 }
 
 fn erased(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Step {
-    let goal = if keys::is_docker_swarm(view) {
-        "no container has the value"
-    } else {
-        "every worker has confirmed the erasure"
-    };
+    let goal = if keys::is_docker_swarm(view) { Goal::RemovedFromContainers } else { Goal::Erased };
     let mut pending = BTreeSet::new();
     let mut lost = BTreeSet::new();
     for number in &leak.versions {
@@ -175,12 +219,10 @@ fn erased(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Step {
         missing.push(format!("may still be in {}", named(lost)));
     }
     if !missing.is_empty() {
-        return Step::open(goal.to_owned(), missing.join("; "), String::new());
+        return Step::open(goal, missing.join("; "), String::new());
     }
     match leak.holders.iter().find(|holder| !holder.is_erased()) {
-        Some(holder) => {
-            Step::open(goal.to_owned(), format!("{} held it on a removed node", holder.name), String::new())
-        }
-        None => Step::done(goal.to_owned(), "no known file still contains it".to_owned()),
+        Some(holder) => Step::open(goal, format!("{} held it on a removed node", holder.name), String::new()),
+        None => Step::done(goal, "no task has a file with it".to_owned()),
     }
 }

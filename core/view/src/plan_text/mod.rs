@@ -1,14 +1,20 @@
 //! Puts the plan of a change into a verdict and a few lines, for the console and `--plan` alike. A rotation has one
 //! line for each service. Equal lines are joined, so that a change of many objects has a short plan, too.
 
+pub mod grants;
+mod line;
+pub mod revocation;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use wardroom_api::v1::{
-    CheckLevel, Executor, Grant, Holding, OnChange, Plan, PlanAction, PlanStep, Reading, RollSettings, Secret, Service,
-    Task, TaskState,
+    CheckLevel, Executor, Grant, Holding, OnChange, Plan, Reading, RollSettings, Secret, Service, Task, TaskState,
 };
 use wardroom_api::{ClusterView, NEW_VALUE, USED_BEFORE};
 
+pub use self::grants::{GrantEdit, Route, RouteChange};
+pub use self::line::{PlanLine, Verb};
+pub use self::revocation::Revoked;
 use crate::copies::{self, swarm};
 use crate::{format, keys, old_values, secrets, service_status, time};
 
@@ -27,19 +33,6 @@ pub struct Rotated {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PlanLine {
-    /// `Ok` for a plain fact.
-    pub level: CheckLevel,
-    /// The leader's word for the step. `Unspecified` for a service as a whole and for a check.
-    pub action: PlanAction,
-    /// `web`, `v1`. Empty for a fact about the whole change.
-    pub subject: String,
-    /// `3 tasks`, `0 of 2 run`, or empty.
-    pub amount: String,
-    pub text: String,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlanText {
     pub level: CheckLevel,
     /// The fact that decides, such as `v1 stays until api runs`. It is never cut.
@@ -54,7 +47,7 @@ impl PlanText {
         let rotated = rotated.filter(|_| !keys::is_docker_swarm(view));
         let (stays, mut lines) = match rotated {
             Some(rotated) => rotation(plan, rotated, view, now_ms),
-            None => (None, joined(steps(plan))),
+            None => (None, joined(steps(plan, view))),
         };
         let checks = plan.checks.iter().filter(|check| check.level() != CheckLevel::Ok);
         lines.extend(checks.map(|check| line(check.level(), "", "", &check.text)));
@@ -64,8 +57,7 @@ impl PlanText {
 }
 
 fn line(level: CheckLevel, subject: &str, amount: &str, text: &str) -> PlanLine {
-    let action = PlanAction::Unspecified;
-    PlanLine { level, action, subject: subject.into(), amount: amount.into(), text: text.into() }
+    PlanLine { level, amount: amount.into(), ..PlanLine::new(Verb::None, subject, text) }
 }
 
 /// What prevents the change, or else what it does not reach, or the only warning.
@@ -83,27 +75,32 @@ fn verdict(stays: Option<String>, lines: &[PlanLine]) -> (CheckLevel, String) {
     }
 }
 
-fn steps(plan: &Plan) -> Vec<PlanLine> {
-    let step =
-        |step: &PlanStep| PlanLine { action: step.action(), ..line(CheckLevel::Ok, &step.subject, "", &step.detail) };
-    plan.steps.iter().map(step).collect()
+/// The tasks of a global service have the id of their node in their names.
+fn steps(plan: &Plan, view: &ClusterView) -> Vec<PlanLine> {
+    let mut lines = Vec::new();
+    for step in &plan.steps {
+        let subject = format::with_hostnames(view, &step.subject);
+        let text = format::with_hostnames(view, &step.detail);
+        lines.push(PlanLine { action: step.action(), ..PlanLine::new(step.action().into(), subject, text) });
+    }
+    lines
 }
 
 /// Joins the lines that differ only in their subject, if there are many of one kind.
 fn joined(lines: Vec<PlanLine>) -> Vec<PlanLine> {
     let kind = |line: &PlanLine| (line.action, line.amount.clone(), line.text.clone());
-    let mut counts: BTreeMap<_, usize> = BTreeMap::new();
+    let mut subjects: BTreeMap<_, Vec<String>> = BTreeMap::new();
     for line in &lines {
-        *counts.entry(kind(line)).or_default() += 1;
+        subjects.entry(kind(line)).or_default().push(line.subject.clone());
     }
     let mut joined = Vec::new();
     for line in lines {
-        match counts.get(&kind(&line)).copied() {
+        match subjects.get(&kind(&line)).map(Vec::len) {
             Some(..=LINES) => joined.push(line),
             Some(count) => {
-                counts.remove(&kind(&line));
+                let names = subjects.remove(&kind(&line)).unwrap_or_default();
                 let subject = format!("{} and {} more", line.subject, format::number(count - 1));
-                joined.push(PlanLine { subject, ..line });
+                joined.push(PlanLine { subject, names, ..line });
             }
             None => {}
         }
@@ -171,6 +168,10 @@ fn rotation(plan: &Plan, rotated: &Rotated, view: &ClusterView, now_ms: i64) -> 
         lines.push(line(CheckLevel::Ok, &next, "", &format!("gets the value of v{earlier}")));
     }
     lines.extend(services(&affected));
+    if let [one] = found.as_slice() {
+        lines.extend(joined(pins(view, one)));
+    }
+    let stays = if rotated.erases_old { old_values::stay(view, &found, now_ms) } else { None };
     if let [one] = found.as_slice()
         && one.current > 0
     {
@@ -179,12 +180,25 @@ fn rotation(plan: &Plan, rotated: &Rotated, view: &ClusterView, now_ms: i64) -> 
             None if one.credentials.iter().any(|it| it.version == one.current) => {
                 "is destroyed, its account disabled and its sessions ended, once nothing uses it".to_owned()
             }
+            None if stays.is_some() => "stays for now, and is erased once nothing needs it".to_owned(),
             None => old_value(plan, secrets::next_version(view, one), rotated.erases_old),
         };
         lines.push(line(CheckLevel::Ok, &format!("v{}", one.current), "", &text));
     }
-    let stays = rotated.erases_old.then(|| old_values::stay(view, &found, now_ms)).flatten();
     (stays, lines)
+}
+
+/// The services that a rotation passes by.
+fn pins(view: &ClusterView, secret: &Secret) -> Vec<PlanLine> {
+    let mut lines = Vec::new();
+    for service in view.services_granted(&secret.id) {
+        let grants = service.spec.iter().flat_map(|spec| &spec.grants);
+        for grant in grants.filter(|grant| grant.secret_id == secret.id && grant.pinned > 0) {
+            let text = format!("keeps v{}, which it pins", grant.pinned);
+            lines.push(line(CheckLevel::Ok, format::service_name(service), "", &text));
+        }
+    }
+    lines
 }
 
 /// The targets of the templates that insert one of the `inputs` in any of the tasks.
@@ -202,19 +216,19 @@ fn services(affected: &[Affected<'_>]) -> Vec<PlanLine> {
         lines.extend(well.into_iter().map(Affected::line));
         return lines;
     }
-    let mut counted: BTreeMap<(&str, &str), (usize, usize)> = BTreeMap::new();
+    let mut counted: BTreeMap<(&str, &str), (Vec<String>, usize)> = BTreeMap::new();
     for service in well {
         // The names of the tasks that may restart would make each line different.
         let text = if service.may_restart { "new files, and some restart" } else { service.text.as_str() };
         let (services, tasks) = counted.entry((service.verb, text)).or_default();
-        *services += 1;
+        services.push(service.name.to_owned());
         *tasks += service.running;
     }
-    let line = |((verb, text), (services, tasks)): ((&str, &str), (usize, usize))| {
-        let subject = format::count(services, "service");
+    let line = |((verb, text), (names, tasks)): ((&str, &str), (Vec<String>, usize))| {
+        let subject = format::count(names.len(), "service");
         let amount = format::count(tasks, "task");
         let ending = if tasks == 1 { "s" } else { "" };
-        line(CheckLevel::Ok, &subject, &amount, &format!("{verb}{ending} {text}"))
+        PlanLine { names, ..line(CheckLevel::Ok, &subject, &amount, &format!("{verb}{ending} {text}")) }
     };
     lines.extend(counted.into_iter().map(line));
     lines

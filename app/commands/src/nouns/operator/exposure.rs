@@ -121,7 +121,7 @@ pub async fn run(arguments: &OperatorExposure, session: &mut Session) -> Result<
 }
 
 async fn rotate(name: &str, known: &[KnownValue], automatic: &[String], session: &mut Session) -> Result<(), Report> {
-    let mut plan = Plan::new(format!("Rotate the values that {name} could read"), "confirm it", name);
+    let mut plan = Plan::new(format!("Rotate the values that {name} could read"), "rotate them", name);
     for value in known {
         let action = if value.next().is_some() { PlanAction::Swap } else { PlanAction::Keep };
         plan.step(action, &value.secret.name, value.remedy());

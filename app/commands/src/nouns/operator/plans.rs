@@ -110,7 +110,7 @@ pub async fn update(request: &v1::UpdateOperatorRequest, session: &Session) -> R
         after.role = request.role;
     }
     let mut plan = Plan::new(format!("Change the access of {name}"), "change it", name);
-    plan.step(PlanAction::Swap, name, format!("becomes {} immediately", new_position(request)));
+    plan.step(PlanAction::Swap, name, format!("is {} from now on", new_position(request)));
     let view = session.view(KINDS).await?;
     if !after.team.is_empty() {
         find_team(&view, &after.team)?;

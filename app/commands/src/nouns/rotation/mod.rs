@@ -13,12 +13,12 @@ use wardroom_view::rotations::{self, Count};
 use crate::arguments::Inspect;
 use crate::arguments::References;
 use crate::command::{Command, command};
-use crate::follow::rotation::ExpectedEnd;
 use crate::output::Ask;
 use crate::output::Change;
 use crate::output::Plan;
 use crate::output::Table;
 use crate::session::{Calls, Session};
+use crate::verdict;
 use crate::{batch, follow};
 use crate::{inspect, time};
 
@@ -130,7 +130,7 @@ fn table(rotations: &[v1::Rotation], now_ms: i64, is_swarm: bool) -> Table {
             crate::tasks::short(&rotation.id),
             &rotation.secret_name,
             &format!("{from} -> v{}", rotation.to),
-            &follow::rotation::phase(rotation),
+            &verdict::rotation::phase(rotation),
             &format!("{proven}/{tasks}"),
             &time::ago(rotation.started_at_ms, now_ms),
             rotation.cause().word(),
@@ -143,7 +143,7 @@ fn table(rotations: &[v1::Rotation], now_ms: i64, is_swarm: bool) -> Table {
 
 pub async fn steer(references: &[String], action: RotationAction, session: &mut Session) -> Result<(), Report> {
     batch::change(references, session, async |session, reference| {
-        Ok(order(reference, action, session).await?.map(|answer| answer.rotation_id))
+        Ok(order(reference, action, session).await?.map(|(answer, _)| answer.rotation_id))
     })
     .await
 }
@@ -153,7 +153,7 @@ async fn order(
     reference: &str,
     action: RotationAction,
     session: &Session,
-) -> Result<Option<v1::SteerRotationResponse>, Report> {
+) -> Result<Option<(v1::SteerRotationResponse, Change)>, Report> {
     let plan = async { Ok(plan(&one(reference, session).await?, action)) };
     let message = v1::SteerRotationRequest { reference: reference.to_owned(), action: action.into() };
     if !session.approve(Ask::Never, Calls::of(&message), plan).await? {
@@ -161,10 +161,11 @@ async fn order(
     }
     let answer = session.call_about(message, Kind::Secret, reference).await?;
     // The change is made, whether or not its rotation can be read.
-    if let Ok(rotation) = one(&answer.rotation_id, session).await {
-        session.output.accepted(answer.index, Change::Rotation { secret_id: rotation.secret_id });
-    }
-    Ok(Some(answer))
+    let secret_id = one(&answer.rotation_id, session).await.map(|rotation| rotation.secret_id).unwrap_or_default();
+    let is_cancelled = action == RotationAction::Cancel;
+    let change = Change::Rotation { id: answer.rotation_id.clone(), secret_id, is_cancelled };
+    session.output.accepted(answer.index, change.clone());
+    Ok(Some((answer, change)))
 }
 
 fn plan(rotation: &v1::Rotation, action: RotationAction) -> Plan {
@@ -198,15 +199,16 @@ fn plan(rotation: &v1::Rotation, action: RotationAction) -> Plan {
 }
 
 pub async fn cancel(reference: &str, detach: bool, session: &mut Session) -> Result<(), Report> {
-    let Some(ordered) = order(reference, RotationAction::Cancel, session).await? else { return Ok(()) };
+    let Some((ordered, change)) = order(reference, RotationAction::Cancel, session).await? else { return Ok(()) };
     if !session.waits(detach) {
         return session
             .output
             .line_or_json(reference, &json!({ "rotation_id": ordered.rotation_id, "index": ordered.index }));
     }
-    let (followed, ended) =
-        follow::rotation::wait(&ordered.rotation_id, ordered.index, ExpectedEnd::Back, session).await;
-    let document = followed.map_or(Value::Null, |followed| inspect::rotation::document(&followed.rotation));
+    let command = format!("wardroom rotation inspect {}", ordered.rotation_id);
+    let (verdict, ending) = follow::change::wait(&change, ordered.index, &command, session).await?;
+    let ended = verdict.into_result();
+    let document = ending.view.rotations.get(&ordered.rotation_id).map_or(Value::Null, inspect::rotation::document);
     if session.output.is_json() {
         session.output.json(&document)?;
     } else if ended.is_ok() {

@@ -119,8 +119,8 @@ async fn creation_plan(
         Some(length) => format!("v1 with {length} random characters"),
         None => "v1".to_owned(),
     };
-    plan.step(PlanAction::Create, name, format!("{value}, encrypted on every manager's disk"));
-    plan.step(PlanAction::Keep, "services", "cannot read the secret until it is granted to them");
+    let detail = format!("{value}, encrypted on every manager's disk; no service can read it without a grant");
+    plan.step(PlanAction::Create, name, detail);
     if session.target.is_swarm() && (request.schedule.is_some() || request.max_age_ms > 0) {
         plan.refuse(wardroom_api::not_on_docker_swarm("schedules"));
     }

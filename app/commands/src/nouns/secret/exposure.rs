@@ -8,10 +8,10 @@ use std::path::PathBuf;
 use clap::Args;
 use serde_json::{Value, json};
 use wardroom_api::Word;
-use wardroom_api::v1::{self, AuditFilter, AuditRecord, Kind};
+use wardroom_api::v1::{self, AuditFilter, AuditRecord};
 use wardroom_report::{Exit, Report, sanitize};
 use wardroom_view::access::history::Reader;
-use wardroom_view::backups::{self, Containing};
+use wardroom_view::backups::Containing;
 use wardroom_view::exposure::{self, Exposure, Holder, Leaked, Step};
 use wardroom_view::members;
 
@@ -20,6 +20,7 @@ use crate::output::columns::holder::{NOW, WHEN, WHERE, WHO};
 use crate::output::{Output, Table};
 use crate::session::Session;
 use crate::time;
+use crate::verdict::{Facts, leftovers};
 
 #[derive(Debug, Args)]
 pub struct SecretExposure {
@@ -96,23 +97,20 @@ fn print(exposure: &Exposure, has_source: bool, output: &Output) -> Result<(), R
     exposure.limits.iter().try_for_each(|sentence| output.line(sentence))
 }
 
-pub(super) fn print_steps(exposure: &Exposure, output: &Output) -> Result<(), Report> {
-    output.text(&format!(
-        "Steps to contain the leak, {} of {} done:\n",
-        exposure.steps_done(),
-        exposure.steps.len()
-    ))?;
+fn print_steps(exposure: &Exposure, output: &Output) -> Result<(), Report> {
+    let done = format!("{} of {} done", exposure.steps_done(), exposure.steps.len());
+    output.text(&format!("Steps to contain the leak, {done} ({}):\n", exposure.state()))?;
     let mut steps = Table::without_headings();
     for step in &exposure.steps {
-        steps.row([if step.is_done { "done" } else { "open" }, &step.goal, &step.proof]);
+        steps.row([if step.is_done { "done" } else { "open" }, step.goal.text(), &step.proof]);
     }
     output.text(&steps.render())
 }
 
-pub(super) fn steps_json(exposure: &Exposure) -> Value {
+fn steps_json(exposure: &Exposure) -> Value {
     let step = |step: &Step| {
         let Step { goal, is_done, proof, command, sql, .. } = step;
-        json!({ "goal": goal, "done": is_done, "proof": proof, "command": command, "sql": sql })
+        json!({ "goal": goal.text(), "done": is_done, "proof": proof, "command": command, "sql": sql })
     };
     exposure.steps.iter().map(step).collect()
 }
@@ -169,34 +167,27 @@ fn backup(backup: &Containing) -> Value {
     })
 }
 
-/// Warns of the backups that still contain erased versions of a secret, and returns them as JSON. Version 0 stands for
-/// all. The erasure is done, so a failure is only a warning, too.
-pub(super) async fn warn_of_backups(secret_id: &str, version: u32, session: &mut Session) -> Value {
-    if session.target.is_swarm() {
-        return json!([]);
-    }
-    match backups_with(secret_id, version, session).await {
-        Ok(all) => {
-            if let Some(sentence) = backups::sentence(&all) {
-                session.output.warn(&format!("the old value is not erased from backups. {sentence}."));
-            }
-            all.iter().map(backup).collect()
-        }
-        Err(report) => {
-            session.output.warn(&format!("cannot determine which backups contain the value: {}", report.message));
-            Value::Null
-        }
-    }
-}
-
-async fn backups_with(secret_id: &str, number: u32, session: &Session) -> Result<Vec<Containing>, Report> {
-    let mut view = session.view(&[Kind::Cluster, Kind::Monitoring]).await?;
-    let secret = session.secret(secret_id).await?;
-    let (_, records) = session.audit_records(AuditFilter::default()).await?;
-    view.secrets.insert(secret.id.clone(), secret.clone());
-    let versions: Vec<u32> = match secret.version(number) {
-        Some(version) => secret.versions_with_value_of(version).map(|same| same.number).collect(),
-        None => secret.versions.iter().map(|version| version.number).collect(),
+/// Adds the backups that contain an erased version, or any with 0, to the document of a change. If its secret has
+/// credentials, also prints their steps and adds them.
+pub(super) fn report_erased(
+    facts: &Facts<'_>,
+    secret: &v1::Secret,
+    version: u32,
+    document: &mut Value,
+    output: &Output,
+) -> Result<(), Report> {
+    document["backups"] = match leftovers::backups(facts, &secret.id, version) {
+        Ok(found) => found.iter().map(backup).collect(),
+        Err(_unknown) => Value::Null,
     };
-    Ok(backups::containing(&view, &secret, &versions, &records.iter().collect::<Vec<_>>()))
+    let issues_logins = followed(secret).is_some_and(|follow| follow.every_ms == 0);
+    if secret.credentials.is_empty() && secret.retire_hook.is_none() && !issues_logins {
+        return Ok(());
+    }
+    document["steps"] = Value::Null;
+    let Ok(records) = facts.records else { return Ok(()) };
+    let Some(leaked) = Leaked::find(facts.view, &secret.name, version, records) else { return Ok(()) };
+    let exposure = Exposure::of(facts.view, &leaked, records, facts.now_ms);
+    document["steps"] = steps_json(&exposure);
+    if output.is_json() || exposure.credentials.is_empty() { Ok(()) } else { print_steps(&exposure, output) }
 }

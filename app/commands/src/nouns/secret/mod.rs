@@ -2,7 +2,6 @@
 //! `policy`, and `write-off` is in `open_copies`.
 
 pub(crate) mod create;
-mod credentials;
 pub mod exposure;
 pub(crate) mod holders;
 pub mod open_copies;

@@ -1,6 +1,5 @@
-//! Reports the copies of a value that are not confirmed as erased, and implements `wardroom secret write-off`.
+//! Implements `wardroom secret write-off`, and reports the copies that a removal or an unchanged value leaves.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::Args;
@@ -9,14 +8,13 @@ use wardroom_api::v1::{self, Kind};
 use wardroom_api::{CONFIG, CallError, ClusterView};
 use wardroom_report::{Exit, Report};
 use wardroom_view::copies::{self, Copies, Erasure};
-use wardroom_view::{credentials, old_values, secrets};
 
 use crate::follow::wait::{self, Observation};
 use crate::nouns::secret::requests::write_off_request;
 use crate::output::Ask;
 use crate::output::Plan;
 use crate::session::Session;
-use crate::time;
+use crate::verdict::leftovers::{lost, stored};
 
 #[derive(Debug, Args)]
 pub struct SecretWriteOff {
@@ -31,9 +29,7 @@ pub struct SecretWriteOff {
     pub name: Option<String>,
 }
 
-/// How long replaced tasks may take to stop and to confirm the erasure of an old value.
-const ERASURE_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long to wait for receipts that are not needed for success, or that something is known to hold up.
+/// How long to wait for receipts that are not needed for success.
 const SHORT_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub async fn write_off(arguments: &SecretWriteOff, session: &mut Session) -> Result<(), Report> {
@@ -64,125 +60,6 @@ pub async fn write_off(arguments: &SecretWriteOff, session: &mut Session) -> Res
         return session.output.json(&json!({ "written_off": answer.written_off, "index": answer.index }));
     }
     answer.written_off.iter().try_for_each(|copy| session.output.line(&format!("written off: {copy}")))
-}
-
-/// The error for copies that nobody will erase. `done` says what has succeeded, and `reference` names the value.
-pub fn lost(done: &str, reference: &str, places: &BTreeSet<String>) -> Report {
-    let places = copies::list(&Vec::from_iter(places.clone()));
-    Report::failure(format!(
-        "{done}, but the value may still exist in these places, where its erasure was never \
-         confirmed: {places}"
-    ))
-    .hint(format!(
-        "erase the value there, or treat it as leaked; an admin can then write off the copy with `wardroom secret \
-             write-off {reference}`"
-    ))
-}
-
-/// The error for versions that still have a value which should be gone.
-pub fn stored(done: &str, name: &str, versions: &BTreeSet<u32>) -> Report {
-    let revokes: Vec<String> =
-        versions.iter().map(|number| format!("`wardroom secret revoke {name}@{number}`")).collect();
-    Report::failure(format!("{done} {}", secrets::version_names(versions.iter().copied())))
-        .hint(format!("erase it with {}", revokes.join(" and ")))
-}
-
-/// What is left of the values that rotations have replaced.
-pub struct OldValue {
-    name: String,
-    pub left: Erasure,
-    /// Why they still exist in the cluster. Empty once they are gone there.
-    waits_for: Vec<String>,
-    /// Whether one of those causes will not go away by itself soon.
-    is_held_up: bool,
-    /// Whether the rotation has set the old value again.
-    is_current: bool,
-    /// The earlier versions with other values, which stay for a rollback.
-    pub kept: Vec<u32>,
-}
-
-impl OldValue {
-    /// Waits for the erasure of the value that the finished rotation has replaced. `is_held_up`: the caller knows that
-    /// it will not be erased soon.
-    pub async fn await_erasure(rotation: &v1::Rotation, is_held_up: bool, session: &Session) -> Self {
-        let observe = |view: &ClusterView| {
-            let old = Self::of(view, rotation);
-            if old.waits_for.is_empty() || old.is_current {
-                return Observation::Done(old);
-            }
-            let timeout = if is_held_up || old.is_held_up { SHORT_TIMEOUT } else { ERASURE_TIMEOUT };
-            Observation::Pending { progress: old.waits_for, timeout }
-        };
-        match wait::until_stalled(&session.client, copies::KINDS, rotation.version_index, observe, |_| {}).await {
-            Ok(old) => old,
-            Err(view) if view.index >= rotation.version_index => Self::of(&view, rotation),
-            Err(view) => {
-                let mut old = Self { waits_for: vec!["the managers respond".to_owned()], ..Self::of(&view, rotation) };
-                old.left.versions.insert(rotation.from);
-                old
-            }
-        }
-    }
-
-    fn of(view: &ClusterView, rotation: &v1::Rotation) -> Self {
-        let left = Erasure::after_rotation(view, rotation);
-        let mut obstacles = BTreeSet::new();
-        let mut kept = Vec::new();
-        if let Some(secret) = view.secrets.get(&rotation.secret_id) {
-            let unfinished = credentials::unfinished(secret);
-            for version in secret.versions.iter().filter(|version| version.number < rotation.to) {
-                if left.versions.contains(&version.number) {
-                    obstacles.extend(old_values::obstacles(view, secret, version.number, time::now_ms()));
-                } else if version.has_value() && unfinished.iter().all(|it| it.version != version.number) {
-                    kept.push(version.number);
-                }
-            }
-        }
-        let has_retire_hook = view.secrets.get(&rotation.secret_id).is_some_and(|it| it.retire_hook.is_some());
-        let is_held_up = !obstacles.is_empty();
-        let waits_for = if left.stored.is_empty() && left.pending.is_empty() {
-            Vec::new()
-        } else if is_held_up {
-            obstacles.iter().map(ToString::to_string).collect()
-        } else if left.pending.is_empty() && has_retire_hook {
-            vec!["its retire hook has run, which happens only when no program can still use the value".to_owned()]
-        } else if left.pending.is_empty() {
-            vec!["nothing needs it".to_owned()]
-        } else {
-            vec![format!("its erasure is confirmed by {}", copies::list(&Vec::from_iter(left.pending.clone())))]
-        };
-        let is_current = left.stored.contains(&rotation.to);
-        Self { name: rotation.secret_name.clone(), left, waits_for, is_held_up, is_current, kept }
-    }
-
-    pub fn check(&self, done: &str) -> Result<(), Report> {
-        let Self { name, left, .. } = self;
-        if self.is_current {
-            return Err(Report::failure(format!(
-                "{done}, but this version has the same value as the old one, so that value was not erased"
-            ))
-            .hint(format!("rotate to a different value: wardroom secret rotate --erase-old {name}")));
-        }
-        let versions = left.version_names();
-        let is = if left.versions.len() == 1 { "is" } else { "are" };
-        let mut reports = Vec::new();
-        if !self.waits_for.is_empty() {
-            let text = format!(
-                "{done}, but {versions} {is} not erased yet: the old value is kept until {}",
-                self.waits_for.join(" and ")
-            );
-            let hint = format!("the erasure continues; follow it with `wardroom secret holders {name}`");
-            reports.push(Report::new(Exit::Timeout, text).hint(hint));
-        }
-        if let Some(oldest) = left.versions.first().filter(|_| !left.lost.is_empty()) {
-            reports.push(lost(
-                &format!("{done}, and {versions} {is} replaced"),
-                &format!("{name}@{oldest}"),
-                &left.lost,
-            ));
-        }
-        crate::batch::combine_errors(reports)
-    }
 }
 
 /// Fails if an earlier value of the secret is left, after `--erase-old` has found nothing to replace.

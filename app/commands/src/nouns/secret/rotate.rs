@@ -7,17 +7,14 @@ use wardroom_api::v1::{self, Kind};
 use wardroom_report::{Report, sanitize};
 use wardroom_spec::config_name::CONFIG;
 use wardroom_spec::config_name::shown;
-use wardroom_view::copies::{self, Erasure};
+use wardroom_view::copies::Erasure;
 use wardroom_view::plan_text::{self, Rotated};
-use wardroom_view::secrets;
 
-use super::credentials::{self, Withdrawal};
+use super::exposure::report_erased;
 use super::note_past;
-use super::open_copies::{self, OldValue};
+use super::open_copies;
 use crate::arguments::Source;
 use crate::follow;
-use crate::follow::proof::Proof;
-use crate::follow::rotation::{ExpectedEnd, RotationState};
 use crate::input::{config_data, secret_value};
 use crate::inspect;
 use crate::nouns::secret;
@@ -27,6 +24,8 @@ use crate::output::Change;
 use crate::output::Plan;
 use crate::session::Session;
 use crate::time::End;
+use crate::verdict::State;
+use crate::verdict::proof::Proof;
 
 #[derive(Debug, Args)]
 pub struct SecretRotate {
@@ -108,7 +107,7 @@ pub async fn run(arguments: &SecretRotate, session: &mut Session) -> Result<(), 
         }
         return session.output.line_or_json(&text, &json!({ "version": 0, "index": answer.index }));
     }
-    report(&secret, name, &answer, arguments.detach, session).await
+    report(&secret, &answer, arguments.detach, session).await
 }
 
 /// Rotates the secret to the value of a version that is kept.
@@ -135,12 +134,11 @@ pub async fn roll_back(reference: &str, arguments: &SecretRollback, session: &mu
     }
     let answer = session.call_about(request, Kind::Secret, reference).await?;
     session.output.info(&format!("v{} has the same value as v{earlier}", answer.version));
-    report(&secret, name, &answer, arguments.detach, session).await
+    report(&secret, &answer, arguments.detach, session).await
 }
 
 async fn report(
     secret: &v1::Secret,
-    name: &str,
     answer: &v1::RotateSecretResponse,
     detach: bool,
     session: &mut Session,
@@ -148,7 +146,8 @@ async fn report(
     for warning in answer.plan.iter().flat_map(plan_text::value_warnings) {
         session.output.warn(&format!("{}", sanitize(&warning)));
     }
-    session.output.accepted(answer.index, Change::Rotation { secret_id: secret.id.clone() });
+    let change = Change::Rotation { id: answer.rotation_id.clone(), secret_id: secret.id.clone(), is_cancelled: false };
+    session.output.accepted(answer.index, change.clone());
     if !session.waits(detach) {
         return session.output.line_or_json(
             &answer.version_name,
@@ -160,61 +159,26 @@ async fn report(
             }),
         );
     }
-    await_rotation(secret, name, answer, session).await
-}
-
-async fn await_rotation(
-    secret: &v1::Secret,
-    name: &str,
-    response: &v1::RotateSecretResponse,
-    session: &mut Session,
-) -> Result<(), Report> {
-    let (followed, mut ended) =
-        follow::rotation::wait(&response.rotation_id, response.index, ExpectedEnd::Forward, session).await;
-    let Some(RotationState { rotation, proof }) = followed else {
-        return ended;
-    };
-    let done = format!("{name}: version {} is current ({})", response.version, response.version_name);
-    let mut document = document(response, &rotation, &proof);
-    let mut erased = String::new();
-    // On a Docker Swarm, the rotation itself removes the old version.
-    if ended.is_ok() && rotation.erases_old && rotation.from > 0 && !session.target.is_swarm() {
-        let withdrawal = Withdrawal::wait(secret, rotation.from, rotation.version_index, session).await;
-        let withdrawn = withdrawal.as_ref().map_or(Ok(()), |withdrawal| withdrawal.check(&done));
-        let old = OldValue::await_erasure(&rotation, withdrawn.is_err(), session).await;
-        // The value is kept for as long as it works, so that is the cause to report.
-        ended = withdrawn.and_then(|()| old.check(&done));
-        if withdrawal.is_some() {
-            document["steps"] = credentials::report_steps(&secret.name, rotation.from, session).await?;
-        }
-        erased = format!("; v{} is erased", rotation.from);
-        document["old_erased"] = json!(ended.is_ok());
-        document["never_confirmed"] = json!(old.left.lost);
-        document["backups"] = super::exposure::warn_of_backups(&rotation.secret_id, rotation.from, session).await;
-        if !old.kept.is_empty() {
-            session.output.note(&format!(
-                "other earlier values are kept for rollback ({}); to destroy them, run `wardroom secret prune --keep 0 \
-                 {name}`",
-                secrets::version_names(old.kept)
-            ));
+    let command = format!("wardroom rotation inspect {}", answer.rotation_id);
+    let (verdict, ending) = follow::change::wait(&change, answer.index, &command, session).await?;
+    let Some(rotation) = ending.view.rotations.get(&answer.rotation_id) else { return verdict.into_result() };
+    let is_done = matches!(verdict.state, State::Done);
+    let output = &session.output;
+    let mut document = document(answer, rotation, &Proof::of_version(&ending.view, &secret.id, rotation.to));
+    if rotation.erases_old && rotation.from > 0 && rotation.phase() == v1::RotationPhase::Done {
+        document["never_confirmed"] = json!(Erasure::after_rotation(&ending.view, rotation).lost);
+        if !session.target.is_swarm() {
+            document["old_erased"] = is_done.into();
+            ending.with_facts(|facts| report_erased(facts, secret, rotation.from, &mut document, output))?;
         }
     }
-    if ended.is_ok() && rotation.erases_old && session.target.is_swarm() {
-        let left = Erasure::after_rotation(&session.view(copies::KINDS).await?, &rotation);
-        document["never_confirmed"] = json!(left.lost);
-        if !left.lost.is_empty() {
-            ended = Err(open_copies::lost(&done, &format!("{name}@{}", rotation.from), &left.lost));
-        }
+    if output.is_json() {
+        output.json(&document)?;
+    } else if is_done {
+        output.line(&verdict.text)?;
     }
-    if session.output.is_json() {
-        session.output.json(&document)?;
-    } else if ended.is_ok() {
-        session.output.line(&format!("{done}, {}{erased}", proof.proven_text()))?;
-        if let Some(note) = proof.unreachable_text() {
-            session.output.note(&note);
-        }
-    }
-    ended
+    output.notes(&verdict.notes);
+    verdict.into_result()
 }
 
 fn document(response: &v1::RotateSecretResponse, rotation: &v1::Rotation, proof: &Proof) -> Value {

@@ -5,12 +5,14 @@ use wardroom_api::v1::{self, Kind};
 use wardroom_report::Report;
 use wardroom_view::format::count;
 
+use super::retry_on_conflict::grant_edits;
 use crate::output::{Ask, Change, Plan};
 use crate::session::Session;
 
 /// Replaces the spec, unless the service has changed since the version `expected`.
 pub async fn replace_spec(id: String, spec: v1::ServiceSpec, expected: u64, session: &Session) -> Result<(), Report> {
-    let plan = Plan::new(format!("Change {}", spec.name), "change it", &spec.name).about(Kind::Service);
+    let mut plan = Plan::new(format!("Change {}", spec.name), "change it", &spec.name).about(Kind::Service);
+    plan.grants = grant_edits(&session.service(&id).await?, &spec);
     let mut request =
         v1::UpdateServiceRequest { reference: id, spec: Some(spec), expected: Some(expected), ..Default::default() };
     if session.approve_request(Ask::Never, &mut request, plan).await? {
@@ -25,11 +27,16 @@ pub async fn update_grants(changes: Vec<v1::GrantChange>, session: &Session) -> 
     let services: Vec<String> = changes.iter().map(|change| change.service.clone()).collect();
     let edits: usize = changes.iter().map(|change| change.add.len() + change.remove.len()).sum();
     let title = format!("{} for {}", count(edits, "change"), count(services.len(), "service"));
+    let mut plan = Plan::new(title, "change them", "").about(Kind::Service);
+    for change in &changes {
+        let service = session.service(&change.service).await?;
+        let mut spec = service.spec.clone().unwrap_or_default();
+        spec.grants.retain(|grant| !change.remove.contains(&grant.secret_id));
+        spec.grants.extend(change.add.iter().cloned());
+        plan.grants.extend(grant_edits(&service, &spec));
+    }
     let mut request = v1::UpdateGrantsRequest { changes, ..Default::default() };
-    if session
-        .approve_request(Ask::Never, &mut request, Plan::new(title, "change them", "").about(Kind::Service))
-        .await?
-    {
+    if session.approve_request(Ask::Never, &mut request, plan).await? {
         let index = session.call(request).await?.index;
         for id in services {
             session.output.accepted(index, Change::Service { id });

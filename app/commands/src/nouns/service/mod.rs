@@ -23,6 +23,7 @@ use wardroom_report::{Report, sanitize};
 use wardroom_spec::compose::Problems;
 use wardroom_view::format::count;
 use wardroom_view::format::service_name;
+use wardroom_view::plan_text::GrantEdit;
 
 use crate::arguments::Choice;
 use crate::arguments::Inspect;
@@ -211,7 +212,9 @@ async fn creation_plan(spec: &v1::ServiceSpec, is_named: bool, session: &Session
     let tasks = if spec.global { "one task on every node".to_owned() } else { count(spec.replicas, "task") };
     plan.step(PlanAction::Create, "service", format!("{shown}, with {tasks}"));
     for grant in &spec.grants {
-        plan.step(PlanAction::Create, &grant.secret_name, format!("delivered to each task as {}", grant.target));
+        let edit = GrantEdit::new(if is_named { name } else { "the new service" }, grant.clone(), true);
+        plan.step(PlanAction::Create, &edit.step, format!("delivered to each task as {}", grant.target));
+        plan.grants.push(edit);
     }
     if !session.nodes().await?.iter().any(|node| node.runs_tasks && node.state() == v1::NodeState::Ready) {
         plan.warn("no node is ready to run tasks");

@@ -8,6 +8,8 @@ use serde_json::Value;
 use wardroom_api::v1::{self, Kind};
 use wardroom_api::{CallKind, Cause};
 use wardroom_report::{Exit, Report};
+use wardroom_view::format::service_name;
+use wardroom_view::plan_text::GrantEdit;
 
 use crate::follow::service::ServiceChange;
 use crate::inspect;
@@ -22,7 +24,7 @@ const ATTEMPTS: usize = 10;
 pub async fn update_with_retry(
     session: &Session,
     reference: &str,
-    plan: impl Fn(&v1::Service) -> Plan,
+    plan: impl Fn(&v1::Service, &[GrantEdit]) -> Plan,
     login: Option<v1::Confidential>,
     change: impl Fn(&v1::ServiceSpec) -> Result<v1::ServiceSpec, Report>,
 ) -> Result<Option<ServiceChange>, Report> {
@@ -37,7 +39,10 @@ pub async fn update_with_retry(
             registry_login: login.as_ref().map(|login| v1::Confidential::new(login.bytes.clone())),
             ..Default::default()
         };
-        if !session.approve_request(Ask::Never, &mut message, plan(&service).about(Kind::Service)).await? {
+        let grants = grant_edits(&service, &spec);
+        let plan = plan(&service, &grants).about(Kind::Service);
+        let plan = Plan { grants, ..plan };
+        if !session.approve_request(Ask::Never, &mut message, plan).await? {
             return Ok(None);
         }
         let answer = session.call(message).await;
@@ -60,6 +65,12 @@ pub async fn update_with_retry(
     }
     Err(Report::new(Exit::Conflict, "update out of sequence: another program keeps changing this service")
         .hint("identify the program with `wardroom audit ls`, then run the command again"))
+}
+
+/// The grants that the service gains and loses with this spec.
+pub(super) fn grant_edits(service: &v1::Service, spec: &v1::ServiceSpec) -> Vec<GrantEdit> {
+    let before = service.spec.as_ref().map_or(&[][..], |before| &before.grants);
+    GrantEdit::between(service_name(service), before, &spec.grants)
 }
 
 /// Fails if another client has changed a part that `wanted` changes, too.

@@ -8,6 +8,7 @@ use wardroom_api::v1::{self, Kind};
 use wardroom_report::Report;
 use wardroom_view::format::count;
 use wardroom_view::format::service_name;
+use wardroom_view::plan_text::GrantEdit;
 
 use super::image;
 use super::retry_on_conflict::update_with_retry;
@@ -109,7 +110,7 @@ pub async fn update(update: &ServiceUpdate, session: &mut Session) -> Result<(),
         Ok(spec)
     };
     // Boxed, because a session and a spec would take too much of the stack.
-    let plan = |service: &v1::Service| update_plan(update, service_name(service));
+    let plan = |service: &v1::Service, edits: &[GrantEdit]| update_plan(update, service_name(service), edits);
     let change = Box::pin(update_with_retry(session, &update.reference, plan, login, change)).await?;
     notes.take().iter().for_each(|note| session.output.note(note));
     let Some(change) = change else { return Ok(()) };
@@ -118,15 +119,14 @@ pub async fn update(update: &ServiceUpdate, session: &mut Session) -> Result<(),
     print_result(document(&change), outcome, session)
 }
 
-fn update_plan(update: &ServiceUpdate, name: &str) -> Plan {
-    let grants = update.changes.settings.given.iter().any(|given| given.key == "secrets");
-    let title = match (grants, update.changes.secret_rm.first()) {
-        (true, None) => format!("Grant a secret to {name}"),
-        (false, Some(removed)) => format!("Take {removed} from {name}"),
-        _ if update.force => format!("Replace every task of {name}"),
-        _ => format!("Change {name}"),
+fn update_plan(update: &ServiceUpdate, name: &str, edits: &[GrantEdit]) -> Plan {
+    let (title, verb) = match edits {
+        [only] if only.is_added => (format!("Grant {} to {name}", only.grant.secret_name), "grant it"),
+        [only] => (format!("Take {} from {name}", only.grant.secret_name), "take it away"),
+        _ if update.force => (format!("Replace every task of {name}"), "change it"),
+        _ => (format!("Change {name}"), "change it"),
     };
-    Plan::new(title, "change it", name)
+    Plan::new(title, verb, name)
 }
 
 /// Implements `service update --rollback`, Docker's second form of `service rollback`.
@@ -167,7 +167,7 @@ pub async fn scale(scale: &ServiceScale, session: &mut Session) -> Result<(), Re
     let mut refused = Vec::new();
     for (reference, replicas) in sizes {
         let change = |spec: &v1::ServiceSpec| resized(spec, replicas);
-        let plan = |service: &v1::Service| scale_plan(service, replicas);
+        let plan = |service: &v1::Service, _: &[GrantEdit]| scale_plan(service, replicas);
         match Box::pin(update_with_retry(session, reference, plan, None, change)).await {
             Ok(None) => {}
             Ok(Some(change)) => {

@@ -17,14 +17,13 @@ use super::completed::CompletedStep;
 use super::steps::{ExistingObjects, LabelChange, Step, steps, unknown_networks};
 use super::{StepRow, check_name, files, grant_rows, remove};
 use crate::connection::endpoint;
-use crate::follow::rotation::ExpectedEnd;
 use crate::follow::service::{ServiceChange, ServiceWatch};
-use crate::inspect;
 use crate::nouns::service::image;
 use crate::nouns::stack::StackDeploy;
-use crate::output::Ask;
 use crate::output::Plan;
+use crate::output::{Ask, Change};
 use crate::session::Session;
+use crate::verdict::State;
 use crate::{batch, follow};
 
 const STILL_IN_USE: &str = "a service uses it until its update finishes; the next deployment with --prune removes it";
@@ -164,8 +163,9 @@ impl Deployment<'_> {
             Step::RemoveService(name) => Some(name.as_str()),
             _ => None,
         });
-        rows.extend(grant_rows::rows(self.stack, present, removed));
-        Ok(super::deployment_plan(self.name, &rows))
+        let grants = grant_rows::edits(self.stack, present, removed);
+        rows.extend(grants.iter().map(grant_rows::row));
+        Ok(super::deployment_plan(self.name, &rows, grants))
     }
 
     /// The manager's plan for an update. There is none if the service reads a secret that the deployment still has to
@@ -232,18 +232,19 @@ impl Deployment<'_> {
     async fn wait(&self, session: &mut Session) -> Result<(), Report> {
         let mut failed = Vec::new();
         for done in self.done.iter().filter(|done| !done.rotation.is_empty()) {
-            let (followed, ended) =
-                follow::rotation::wait(&done.rotation, done.index, ExpectedEnd::Forward, session).await;
-            let is_over = followed.is_some_and(|followed| inspect::rotation::is_over(&followed.rotation));
-            let ended = ended.map_err(|report| match report.exit {
-                Exit::Failure if is_over => report.hint(format!(
+            let secret = self.secrets.iter().find(|secret| secret.name.eq_ignore_ascii_case(&done.name));
+            let secret_id = secret.map(|secret| secret.id.clone()).unwrap_or_default();
+            let change = Change::Rotation { id: done.rotation.clone(), secret_id, is_cancelled: false };
+            let command = format!("wardroom rotation inspect {}", done.rotation);
+            let ended = match follow::change::wait(&change, done.index, &command, session).await?.0.state {
+                State::Failed(error) => Err(error.hint(format!(
                     "find the cause with `wardroom secret holders {}`, correct the file, then deploy again",
                     done.name
-                )),
-                // A paused rotation can still succeed.
-                Exit::Failure => Report { exit: Exit::Timeout, ..report },
-                _ => report,
-            });
+                ))),
+                // Also a paused rotation can still succeed.
+                State::Stalled(error) => Err(Report { exit: Exit::Timeout, ..error }),
+                State::UnderWay { .. } | State::Done => Ok(()),
+            };
             batch::keep(&mut failed, ended)?;
         }
         let services = ["service created", "service updated"];

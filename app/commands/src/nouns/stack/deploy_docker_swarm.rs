@@ -60,14 +60,15 @@ pub async fn run(deploy: &StackDeploy, host: &EngineHost, session: &mut Session)
             let is_wanted = stack.services.iter().any(|wanted| wanted.value.name == service_name(service));
             deploy.prune && is_of(&labels(service), &deploy.name) && !is_wanted
         };
-        steps.extend(grant_rows::rows(&stack, &present, present.iter().filter(is_pruned).map(service_name)));
+        let grants = grant_rows::edits(&stack, &present, present.iter().filter(is_pruned).map(service_name));
+        steps.extend(grants.iter().map(grant_rows::row));
         let detail = "Docker checks the services and prints the changes only during the deployment";
         steps.push(StepRow {
             action: StepAction::Deploy,
             subject: format!("stack {}", deploy.name),
             detail: detail.to_owned(),
         });
-        if !session.approve_plan(Ask::Never, super::deployment_plan(&deploy.name, &steps)).await? {
+        if !session.approve_plan(Ask::Never, super::deployment_plan(&deploy.name, &steps, grants)).await? {
             return Ok(());
         }
     }

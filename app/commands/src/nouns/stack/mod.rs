@@ -25,6 +25,7 @@ use wardroom_api::v1::PlanAction;
 use wardroom_report::Report;
 use wardroom_spec::compose::{NAMESPACE, absolute_paths, emit, escape, is_name, shape};
 use wardroom_view::format::service_name;
+use wardroom_view::plan_text::GrantEdit;
 
 use crate::arguments::List;
 use crate::arguments::TaskListing;
@@ -209,12 +210,12 @@ fn listing(stack: &str, steps: &[StepRow]) -> Listing {
     Listing { document: json!({ "stack": stack, "steps": table.objects() }), table }
 }
 
-fn deployment_plan(stack: &str, steps: &[StepRow]) -> Plan {
+fn deployment_plan(stack: &str, steps: &[StepRow], grants: Vec<GrantEdit>) -> Plan {
     let mut plan = Plan::new(format!("Deploy the stack {stack}"), "deploy it", stack);
     for StepRow { action, subject, detail } in steps {
         plan.step(action.effect(), subject, detail);
     }
-    Plan { listing: Some(listing(stack, steps)), ..plan }
+    Plan { listing: Some(listing(stack, steps)), grants, ..plan }
 }
 
 fn report_deployed(stack: &str, output: &Output) {

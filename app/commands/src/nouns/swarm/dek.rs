@@ -11,13 +11,13 @@ use wardroom_spec::enum_names;
 use wardroom_view::format::size;
 
 use crate::follow;
-use crate::follow::keys::KeyTarget;
 use crate::nouns::swarm;
 use crate::output::Ask;
 use crate::output::Change;
 use crate::output::Plan;
 use crate::output::{Table, natural_order};
 use crate::session::Session;
+use crate::verdict::keys::{KeyTarget, incomplete_error};
 use crate::{object, time};
 
 #[derive(Debug, Args)]
@@ -79,7 +79,7 @@ async fn rotate(dek: &SwarmDek, session: &mut Session) -> Result<(), Report> {
     if parts.is_complete() {
         return Ok(());
     }
-    Err(follow::keys::incomplete_error(&format!("DEK rotation {} is not finished", response.order), &parts))
+    Err(incomplete_error(&format!("DEK rotation {} is not finished", response.order), &parts))
 }
 
 const HEADINGS: &[&str] =

@@ -10,12 +10,12 @@ use zeroize::Zeroizing;
 
 use crate::connection::endpoint::ClusterEndpoint;
 use crate::follow;
-use crate::follow::keys::KeyTarget;
 use crate::nouns::swarm;
 use crate::output::Ask;
 use crate::output::Change;
 use crate::output::Plan;
 use crate::session::Session;
+use crate::verdict::keys::KeyTarget;
 
 #[derive(Debug, Default, Args)]
 pub struct SwarmUnlockKey {

@@ -12,13 +12,13 @@ use wardroom_spec::duration;
 
 use super::unlock_key;
 use crate::follow;
-use crate::follow::keys::KeyTarget;
 use crate::nouns::swarm;
 use crate::nouns::swarm::requests::update_request;
 use crate::output::Ask;
 use crate::output::Change;
 use crate::output::Plan;
 use crate::session::Session;
+use crate::verdict::keys::KeyTarget;
 
 #[derive(Debug, Default, Args)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag of its own")]

@@ -7,7 +7,7 @@ use wardroom_api::v1::{Grant, GrantChange, OnChange};
 use wardroom_view::format::{self, service_name};
 
 use crate::operations::Request;
-use crate::operations::form::{Choice, FieldRef, Form, Line, choice, line, proposal};
+use crate::operations::form::{Choice, FieldRef, Form, Line, NewField, choice, line, proposal};
 use crate::operations::page::words;
 use crate::operations::{ConsoleChange, Operation, Page, PageError, Selected};
 
@@ -18,6 +18,8 @@ const ON_ROTATION: [(OnChange, &str); 4] = [
     (OnChange::Restart, "always restart"),
     (OnChange::Signal, "send a signal"),
 ];
+
+const DEFAULT_MODE: u32 = 0o444;
 
 /// The fields for the file that the tasks get.
 struct FileFields {
@@ -40,27 +42,48 @@ impl FileFields {
         Self { target, mode, owner, on_change, signal }
     }
 
-    /// The grant in the format of `--secret-add`.
+    /// The grant in the format of `--secret-add`, without the settings that have their default.
     fn option(&self, form: &Form, secret: &str, pinned: u32) -> String {
         let version = if pinned == 0 { String::new() } else { format!("@{pinned}") };
-        let target = match self.target.text(form) {
-            "" => secret,
-            target => target,
-        };
+        let mut settings = Vec::new();
+        let target = self.target.text(form);
+        if !target.is_empty() && target != secret {
+            settings.push(format!("target={target}"));
+        }
         let owner = self.owner.text(form);
         let (uid, gid) = owner.split_once(':').unwrap_or((owner, "0"));
+        if (uid, gid) != ("0", "0") {
+            settings.push(format!("uid={uid},gid={gid}"));
+        }
         let mode = self.mode.text(form);
-        let on_change = match self.on_change.chosen(form) {
-            OnChange::Signal => format!("signal:{}", self.signal.text(form)),
-            other => other.word().to_owned(),
-        };
-        format!("source={secret}{version},target={target},uid={uid},gid={gid},mode={mode},on-change={on_change}")
+        if mode != format::mode(DEFAULT_MODE) {
+            settings.push(format!("mode={mode}"));
+        }
+        match self.on_change.chosen(form) {
+            OnChange::Auto => {}
+            OnChange::Signal => settings.push(format!("on-change=signal:{}", self.signal.text(form))),
+            other => settings.push(format!("on-change={}", other.word())),
+        }
+        if settings.is_empty() && pinned == 0 {
+            return secret.to_owned();
+        }
+        std::iter::once(format!("source={secret}{version}")).chain(settings).collect::<Vec<_>>().join(",")
     }
 }
 
-/// Preselects the service and the secret if they are known, and otherwise a pair without a grant. The page replaces
-/// only the grant whose settings it has shown.
+/// Preselects only the service and the secret of the selected row, so that one key cannot grant a secret to a service
+/// that nobody has chosen.
 pub fn page(selected: &Selected<'_>) -> Result<Page, PageError> {
+    page_with(selected, false)
+}
+
+/// The page as lessons expect it, which also proposes a pair without a grant.
+pub fn former_page(selected: &Selected<'_>) -> Result<Page, PageError> {
+    page_with(selected, true)
+}
+
+/// The page replaces only the grant whose settings it has shown.
+fn page_with(selected: &Selected<'_>, proposes: bool) -> Result<Page, PageError> {
     let view = selected.view;
     let mut services: Vec<&str> = view.services.values().map(service_name).collect();
     let mut secrets: Vec<&str> = view.secrets.values().map(|secret| secret.name.as_str()).collect();
@@ -72,19 +95,25 @@ pub fn page(selected: &Selected<'_>) -> Result<Page, PageError> {
     let grant = |service: &str, secret: &str| {
         view.service_named(service)?.spec.as_ref()?.grants.iter().find(|grant| grant.secret_name == secret)
     };
-    let secret = selected.secret.map(|secret| secret.name.as_str());
-    let lacking_service = || services.iter().copied().find(|name| secret.is_some_and(|it| grant(name, it).is_none()));
-    let service = selected.service.map(service_name).or_else(lacking_service).unwrap_or(first_service);
-    let lacking_secret = || secrets.iter().copied().find(|name| grant(service, name).is_none());
-    let secret = secret.or_else(lacking_secret).unwrap_or(first_secret);
-
-    let options = |names: &[&str]| names.iter().map(|&name| (name.to_owned(), name.to_owned())).collect::<Vec<_>>();
+    let mut secret = selected.secret.map_or("", |secret| secret.name.as_str());
+    let mut service = selected.service.map_or("", service_name);
+    if proposes && service.is_empty() {
+        service = services.iter().copied().find(|name| grant(name, secret).is_none()).unwrap_or(first_service);
+    }
+    if proposes && secret.is_empty() {
+        secret = secrets.iter().copied().find(|name| grant(service, name).is_none()).unwrap_or(first_secret);
+    }
     let mut form = Form::default();
-    let service_field = form.add(choice("Service", options(&services)).choose(&service.to_owned()));
-    let secret_field = form.add(choice("Secret", options(&secrets)).choose(&secret.to_owned()));
+    let service_field = form.add(name_choice("Service", &services, service));
+    let secret_field = form.add(name_choice("Secret", &secrets, secret));
     form.focus = usize::from(selected.service.is_some());
     let shown = grant(service, secret).cloned();
-    let file = FileFields::add(&mut form, shown.as_ref().unwrap_or(&Grant { mode: 0o444, ..Grant::default() }));
+    let file = FileFields::add(&mut form, shown.as_ref().unwrap_or(&Grant { mode: DEFAULT_MODE, ..Grant::default() }));
+    let title = match (secret, service) {
+        ("", "") => "Grant a secret to a service".to_owned(),
+        ("", service) => format!("Grant a secret to {service}"),
+        (secret, _) => format!("Grant {secret} to a service"),
+    };
     let shown_service = service.to_owned();
     let page = Page::new(form, move |form| {
         let service = service_field.chosen(form);
@@ -98,7 +127,14 @@ pub fn page(selected: &Selected<'_>) -> Result<Page, PageError> {
         line.extend(words(["--secret-add", &file.option(form, secret, pinned), service]));
         line
     });
-    Ok(page.titled("Let a service read a secret"))
+    Ok(page.titled(title))
+}
+
+/// An empty `chosen` leaves the choice to the user.
+fn name_choice(label: &'static str, names: &[&str], chosen: &str) -> NewField<Choice<String>> {
+    let none = if chosen.is_empty() { Some("") } else { None };
+    let options = none.into_iter().chain(names.iter().copied()).map(|name| (name.to_owned(), name));
+    choice(label, options).choose(&chosen.to_owned()).required()
 }
 
 /// A service and a secret: one cell of the matrix.

@@ -17,7 +17,7 @@ pub fn report_page(leak: &Exposure) -> Page {
     let mut form = Form::default();
     let proposed = format!("leak-{}-v{version}.md", leak.secret.replace('/', "-"));
     let file = form.add(new_path("File", &proposed).required().hint("a new file on this machine"));
-    let reference = format!("{}@{version}", leak.secret);
+    let reference = if leak.is_whole { leak.secret.clone() } else { format!("{}@{version}", leak.secret) };
     Page::new(form, move |form| words(["secret", "exposure", &reference, "--report", file.text(form)]))
         .titled("Save the report")
 }

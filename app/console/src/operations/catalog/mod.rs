@@ -204,6 +204,7 @@ impl OperationId {
             Self::RevokeSecret if selected.marked.is_none() && selected.version.is_none() => {
                 revoke::old_versions_page(selected.view, selected.secret()?)
             }
+            Self::GrantSecret => grant_secret::former_page(selected.without_marks()?)?,
             _ => self.build(selected)?,
         };
         Ok(self.about(selected, page))

@@ -71,7 +71,7 @@ fn scope_page(view: &ClusterView, secret: &Secret, first: &Scope) -> Page {
         options.push((Scope::Version(secret.current), format!("v{}{used}", secret.current)));
     }
     options.push((Scope::WholeSecret, format!("all of {name}{used}")));
-    let scope = choice("Revoke", options).choose(&Scope::WholeSecret).choose(first);
+    let scope = choice("Versions", options).choose(&Scope::WholeSecret).choose(first);
     let mut form = Form::default();
     let scope = form.add(scope);
     let shred = shred_field(view).map(|field| form.add(field.only_without(&scope, &Scope::OldVersions)));

@@ -96,6 +96,9 @@ impl Field {
                 let bytes = Zeroizing::new(secret.copy(false));
                 self.check_text(std::str::from_utf8(&bytes).unwrap_or("?"))
             }
+            Input::Choice { options, chosen } if self.is_required && options[*chosen].is_empty() => {
+                Err(FormError::NotChosen { label: self.label })
+            }
             _ => Ok(()),
         }
     }
@@ -251,7 +254,7 @@ impl<K> NewField<K> {
         self
     }
 
-    /// Refuses the form while this line is empty.
+    /// Refuses the form while this line, or the text of the chosen option, is empty.
     pub fn required(mut self) -> Self {
         self.field.is_required = true;
         self

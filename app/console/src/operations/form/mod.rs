@@ -21,6 +21,8 @@ pub enum FormError {
     OpenQuote { label: &'static str },
     #[error("fill in {label}")]
     Missing { label: &'static str },
+    #[error("{label}: choose one with left and right, or type its name")]
+    NotChosen { label: &'static str },
     #[error("{label}: {cause}")]
     Invalid { label: &'static str, cause: String },
     #[error("{label}: no option matches what you typed; press backspace to correct it")]

@@ -28,14 +28,16 @@ impl Options<'_> {
         if self.field.search.has_failed() {
             return vec![self.with_others(warning("no such option"), 0..self.names.len(), room.width)];
         }
-        let all = (0..self.names.len()).map(|at| self.option(at));
+        // An empty first option stands for no choice.
+        let first = usize::from(self.names.first().is_some_and(String::is_empty));
+        let all = (first..self.names.len()).map(|at| self.option(at));
         let line = all.reduce(|line, option| line + GAP.into() + option).unwrap_or_default();
         if line.width() <= room.width || self.names.len() == 1 {
             vec![line]
-        } else if self.names.len() <= room.rows.min(OPTIONS_MAX) {
+        } else if first == 0 && self.names.len() <= room.rows.min(OPTIONS_MAX) {
             (0..self.names.len()).map(|at| self.own_row(at, room.width)).collect()
         } else {
-            vec![self.only_chosen(room.width)]
+            vec![self.only_chosen(first, room.width)]
         }
     }
 
@@ -50,10 +52,14 @@ impl Options<'_> {
         if self.is_focused && at == self.chosen && with_keys.width() <= width { with_keys } else { self.option(at) }
     }
 
-    fn only_chosen(&self, width: usize) -> Text {
-        let name = self.names.get(self.chosen).map_or("", String::as_str);
-        let place = format!("  {} of {}", self.chosen + 1, self.names.len());
-        let shown = key("< ") + plain(name) + key(" >") + dim(place);
+    fn only_chosen(&self, first: usize, width: usize) -> Text {
+        let count = self.names.len() - first;
+        let shown = match self.names.get(self.chosen) {
+            Some(name) if self.chosen >= first => {
+                key("< ") + plain(name) + key(" >") + dim(format!("  {} of {count}", self.chosen + 1 - first))
+            }
+            _ => key("< ") + dim(format!("choose one of {count}")) + key(" >"),
+        };
         let with_help = shown.clone() + dim("; or type a name");
         if !self.is_focused || with_help.width() > width {
             return shown;

@@ -2,6 +2,7 @@
 
 mod choice;
 mod plan;
+mod routes;
 mod versions;
 
 use ratatui::layout::Rect;
@@ -26,14 +27,16 @@ const SHELL_LINES: usize = 3;
 const NAME_FIELD: u16 = 20;
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, page: &OperationPage) {
-    let title = match &page.plan {
-        Some(shown) if page.operation.is_ok() => shown.plan.title.clone(),
-        _ => page.page.title().to_owned(),
+    let title = match &page.overview {
+        Some(overview) if page.operation.is_ok() => overview.title.clone(),
+        _ => page.page.title(),
     };
-    let colour = model.options.colour.unwrap_or(Tone::Warning);
-    let context =
-        model.options.context.as_ref().map_or_else(Text::default, |context| toned(format!("on {context}"), colour));
-    let inner = canvas.section(area, title, context, true);
+    let mut note = if page.needs_name() { bad("cannot be undone") } else { Text::default() };
+    if let Some(context) = &model.options.context {
+        let gap = if page.needs_name() { "   " } else { "" };
+        note = note + toned(format!("{gap}on {context}"), model.options.colour.unwrap_or(Tone::Warning));
+    }
+    let inner = canvas.section(area, title, note, true);
     let width = usize::from(inner.width.saturating_sub(2));
     let shell = shell(page, &model.options.advice, width);
     let asks_for_name = page.needs_name() && !page.is_refused();
@@ -41,7 +44,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, page: &Operation
     let prompt = name.map(|name| wrap(&format!("Type {name} to confirm"), width)).unwrap_or_default();
     let prompt_height =
         if prompt.is_empty() { 0 } else { extent(prompt.len()) + 1 + u16::from(!fits_beside(&prompt, width)) };
-    let shell_height = extent(shell.len()) + 2 + prompt_height;
+    let shell_height = extent(shell.len()) + 1 + prompt_height;
     let plan_bottom = inner.bottom().saturating_sub(shell_height);
     let y = fields(canvas, inner, plan_bottom, model, page);
     // The plan gets the rows that the form leaves, and scrolls.
@@ -55,20 +58,23 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, page: &Operation
         confirmation(canvas, end, page, &prompt);
         end = below(end, prompt_height);
     }
-    if end.height < 2 || !page.has_command_line() {
-        return;
-    }
-    let text = canvas.section(end, "Equivalent shell command", Text::default(), false);
-    canvas.lines(text, shell);
+    canvas.lines(end, shell);
 }
 
 /// Draws the plan with its verdict, which is never scrolled away. Returns the row below it.
 fn what_happens(canvas: &mut Canvas<'_>, area: Rect, page: &OperationPage) -> u16 {
     // Without a form, the plan is all that the page shows, so it needs no title. Its verdict then stands below it.
-    let has_title = !page.page.form.fields.is_empty();
-    let frame = if has_title || area.height < 6 { 1 } else { 2 };
-    let room = usize::from(area.height.saturating_sub(frame));
-    let (verdict, lines) = plan::what_happens(page, usize::from(area.width.saturating_sub(2)), room);
+    // A revocation has headings of its own.
+    let revokes = page.plan.as_ref().is_some_and(|shown| !shown.plan.revoked.is_empty());
+    let has_title = !page.page.form.fields.is_empty() && !revokes;
+    let frame = if has_title || revokes || area.height < 6 { 1 } else { 2 };
+    let mut room = usize::from(area.height.saturating_sub(frame));
+    // The last line of a revocation is needed only to say that there is more.
+    let height = if revokes { area.height.into() } else { room };
+    let (verdict, lines) = plan::what_happens(page, usize::from(area.width.saturating_sub(2)), height);
+    if lines.len() <= height {
+        room = height;
+    }
     let shown = lines.len().min(room);
     let last_top = lines.len() - shown;
     let top = page.top.min(last_top);
@@ -95,16 +101,28 @@ fn shell(page: &OperationPage, advice: &Advice, width: usize) -> Vec<Text> {
     }
     let more = lines.len().saturating_sub(SHELL_LINES);
     let more = (more > 0).then(|| dim(format!("  and {more} more")));
-    let shown = lines.take(SHELL_LINES).flat_map(|line| {
-        let lines = wrap(&advice.complete(&line), width.saturating_sub(4));
-        let last = lines.len().saturating_sub(1);
-        let shown = move |(at, line): (usize, String)| {
-            let mark = if at == 0 { dim("$ ") } else { plain("  ") };
-            mark + plain(if at < last { format!("{line} \\") } else { line })
-        };
-        lines.into_iter().enumerate().map(shown)
-    });
+    let shown = lines.take(SHELL_LINES).flat_map(|line| continued(&advice.complete(&line), width.saturating_sub(4)));
     shown.chain(more).collect()
+}
+
+/// Breaks a command line as a shell continues it. A word that is wider than a line goes on in the first column.
+fn continued(command: &str, width: usize) -> Vec<Text> {
+    let mut lines = Vec::new();
+    let wrapped = wrap(command, width);
+    for (at, words) in wrapped.iter().enumerate() {
+        let mut start = if at == 0 { "$ " } else { "  " };
+        let characters: Vec<char> = words.chars().collect();
+        let mut pieces = characters.chunks(width.max(1)).peekable();
+        while let Some(piece) = pieces.next() {
+            let end = match pieces.peek() {
+                Some(_) => "\\",
+                None if at + 1 < wrapped.len() => " \\",
+                None => "",
+            };
+            lines.push(dim(format!("{}{}{end}", std::mem::take(&mut start), String::from_iter(piece))));
+        }
+    }
+    lines
 }
 
 /// Draws the form, which shares the rows above `plan_bottom` with the plan. Returns the row below it.

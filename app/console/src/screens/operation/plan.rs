@@ -1,16 +1,30 @@
 //! Lays out the plan of a change: its verdict, its warnings, and the objects by what happens to them.
 
-use wardroom_api::v1::{CheckLevel, PlanAction};
-use wardroom_view::plan_text::PlanLine;
+use wardroom_api::v1::CheckLevel;
+use wardroom_commands::output::{Overview, Plan};
+use wardroom_view::plan_text::{PlanLine, Verb};
 
-use super::versions;
+use super::{routes, versions};
 use crate::model::operation::OperationPage;
 use crate::operations::ConsoleChange;
 use crate::theme::{Tone, sign};
-use crate::widgets::{Text, bad, dim, good, key, plain, toned, warning, wrap};
+use crate::widgets::{Text, bad, dim, good, key, line, plain, strong, toned, warning, wrap};
+
+/// The widest column for the subject of a step.
+const SUBJECT: usize = 26;
+/// The column of the headings.
+pub const HEADING: usize = 12;
+/// The room for `12 more: pgdn` behind the verdict.
+const SCROLL_NOTE: usize = 16;
+/// Of more files, only the number is shown.
+const MARKS_MAX: usize = 8;
+/// A longer drawing of grants comes after the steps.
+const ROUTES_FIRST: usize = 6;
+
+pub const TITLE: &str = "What will happen";
 
 /// Returns the fact that decides, if it fits beside the title, and the lines below it: first what else matters, then
-/// what happens to each object. Its parts are set apart if they still fit into `height` lines.
+/// what happens to each object. Its parts are set apart as far as they still fit into `height` lines.
 pub fn what_happens(page: &OperationPage, width: usize, height: usize) -> (Text, Vec<Text>) {
     if let Err(error) = &page.operation {
         let reason = error.to_string();
@@ -28,32 +42,112 @@ pub fn what_happens(page: &OperationPage, width: usize, height: usize) -> (Text,
         return (Text::default(), marked(&warning(sign::WAITING), &problem, width));
     }
     let waits = page.is_plan_outdated && page.plan_waits();
-    let Some(text) = page.text.as_ref().filter(|_| !waits) else {
+    let (Some(shown), Some(overview), false) = (&page.plan, &page.overview, waits) else {
         let waiting = if waits { "the plan appears when you leave this field" } else { "preparing the plan ..." };
         return (Text::default(), vec![dim(waiting)]);
     };
+    let (verdict, mut parts) = if shown.plan.revoked.is_empty() {
+        change(page, overview, width, height)
+    } else {
+        (Text::default(), revocation(&shown.plan, overview, width))
+    };
+    parts.push(page.operation.iter().flat_map(|operation| &operation.details).chain(&page.printed).cloned().collect());
+    parts.retain(|part| !part.is_empty());
+    let mut spare = height.saturating_sub(parts.iter().map(Vec::len).sum());
+    let mut lines = Vec::new();
+    for part in parts {
+        if !lines.is_empty() && spare > 0 {
+            lines.push(Text::default());
+            spare -= 1;
+        }
+        lines.extend(part);
+    }
+    lines.extend(names(&overview.text.lines, width));
+    (verdict, lines)
+}
+
+/// The verdict of any change but a revocation, and the parts of its plan.
+fn change(page: &OperationPage, overview: &Overview, width: usize, height: usize) -> (Text, Vec<Vec<Text>>) {
+    let text = &overview.text;
     let (checks, steps): (Vec<&PlanLine>, Vec<&PlanLine>) = text.lines.iter().partition(|it| it.subject.is_empty());
     let others = checks.into_iter().filter(|check| check.text != text.verdict);
     let mut parts = vec![others.flat_map(|check| marked(&mark(check.level), &check.text, width)).collect()];
     if let Some(change) = page.plan.as_ref().and_then(|shown| shown.versions.as_ref()) {
         parts.push(versions::lines(change, width));
     }
-    parts.extend(step_groups(steps, loss_heading(page), width));
-    parts.push(page.operation.iter().flat_map(|operation| &operation.details).chain(&page.printed).cloned().collect());
-    let verdict = mark(text.level) + plain(format!(" {}", text.verdict));
+    let routes = routes::lines(&overview.routes, width);
+    let steps = step_lines(steps, loss_heading(page), width);
+    parts.extend(if routes.len() <= ROUTES_FIRST { [routes, steps] } else { [steps, routes] });
+    let is_checked = page.plan.as_ref().is_some_and(|shown| shown.plan.is_checked);
+    let (sign, words) = match text.level {
+        CheckLevel::Ok if page.operation.as_ref().is_ok_and(|operation| !operation.changes) => {
+            (mark(CheckLevel::Ok), "this changes nothing in the cluster")
+        }
+        // Only what has been checked is good.
+        CheckLevel::Ok if !is_checked => (mark(CheckLevel::Unspecified), text.verdict.as_str()),
+        level => (mark(level), text.verdict.as_str()),
+    };
+    let verdict = sign.clone() + plain(format!(" {words}"));
     let scrolls = parts.iter().map(Vec::len).sum::<usize>() > height;
-    let fits = verdict.width() + TITLE.len() + 8 + if scrolls { SCROLL_NOTE } else { 0 } <= width;
-    if !fits {
-        parts[0].splice(..0, marked(&mark(text.level), &text.verdict, width));
+    if verdict.width() + TITLE.len() + 8 + if scrolls { SCROLL_NOTE } else { 0 } <= width {
+        return (verdict, parts);
     }
-    parts.retain(|part| !part.is_empty());
-    let spaced = parts.join(&Text::default());
-    (if fits { verdict } else { Text::default() }, if spaced.len() <= height { spaced } else { parts.concat() })
+    parts[0].splice(..0, marked(&sign, words, width));
+    (Text::default(), parts)
+}
+
+/// What prevents a revocation, what it does, and what it leaves.
+fn revocation(plan: &Plan, overview: &Overview, width: usize) -> Vec<Vec<Text>> {
+    let (checks, steps): (Vec<&PlanLine>, Vec<&PlanLine>) =
+        overview.text.lines.iter().partition(|line| line.subject.is_empty());
+    let (refusals, warnings): (Vec<&PlanLine>, Vec<&PlanLine>) =
+        checks.into_iter().partition(|check| check.level == CheckLevel::Blocked);
+    if !refusals.is_empty() {
+        return vec![refusals.iter().flat_map(|check| marked(&mark(check.level), &check.text, width)).collect()];
+    }
+    let title = strong("What will remain ");
+    let mut remains = vec![title.clone() + line(sign::RULE.to_string().repeat(width.saturating_sub(title.width())))];
+    let indent = plan.remains.iter().map(|it| plain(&it.what).width() + 5).max().unwrap_or(0).min(width / 2);
+    for remainder in &plan.remains {
+        let what = warning(sign::WARNING) + plain(format!(" {} ", remainder.what));
+        remains.extend(beside(what, indent, wrap(&remainder.advice, width - indent).into_iter().map(dim).collect()));
+    }
+    remains.extend(warnings.iter().flat_map(|check| marked(&mark(check.level), &check.text, width)));
+    if remains.len() == 1 {
+        remains.push(good(sign::GOOD) + dim(" no known backup or running program has the value"));
+    }
+    let mut parts = vec![step_lines(steps.clone(), "STOPS", width), remains];
+    if steps.iter().any(|step| step.verb == Verb::TakesFrom) {
+        let advice = dim("To replace the value without an outage, rotate it instead: ");
+        parts.push(vec![advice + key("esc") + dim(", then ") + key("r")]);
+    }
+    parts
+}
+
+/// The objects that the lines above only count.
+fn names(lines: &[PlanLine], width: usize) -> Vec<Text> {
+    let mut all = Vec::new();
+    for counted in lines.iter().filter(|line| !line.names.is_empty()) {
+        all.extend([Text::default(), plain(&counted.subject) + dim(":")]);
+        all.extend(wrap(&counted.names.join(", "), width).into_iter().map(dim));
+    }
+    all
 }
 
 fn marked(mark: &Text, text: &str, width: usize) -> Vec<Text> {
-    let marks = std::iter::once(mark.clone() + " ".into()).chain(std::iter::repeat(plain("  ")));
-    marks.zip(wrap(text, width.saturating_sub(2))).map(|(mark, line)| mark + plain(line)).collect()
+    beside(mark.clone(), 2, wrap(text, width.saturating_sub(2)).into_iter().map(plain).collect())
+}
+
+/// Puts lines to the right of `head`, from the column `indent` on. A wider head gets a line of its own.
+fn beside(mut head: Text, indent: usize, rest: Vec<Text>) -> Vec<Text> {
+    let mut lines = Vec::new();
+    if head.width() > indent {
+        lines.push(std::mem::take(&mut head));
+    }
+    for text in rest {
+        lines.push(std::mem::take(&mut head).padded(indent) + text);
+    }
+    lines
 }
 
 fn mark(level: CheckLevel) -> Text {
@@ -65,62 +159,49 @@ fn mark(level: CheckLevel) -> Text {
     }
 }
 
-/// The widest column for the subject of a step.
-const SUBJECT: usize = 26;
-/// The column of the headings.
-pub const HEADING: usize = 12;
-/// The room for `12 more: pgdn` behind the verdict.
-const SCROLL_NOTE: usize = 16;
-
-pub const TITLE: &str = "What will happen";
-
 /// The heading of the objects that lose something. Not every such loss stops them.
 fn loss_heading(page: &OperationPage) -> &'static str {
     match page.operation.as_ref().map(|operation| operation.command.noun) {
         Ok("demo") => "BREAKS",
         Ok("secret" | "config" | "node") => "AFFECTS",
-        _ => Group::of(PlanAction::Cut).heading,
+        _ => "STOPS",
     }
 }
 
-/// Groups the steps by what happens, with the most harmful first and what stays last.
-fn step_groups(mut steps: Vec<&PlanLine>, loss_heading: &str, width: usize) -> Vec<Vec<Text>> {
-    steps.sort_by_key(|step| Group::of(step.action).rank);
-    let widest = |widths: &mut dyn Iterator<Item = usize>| match widths.max() {
-        None | Some(0) => 0,
-        Some(widest) => widest.min(SUBJECT) + 3,
-    };
-    let headings = if steps.iter().all(|step| step.action == PlanAction::Unspecified) { 0 } else { HEADING };
-    let subjects = widest(&mut steps.iter().map(|step| subject(step).width()));
-    let amounts = widest(&mut steps.iter().map(|step| plain(&step.amount).width()));
+/// The steps by verb, with the most harmful first and what stays last.
+fn step_lines(mut steps: Vec<&PlanLine>, loss_heading: &'static str, width: usize) -> Vec<Text> {
+    steps.sort_by_key(|step| step.verb);
+    let headings = if steps.iter().all(|step| step.verb == Verb::None) { 0 } else { HEADING };
+    let subjects = column(steps.iter().map(|step| subject(step).width()));
+    let amounts = column(steps.iter().map(|step| plain(&step.amount).width()));
     let indent = headings + subjects + amounts;
-    let mut groups = Vec::new();
-    for group in steps.chunk_by(|a, b| Group::of(a.action).rank == Group::of(b.action).rank) {
-        let mut lines = Vec::new();
+    let mut lines = Vec::new();
+    for group in steps.chunk_by(|a, b| a.verb == b.verb) {
+        let mut title = heading(group[0].verb, loss_heading);
         for step in group {
-            let heading = match step.action {
-                _ if !lines.is_empty() => "",
-                PlanAction::Cut => loss_heading,
-                action => Group::of(action).heading,
-            };
-            let mut head = toned(heading, Tone::Heading).padded(headings) + subject(step);
+            let mut head = std::mem::take(&mut title).padded(headings) + subject(step);
             if subject(step).width() > SUBJECT {
                 lines.push(std::mem::take(&mut head));
             }
-            head = head.padded(headings + subjects) + plain(&step.amount).padded(amounts);
-            let mut description = description(step, width.saturating_sub(indent)).into_iter();
-            lines.push(head + description.next().unwrap_or_default());
-            lines.extend(description.map(|part| plain(" ".repeat(indent)) + part));
+            head = head.padded(headings + subjects) + plain(&step.amount);
+            lines.extend(beside(head, indent, description(step, width.saturating_sub(indent))));
         }
-        groups.push(lines);
     }
-    groups
+    lines
+}
+
+/// The width of a column with such cells, and of the gap behind it.
+fn column(widths: impl Iterator<Item = usize>) -> usize {
+    match widths.max() {
+        None | Some(0) => 0,
+        Some(widest) => widest.min(SUBJECT) + 3,
+    }
 }
 
 /// Below a heading, the name says what matters, and the rest only explains it.
 fn description(step: &PlanLine, width: usize) -> Vec<Text> {
-    let tone = match (step.level, step.action) {
-        (CheckLevel::Ok, PlanAction::Unspecified | PlanAction::Blocked) => Tone::Plain,
+    let tone = match (step.level, step.verb) {
+        (CheckLevel::Ok, Verb::None | Verb::Blocked) => Tone::Plain,
         (CheckLevel::Ok, _) => Tone::Dim,
         (level, _) => return marked(&mark(level), &step.text, width),
     };
@@ -128,39 +209,29 @@ fn description(step: &PlanLine, width: usize) -> Vec<Text> {
 }
 
 fn subject(step: &PlanLine) -> Text {
-    let Group { symbol, tone, .. } = Group::of(step.action);
-    let name_tone = match step.action {
-        PlanAction::Blocked | PlanAction::Destroy => Tone::Bad,
-        PlanAction::Keep => Tone::Plain,
-        _ => Tone::Strong,
-    };
-    toned(symbol, tone) + toned(&step.subject, name_tone)
-}
-
-/// How the steps with one action are shown.
-struct Group {
-    rank: u8,
-    heading: &'static str,
-    symbol: &'static str,
-    /// That of the symbol.
-    tone: Tone,
-}
-
-impl Group {
-    fn of(action: PlanAction) -> Self {
-        let (rank, heading, symbol, tone) = match action {
-            // The lines of a rotation are sentences, which need no heading.
-            PlanAction::Unspecified => (0, "", "", Tone::Strong),
-            PlanAction::Blocked => (1, "BLOCKED", "! ", Tone::Bad),
-            PlanAction::Cut => (2, "STOPS", "- ", Tone::Bad),
-            PlanAction::Erase => (3, "ERASES", "- ", Tone::Bad),
-            PlanAction::Destroy => (4, "DESTROYS", "- ", Tone::Bad),
-            PlanAction::WriteOff => (5, "WRITES OFF", "- ", Tone::Warning),
-            PlanAction::Create => (6, "CREATES", "+ ", Tone::Good),
-            PlanAction::Restart => (7, "RESTARTS", "~ ", Tone::Accent),
-            PlanAction::Swap | PlanAction::Move | PlanAction::Signal => (8, "CHANGES", "~ ", Tone::Accent),
-            PlanAction::Keep => (9, "KEEPS", "= ", Tone::Dim),
-        };
-        Self { rank, heading, symbol, tone }
+    let name = toned(&step.subject, if step.verb == Verb::Keeps { Tone::Plain } else { Tone::Strong });
+    match step.files {
+        files @ 1..=MARKS_MAX => bad(sign::BAD.repeat(files) + " ") + name,
+        _ => name,
     }
+}
+
+fn heading(verb: Verb, loss_heading: &'static str) -> Text {
+    let (word, tone) = match verb {
+        Verb::None => ("", Tone::Plain),
+        Verb::Blocked => ("BLOCKED", Tone::Bad),
+        Verb::Destroys => ("DESTROYS", Tone::Bad),
+        Verb::Erases => ("ERASES", Tone::Bad),
+        Verb::Disables => ("DISABLES", Tone::Bad),
+        Verb::Stops => (loss_heading, Tone::Bad),
+        Verb::TakesFrom => ("TAKES FROM", Tone::Warning),
+        Verb::WritesOff => ("WRITES OFF", Tone::Warning),
+        Verb::Grants => ("GRANTS", Tone::Accent),
+        Verb::Reaches => ("REACHES", Tone::Warning),
+        Verb::Creates => ("CREATES", Tone::Good),
+        Verb::Restarts => ("RESTARTS", Tone::Accent),
+        Verb::Changes => ("CHANGES", Tone::Accent),
+        Verb::Keeps => ("KEEPS", Tone::Heading),
+    };
+    toned(word, tone)
 }

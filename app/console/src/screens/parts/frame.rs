@@ -17,7 +17,6 @@ use crate::model::operation::Changed;
 use crate::model::overlay::{Overlay, TextPage};
 use crate::model::size::WIDE;
 use crate::model::{Level, Link, Model, TABS};
-use crate::operations::State;
 use crate::screens::{Canvas, lesson};
 use crate::theme::{Tone, sign};
 use crate::widgets::{Text, accent, bad, dim, extent, good, key, plain, strong, toned, warning, wrap};
@@ -149,38 +148,36 @@ fn tabs(canvas: &mut Canvas<'_>, model: &Model) {
     }
 }
 
+fn mark(level: Level) -> Text {
+    match level {
+        Level::Info => dim(sign::NOTHING),
+        Level::Good => good(sign::GOOD),
+        Level::Warn => warning(sign::WARNING),
+        Level::Bad => bad(sign::BAD),
+    }
+}
+
 /// The latest result. A failure takes precedence over a success.
 fn notice(model: &Model) -> Option<(Text, String)> {
     // On the page of the next change, an earlier result would read as the result of that one.
     let is_current = |at_ms: i64| model.operation.is_none() || at_ms >= model.opened_ms;
     let message = model.message().filter(|message| is_current(message.at_ms));
     let last_change = model.last_change.as_ref().filter(|it| it.is_shown(model.now_ms));
-    let last_change = last_change.filter(|it| match it.progress.state {
-        State::UnderWay => true,
-        State::Done => it.since_ms() >= model.opened_ms,
-        State::Failed => is_current(it.since_ms()),
+    let last_change = last_change.filter(|it| match it.level {
+        None => true,
+        Some(Level::Bad) => is_current(it.since_ms),
+        Some(_) => it.since_ms >= model.opened_ms,
     });
     // The page of a new key says by itself what comes next.
     let last_change = last_change.filter(|_| !matches!(model.overlay, Some(Overlay::Shown(_))));
     if let Some(last_change) = last_change
-        && message.is_none_or(|message| message.level < Level::Warn && message.at_ms <= last_change.since_ms())
+        && message.is_none_or(|message| message.level < Level::Warn && message.at_ms <= last_change.since_ms)
     {
-        let mark = match last_change.progress.state {
-            State::UnderWay => accent(sign::UNDER_WAY),
-            State::Done => good(sign::GOOD),
-            State::Failed => bad(sign::BAD),
-        };
-        return Some((mark, last_change.progress.text.clone()));
+        return Some((last_change.level.map_or_else(|| accent(sign::UNDER_WAY), mark), last_change.text.clone()));
     }
     if let Some(message) = message {
-        let mark = match message.level {
-            Level::Info => dim(sign::NOTHING),
-            Level::Good => good(sign::GOOD),
-            Level::Warn => warning(sign::WARNING),
-            Level::Bad => bad(sign::BAD),
-        };
         let times = if message.times > 1 { format!(" ({} times)", message.times) } else { String::new() };
-        return Some((mark, format!("{}{times}", message.text)));
+        return Some((mark(message.level), format!("{}{times}", message.text)));
     }
     if let Link::Stale { since_ms, reason } = &model.link {
         let since = time::clock(*since_ms);

@@ -178,10 +178,10 @@ fn open_leak(model: &mut Model, reference: &str) {
         let (name, number) = split_version(reference)?;
         // What is gone may still be in the audit records, which the screen reads.
         let Ok(secret) = lookup::secret(&model.cluster, name) else {
-            return Ok(ScreenId::Leak { secret: name.to_owned(), version: number });
+            return Ok(ScreenId::Leak { secret: name.to_owned(), version: number, is_result: false });
         };
         let version = if number == 0 { exposed_version(secret, 0)?.number } else { number };
-        Ok(ScreenId::Leak { secret: secret.name.clone(), version })
+        Ok(ScreenId::Leak { secret: secret.name.clone(), version, is_result: false })
     };
     match screen() {
         Ok(screen) => navigation::show(model, screen),

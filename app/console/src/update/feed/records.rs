@@ -1,4 +1,4 @@
-//! Reads the audit records that are older than those of the watch stream, once a screen needs them.
+//! Reads the audit records that are older than those of the watch stream, once a screen or a verdict needs them.
 
 use wardroom_api::v1::{AuditRecord, Kind, ListRequest};
 use wardroom_api::{CallError, ClusterObject};
@@ -21,7 +21,8 @@ pub fn sync(model: &mut Model) {
         }
         model.older_records = OlderRecords::NotRead;
     }
-    let is_needed = lists::shown(model).any(|list| list.needs_older_records);
+    let is_needed = lists::shown(model).any(|list| list.needs_older_records)
+        || model.last_change.as_ref().is_some_and(|followed| followed.needs_records(&model.cluster));
     match model.older_records {
         // The next screen that needs them tries again.
         OlderRecords::Failed(_) if !is_needed || model.link != Link::Live => {
@@ -49,5 +50,6 @@ pub fn on_response(model: &mut Model, response: Result<Response, CallError>) {
         Ok(_) => OlderRecords::NotRead,
         Err(error) => OlderRecords::Failed(error_with_hint(&error)),
     };
+    model.refresh_progress();
     model.needs(Rebuild::Rows);
 }

@@ -28,7 +28,7 @@ use crate::update::navigation;
 /// Opens the page of an operation for the selected or marked rows.
 pub fn open_selected(model: &mut Model, id: OperationId) {
     let supported = id.check_supported(&model.cluster, model.is_demo);
-    let page = if presses_former_keys(model) { OperationId::former_page } else { OperationId::page };
+    let page = if presses_former_keys(model, id) { OperationId::former_page } else { OperationId::page };
     match supported.and_then(|()| page(id, &selection::all(model))) {
         Ok(page) if id == OperationId::PauseOrResumeRotation => match Operation::of_lines(page.lines()) {
             Ok(operation) => run_unconfirmed(model, operation),
@@ -39,9 +39,10 @@ pub fn open_selected(model: &mut Model, id: OperationId) {
     }
 }
 
-/// Whether a lesson in format 1 is about to press the keys for the page.
-fn presses_former_keys(model: &Model) -> bool {
-    model.coach.as_ref().is_some_and(|coach| coach.lesson.format == Format::First && !coach.typing.is_empty())
+/// Whether a lesson is about to press keys that may be meant for an earlier form of the page.
+fn presses_former_keys(model: &Model, id: OperationId) -> bool {
+    let Some(coach) = &model.coach else { return false };
+    !coach.typing.is_empty() && (coach.lesson.format == Format::First || id == OperationId::GrantSecret)
 }
 
 pub fn open(model: &mut Model, page: Page) {

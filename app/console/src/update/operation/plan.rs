@@ -81,7 +81,7 @@ fn request(model: &mut Model) {
         return;
     }
     if !operation.has_plan() {
-        let plan = ShownPlan::without_effects(operation, page.page.title(), page.page.verb);
+        let plan = ShownPlan::without_effects(operation, &page.page.title(), page.page.verb);
         return page.set_plan(plan, &model.cluster, model.now_ms);
     }
     if page.plan_waits() {
@@ -106,7 +106,7 @@ pub fn arrived(model: &mut Model, mut transcripts: Vec<Transcript>) {
                 plans.push(plan);
                 notes.clear();
             }
-            let plan = ShownPlan::new(transcripts, operation, page.page.title(), &model.cluster);
+            let plan = ShownPlan::new(transcripts, operation, &page.page.title(), &model.cluster);
             page.set_plan(plan, &model.cluster, model.now_ms);
         }
         _ => request(model),

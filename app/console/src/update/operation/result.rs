@@ -11,13 +11,13 @@ use crate::keymap::{self, Context};
 use crate::model::Overlay;
 use crate::model::RevealKind;
 use crate::model::ScreenId;
-use crate::model::operation::{ChangeProgress, Changed};
+use crate::model::operation::Changed;
 use crate::model::overlay::Reveal;
 use crate::model::overlay::RevealStage;
 use crate::model::overlay::TextPage;
 use crate::model::overlay::word;
-use crate::model::{Dirty, Level, Model};
-use crate::operations::{ConsoleChange, Operation, one_line};
+use crate::model::{Dirty, FollowedChanges, Level, Model};
+use crate::operations::{ConsoleChange, Operation, in_cluster, one_line};
 use crate::theme::Tone;
 use crate::update::{lock, navigation};
 use crate::widgets::{Text, dim, plain, toned, wrap};
@@ -102,7 +102,7 @@ fn keeps_page(model: &mut Model, transcript: &Transcript) -> bool {
                 plan::renew(model);
             }
             if let Some(page) = &mut model.operation {
-                page.note = Some((Level::Bad, one_line(error)));
+                page.note = Some((Level::Bad, in_cluster(error, &model.cluster)));
                 page.printed = printed(transcript);
                 page.printed.extend(remarks(&transcript.notes).map(|note| plain(note.line())));
             }
@@ -170,7 +170,10 @@ fn follow(model: &mut Model, changes: Vec<Outcome>, notes: &[Note]) {
     for note in notes {
         model.show_message(if note.level == NoteLevel::Warning { Level::Warn } else { Level::Info }, &note.text);
     }
-    model.last_change = Some(ChangeProgress::new(changes, model.now_ms));
+    let is_erasure = matches!(changes[..], [Outcome::Accepted(_, Change::Erasure { .. })]);
+    let mut followed = FollowedChanges::new(changes, model.now_ms);
+    followed.has_page = is_erasure && matches!(model.screen(), ScreenId::Leak { .. });
+    model.last_change = Some(followed);
     model.refresh_progress();
 }
 
@@ -196,7 +199,7 @@ fn show_runner_token(model: &mut Model, token: Confidential) {
 fn show_leaks(model: &mut Model, found: &[(String, u32)]) {
     let (name, version) = &found[0];
     if let Some(secret) = model.cluster.secret_named(name) {
-        navigation::show(model, ScreenId::Leak { secret: secret.name.clone(), version: *version });
+        navigation::show(model, ScreenId::Leak { secret: secret.name.clone(), version: *version, is_result: false });
     }
     let mut all: Vec<String> = found.iter().map(|(name, version)| format!("{name}@{version}")).collect();
     all.dedup();
@@ -239,25 +242,19 @@ fn printed(transcript: &Transcript) -> Vec<Text> {
     lines
 }
 
-/// The steps of a revoked credential, which happen at another system and may fail there.
-fn steps_screen(model: &Model, change: &Change) -> Option<ScreenId> {
-    let Change::Erasure { secret_id, secret_name, version, .. } = change else { return None };
-    let is_managed = model.cluster.secrets.get(secret_id).is_some_and(|secret| !secret.credentials.is_empty());
-    is_managed.then(|| ScreenId::Leak { secret: secret_name.clone(), version: *version })
-}
-
 /// The screen that shows the progress of a change.
 fn progress_screen(model: &Model, change: &Change) -> Option<ScreenId> {
     let shows_grants = matches!(model.screen(), ScreenId::Secrets | ScreenId::Secret(_) | ScreenId::Grants);
-    if let Some(steps) = steps_screen(model, change) {
-        return Some(steps).filter(|_| !matches!(model.screen(), ScreenId::Leak { .. }));
-    }
     Some(match change {
         // That screen shows the progress itself.
         _ if matches!(model.screen(), ScreenId::Leak { .. }) => return None,
+        // A lesson goes on with the keys of the screen that it expects.
+        Change::Erasure { secret_name, version, .. } if model.coach.is_none() => {
+            ScreenId::Leak { secret: secret_name.clone(), version: *version, is_result: true }
+        }
         // The map shows these as they happen.
         Change::Rotation { .. } | Change::Erasure { .. } if *model.screen() == ScreenId::Cluster => return None,
-        Change::Rotation { secret_id } | Change::Erasure { secret_id, .. } => ScreenId::Secret(secret_id.clone()),
+        Change::Rotation { secret_id, .. } | Change::Erasure { secret_id, .. } => ScreenId::Secret(secret_id.clone()),
         // The user may want to change more of them.
         Change::Service { .. } if shows_grants => return None,
         Change::Service { id } if model.cluster.services.contains_key(id) => ScreenId::Service(id.clone()),

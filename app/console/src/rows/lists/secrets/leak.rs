@@ -7,24 +7,24 @@ use wardroom_api::audit::DOCKER_SWARM;
 use wardroom_api::v1::AuditRecord;
 use wardroom_commands::output::columns::holder::{NOW, WHEN, WHERE, WHO};
 use wardroom_view::access::history::Reader;
-use wardroom_view::exposure::{Exposure, Holder, Leaked, Step};
+use wardroom_view::exposure::{Exposure, Goal, Holder, Leaked, Step, remains};
 use wardroom_view::{format, time};
 
 use crate::input::char_key;
 use crate::model::gathered::Gathered;
-use crate::model::size::WIDE;
-use crate::model::{Model, ScreenId};
+use crate::model::{ListId, Model, ScreenId};
 use crate::operations::OperationId;
 use crate::rows::binding::{Action, Binding};
 use crate::rows::details::{Details, fix_command};
 use crate::rows::{Cell, Description, Row, Selection, Table, cells};
 use crate::theme::{Tone, sign};
 use crate::widgets::text::Track;
-use crate::widgets::{Column, Text, accent, bad, dim, extent, good, plain, warning};
+use crate::widgets::{Column, Text, accent, bad, dim, good, plain, warning};
 
 pub static STEPS: Description = Description {
     gather,
     needs_older_records: true,
+    first_row: first_open_step,
     details: step_details,
     select,
     fix: next_command,
@@ -40,21 +40,19 @@ pub static HOLDERS: Description = Description {
     ..Description::new(holders_table)
 };
 
-/// On a lower terminal, the further lines of one step would push other steps out.
-const WRAPS_FROM_HEIGHT: u16 = 32;
-
 const ACTIONS: &[Binding] = &[
     Binding::new("remedy", &[char_key('f')], Action::Fix)
         .writing()
         .bar("fix")
         .help("open the command for the next step"),
+    Binding::new("copy", &[char_key('c')], Action::Copy).bar("copy").help("copy the statement or command of the step"),
     Binding::new("save-report", &[char_key('S')], Action::Change(OperationId::SaveLeakReport))
         .bar("save the report")
         .help("write the report to a Markdown file"),
 ];
 
 fn gather(model: &Model, gathered: &mut Gathered) {
-    let ScreenId::Leak { secret, version } = model.screen() else { return };
+    let ScreenId::Leak { secret, version, .. } = model.screen() else { return };
     let view = &model.cluster;
     gathered.leaked_id = view.secret_named(secret).map(|secret| secret.id.clone());
     // With only some of the records, holders would be missing.
@@ -150,29 +148,86 @@ fn exposed_cells(exposed: &Exposed<'_>, mut track: Track) -> Vec<Cell> {
     }
 }
 
-pub fn steps_table<'a>(model: &'a Model) -> Table<'a> {
-    let steps = model.gathered.exposure.iter().flat_map(|exposure| &exposure.steps);
-    let row = |step: &&'a Step| Row::new(&step.goal, &step.goal).problem(!step.is_done);
-    let cells = |step: &&Step| vec![goal(step), if step.is_done { dim(&step.proof) } else { warning(&step.proof) }];
-    let widest = steps.clone().map(|step| goal(step).width()).max().unwrap_or(0);
-    let table = Table::of(vec![Column::untitled(); 2], steps.collect(), row, cells);
-    if model.size.width >= WIDE && model.size.height >= WRAPS_FROM_HEIGHT {
-        table.wrapping_after(extent(widest) + 3)
-    } else {
-        table
+/// A step, or the backups, for which wardroom has none.
+pub struct StepRow<'a> {
+    key: &'static str,
+    pub title: String,
+    pub text: String,
+    pub step: Option<&'a Step>,
+}
+
+impl StepRow<'_> {
+    pub fn is_done(&self) -> bool {
+        self.step.is_some_and(|step| step.is_done)
+    }
+
+    fn mark(&self) -> Text {
+        match self.step {
+            Some(step) if step.is_done => good(sign::GOOD),
+            Some(step) if step.has_failed => bad(sign::BAD),
+            // Nothing but the operator ends these.
+            None => warning(sign::WARNING),
+            Some(step) if !step.command.is_empty() => warning(sign::WARNING),
+            Some(_) => dim(sign::WAITING),
+        }
     }
 }
 
-/// An open goal alone would read as a fact.
-fn goal(step: &Step) -> Text {
-    let mark = if step.is_done {
-        good(format!("{} done: ", sign::GOOD))
-    } else if step.has_failed {
-        bad(format!("{} to do:", sign::BAD))
-    } else {
-        warning(format!("{} to do:", sign::WAITING))
+/// Whether the screen shows what a revocation has left, which has the steps in its own order.
+pub fn is_result(model: &Model) -> bool {
+    let has_revoked = model.gathered.exposure.iter().flat_map(|it| &it.credentials).any(|it| it.revoked);
+    has_revoked || matches!(model.screen(), ScreenId::Leak { is_result: true, .. })
+}
+
+pub fn step_rows(model: &Model) -> Vec<StepRow<'_>> {
+    let Some(exposure) = &model.gathered.exposure else { return Vec::new() };
+    let mut steps: Vec<&Step> = exposure.steps.iter().collect();
+    if is_result(model) {
+        steps.retain(|step| !step.is_done || !matches!(step.goal, Goal::Replaced | Goal::Delivered));
+        steps.sort_by_key(|step| step.goal);
+    }
+    let mut rows = Vec::new();
+    for step in steps {
+        let title = step.goal.title(step.is_done).to_owned();
+        rows.push(StepRow { key: step.goal.text(), title, text: step.proof.clone(), step: Some(step) });
+    }
+    let backups = exposure.backups_left();
+    if !backups.is_empty() {
+        let title = format!("Delete {}", format::count(backups.len(), "backup"));
+        rows.push(StepRow {
+            key: "backups",
+            title,
+            text: remains::end_of_backups(&model.cluster, &backups),
+            step: None,
+        });
+    }
+    rows
+}
+
+fn selected_step(model: &Model) -> Option<StepRow<'_>> {
+    let key = model.selected(ListId::LeakSteps)?;
+    step_rows(model).into_iter().find(|row| row.key == key)
+}
+
+/// The selected step, or the first open one if that is done.
+pub fn step_in_view(model: &Model) -> Option<StepRow<'_>> {
+    match selected_step(model) {
+        Some(row) if !row.is_done() => Some(row),
+        _ => step_rows(model).into_iter().find(|row| !row.is_done()),
+    }
+}
+
+fn first_open_step(model: &Model) -> Option<String> {
+    step_rows(model).iter().find(|row| !row.is_done()).map(|row| row.key.to_owned())
+}
+
+pub fn steps_table<'a>(model: &'a Model) -> Table<'a> {
+    let row = |row: &StepRow<'a>| Row::new(row.key, row.title.clone()).problem(!row.is_done());
+    let cells = |row: &StepRow<'_>| {
+        let text = if row.is_done() { dim(&row.text) } else { plain(&row.text) };
+        vec![row.mark() + plain(format!(" {}", row.title)), text]
     };
-    mark + plain(format!(" {}", step.goal))
+    Table::of(vec![Column::untitled(); 2], step_rows(model), row, cells)
 }
 
 fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
@@ -182,18 +237,32 @@ fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
     }
 }
 
+/// The command of the selected step, or else that of the next one.
 fn next_command(model: &Model, _: &Selection<'_>) -> Option<String> {
-    Some(model.gathered.exposure.as_ref()?.next_command()?.to_owned())
+    match selected_step(model).and_then(|row| row.step) {
+        Some(step) if !step.command.is_empty() => Some(step.command.clone()),
+        _ => Some(model.gathered.exposure.as_ref()?.next_command()?.to_owned()),
+    }
 }
 
-fn step_details(model: &Model, row: &Selection<'_>) -> Option<Details> {
-    let step = model.gathered.exposure.as_ref()?.steps.iter().find(|step| step.goal == row.key)?;
-    let state = if step.is_done { "done" } else { "open" };
-    let mut facts = vec![(state, plain(&step.proof)), ("fix", fix_command(&step.command))];
-    if !step.sql.is_empty() {
-        facts.push(("by hand", plain(&step.sql)));
+/// The statement with which an admin can do the selected step.
+pub fn statement(model: &Model) -> Option<String> {
+    let step = step_in_view(model).filter(|_| model.focused() == ListId::LeakSteps)?.step?;
+    if step.sql.is_empty() { None } else { Some(step.sql.clone()) }
+}
+
+fn step_details(model: &Model, _: &Selection<'_>) -> Option<Details> {
+    let row = selected_step(model)?;
+    let mut facts = vec![(if row.is_done() { "done" } else { "open" }, plain(&row.text))];
+    match row.step {
+        Some(step) if step.sql.is_empty() => facts.push(("fix", fix_command(&step.command))),
+        Some(step) => facts.extend([("fix", fix_command(&step.command)), ("by hand", plain(&step.sql))]),
+        None => {
+            let backups = model.gathered.exposure.as_ref()?.backups_left();
+            facts.extend(backups.iter().map(|backup| ("backup", plain(backup.text()))));
+        }
     }
-    Some(Details::new(&step.goal, facts))
+    Some(Details::new(row.title, facts))
 }
 
 fn holder_details(model: &Model, row: &Selection<'_>) -> Option<Details> {

@@ -59,7 +59,8 @@ pub fn signs<'a>(model: &'a Model, rotation: &Rotation) -> Vec<(&'a Task, Sign)>
     let view = &model.cluster;
     let concerns = |task: &&Task| {
         let failed = matches!(task.state(), TaskState::Failed | TaskState::Rejected);
-        format::is_active(task) || (failed && task.state_since_ms >= rotation.started_at_ms)
+        let is_stopping = task.state() == TaskState::Running && rotations::is_running(rotation);
+        format::is_active(task) || is_stopping || (failed && task.state_since_ms >= rotation.started_at_ms)
     };
     let mut newest: BTreeMap<(&str, &str), &Task> = BTreeMap::new();
     for task in rotation.services.iter().flat_map(|part| view.tasks_of_service(&part.service_id)).filter(concerns) {
@@ -76,7 +77,8 @@ pub fn signs<'a>(model: &'a Model, rotation: &Rotation) -> Vec<(&'a Task, Sign)>
 
 fn sign(model: &Model, rotation: &Rotation, task: &Task) -> Sign {
     if !format::is_active(task) {
-        return Sign::Failed;
+        // A task that is being replaced keeps its row until the next one exists.
+        return if task.state() == TaskState::Running { Sign::Changing } else { Sign::Failed };
     }
     let before = versions(rotation).from;
     let Some(file) = task.files.iter().find(|file| file.secret_id == rotation.secret_id) else { return Sign::Changing };

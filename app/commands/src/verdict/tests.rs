@@ -1,0 +1,157 @@
+//! Tests the verdicts on rotations and revocations with small clusters.
+#![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
+
+use wardroom_api::v1::{
+    BackupRecord, Grant, Holding, HoldingState, Monitoring, Reading, Rotation, RotationPhase, RotationProgress, Secret,
+    Service, ServiceSpec, Task, TaskState, Version, VersionState,
+};
+
+use super::*;
+use crate::fixture;
+
+/// The secret `db` with versions in these states, and the service `web`, whose task on `w1` has read v1.
+fn cluster(versions: &[VersionState], file: HoldingState) -> ClusterView {
+    let mut view = fixture::nodes(&[("n1", "w1")]);
+    view.index = 9;
+    let version = |(number, state): (u32, &VersionState)| Version {
+        number,
+        name: format!("db_v{number}"),
+        state: (*state).into(),
+        created_at_ms: 1_000,
+        state_since_ms: 5_000,
+        ..Version::default()
+    };
+    let versions: Vec<Version> = (1..).zip(versions).map(version).collect();
+    let current = versions.iter().find(|it| it.state() == VersionState::Current).map_or(0, |it| it.number);
+    view.secrets
+        .insert("x".into(), Secret { id: "x".into(), name: "db".into(), current, versions, ..Secret::default() });
+    let grant = Grant { secret_id: "x".into(), target: "db".into(), ..Grant::default() };
+    let spec = ServiceSpec { name: "web".into(), replicas: 4, grants: vec![grant], ..ServiceSpec::default() };
+    view.services.insert("s".into(), Service { id: "s".into(), spec: Some(spec), ..Service::default() });
+    let task = Task {
+        id: "t".into(),
+        service_id: "s".into(),
+        node_id: "n1".into(),
+        state: TaskState::Running.into(),
+        ..Task::default()
+    };
+    view.tasks.insert("t".into(), task);
+    let holding = Holding {
+        node_id: "n1".into(),
+        task_id: "t".into(),
+        task_name: "web.1".into(),
+        secret_id: "x".into(),
+        version: 1,
+        target: "db".into(),
+        state: file.into(),
+        owed: file == HoldingState::Present && current == 0,
+        reading: Reading::Read.into(),
+        ..Holding::default()
+    };
+    view.holdings.insert(holding.id(), holding);
+    view
+}
+
+fn judged(change: &Change, view: &ClusterView, has_stalled: bool) -> Verdict {
+    Verdict::of(change, 9, &Facts { view, records: Ok(&[]), now_ms: 10_000, has_stalled })
+}
+
+fn revocation() -> Change {
+    Change::Erasure { secret_id: "x".into(), secret_name: "db".into(), version: 0, order: 0 }
+}
+
+/// Adds a rotation from v1 to v2, and returns its change.
+fn rotate(view: &mut ClusterView, phase: RotationPhase, edit: fn(&mut Rotation)) -> Change {
+    let part = RotationProgress { service_id: "s".into(), tasks: 4, proven: 1, ..RotationProgress::default() };
+    let mut rotation = Rotation {
+        id: "r".into(),
+        secret_id: "x".into(),
+        secret_name: "db".into(),
+        from: 1,
+        to: 2,
+        phase: phase.into(),
+        services: vec![part],
+        ..Rotation::default()
+    };
+    edit(&mut rotation);
+    view.rotations.insert("r".into(), rotation);
+    Change::Rotation { id: "r".into(), secret_id: "x".into(), is_cancelled: false }
+}
+
+fn rotated() -> ClusterView {
+    cluster(&[VersionState::Superseded, VersionState::Current], HoldingState::Present)
+}
+
+#[test]
+fn a_revocation_warns_of_a_running_reader_and_of_a_backup() {
+    let mut view = cluster(&[VersionState::Destroyed], HoldingState::Erased);
+    let backup = BackupRecord { at_ms: 2_000, file: "a.age".into(), hostname: "m1".into(), ..BackupRecord::default() };
+    view.monitoring = Some(Monitoring { backups: vec![backup], ..Monitoring::default() });
+    let verdict = judged(&revocation(), &view, false);
+    assert_eq!(verdict.text, "db: revoked and destroyed, 1 erasure receipt, no task has a file with it");
+    let notes: Vec<String> = verdict.notes.iter().map(Note::line).collect();
+    assert_eq!(notes[0], "warning: restart the running programs that have read the value: web.1");
+    assert_eq!(notes[2], "warning: 1 backup contains the value: 1 Jan 00:00 (a.age on m1)");
+}
+
+#[test]
+fn unreadable_records_are_no_proof_that_no_backup_has_the_value() {
+    let view = cluster(&[VersionState::Destroyed], HoldingState::Erased);
+    let facts = Facts { view: &view, records: Err("no leader"), now_ms: 10_000, has_stalled: false };
+    let verdict = Verdict::of(&revocation(), 9, &facts);
+    assert_eq!(verdict.notes[2].text, "cannot determine which backups contain the value: no leader");
+}
+
+#[test]
+fn an_erasure_without_its_receipt_stalls_and_names_the_task() {
+    let view = cluster(&[VersionState::Revoked], HoldingState::Present);
+    assert_eq!(judged(&revocation(), &view, false).text, "db is revoked; waiting for 1 confirmation of its erasure");
+    let error = judged(&revocation(), &view, true).into_result().unwrap_err();
+    assert_eq!(error.message, "db is revoked (0 erasure receipts), but the erasure is not confirmed yet: web.1 on w1");
+    assert_eq!(error.exit, Exit::Timeout);
+}
+
+#[test]
+fn a_view_from_before_the_change_proves_nothing() {
+    let view = ClusterView { index: 8, ..cluster(&[VersionState::Destroyed], HoldingState::Erased) };
+    assert!(judged(&revocation(), &view, false).is_under_way());
+    assert_eq!(judged(&revocation(), &view, true).into_result().unwrap_err().exit, Exit::Timeout);
+}
+
+#[test]
+fn a_pinned_version_holds_up_its_erasure() {
+    let mut view = rotated();
+    view.services.get_mut("s").unwrap().spec.as_mut().unwrap().grants[0].pinned = 1;
+    let change = rotate(&mut view, RotationPhase::Done, |rotation| rotation.erases_old = true);
+    let State::UnderWay { patience } = judged(&change, &view, false).state else { panic!("v1 is still stored") };
+    assert!(patience < PATIENCE);
+    let text = judged(&change, &view, true).text;
+    assert!(text.ends_with("v1 is not erased yet: the old value is kept until web no longer pins it"), "{text}");
+}
+
+#[test]
+fn only_the_expected_end_of_a_rotation_is_a_success() {
+    let end = |phase, is_cancelled| {
+        let mut view = rotated();
+        rotate(&mut view, phase, |rotation| rotation.message = "web.1 exited with 1".into());
+        judged(&Change::Rotation { id: "r".into(), secret_id: "x".into(), is_cancelled }, &view, false).into_result()
+    };
+    assert!(end(RotationPhase::Done, false).is_ok() && end(RotationPhase::RolledBack, true).is_ok());
+    assert_eq!(
+        end(RotationPhase::RolledBack, false).unwrap_err().message,
+        "the rotation of db to version 2 did not complete (rolled back): web.1 exited with 1"
+    );
+    assert_eq!(end(RotationPhase::Done, true).unwrap_err().exit, Exit::Conflict);
+    assert!(end(RotationPhase::Failed, true).is_err());
+}
+
+#[test]
+fn a_paused_rotation_stalls_at_once_and_says_how_to_continue() {
+    let mut view = rotated();
+    let change = rotate(&mut view, RotationPhase::Verifying, |rotation| rotation.paused = true);
+    assert!(matches!(judged(&change, &view, false).state, State::UnderWay { patience: Duration::ZERO }));
+    let error = judged(&change, &view, true).into_result().unwrap_err();
+    assert_eq!(error.message, "the rotation of db to version 2 is paused: 1 of 4 tasks updated, 0 stable");
+    let hint = error.hint.unwrap();
+    assert!(hint.contains("rotation resume db") && hint.contains("rotation cancel db"), "{hint}");
+}

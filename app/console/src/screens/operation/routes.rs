@@ -1,0 +1,118 @@
+//! Draws where the secrets of a change of grants go: secret, service, file and workers, with one line for each grant.
+
+use wardroom_view::format;
+use wardroom_view::plan_text::{Route, RouteChange};
+
+use crate::theme::{Tone, sign};
+use crate::widgets::{Text, accent, bad, dim, heading, plain, strong, toned};
+
+/// The most grants that are drawn although they stay as they are.
+const STAYING_MAX: usize = 3;
+/// The least width of a wire between two columns.
+const WIRE: usize = 5;
+const NOTE: usize = "  taken away".len();
+
+struct Columns {
+    secret: usize,
+    service: usize,
+    target: usize,
+}
+
+/// A line that would be cut is put into words instead, because its names decide.
+pub fn lines(routes: &[Route], width: usize) -> Vec<Text> {
+    if routes.is_empty() {
+        return Vec::new();
+    }
+    let staying = routes.iter().filter(|route| route.change == RouteChange::Stays).count();
+    let hidden = if staying > STAYING_MAX { staying - (STAYING_MAX - 1) } else { 0 };
+    let shown = &routes[hidden..];
+    let widest = |of: fn(&Route) -> usize| shown.iter().map(of).max().unwrap_or(0);
+    let columns = Columns {
+        secret: widest(|route| secret(route).width()).max("SECRET".len()) + WIRE + 1,
+        service: widest(|route| plain(&route.service).width()).max("SERVICE".len()) + WIRE,
+        target: widest(|route| plain(&route.target).width()).max("FILE".len()) + WIRE,
+    };
+    let Some(room) = width.checked_sub(columns.secret + columns.service + columns.target + NOTE + "12 workers".len())
+    else {
+        return routes[staying..].iter().flat_map(in_words).collect();
+    };
+    let mut lines = vec![
+        heading("SECRET").padded(columns.secret)
+            + heading("SERVICE").padded(columns.service)
+            + heading("FILE").padded(columns.target)
+            + heading("WORKERS"),
+    ];
+    for group in shown.chunk_by(|a, b| a.secret == b.secret) {
+        for (at, route) in group.iter().enumerate() {
+            lines.push(
+                branch(route, at, group.len(), columns.secret) + leaf(route, &columns, room + "12 workers".len()),
+            );
+            if at == 0 && hidden > 0 {
+                let stem = plain("").padded(columns.secret - WIRE + 1) + toned(sign::BRANCH, Tone::Line);
+                lines.push(stem.padded(columns.secret) + dim(format!("{} more", format::number(hidden))));
+            }
+        }
+    }
+    lines
+}
+
+fn secret(route: &Route) -> Text {
+    let version = if route.version == 0 { String::new() } else { format!(" v{}", route.version) };
+    strong(&route.secret) + plain(version)
+}
+
+fn tone(route: &Route) -> Tone {
+    match route.change {
+        RouteChange::Stays => Tone::Line,
+        RouteChange::TakenAway => Tone::Bad,
+        RouteChange::Added => Tone::Accent,
+    }
+}
+
+/// The text, and a wire from it to the next column.
+fn wired(text: Text, width: usize, route: &Route) -> Text {
+    let glyph = if route.change == RouteChange::TakenAway { sign::BROKEN_RULE } else { sign::RULE };
+    let wire = glyph.to_string().repeat(width.saturating_sub(text.width() + 2));
+    text + toned(format!(" {wire} "), tone(route))
+}
+
+/// The secret on its first line, and the branch to the service on each.
+fn branch(route: &Route, at: usize, count: usize, width: usize) -> Text {
+    let [.., down, _, across] = sign::JOINTS;
+    let joint = match at {
+        0 if count == 1 => return wired(secret(route), width, route),
+        0 => {
+            let wire = across.to_string().repeat(width - WIRE - secret(route).width());
+            return secret(route) + toned(format!(" {wire}{down}{across}{across} "), Tone::Line);
+        }
+        _ if at + 1 == count => sign::LAST_BRANCH,
+        _ => sign::BRANCH,
+    };
+    plain("").padded(width - WIRE + 1) + toned(format!("{}{across} ", joint.trim_end()), tone(route))
+}
+
+fn leaf(route: &Route, columns: &Columns, room: usize) -> Text {
+    let (name_tone, note) = match route.change {
+        RouteChange::Stays => (Tone::Dim, Text::default()),
+        RouteChange::TakenAway => (Tone::Plain, bad("  taken away")),
+        RouteChange::Added => (Tone::Strong, accent("  new")),
+    };
+    let workers = match route.workers.join(", ") {
+        names if names.is_empty() => dim("none yet"),
+        names if names.len() <= room + NOTE - note.width() => {
+            toned(names, if route.change == RouteChange::Stays { Tone::Dim } else { Tone::Plain })
+        }
+        _ => dim(format::count(route.workers.len(), "worker")),
+    };
+    wired(toned(&route.service, name_tone), columns.service, route)
+        + wired(toned(&route.target, name_tone), columns.target, route)
+        + workers
+        + note
+}
+
+fn in_words(route: &Route) -> [Text; 2] {
+    let verb = if route.change == RouteChange::Added { "to" } else { "from" };
+    let branch = toned(format!("  {}", sign::LAST_BRANCH), tone(route)) + toned(format!("{verb} "), tone(route));
+    let file = if route.target == route.secret { String::new() } else { format!(", as {}", route.target) };
+    [secret(route) + dim(file), branch + strong(&route.service)]
+}
