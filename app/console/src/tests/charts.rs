@@ -32,7 +32,8 @@ pub(super) fn line_with(play: &mut Play, words: &str) -> String {
 /// Adds a copy of a secret with one version.
 pub(super) fn add_secret<'a>(view: &'a mut ClusterView, name: &str) -> &'a mut Secret {
     let secret = Secret { id: name.into(), name: name.into(), ..view.secrets["s-smtp_key"].clone() };
-    view.secrets.entry(name.into()).or_insert(secret)
+    view.secrets.insert(name.into(), secret);
+    view.secrets.get_mut(name).unwrap()
 }
 
 #[test]

@@ -171,7 +171,7 @@ fn fields_mean_what_they_say() {
         ("4npw<tab><tab><tab><tab>90d", "--max-age 90d --rotate-generate 32 pw --generate 32"),
         ("4npw<tab><right><tab><tab><tab>90d", "create --max-age 90d pw -"),
         ("4npw<tab><tab><tab>room='rack 4'", "--label 'room=rack 4' pw"),
-        ("4a<tab><tab><tab>0400<tab>70:70", "uid=70,gid=70,mode=0400"),
+        ("4a<tab><tab>0400<tab>70:70", "uid=70,gid=70,mode=0400"),
     ] {
         let line = shell(&play(keys));
         assert!(line.contains(expected), "{keys}: {line}");

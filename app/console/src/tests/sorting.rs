@@ -19,7 +19,9 @@ fn secret(name: String) -> Secret {
 
 fn with_secrets(names: impl IntoIterator<Item = String>) -> ClusterView {
     let mut view = cluster();
-    view.secrets.extend(names.into_iter().map(|name| (name.clone(), secret(name))));
+    for name in names {
+        view.secrets.insert(name.clone(), secret(name));
+    }
     view
 }
 

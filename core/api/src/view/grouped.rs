@@ -3,29 +3,36 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 
-use crate::v1::{Holding, Rotation, Task};
+use crate::v1::{Holding, Rotation, Secret, Task};
 
 /// An object that belongs to another one for its whole life.
 pub trait Part {
     /// The id of the other object.
-    fn owner(&self) -> &str;
+    fn owner(&self) -> String;
 }
 
 impl Part for Task {
-    fn owner(&self) -> &str {
-        &self.service_id
+    fn owner(&self) -> String {
+        self.service_id.clone()
     }
 }
 
 impl Part for Rotation {
-    fn owner(&self) -> &str {
-        &self.secret_id
+    fn owner(&self) -> String {
+        self.secret_id.clone()
     }
 }
 
 impl Part for Holding {
-    fn owner(&self) -> &str {
-        &self.secret_id
+    fn owner(&self) -> String {
+        self.secret_id.clone()
+    }
+}
+
+/// A secret belongs to its name, in any case.
+impl Part for Secret {
+    fn owner(&self) -> String {
+        self.name.to_ascii_lowercase()
     }
 }
 
@@ -54,13 +61,13 @@ impl<T> Deref for Grouped<T> {
 impl<T: Part> Grouped<T> {
     /// Adds or replaces an object.
     pub fn insert(&mut self, id: String, object: T) {
-        self.by_owner.insert((object.owner().to_owned(), id.clone()));
+        self.by_owner.insert((object.owner(), id.clone()));
         self.by_id.insert(id, object);
     }
 
     pub fn remove(&mut self, id: &str) {
         if let Some((id, object)) = self.by_id.remove_entry(id) {
-            self.by_owner.remove(&(object.owner().to_owned(), id));
+            self.by_owner.remove(&(object.owner(), id));
         }
     }
 

@@ -22,7 +22,8 @@ pub struct ClusterView {
     pub index: u64,
     pub cluster: Option<Cluster>,
     pub nodes: BTreeMap<String, Node>,
-    pub secrets: BTreeMap<String, Secret>,
+    /// Grouped by name.
+    pub secrets: Grouped<Secret>,
     /// The logins of sources. Each is stored as a secret, but users do not manage it as one.
     pub sources: BTreeMap<String, Secret>,
     /// In a summary, the secrets that are not in `secrets`.
@@ -129,7 +130,7 @@ impl ClusterView {
             Some(Kind::Secret(secret)) if secret.name.starts_with(SOURCE) => {
                 self.sources.insert(secret.id.clone(), secret);
             }
-            Some(Kind::Secret(secret)) => drop(self.secrets.insert(secret.id.clone(), secret)),
+            Some(Kind::Secret(secret)) => self.secrets.insert(secret.id.clone(), secret),
             Some(Kind::Service(service)) => drop(self.services.insert(service.id.clone(), *service)),
             Some(Kind::Task(task)) => self.tasks.insert(task.id.clone(), task),
             Some(Kind::Rotation(rotation)) => self.rotations.insert(rotation.id.clone(), rotation),
@@ -186,7 +187,7 @@ fn count(number: u64) -> usize {
 impl ClusterView {
     /// The secret with that name. Case does not matter, as in Docker.
     pub fn secret_named(&self, name: &str) -> Option<&Secret> {
-        self.secrets.values().find(|secret| secret.name.eq_ignore_ascii_case(name))
+        self.secrets.of(&name.to_ascii_lowercase()).next()
     }
 
     pub fn service_named(&self, name: &str) -> Option<&Service> {

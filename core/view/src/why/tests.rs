@@ -141,7 +141,7 @@ fn a_missing_grant_comes_with_the_command_to_add_it() {
     assert_eq!((step, holds), (Step::Grant, StepResult::No));
     assert_eq!(text, "web was not granted db");
     assert_eq!(next, "wardroom service update --secret-add db web");
-    let (step, _, text, _) = broken(|view| drop(view.secrets.remove("s")));
+    let (step, _, text, _) = broken(|view| view.secrets.remove("s"));
     assert_eq!((step, text.as_str()), (Step::Grant, "secret s no longer exists"));
 }
 

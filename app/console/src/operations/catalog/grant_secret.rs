@@ -86,7 +86,10 @@ pub fn former_page(selected: &Selected<'_>) -> Result<Page, PageError> {
 fn page_with(selected: &Selected<'_>, proposes: bool) -> Result<Page, PageError> {
     let view = selected.view;
     let mut services: Vec<&str> = view.services.values().map(service_name).collect();
-    let mut secrets: Vec<&str> = view.secrets.values().map(|secret| secret.name.as_str()).collect();
+    let mut secrets: Vec<&str> = match selected.secret {
+        Some(secret) if !proposes => vec![&secret.name],
+        _ => view.secrets.values().map(|secret| secret.name.as_str()).collect(),
+    };
     services.sort_unstable();
     secrets.sort_unstable();
     let (Some(&first_service), Some(&first_secret)) = (services.first(), secrets.first()) else {
@@ -105,7 +108,10 @@ fn page_with(selected: &Selected<'_>, proposes: bool) -> Result<Page, PageError>
     }
     let mut form = Form::default();
     let service_field = form.add(name_choice("Service", &services, service));
-    let secret_field = form.add(name_choice("Secret", &secrets, secret));
+    // The title names a secret that the user has selected.
+    let has_secret = selected.secret.is_some() && !proposes;
+    let secret_field = if has_secret { None } else { Some(form.add(name_choice("Secret", &secrets, secret))) };
+    let selected_secret = secret.to_owned();
     form.focus = usize::from(selected.service.is_some());
     let shown = grant(service, secret).cloned();
     let file = FileFields::add(&mut form, shown.as_ref().unwrap_or(&Grant { mode: DEFAULT_MODE, ..Grant::default() }));
@@ -117,7 +123,7 @@ fn page_with(selected: &Selected<'_>, proposes: bool) -> Result<Page, PageError>
     let shown_service = service.to_owned();
     let page = Page::new(form, move |form| {
         let service = service_field.chosen(form);
-        let secret = secret_field.chosen(form);
+        let secret = secret_field.as_ref().map_or(&selected_secret, |field| field.chosen(form));
         let mut line = words(["service", "update"]);
         let replaced = shown.as_ref().filter(|grant| *service == shown_service && grant.secret_name == *secret);
         if replaced.is_some() {

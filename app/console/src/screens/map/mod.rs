@@ -159,16 +159,16 @@ fn headline(scene: &Scene<'_>, width: u16) -> Text {
             RotationPhase::Verifying => ("monitoring", Tone::Accent),
             _ => ("rotating", Tone::Accent),
         };
-        let mut count = rotations::count(rotation);
+        let mut count = rotations::progress(&model.cluster, rotation);
         // The task that syncs a Docker Swarm has the new version long before the Swarm's tasks.
         for user in swarm::users(model.cluster.open_copies.of(&spread.secret.id)) {
             let (version, tasks) = (user.holding.version, u64::from(user.service.tasks));
             count.tasks += if version == rotation.from || version == rotation.to { tasks } else { 0 };
-            count.proven += if version == rotation.to { tasks } else { 0 };
+            count.done += if version == rotation.to { tasks } else { 0 };
         }
         let versions = dim(format!("v{} {} ", rotation.from, sign::ARROW)) + plain(format!("v{}  ", rotation.to));
-        let tasks = plain(format!("  {} of {}", count.proven, format::count(count.tasks, "task")));
-        let progress = |cells| versions.clone() + bar(count.proven, count.tasks, cells, tone) + tasks.clone();
+        let tasks = plain(format!("  {} of {}", count.done, format::count(count.tasks, "task")));
+        let progress = |cells| versions.clone() + bar(count.done, count.tasks, cells, tone) + tasks.clone();
         let verb = plain(format!("{verb} "));
         return fitting(verb.clone() + strong(name) + "  ".into() + progress(20), verb + progress(8));
     }

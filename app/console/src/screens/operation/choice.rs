@@ -6,6 +6,8 @@ use crate::widgets::{Text, accent, dim, key, plain, warning};
 
 /// The most options that get a row each, or that are shown behind the chosen one.
 const OPTIONS_MAX: usize = 8;
+/// More options fit on no line, and there may be 100,000.
+const SIDE_BY_SIDE_MAX: usize = 32;
 const GAP: &str = "   ";
 
 /// The room that the options may take.
@@ -30,6 +32,9 @@ impl Options<'_> {
         }
         // An empty first option stands for no choice.
         let first = usize::from(self.names.first().is_some_and(String::is_empty));
+        if self.names.len() > SIDE_BY_SIDE_MAX {
+            return vec![self.only_chosen(first, room.width)];
+        }
         let all = (first..self.names.len()).map(|at| self.option(at));
         let line = all.reduce(|line, option| line + GAP.into() + option).unwrap_or_default();
         if line.width() <= room.width || self.names.len() == 1 {
