@@ -99,10 +99,10 @@ pub struct List {
     /// The older rows, if there are any, and whether they are shown.
     pub folded: Option<Folded>,
     pub unfolded: bool,
-    /// The audit records that are folded into one row, by the key of that row.
-    pub bursts: BTreeMap<String, Vec<u64>>,
+    /// The rows that fold others, by key. In the audit log, with the sequence numbers of their records.
+    pub folds: BTreeMap<String, Vec<u64>>,
     /// The keys of the folds that are open, of whatever kind.
-    pub open_bursts: BTreeSet<String>,
+    pub open_folds: BTreeSet<String>,
     /// The folds of a long list of secrets, by the keys of their rows.
     pub prefixes: BTreeMap<String, Prefix>,
     /// The number of columns behind the first one that are scrolled out of view.

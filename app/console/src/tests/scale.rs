@@ -299,16 +299,13 @@ fn each_of_many_marked_secrets_has_its_own_command_line() {
 /// Such a search is not counted as a visit, so it is looked for in the code.
 #[test]
 fn no_frame_goes_through_the_secrets_of_the_view() {
-    const SEARCHES: [&str; 4] =
-        ["cluster.secrets.values()", "view.secrets.values()", "view.secrets.iter()", ".secret_named("];
-    // A leak is gathered once, and its secret may have been removed.
-    const EXEMPT: &str = "leak.rs";
+    const SEARCHES: [&str; 3] = ["cluster.secrets.values()", "view.secrets.values()", "view.secrets.iter()"];
     let source = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     let mut paths = Vec::from(["keymap", "rows", "screens"].map(|part| source.join(part)));
     while let Some(path) = paths.pop() {
         if path.is_dir() {
             paths.extend(path.read_dir().unwrap().map(|entry| entry.unwrap().path()));
-        } else if !path.ends_with(EXEMPT) {
+        } else {
             let code = std::fs::read_to_string(&path).unwrap();
             let search = SEARCHES.iter().find(|search| code.contains(**search));
             assert_eq!(search, None, "{}: use `Model::secrets`", path.display());

@@ -152,9 +152,11 @@ fn a_verb_that_is_cut_short_and_a_mistyped_list_are_understood() {
 fn e_edits_a_config_and_leaves_a_secret_alone() {
     let mut play = play(":db_password<enter>ey");
     assert_eq!(play.changes(), 0);
-    let config = play.model.cluster.secrets.get_mut("s-db_password").unwrap();
+    let mut config = play.model.cluster.secrets["s-db_password"].clone();
     config.name = "config/app".into();
     let version = config.current;
+    play.model.cluster.secrets.remove(&config.id);
+    play.model.cluster.secrets.insert(config.id.clone(), config);
     play.recount();
     play.keys("<esc>:config/app<enter>e");
     play.respond(Ok(Response::Config(ReadConfigResponse { data: b"port=80\n".to_vec(), version })));

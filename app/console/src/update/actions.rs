@@ -301,7 +301,7 @@ fn close_fold(model: &mut Model) {
     };
     let Some(key) = prefixes::around(model, name).map(|(key, _)| key.clone()) else { return };
     let list = model.list_mut(ListId::Secrets);
-    list.open_bursts.remove(&key);
+    list.open_folds.remove(&key);
     list.select(&key);
     model.needs(Rebuild::Rows);
 }
@@ -316,9 +316,9 @@ fn open(model: &mut Model) {
     }
     let list = model.list_mut(focused);
     let Some(key) = list.selected.clone() else { return };
-    if list.bursts.contains_key(&key) || list.prefixes.contains_key(&key) {
-        if !list.open_bursts.remove(&key) {
-            list.open_bursts.insert(key);
+    if list.folds.contains_key(&key) || list.prefixes.contains_key(&key) {
+        if !list.open_folds.remove(&key) {
+            list.open_folds.insert(key);
         }
         return model.needs(Rebuild::Rows);
     }

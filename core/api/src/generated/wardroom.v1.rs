@@ -9872,7 +9872,7 @@ pub struct FaultResponse {
     /// what happened, in one line
     #[prost(string, tag = "1")]
     pub text: ::prost::alloc::string::String,
-    /// if the leader was hit: the time without an accepted write; 0: another node was hit
+    /// if the leader was hit: the time without a leader; 0: another node was hit
     #[prost(uint64, tag = "2")]
     pub gap_ms: u64,
 }

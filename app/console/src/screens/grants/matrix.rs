@@ -120,7 +120,7 @@ impl<'a> Matrix<'a> {
 
     fn draw_row(&self, canvas: &mut Canvas<'_>, y: u16, row: &Row<'_>) {
         let is_selected = self.is_selected(row);
-        let has_cells = row.key != FOLD && !self.list.open_bursts.contains(row.key);
+        let has_cells = row.key != FOLD && !self.list.open_folds.contains(row.key);
         let width = if has_cells { self.name_width } else { self.area.width.saturating_sub(2) };
         canvas.text((self.area.x + 1, y), width, name(self.model, self.list, row.key, width.into()));
         if is_selected {
@@ -175,7 +175,7 @@ fn rows<'a>(model: &Model, list: &List, services: &List, columns: &Columns<'_>, 
     for key in keys {
         let mut cells: BTreeMap<usize, CellState> = BTreeMap::new();
         let mut hidden = BTreeSet::new();
-        let secrets = if list.open_bursts.contains(key) { Vec::new() } else { secrets_of_row(model, key) };
+        let secrets = if list.open_folds.contains(key) { Vec::new() } else { secrets_of_row(model, key) };
         for secret in secrets {
             let granted = model.gathered.grants.services.get(&secret.id).into_iter().flatten();
             let marked = model.staged.keys().filter(|pair| pair.secret_id == secret.id).map(|pair| &pair.service_id);
@@ -210,10 +210,10 @@ fn name(model: &Model, list: &List, key: &str, width: usize) -> Text {
     if let Some((prefix, secrets)) = group_name(key).and_then(|prefix| index.groups.get_key_value(prefix)) {
         let count = dim(format!("* {}", format::number(secrets.len())));
         let prefix = SafeText::new(prefix).cut(width.saturating_sub(count.width() + 2));
-        return fold(list.open_bursts.contains(key)) + toned(prefix, tone) + count;
+        return fold(list.open_folds.contains(key)) + toned(prefix, tone) + count;
     }
     let Some(secret) = model.cluster.secrets.get(key) else { return Text::default() };
-    let prefix = index.prefixes.get(key).filter(|_| !list.bursts.is_empty());
+    let prefix = index.prefixes.get(key).filter(|_| !list.folds.is_empty());
     match prefix.and_then(|prefix| secret.name.strip_prefix(prefix)) {
         Some(rest) => plain("  ") + toned(names::shortened(rest, width.saturating_sub(2)), tone),
         None => toned(names::shortened(&secret.name, width), tone),

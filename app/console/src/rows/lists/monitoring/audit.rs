@@ -142,7 +142,7 @@ fn set_rows(model: &Model, _: ListId, list: &mut List, most: usize) {
     let most = if list.filter.is_empty() { usize::MAX } else { most };
     let found: Vec<&AuditRecord> = listed().filter(|record| search.finds(model, record)).take(most).collect();
     list.has_more = found.len() == most;
-    list.bursts.clear();
+    list.folds.clear();
     // Whoever searches, or asks for everything, wants to see each record.
     let keys = if list.filter.is_empty() && *model.screen() != ScreenId::Audit(AuditView::Everything) {
         fold_bursts(list, &found)
@@ -174,8 +174,8 @@ fn push_run(list: &mut List, keys: &mut Vec<String>, similar: &[&AuditRecord]) {
         && (similar.len() >= BURST_MIN || is_automatic_rotation(oldest))
     {
         let key = group_key(&oldest.sequence.to_string());
-        let is_open = list.open_bursts.contains(&key);
-        list.bursts.insert(key.clone(), similar.iter().map(|record| record.sequence).collect());
+        let is_open = list.open_folds.contains(&key);
+        list.folds.insert(key.clone(), similar.iter().map(|record| record.sequence).collect());
         keys.push(key);
         if !is_open {
             return;
@@ -196,7 +196,7 @@ fn continues_burst(older: &AuditRecord, newer: &AuditRecord) -> bool {
 
 /// The records that a row stands for, if it is a burst. Newest first.
 fn burst<'a>(model: &'a Model, key: &str) -> Option<&'a [u64]> {
-    Some(model.list(ListId::Audit)?.bursts.get(key)?)
+    Some(model.list(ListId::Audit)?.folds.get(key)?)
 }
 
 fn mark(record: &AuditRecord) -> Text {
@@ -220,7 +220,7 @@ pub fn table(model: &Model) -> Table<'_> {
         let who = plain(history::who(&model.cluster, &record.actor));
         let what = mark(record) + " ".into() + sentence(model, record);
         if let Some(records) = burst(model, key) {
-            let is_open = model.list(ListId::Audit).is_some_and(|list| list.open_bursts.contains(key));
+            let is_open = model.list(ListId::Audit).is_some_and(|list| list.open_folds.contains(key));
             let more = match records.len() - 1 {
                 count if is_automatic_rotation(record) => format::count(count, "earlier rotation"),
                 count => format!("{} more", format::number(count)),

@@ -122,9 +122,9 @@ impl Rows<'_> {
             return self.keys.extend_from_slice(&secrets.all[range]);
         }
         if self.selected_name.starts_with(prefix) {
-            self.list.open_bursts.insert(key.clone());
+            self.list.open_folds.insert(key.clone());
         }
-        let is_open = self.list.open_bursts.contains(&key);
+        let is_open = self.list.open_folds.contains(&key);
         let mut fold = Prefix { depth, is_open, ..summary(self.model, prefix, range.clone()) };
         if !self.list.marked.is_empty() {
             fold.marked =
@@ -176,7 +176,7 @@ pub fn around<'a>(model: &'a Model, name: &str) -> Option<(&'a String, &'a Prefi
 /// All of them, the innermost first.
 fn open_folds<'a>(model: &'a Model, name: &str) -> impl Iterator<Item = (&'a String, &'a Prefix)> + use<'a> {
     let name = name.to_lowercase();
-    let open = model.list(ListId::Secrets).into_iter().flat_map(|list| list.open_bursts.iter().rev());
+    let open = model.list(ListId::Secrets).into_iter().flat_map(|list| list.open_folds.iter().rev());
     let around = open.filter(move |key| group_name(key).is_some_and(|prefix| name.starts_with(prefix)));
     around.filter_map(|key| folds(model)?.get_key_value(key))
 }

@@ -186,19 +186,19 @@ fn is_tree(model: &Model, list: &List) -> bool {
 fn set_rows(model: &Model, id: ListId, list: &mut List, most: usize) {
     let selected = list.selected.clone();
     filtering::set_rows(model, id, list, most);
-    list.bursts.clear();
+    list.folds.clear();
     if model.cluster.services.len() < FOLDED_FROM || !is_tree(model, list) {
         return;
     }
     let stack_of = |key: &str| Some(group_key(group(model, model.cluster.services.get(key)?)?));
-    list.open_bursts.extend(selected.as_deref().and_then(stack_of));
-    list.bursts = model.gathered.stacks.keys().map(|name| (group_key(name), Vec::new())).collect();
+    list.open_folds.extend(selected.as_deref().and_then(stack_of));
+    list.folds = model.gathered.stacks.keys().map(|name| (group_key(name), Vec::new())).collect();
     let failed: BTreeSet<_> = rows(model).into_iter().filter(|row| row.problem).map(|row| row.key).collect();
     let mut keys = Rc::unwrap_or_clone(std::mem::take(&mut list.keys));
     keys.retain(|key| {
         failed.contains(key.as_str())
             || list.marked.contains(key)
-            || stack_of(key).is_none_or(|stack| list.open_bursts.contains(&stack))
+            || stack_of(key).is_none_or(|stack| list.open_folds.contains(&stack))
     });
     list.set_keys(keys, list.total);
 }
@@ -322,10 +322,10 @@ fn stack_cells(model: &Model, tasks: &TasksByService<'_>, name: &str) -> Option<
     });
     let state = worst.map_or_else(|| dim("no service"), |state| status_text(&state));
     let key = group_key(name);
-    let Some(list) = model.list(ListId::Services).filter(|list| list.bursts.contains_key(&key)) else {
+    let Some(list) = model.list(ListId::Services).filter(|list| list.folds.contains_key(&key)) else {
         return Some(cells![strong(format!("Stack {name}")), sum.text(model), state]);
     };
-    let fold = if list.open_bursts.contains(&key) { sign::DOWN } else { sign::RIGHT };
+    let fold = if list.open_folds.contains(&key) { sign::DOWN } else { sign::RIGHT };
     let tasks: Vec<&Task> = services.iter().flat_map(|service| tasks_of(tasks, service)).copied().collect();
     let granted: BTreeSet<&str> = services.iter().copied().flat_map(access::granted).collect();
     let mut counts = format::count(granted.len(), "secret");

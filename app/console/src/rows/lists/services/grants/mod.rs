@@ -206,7 +206,7 @@ pub fn other_grant(model: &Model, is_next: bool) -> Option<usize> {
 
 /// Lists the granted secrets first, unless the user has chosen another order.
 fn set_rows(model: &Model, id: ListId, list: &mut List, most: usize) {
-    list.bursts.clear();
+    list.folds.clear();
     if is_complete(model, list) {
         let mut keys = granted_keys(model, list);
         keys.extend(ungranted_keys(model, list));
@@ -228,17 +228,17 @@ fn set_rows(model: &Model, id: ListId, list: &mut List, most: usize) {
 fn granted_keys(model: &Model, list: &mut List) -> Vec<String> {
     let index = &model.gathered.grants;
     if let Some(prefix) = list.selected.as_ref().and_then(|id| index.prefixes.get(id)) {
-        list.open_bursts.insert(group_key(prefix));
+        list.open_folds.insert(group_key(prefix));
     }
     let single = by_name(model, index.services.keys().filter(|id| !index.prefixes.contains_key(*id)));
     let mut keys: Vec<String> = single.into_iter().map(|secret| secret.id.clone()).collect();
     for (prefix, ids) in &index.groups {
         let key = group_key(prefix);
         keys.push(key.clone());
-        if list.open_bursts.contains(&key) {
+        if list.open_folds.contains(&key) {
             keys.extend_from_slice(ids);
         }
-        list.bursts.insert(key, Vec::new());
+        list.folds.insert(key, Vec::new());
     }
     keys
 }
