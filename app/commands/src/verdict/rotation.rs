@@ -125,8 +125,8 @@ fn delivered(facts: &Facts<'_>, rotation: &v1::Rotation) -> Verdict {
     let proof = Proof::of_version(view, secret_id, *to);
     let mut verdict = unfinished.unwrap_or_else(|| {
         let is_erased = erases && Erasure::after_rotation(view, rotation).is_complete();
-        let erased = if is_erased { format!("; v{from} is erased") } else { String::new() };
-        Verdict::done(format!("{current}, {}{erased}", proof.proven_text()))
+        let ending = if is_erased { format!("; v{from} is erased") } else { String::new() };
+        Verdict::done(format!("{current}, {}{ending}", proof.proven_text()))
     });
     if let Some(text) = proof.unreachable_text() {
         verdict.note(NoteLevel::Warning, text);

@@ -87,12 +87,11 @@ fn draw_result(canvas: &mut Canvas<'_>, area: Rect, model: &Model, title: &str, 
         None => Text::default(),
     };
     let width = usize::from(area.width.saturating_sub(2));
-    let (heading, lines) = match step_in_view(model) {
-        Some(row) => (row.title.clone(), open_step(model, exposure, &row, width)),
-        None => {
-            let limits = exposure.limits.iter().flat_map(|sentence| wrap(sentence, width));
-            ("What wardroom cannot know or do".to_owned(), limits.map(dim).collect())
-        }
+    let (heading, lines) = if let Some(row) = step_in_view(model) {
+        (row.title.clone(), open_step(model, exposure, &row, width))
+    } else {
+        let limits = exposure.limits.iter().flat_map(|sentence| wrap(sentence, width));
+        ("What wardroom cannot know or do".to_owned(), limits.map(dim).collect())
     };
     let steps = list::height_within(model, ListId::LeakSteps, area) + 1;
     let text = extent(lines.len()) + 1;

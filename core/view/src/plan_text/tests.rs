@@ -1,6 +1,6 @@
 //! Tests the texts of plans with small clusters.
 
-use wardroom_api::v1::{PlanCheck, ServiceSpec, Version};
+use wardroom_api::v1::{PlanCheck, PlanStep, ServiceSpec, Version};
 
 use super::*;
 

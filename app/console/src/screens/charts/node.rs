@@ -53,13 +53,13 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
 /// Draws the box of a node with its address and version on the last line. Returns the room above that line.
 fn draw_box(canvas: &mut Canvas<'_>, area: Rect, model: &Model, node: &Node) -> Rect {
     let is_silent = members::is_silent(&model.cluster, node);
-    let (border, note) = if is_silent {
+    let (border, remark) = if is_silent {
         (Border::Broken(Tone::Line), dim("as last reported"))
     } else {
         (Border::Solid(Tone::Line), Text::default())
     };
     let area = Rect { x: area.x + 1, width: area.width.saturating_sub(2), ..area };
-    let inner = canvas.boxed(area, border, strong(&node.hostname), note);
+    let inner = canvas.boxed(area, border, strong(&node.hostname), remark);
     if !node.runs_tasks {
         return inner;
     }

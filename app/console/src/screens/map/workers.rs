@@ -234,13 +234,13 @@ fn draw_holders(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>, node: &N
     let tasks: BTreeSet<&str> = files.map(|file| card::short_name(&file.holding.task_name, node)).collect();
     let (width, height) = (usize::from(area.width.saturating_sub(2)), usize::from(area.height));
     let named = if tasks.len() > height { height.saturating_sub(1) } else { height };
-    let names = tasks.iter().take(named).map(|name| dim(names::shortened(name, width)));
+    let lines = tasks.iter().take(named).map(|name| dim(names::shortened(name, width)));
     let rest = match tasks.len().saturating_sub(named) {
         0 => String::new(),
         all if named == 0 => format::count(all, "task"),
         more => format!("and {} more", format::number(more)),
     };
-    canvas.lines(area, names.chain([dim(rest)]));
+    canvas.lines(area, lines.chain([dim(rest)]));
 }
 
 /// Counts the workers by what they have of the selected secret, also those on other pages.

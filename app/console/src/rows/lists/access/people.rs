@@ -96,7 +96,7 @@ fn gather_readable(model: &Model, gathered: &mut Gathered) {
                 candidates.extend(access::services(view, &teams[own]).into_iter().flat_map(access::granted));
             }
             (OperatorRole::Runner, _) => {
-                candidates.extend(model.secrets.matching(&operator.secrets).into_iter().map(String::as_str))
+                candidates.extend(model.secrets.matching(&operator.secrets).into_iter().map(String::as_str));
             }
             _ => {}
         }

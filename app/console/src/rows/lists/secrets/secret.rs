@@ -220,12 +220,11 @@ fn name_cell(model: &Model, secret: &Secret) -> Text {
 /// The name of a secret that is shown in this fold, or in none.
 pub fn name_in(model: &Model, secret: &Secret, fold: Option<&Prefix>) -> Text {
     let name = shown(&secret.name);
-    let (prefix, rest) = match fold {
-        Some(fold) => prefixes::split_name(name, fold),
-        None => {
-            let (prefix, rest) = name.split_at(shared_prefix(model, name).map_or(0, str::len));
-            (prefix.to_owned(), rest)
-        }
+    let (prefix, rest) = if let Some(fold) = fold {
+        prefixes::split_name(name, fold)
+    } else {
+        let (prefix, rest) = name.split_at(shared_prefix(model, name).map_or(0, str::len));
+        (prefix.to_owned(), rest)
     };
     match own_team(model) {
         Some(team) if owns(&team.patterns, &secret.name) => strong(prefix + rest),
