@@ -32,8 +32,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, locked: &Locked)
     let mut rest = canvas.section(area, title, note, true);
     if is_roomy {
         rest = draw_boxes(canvas, below(rest, u16::from(area.height > ROOMY_FROM + 1)), managers);
-        let text = "Running programs keep their files. Nothing can change unless more than half of the managers are \
-            unlocked.";
+        let text = "Other machines keep their programs and files. Nothing can change unless more than half of the \
+            managers are unlocked.";
         rest = below(canvas.paragraph(rest, text, Tone::Plain), 1);
     } else if let Some(manager) = managers.first() {
         canvas.lines(rest, [dim(format!("{} needs {}", name(manager), key_name(manager)))]);

@@ -63,8 +63,8 @@ fn a_locked_manager_shows_which_key_it_needs() {
      |  needs unlock key 7  |
      `----------------------'
 
-     Running programs keep their files. Nothing can change unless more than half of
-     the managers are unlocked.
+     Other machines keep their programs and files. Nothing can change unless more
+     than half of the managers are unlocked.
 
      Unlock key
                  Paste the key (SWMKEY-1-...), or one share at a time.

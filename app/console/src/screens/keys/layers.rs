@@ -177,12 +177,18 @@ impl<'a> Picture<'a> {
         inner
     }
 
+    /// A backup has only the keys of the versions that existed then.
+    fn is_opened(&self, layer: &Layer, theft: &Theft) -> bool {
+        let is_spared = values::chosen(self.model).is_some_and(|secret| !stolen::exposes(self.model, theft, secret));
+        layer.is_opened_by(theft) && !(layer.key == layers::VERSION && is_spared)
+    }
+
     /// Draws the border of a key with its title. Returns the area inside.
     fn frame(&self, canvas: &mut Canvas<'_>, area: Rect, layer: &Layer, name: &str, note: &str) -> Rect {
         let is_selected = self.selected == Some(layer.key.as_str());
         // Of the disks, a thief has only the one that is drawn open.
         let is_nested = self.nested.iter().any(|nested| nested.key == layer.key);
-        let is_opened = is_nested && self.theft.is_some_and(|theft| layer.is_opened_by(theft));
+        let is_opened = is_nested && self.theft.is_some_and(|theft| self.is_opened(layer, theft));
         let (tone, title, note) = if is_opened {
             (Tone::Bad, bad(format!("{} {name}", sign::BAD)), "open")
         } else {

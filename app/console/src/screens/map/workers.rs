@@ -168,9 +168,13 @@ fn choose_grid(room: Rect, workers: &[&Node]) -> Grid {
     let mut roomy_tiles = grid(Detail::Tile, room.width / (room.width / (tile + 1)).max(1), 1);
     roomy_tiles.cell.height = (room.height / rows(&roomy_tiles)).clamp(2, TILE_HEIGHT_MAX);
     let symbols = grid(Detail::Symbol, 1, 1);
+    let tiles = grid(Detail::Tile, tile, 1);
+    // The holders come first, so two pages of names say more than one of symbols.
     let grids =
-        [cards(28), cards(CARD_WIDTH_MIN + 1), roomy_tiles, grid(Detail::Tile, tile, 1), grid(Detail::Symbol, 2, 1)];
-    grids.into_iter().find(|grid| rows(grid).saturating_mul(grid.cell.height) <= room.height).unwrap_or(symbols)
+        [(cards(28), 1), (cards(CARD_WIDTH_MIN + 1), 1), (roomy_tiles, 1), (tiles, 2), (grid(Detail::Symbol, 2, 1), 1)];
+    let fitting =
+        grids.into_iter().find(|(grid, pages)| rows(grid).saturating_mul(grid.cell.height) <= room.height * pages);
+    fitting.map_or(symbols, |(grid, _)| grid)
 }
 
 /// What the worker has of the selected secret.

@@ -25,7 +25,7 @@ pub enum FileState {
     Verified,
     /// It is in a synced Docker Swarm, which sends no receipts.
     Unverified,
-    /// It still has the version that a rotation is replacing.
+    /// It has the version that a rotation is replacing, or an earlier one that its service pins.
     Old,
     Erased,
 }
@@ -45,6 +45,7 @@ impl FileState {
             _ if is_stopping(view, holding) => Self::Stopping,
             _ if holding.owed => Self::MustBeErased,
             HoldingState::Failed => Self::Failed,
+            _ if secrets::is_proof(holding) && is_earlier(view, holding) => Self::Old,
             _ if secrets::is_proof(holding) => Self::Verified,
             _ => Self::Arriving,
         }
@@ -107,6 +108,10 @@ fn is_being_replaced(view: &ClusterView, holding: &Holding) -> bool {
         && rotation.phase() != RotationPhase::RollingBack
         && rotation.from == holding.version
         && secrets::is_sealed(view, &holding.secret_id, holding.version)
+}
+
+fn is_earlier(view: &ClusterView, holding: &Holding) -> bool {
+    view.secrets.get(&holding.secret_id).is_some_and(|secret| holding.version < secret.current)
 }
 
 /// A revoked value does not wait for the end of its task.

@@ -4,7 +4,7 @@
 use std::ops::Range;
 use std::rc::Rc;
 
-use wardroom_api::v1::Secret;
+use wardroom_api::v1::{RotationCause, Secret};
 use wardroom_spec::config_name::{CONFIG, shown};
 use wardroom_view::format;
 use wardroom_view::secrets::{self, SecretState};
@@ -181,9 +181,11 @@ fn grouped_keys(model: &Model) -> Vec<String> {
     keys
 }
 
-/// A secret that is being rotated, or else the one with the most files.
+/// A secret that somebody rotates, or else the one with the most files. A schedule must not decide what a key acts on.
 fn first_row(model: &Model) -> Option<String> {
-    let rotated = model.states.in_state(SecretState::Rolling).first();
+    let is_manual =
+        |id: &&String| model.cluster.rotation_of_secret(id).is_some_and(|it| it.cause() <= RotationCause::Operator);
+    let rotated = model.states.in_state(SecretState::Rolling).iter().find(is_manual);
     let first_held = model.secrets.held.iter().take(LISTED_MAX).rev();
     rotated.or_else(|| first_held.max_by_key(|id| model.states.files(id).sum())).cloned()
 }

@@ -50,7 +50,7 @@ const UNLOCK: &str = "unlock-key";
 const DISK: &str = "disk/";
 const SWARM_DISKS: &str = "unreported";
 pub const MASTER: &str = "master";
-const VERSION: &str = "secret/chosen";
+pub const VERSION: &str = "secret/chosen";
 
 /// A younger key has no age worth showing.
 const NEW_MS: i64 = 60_000;

@@ -177,8 +177,10 @@ fn manager_facts(model: &Model, manager: &Manager<'_>) -> Facts<'static> {
         let size = format::size(log.bytes);
         let (median, slow) = (sync_time(log.fsync_p50_us), sync_time(log.fsync_p99_us));
         facts.extend([
-            ("log", plain(format!("entries {} to {}, {size}", status.first_index, status.last_index))),
-            ("disk sync", plain(format!("median {median}, 99% within {slow}"))),
+            ("log", plain(format!("entries {} to {}", status.first_index, status.last_index))),
+            ("log size", plain(size)),
+            ("disk sync", plain(format!("median {median}"))),
+            ("slow syncs", plain(format!("99% within {slow}"))),
             ("snapshot", plain(format!("up to entry {}", status.snapshot_index))),
         ]);
     }
@@ -192,7 +194,10 @@ fn manager_facts(model: &Model, manager: &Manager<'_>) -> Facts<'static> {
 /// Says how many managers may fail before the cluster cannot be changed.
 pub fn fault_tolerance(view: &ClusterView) -> Text {
     let quorum = Quorum::of(view);
-    let Quorum { answering, members, .. } = quorum;
+    let Quorum { answering, members, stalled, .. } = quorum;
+    if !quorum.holds() && answering.saturating_sub(stalled) * 2 > members {
+        return warning(format!("{} changes wait until a leader is elected", sign::WARNING));
+    }
     if !quorum.holds() {
         return bad(format!("{} {answering} of {members} managers reachable: nothing can be changed", sign::BAD));
     }
