@@ -20,6 +20,7 @@ fn fills_the_screen(screen: &ScreenId) -> bool {
     matches!(
         screen,
         ScreenId::Cluster
+            | ScreenId::Alerts
             | ScreenId::Raft
             | ScreenId::Keys
             | ScreenId::Grants

@@ -61,7 +61,12 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
     if parts[0].height == versions {
         axis::of_list(canvas, parts[0].bottom() - 1, ListId::Versions, &lifetime(model, secret));
     }
-    list::draw(canvas, parts[1], model, ListId::Readers, "Who reads it", in_memory(model, secret));
+    let mut note = in_memory(model, secret);
+    if parts[1].height < readers {
+        let services = format::count(model.cluster.services_granted(id).count(), "service");
+        note = dim(format!("tab scrolls {services}   ")) + note;
+    }
+    list::draw(canvas, parts[1], model, ListId::Readers, "Who reads it", note);
     if let Some(rotation) = rotation {
         self::rotation(canvas, parts[2], model, rotation);
     }
@@ -109,7 +114,7 @@ fn history_and_people(canvas: &mut Canvas<'_>, area: Rect, model: &Model, secret
     };
     let people = people::of(model, secret);
     let count = people.len();
-    let note = if count >= usize::from(rest.height) { dim(format!("{count} total")) } else { Text::default() };
+    let note = if count >= usize::from(rest.height) { dim("more in the . menu") } else { Text::default() };
     let table = Table::of(
         vec![Column::untitled(); 2],
         people,

@@ -100,9 +100,9 @@ fn the_selection_follows_grants_that_are_out_of_view_until_a_change_is_marked() 
     play.screen();
     play.last_row().keys("k").shows("search_api");
     play.keys("g").screen();
-    assert_eq!(play.model.selected(ListId::Matrix), Some("v-api"));
+    assert_eq!(play.model.selected(ListId::Matrix), Some("v-batch"), "the nearest grant of the first row");
     play.keys(" ").last_row().keys("k");
-    assert_eq!(play.model.selected(ListId::Matrix), Some("v-api"));
+    assert_eq!(play.model.selected(ListId::Matrix), Some("v-batch"));
 }
 
 #[test]

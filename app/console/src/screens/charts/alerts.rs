@@ -13,9 +13,10 @@ use wardroom_view::{format, time};
 use super::axis;
 use super::diagram::{Station, chain};
 use crate::model::{ListId, Model};
-use crate::rows::lists;
 use crate::rows::lists::services::tasks::recent_period;
+use crate::rows::{lists, selection};
 use crate::screens::Canvas;
+use crate::screens::parts::details;
 use crate::screens::parts::list;
 use crate::theme::{Tone, sign};
 use crate::widgets::text::{Dots, Track, dots};
@@ -42,6 +43,12 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
         without_receiver(canvas, rest, model, monitoring);
     } else if rest.height >= 4 {
         strips(canvas, rest, model, monitoring);
+        let mut rest = below(canvas.unused(area), 1);
+        if let Some(receiver) = selection::details(model) {
+            rest = details::draw(canvas, rest, &receiver);
+        }
+        let rest = current_findings(canvas, rest, model);
+        watched(canvas, rest, model);
     }
 }
 
@@ -54,10 +61,15 @@ fn without_receiver(canvas: &mut Canvas<'_>, area: Rect, model: &Model, monitori
         Station::new("receivers", nobody).bordered(Border::Broken(Tone::Warning)),
     ];
     let rest = below(chain(canvas, area, stations), 1);
-    let findings = lists::table(model, ListId::Attention);
-    let rest = list::draw_static(canvas, rest, "What needs attention now", Text::default(), &findings);
+    let rest = current_findings(canvas, rest, model);
     let rest = receiver_kinds(canvas, rest);
     watched(canvas, rest, model);
+}
+
+/// Returns the area below.
+fn current_findings(canvas: &mut Canvas<'_>, area: Rect, model: &Model) -> Rect {
+    let findings = lists::table(model, ListId::Attention);
+    list::draw_static(canvas, area, "What needs attention now", Text::default(), &findings)
 }
 
 /// Returns the area below.
@@ -86,7 +98,7 @@ fn watched(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
 }
 
 fn strips(canvas: &mut Canvas<'_>, area: Rect, model: &Model, monitoring: &Monitoring) {
-    let note = dim("latest, and history since the console opened");
+    let note = dim("those that this console has seen");
     let inner = canvas.section(area, "Deliveries", note, false);
     let period = period(model, monitoring);
     let mut receivers: Vec<&Receiver> = monitoring.receivers.iter().collect();

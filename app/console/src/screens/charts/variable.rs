@@ -50,7 +50,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
         let [left, right] = columns(inner, left_width(inner.width));
         let height = extent(list.keys.len() + 1).min(left.height.saturating_sub(2));
         grid(canvas, Rect { height, ..left }, model, list);
-        flow(canvas, below(left, height + 1), legend(environments));
+        flow(canvas, below(left, height + 1), legend());
         return draw_selected(canvas, below(right, 1), model, &selection::of(model));
     }
     let has_facts = inner.height >= FACTS_FROM;
@@ -60,7 +60,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     grid(canvas, Rect { height, ..inner }, model, list);
     if has_facts {
         let rest = below(inner, height + 1);
-        let used = flow(canvas, rest, legend(environments));
+        let used = flow(canvas, rest, legend());
         draw_selected(canvas, below(rest, used + 1), model, &selection::of(model));
     }
 }
@@ -91,12 +91,12 @@ fn summary(model: &Model, list: &List) -> Text {
     }
 }
 
-fn legend(environments: &Environments) -> [Text; 4] {
+fn legend() -> [Text; 4] {
     [
         symbol(Presence::Set) + dim(" set"),
         symbol(Presence::Shared) + dim(" same value as another"),
         symbol(Presence::Missing) + dim(" missing"),
-        symbol(Presence::Absent) + dim(format!(" not in {} either", environments.reference())),
+        symbol(Presence::Absent) + dim(" not set"),
     ]
 }
 

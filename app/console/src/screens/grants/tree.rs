@@ -185,7 +185,7 @@ fn short_branches(
     }
     branches.extend(people.into_iter().take(people_shown));
     if all > height {
-        let row = dim("and more; the details show the full list");
+        let row = dim(format!("and {} more: d lists all", format::number(all - files_shown - people_shown)));
         branches.push(Branch { rows: vec![vec![row]], tone: Tone::Line, is_broken: false });
     }
     branches

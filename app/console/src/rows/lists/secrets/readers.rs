@@ -8,6 +8,7 @@ use wardroom_view::{format, rotations, secrets, time};
 
 use crate::input::char_key;
 use crate::model::Model;
+use crate::model::size::WIDEST;
 use crate::operations::OperationId;
 use crate::rows::binding::Binding;
 use crate::rows::lists::actions;
@@ -16,10 +17,13 @@ use crate::rows::lists::services::swarm::caveat;
 use crate::rows::lists::services::{service, tasks};
 use crate::rows::{Cell, Description, Destination, Row, Selection, Table, cells};
 use crate::theme::sign;
+use crate::widgets::names;
 use crate::widgets::{Column, Text, accent, bad, dim, good, line, plain, strong, warning};
 
 /// If a service has a longer name, the tasks are shown without the names of their services.
 const REPEATED_MAX: usize = 14;
+/// A longer name of a service is shortened to a quarter of the screen.
+const NAME_MIN: usize = 20;
 
 pub static READERS: Description = Description {
     select,
@@ -165,7 +169,12 @@ fn reader_cells(model: &Model, reader: &Reader<'_>, place: Place, file_width: us
         return cells![Text::default(), file + branch + name, place, has + " ".into() + caveat(&model.cluster, user)];
     }
     let Some(task) = reader.task else { return cells![strong(name), file + dim("   no running task")] };
-    let delivery = Delivery::of(model, reader, task);
+    let mut delivery = Delivery::of(model, reader, task);
+    // Beside long names, the sign has to say it alone.
+    if is_brief && model.size.width < WIDEST {
+        delivery.verification = Text::default();
+    }
+    let name = names::shortened(name, usize::from(model.size.width / 4).max(NAME_MIN));
     cells![
         if place.is_first_of_service { strong(name) } else { Text::default() },
         file + branch + task_name(model, task, is_brief),
@@ -226,7 +235,13 @@ impl Delivery {
         }
         let rotation = view.rotation_of_secret(&file.secret_id).filter(|it| rotations::is_running(it));
         let version = format!("v{} ", file.version);
-        let version = if rotation.is_some_and(|it| it.to == file.version) { accent(version) } else { plain(version) };
+        let version = match rotation {
+            Some(rotation) if rotation.to == file.version => accent(version),
+            _ if view.secrets.get(&file.secret_id).is_some_and(|secret| file.version < secret.current) => {
+                warning(version)
+            }
+            _ => plain(version),
+        };
         match secrets::holding(view, task, file) {
             Some(held) if held.state() == HoldingState::Failed => {
                 problem(version + bad(format!("{} {}", sign::BAD, held.message)))

@@ -220,8 +220,16 @@ pub fn facts(model: &Model, source: &Source<'_>, followers: &[&Secret]) -> Facts
         // The state says all about a single check.
         ("checks", if source.checks.len() == 1 { Text::default() } else { checks(model, source, followers) }),
         ("address", plain(source.address())),
+        ("next to expire", next_to_expire(model, followers)),
         (if source.has_login() { "credentials" } else { "settings" }, plain(stored)),
     ]
+}
+
+fn next_to_expire(model: &Model, followers: &[&Secret]) -> Text {
+    match followers.iter().filter_map(|secret| Some((secrets::ends_at_ms(secret)?, &secret.name))).min() {
+        Some((at_ms, name)) => plain(format!("{name}, {}", time::relative(model.now_ms, at_ms))),
+        None => Text::default(),
+    }
 }
 
 fn details(model: &Model, source: &Source<'_>) -> Details {

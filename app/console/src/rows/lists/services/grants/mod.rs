@@ -185,14 +185,18 @@ fn first_grant(model: &Model) -> Option<String> {
     services_table(model).rows().into_iter().map(|row| row.key.into_owned()).find(|id| granted.contains(id))
 }
 
-/// The place of the first grant of the selected row, if all of its grants are scrolled out of view.
-pub fn grant_out_of_view(model: &Model) -> Option<usize> {
+/// The place of the nearest grant of the selected row, if not all services are in view. In a matrix that fits, the
+/// selection keeps its column.
+pub fn grant_to_follow(model: &Model) -> Option<usize> {
     let services = model.list(ListId::Matrix)?;
+    let now = services.position()?;
     // Nothing is out of view before the first frame.
-    services.viewport.line_of(services.position()?)?;
+    services.viewport.line_of(now)?;
+    if (0..services.keys.len()).all(|at| services.viewport.line_of(at).is_some()) {
+        return None;
+    }
     let granted = services_of_row(model);
-    let mut places = (0..services.keys.len()).filter(|at| granted.contains(&services.keys[*at]));
-    if places.clone().any(|at| services.viewport.line_of(at).is_some()) { None } else { places.next() }
+    (0..services.keys.len()).filter(|at| granted.contains(&services.keys[*at])).min_by_key(|at| at.abs_diff(now))
 }
 
 /// The place of the next or the previous service that has a grant in the selected row. The first follows the last.
