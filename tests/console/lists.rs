@@ -25,7 +25,7 @@ fn the_samples_fill_every_list_and_commands_run() {
         ("environments", "DEBUG_USER"),
         ("sources", "a CA for services"),
         ("due", "operator ben"),
-        ("stacks", "shop_search"),
+        ("stacks", "Stack shop"),
         ("people", "a token"),
         ("refused", "was not allowed to remove secrets"),
         ("join", "wardroom swarm join"),

@@ -208,8 +208,8 @@ fn confirm_in_console(line: &str, recorder: &ChangeRecorder) -> Vec<RecordedChan
     let mut terminal = Terminal::open(&binary(), &["--host", &recorder.host], &[], 40, 160);
     terminal.shows("3 of 3 managers");
     terminal.keys(&format!(":{line}\r"));
-    let screen = terminal
-        .until("the plan", |screen| screen.contains("What will happen") && !screen.contains("preparing the plan"));
+    let screen =
+        terminal.until("the plan", |screen| screen.contains("What will ") && !screen.contains("preparing the plan"));
     let key = if command_of(line).destroys {
         let name = screen.split_once(" to confirm").unwrap().0.rsplit_once("Type ").unwrap().1;
         terminal.keys(name);

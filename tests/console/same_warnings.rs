@@ -62,7 +62,8 @@ fn a_revocation_has_the_same_warnings_in_its_plan_and_in_its_result() {
     let (_, readers) = warnings[0].split_once(": ").unwrap();
     says(&terminal, &format!("▲ Restart its readers still used by {readers}"));
     let (_, backup) = warnings[1].split_once(": ").unwrap();
-    says(&terminal, &format!("▲ Delete 1 backup from {backup}"));
+    let (time, _) = backup.split_once(" (").unwrap();
+    says(&terminal, &format!("▲ Delete 1 backup from {time}"));
 }
 
 #[test]

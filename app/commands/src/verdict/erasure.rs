@@ -135,8 +135,8 @@ impl<'a> Revocation<'a> {
         }
         let files = match (written_off, was_in_swarm) {
             (0, true) => {
-                ", and Docker reports that it was removed from its store and containers; the Swarm's managers may still \
-                 have it in their Raft log, which cannot be checked"
+                ", and Docker reports that it was removed from its store and containers; the Swarm's managers may \
+                 still have it in their Raft log, which cannot be checked"
             }
             (0, false) => ", no task has a file with it",
             _ => "",
@@ -211,8 +211,8 @@ impl<'a> Revocation<'a> {
     }
 }
 
-/// A value that is kept for its retire hook does not count: it is reported with its credential. Nor does one that Docker
-/// stores, because a revocation leaves it there.
+/// A value that is kept for its retire hook does not count: it is reported with its credential. Nor does one that
+/// Docker stores, because a revocation leaves it there.
 fn is_stored(view: &ClusterView, secret_id: &str, version: u32) -> bool {
     let Some(secret) = view.secrets.get(secret_id) else { return false };
     if wardroom_view::keys::is_docker_swarm(view) {

@@ -45,8 +45,8 @@ pub(super) fn of(facts: &Facts<'_>, id: &str, is_cancelled: bool) -> Verdict {
         (phase, _) => {
             let text = format!("the rotation of {name} to version {to} did not complete ({}): {message}", phase.word());
             let mut verdict = Verdict::failed(Report::failure(text).hint(format!(
-                "find the cause with `wardroom rotation inspect {id}` and `wardroom secret holders {name}`, then rotate \
-                 again"
+                "find the cause with `wardroom rotation inspect {id}` and `wardroom secret holders {name}`, then \
+                 rotate again"
             )));
             if let Some(back) = rotations::way_back(rotation) {
                 verdict.note(NoteLevel::Note, back);
@@ -67,8 +67,8 @@ fn running(facts: &Facts<'_>, rotation: &v1::Rotation) -> Verdict {
         let text = format!("the rotation of {name} to version {to} is paused{}: {progress}", reason_suffix(rotation));
         return Verdict::waiting(facts, &text, Duration::ZERO, || {
             Report::failure(&text).hint(format!(
-                "continue with `wardroom rotation resume {name}`, or run `wardroom rotation cancel {name}` to return to \
-                 version {from}"
+                "continue with `wardroom rotation resume {name}`, or run `wardroom rotation cancel {name}` to \
+                 return to version {from}"
             ))
         });
     }

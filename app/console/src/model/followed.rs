@@ -159,11 +159,10 @@ fn summary(parts: &[Part]) -> (Option<Level>, String) {
         let example = if parts.len() > LISTED { String::new() } else { format!("; {}", first.text()) };
         return (None, format!("{} of {all} are done{example}", format::number(parts.len() - open.len())));
     }
-    if let warned @ [first, ..] = with(Some(Level::Warn)).as_slice() {
-        return (
-            Some(Level::Warn),
-            format!("{} of {all} need attention: {}", format::number(warned.len()), first.text()),
-        );
+    if let warned @ [_, ..] = with(Some(Level::Warn)).as_slice() {
+        let texts: Vec<String> = warned.iter().take(LISTED).map(|part| part.text()).collect();
+        let text = format!("{} of {all} need attention: {}", format::number(warned.len()), texts.join(". "));
+        return (Some(Level::Warn), text);
     }
     let text = match parts.first().and_then(|part| part.change.as_ref()) {
         _ if parts.len() <= LISTED => parts.iter().map(Part::text).collect::<Vec<_>>().join("; "),

@@ -8,7 +8,7 @@ use crate::effect::PathFacts;
 use crate::effect::Ticket;
 use crate::input::{LineInput, SecretInput};
 use crate::operations::ShownPlan;
-use crate::operations::form::PathUse;
+use crate::operations::form::{FormError, PathUse};
 use crate::operations::{Edited, EditedConfig, Operation, OperationError, Page};
 use crate::widgets::Text;
 
@@ -161,9 +161,13 @@ impl OperationPage {
         self.operation.as_ref().is_ok_and(|operation| operation.command.destroys)
     }
 
-    /// Whether a shell can do the same.
+    /// Whether a shell can do the same. Without a choice, the line would name an object that nobody has chosen.
     pub fn has_command_line(&self) -> bool {
-        !self.lines.iter().all(Vec::is_empty)
+        let lacks_choice = matches!(
+            self.operation,
+            Err(OperationError::Form(FormError::NoSuchOption { .. } | FormError::NotChosen { .. }))
+        );
+        !lacks_choice && !self.lines.iter().all(Vec::is_empty)
     }
 
     /// What is known about this path.

@@ -41,6 +41,8 @@ pub struct Description {
     pub set_rows: fn(&Model, ListId, &mut List, most: usize),
     /// The key of the row that is selected at first, if that is not the top one.
     pub first_row: fn(&Model) -> Option<String>,
+    /// Whether the selection moves on with that row, for as long as the user leaves it there.
+    pub follows_first_row: bool,
     /// The lines below a list that has its screen to itself.
     pub remarks: Option<Remarks>,
     /// Fills in the objects that the row with `Selection::key` stands for.
@@ -72,6 +74,7 @@ impl Description {
             table,
             set_rows: filtering::set_rows,
             first_row: |_| None,
+            follows_first_row: false,
             remarks: None,
             select: |_, _| {},
             details: |_, _| None,

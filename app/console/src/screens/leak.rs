@@ -11,7 +11,7 @@ use super::parts::layout::{Height, stack, subject};
 use super::parts::list::{self, height};
 use crate::model::records::OlderRecords;
 use crate::model::{ListId, Model};
-use crate::rows::lists::secrets::leak::{StepRow, has_secret, is_result, period, step_in_view, step_rows};
+use crate::rows::lists::secrets::leak::{StepRow, has_secret, is_result, period, selected_step, step_rows};
 use crate::rows::selection;
 use crate::theme::{Tone, sign};
 use crate::widgets::{Text, bad, dim, extent, good, key, plain, toned, warning, wrap};
@@ -54,7 +54,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, name: &str, vers
             Height::new(4, height(model, ListId::LeakHolders)),
             Height::new(OTHERS_ROWS, extent(others.len())),
             Height::new(steps, steps),
-            Height::new(1, extent(limits.len()) + 1),
+            Height::new(0, extent(limits.len()) + 1),
         ],
     );
     let title = format!("Who had {}", exposure.version_names());
@@ -66,19 +66,19 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, name: &str, vers
     }
     canvas.lines(below_holders, others);
     list::draw(canvas, closing, model, ListId::LeakSteps, "Closing the leak", progress(model, exposure));
+    let restarts = selected_step(model).and_then(|row| row.step).map_or(0, |step| step.restarts.len());
     if let Some(command) = selection::fix(model).filter(|_| closing.height == steps) {
-        canvas.lines(Rect { y: closing.bottom() - 1, height: 1, ..closing }, [key("f") + dim("  $ ") + plain(command)]);
+        canvas.lines(Rect { y: closing.bottom() - 1, height: 1, ..closing }, [fix_line(restarts, &command)]);
     }
-    let is_cut = limits.len() >= usize::from(cannot.height);
-    let note = if is_cut { dim("more in the report") } else { Text::default() };
-    let inner = canvas.section(cannot, "What wardroom cannot know or do", note, false);
     // Half a sentence could say something else than the whole one.
-    let fits = |count: &usize| sentences(&exposure.limits[..*count]).len() <= usize::from(inner.height);
-    let whole = (0..=exposure.limits.len()).rfind(fits).unwrap_or_default();
+    let fits = |count: &usize| sentences(&exposure.limits[..*count]).len() < usize::from(cannot.height);
+    let Some(whole) = (1..=exposure.limits.len()).rfind(fits) else { return };
+    let note = if whole < exposure.limits.len() { dim("more in the report") } else { Text::default() };
+    let inner = canvas.section(cannot, "What wardroom cannot know or do", note, false);
     canvas.lines(inner, sentences(&exposure.limits[..whole]));
 }
 
-/// After a revocation the steps come first, and then an open one in full.
+/// After a revocation the steps come first, and then the selected one in full.
 fn draw_result(canvas: &mut Canvas<'_>, area: Rect, model: &Model, title: &str, exposure: &Exposure) {
     let verdict = match exposure.credentials.iter().rfind(|credential| credentials::is_open(credential)) {
         Some(credential) if credentials::is_key(credential) => bad("the key still works, "),
@@ -87,7 +87,7 @@ fn draw_result(canvas: &mut Canvas<'_>, area: Rect, model: &Model, title: &str, 
         None => Text::default(),
     };
     let width = usize::from(area.width.saturating_sub(2));
-    let (heading, lines) = if let Some(row) = step_in_view(model) {
+    let (heading, lines) = if let Some(row) = selected_step(model).filter(|row| !row.is_done()) {
         (row.title.clone(), open_step(model, exposure, &row, width))
     } else {
         let limits = exposure.limits.iter().flat_map(|sentence| wrap(sentence, width));
@@ -136,9 +136,16 @@ fn open_step(model: &Model, exposure: &Exposure, row: &StepRow<'_>, width: usize
         lines.extend(wrap(&text, width).into_iter().map(|line| toned(line, tone)));
     }
     if !step.command.is_empty() && step.sql.is_empty() {
-        lines.push(key("f") + dim("  $ ") + plain(&step.command));
+        lines.extend([Text::default(), fix_line(step.restarts.len(), &step.command)]);
     }
     lines
+}
+
+fn fix_line(restarts: usize, command: &str) -> Text {
+    match restarts {
+        0 | 1 => key("f") + dim("  $ ") + plain(command),
+        services => key("f") + plain(format!("  restart all {services} services")),
+    }
 }
 
 /// Green only if nothing remains.

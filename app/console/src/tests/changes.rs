@@ -469,11 +469,10 @@ fn a_rotation_that_is_started_on_the_map_stays_there() {
 #[test]
 fn access_never_replaces_a_grant_that_the_page_has_not_shown() {
     let mut play = on(ScreenId::Secrets);
-    play.act("access");
-    play.shows("--secret-add");
+    play.act("access").shows("Service: choose one");
     for _service in 0..play.model.cluster.services.len() {
+        play.keys("<right>").shows("--secret-add");
         play.hides("--secret-rm");
-        play.keys("<right>");
     }
     on(ScreenId::Grants).keys("a").shows("--secret-rm db_password");
 }

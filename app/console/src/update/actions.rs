@@ -51,7 +51,7 @@ pub fn perform(model: &mut Model, action: Action) {
         }
         Action::Columns => columns::open(model),
         Action::Fix => match selection::fix(model) {
-            Some(line) => command::run(model, &line),
+            Some(line) => fix(model, &line),
             None if selection::of(model).finding.is_some() => open(model),
             None => model.show_message(Level::Info, "there is no suggested fix for this row; press d for details"),
         },
@@ -222,6 +222,13 @@ fn test(model: &mut Model) {
     }
 }
 
+fn fix(model: &mut Model, line: &str) {
+    match lists::secrets::leak::restart_page(model) {
+        Some(page) => operation::open(model, page),
+        None => command::run(model, line),
+    }
+}
+
 fn who_can_read(model: &mut Model) {
     if let Some(id) = selection::secret(model).map(|secret| secret.id.clone()) {
         navigation::selecting(model, ScreenId::Grants, &id);
@@ -234,7 +241,7 @@ fn follow_grants(model: &mut Model, action: Action) {
         matches!(action, Action::Down | Action::Up | Action::Top | Action::Bottom | Action::PageDown | Action::PageUp);
     if is_vertical
         && model.staged.is_empty()
-        && let Some(at) = lists::services::grants::grant_out_of_view(model)
+        && let Some(at) = lists::services::grants::grant_to_follow(model)
     {
         model.list_mut(ListId::Matrix).select_at(at);
     }

@@ -22,6 +22,9 @@ pub fn rebuild_rows(model: &mut Model) {
         model.broken_record = history::chain(&model.cluster).err();
         model.activity.observe(&model.cluster, model.now_ms);
     }
+    let focused = model.focused();
+    let description = lists::of(focused);
+    let follows = description.follows_first_row && model.selected(focused) == (description.first_row)(model).as_deref();
     let mut gathered = Gathered::default();
     for list in lists::shown(model) {
         (list.gather)(model, &mut gathered);
@@ -30,7 +33,7 @@ pub fn rebuild_rows(model: &mut Model) {
     for id in model.screen().lists() {
         let list = model.history.here_mut().lists.remove(id).unwrap_or_default();
         let was_first = list.position().is_none_or(|at| at == 0);
-        let is_new = list.selected.is_none();
+        let is_new = list.selected.is_none() || (follows && *id == focused);
         let mut list = filtering::with_rows(model, *id, list, usize::MAX);
         if is_new && let Some(first) = (lists::of(*id).first_row)(model) {
             list.select(&first);

@@ -6,7 +6,7 @@ use wardroom_api::v1::{AuditRecord, Holding, Secret, TaskState};
 use wardroom_api::{ClusterView, service_of};
 
 use crate::backups::{self, Containing};
-use crate::{copies, format, reads, time};
+use crate::{format, reads, time};
 
 /// Something that will still have a value, and what to do about it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub fn of_revocation(view: &ClusterView, secret: &Secret, version: u32, records:
         let have = if programs == 1 { "has" } else { "have" };
         all.push(Remainder {
             what: format!("{} {have} read it", format::count(programs, "running program")),
-            advice: format!("restart {} afterwards", copies::list(&Vec::from_iter(services))),
+            advice: format!("restart {} afterwards", named_or_counted(services, "service")),
         });
     }
     let mut found = backups::containing(view, secret, &with_value_of(secret, version), records);
@@ -37,6 +37,14 @@ pub fn of_revocation(view: &ClusterView, secret: &Secret, version: u32, records:
         all.push(Remainder { what, advice: end_of_backups(view, &found) });
     }
     all
+}
+
+/// The names if they fit into half a line, and otherwise their number.
+pub(super) fn named_or_counted(names: BTreeSet<String>, noun: &str) -> String {
+    const NAMED_MAX: usize = 24;
+    let count = names.len();
+    let joined = Vec::from_iter(names).join(", ");
+    if joined.len() <= NAMED_MAX { joined } else { format::count(count, noun) }
 }
 
 /// The files of running tasks whose programs have last read one of the versions.
@@ -56,7 +64,7 @@ pub fn with_value_of(secret: &Secret, number: u32) -> Vec<u32> {
     }
 }
 
-/// When the schedule will have deleted these backups, or where the newest one is that it will never delete.
+/// When the schedule will have deleted these backups, or the time of the newest one that it will never delete.
 pub fn end_of_backups(view: &ClusterView, backups: &[Containing]) -> String {
     let schedule = view.monitoring.as_ref().and_then(|monitoring| monitoring.backup_schedule.as_ref());
     let manual = backups.iter().rfind(|backup| !backup.is_scheduled);
@@ -66,7 +74,7 @@ pub fn end_of_backups(view: &ClusterView, backups: &[Containing]) -> String {
             let kept_ms = schedule.every_ms.saturating_mul(schedule.keep.into());
             format!("the last is deleted around {}", time::day(newest.at_ms.saturating_add_unsigned(kept_ms)))
         }
-        _ if backups.len() == 1 => format!("from {}", newest.text()),
-        _ => format!("such as that from {}", newest.text()),
+        _ if backups.len() == 1 => format!("from {}", time::day_and_minute(newest.at_ms)),
+        _ => format!("such as that from {}", time::day_and_minute(newest.at_ms)),
     }
 }

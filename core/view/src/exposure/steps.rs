@@ -6,6 +6,7 @@ use wardroom_api::ClusterView;
 use wardroom_api::service_of;
 use wardroom_api::v1::{CredentialUse, CredentialUseEnd, Secret, Task, TaskState};
 
+use super::remains::{named_or_counted, readers};
 use super::{Exposure, when};
 use crate::copies::{self, Copies};
 use crate::{credentials, format, history, keys, rotations, secrets};
@@ -69,6 +70,10 @@ pub struct Step {
     pub has_failed: bool,
     /// How that is known, or what is missing.
     pub proof: String,
+    /// The same in a few words, if `proof` lists places.
+    pub summary: Option<String>,
+    /// The services that have to be restarted. `command` restarts the first.
+    pub restarts: Vec<String>,
     /// The command that does the step. Empty if the cluster does it by itself, or an earlier step does.
     pub command: String,
     /// The statement with which an admin can do a failed step at a database. Otherwise empty.
@@ -77,11 +82,20 @@ pub struct Step {
 
 impl Step {
     pub(super) fn done(goal: Goal, proof: String) -> Self {
-        Self { goal, is_done: true, has_failed: false, proof, command: String::new(), sql: String::new() }
+        Self { is_done: true, ..Self::open(goal, proof, String::new()) }
     }
 
     pub(super) fn open(goal: Goal, proof: String, command: String) -> Self {
-        Self { goal, is_done: false, has_failed: false, proof, command, sql: String::new() }
+        Self {
+            goal,
+            is_done: false,
+            has_failed: false,
+            proof,
+            summary: None,
+            restarts: Vec::new(),
+            command,
+            sql: String::new(),
+        }
     }
 }
 
@@ -156,7 +170,7 @@ fn unused(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Step {
     if let Some(reason) = leak.credentials.iter().flat_map(|credential| &credential.uses).find(lasts) {
         return Step::open(goal, reason.text.clone(), reason.command.clone());
     }
-    let users = super::remains::readers(view, &secret.id, |number| leak.versions.contains(&number));
+    let users = readers(view, &secret.id, |number| leak.versions.contains(&number));
     let services: BTreeSet<&str> = users.iter().map(|file| service_of(&file.task_name)).collect();
     let Some(first) = services.first() else {
         return match use_in_swarm(view, secret, leak) {
@@ -165,12 +179,14 @@ fn unused(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Step {
         };
     };
     let places = format::with_hostnames(view, &copies::list(&copies::places(view, users.iter().copied())));
-    let command = if is_current(secret, leak) || is_rotating(view, secret) {
-        String::new()
-    } else {
-        format!("wardroom service update --force {first}")
-    };
-    Step::open(goal, format!("still used by {places}"), command)
+    let mut step = Step::open(goal, format!("still used by {places}"), String::new());
+    let tasks = users.iter().map(|file| format::with_hostnames(view, &file.task_name)).collect();
+    step.summary = Some(format!("still used by {}", named_or_counted(tasks, "running program")));
+    if !is_current(secret, leak) && !is_rotating(view, secret) {
+        step.command = format!("wardroom service update --force {first}");
+        step.restarts = services.iter().map(|name| (*name).to_owned()).collect();
+    }
+    step
 }
 
 fn destroyed(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Step {
@@ -211,6 +227,8 @@ fn erased(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Step {
         lost.extend(of_version.lost_places(view));
     }
     let named = |places: BTreeSet<String>| format::with_hostnames(view, &copies::list(&Vec::from_iter(places)));
+    let verb = if lost.is_empty() { "still" } else { "may still be" };
+    let summary = Some(format!("{verb} in {}", named_or_counted(&pending | &lost, "place")));
     let mut missing = Vec::new();
     if !pending.is_empty() {
         missing.push(format!("still in {}", named(pending)));
@@ -219,7 +237,7 @@ fn erased(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Step {
         missing.push(format!("may still be in {}", named(lost)));
     }
     if !missing.is_empty() {
-        return Step::open(goal, missing.join("; "), String::new());
+        return Step { summary, ..Step::open(goal, missing.join("; "), String::new()) };
     }
     match leak.holders.iter().find(|holder| !holder.is_erased()) {
         Some(holder) => Step::open(goal, format!("{} held it on a removed node", holder.name), String::new()),

@@ -44,6 +44,8 @@ pub struct Route {
     pub secret: String,
     /// 0 for a secret that has no value yet.
     pub version: u32,
+    /// The version that the service gets instead; 0 for none.
+    pub pinned: u32,
     pub service: String,
     pub target: String,
     pub workers: Vec<String>,
@@ -88,7 +90,8 @@ fn route(view: &ClusterView, service: &str, grant: &Grant, change: RouteChange) 
     let name = secret.map_or(&grant.secret_name, |secret| &secret.name);
     Route {
         secret: name.clone(),
-        version: secret.map_or(0, |secret| crate::grants::version(secret, grant)),
+        version: secret.map_or(0, |secret| secret.current),
+        pinned: grant.pinned,
         service: service.to_owned(),
         target: if grant.target.is_empty() { name.clone() } else { grant.target.clone() },
         workers: view.service_named(service).map(|found| Vec::from_iter(workers(view, found))).unwrap_or_default(),

@@ -100,7 +100,8 @@ fn joined(lines: Vec<PlanLine>) -> Vec<PlanLine> {
             Some(count) => {
                 let names = subjects.remove(&kind(&line)).unwrap_or_default();
                 let subject = format!("{} and {} more", line.subject, format::number(count - 1));
-                joined.push(PlanLine { subject, names, ..line });
+                let text = if line.verb == Verb::None { line.text } else { format!("each: {}", line.text) };
+                joined.push(PlanLine { subject, names, text, ..line });
             }
             None => {}
         }

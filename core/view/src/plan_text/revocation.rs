@@ -9,7 +9,7 @@ use super::{PlanLine, Verb};
 use crate::copies::swarm;
 use crate::{format, keys, secrets, sources};
 
-/// The most workers that a line names.
+/// The most workers or secrets that a line names.
 const NAMED: usize = 3;
 
 /// A secret that a change revokes.
@@ -65,15 +65,17 @@ fn destroys(plan: &mut Plan, found: &[(&Secret, &Revoked)], view: &ClusterView) 
     if take_steps(plan, PlanAction::Destroy, &subjects).is_empty() {
         return None;
     }
-    let subject = match found.len() {
-        1 => secrets::version_names(numbers),
-        _ => format::count(numbers.len(), "version"),
-    };
-    let text = match view.nodes.values().filter(|node| node.role() == Role::Manager).count() {
+    let managers = match view.nodes.values().filter(|node| node.role() == Role::Manager).count() {
         0 | 1 => "on the manager".to_owned(),
         managers => format!("on the {managers} managers"),
     };
-    Some(PlanLine::new(Verb::Destroys, subject, text))
+    let names: Vec<String> = found.iter().map(|(secret, _)| secret.name.clone()).collect();
+    let versions = format::count(numbers.len(), "version");
+    Some(match names.len() {
+        1 => PlanLine::new(Verb::Destroys, secrets::version_names(numbers), managers),
+        ..=NAMED => PlanLine::new(Verb::Destroys, versions, format!("of {}", names.join(", "))),
+        _ => PlanLine::of_names(Verb::Destroys, names, "secret", format!("{versions}, {managers}")),
+    })
 }
 
 fn erases(plan: &mut Plan, found: &[(&Secret, &Revoked)], view: &ClusterView) -> Option<PlanLine> {

@@ -27,7 +27,7 @@ pub async fn update_grants(changes: Vec<v1::GrantChange>, session: &Session) -> 
     let services: Vec<String> = changes.iter().map(|change| change.service.clone()).collect();
     let edits: usize = changes.iter().map(|change| change.add.len() + change.remove.len()).sum();
     let title = format!("{} for {}", count(edits, "change"), count(services.len(), "service"));
-    let mut plan = Plan::new(title, "change them", "").about(Kind::Service);
+    let mut plan = Plan::new(title, "apply the changes", "").about(Kind::Service);
     for change in &changes {
         let service = session.service(&change.service).await?;
         let mut spec = service.spec.clone().unwrap_or_default();

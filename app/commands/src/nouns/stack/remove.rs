@@ -5,8 +5,8 @@ use serde_json::{Value, json};
 use wardroom_api::v1;
 use wardroom_api::v1::PlanAction;
 use wardroom_report::{Exit, Report};
-use wardroom_spec::config_name::shown;
-use wardroom_view::format::service_name;
+use wardroom_spec::config_name::{CONFIG, shown};
+use wardroom_view::format::{count, service_name};
 
 use super::{check_name, is_of, members};
 use crate::batch;
@@ -76,7 +76,12 @@ async fn plan(
     session: &Session,
 ) -> Result<Plan, Report> {
     let view = session.view_for_plan(secret::remove::PLAN_KINDS).await?;
-    let mut plan = Plan::new(format!("Remove the stack {stack}"), "remove it", stack);
+    let configs = secrets.iter().filter(|member| member.name.starts_with(CONFIG)).count();
+    let parts = [(services.len(), "service"), (secrets.len() - configs, "secret"), (configs, "config")];
+    let size: Vec<String> =
+        parts.iter().filter(|(number, _)| *number > 0).map(|(number, noun)| count(*number, noun)).collect();
+    let size = if size.is_empty() { "empty".to_owned() } else { size.join(", ") };
+    let mut plan = Plan::new(format!("Remove the stack {stack}: {size}"), "remove it", stack);
     service::remove::add_to_plan(services, secrets, &view, &mut plan);
     let mut calls = Calls::default();
     for service in services {

@@ -75,7 +75,7 @@ impl Options<'_> {
 
     /// Appends as many of these options as fit without being cut.
     fn with_others(&self, mut line: Text, others: impl Iterator<Item = usize>, width: usize) -> Text {
-        for at in others.take(OPTIONS_MAX) {
+        for at in others.filter(|at| !self.names[*at].is_empty()).take(OPTIONS_MAX) {
             let other = dim(format!("{GAP}( ) {}", self.names[at]));
             if line.width() + other.width() > width {
                 break;

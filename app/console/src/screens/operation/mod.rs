@@ -6,6 +6,7 @@ mod routes;
 mod versions;
 
 use ratatui::layout::Rect;
+use wardroom_api::v1::{self, PlanAction};
 use wardroom_commands::advice::Advice;
 
 use self::choice::{Options, Room};
@@ -23,6 +24,8 @@ const PLAN_ROWS_WHILE_CHOOSING: u16 = 8;
 const PLAN_ROWS: u16 = 18;
 /// The most command lines that are shown for a change to several objects.
 const SHELL_LINES: usize = 3;
+/// On a lower page, the plan needs the room of all command lines but one.
+const ROOMY: u16 = 30;
 /// The least width of the field for the name that confirms a change.
 const NAME_FIELD: u16 = 20;
 
@@ -31,14 +34,15 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, page: &Operation
         Some(overview) if page.operation.is_ok() => overview.title.clone(),
         _ => page.page.title(),
     };
-    let mut note = if page.needs_name() { bad("cannot be undone") } else { Text::default() };
+    let is_final = page.needs_name() && page.plan.as_ref().is_some_and(|shown| destroys(&shown.plan.effects));
+    let mut note = if is_final { bad("cannot be undone") } else { Text::default() };
     if let Some(context) = &model.options.context {
-        let gap = if page.needs_name() { "   " } else { "" };
+        let gap = if is_final { "   " } else { "" };
         note = note + toned(format!("{gap}on {context}"), model.options.colour.unwrap_or(Tone::Warning));
     }
     let inner = canvas.section(area, title, note, true);
     let width = usize::from(inner.width.saturating_sub(2));
-    let shell = shell(page, &model.options.advice, width);
+    let shell = shell(page, &model.options.advice, width, if area.height < ROOMY { 1 } else { SHELL_LINES });
     let asks_for_name = page.needs_name() && !page.is_refused();
     let name = page.plan.as_ref().map(ShownPlan::name).filter(|name| asks_for_name && !name.is_empty());
     let prompt = name.map(|name| wrap(&format!("Type {name} to confirm"), width)).unwrap_or_default();
@@ -61,6 +65,10 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, page: &Operation
     canvas.lines(end, shell);
 }
 
+fn destroys(plan: &v1::Plan) -> bool {
+    plan.steps.iter().any(|step| matches!(step.action(), PlanAction::Destroy | PlanAction::WriteOff))
+}
+
 /// Draws the plan with its verdict, which is never scrolled away. Returns the row below it.
 fn what_happens(canvas: &mut Canvas<'_>, area: Rect, page: &OperationPage) -> u16 {
     // Without a form, the plan is all that the page shows, so it needs no title. Its verdict then stands below it.
@@ -71,7 +79,11 @@ fn what_happens(canvas: &mut Canvas<'_>, area: Rect, page: &OperationPage) -> u1
     let mut room = usize::from(area.height.saturating_sub(frame));
     // The last line of a revocation is needed only to say that there is more.
     let height = if revokes { area.height.into() } else { room };
-    let (verdict, lines) = plan::what_happens(page, usize::from(area.width.saturating_sub(2)), height);
+    let width = usize::from(area.width.saturating_sub(2));
+    let names = plan::names(page, width);
+    let (verdict, mut lines) = plan::what_happens(page, width, if names.is_empty() { height } else { room });
+    let essential = lines.len();
+    lines.extend(names);
     if lines.len() <= height {
         room = height;
     }
@@ -79,7 +91,11 @@ fn what_happens(canvas: &mut Canvas<'_>, area: Rect, page: &OperationPage) -> u1
     let last_top = lines.len() - shown;
     let top = page.top.min(last_top);
     canvas.geometry.plan_last_top = Some(last_top);
-    let more = if top < last_top { dim(format!("   {} more: pgdn", last_top - top)) } else { Text::default() };
+    let more = match last_top - top {
+        0 => Text::default(),
+        _ if top == 0 && essential <= shown => dim("   pgdn: the names"),
+        hidden => dim(format!("   {hidden} more: pgdn")),
+    };
     let note = verdict + more;
     let frame = if has_title || note.width() > 0 { frame } else { 0 };
     let area = Rect { height: (extent(shown) + frame).min(area.height), ..area };
@@ -94,14 +110,14 @@ fn what_happens(canvas: &mut Canvas<'_>, area: Rect, page: &OperationPage) -> u1
 }
 
 /// Returns the command lines, and the input that they need.
-fn shell(page: &OperationPage, advice: &Advice, width: usize) -> Vec<Text> {
+fn shell(page: &OperationPage, advice: &Advice, width: usize, most: usize) -> Vec<Text> {
     let lines = page.page.shell_lines();
     if !page.has_command_line() {
         return Vec::new();
     }
-    let more = lines.len().saturating_sub(SHELL_LINES);
+    let more = lines.len().saturating_sub(most);
     let more = (more > 0).then(|| dim(format!("  and {more} more")));
-    let shown = lines.take(SHELL_LINES).flat_map(|line| continued(&advice.complete(&line), width.saturating_sub(4)));
+    let shown = lines.take(most).flat_map(|line| continued(&advice.complete(&line), width.saturating_sub(4)));
     shown.chain(more).collect()
 }
 

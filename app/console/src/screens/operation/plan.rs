@@ -62,7 +62,6 @@ pub fn what_happens(page: &OperationPage, width: usize, height: usize) -> (Text,
         }
         lines.extend(part);
     }
-    lines.extend(names(&overview.text.lines, width));
     (verdict, lines)
 }
 
@@ -85,6 +84,7 @@ fn change(page: &OperationPage, overview: &Overview, width: usize, height: usize
         }
         // Only what has been checked is good.
         CheckLevel::Ok if !is_checked => (mark(CheckLevel::Unspecified), text.verdict.as_str()),
+        CheckLevel::Ok if page.needs_name() => (mark(CheckLevel::Unspecified), "nothing prevents it"),
         level => (mark(level), text.verdict.as_str()),
     };
     let verdict = sign.clone() + plain(format!(" {words}"));
@@ -124,10 +124,11 @@ fn revocation(plan: &Plan, overview: &Overview, width: usize) -> Vec<Vec<Text>> 
     parts
 }
 
-/// The objects that the lines above only count.
-fn names(lines: &[PlanLine], width: usize) -> Vec<Text> {
+/// The objects that the plan only counts.
+pub fn names(page: &OperationPage, width: usize) -> Vec<Text> {
     let mut all = Vec::new();
-    for counted in lines.iter().filter(|line| !line.names.is_empty()) {
+    let shown = page.overview.iter().filter(|_| page.operation.is_ok());
+    for counted in shown.flat_map(|overview| &overview.text.lines).filter(|line| !line.names.is_empty()) {
         all.extend([Text::default(), plain(&counted.subject) + dim(":")]);
         all.extend(wrap(&counted.names.join(", "), width).into_iter().map(dim));
     }

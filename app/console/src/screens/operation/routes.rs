@@ -4,18 +4,43 @@ use wardroom_view::format;
 use wardroom_view::plan_text::{Route, RouteChange};
 
 use crate::theme::{Tone, sign};
-use crate::widgets::{Text, accent, bad, dim, heading, plain, strong, toned};
+use crate::widgets::{Text, accent, bad, dim, heading, names, plain, strong, toned};
 
 /// The most grants that are drawn although they stay as they are.
 const STAYING_MAX: usize = 3;
 /// The least width of a wire between two columns.
 const WIRE: usize = 5;
-const NOTE: usize = "  taken away".len();
+/// The least room for the workers and the note behind them.
+const WORKERS_MIN: usize = "12 workers  taken away".len();
+/// The name of a service whose grant stays is shortened to this width, if that of no other one is longer.
+const STAYING_NAME: usize = 16;
 
+/// The widths of the columns, each with the wire that follows it.
 struct Columns {
     secret: usize,
     service: usize,
+    /// 0 if there is no room for files that only repeat the names of their secrets.
     target: usize,
+    workers: usize,
+}
+
+impl Columns {
+    fn fitting(routes: &[Route], width: usize) -> Option<Self> {
+        let widest = |of: fn(&Route) -> usize| routes.iter().map(of).max().unwrap_or(0);
+        let secret = widest(|route| secret(route).width()).max("SECRET".len()) + WIRE + 1;
+        let whole = widest(|route| route.service.len()).max("SERVICE".len()) + WIRE;
+        let changed = widest(|route| if route.change == RouteChange::Stays { 0 } else { route.service.len() });
+        let short = whole.min(changed.max(STAYING_NAME) + WIRE);
+        let files = widest(|route| plain(target(route)).width()).max("FILE".len()) + WIRE;
+        let needs_files = routes.iter().any(|route| target(route) != route.secret);
+        let tries = [(whole, files), (short, files), (short, if needs_files { files } else { 0 })];
+        let (service, target) = tries.into_iter().find(|(a, b)| secret + a + b + WORKERS_MIN <= width)?;
+        Some(Self { secret, service, target, workers: width - secret - service - target })
+    }
+}
+
+fn target(route: &Route) -> String {
+    if route.pinned == 0 { route.target.clone() } else { format!("{}, pinned to v{}", route.target, route.pinned) }
 }
 
 /// A line that would be cut is put into words instead, because its names decide.
@@ -26,27 +51,18 @@ pub fn lines(routes: &[Route], width: usize) -> Vec<Text> {
     let staying = routes.iter().filter(|route| route.change == RouteChange::Stays).count();
     let hidden = if staying > STAYING_MAX { staying - (STAYING_MAX - 1) } else { 0 };
     let shown = &routes[hidden..];
-    let widest = |of: fn(&Route) -> usize| shown.iter().map(of).max().unwrap_or(0);
-    let columns = Columns {
-        secret: widest(|route| secret(route).width()).max("SECRET".len()) + WIRE + 1,
-        service: widest(|route| plain(&route.service).width()).max("SERVICE".len()) + WIRE,
-        target: widest(|route| plain(&route.target).width()).max("FILE".len()) + WIRE,
-    };
-    let Some(room) = width.checked_sub(columns.secret + columns.service + columns.target + NOTE + "12 workers".len())
-    else {
+    let Some(columns) = Columns::fitting(shown, width) else {
         return routes[staying..].iter().flat_map(in_words).collect();
     };
     let mut lines = vec![
         heading("SECRET").padded(columns.secret)
             + heading("SERVICE").padded(columns.service)
-            + heading("FILE").padded(columns.target)
+            + heading(if columns.target == 0 { "" } else { "FILE" }).padded(columns.target)
             + heading("WORKERS"),
     ];
     for group in shown.chunk_by(|a, b| a.secret == b.secret) {
         for (at, route) in group.iter().enumerate() {
-            lines.push(
-                branch(route, at, group.len(), columns.secret) + leaf(route, &columns, room + "12 workers".len()),
-            );
+            lines.push(branch(route, at, group.len(), columns.secret) + leaf(route, &columns));
             if at == 0 && hidden > 0 {
                 let stem = plain("").padded(columns.secret - WIRE + 1) + toned(sign::BRANCH, Tone::Line);
                 lines.push(stem.padded(columns.secret) + dim(format!("{} more", format::number(hidden))));
@@ -91,28 +107,30 @@ fn branch(route: &Route, at: usize, count: usize, width: usize) -> Text {
     plain("").padded(width - WIRE + 1) + toned(format!("{}{across} ", joint.trim_end()), tone(route))
 }
 
-fn leaf(route: &Route, columns: &Columns, room: usize) -> Text {
+fn leaf(route: &Route, columns: &Columns) -> Text {
     let (name_tone, note) = match route.change {
         RouteChange::Stays => (Tone::Dim, Text::default()),
         RouteChange::TakenAway => (Tone::Plain, bad("  taken away")),
         RouteChange::Added => (Tone::Strong, accent("  new")),
     };
     let workers = match route.workers.join(", ") {
-        names if names.is_empty() => dim("none yet"),
-        names if names.len() <= room + NOTE - note.width() => {
-            toned(names, if route.change == RouteChange::Stays { Tone::Dim } else { Tone::Plain })
+        hosts if hosts.is_empty() => dim("none yet"),
+        hosts if hosts.len() <= columns.workers - note.width() => {
+            toned(hosts, if route.change == RouteChange::Stays { Tone::Dim } else { Tone::Plain })
         }
         _ => dim(format::count(route.workers.len(), "worker")),
     };
-    wired(toned(&route.service, name_tone), columns.service, route)
-        + wired(toned(&route.target, name_tone), columns.target, route)
-        + workers
-        + note
+    let service = toned(names::shortened(&route.service, columns.service - WIRE), name_tone);
+    let file = match columns.target {
+        0 => Text::default(),
+        width => wired(toned(target(route), name_tone), width, route),
+    };
+    wired(service, columns.service, route) + file + workers + note
 }
 
 fn in_words(route: &Route) -> [Text; 2] {
     let verb = if route.change == RouteChange::Added { "to" } else { "from" };
     let branch = toned(format!("  {}", sign::LAST_BRANCH), tone(route)) + toned(format!("{verb} "), tone(route));
-    let file = if route.target == route.secret { String::new() } else { format!(", as {}", route.target) };
+    let file = if target(route) == route.secret { String::new() } else { format!(", as {}", target(route)) };
     [secret(route) + dim(file), branch + strong(&route.service)]
 }

@@ -202,7 +202,10 @@ pub fn footer(canvas: &mut Canvas<'_>, model: &Model) -> u16 {
     keys(canvas, last, model);
     let room = usize::from(area.width.saturating_sub(4));
     let Some((mark, text)) = notice(model) else { return last.saturating_sub(1) };
-    let lines = wrap(&text, room);
+    let mut lines = wrap(&text, room);
+    if lines.len() > NOTICE_LINES {
+        lines[NOTICE_LINES - 1] = format!("{} :messages shows the rest", sign::MORE);
+    }
     let count = lines.len().min(NOTICE_LINES);
     let top = last.saturating_sub(extent(count));
     canvas.text((1, top), 1, mark);

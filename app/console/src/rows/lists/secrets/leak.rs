@@ -13,7 +13,7 @@ use wardroom_view::{format, time};
 use crate::input::char_key;
 use crate::model::gathered::Gathered;
 use crate::model::{ListId, Model, ScreenId};
-use crate::operations::OperationId;
+use crate::operations::{OperationId, Page};
 use crate::rows::binding::{Action, Binding};
 use crate::rows::details::{Details, fix_command};
 use crate::rows::{Cell, Description, Row, Selection, Table, cells};
@@ -25,6 +25,7 @@ pub static STEPS: Description = Description {
     gather,
     needs_older_records: true,
     first_row: first_open_step,
+    follows_first_row: true,
     details: step_details,
     select,
     fix: next_command,
@@ -100,7 +101,10 @@ pub fn holders_table(model: &Model) -> Table<'_> {
         Exposed::Backups(_) => Row::new("backups", "backups"),
     };
     let period = period(model);
-    let width = usize::from(model.size.width / 3);
+    // Long names and the state matter more than the time line.
+    let mut holders = model.gathered.exposure.iter().flat_map(|exposure| &exposure.holders);
+    let has_long_name = holders.any(|holder| holder.who().len() > usize::from(model.size.width / 4));
+    let width = usize::from(model.size.width / if has_long_name { 6 } else { 3 });
     let cells = move |exposed: &Exposed<'_>| exposed_cells(exposed, Track::new(period.clone(), width));
     let columns = [
         Column::new(WHO.heading),
@@ -189,7 +193,8 @@ pub fn step_rows(model: &Model) -> Vec<StepRow<'_>> {
     let mut rows = Vec::new();
     for step in steps {
         let title = step.goal.title(step.is_done).to_owned();
-        rows.push(StepRow { key: step.goal.text(), title, text: step.proof.clone(), step: Some(step) });
+        let text = step.summary.as_ref().unwrap_or(&step.proof).clone();
+        rows.push(StepRow { key: step.goal.text(), title, text, step: Some(step) });
     }
     let backups = exposure.backups_left();
     if !backups.is_empty() {
@@ -204,28 +209,21 @@ pub fn step_rows(model: &Model) -> Vec<StepRow<'_>> {
     rows
 }
 
-fn selected_step(model: &Model) -> Option<StepRow<'_>> {
+pub fn selected_step(model: &Model) -> Option<StepRow<'_>> {
     let key = model.selected(ListId::LeakSteps)?;
     step_rows(model).into_iter().find(|row| row.key == key)
 }
 
-/// The selected step, or the first open one if that is done.
-pub fn step_in_view(model: &Model) -> Option<StepRow<'_>> {
-    match selected_step(model) {
-        Some(row) if !row.is_done() => Some(row),
-        _ => step_rows(model).into_iter().find(|row| !row.is_done()),
-    }
-}
-
 fn first_open_step(model: &Model) -> Option<String> {
-    step_rows(model).iter().find(|row| !row.is_done()).map(|row| row.key.to_owned())
+    let rows = step_rows(model);
+    rows.iter().find(|row| !row.is_done()).or(rows.first()).map(|row| row.key.to_owned())
 }
 
 pub fn steps_table<'a>(model: &'a Model) -> Table<'a> {
     let row = |row: &StepRow<'a>| Row::new(row.key, row.title.clone()).problem(!row.is_done());
     let cells = |row: &StepRow<'_>| {
         let text = if row.is_done() { dim(&row.text) } else { plain(&row.text) };
-        vec![row.mark() + plain(format!(" {}", row.title)), text]
+        vec![row.mark() + plain(format!(" {} ", row.title)), text]
     };
     Table::of(vec![Column::untitled(); 2], step_rows(model), row, cells)
 }
@@ -245,15 +243,23 @@ fn next_command(model: &Model, _: &Selection<'_>) -> Option<String> {
     }
 }
 
+/// The page that restarts all services of the selected step, if it has several.
+pub fn restart_page(model: &Model) -> Option<Page> {
+    let step = selected_step(model).filter(|_| model.focused() == ListId::LeakSteps)?.step?;
+    let line = |service: &String| ["service", "update", "--force", service].map(str::to_owned).to_vec();
+    if step.restarts.len() > 1 { Some(Page::of_lines(step.restarts.iter().map(line).collect())) } else { None }
+}
+
 /// The statement with which an admin can do the selected step.
 pub fn statement(model: &Model) -> Option<String> {
-    let step = step_in_view(model).filter(|_| model.focused() == ListId::LeakSteps)?.step?;
+    let step = selected_step(model).filter(|_| model.focused() == ListId::LeakSteps)?.step?;
     if step.sql.is_empty() { None } else { Some(step.sql.clone()) }
 }
 
 fn step_details(model: &Model, _: &Selection<'_>) -> Option<Details> {
     let row = selected_step(model)?;
-    let mut facts = vec![(if row.is_done() { "done" } else { "open" }, plain(&row.text))];
+    let text = row.step.map_or(&row.text, |step| &step.proof);
+    let mut facts = vec![(if row.is_done() { "done" } else { "open" }, plain(text))];
     match row.step {
         Some(step) if step.sql.is_empty() => facts.push(("fix", fix_command(&step.command))),
         Some(step) => facts.extend([("fix", fix_command(&step.command)), ("by hand", plain(&step.sql))]),
