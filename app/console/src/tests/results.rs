@@ -6,7 +6,8 @@ use wardroom_commands::output::{Change, Outcome};
 use wardroom_commands::verdict::Facts;
 
 use super::fixture::{NOW, cluster};
-use crate::model::{FollowedChanges, Level};
+use super::steps::on;
+use crate::model::{FollowedChanges, Level, ScreenId};
 
 fn refresh(followed: &mut FollowedChanges, view: &ClusterView, after_ms: i64) -> Option<(Level, String)> {
     followed.refresh(&Facts { view, records: Ok(&[]), now_ms: NOW + after_ms, has_stalled: false }, true)
@@ -37,4 +38,14 @@ fn a_change_that_has_stalled_is_reported_once_and_then_leaves_the_screen() {
     assert_eq!(refresh(&mut followed, &view, 10_000).unwrap().0, Level::Warn);
     assert_eq!(refresh(&mut followed, &view, 80_000), None);
     assert!(!followed.is_under_way() && !followed.is_shown(NOW + 80_000));
+}
+
+#[test]
+fn a_change_that_is_complete_does_not_end_the_wait_for_an_earlier_one() {
+    let mut play = on(ScreenId::Secrets);
+    let change = Change::Rotation { id: "unknown".into(), secret_id: String::new(), is_cancelled: false };
+    play.model.last_change = Some(FollowedChanges::new(vec![Outcome::Accepted(0, change)], NOW));
+    play.keys(":scale api 5<enter>y").succeed(Outcome::Done("scaled".into()));
+    assert!(play.model.message().is_some_and(|message| message.text == "scaled"));
+    assert!(play.model.last_change.is_some_and(|followed| followed.is_under_way()));
 }

@@ -164,6 +164,10 @@ fn follow(model: &mut Model, changes: Vec<Outcome>, notes: &[Note]) {
             model.show_message(Level::Good, text);
             return show_text(model, text.clone(), Vec::new(), notes);
         }
+        // A change that is complete must not take the place of one whose result is still to come.
+        ([Outcome::Done(text)], []) if model.last_change.as_ref().is_some_and(FollowedChanges::is_under_way) => {
+            return model.show_message(Level::Good, text);
+        }
         ([Outcome::Accepted(_, Change::UnlockKey)], _) if model.overlay.is_none() => offer_unlock_key(model),
         _ => {}
     }
