@@ -217,3 +217,61 @@ fn none_of_several_changes_is_made_if_one_plan_has_got_another_object() {
     terminal.press_until("\r", "removed stack");
     assert_eq!(demo.line("secret ls --quiet").ok(), "");
 }
+
+#[test]
+fn the_plan_of_a_grant_names_the_worker_and_the_people_that_it_newly_reaches() {
+    let demo = Demo::empty(&binary());
+    let folder = tempfile::tempdir().unwrap();
+    for line in [
+        "secret create db --generate 8",
+        "service create --name api --executor files --constraint node.hostname==worker-1 --secret db",
+        "service create --name shop_web --executor files --constraint node.hostname==worker-2",
+        "team create shop shop_*",
+        &format!("operator add ben --role operator --team shop --out {}", folder.path().join("ben").display()),
+    ] {
+        demo.line(line).ok();
+    }
+    let texts = [
+        "Grant db to shop_web",
+        "db v1 ─",
+        "─ worker-2 new",
+        "GRANTS shop_web 1 task gets the file, without a restart",
+        "REACHES worker-2 does not have it now ben can then read it, through shop_web",
+    ];
+    let (_, screen) = plan_shows(&demo, "service update --secret-add db shop_web", &texts);
+    assert!(!screen.contains("CREATES"), "{screen}");
+    let (_, screen) = plan_shows(&demo, "service update --secret-rm db api", &["TAKES FROM api 1 task loses the file"]);
+    assert!(!screen.contains("ERASES"), "{screen}");
+}
+
+#[test]
+fn the_plan_of_a_revocation_has_one_row_for_each_verb_on_a_small_terminal() {
+    let demo = Demo::empty(&binary());
+    demo.line("secret create db --generate 8").ok();
+    for number in 0..12 {
+        demo.line(&format!("service create --name customer_support_{number} --executor files --secret db")).ok();
+    }
+    let mut terminal = Terminal::open(&binary(), &["--host", &demo.host()], &[], 24, 80);
+    terminal.shows("3/3 managers");
+    terminal.keys(":secret revoke db\r");
+    for text in ["DESTROYS    v1 ", "ERASES      12 files ", "TAKES FROM  12 services ", "no known backup", "the names"]
+    {
+        terminal.shows(text);
+    }
+}
+
+#[test]
+fn a_plan_that_is_too_long_for_the_screen_begins_with_its_totals() {
+    let demo = Demo::empty(&binary());
+    let mut file = "services:\n".to_owned();
+    for number in 0..16 {
+        let replicas = number % 3;
+        let service = format!("  s{number}: {{x-wardroom: {{executor: files}}, deploy: {{replicas: {replicas}}}}}\n");
+        file.push_str(&service);
+    }
+    demo.feed(&["stack", "deploy", "-c", "-", "shop"], file.as_bytes()).ok();
+    let mut terminal = Terminal::open(&binary(), &["--host", &demo.host()], &[], 24, 80);
+    terminal.shows("3/3 managers");
+    terminal.keys(":stack rm shop\r");
+    terminal.shows("IN ALL      STOPS 16");
+}

@@ -3,7 +3,7 @@
 
 use ratatui::layout::Rect;
 use wardroom_view::exposure::{Exposure, Goal};
-use wardroom_view::{backups, credentials, time};
+use wardroom_view::{backups, credentials, format, time};
 
 use super::Canvas;
 use super::charts::axis;
@@ -58,7 +58,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, name: &str, vers
         ],
     );
     let title = format!("Who had {}", exposure.version_names());
-    list::draw(canvas, holders, model, ListId::LeakHolders, &title, dim(exposure.period()));
+    list::draw(canvas, holders, model, ListId::LeakHolders, &title, holders_note(model, holders, exposure));
     axis::over_heading(canvas, holders, ListId::LeakHolders, &period(model));
     if others.len() > usize::from(below_holders.height) {
         others.truncate(usize::from(below_holders.height).saturating_sub(1));
@@ -103,7 +103,7 @@ fn draw_result(canvas: &mut Canvas<'_>, area: Rect, model: &Model, title: &str, 
     let inner = canvas.section(selected, heading, Text::default(), false);
     canvas.lines(inner, lines);
     let title = format!("Who had {}", exposure.version_names());
-    list::draw(canvas, holders, model, ListId::LeakHolders, &title, dim(exposure.period()));
+    list::draw(canvas, holders, model, ListId::LeakHolders, &title, holders_note(model, holders, exposure));
     axis::over_heading(canvas, holders, ListId::LeakHolders, &period(model));
 }
 
@@ -141,10 +141,18 @@ fn open_step(model: &Model, exposure: &Exposure, row: &StepRow<'_>, width: usize
     lines
 }
 
+/// The period, and the number of holders if not all of them are in view.
+fn holders_note(model: &Model, area: Rect, exposure: &Exposure) -> Text {
+    if area.height >= height(model, ListId::LeakHolders) {
+        return dim(exposure.period());
+    }
+    plain(format!("tab scrolls {}   ", format::count(exposure.holders.len(), "holder"))) + dim(exposure.period())
+}
+
 fn fix_line(restarts: usize, command: &str) -> Text {
     match restarts {
         0 | 1 => key("f") + dim("  $ ") + plain(command),
-        services => key("f") + plain(format!("  restart all {services} services")),
+        services => key("f") + plain(format!("  restart these {services} services")),
     }
 }
 

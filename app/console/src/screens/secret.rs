@@ -206,10 +206,11 @@ fn rotation(canvas: &mut Canvas<'_>, area: Rect, model: &Model, rotation: &Rotat
     });
     let is_running = rotations::is_running(rotation);
     let is_destroyed = !secrets::is_sealed(&model.cluster, &rotation.secret_id, rotation.from);
-    let erased = (rotation.erases_old && rotation.from > 0 && (is_running || is_destroyed)).then(|| {
+    let is_pinned = !pinned_by(model, &rotation.secret_id, rotation.from).is_empty();
+    let erased = (rotation.erases_old && rotation.from > 0 && (is_running || is_destroyed || is_pinned)).then(|| {
         let left = Erasure::after_rotation(&model.cluster, rotation);
         let text = format!(" v{} is erased on managers and workers", rotation.from);
-        if !pinned_by(model, &rotation.secret_id, rotation.from).is_empty() {
+        if is_pinned {
             warning(sign::WARNING) + plain(format!(" v{} stays, because it is pinned", rotation.from))
         } else if !left.lost.is_empty() {
             bad(format!("{} v{} is not erased everywhere", sign::BAD, rotation.from))

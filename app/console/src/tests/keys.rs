@@ -208,7 +208,7 @@ fn of_many_workers_only_those_with_the_most_secrets_are_listed() {
     play.shows("1,002 workers");
     let rows = play.focus(ListId::Stolen).rows();
     assert_eq!(rows[7..12], ["wrk-1", "wrk-2", "idle-0", "idle-1", "idle-2"]);
-    assert_eq!(rows.len(), 14);
+    assert_eq!(rows.len(), 59);
 }
 
 #[test]

@@ -123,7 +123,7 @@ fn update_plan(update: &ServiceUpdate, name: &str, edits: &[GrantEdit]) -> Plan 
     let (title, verb) = match edits {
         [only] if only.is_added => (format!("Grant {} to {name}", only.grant.secret_name), "grant it"),
         [only] => (format!("Take {} from {name}", only.grant.secret_name), "take it away"),
-        _ if update.force => (format!("Replace every task of {name}"), "change it"),
+        _ if update.force => (format!("Replace every task of {name}"), "restart it"),
         _ => (format!("Change {name}"), "change it"),
     };
     Plan::new(title, verb, name)

@@ -92,8 +92,11 @@ fn watched(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let goals: Vec<Text> = checks.map(|check| line(sign::NOTHING) + dim(format!(" {}", check.goal()))).collect();
     let across = usize::from(area.width / GOAL_WIDTH).max(1);
     let rows: Vec<Vec<Text>> = goals.chunks(across).take(usize::from(area.height - 1)).map(<[Text]>::to_vec).collect();
-    let note = dim(format!("{} of {}", rows.iter().map(Vec::len).sum::<usize>(), goals.len()));
-    let inner = canvas.section(area, "What is checked", note, false);
+    let note = match goals.len() - rows.iter().map(Vec::len).sum::<usize>() {
+        0 => Text::default(),
+        hidden => dim(format!("{hidden} more in Health")),
+    };
+    let inner = canvas.section(area, "What should be true, and is checked", note, false);
     table::draw(canvas, inner, &vec![Column::untitled(); across], &rows);
 }
 

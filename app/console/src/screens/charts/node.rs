@@ -13,6 +13,7 @@ use crate::model::{ListId, Model};
 use crate::rows::details::wrapped;
 use crate::rows::lists::cluster::files::{self, File, FileState};
 use crate::rows::lists::cluster::{nodes, raft, uptime};
+use crate::rows::lists::monitoring::audit;
 use crate::rows::lists::services::tasks::{recent_period, status};
 use crate::rows::selection;
 use crate::screens::parts::layout::columns;
@@ -213,7 +214,8 @@ fn quorum_without(model: &Model, node: &Node) -> Text {
 /// The records by and about the node. A manager stores all changes, so it gets those.
 fn draw_latest(canvas: &mut Canvas<'_>, area: Rect, model: &Model, node: &Node) {
     if !node.runs_tasks {
-        return tasks::draw_latest(canvas, area, model, "Latest in the cluster", |record| !index::is_routine(record));
+        let is_news = |record: &AuditRecord| !index::is_routine(record) && !audit::is_automatic_rotation(record);
+        return tasks::draw_latest(canvas, area, model, "Latest in its log", is_news);
     }
     let is_own = |record: &AuditRecord| {
         record.actor.ends_with(&node.id) || (record.object == node.hostname && record.action.starts_with("node."))

@@ -272,6 +272,7 @@ fn file_word(scene: &Scene<'_>, file: &File<'_>) -> Text {
         (FileState::Unknown, _) => warning("unknown"),
         (FileState::Arriving, _) => accent("receiving"),
         (FileState::Stopping, _) => accent(files::stopping_word(&scene.model.cluster, &file.holding.secret_id)),
+        (FileState::Old, _) if files::is_pinned(&scene.model.cluster, file.holding) => warning("pinned"),
         (FileState::Old, _) => warning("old version"),
         (FileState::Erased, _) => good("erased"),
         (FileState::Verified, Reading::Read) => dim("has read it"),

@@ -164,7 +164,7 @@ fn choose_grid(room: Rect, workers: &[&Node]) -> Grid {
         cards
     };
     let name = workers.iter().map(|node| node.hostname.len()).max().unwrap_or(0).min(TILE_NAME_MAX);
-    let tile = extent(name + TILE_DOTS + 4);
+    let tile = extent(name + TILE_DOTS + 3);
     let mut roomy_tiles = grid(Detail::Tile, room.width / (room.width / (tile + 1)).max(1), 1);
     roomy_tiles.cell.height = (room.height / rows(&roomy_tiles)).clamp(2, TILE_HEIGHT_MAX);
     let symbols = grid(Detail::Symbol, 1, 1);
@@ -228,7 +228,7 @@ fn draw_tile(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>, node: &Node
     } else {
         Text::from(" ") + dim(name)
     };
-    let name = name.padded(usize::from(area.width).saturating_sub(TILE_DOTS + 1));
+    let name = name.padded(usize::from(area.width).saturating_sub(TILE_DOTS));
     canvas.text((area.x, area.y), area.width, name + if is_cut { dots.dimmed() } else { dots });
 }
 

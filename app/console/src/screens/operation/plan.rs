@@ -1,7 +1,10 @@
 //! Lays out the plan of a change: its verdict, its warnings, and the objects by what happens to them.
 
+use std::collections::BTreeMap;
+
 use wardroom_api::v1::CheckLevel;
 use wardroom_commands::output::{Overview, Plan};
+use wardroom_view::format::number;
 use wardroom_view::plan_text::{PlanLine, Verb};
 
 use super::{routes, versions};
@@ -75,7 +78,11 @@ fn change(page: &OperationPage, overview: &Overview, width: usize, height: usize
         parts.push(versions::lines(change, width));
     }
     let routes = routes::lines(&overview.routes, width);
+    let totals = totals(&steps, loss_heading(page));
     let steps = step_lines(steps, loss_heading(page), width);
+    if steps.len() > height {
+        parts.push(Vec::from_iter(totals));
+    }
     parts.extend(if routes.len() <= ROUTES_FIRST { [routes, steps] } else { [steps, routes] });
     let is_checked = page.plan.as_ref().is_some_and(|shown| shown.plan.is_checked);
     let (sign, words) = match text.level {
@@ -167,6 +174,17 @@ fn loss_heading(page: &OperationPage) -> &'static str {
         Ok("secret" | "config" | "node") => "AFFECTS",
         _ => "STOPS",
     }
+}
+
+/// The number of objects under each heading, for a plan that is too long to be seen at once.
+fn totals(steps: &[&PlanLine], loss_heading: &'static str) -> Option<Text> {
+    let mut counts: BTreeMap<Verb, usize> = BTreeMap::new();
+    for step in steps.iter().filter(|step| step.verb != Verb::None) {
+        *counts.entry(step.verb).or_default() += step.names.len().max(1);
+    }
+    let texts =
+        counts.into_iter().map(|(verb, count)| heading(verb, loss_heading) + strong(format!(" {}", number(count))));
+    Some(dim("IN ALL").padded(HEADING) + texts.reduce(|all, text| all + "   ".into() + text)?)
 }
 
 /// The steps by verb, with the most harmful first and what stays last.

@@ -110,6 +110,13 @@ fn is_being_replaced(view: &ClusterView, holding: &Holding) -> bool {
         && secrets::is_sealed(view, &holding.secret_id, holding.version)
 }
 
+/// Whether the service of the file's task pins its version.
+pub fn is_pinned(view: &ClusterView, holding: &Holding) -> bool {
+    let service = view.tasks.get(&holding.task_id).and_then(|task| view.services.get(&task.service_id));
+    let mut grants = service.iter().flat_map(|service| &service.spec).flat_map(|spec| &spec.grants);
+    grants.any(|grant| grant.secret_id == holding.secret_id && grant.pinned == holding.version)
+}
+
 fn is_earlier(view: &ClusterView, holding: &Holding) -> bool {
     view.secrets.get(&holding.secret_id).is_some_and(|secret| holding.version < secret.current)
 }

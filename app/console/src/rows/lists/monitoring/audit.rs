@@ -185,7 +185,7 @@ fn push_run(list: &mut List, keys: &mut Vec<String>, similar: &[&AuditRecord]) {
 }
 
 /// Whether the managers have rotated a secret by its schedule, or after a change in its source.
-fn is_automatic_rotation(record: &AuditRecord) -> bool {
+pub fn is_automatic_rotation(record: &AuditRecord) -> bool {
     record.actor == "system" && record.action == "secret.rotate" && record.outcome == "ok"
 }
 

@@ -72,6 +72,8 @@ pub fn has_secret(model: &Model, name: &str) -> bool {
 /// Somebody or something that had the value, or could read it.
 enum Exposed<'a> {
     Holder(&'a Holder),
+    /// Its files are erased, but its programs have read the value and still run.
+    Running(&'a Holder),
     Reader(&'a Reader),
     Backups(&'a Exposure),
 }
@@ -87,7 +89,11 @@ pub fn period(model: &Model) -> Range<i64> {
 pub fn holders_table(model: &Model) -> Table<'_> {
     let mut all = Vec::new();
     if let Some(exposure) = &model.gathered.exposure {
-        all.extend(exposure.holders.iter().map(Exposed::Holder));
+        let restarts: BTreeSet<&String> = exposure.steps.iter().flat_map(|step| &step.restarts).collect();
+        for holder in &exposure.holders {
+            let runs = holder.is_erased() && restarts.contains(&holder.name);
+            all.push(if runs { Exposed::Running(holder) } else { Exposed::Holder(holder) });
+        }
         all.extend(exposure.readers.iter().map(Exposed::Reader));
         if !exposure.backups.is_empty() {
             all.push(Exposed::Backups(exposure));
@@ -95,6 +101,7 @@ pub fn holders_table(model: &Model) -> Table<'_> {
     }
     let row = |exposed: &Exposed<'_>| match exposed {
         Exposed::Holder(holder) => Row::new(holder.who(), holder.name.clone()).problem(!holder.is_erased()),
+        Exposed::Running(holder) => Row::new(holder.who(), holder.name.clone()).problem(true),
         Exposed::Reader(reader) => {
             Row::new(format!("reader/{}/{}", reader.name, reader.time.from_ms), reader.name.clone())
         }
@@ -133,6 +140,12 @@ fn exposed_cells(exposed: &Exposed<'_>, mut track: Track) -> Vec<Cell> {
             let machines = Some(shared(&WHERE)).filter(|cell| !holder.state().ends_with(&cell.text.string()));
             let machines = machines.unwrap_or_else(|| Text::default().into());
             vec![shared(&WHO), track, shared(&NOW).after(mark), machines, shared(&WHEN)]
+        }
+        Exposed::Running(holder) => {
+            track.span(holder.from_ms, None, Tone::Warning);
+            let state = warning(sign::WARNING) + plain(" needs a restart");
+            let track = track.text().by_time(holder.from_ms);
+            cells![Cell::of(&WHO, *holder, &()), track, state, Cell::of(&WHERE, *holder, &()), Text::default()]
         }
         Exposed::Reader(reader) => {
             track.fill(reader.time.from_ms..reader.time.until_ms, sign::BROKEN_RULE, Tone::Dim);

@@ -17,7 +17,7 @@ use crate::model::key_facts::{Fix, Item, Opens, Theft};
 use crate::operations::lookup::node_reference;
 
 /// Of the workers, only those with the most secrets are listed.
-const WORKERS_LISTED: usize = 5;
+const WORKERS_LISTED: usize = 50;
 const ROTATE_UNLOCK_KEY: &str = "wardroom swarm unlock-key --rotate";
 
 /// Whether the managers' disks need the unlock key.
@@ -233,7 +233,14 @@ fn workers(view: &ClusterView) -> Vec<Theft> {
         workers.push((node, names));
     }
     workers.sort_by_key(|(node, names)| (Reverse(names.len()), Natural(node.hostname.as_str())));
-    workers.into_iter().take(WORKERS_LISTED).map(|(node, names)| worker(node, &names)).collect()
+    let mut thefts: Vec<Theft> = workers.iter().take(WORKERS_LISTED).map(|(node, names)| worker(node, names)).collect();
+    if workers.len() > WORKERS_LISTED {
+        for theft in &mut thefts {
+            theft.reason =
+                format!("{} Only the {WORKERS_LISTED} workers with the most secrets are listed.", theft.reason);
+        }
+    }
+    thefts
 }
 
 fn worker(node: &Node, secret_names: &[&str]) -> Theft {
