@@ -96,10 +96,14 @@ impl Running {
     pub(super) fn silence(&self) -> std::sync::mpsc::Sender<()> {
         let (silence, over) = std::sync::mpsc::channel();
         let runtime = self.runtime.as_ref().unwrap();
+        let (started, has_started) = std::sync::mpsc::channel();
         // The runtime has one thread, which this call blocks.
         runtime.spawn(async move {
+            let _ = started.send(());
             let _ = over.recv();
         });
+        // Until then, the manager may still answer.
+        has_started.recv_timeout(TEST_TIMEOUT).unwrap();
         silence
     }
 
