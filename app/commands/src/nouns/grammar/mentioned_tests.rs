@@ -13,6 +13,8 @@ use clap::error::ErrorKind;
 
 use super::{parser, translate};
 
+/// It is recorded from the console, and its lines end in markup.
+const ANIMATION: &str = "console.svg";
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 /// Values for placeholders. A line passes if it parses with one of them.
 const EXAMPLES: [&str; 8] = ["1", "1h", "worker", "secret", "viewer", "true", "json", "vault"];
@@ -121,7 +123,7 @@ fn texts() -> Vec<(PathBuf, String)> {
             let name = path.file_name().unwrap().to_string_lossy().into_owned();
             if path.is_dir() && !["tests", "generated", "target", "vectors"].contains(&name.as_str()) {
                 folders.push(path);
-            } else if path.is_file() && !name.ends_with("tests.rs") {
+            } else if path.is_file() && !name.ends_with("tests.rs") && name != ANIMATION {
                 files.push(path);
             }
         }
