@@ -26,7 +26,7 @@ fn the_samples_fill_every_list_and_commands_run() {
         ("sources", "a CA for services"),
         ("due", "operator ben"),
         ("stacks", "Stack shop"),
-        ("people", "a token"),
+        ("people", "the secrets that each can read"),
         ("refused", "was not allowed to remove secrets"),
         ("join", "wardroom swarm join"),
     ] {
