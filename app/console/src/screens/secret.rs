@@ -27,6 +27,8 @@ use crate::widgets::{Column, Text, accent, bad, below, dim, extent, good, plain,
 const COPIES_SHOWN: u16 = 5;
 /// The most versions in the preview of a secret.
 const VERSIONS_SHOWN: u16 = 6;
+/// The most services in one state that the progress of a rotation names.
+const SERVICES_NAMED: usize = 3;
 /// How long a finished rotation stays on the page.
 const ROTATION_SHOWN_MS: i64 = 3_600_000;
 
@@ -200,10 +202,7 @@ fn rotation(canvas: &mut Canvas<'_>, area: Rect, model: &Model, rotation: &Rotat
     if tone == Tone::Bad {
         rest = canvas.paragraph(rest, &text, tone);
     }
-    let states = rotation.services.iter().map(|part| {
-        let state = rotation::service_state(model, rotation, part);
-        plain(format!("{} ", part.service_name)) + state
-    });
+    let states = service_states(model, rotation);
     let is_running = rotations::is_running(rotation);
     let is_destroyed = !secrets::is_sealed(&model.cluster, &rotation.secret_id, rotation.from);
     let is_pinned = !pinned_by(model, &rotation.secret_id, rotation.from).is_empty();
@@ -223,8 +222,30 @@ fn rotation(canvas: &mut Canvas<'_>, area: Rect, model: &Model, rotation: &Rotat
             dim(format!("{}{text}", sign::WAITING))
         }
     });
-    let used = flow(canvas, rest, states.chain(erased));
+    let used = flow(canvas, rest, states.into_iter().chain(erased));
     if tone != Tone::Bad {
         canvas.paragraph(below(rest, used), text, tone);
     }
+}
+
+/// Many services in the same state are counted, and come after the others.
+fn service_states(model: &Model, rotation: &Rotation) -> Vec<Text> {
+    let mut by_state: Vec<(Text, Vec<&str>)> = Vec::new();
+    for part in &rotation.services {
+        let state = rotation::service_state(model, rotation, part);
+        match by_state.iter_mut().find(|(known, _)| *known == state) {
+            Some((_, names)) => names.push(&part.service_name),
+            None => by_state.push((state, vec![&part.service_name])),
+        }
+    }
+    by_state.sort_by_key(|(_, names)| names.len() > SERVICES_NAMED);
+    let mut texts = Vec::new();
+    for (state, names) in by_state {
+        if names.len() > SERVICES_NAMED {
+            texts.push(plain(format!("{} ", format::count(names.len(), "service"))) + state);
+        } else {
+            texts.extend(names.iter().map(|name| plain(format!("{name} ")) + state.clone()));
+        }
+    }
+    texts
 }

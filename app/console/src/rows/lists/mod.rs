@@ -29,6 +29,7 @@ pub mod secrets {
     pub mod due;
     pub mod leak;
     pub mod prefixes;
+    pub mod reader_summary;
     pub mod readers;
     pub mod rotation;
     pub mod search;

@@ -1,11 +1,12 @@
 //! Determines what a cell of the matrix shows: whether a service has a secret, and whether its tasks have read it.
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{Grant, Reading, Secret, Service, Task, Version, VersionState};
-use wardroom_view::{format, grants, secrets};
+use wardroom_api::v1::{Grant, Secret, Service, Task};
+use wardroom_view::{format, grants};
 
 use crate::model::Model;
 use crate::operations::{Edit, Pair};
+use crate::rows::lists::secrets::reader_summary::{Reads, is_revoked};
 use crate::theme::sign;
 use crate::widgets::{Text, accent, bad, dim, good, line, plain, warning};
 
@@ -89,28 +90,6 @@ impl CellState {
     }
 }
 
-/// Whether the programs of some tasks have read any version of a secret.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reads {
-    /// With the time of the latest read.
-    Last(i64),
-    None,
-    Unknown,
-}
-
-impl Reads {
-    pub fn of(view: &ClusterView, tasks: &[&Task], secret_id: &str) -> Self {
-        let holdings = tasks.iter().flat_map(|task| secrets::holdings_of(view, task));
-        let holdings: Vec<_> = holdings.filter(|holding| holding.secret_id == secret_id).collect();
-        let reads = holdings.iter().filter(|holding| holding.reading() == Reading::Read);
-        match reads.map(|holding| holding.read_at_ms).max() {
-            Some(at_ms) => Self::Last(at_ms),
-            None if !holdings.is_empty() && holdings.iter().all(|it| it.reading() == Reading::Watched) => Self::None,
-            None => Self::Unknown,
-        }
-    }
-}
-
 pub fn active_tasks<'a>(view: &'a ClusterView, service_id: &str) -> Vec<&'a Task> {
     view.tasks.of(service_id).filter(|task| format::is_active(task)).collect()
 }
@@ -118,13 +97,4 @@ pub fn active_tasks<'a>(view: &'a ClusterView, service_id: &str) -> Vec<&'a Task
 /// The grants of one secret to a service. Each is a file.
 pub fn files<'a>(service: &'a Service, secret: &Secret) -> Vec<&'a Grant> {
     service.spec.iter().flat_map(|spec| &spec.grants).filter(|grant| grant.secret_id == secret.id).collect()
-}
-
-/// Whether that version is gone. A revoked secret has no current version, for which 0 stands.
-pub fn is_revoked(secret: &Secret, version: u32) -> bool {
-    if version == 0 {
-        return !secret.versions.is_empty();
-    }
-    let mut states = secret.versions.iter().filter(|known| known.number == version).map(Version::state);
-    matches!(states.next(), Some(VersionState::Revoked | VersionState::Destroyed))
 }

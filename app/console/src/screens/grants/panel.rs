@@ -4,10 +4,11 @@ use ratatui::layout::Rect;
 use wardroom_api::v1::{Secret, Service, Task};
 use wardroom_view::{format, grants, time};
 
-use super::cell::{CellState, Reads, active_tasks, files, is_revoked};
+use super::cell::{CellState, active_tasks, files};
 use crate::keymap::{self, Action};
 use crate::model::Model;
 use crate::operations::{Edit, Pair};
+use crate::rows::lists::secrets::reader_summary::{Reads, is_revoked};
 use crate::rows::lists::services::grants::selected_pair;
 use crate::rows::lists::services::service;
 use crate::screens::Canvas;

@@ -3,19 +3,17 @@
 use std::collections::BTreeSet;
 
 use ratatui::layout::Rect;
-use wardroom_api::v1::{Secret, Task};
-use wardroom_view::order::Natural;
-use wardroom_view::{format, grants, time};
+use wardroom_api::v1::Secret;
+use wardroom_view::format;
 
-use super::cell::{Reads, is_revoked};
 use crate::model::size::WIDE;
 use crate::model::{ListId, Model};
+use crate::rows::lists::secrets::reader_summary::{self, is_revoked};
 use crate::rows::lists::secrets::readers::{self, Delivery, Reader};
 use crate::rows::lists::services::grants::people::{self, Kind, Person};
 use crate::rows::lists::services::service::files_heading;
 use crate::screens::Canvas;
 use crate::theme::{Tint, Tone, sign};
-use crate::widgets::text::{Dots, dots};
 use crate::widgets::{Column, Text, bad, below, dim, extent, line, names, plain, strong, table, toned, warning};
 
 /// The most columns for the name of the secret, and for aligning the names of people.
@@ -24,9 +22,6 @@ const NAME_MAX: usize = 28;
 const JOINT: usize = 4;
 /// The columns behind the name of a task: its worker, its version and its last read.
 const BEHIND_TASK: usize = 28;
-/// Beyond these numbers, the tasks and the workers of a service are counted.
-const DOTS: usize = 6;
-const WORKERS_NAMED: usize = 3;
 
 /// What hangs on the trunk: a service with one of its files, or a person. Each row has the cells of a table.
 struct Branch {
@@ -266,48 +261,10 @@ fn task_rows(model: &Model, file: &[Reader<'_>], widths: Widths, tone: Tone) -> 
 
 /// One row for all tasks of a file.
 fn short_row(model: &Model, secret: &Secret, file: &[Reader<'_>], tone: Tone) -> Vec<Text> {
-    let view = &model.cluster;
-    let Reader { service, grant, .. } = file[0];
-    let name = names::shortened(format::service_name(service), usize::from(model.size.width) / 3);
-    let name = if tone == Tone::Accent { strong(name) } else { plain(name) };
-    let users: Vec<_> = file.iter().filter_map(|reader| reader.in_swarm).collect();
-    if let Some(oldest) = users.iter().min_by_key(|user| user.holding.version) {
-        let names: BTreeSet<&String> = users.iter().map(|user| &user.service.name).collect();
-        let [_, place, has] = readers::swarm_cells(model, oldest);
-        return vec![name, plain(format::count(names.len(), "service")), has, place];
-    }
-    let tasks: Vec<&Task> = file.iter().filter_map(|reader| reader.task).collect();
-    if tasks.is_empty() {
-        return vec![name, dim("no running task")];
-    }
-    let version = grants::version(secret, grant);
-    let verified = grants::proven(view, &tasks, grant, version);
-    let has = match version {
-        _ if is_revoked(secret, version) => bad(format!("{} revoked", sign::BAD)),
-        0 => warning("no value"),
-        _ if verified == tasks.len() => plain(format!("v{version}")),
-        _ => warning(format!("v{version} in {} of {}", format::number(verified), format::number(tasks.len()))),
-    };
-    let groups = [
-        Dots { count: verified, sign: sign::GOOD, tone: Tone::Good },
-        Dots { count: tasks.len() - verified, sign: sign::UNDER_WAY, tone: Tone::Accent },
-    ];
-    let read = match Reads::of(view, &tasks, &secret.id) {
-        Reads::Last(at_ms) => plain(format!("{} ago", time::age(model.now_ms, at_ms))),
-        Reads::None => warning("not read"),
-        Reads::Unknown => dim("-"),
-    };
-    vec![name, dots(&groups, DOTS), has, workers(model, &tasks), read]
-}
-
-fn workers(model: &Model, tasks: &[&Task]) -> Text {
-    let ids: BTreeSet<&str> = tasks.iter().map(|task| task.node_id.as_str()).filter(|id| !id.is_empty()).collect();
-    if ids.len() > WORKERS_NAMED {
-        return plain(format::count(ids.len(), "worker"));
-    }
-    let mut names: Vec<&str> = ids.into_iter().map(|id| model.cluster.hostname(id)).collect();
-    names.sort_by_key(|name| Natural(*name));
-    plain(names.join(", "))
+    let name = names::shortened(format::service_name(file[0].service), usize::from(model.size.width) / 3);
+    let mut row = vec![if tone == Tone::Accent { strong(name) } else { plain(name) }];
+    row.extend(reader_summary::cells(model, secret, file));
+    row
 }
 
 /// Where one of several branches leaves a line that comes from the left.

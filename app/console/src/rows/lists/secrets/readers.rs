@@ -1,11 +1,12 @@
 //! Describes the list of services and tasks that read a secret, with file, worker and state.
 
 use wardroom_api::audit::DOCKER_SWARM;
-use wardroom_api::v1::{Grant, HoldingState, Reading, Service, Task};
+use wardroom_api::v1::{Grant, HoldingState, Reading, Secret, Service, Task};
 use wardroom_view::copies::swarm::{self, SwarmUser};
 use wardroom_view::order::Natural;
 use wardroom_view::{format, rotations, secrets, time};
 
+use super::reader_summary;
 use crate::input::char_key;
 use crate::model::Model;
 use crate::model::size::WIDEST;
@@ -24,6 +25,8 @@ use crate::widgets::{Column, Text, accent, bad, dim, good, line, plain, strong, 
 const REPEATED_MAX: usize = 14;
 /// A longer name of a service is shortened to a quarter of the screen.
 const NAME_MIN: usize = 20;
+/// With more files than this, each has one row for all its tasks.
+const FILES_WITH_TASKS: usize = 6;
 
 pub static READERS: Description = Description {
     select,
@@ -104,6 +107,11 @@ fn file_width(all: &[Reader<'_>]) -> usize {
 
 pub fn table<'a>(model: &'a Model, secret_id: &str) -> Table<'a> {
     let found = readers(model, secret_id);
+    if let Some(secret) = model.cluster.secrets.get(secret_id)
+        && found.chunk_by(Reader::has_same_file).count() > FILES_WITH_TASKS
+    {
+        return summary_table(model, secret, &found);
+    }
     // The file and the task share a column, in which a branch connects them.
     let file = format!("{:<1$}TASK", heading(&found), file_width(&found) + 4);
     let columns = vec![
@@ -133,6 +141,39 @@ pub fn table<'a>(model: &'a Model, secret_id: &str) -> Table<'a> {
         "this secret has no value: press r to set one"
     };
     Table::of(columns, placed, row, cells).or_empty(empty)
+}
+
+fn summary_table<'a>(model: &'a Model, secret: &'a Secret, all: &[Reader<'a>]) -> Table<'a> {
+    let mut columns = vec![
+        Column::new("SERVICE"),
+        Column::new("TASKS"),
+        Column::new("HAS"),
+        Column::new("WORKERS").optional(3),
+        Column::new("LAST READ").optional(1).unknown_to_docker(),
+        Column::new("ON ROTATION").optional(2),
+    ];
+    let has_other_names = all.iter().any(|reader| reader.grant.target != secret.name);
+    if has_other_names {
+        columns.push(Column::new(heading(all)).optional(4));
+    }
+    let files: Vec<Vec<Reader<'a>>> = all.chunk_by(Reader::has_same_file).map(<[_]>::to_vec).collect();
+    let row = |file: &Vec<Reader<'a>>| {
+        let whole = Reader { task: None, in_swarm: None, ..file[0] };
+        Row::new(whole.key(), format::service_name(whole.service))
+    };
+    let cells = move |file: &Vec<Reader<'_>>| {
+        let Reader { service, grant, .. } = file[0];
+        let name = names::shortened(format::service_name(service), usize::from(model.size.width) * 2 / 5);
+        let mut cells = vec![strong(name)];
+        cells.extend(reader_summary::cells(model, secret, file));
+        cells.resize(1 + reader_summary::CELLS, Text::default());
+        cells.push(dim(service::on_rotation(service, grant)));
+        if has_other_names {
+            cells.push(plain(&grant.target));
+        }
+        cells
+    };
+    Table::of(columns, files, row, cells)
 }
 
 /// Where a reader is in the tree.
