@@ -5,10 +5,10 @@ use ratatui::layout::Rect;
 use wardroom_view::exposure::{Exposure, Goal};
 use wardroom_view::{backups, credentials, format, time};
 
-use super::Canvas;
 use super::charts::axis;
 use super::parts::layout::{Height, stack, subject};
 use super::parts::list::{self, height};
+use super::{Canvas, map};
 use crate::model::records::OlderRecords;
 use crate::model::{ListId, Model};
 use crate::rows::lists::secrets::leak::{StepRow, has_secret, is_result, period, selected_step, step_rows};
@@ -25,7 +25,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, name: &str, vers
     if let Some(exposure) = &model.gathered.exposure
         && is_result(model)
     {
-        return draw_result(canvas, area, model, &title, exposure);
+        draw_result(canvas, area, model, &title, exposure);
+        return draw_map(canvas, area, model);
     }
     let area = subject(canvas, area, "Secrets", &title, Text::default());
     let Some(exposure) = &model.gathered.exposure else {
@@ -76,6 +77,13 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, name: &str, vers
     let note = if whole < exposure.limits.len() { dim("more in the report") } else { Text::default() };
     let inner = canvas.section(cannot, "What wardroom cannot know or do", note, false);
     canvas.lines(inner, sentences(&exposure.limits[..whole]));
+    draw_map(canvas, area, model);
+}
+
+fn draw_map(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
+    if let Some(secret) = selection::secret(model) {
+        map::draw_in_spare_room(canvas, area, model, secret);
+    }
 }
 
 /// After a revocation the steps come first, and then the selected one in full.

@@ -8,11 +8,11 @@ use wardroom_spec::config_name::shown;
 use wardroom_view::copies::{self, Copies, Erasure};
 use wardroom_view::{credentials, format, rotations, secrets, time};
 
-use super::Canvas;
 use super::charts::axis;
 use super::parts::layout::{Height, columns, flow, gone, stack, subject};
 use super::parts::list::{self, height};
 use super::rotation::{self, Outcome};
+use super::{Canvas, map};
 use crate::model::size::WIDE;
 use crate::model::{ListId, Model};
 use crate::operations::catalog::{edit_config, open_copies};
@@ -79,6 +79,9 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
         let can_write_off = open_copies::needs_write_off(&model.cluster, secret);
         let note = dim(format!("{open}{}", if can_write_off { "; press . (dot) to write them off" } else { "" }));
         list::draw_static(canvas, parts[3], "Copies that no worker will erase", note, &copies_table(model, id));
+    }
+    if model.focused() != ListId::Readers {
+        map::draw_in_spare_room(canvas, area, model, secret);
     }
 }
 

@@ -14,9 +14,9 @@ use crate::rows::lists::secrets::variables::{self, Comparison, USED_BY, symbol};
 use crate::rows::lists::secrets::versions::history_table;
 use crate::rows::lists::services::grants::people;
 use crate::rows::{Selection, lists, selection};
-use crate::screens::Canvas;
 use crate::screens::parts::layout::{columns, flow};
 use crate::screens::parts::{list, tabs};
+use crate::screens::{Canvas, map};
 use crate::theme::{Tint, Tone, sign};
 use crate::widgets::table::Heading;
 use crate::widgets::{SafeText, Text, bad, below, dim, extent, good, heading, key, plain, strong, toned, warning};
@@ -224,6 +224,9 @@ fn draw_selected(canvas: &mut Canvas<'_>, area: Rect, model: &Model, row: &Selec
     let rest = in_each_environment(canvas, rest, model, row.key, &secrets);
     let history = history_table(model, &secrets.into_iter().flatten().collect::<Vec<_>>());
     list::draw_filling(canvas, below(rest, 1), "History", Text::default(), &history);
+    if let Some(secret) = row.secret {
+        map::draw_in_spare_room(canvas, area, model, secret);
+    }
 }
 
 /// `v1, 32 bytes, 8 months old`

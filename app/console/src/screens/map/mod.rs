@@ -13,8 +13,8 @@ mod swarms;
 mod wires;
 mod workers;
 
-use ratatui::layout::Rect;
-use wardroom_api::v1::RotationPhase;
+use ratatui::layout::{Margin, Rect, Size};
+use wardroom_api::v1::{Node, RotationPhase, Secret};
 use wardroom_spec::config_name::shown;
 use wardroom_view::copies::swarm;
 use wardroom_view::{format, rotations};
@@ -35,12 +35,18 @@ use crate::widgets::{Text, bad, bar, below, dim, extent, plain, strong, warning}
 const ROOMY: u16 = 28;
 /// With less room for the machines, only the secrets and the findings are drawn.
 const MACHINES_MIN: (u16, u16) = (34, 9);
+/// The least room that another screen has to leave for the machines, and the height that gives them air there.
+const SPARE_ROOM_MIN: Size = Size::new(80, 13);
+const SPARE_ROOMY: u16 = 19;
+/// Of more workers, other screens draw only those that have the secret.
+const SPARE_WORKERS_MAX: usize = 4;
 
 /// What every part of the map is drawn from.
 struct Scene<'a> {
     model: &'a Model,
     /// Where the selected secret is.
     spread: Option<Spread<'a>>,
+    workers: Vec<&'a Node>,
     swarms: Vec<swarms::SyncedSwarm<'a>>,
     is_roomy: bool,
 }
@@ -65,7 +71,8 @@ impl Scene<'_> {
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let spread = memory::followed(model).map(|secret| Spread::of(&model.cluster, secret));
-    let scene = Scene { model, spread, swarms: swarms::all(&model.cluster), is_roomy: area.height >= ROOMY };
+    let (workers, swarms) = (machines::workers(model), swarms::all(&model.cluster));
+    let scene = Scene { model, spread, workers, swarms, is_roomy: area.height >= ROOMY };
     let is_focused = model.focused() != ListId::Attention;
     let mut area = tabs::section(canvas, area, model, headline(&scene, area.width), is_focused);
     if model.is_first_visit() {
@@ -80,6 +87,31 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     draw_below(canvas, below(area, used + u16::from(scene.is_roomy)), model);
 }
 
+/// Draws where a secret is, below what another screen has drawn, if that has left enough room.
+pub fn draw_in_spare_room(canvas: &mut Canvas<'_>, screen: Rect, model: &Model, secret: &Secret) {
+    let area = below(canvas.unused(screen), 1);
+    if area.width < SPARE_ROOM_MIN.width || area.height < SPARE_ROOM_MIN.height {
+        return;
+    }
+    let spread = Spread::of(&model.cluster, secret);
+    let mut workers = machines::sorted_workers(model);
+    let mut note = Text::default();
+    if workers.len() > SPARE_WORKERS_MAX {
+        let all = format::count(workers.len(), "worker");
+        workers.retain(|node| spread.is_on(&node.id));
+        note = dim(format!("on {} of {all}", format::number(workers.len())));
+    }
+    if workers.is_empty() {
+        return;
+    }
+    let swarms = swarms::all(&model.cluster);
+    let scene = Scene { model, spread: Some(spread), workers, swarms, is_roomy: area.height >= SPARE_ROOMY };
+    let inner = canvas.section(area, format!("Where {} is now", shown(&secret.name)), note, false);
+    draw_machines(canvas, inner.inner(Margin::new(1, 0)), &scene);
+    // Only on the map do keys and clicks lead to machines.
+    canvas.geometry.machines.clear();
+}
+
 /// Returns the height that it has used.
 fn draw_map(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>) -> u16 {
     let [side, room] = columns(area, secrets::width(scene.model, area.width));
@@ -87,17 +119,8 @@ fn draw_map(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>) -> u16 {
         secrets::draw(canvas, area, scene);
         return area.height;
     }
-    let room = Rect { width: room.width - 1, ..room };
-    let row = managers::draw(canvas, room, scene);
-    let gap = wires::height(scene);
-    let for_workers = if scene.swarms.is_empty() { room.width } else { room.width / 2 - 1 };
-    let [for_workers, for_swarms] = columns(below(room, row.height + gap), for_workers);
-    let drawn = workers::draw(canvas, for_workers, scene);
-    let lower = drawn.height.max(swarms::draw(canvas, for_swarms, scene, &drawn));
-    if !row.is_moving {
-        wires::draw(canvas, Rect { y: room.y + row.height, height: gap, ..room }, row.leader_x, &drawn.inlets);
-    }
-    let height = (row.height + gap + lower).max(secrets::wanted_height(scene)).min(area.height);
+    let drawn = draw_machines(canvas, Rect { width: room.width - 1, ..room }, scene);
+    let height = drawn.height.max(secrets::wanted_height(scene)).min(area.height);
     let side = Rect { height, width: side.width - u16::from(scene.is_roomy), ..side };
     // A tile has no room for its tasks.
     let entered = scene.entered_worker().filter(|_| !drawn.has_cards);
@@ -114,6 +137,20 @@ fn draw_map(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>) -> u16 {
         None => secrets::draw(canvas, side, scene),
     }
     height
+}
+
+/// Draws the managers, and below them the workers and the Docker Swarms. The result has the height of all of them.
+fn draw_machines(canvas: &mut Canvas<'_>, room: Rect, scene: &Scene<'_>) -> workers::Drawn {
+    let row = managers::draw(canvas, room, scene);
+    let gap = wires::height(scene);
+    let for_workers = if scene.swarms.is_empty() { room.width } else { room.width / 2 - 1 };
+    let [for_workers, for_swarms] = columns(below(room, row.height + gap), for_workers);
+    let drawn = workers::draw(canvas, for_workers, scene);
+    let lower = drawn.height.max(swarms::draw(canvas, for_swarms, scene, &drawn));
+    if !row.is_moving {
+        wires::draw(canvas, Rect { y: room.y + row.height, height: gap, ..room }, row.leader_x, &drawn.inlets);
+    }
+    workers::Drawn { height: row.height + gap + lower, ..drawn }
 }
 
 fn draw_below(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
@@ -186,7 +223,7 @@ fn headline(scene: &Scene<'_>, width: u16) -> Text {
         0 if is_in_swarm => "is only in a Docker Swarm".to_owned(),
         0 => "is not on any worker".to_owned(),
         files => {
-            let all = format::count(machines::workers(model).len(), "worker");
+            let all = format::count(scene.workers.len(), "worker");
             format!("is in {} on {} of {all}", format::count(files, "file"), format::number(spread.worker_count()))
         }
     };

@@ -12,7 +12,6 @@ use super::{Scene, card, place};
 use crate::model::map::{Machine, MachinePlace};
 use crate::model::motion::{Motion, Progress};
 use crate::rows::lists::cluster::files::{self, FileState};
-use crate::rows::lists::cluster::machines;
 use crate::screens::Canvas;
 use crate::theme::{Tint, Tone, sign};
 use crate::widgets::{Border, SafeText, Text, bad, dim, extent, good, line, names, plain, strong};
@@ -50,7 +49,7 @@ struct Grid {
 }
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>) -> Drawn {
-    let mut workers = machines::workers(scene.model);
+    let mut workers = scene.workers.clone();
     if workers.is_empty() {
         let text = "There are no workers yet. Press 6, then n, to see how to add one.";
         canvas.paragraph(area, text, Tone::Dim);

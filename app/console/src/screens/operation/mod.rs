@@ -6,11 +6,11 @@ mod routes;
 mod versions;
 
 use ratatui::layout::Rect;
-use wardroom_api::v1::{self, PlanAction};
+use wardroom_api::v1::{self, PlanAction, Secret};
 use wardroom_commands::advice::Advice;
 
 use self::choice::{Options, Room};
-use super::Canvas;
+use super::{Canvas, map};
 use crate::effect::PathFacts;
 use crate::keymap::{self, Action};
 use crate::model::{Model, OperationPage};
@@ -63,6 +63,20 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, page: &Operation
         end = below(end, prompt_height);
     }
     canvas.lines(end, shell);
+    if let Some(secret) = changed_secret(model, page) {
+        map::draw_in_spare_room(canvas, area, model, secret);
+    }
+}
+
+/// The secret that the page revokes or rotates, if that is only one.
+fn changed_secret<'a>(model: &'a Model, page: &OperationPage) -> Option<&'a Secret> {
+    let plan = &page.plan.as_ref()?.plan;
+    let rotated = plan.rotated.as_ref().map_or(&[][..], |rotated| &rotated.secrets);
+    match (plan.revoked.as_slice(), rotated) {
+        ([revoked], []) => model.cluster.secrets.get(&revoked.secret_id),
+        ([], [id]) => model.cluster.secrets.get(id),
+        _ => None,
+    }
 }
 
 fn destroys(plan: &v1::Plan) -> bool {

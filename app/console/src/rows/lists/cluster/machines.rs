@@ -60,10 +60,16 @@ fn is_worker(model: &Model, node: &Node) -> bool {
     (node.runs_tasks && !is_gone) || model.states.files_of_node(&node.id).sum() > 0
 }
 
+/// For screens without the list of machines, which keeps this order.
+pub fn sorted_workers(model: &Model) -> Vec<&Node> {
+    let mut workers: Vec<&Node> = model.cluster.nodes.values().filter(|node| is_worker(model, node)).collect();
+    workers.sort_by_key(|node| (node.runner, Natural(&node.hostname)));
+    workers
+}
+
 fn machines_table(model: &Model) -> Table<'_> {
     let rows = || {
-        let mut workers: Vec<&Node> = model.cluster.nodes.values().filter(|node| is_worker(model, node)).collect();
-        workers.sort_by_key(|node| (node.runner, Natural(&node.hostname)));
+        let workers = sorted_workers(model);
         let managers = managers(&model.cluster).into_iter().map(|it| (Machine::Manager(&it.node.id), it.node));
         let workers = workers.into_iter().map(|node| (Machine::Worker(&node.id), node));
         // `!` hides no machine, because the map would be wrong without it.
