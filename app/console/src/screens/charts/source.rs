@@ -2,6 +2,7 @@
 
 use ratatui::layout::Rect;
 use wardroom_api::v1::Secret;
+use wardroom_view::due::{self, Renewal};
 use wardroom_view::sources::Source;
 use wardroom_view::{format, secrets, time};
 
@@ -13,11 +14,11 @@ use crate::rows::details::Details;
 use crate::rows::lists::secrets::secret::file_dots;
 use crate::rows::lists::secrets::sources::{cause, facts, first_followers, followers, next_sync, path};
 use crate::rows::lists::secrets::versions::history_table;
-use crate::screens::Canvas;
 use crate::screens::parts::{details, list};
+use crate::screens::{Canvas, map};
 use crate::theme::{Tone, sign};
-use crate::widgets::text::hint;
-use crate::widgets::{Border, Text, below, dim, plain, warning};
+use crate::widgets::text::{Track, hint};
+use crate::widgets::{Border, Column, Text, accent, below, dim, extent, good, plain, table, warning};
 
 const FILE_DOTS: usize = 8;
 /// With fewer lines below the diagram, the history gets them all.
@@ -34,7 +35,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, source: Option<&
     let cause = cause(source, &shown);
     let next = next_sync(model, source);
     let note = if next.width() == 0 { next } else { dim("next sync ") + next };
-    let mut rest = canvas.section(area, format!("From {} to the tasks", source.name()), note, false);
+    let mut rest = canvas.section(area, "From the source to the tasks", note, false);
     if !cause.is_empty() {
         rest = canvas.paragraph(rest, cause, Tone::Warning);
     }
@@ -44,11 +45,70 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, source: Option<&
     rest = flow(canvas, rest, model, source, &shown);
     rest = below(rest, 1);
     if rest.height >= FACTS_FROM {
-        rest = details::draw(canvas, rest, &Details::new(source.name(), facts(model, source, &shown)));
+        rest = details::draw(
+            canvas,
+            rest,
+            &Details::new(format!("Source {}", source.name()), facts(model, source, &shown)),
+        );
     }
-    rest = time_lines(canvas, rest, model, &shown);
+    rest = if shown.iter().any(|secret| secrets::ends_at_ms(secret).is_some()) {
+        validity(canvas, rest, model, &shown)
+    } else {
+        time_lines(canvas, rest, model, &shown)
+    };
     let title = if shown.len() < followers(model, source).len() { "History of these secrets" } else { "History" };
     list::draw_filling(canvas, rest, title, Text::default(), &history_table(model, &shown));
+    if let [only] = shown.as_slice() {
+        map::draw_in_spare_room(canvas, area, model, only);
+    }
+}
+
+/// Draws the life of each value that expires. Returns the area below.
+fn validity(canvas: &mut Canvas<'_>, area: Rect, model: &Model, shown: &[&Secret]) -> Rect {
+    let width = usize::from(area.width / 3);
+    let rows: Vec<Vec<Text>> = shown.iter().filter_map(|secret| validity_cells(model, secret, width)).collect();
+    let height = extent(rows.len()).saturating_add(2);
+    if height > area.height {
+        return area;
+    }
+    let legend = good(sign::NOW.to_string()) + dim(" now   ") + accent(sign::RENEWED) + dim(" renewal");
+    let inner = canvas.section(area, "How long the values are valid", legend, false);
+    let columns = [
+        Column::new("SECRET"),
+        Column::new("ISSUED").optional(2),
+        Column::untitled().optional(1),
+        Column::new("RENEWS"),
+        Column::new("EXPIRES"),
+    ];
+    table::draw(canvas, inner, &columns, &rows);
+    below(area, height + 1)
+}
+
+fn validity_cells(model: &Model, secret: &Secret, width: usize) -> Option<Vec<Text>> {
+    let life = secrets::created_at_ms(secret)..secrets::ends_at_ms(secret)?;
+    let tone = if model.now_ms >= life.end {
+        Tone::Bad
+    } else if secret.schedule_error.is_empty() {
+        Tone::Good
+    } else {
+        Tone::Warning
+    };
+    let mut track = Track::new(life.clone(), width);
+    track.fill(life.clone(), sign::EMPTY, Tone::Line);
+    track.fill(life.start..model.now_ms, sign::FULL, tone);
+    track.fill(model.now_ms..model.now_ms, sign::NOW, tone);
+    let mut renewal = dim("not scheduled");
+    if let Some((at_ms, Renewal::Automatic { .. })) = due::of_secret(secret) {
+        track.mark(at_ms, sign::RENEWED, Tone::Accent);
+        renewal = plain(time::relative(model.now_ms, at_ms));
+    }
+    Some(vec![
+        plain(format!("{} v{}", secret.name, secret.current)),
+        dim(time::clock_or_day(model.now_ms, life.start)),
+        track.text(),
+        renewal,
+        plain(time::relative(model.now_ms, life.end)),
+    ])
 }
 
 /// Draws a box for the source, the managers and the tasks. Each secret is one line through all three. Returns the area
@@ -64,7 +124,7 @@ fn flow(canvas: &mut Canvas<'_>, area: Rect, model: &Model, source: &Source<'_>,
     let border = if source.error().is_some() { Border::Broken(Tone::Warning) } else { Border::Solid(Tone::Accent) };
     let lines = |text: &dyn Fn(&Secret) -> Text| shown.iter().map(|secret| text(secret)).collect();
     let stations = [
-        Station::listing(source.name(), lines(&|secret| plain(path(secret)))).bordered(border),
+        Station::listing(format!("source {}", source.name()), lines(&|secret| plain(path(secret)))).bordered(border),
         Station::listing(format!("managers {kept}").trim_end(), lines(&|secret| version(model, secret))),
         Station::listing("tasks", lines(&|secret| readers(model, secret))),
     ];
