@@ -2,7 +2,7 @@
 //! so a service that fails again and again would seem to have failed only a few times. For the same
 //! reason it remembers the deliveries of alerts. It also finds the tasks of each node, which the view has no index for.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use wardroom_api::audit::ReceiptKind;
 use wardroom_api::v1::{Node, Task, TaskState};
@@ -80,8 +80,8 @@ pub struct Activity {
     counts: BTreeMap<String, [Minutes; 2]>,
     /// The counts of an object to which nothing happened.
     quiet: [Minutes; 2],
-    /// By the name of a receiver: when it accepted a message.
-    deliveries: BTreeMap<String, BTreeSet<i64>>,
+    /// By the name of a receiver: the messages that it has accepted, by their time.
+    deliveries: BTreeMap<String, BTreeMap<i64, String>>,
     /// By the id of a node: the ids of its active tasks.
     active_tasks: BTreeMap<String, Vec<String>>,
 }
@@ -129,7 +129,7 @@ impl Activity {
         for receiver in view.monitoring.iter().flat_map(|monitoring| &monitoring.receivers) {
             let mut times = known.remove(&receiver.name).unwrap_or_default();
             if receiver.delivered_at_ms > 0 {
-                times.insert(receiver.delivered_at_ms);
+                times.insert(receiver.delivered_at_ms, receiver.delivered.clone());
             }
             if times.len() > DELIVERIES_MAX {
                 times.pop_first();
@@ -146,8 +146,8 @@ impl Activity {
     }
 
     /// The last delivery to a receiver before the console was started, and all since then. Oldest first.
-    pub fn deliveries(&self, receiver: &str) -> impl Iterator<Item = i64> {
-        self.deliveries.get(receiver).into_iter().flatten().copied()
+    pub fn deliveries(&self, receiver: &str) -> impl Iterator<Item = (i64, &str)> {
+        self.deliveries.get(receiver).into_iter().flatten().map(|(at_ms, text)| (*at_ms, text.as_str()))
     }
 
     pub fn active_tasks<'a>(&'a self, view: &'a ClusterView, node_id: &str) -> impl Iterator<Item = &'a Task> {

@@ -1,4 +1,4 @@
-//! Draws the receivers of alerts, and a strip of the deliveries to each. Without a receiver, draws where alerts stop.
+//! Draws the receivers of alerts, the way to them, and what each of them has got.
 
 use std::cmp::Reverse;
 use std::ops::Range;
@@ -39,31 +39,68 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     list::draw_alone(canvas, area, model);
     let Some(monitoring) = &model.cluster.monitoring else { return };
     let rest = below(canvas.unused(area), 1);
+    let mut rest = below(route(canvas, rest, monitoring), 1);
     if monitoring.receivers.is_empty() {
-        without_receiver(canvas, rest, model, monitoring);
+        rest = current_findings(canvas, rest, model);
+        rest = receiver_kinds(canvas, rest);
     } else if rest.height >= 4 {
         strips(canvas, rest, model, monitoring);
-        let mut rest = below(canvas.unused(area), 1);
-        if let Some(receiver) = selection::details(model) {
-            rest = details::draw(canvas, rest, &receiver);
+        rest = below(canvas.unused(area), 1);
+        let row = selection::of(model);
+        // The row says all about a receiver that works.
+        let is_fine = row.receiver.is_some_and(|receiver| receiver.error.is_empty() && receiver.dropped == 0);
+        if let Some(facts) = selection::details(model).filter(|_| !is_fine) {
+            rest = details::draw(canvas, rest, &facts);
         }
-        let rest = current_findings(canvas, rest, model);
-        watched(canvas, rest, model);
+        rest = messages(canvas, rest, model, monitoring);
+        rest = current_findings(canvas, rest, model);
     }
+    watched(canvas, rest, model);
 }
 
-fn without_receiver(canvas: &mut Canvas<'_>, area: Rect, model: &Model, monitoring: &Monitoring) {
-    let findings: usize = model.problems.iter().map(|line| line.findings).sum();
-    let nobody = warning(format!("{} none", sign::WARNING));
-    let stations = [
-        Station::new("checks", plain(format::count(findings, "finding"))),
-        Station::new("leader", plain(format!("waits {}", duration::short(monitoring.delay_ms)))),
-        Station::new("receivers", nobody).bordered(Border::Broken(Tone::Warning)),
-    ];
-    let rest = below(chain(canvas, area, stations), 1);
-    let rest = current_findings(canvas, rest, model);
-    let rest = receiver_kinds(canvas, rest);
-    watched(canvas, rest, model);
+/// Draws the way of an alert from the checks to the receivers. Returns the area below.
+fn route(canvas: &mut Canvas<'_>, area: Rect, monitoring: &Monitoring) -> Rect {
+    let findings = match monitoring.findings.iter().filter(|finding| is_sent(finding)).count() {
+        0 => good(sign::GOOD) + plain(" nothing to send"),
+        count => warning(sign::WARNING) + plain(format!(" {}", format::count(count, "finding"))),
+    };
+    let all = monitoring.receivers.len();
+    let failing = monitoring.receivers.iter().filter(|receiver| !receiver.error.is_empty()).count();
+    let broken = |text: String| {
+        Station::new("receivers", warning(format!("{} {text}", sign::WARNING))).bordered(Border::Broken(Tone::Warning))
+    };
+    let receivers = match monitoring.receivers.as_slice() {
+        [] => broken("none".to_owned()),
+        _ if failing > 0 => broken(format!("{failing} of {all} failing")),
+        [only] => Station::new("receivers", plain(&only.name)),
+        _ => Station::new("receivers", plain(format::count(all, "receiver"))),
+    };
+    let leader = Station::new("leader", plain(format!("waits {}", duration::short(monitoring.delay_ms))));
+    chain(canvas, area, [Station::new("checks", findings), leader, receivers])
+}
+
+/// A notice is never sent.
+fn is_sent(finding: &Finding) -> bool {
+    matches!(finding.severity(), Severity::Failure | Severity::Warning)
+}
+
+/// Draws the newest messages to all receivers. Returns the area below.
+fn messages(canvas: &mut Canvas<'_>, area: Rect, model: &Model, monitoring: &Monitoring) -> Rect {
+    let mut all = Vec::new();
+    for receiver in &monitoring.receivers {
+        all.extend(model.activity.deliveries(&receiver.name).map(|(at_ms, text)| (at_ms, &receiver.name, text)));
+    }
+    if all.is_empty() || area.height < 2 {
+        return area;
+    }
+    all.sort_by_key(|(at_ms, ..)| Reverse(*at_ms));
+    let mut rows = Vec::new();
+    for (at_ms, receiver, text) in all.into_iter().take((area.height / 2).into()) {
+        rows.push(vec![dim(time::clock_or_day(model.now_ms, at_ms)), plain(receiver), plain(text)]);
+    }
+    let inner = canvas.section(area, "Messages sent", dim("those that this console has seen"), false);
+    table::draw(canvas, inner, &vec![Column::untitled(); 3], &rows);
+    below(inner, extent(rows.len()) + 1)
 }
 
 /// Returns the area below.
@@ -101,13 +138,13 @@ fn watched(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
 }
 
 fn strips(canvas: &mut Canvas<'_>, area: Rect, model: &Model, monitoring: &Monitoring) {
-    let note = dim("those that this console has seen");
-    let inner = canvas.section(area, "Deliveries", note, false);
+    let legend = good(sign::GOOD) + dim(" delivered   ") + warning(sign::FULL.to_string()) + dim(" open finding");
+    let inner = canvas.section(area, "Deliveries", legend, false);
     let period = period(model, monitoring);
     let mut receivers: Vec<&Receiver> = monitoring.receivers.iter().collect();
     receivers.sort_by_key(|receiver| Natural(&receiver.name));
     let mut findings: Vec<&Finding> = monitoring.findings.iter().collect();
-    findings.retain(|finding| matches!(finding.severity(), Severity::Failure | Severity::Warning));
+    findings.retain(|finding| is_sent(finding));
     findings.sort_by_key(|finding| (finding.severity() != Severity::Failure, Reverse(finding.since_ms)));
     let room = usize::from(inner.height.saturating_sub(1));
     let for_findings = room.saturating_sub(receivers.len()).min(FINDINGS_MAX);
@@ -133,11 +170,16 @@ fn strips(canvas: &mut Canvas<'_>, area: Rect, model: &Model, monitoring: &Monit
 /// At least the last hour, and far enough back for the first event of every receiver.
 fn period(model: &Model, monitoring: &Monitoring) -> Range<i64> {
     let recent = recent_period(model);
-    let events = monitoring
-        .receivers
-        .iter()
-        .flat_map(|receiver| model.activity.deliveries(&receiver.name).take(1).chain([receiver.failing_since_ms]));
-    events.filter(|at_ms| *at_ms > 0).fold(recent.start, i64::min)..recent.end
+    let mut start_ms = recent.start;
+    for receiver in &monitoring.receivers {
+        if let Some((first_ms, _)) = model.activity.deliveries(&receiver.name).next() {
+            start_ms = start_ms.min(first_ms);
+        }
+        if receiver.failing_since_ms > 0 {
+            start_ms = start_ms.min(receiver.failing_since_ms);
+        }
+    }
+    start_ms..recent.end
 }
 
 fn receiver_strip(model: &Model, receiver: &Receiver, mut track: Track) -> Vec<Text> {
@@ -147,7 +189,7 @@ fn receiver_strip(model: &Model, receiver: &Receiver, mut track: Track) -> Vec<T
         track.mark(receiver.failing_since_ms, sign::BAD, Tone::Bad);
     }
     let mut delivered = 0_usize;
-    for at_ms in model.activity.deliveries(&receiver.name) {
+    for (at_ms, _) in model.activity.deliveries(&receiver.name) {
         track.mark(at_ms, sign::GOOD, Tone::Good);
         delivered += 1;
     }
