@@ -73,12 +73,12 @@ pub fn draw_recent(canvas: &mut Canvas<'_>, area: Rect, model: &Model, service_i
 }
 
 /// Draws the newest audit records that are wanted.
-pub fn draw_latest(
+pub fn draw_latest<'a>(
     canvas: &mut Canvas<'_>,
     area: Rect,
-    model: &Model,
+    model: &'a Model,
     title: &str,
-    wanted: impl Fn(&AuditRecord) -> bool,
+    mut wanted: impl FnMut(&'a AuditRecord) -> bool,
 ) {
     if area.height < 2 {
         return;

@@ -1,5 +1,7 @@
 //! Draws the list of nodes, and the selected node in full: what it has, what its loss means, and its latest records.
 
+use std::collections::BTreeSet;
+
 use ratatui::layout::{Rect, Size};
 use wardroom_api::v1::{AuditRecord, Holding, Node, Role, Service, Task};
 use wardroom_spec::config_name::shown;
@@ -217,8 +219,13 @@ fn draw_latest(canvas: &mut Canvas<'_>, area: Rect, model: &Model, node: &Node) 
         let is_news = |record: &AuditRecord| !index::is_routine(record) && !audit::is_automatic_rotation(record);
         return tasks::draw_latest(canvas, area, model, "Latest in its log", is_news);
     }
-    let is_own = |record: &AuditRecord| {
-        record.actor.ends_with(&node.id) || (record.object == node.hostname && record.action.starts_with("node."))
-    };
-    tasks::draw_latest(canvas, area, model, "Latest", is_own);
+    // One rotation has three receipts for each file, which would push out everything else.
+    let mut files = BTreeSet::new();
+    tasks::draw_latest(canvas, area, model, "Latest", |record| {
+        let is_about_node = record.object == node.hostname && record.action.starts_with("node.");
+        if !is_about_node && !record.actor.ends_with(&node.id) {
+            return false;
+        }
+        record.receipt().is_none_or(|receipt| files.insert((receipt.secret, receipt.task)))
+    });
 }
