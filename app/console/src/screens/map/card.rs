@@ -30,6 +30,8 @@ const HEIGHT_MIN: u16 = 7;
 pub enum FileLines {
     None,
     Lit,
+    /// All files of the tasks that have the selected secret.
+    OfHolders,
     All,
 }
 
@@ -52,9 +54,12 @@ pub fn wanted_height(scene: &Scene<'_>, node: &Node) -> u16 {
 pub fn fitting_files(scene: &Scene<'_>, node: &Node, height: u16) -> FileLines {
     let tasks = tasks_on(scene.model, &node.id, scene.spread.as_ref());
     let lit = scene.spread.as_ref().map_or(0, |spread| spread.on(&node.id).len());
+    let holders = tasks.partition_point(|task| task.is_lit);
     let room = usize::from(height.saturating_sub(FRAME_LINES));
     if lines_with_files(scene, &tasks) <= room {
         FileLines::All
+    } else if lines_with_files(scene, &tasks[..holders]) + tasks.len() - holders <= room {
+        FileLines::OfHolders
     } else if tasks.len() + lit <= room {
         FileLines::Lit
     } else {
@@ -111,7 +116,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>, node: &Node,
     draw_tasks(canvas, room, scene, node, &tasks, files);
 }
 
-fn other_files_on(scene: &Scene<'_>, spread: &Spread<'_>, node: &Node) -> Text {
+pub fn other_files_on(scene: &Scene<'_>, spread: &Spread<'_>, node: &Node) -> Text {
     let states = &scene.model.states;
     match states.files_of_node(&node.id).sum() - states.files_on(&spread.secret.id, &node.id).sum() {
         0 => dim("no other files"),
@@ -176,7 +181,8 @@ fn lines(
             let mut lines = Vec::new();
             for (at, task) in tasks.iter().enumerate() {
                 let has_room = task_of(scene, task).is_none_or(|task| task.files.len() < height);
-                if has_room && files == FileLines::All {
+                let has_all_files = files == FileLines::All || (files == FileLines::OfHolders && task.is_lit);
+                if has_room && has_all_files {
                     lines.extend(task_with_lit_files(scene, node, task, at, room.width));
                     lines.extend(other_file_lines(scene, task, room.width));
                 } else if task.is_lit {
@@ -235,7 +241,7 @@ fn summary(scene: &Scene<'_>, node: &Node, is_cut: bool, width: u16) -> Text {
 }
 
 /// The task of a global service is named after its node, which the map names already.
-pub fn short_name<'a>(task: &'a str, node: &Node) -> &'a str {
+fn short_name<'a>(task: &'a str, node: &Node) -> &'a str {
     task.strip_suffix(&node.id).map_or(task, |service| service.trim_end_matches('.'))
 }
 

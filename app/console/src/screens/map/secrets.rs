@@ -82,7 +82,10 @@ fn facts(model: &Model, spread: &Spread<'_>, width: usize) -> Vec<Text> {
     let secret = spread.secret;
     let versions = secret.versions.iter().rev().take(VERSIONS_SHOWN);
     let mut lines: Vec<Text> = versions.map(|version| version_line(model, spread, version, width)).collect();
-    lines.push(Text::default());
+    lines.push(match secret.versions.len().saturating_sub(VERSIONS_SHOWN) {
+        0 => Text::default(),
+        older => dim(format!("and {} older", format::number(older))),
+    });
     let fact = |name: &str, value: String| dim(format!("{name:<LABEL_WIDTH$}")) + plain(value);
     let readers = match model.states.readers(&secret.id) {
         names if names.is_empty() => "no service".to_owned(),

@@ -1,6 +1,6 @@
 //! Draws the workers with as much detail as fits: a card for each, a tile with its name, or a single symbol.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use ratatui::layout::{Rect, Size};
 use wardroom_api::v1::Node;
@@ -14,15 +14,16 @@ use crate::model::motion::{Motion, Progress};
 use crate::rows::lists::cluster::files::{self, FileState};
 use crate::screens::Canvas;
 use crate::theme::{Tint, Tone, sign};
-use crate::widgets::{Border, SafeText, Text, bad, dim, extent, good, line, names, plain, strong};
+use crate::widgets::{Border, SafeText, Text, bad, dim, extent, good, line, plain, strong};
 
 const CARD_WIDTH_MIN: u16 = 18;
+const CARD_WIDTH_WHOLE_NAMES: u16 = 38;
 const CARD_WIDTH_MAX: u16 = 76;
 /// A card in one of several rows needs room for two tasks.
 const CARD_HEIGHT_MIN: u16 = 5;
 const TILE_DOTS: usize = 4;
 const TILE_NAME_MAX: usize = 14;
-/// A tile, three of its tasks and an empty line.
+/// A tile, two versions, the other files and an empty line.
 const TILE_HEIGHT_MAX: u16 = 5;
 
 pub struct Drawn {
@@ -137,7 +138,7 @@ fn draw_together(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>, mut wor
             draw_cell(canvas, drawn, scene, node, grid.detail);
             if grid.detail == Detail::Tile {
                 let lines = Rect { y: drawn.y + 1, height: grid.cell.height.saturating_sub(2), ..drawn };
-                draw_holders(canvas, lines, scene, node);
+                draw_versions(canvas, lines, scene, node);
             }
         }
         let key = Machine::Worker(&node.id).key();
@@ -169,8 +170,14 @@ fn choose_grid(room: Rect, workers: &[&Node]) -> Grid {
     let symbols = grid(Detail::Symbol, 1, 1);
     let tiles = grid(Detail::Tile, tile, 1);
     // The holders come first, so two pages of names say more than one of symbols.
-    let grids =
-        [(cards(28), 1), (cards(CARD_WIDTH_MIN + 1), 1), (roomy_tiles, 1), (tiles, 2), (grid(Detail::Symbol, 2, 1), 1)];
+    let grids = [
+        (cards(CARD_WIDTH_WHOLE_NAMES), 1),
+        (cards(28), 1),
+        (cards(CARD_WIDTH_MIN + 1), 1),
+        (roomy_tiles, 1),
+        (tiles, 2),
+        (grid(Detail::Symbol, 2, 1), 1),
+    ];
     let fitting =
         grids.into_iter().find(|(grid, pages)| rows(grid).saturating_mul(grid.cell.height) <= room.height * pages);
     fitting.map_or(symbols, |(grid, _)| grid)
@@ -231,19 +238,19 @@ fn draw_tile(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>, node: &Node
     canvas.text((area.x, area.y), area.width, name + if is_cut { dots.dimmed() } else { dots });
 }
 
-/// Names the tasks that have the selected secret, below the tile of their worker.
-fn draw_holders(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>, node: &Node) {
-    let files = scene.spread.iter().flat_map(|spread| spread.on(&node.id)).filter(|file| file.is_in_memory());
-    let tasks: BTreeSet<&str> = files.map(|file| card::short_name(&file.holding.task_name, node)).collect();
-    let (width, height) = (usize::from(area.width.saturating_sub(2)), usize::from(area.height));
-    let named = if tasks.len() > height { height.saturating_sub(1) } else { height };
-    let lines = tasks.iter().take(named).map(|name| dim(names::shortened(name, width)));
-    let rest = match tasks.len().saturating_sub(named) {
-        0 => String::new(),
-        all if named == 0 => format::count(all, "task"),
-        more => format!("and {} more", format::number(more)),
-    };
-    canvas.lines(area, lines.chain([dim(rest)]));
+/// Counts the files of the selected secret by version, below the tile of their worker. Names would not fit.
+fn draw_versions(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>, node: &Node) {
+    let Some(spread) = &scene.spread else { return };
+    let mut counts: BTreeMap<u32, usize> = BTreeMap::new();
+    for file in spread.on(&node.id).iter().filter(|file| file.is_in_memory()) {
+        *counts.entry(file.holding.version).or_default() += 1;
+    }
+    let mut lines = Vec::new();
+    for (version, count) in counts.into_iter().rev() {
+        lines.push(plain(format!("v{version}")) + dim(format!(" in {}", format::count(count, "file"))));
+    }
+    lines.push(card::other_files_on(scene, spread, node));
+    canvas.lines(area, lines);
 }
 
 /// Counts the workers by what they have of the selected secret, also those on other pages.

@@ -10,7 +10,7 @@ use wardroom_view::states::{FileCounts, States};
 use wardroom_view::{format, members, rotations, secrets};
 
 use crate::theme::{Tint, Tone, sign};
-use crate::widgets::{Text, toned};
+use crate::widgets::{Text, plain, toned};
 
 /// A file may have reports about several versions. The map shows the one whose state comes first here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -219,11 +219,23 @@ impl<'a> Spread<'a> {
 pub fn dots(files: &[File<'_>], most: usize) -> Text {
     let mut states: Vec<FileState> = files.iter().filter(|file| file.is_in_memory()).map(|file| file.state).collect();
     if let Some(state) = FileState::of_all(files).filter(|_| states.len() > most) {
-        return state.symbol() + format::number(states.iter().filter(|known| **known == state).count()).into();
+        let count = format::number(states.iter().filter(|known| **known == state).count());
+        let gap = if count.len() + 2 <= most { " " } else { "" };
+        return state.symbol() + plain(format!("{gap}{count}"));
     }
     // Like a progress bar: what is done comes first.
     states.sort_by_key(|state| (*state != FileState::Verified, *state));
     states.into_iter().fold(Text::default(), |all, state| all + state.symbol())
+}
+
+/// Like [`dots`], but more than `most` files share that many symbols.
+pub fn progress(files: &[File<'_>], most: usize) -> Text {
+    let mut states: Vec<FileState> = files.iter().filter(|file| file.is_in_memory()).map(|file| file.state).collect();
+    states.sort_by_key(|state| (*state != FileState::Verified, *state));
+    let cells = most.min(states.len());
+    // Each symbol stands for the last of its files, so that all are green only at the end.
+    let shown = (1..=cells).map(|cell| states[cell * states.len() / cells - 1]);
+    shown.fold(Text::default(), |all, state| all + state.symbol())
 }
 
 /// The number of files that are in use, and of those that must be erased.

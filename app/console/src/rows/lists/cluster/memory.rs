@@ -27,6 +27,10 @@ const LISTED_MAX: usize = 60;
 /// The most secrets that are listed above the groups, because something happens to them.
 const ABOVE_GROUPS_MAX: usize = 8;
 const DOTS_MAX: usize = 7;
+/// A secret may have thousands of files, which cannot be examined for each row.
+const EXAMINED_MAX: usize = 200;
+/// As wide as the heading, so that a rotation takes no room from the names.
+const PROGRESS_CELLS: usize = 5;
 /// A longer prefix would push the number of its secrets out of the column.
 const PREFIX_MAX: usize = 14;
 
@@ -208,8 +212,15 @@ fn file_counts(model: &Model, secret_id: &str) -> FileCounts {
 fn files_text(model: &Model, secret_id: &str) -> Text {
     let counts = file_counts(model, secret_id);
     if counts.sum() > DOTS_MAX {
-        // A secret may have thousands of files, so these are not examined for each row.
         let is_rotating = model.states.in_state(SecretState::Rolling).contains(secret_id);
+        if is_rotating && counts.sum() <= EXAMINED_MAX {
+            let files = files::of_secret(&model.cluster, secret_id);
+            // Equal symbols would look like so many files.
+            if files.iter().all(|file| file.state == files::FileState::Verified || !file.is_in_memory()) {
+                return files::counted(counts, false);
+            }
+            return files::progress(&files, PROGRESS_CELLS);
+        }
         return files::counted(counts, is_rotating);
     }
     let dots = files::dots(&files::of_secret(&model.cluster, secret_id), DOTS_MAX);
