@@ -8,7 +8,7 @@ use wardroom_view::{format, keys};
 
 use super::gap_below_title;
 use crate::model::geometry::NO_ROW;
-use crate::model::key_facts::Theft;
+use crate::model::key_facts::{Opens, Theft};
 use crate::model::{ListId, Model};
 use crate::rows::lists::access::keys::layers::{self, Alert, Layer};
 use crate::rows::lists::access::keys::{stolen, values};
@@ -169,7 +169,8 @@ impl<'a> Picture<'a> {
         let rank = 2 + extent(inner_boxes);
         inner = below(inner, u16::from(spacing.air >= rank));
         if inner_boxes == 1 && !keys::is_docker_swarm(&self.model.cluster) {
-            let versions = values::chosen(self.model).map(|secret| other_versions(secret, inner.width));
+            let is_open = self.theft.is_some_and(|theft| theft.opens == Opens::Everything && layer.is_opened_by(theft));
+            let versions = values::chosen(self.model).map(|secret| other_versions(secret, is_open, inner.width));
             inner = last_line(canvas, inner, versions.unwrap_or_default());
         } else if spacing.air >= rank + 2 {
             inner.height = inner.height.saturating_sub(1);
@@ -317,12 +318,14 @@ fn other_disks(disks: &[Layer], width: u16) -> Text {
 }
 
 /// The keys of the versions that are not current, newest first, as many as fit.
-fn other_versions(secret: &Secret, width: u16) -> Text {
+fn other_versions(secret: &Secret, is_open: bool, width: u16) -> Text {
     let mut text = Text::default();
     let mut is_explained = false;
     for version in secret.versions.iter().rev().filter(|version| version.number != secret.current) {
         let name = format!(" v{}", version.number);
-        let entry = if !version.key_check.is_empty() {
+        let entry = if !version.key_check.is_empty() && is_open {
+            bad(format!("{}{name}", sign::BAD))
+        } else if !version.key_check.is_empty() {
             toned(sign::KEY, Tone::FourthTask) + dim(name)
         } else if std::mem::replace(&mut is_explained, true) {
             line(sign::DESTROYED_KEY) + dim(name)
