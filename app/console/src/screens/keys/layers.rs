@@ -77,7 +77,8 @@ fn choice(model: &Model, width: usize) -> Text {
     let between_arrows = |text: Text| {
         arrow(sign::LEFT, at > 0) + " ".into() + text + " ".into() + arrow(sign::RIGHT, at + 1 < list.keys.len())
     };
-    let place = format!("{} of {}", format::number(at + 1), list.count());
+    let count = if list.filter.is_empty() { format::number(list.total) } else { list.count() };
+    let place = format!("{} of {count}", format::number(at + 1));
     let place = if list.filter.is_empty() { dim(place) } else { warning(format!("/{}: {place}", list.filter.text())) };
     let whole = between_arrows(strong(shown(&secret.name)) + "  ".into() + place.clone());
     if whole.width() <= width { whole } else { between_arrows(place) }

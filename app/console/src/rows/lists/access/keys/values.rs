@@ -13,6 +13,8 @@ pub static VALUES: Description =
 
 /// The number of secrets among which the first one is chosen.
 const CANDIDATES: usize = 50;
+/// Nobody steps through more secrets than this, and listing 100,000 would delay the screen. A filter finds the others.
+const LISTED_MAX: usize = 1_000;
 
 pub fn chosen(model: &Model) -> Option<&Secret> {
     model.cluster.secrets.get(model.selected(ListId::KeyValues)?)
@@ -30,7 +32,15 @@ fn set_rows(model: &Model, id: ListId, list: &mut List, most: usize) {
     let secrets = || model.secrets.iter().filter(|(_, entry)| !entry.is_config);
     let is_in_use = |(_, entry): &(&String, &Entry)| entry.is_held;
     let ordered = secrets().filter(is_in_use).chain(secrets().filter(|secret| !is_in_use(secret)));
-    let mut keys: Vec<String> = ordered.map(|(id, _)| id.clone()).collect();
+    let mut keys: Vec<String> = ordered.take(LISTED_MAX).map(|(id, _)| id.clone()).collect();
+    // What a filter has found stays selected.
+    if let Some(selected) = &list.selected
+        && keys.len() == LISTED_MAX
+        && !keys.contains(selected)
+        && model.cluster.secrets.contains_key(selected)
+    {
+        keys.push(selected.clone());
+    }
     // A secret that was rotated has more keys to show, so the list begins with one.
     let was_rotated = |id: &String| {
         model.states.files(id).sum() > 0 && model.cluster.secrets.get(id).is_some_and(|it| it.versions.len() > 1)
@@ -38,6 +48,5 @@ fn set_rows(model: &Model, id: ListId, list: &mut List, most: usize) {
     if let Some(at) = keys.iter().take(CANDIDATES).position(was_rotated) {
         keys[..=at].rotate_right(1);
     }
-    let total = keys.len();
-    list.set_keys(keys, total);
+    list.set_keys(keys, model.secrets.all.len() - model.secrets.config_count());
 }
