@@ -254,14 +254,13 @@ fn the_plan_of_a_revocation_has_one_row_for_each_verb_on_a_small_terminal() {
     let mut terminal = Terminal::open(&binary(), &["--host", &demo.host()], &[], 24, 80);
     terminal.shows("3/3 managers");
     terminal.keys(":secret revoke db\r");
-    for text in ["DESTROYS    v1 ", "ERASES      12 files ", "TAKES FROM  12 services ", "no known backup", "the names"]
-    {
+    for text in ["DESTROYS    v1 ", "ERASES      12 files ", "TAKES FROM  12 services ", "no known backup", "pgdn"] {
         terminal.shows(text);
     }
 }
 
 #[test]
-fn a_plan_that_is_too_long_for_the_screen_begins_with_its_totals() {
+fn a_plan_that_is_too_long_for_the_screen_has_one_line_for_each_verb() {
     let demo = Demo::empty(&binary());
     let mut file = "services:\n".to_owned();
     for number in 0..16 {
@@ -273,5 +272,6 @@ fn a_plan_that_is_too_long_for_the_screen_begins_with_its_totals() {
     let mut terminal = Terminal::open(&binary(), &["--host", &demo.host()], &[], 24, 80);
     terminal.shows("3/3 managers");
     terminal.keys(":stack rm shop\r");
-    terminal.shows("IN ALL      STOPS 16");
+    terminal.shows("STOPS       16 × shop_…");
+    terminal.shows("pgdn: the details");
 }

@@ -26,7 +26,7 @@ pub struct PlanLine {
 }
 
 impl PlanLine {
-    pub(super) fn new(verb: Verb, subject: impl Into<String>, text: impl Into<String>) -> Self {
+    pub fn new(verb: Verb, subject: impl Into<String>, text: impl Into<String>) -> Self {
         Self {
             level: CheckLevel::Ok,
             action: PlanAction::Unspecified,

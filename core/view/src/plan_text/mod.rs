@@ -23,6 +23,9 @@ const LINES: usize = 8;
 /// The most tasks that a line names.
 const NAMED: usize = 8;
 
+/// Begins the text of a line that stands for several equal ones.
+pub const EACH: &str = "each: ";
+
 /// The secrets that a change rotates, by id.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rotated {
@@ -100,7 +103,7 @@ fn joined(lines: Vec<PlanLine>) -> Vec<PlanLine> {
             Some(count) => {
                 let names = subjects.remove(&kind(&line)).unwrap_or_default();
                 let subject = format!("{} and {} more", line.subject, format::number(count - 1));
-                let text = if line.verb == Verb::None { line.text } else { format!("each: {}", line.text) };
+                let text = if line.verb == Verb::None { line.text } else { format!("{EACH}{}", line.text) };
                 joined.push(PlanLine { subject, names, text, ..line });
             }
             None => {}

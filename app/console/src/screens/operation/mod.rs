@@ -3,6 +3,7 @@
 mod choice;
 mod plan;
 mod routes;
+mod summary;
 mod versions;
 
 use ratatui::layout::Rect;
@@ -26,6 +27,9 @@ const PLAN_ROWS: u16 = 18;
 const SHELL_LINES: usize = 3;
 /// On a lower page, the plan needs the room of all command lines but one.
 const ROOMY: u16 = 30;
+/// The most and the fewest lines of details below a plan that is too long, until it is scrolled.
+const DETAILS_SHOWN: usize = 10;
+const DETAILS_MIN: usize = 4;
 /// The least width of the field for the name that confirms a change.
 const NAME_FIELD: u16 = 20;
 
@@ -95,11 +99,18 @@ fn what_happens(canvas: &mut Canvas<'_>, area: Rect, page: &OperationPage) -> u1
     let height = if revokes { area.height.into() } else { room };
     let width = usize::from(area.width.saturating_sub(2));
     let names = plan::names(page, width);
-    let (verdict, mut lines) = plan::what_happens(page, width, if names.is_empty() { height } else { room });
+    let plan::Layout { verdict, mut lines, details } = plan::what_happens(page, width, if names.is_empty() { height } else { room });
     let essential = lines.len();
-    lines.extend(names);
+    let further = if details.is_empty() { "names" } else { "details" };
+    lines.extend(details.into_iter().chain(names));
     if lines.len() <= height {
         room = height;
+    }
+    // Hundreds of names would push the verdict far away from the steps.
+    if page.top == 0 && lines.len() > room {
+        // Their title would stand over almost nothing.
+        let details = if room < essential + DETAILS_MIN { 0 } else { DETAILS_SHOWN };
+        room = room.min(essential + details);
     }
     let shown = lines.len().min(room);
     let last_top = lines.len() - shown;
@@ -107,7 +118,7 @@ fn what_happens(canvas: &mut Canvas<'_>, area: Rect, page: &OperationPage) -> u1
     canvas.geometry.plan_last_top = Some(last_top);
     let more = match last_top - top {
         0 => Text::default(),
-        _ if top == 0 && essential <= shown => dim("   pgdn: the names"),
+        _ if top == 0 && essential <= shown => dim(format!("   pgdn: the {further}")),
         hidden => dim(format!("   {hidden} more: pgdn")),
     };
     let note = verdict + more;

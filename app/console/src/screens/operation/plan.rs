@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 use wardroom_api::v1::CheckLevel;
 use wardroom_commands::output::{Overview, Plan};
 use wardroom_view::format::number;
-use wardroom_view::plan_text::{PlanLine, Verb};
+use wardroom_view::plan_text::{PlanLine, Route, RouteChange, Verb};
 
-use super::{routes, versions};
+use super::{routes, summary, versions};
 use crate::model::operation::OperationPage;
 use crate::operations::ConsoleChange;
 use crate::theme::{Tone, sign};
 use crate::widgets::{Text, bad, dim, good, key, line, plain, strong, toned, warning, wrap};
 
-/// The widest column for the subject of a step.
+/// The widest column for the subject of a step, unless a third of the screen is more.
 const SUBJECT: usize = 26;
 /// The column of the headings.
 pub const HEADING: usize = 12;
@@ -26,9 +26,24 @@ const ROUTES_FIRST: usize = 6;
 
 pub const TITLE: &str = "What will happen";
 
-/// Returns the fact that decides, if it fits beside the title, and the lines below it: first what else matters, then
-/// what happens to each object. Its parts are set apart as far as they still fit into `height` lines.
-pub fn what_happens(page: &OperationPage, width: usize, height: usize) -> (Text, Vec<Text>) {
+#[derive(Default)]
+pub struct Layout {
+    /// The fact that decides, if it fits beside the title.
+    pub verdict: Text,
+    /// First what else matters, then what happens to the objects.
+    pub lines: Vec<Text>,
+    /// The steps and the names that `lines` only sum up.
+    pub details: Vec<Text>,
+}
+
+impl From<Vec<Text>> for Layout {
+    fn from(lines: Vec<Text>) -> Self {
+        Self { lines, ..Self::default() }
+    }
+}
+
+/// The parts of the plan are set apart as far as they still fit into `height` lines.
+pub fn what_happens(page: &OperationPage, width: usize, height: usize) -> Layout {
     if let Err(error) = &page.operation {
         let reason = error.to_string();
         // An edited text with a mistake is wrong. Any other form is only not complete yet.
@@ -36,22 +51,32 @@ pub fn what_happens(page: &OperationPage, width: usize, height: usize) -> (Text,
         let mark = if edited { bad(sign::BAD) } else { warning(sign::WAITING) };
         let lines = reason.lines().flat_map(|line| marked(&mark, line, width));
         let again = edited.then(|| key("e") + dim(" reopens the editor"));
-        return (Text::default(), lines.chain(again).collect());
+        return lines.chain(again).collect::<Vec<_>>().into();
     }
     if let Some((_, mistake)) = page.taken_path().filter(|_| page.sent.is_none()) {
-        return (Text::default(), marked(&bad(sign::BAD), &mistake, width));
+        return marked(&bad(sign::BAD), &mistake, width).into();
     }
     if let Some(problem) = page.page.passphrase_problem().filter(|_| page.sent.is_none()) {
-        return (Text::default(), marked(&warning(sign::WAITING), &problem, width));
+        return marked(&warning(sign::WAITING), &problem, width).into();
     }
     let waits = page.is_plan_outdated && page.plan_waits();
     let (Some(shown), Some(overview), false) = (&page.plan, &page.overview, waits) else {
         let waiting = if waits { "the plan appears when you leave this field" } else { "preparing the plan ..." };
-        return (Text::default(), vec![dim(waiting)]);
+        return vec![dim(waiting)].into();
     };
+    let mut details = Vec::new();
     let (verdict, mut parts) = if shown.plan.revoked.is_empty() {
-        change(page, overview, width, height)
+        let all: Vec<&PlanLine> = overview.text.lines.iter().filter(|line| !line.subject.is_empty()).collect();
+        let is_too_long = step_lines(all.clone(), loss_heading(page), width).len() > height;
+        let steps = summary::of(&all, is_too_long);
+        if !steps.details.is_empty() {
+            details.extend([Text::default(), strong("In detail")]);
+            details.extend(step_lines(steps.details.iter().collect(), loss_heading(page), width));
+        }
+        details.extend(names(&steps.counted, width));
+        change(page, overview, steps.shown.iter().collect(), width, height)
     } else {
+        details = names(&overview.text.lines, width);
         (Text::default(), revocation(&shown.plan, overview, width))
     };
     parts.push(page.operation.iter().flat_map(|operation| &operation.details).chain(&page.printed).cloned().collect());
@@ -65,25 +90,37 @@ pub fn what_happens(page: &OperationPage, width: usize, height: usize) -> (Text,
         }
         lines.extend(part);
     }
-    (verdict, lines)
+    Layout { verdict, lines, details }
 }
 
 /// The verdict of any change but a revocation, and the parts of its plan.
-fn change(page: &OperationPage, overview: &Overview, width: usize, height: usize) -> (Text, Vec<Vec<Text>>) {
+fn change(
+    page: &OperationPage,
+    overview: &Overview,
+    steps: Vec<&PlanLine>,
+    width: usize,
+    height: usize,
+) -> (Text, Vec<Vec<Text>>) {
     let text = &overview.text;
-    let (checks, steps): (Vec<&PlanLine>, Vec<&PlanLine>) = text.lines.iter().partition(|it| it.subject.is_empty());
-    let others = checks.into_iter().filter(|check| check.text != text.verdict);
+    let others = text.lines.iter().filter(|check| check.subject.is_empty() && check.text != text.verdict);
     let mut parts = vec![others.flat_map(|check| marked(&mark(check.level), &check.text, width)).collect()];
     if let Some(change) = page.plan.as_ref().and_then(|shown| shown.versions.as_ref()) {
         parts.push(versions::lines(change, width));
     }
-    let routes = routes::lines(&overview.routes, width);
+    let mut routes = routes::lines(&overview.routes, width);
     let totals = totals(&steps, loss_heading(page));
     let steps = step_lines(steps, loss_heading(page), width);
     if steps.len() > height {
         parts.push(Vec::from_iter(totals));
     }
-    parts.extend(if routes.len() <= ROUTES_FIRST { [routes, steps] } else { [steps, routes] });
+    let room = height.saturating_sub(parts.iter().map(Vec::len).sum::<usize>() + steps.len());
+    if routes.len() > room {
+        let changed: Vec<Route> =
+            overview.routes.iter().filter(|it| it.change != RouteChange::Stays).cloned().collect();
+        routes = routes::lines(&changed, width);
+    }
+    let fits = routes.len() <= room;
+    parts.extend(if routes.len() <= ROUTES_FIRST && fits { [routes, steps] } else { [steps, routes] });
     let is_checked = page.plan.as_ref().is_some_and(|shown| shown.plan.is_checked);
     let (sign, words) = match text.level {
         CheckLevel::Ok if page.operation.as_ref().is_ok_and(|operation| !operation.changes) => {
@@ -115,11 +152,11 @@ fn revocation(plan: &Plan, overview: &Overview, width: usize) -> Vec<Vec<Text>> 
     let title = strong("What will remain ");
     let mut remains = vec![title.clone() + line(sign::RULE.to_string().repeat(width.saturating_sub(title.width())))];
     let indent = plan.remains.iter().map(|it| plain(&it.what).width() + 5).max().unwrap_or(0).min(width / 2);
+    remains.extend(warnings.iter().flat_map(|check| marked(&mark(check.level), &check.text, width)));
     for remainder in &plan.remains {
         let what = warning(sign::WARNING) + plain(format!(" {} ", remainder.what));
         remains.extend(beside(what, indent, wrap(&remainder.advice, width - indent).into_iter().map(dim).collect()));
     }
-    remains.extend(warnings.iter().flat_map(|check| marked(&mark(check.level), &check.text, width)));
     if remains.len() == 1 {
         remains.push(good(sign::GOOD) + dim(" no known backup or running program has the value"));
     }
@@ -132,14 +169,32 @@ fn revocation(plan: &Plan, overview: &Overview, width: usize) -> Vec<Vec<Text>> 
 }
 
 /// The objects that the plan only counts.
-pub fn names(page: &OperationPage, width: usize) -> Vec<Text> {
+fn names(lines: &[PlanLine], width: usize) -> Vec<Text> {
     let mut all = Vec::new();
-    let shown = page.overview.iter().filter(|_| page.operation.is_ok());
-    for counted in shown.flat_map(|overview| &overview.text.lines).filter(|line| !line.names.is_empty()) {
+    for counted in lines.iter().filter(|line| !line.names.is_empty()) {
         all.extend([Text::default(), plain(&counted.subject) + dim(":")]);
-        all.extend(wrap(&counted.names.join(", "), width).into_iter().map(dim));
+        all.extend(by_first_word(&summary::short_names(counted), width));
     }
     all
+}
+
+/// A row for each stack or other prefix, if the names have few of them.
+fn by_first_word(names: &[&str], width: usize) -> Vec<Text> {
+    let mut groups: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for name in names {
+        let (prefix, rest) = name.split_at(name.find(['_', '.']).map_or(0, |at| at + 1));
+        groups.entry(prefix).or_default().push(rest);
+    }
+    let indent = column(groups.keys().map(|prefix| prefix.len()), SUBJECT);
+    if groups.len() * 2 > names.len() || indent * 2 > width {
+        return wrap(&names.join(", "), width).into_iter().map(dim).collect();
+    }
+    let mut lines = Vec::new();
+    for (prefix, rests) in groups {
+        let rests = wrap(&rests.join(", "), width - indent).into_iter().map(dim);
+        lines.extend(beside(plain(prefix), indent, rests.collect()));
+    }
+    lines
 }
 
 fn marked(mark: &Text, text: &str, width: usize) -> Vec<Text> {
@@ -191,15 +246,16 @@ fn totals(steps: &[&PlanLine], loss_heading: &'static str) -> Option<Text> {
 fn step_lines(mut steps: Vec<&PlanLine>, loss_heading: &'static str, width: usize) -> Vec<Text> {
     steps.sort_by_key(|step| step.verb);
     let headings = if steps.iter().all(|step| step.verb == Verb::None) { 0 } else { HEADING };
-    let subjects = column(steps.iter().map(|step| subject(step).width()));
-    let amounts = column(steps.iter().map(|step| plain(&step.amount).width()));
+    let widest = SUBJECT.max(width / 3);
+    let subjects = column(steps.iter().map(|step| subject(step).width()), widest);
+    let amounts = column(steps.iter().map(|step| plain(&step.amount).width()), widest);
     let indent = headings + subjects + amounts;
     let mut lines = Vec::new();
     for group in steps.chunk_by(|a, b| a.verb == b.verb) {
         let mut title = heading(group[0].verb, loss_heading);
         for step in group {
             let mut head = std::mem::take(&mut title).padded(headings) + subject(step);
-            if subject(step).width() > SUBJECT {
+            if subject(step).width() > widest {
                 lines.push(std::mem::take(&mut head));
             }
             head = head.padded(headings + subjects) + plain(&step.amount);
@@ -210,10 +266,10 @@ fn step_lines(mut steps: Vec<&PlanLine>, loss_heading: &'static str, width: usiz
 }
 
 /// The width of a column with such cells, and of the gap behind it.
-fn column(widths: impl Iterator<Item = usize>) -> usize {
+fn column(widths: impl Iterator<Item = usize>, most: usize) -> usize {
     match widths.max() {
         None | Some(0) => 0,
-        Some(widest) => widest.min(SUBJECT) + 3,
+        Some(widest) => widest.min(most) + 3,
     }
 }
 
