@@ -27,7 +27,7 @@ const PLAN_ROWS: u16 = 18;
 const SHELL_LINES: usize = 3;
 /// On a lower page, the plan needs the room of all command lines but one.
 const ROOMY: u16 = 30;
-/// The most and the fewest lines of details below a plan that is too long, until it is scrolled.
+/// The most lines of details below a plan that is too long, until it is scrolled.
 const DETAILS_SHOWN: usize = 10;
 const DETAILS_MIN: usize = 4;
 /// The least width of the field for the name that confirms a change.
@@ -98,11 +98,11 @@ fn what_happens(canvas: &mut Canvas<'_>, area: Rect, page: &OperationPage) -> u1
     // The last line of a revocation is needed only to say that there is more.
     let height = if revokes { area.height.into() } else { room };
     let width = usize::from(area.width.saturating_sub(2));
-    let names = plan::names(page, width);
-    let plan::Layout { verdict, mut lines, details } = plan::what_happens(page, width, if names.is_empty() { height } else { room });
+    let has_names = page.overview.iter().flat_map(|it| &it.text.lines).any(|line| !line.names.is_empty());
+    let plan::Layout { verdict, mut lines, details } =
+        plan::what_happens(page, width, if has_names { room } else { height });
     let essential = lines.len();
-    let further = if details.is_empty() { "names" } else { "details" };
-    lines.extend(details.into_iter().chain(names));
+    lines.extend(details);
     if lines.len() <= height {
         room = height;
     }
@@ -118,7 +118,7 @@ fn what_happens(canvas: &mut Canvas<'_>, area: Rect, page: &OperationPage) -> u1
     canvas.geometry.plan_last_top = Some(last_top);
     let more = match last_top - top {
         0 => Text::default(),
-        _ if top == 0 && essential <= shown => dim(format!("   pgdn: the {further}")),
+        _ if top == 0 && essential <= shown => dim("   pgdn: the details"),
         hidden => dim(format!("   {hidden} more: pgdn")),
     };
     let note = verdict + more;
@@ -237,6 +237,12 @@ fn confirmation(canvas: &mut Canvas<'_>, area: Rect, page: &OperationPage, promp
         canvas.select(Rect { x, y, width: wanted.min(width), height: 1 });
     }
     canvas.input((x, y), width, &page.confirmation, focused);
+    let name = page.plan.as_ref().map_or("", ShownPlan::name);
+    let typed = page.confirmation.text().trim();
+    if !name.starts_with(typed) {
+        let behind = extent(name.len().max(page.confirmation.text().len()) + 2).max(NAME_FIELD) + 1;
+        canvas.text((x + behind.min(width), y), width.saturating_sub(behind), bad(format!("{} no match", sign::BAD)));
+    }
 }
 
 /// The row that has the focus after the last field, so that the user sees where it has gone.
