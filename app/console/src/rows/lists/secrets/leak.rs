@@ -12,6 +12,7 @@ use wardroom_view::{format, time};
 
 use crate::input::char_key;
 use crate::model::gathered::Gathered;
+use crate::model::size::{WIDE, WIDEST};
 use crate::model::{ListId, Model, ScreenId};
 use crate::operations::{OperationId, Page};
 use crate::rows::binding::{Action, Binding};
@@ -40,6 +41,14 @@ pub static HOLDERS: Description = Description {
     actions: ACTIONS,
     ..Description::new(holders_table)
 };
+
+/// The key of the step that deletes the backups.
+const BACKUPS: &str = "backups";
+/// A longer name of a holder is long on any screen.
+const LONG_NAME: usize = 30;
+/// The places of two columns in the list of holders.
+const TIME_LINE_COLUMN: usize = 1;
+const WHERE_COLUMN: usize = 3;
 
 const ACTIONS: &[Binding] = &[
     Binding::new("remedy", &[char_key('f')], Action::Fix)
@@ -110,17 +119,30 @@ pub fn holders_table(model: &Model) -> Table<'_> {
     let period = period(model);
     // Long names and the state matter more than the time line.
     let mut holders = model.gathered.exposure.iter().flat_map(|exposure| &exposure.holders);
-    let has_long_name = holders.any(|holder| holder.who().len() > usize::from(model.size.width / 4));
+    let has_long_name = holders.any(|holder| holder.who().len() > usize::from(model.size.width / 4).min(LONG_NAME));
     let width = usize::from(model.size.width / if has_long_name { 6 } else { 3 });
-    let cells = move |exposed: &Exposed<'_>| exposed_cells(exposed, Track::new(period.clone(), width));
-    let columns = [
+    let columns = vec![
         Column::new(WHO.heading),
         Column::new("TIMELINE").optional(1).time_line(),
         Column::new("STATE"),
         Column::new(WHERE.heading).optional(2),
         Column::new(WHEN.heading).right_aligned().optional(3),
     ];
+    let is_narrow = model.size.width < WIDE;
+    let is_wide = model.size.width >= WIDEST;
+    let is_shown = move |column: usize| match column {
+        TIME_LINE_COLUMN => !(has_long_name && is_narrow),
+        WHERE_COLUMN.. => !has_long_name || is_wide,
+        _ => true,
+    };
+    let columns = only_shown(columns, is_shown);
+    let cells =
+        move |exposed: &Exposed<'_>| only_shown(exposed_cells(exposed, Track::new(period.clone(), width)), is_shown);
     Table::of(columns, all, row, cells).or_empty("no delivery was recorded")
+}
+
+fn only_shown<T>(row: Vec<T>, is_shown: impl Fn(usize) -> bool) -> Vec<T> {
+    row.into_iter().enumerate().filter(|(column, _)| is_shown(*column)).map(|(_, cell)| cell).collect()
 }
 
 fn exposed_cells(exposed: &Exposed<'_>, mut track: Track) -> Vec<Cell> {
