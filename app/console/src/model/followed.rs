@@ -175,9 +175,32 @@ fn summary(parts: &[Part]) -> (Option<Level>, String) {
 }
 
 impl Model {
-    /// Updates the progress of the last change. Its result stays in the list of messages.
+    /// Begins to show the progress of a change. An earlier one that is still under way reports its result later.
+    pub fn follow_change(&mut self, change: FollowedChanges) {
+        let earlier = self.last_change.replace(change);
+        self.earlier_changes.extend(earlier.filter(FollowedChanges::is_under_way));
+        self.refresh_progress();
+    }
+
+    pub fn followed_changes(&self) -> impl Iterator<Item = &FollowedChanges> {
+        self.earlier_changes.iter().chain(&self.last_change)
+    }
+
+    /// Updates the progress of the changes. Their results stay in the list of messages.
     pub fn refresh_progress(&mut self) {
-        let Some(mut followed) = self.last_change.take() else { return };
+        for mut earlier in std::mem::take(&mut self.earlier_changes) {
+            self.refresh_change(&mut earlier);
+            if earlier.is_under_way() {
+                self.earlier_changes.push(earlier);
+            }
+        }
+        if let Some(mut last) = self.last_change.take() {
+            self.refresh_change(&mut last);
+            self.last_change = Some(last);
+        }
+    }
+
+    fn refresh_change(&mut self, followed: &mut FollowedChanges) {
         let mut all: Vec<&AuditRecord> = Vec::new();
         if followed.needs_records(&self.cluster) {
             all.extend(self.records());
@@ -187,9 +210,7 @@ impl Model {
             _ => Ok(all.as_slice()),
         };
         let facts = Facts { view: &self.cluster, records, now_ms: self.now_ms, has_stalled: false };
-        let result = followed.refresh(&facts, records.is_err() || self.has_all_records());
-        self.last_change = Some(followed);
-        if let Some((level, text)) = result {
+        if let Some((level, text)) = followed.refresh(&facts, records.is_err() || self.has_all_records()) {
             self.show_message(level, text);
         }
     }

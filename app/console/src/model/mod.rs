@@ -217,6 +217,8 @@ pub struct Model {
     pub detached_jobs: Vec<operation::DetachedJob>,
     /// The last accepted change, and its progress.
     pub last_change: Option<FollowedChanges>,
+    /// Those before it that are still under way.
+    pub earlier_changes: Vec<FollowedChanges>,
     /// Set while the connected manager is locked. The unlock screen then hides all others.
     pub lock: Option<Box<Locked>>,
     pub coach: Option<Box<Coach>>,
@@ -454,7 +456,7 @@ impl Model {
         // The next whole second, so that keys in between do not delay it.
         let second = now_ms.saturating_sub(now_ms.rem_euclid(1000)).saturating_add(1000);
         let is_rotating = |id| self.cluster.rotations.get(id).is_some_and(rotations::is_running);
-        let counts = self.last_change.as_ref().is_some_and(FollowedChanges::is_under_way)
+        let counts = self.followed_changes().any(FollowedChanges::is_under_way)
             || self.lacks_secrets()
             || self.old_since_ms().is_some_and(|since| now_ms.saturating_sub(since) < 60_000)
             || matches!(self.screen(), ScreenId::Rotation(id) if is_rotating(id))

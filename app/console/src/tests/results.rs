@@ -49,3 +49,18 @@ fn a_change_that_is_complete_does_not_end_the_wait_for_an_earlier_one() {
     assert!(play.model.message().is_some_and(|message| message.text == "scaled"));
     assert!(play.model.last_change.is_some_and(|followed| followed.is_under_way()));
 }
+
+#[test]
+fn a_change_reports_its_result_although_a_later_one_has_been_accepted() {
+    let mut play = on(ScreenId::Secrets);
+    let stalling = Change::Rotation { id: "unknown".into(), secret_id: String::new(), is_cancelled: false };
+    let later = Change::Service { id: "v-api".into() };
+    for change in [stalling, later] {
+        play.model.follow_change(FollowedChanges::new(vec![Outcome::Accepted(0, change)], play.model.now_ms));
+    }
+    assert_eq!(play.model.message().unwrap().level, Level::Good);
+    play.model.now_ms += 10_000;
+    play.model.refresh_progress();
+    assert_eq!(play.model.message().unwrap().level, Level::Warn);
+    assert!(play.model.earlier_changes.is_empty());
+}

@@ -22,7 +22,7 @@ pub fn sync(model: &mut Model) {
         model.older_records = OlderRecords::NotRead;
     }
     let is_needed = lists::shown(model).any(|list| list.needs_older_records)
-        || model.last_change.as_ref().is_some_and(|followed| followed.needs_records(&model.cluster));
+        || model.followed_changes().any(|followed| followed.needs_records(&model.cluster));
     match model.older_records {
         // The next screen that needs them tries again.
         OlderRecords::Failed(_) if !is_needed || model.link != Link::Live => {

@@ -177,8 +177,7 @@ fn follow(model: &mut Model, changes: Vec<Outcome>, notes: &[Note]) {
     let is_erasure = matches!(changes[..], [Outcome::Accepted(_, Change::Erasure { .. })]);
     let mut followed = FollowedChanges::new(changes, model.now_ms);
     followed.has_page = is_erasure && matches!(model.screen(), ScreenId::Leak { .. });
-    model.last_change = Some(followed);
-    model.refresh_progress();
+    model.follow_change(followed);
 }
 
 fn offer_unlock_key(model: &mut Model) {
