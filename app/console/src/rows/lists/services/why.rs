@@ -111,21 +111,35 @@ fn chain<'a>(model: &'a Model, pair: usize, why: &'a Why, task: Option<&'a TaskC
 }
 
 pub fn selected_chain(model: &Model) -> Option<Chain<'_>> {
-    let key = model.selected(ListId::Why)?;
-    chains(model).into_iter().find(|chain| chain.key == key)
+    chain_of(model, model.selected(ListId::Why)?)
+}
+
+/// Builds only the chain with this key. There may be thousands.
+fn chain_of<'a>(model: &'a Model, key: &str) -> Option<Chain<'a>> {
+    let (pair, id) = key.split_once('/')?;
+    let pair: usize = pair.parse().ok()?;
+    let why = model.gathered.whys.get(pair)?;
+    if why.tasks.is_empty() {
+        return Some(chain(model, pair, why, None));
+    }
+    let task_id = id.split('/').next()?;
+    let candidates = why.tasks.iter().filter(|task| task.task_id == task_id);
+    candidates.map(|task| chain(model, pair, why, Some(task))).find(|chain| chain.key == key)
 }
 
 pub fn table(model: &Model) -> Table<'_> {
-    let found = chains(model);
-    let one_secret = found.iter().all(|chain| chain.secret == found[0].secret);
-    let row = |chain: &Chain<'_>| {
-        Row::new(chain.key.clone(), format!("{} {}", chain.name, chain.secret)).problem(chain.problem().is_some())
+    let whys = &model.gathered.whys;
+    let one_secret = whys.iter().all(|why| why.secret == whys[0].secret);
+    let row = |chain: Chain<'_>| {
+        let has_problem = chain.problem().is_some();
+        Row::new(chain.key, format!("{} {}", chain.name, chain.secret)).problem(has_problem)
     };
-    let cells = move |chain: &Chain<'_>| {
+    let cells = move |key: &str| {
+        let chain = chain_of(model, key)?;
         let secret = if one_secret { Text::default() } else { plain(format!(" {}", chain.secret)) };
-        std::iter::once(plain(&chain.name) + secret).chain(short(chain)).collect()
+        Some(std::iter::once(plain(&chain.name) + secret).chain(short(&chain)).collect())
     };
-    Table::of(
+    Table::new(
         vec![
             Column::new("TASK"),
             Column::new("MAY READ"),
@@ -134,8 +148,7 @@ pub fn table(model: &Model) -> Table<'_> {
             Column::new("FILE"),
             Column::new("PROGRAM"),
         ],
-        found,
-        row,
+        move || chains(model).into_iter().map(row).collect(),
         cells,
     )
     .linked()
