@@ -139,9 +139,11 @@ pub fn every(length_ms: i64) -> String {
     format!("every {}", length.strip_prefix("1 ").unwrap_or(&length))
 }
 
-/// The clock time, or the day if it is more than a day ago.
+/// The clock time, or the day if it was before today.
 pub fn clock_or_day(now_ms: i64, at_ms: i64) -> String {
-    if now_ms.saturating_sub(at_ms) < DAY { clock(at_ms) } else { day(at_ms) }
+    let is_today = at_ms >= now_ms - now_ms.rem_euclid(DAY);
+    // Soon after midnight, the time says more than yesterday's date.
+    if is_today || now_ms.saturating_sub(at_ms) < 6 * HOUR { clock(at_ms) } else { day(at_ms) }
 }
 
 /// When a displayed age or the clock in the header next changes.
