@@ -133,8 +133,11 @@ pub fn draw_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model, service:
     let area = list::draw_static(canvas, area, "Secrets", Text::default(), &secrets);
     settings(canvas, area, model, service);
     let rest = below(canvas.unused(area), 1);
+    if rest.height < 2 {
+        return;
+    }
     let first = table.rows().into_iter().find(|row| !row.is_old).and_then(|row| model.cluster.tasks.get(&*row.key));
-    if let Some(task) = first.filter(|task| task.files.len() < usize::from(rest.height) && rest.height > 1) {
+    if let Some(task) = first.filter(|task| task.files.len() < usize::from(rest.height)) {
         tasks::draw_preview(canvas, rest, model, task);
     }
 }
