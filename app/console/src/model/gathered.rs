@@ -37,6 +37,8 @@ pub struct Gathered {
     pub exposure: Option<Exposure>,
     /// The id of the secret that has leaked, unless it was removed.
     pub leaked_id: Option<String>,
+    /// What a revocation has done to services.
+    pub disruptions: Vec<Remainder>,
     pub checklist: Vec<Checked>,
     pub keys: KeyFacts,
     /// For each pair of the Why screen.
@@ -204,4 +206,14 @@ pub struct Difference {
     pub since_version: u32,
     /// Every line of both texts.
     pub lines: Vec<(similar::ChangeTag, String)>,
+}
+
+/// Something that is left to the operator after a leak or a revocation, beside the steps that close the leak.
+#[derive(Clone, Debug)]
+pub struct Remainder {
+    pub key: &'static str,
+    pub title: String,
+    pub summary: String,
+    pub reason: String,
+    pub command: String,
 }

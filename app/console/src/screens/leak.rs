@@ -3,7 +3,7 @@
 
 use ratatui::layout::Rect;
 use wardroom_view::exposure::{Exposure, Goal};
-use wardroom_view::{backups, credentials, format, time};
+use wardroom_view::{credentials, format, time};
 
 use super::charts::axis;
 use super::parts::layout::{Height, stack, subject};
@@ -119,9 +119,10 @@ fn draw_result(canvas: &mut Canvas<'_>, area: Rect, model: &Model, title: &str, 
 fn open_step(model: &Model, exposure: &Exposure, row: &StepRow<'_>, width: usize) -> Vec<Text> {
     let mut paragraphs = Vec::new();
     let Some(step) = row.step else {
-        let backups = backups::sentence(&exposure.backups_left()).unwrap_or_default();
-        let text = format!("{backups}. Whoever has the key of such a backup can read the value there.");
-        return wrap(&text, width).into_iter().map(plain).collect();
+        let Some(remainder) = &row.remainder else { return Vec::new() };
+        let mut lines: Vec<Text> = wrap(&remainder.reason, width).into_iter().map(plain).collect();
+        lines.extend([Text::default(), fix_line(0, &remainder.command)]);
+        return lines;
     };
     let failed = exposure.credentials.iter().rfind(|credential| credential.failure.is_some());
     match failed.filter(|_| step.has_failed) {
@@ -170,7 +171,7 @@ fn progress(model: &Model, exposure: &Exposure) -> Text {
     let done = rows.iter().filter(|row| row.is_done()).count();
     if done == rows.len() {
         good(format!("{} {}, {done} of {done} done", sign::GOOD, exposure.state()))
-    } else if exposure.is_closed() {
+    } else if exposure.is_closed() && model.gathered.disruptions.is_empty() {
         warning(format!("{} {}", sign::WARNING, exposure.state()))
     } else {
         warning(format!("{done} of {} done", rows.len()))

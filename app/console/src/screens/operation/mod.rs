@@ -27,7 +27,7 @@ const PLAN_ROWS: u16 = 18;
 const SHELL_LINES: usize = 3;
 /// On a lower page, the plan needs the room of all command lines but one.
 const ROOMY: u16 = 30;
-/// The most lines of details below a plan that is too long, until it is scrolled.
+/// The most and the fewest lines of details below a plan that is too long, until it is scrolled.
 const DETAILS_SHOWN: usize = 10;
 const DETAILS_MIN: usize = 4;
 /// The least width of the field for the name that confirms a change.

@@ -5,13 +5,14 @@ use std::ops::Range;
 
 use wardroom_api::audit::DOCKER_SWARM;
 use wardroom_api::v1::AuditRecord;
+use wardroom_commands::advice::quoted;
 use wardroom_commands::output::columns::holder::{NOW, WHEN, WHERE, WHO};
 use wardroom_view::access::history::Reader;
 use wardroom_view::exposure::{Exposure, Goal, Holder, Leaked, Step, remains};
-use wardroom_view::{format, time};
+use wardroom_view::{backups, copies, format, service_status, time};
 
 use crate::input::char_key;
-use crate::model::gathered::Gathered;
+use crate::model::gathered::{Gathered, Remainder};
 use crate::model::size::{WIDE, WIDEST};
 use crate::model::{ListId, Model, ScreenId};
 use crate::operations::{OperationId, Page};
@@ -70,6 +71,10 @@ fn gather(model: &Model, gathered: &mut Gathered) {
         let records: Vec<&AuditRecord> = model.records().collect();
         let leaked = Leaked::find(view, secret, *version, &records);
         gathered.exposure = leaked.map(|leaked| Exposure::of(view, &leaked, &records, model.now_ms));
+    }
+    if let Some(exposure) = gathered.exposure.as_ref().filter(|exposure| follows_revocation(model, Some(exposure))) {
+        gathered.disruptions.extend(missing_value(model, secret));
+        gathered.disruptions.extend(failed_services(model, exposure));
     }
 }
 
@@ -187,12 +192,21 @@ fn exposed_cells(exposed: &Exposed<'_>, mut track: Track) -> Vec<Cell> {
     }
 }
 
-/// A step, or the backups, for which wardroom has none.
+/// A step that closes the leak, or something else that is left to the operator.
 pub struct StepRow<'a> {
     key: &'static str,
     pub title: String,
     pub text: String,
     pub step: Option<&'a Step>,
+    /// What is left to the operator, for a row without a step.
+    pub remainder: Option<Remainder>,
+}
+
+impl From<Remainder> for StepRow<'_> {
+    fn from(remainder: Remainder) -> Self {
+        let (title, text) = (remainder.title.clone(), remainder.summary.clone());
+        Self { key: remainder.key, title, text, step: None, remainder: Some(remainder) }
+    }
 }
 
 impl StepRow<'_> {
@@ -214,7 +228,11 @@ impl StepRow<'_> {
 
 /// Whether the screen shows what a revocation has left, which has the steps in its own order.
 pub fn is_result(model: &Model) -> bool {
-    let has_revoked = model.gathered.exposure.iter().flat_map(|it| &it.credentials).any(|it| it.revoked);
+    follows_revocation(model, model.gathered.exposure.as_ref())
+}
+
+fn follows_revocation(model: &Model, exposure: Option<&Exposure>) -> bool {
+    let has_revoked = exposure.iter().flat_map(|it| &it.credentials).any(|it| it.revoked);
     has_revoked || matches!(model.screen(), ScreenId::Leak { is_result: true, .. })
 }
 
@@ -229,19 +247,65 @@ pub fn step_rows(model: &Model) -> Vec<StepRow<'_>> {
     for step in steps {
         let title = step.goal.title(step.is_done).to_owned();
         let text = step.summary.as_ref().unwrap_or(&step.proof).clone();
-        rows.push(StepRow { key: step.goal.text(), title, text, step: Some(step) });
+        rows.push(StepRow { key: step.goal.text(), title, text, step: Some(step), remainder: None });
     }
-    let backups = exposure.backups_left();
-    if !backups.is_empty() {
-        let title = format!("Delete {}", format::count(backups.len(), "backup"));
-        rows.push(StepRow {
-            key: "backups",
-            title,
-            text: remains::end_of_backups(&model.cluster, &backups),
-            step: None,
-        });
-    }
+    // They come first, because restarting a program without a value would only stop it.
+    let first_open = rows.iter().position(|row| !row.is_done()).unwrap_or(rows.len());
+    rows.splice(first_open..first_open, model.gathered.disruptions.iter().cloned().map(StepRow::from));
+    rows.extend(backups_left(model, exposure).map(StepRow::from));
     rows
+}
+
+fn backups_left(model: &Model, exposure: &Exposure) -> Option<Remainder> {
+    let backups = exposure.backups_left();
+    if backups.is_empty() {
+        return None;
+    }
+    let sentence = backups::sentence(&backups).unwrap_or_default();
+    Some(Remainder {
+        key: BACKUPS,
+        title: format!("Delete {}", format::count(backups.len(), "backup")),
+        summary: remains::end_of_backups(&model.cluster, &backups),
+        reason: format!("{sentence}. Whoever has the key of such a backup can read the value there."),
+        command: "wardroom backup ls".to_owned(),
+    })
+}
+
+/// The services that keep their grants after the current version was revoked.
+fn missing_value(model: &Model, name: &str) -> Option<Remainder> {
+    let secret = model.cluster.secret_named(name)?;
+    let services = model.cluster.services_granted(&secret.id).count();
+    if secret.current > 0 || services == 0 {
+        return None;
+    }
+    Some(Remainder {
+        key: "value",
+        title: "Set a new value".to_owned(),
+        summary: format!("new tasks of {} wait for one", format::count(services, "service")),
+        reason: "The grants stay, and no task can start without its file. Do this before any restart.".to_owned(),
+        command: format!("wardroom secret rotate {}", quoted(name)),
+    })
+}
+
+/// The services that had the value and do not run as they should now.
+fn failed_services(model: &Model, exposure: &Exposure) -> Option<Remainder> {
+    let view = &model.cluster;
+    let mut failed = Vec::new();
+    for holder in exposure.holders.iter().filter(|holder| !holder.is_runner) {
+        let Some(service) = view.service_named(&holder.name) else { continue };
+        if let Some(failure) = service_status::of_service(view, service, model.now_ms).failure() {
+            failed.push((holder.name.clone(), failure.reason.clone()));
+        }
+    }
+    let (first, reason) = failed.first()?;
+    let names: Vec<String> = failed.iter().map(|(name, _)| name.clone()).collect();
+    Some(Remainder {
+        key: "services",
+        title: format!("Check {}", format::count(names.len(), "service")),
+        summary: format!("failing now: {}", copies::list(&names)),
+        reason: format!("{first} had the value, and is failing: {reason}"),
+        command: format!("wardroom service logs {}", quoted(first)),
+    })
 }
 
 pub fn selected_step(model: &Model) -> Option<StepRow<'_>> {
@@ -272,7 +336,11 @@ fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
 
 /// The command of the selected step, or else that of the next one.
 fn next_command(model: &Model, _: &Selection<'_>) -> Option<String> {
-    match selected_step(model).and_then(|row| row.step) {
+    let row = selected_step(model);
+    if let Some(remainder) = row.as_ref().and_then(|row| row.remainder.as_ref()) {
+        return Some(remainder.command.clone());
+    }
+    match row.and_then(|row| row.step) {
         Some(step) if !step.command.is_empty() => Some(step.command.clone()),
         _ => Some(model.gathered.exposure.as_ref()?.next_command()?.to_owned()),
     }
@@ -298,6 +366,7 @@ fn step_details(model: &Model, _: &Selection<'_>) -> Option<Details> {
     match row.step {
         Some(step) if step.sql.is_empty() => facts.push(("fix", fix_command(&step.command))),
         Some(step) => facts.extend([("fix", fix_command(&step.command)), ("by hand", plain(&step.sql))]),
+        None if row.key != BACKUPS => facts.extend(row.remainder.map(|it| ("fix", fix_command(&it.command)))),
         None => {
             let backups = model.gathered.exposure.as_ref()?.backups_left();
             facts.extend(backups.iter().map(|backup| ("backup", plain(backup.text()))));
