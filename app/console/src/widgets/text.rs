@@ -115,9 +115,16 @@ fn filled(part: u64, whole: u64, width: usize) -> usize {
 
 /// `part` of `whole` as a thin bar.
 pub fn bar(part: u64, whole: u64, width: usize, tone: Tone) -> Text {
+    bar_with_pending(part, 0, whole, width, tone)
+}
+
+/// The same, followed by dashes for what is almost done.
+pub fn bar_with_pending(part: u64, pending: u64, whole: u64, width: usize, tone: Tone) -> Text {
     let full = filled(part, whole, width);
+    let begun = filled(part.saturating_add(pending), whole, width);
     let cells = |glyph: char, count: usize| std::iter::repeat_n(glyph, count).collect::<String>();
-    toned(cells(sign::FULL, full), tone) + line(cells(sign::EMPTY, width - full))
+    toned(cells(sign::FULL, full) + &cells(sign::BROKEN_RULE, begun - full), tone)
+        + line(cells(sign::EMPTY, width - begun))
 }
 
 /// Counts as a row of small bars, the highest one full. A time about which nothing is known stays empty.
@@ -226,6 +233,7 @@ mod tests {
     fn a_bar_is_empty_only_at_zero_and_full_only_at_the_end() {
         let drawn = |part, whole, width| bar(part, whole, width, Tone::Good).string();
         assert_eq!(drawn(5, 10, 10), "━━━━━─────");
+        assert_eq!(bar_with_pending(2, 3, 10, 10, Tone::Good).string(), "━━╌╌╌─────");
         assert_eq!(drawn(1, 1000, 10), "━─────────");
         assert_eq!(drawn(999, 1000, 10), "━━━━━━━━━─");
         assert_eq!((drawn(0, 0, 4), drawn(9, 3, 4)), ("────".to_owned(), "━━━━".to_owned()));

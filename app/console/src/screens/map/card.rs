@@ -341,7 +341,8 @@ fn file_line(scene: &Scene<'_>, file: &File<'_>, is_lit: bool, width: u16) -> Li
     if width >= FOR_PATHS && file.holding.target != name {
         left = left + dim(format!("  as {}", file.holding.target));
     }
-    let right = toned(format!("v{}", file.holding.version), tone);
+    let erased = if file.state == FileState::Erased { " erased" } else { "" };
+    let right = toned(format!("v{}{erased}", file.holding.version), tone);
     Line { left, right, tint: tint(scene, file, is_lit), task: None }
 }
 

@@ -135,18 +135,18 @@ fn border(manager: &Manager<'_>) -> Border {
     }
 }
 
-fn state(manager: &Manager<'_>) -> Text {
-    if manager.leads() { accent("leader") } else { raft::state_text(manager) }
+fn state(scene: &Scene<'_>, manager: &Manager<'_>) -> Text {
+    if manager.leads() { accent("leader") } else { raft::state_text(scene.model, manager) }
 }
 
 fn draw_one(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>, manager: &Manager<'_>) {
     let name = raft::name(manager);
-    let has_state_in_title = extent(name.width() + state(manager).width()) + 9 <= area.width;
-    let inner = canvas.boxed(area, border(manager), name, state(manager));
+    let has_state_in_title = extent(name.width() + state(scene, manager).width()) + 9 <= area.width;
+    let inner = canvas.boxed(area, border(manager), name, state(scene, manager));
     // The leader's connections leave from the middle of the last line.
-    let has_state_below = !has_state_in_title && extent(state(manager).width()) + 4 < area.width / 2 + 1;
+    let has_state_below = !has_state_in_title && extent(state(scene, manager).width()) + 4 < area.width / 2 + 1;
     if has_state_below {
-        canvas.right((area.x, area.bottom() - 1), area.width - 2, Text::from(" ") + state(manager) + " ".into());
+        canvas.right((area.x, area.bottom() - 1), area.width - 2, Text::from(" ") + state(scene, manager) + " ".into());
     }
     let mut shows_state = has_state_in_title || has_state_below;
     let machine = Machine::Manager(&manager.node.id);
@@ -162,7 +162,7 @@ fn draw_one(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>, manager: &Ma
             None if shows_state || manager.lost.is_some() => last_entry(&position),
             None => {
                 shows_state = true;
-                state(manager)
+                state(scene, manager)
             }
         };
         canvas.text((x, inner.y), width, text);
@@ -181,7 +181,7 @@ fn draw_one(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>, manager: &Ma
                 dim(if count == 0 { "no secrets yet".to_owned() } else { format::count(count, "secret") }),
             );
         }
-        _ => _ = canvas.text((x, y), width, state(manager)),
+        _ => _ = canvas.text((x, y), width, state(scene, manager)),
     }
 }
 

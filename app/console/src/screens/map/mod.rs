@@ -14,7 +14,7 @@ mod wires;
 mod workers;
 
 use ratatui::layout::{Margin, Rect, Size};
-use wardroom_api::v1::{Node, RotationPhase, Secret};
+use wardroom_api::v1::{Node, Rotation, RotationPhase, Secret};
 use wardroom_spec::config_name::shown;
 use wardroom_view::copies::swarm;
 use wardroom_view::{format, rotations};
@@ -29,7 +29,8 @@ use crate::rows::lists;
 use crate::rows::lists::cluster::files::{FileState, Spread};
 use crate::rows::lists::cluster::{machines, memory};
 use crate::theme::{Tone, sign};
-use crate::widgets::{Text, bad, bar, below, dim, extent, plain, strong, warning};
+use crate::widgets::text::bar_with_pending;
+use crate::widgets::{Text, bad, below, dim, extent, plain, strong, warning};
 
 /// From this height on, the machines have air around them.
 const ROOMY: u16 = 28;
@@ -190,24 +191,7 @@ fn headline(scene: &Scene<'_>, width: u16) -> Text {
     let fitting = |long: Text, short: Text| if extent(long.width()) <= room { long } else { short };
     let rotation = model.cluster.rotation_of_secret(&spread.secret.id).filter(|it| rotations::is_running(it));
     if let Some(rotation) = rotation {
-        let (verb, tone) = match rotation.phase() {
-            RotationPhase::RollingBack => ("rolling back", Tone::Warning),
-            _ if rotation.paused => ("paused", Tone::Warning),
-            RotationPhase::Verifying => ("monitoring", Tone::Accent),
-            _ => ("rotating", Tone::Accent),
-        };
-        let mut count = rotations::progress(&model.cluster, rotation);
-        // The task that syncs a Docker Swarm has the new version long before the Swarm's tasks.
-        for user in swarm::users(model.cluster.open_copies.of(&spread.secret.id)) {
-            let (version, tasks) = (user.holding.version, u64::from(user.service.tasks));
-            count.tasks += if version == rotation.from || version == rotation.to { tasks } else { 0 };
-            count.done += if version == rotation.to { tasks } else { 0 };
-        }
-        let versions = dim(format!("v{} {} ", rotation.from, sign::ARROW)) + plain(format!("v{}  ", rotation.to));
-        let tasks = plain(format!("  {} of {}", count.done, format::count(count.tasks, "task")));
-        let progress = |cells| versions.clone() + bar(count.done, count.tasks, cells, tone) + tasks.clone();
-        let verb = plain(format!("{verb} "));
-        return fitting(verb.clone() + strong(name) + "  ".into() + progress(20), verb + progress(8));
+        return rotation_headline(model, rotation, name, room.into());
     }
     let left = spread.in_memory().filter(|file| file.state == FileState::MustBeErased).count();
     if left > 0 {
@@ -227,5 +211,38 @@ fn headline(scene: &Scene<'_>, width: u16) -> Text {
             format!("is in {} on {} of {all}", format::count(files, "file"), format::number(spread.worker_count()))
         }
     };
-    fitting(strong(name) + dim(format!(" {place}{also}")), dim(place.trim_start_matches("is ")))
+    let files = strong(name) + dim(format!(" in {}", format::count(spread.in_memory().count(), "file")));
+    let short = dim(place.trim_start_matches("is "));
+    let short = if is_in_swarm { short } else { fitting(files, short) };
+    fitting(strong(name) + dim(format!(" {place}{also}")), short)
+}
+
+/// The longest text about a running rotation that fits.
+fn rotation_headline(model: &Model, rotation: &Rotation, name: &str, room: usize) -> Text {
+    let (verb, tone) = match rotation.phase() {
+        RotationPhase::RollingBack => ("rolling back", Tone::Warning),
+        _ if rotation.paused => ("paused", Tone::Warning),
+        RotationPhase::Verifying => ("monitoring", Tone::Accent),
+        _ => ("rotating", Tone::Accent),
+    };
+    let mut count = rotations::progress(&model.cluster, rotation);
+    // These have the new file, which the map shows, but may still be restarted.
+    let delivered: u64 = rotation.services.iter().map(|part| u64::from(part.proven)).sum();
+    let monitored = delivered.min(count.tasks).saturating_sub(count.done);
+    // The task that syncs a Docker Swarm has the new version long before the Swarm's tasks.
+    for user in swarm::users(model.cluster.open_copies.of(&rotation.secret_id)) {
+        let (version, tasks) = (user.holding.version, u64::from(user.service.tasks));
+        count.tasks += if version == rotation.from || version == rotation.to { tasks } else { 0 };
+        count.done += if version == rotation.to { tasks } else { 0 };
+    }
+    let versions = dim(format!("v{} {} ", rotation.from, sign::ARROW)) + plain(format!("v{}  ", rotation.to));
+    let mut tasks = plain(format!("  {} of {}", count.done, format::count(count.tasks, "task")));
+    if monitored > 0 {
+        tasks = tasks + dim(format!(", {} monitored", format::number(monitored)));
+    }
+    let progress = |cells| bar_with_pending(count.done, monitored, count.tasks, cells, tone) + tasks.clone();
+    let verb = plain(format!("{verb} "));
+    let named = verb.clone() + strong(name) + "  ".into() + versions.clone();
+    let choices = [named.clone() + progress(20), named + progress(8), verb.clone() + versions + progress(8)];
+    choices.into_iter().find(|text| text.width() <= room).unwrap_or_else(|| verb + progress(4))
 }

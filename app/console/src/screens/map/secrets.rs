@@ -7,7 +7,7 @@ use wardroom_api::v1::{Secret, Version, VersionState};
 use wardroom_spec::config_name::shown;
 use wardroom_view::copies::{Erasure, swarm};
 use wardroom_view::due::{self, Renewal};
-use wardroom_view::{format, keys, secrets, sources, time};
+use wardroom_view::{format, keys, rotations, secrets, sources, time};
 
 use super::Scene;
 use crate::model::{ListId, Model};
@@ -116,12 +116,15 @@ fn version_line(model: &Model, spread: &Spread<'_>, version: &Version, width: us
     let copies = view.open_copies.of(&secret.id).filter(|copy| copy.version == version.number);
     let in_swarm = swarm::users(copies).next().map(|user| FileState::in_swarm(view, user.holding));
     let in_swarm = in_swarm.map(|state| state.symbol() + plain(" in the Swarm"));
+    let rotation = view.rotation_of_secret(&secret.id).filter(|rotation| rotations::is_running(rotation));
+    let is_rolling_out = rotation.is_some_and(|rotation| rotation.to == version.number);
     let state = match FileState::of_all(&files) {
         Some(FileState::Unknown) => FileState::Unknown.symbol() + plain(" partly unknown"),
         Some(state) => state.symbol() + plain(format!(" in {}", format::count(tasks.len(), "task"))),
         None if !left.is_empty() => bad(format!("{} {} to erase", sign::BAD, format::number(left.len()))),
         None if in_swarm.is_some() => in_swarm.unwrap_or_default(),
         None if version.state() == VersionState::Failed => bad(sign::BAD) + " failed".into(),
+        None if is_rolling_out => FileState::Arriving.symbol() + plain(" rolling out"),
         None if secrets::is_sealed(view, &secret.id, version.number) => dim(format!("{} kept", sign::NOTHING)),
         None if Erasure::after_revoke(view, &secret.id, version.number).is_complete() => {
             dim(format!("{} erased", sign::NOTHING))

@@ -116,7 +116,7 @@ fn state_cell(model: &Model, node: &Node, manager: Option<&Manager<'_>>) -> Text
         Some(manager) if status.tone == Tone::Good && manager.leads() => accent(sign::LEADER) + plain(" leader"),
         Some(manager) if status.tone == Tone::Good => {
             let is_well = manager.answers() && !manager.lacks_quorum() && !manager.learns && manager.lag < LAG_NOTED;
-            let words = raft::state_text(manager);
+            let words = raft::state_text(model, manager);
             if is_well {
                 good(sign::GOOD) + plain(format!(" {}", words.string()))
             } else {

@@ -65,7 +65,7 @@ pub fn name(manager: &Manager<'_>) -> Text {
 }
 
 /// The manager's role in the Raft group, or how far it is behind.
-pub fn state_text(manager: &Manager<'_>) -> Text {
+pub fn state_text(model: &Model, manager: &Manager<'_>) -> Text {
     match manager.status {
         _ if manager.lost.is_some() => bad("unreachable"),
         None => dim("no status yet"),
@@ -74,10 +74,16 @@ pub fn state_text(manager: &Manager<'_>) -> Text {
         Some(status) if manager.leads() => dim(format!("leader, term {}", status.term)),
         Some(_) if manager.learns => accent("copying the log"),
         Some(_) if manager.lag >= LAG_NOTED => warning(format!("{} behind", manager.lag)),
-        Some(_) if manager.lag > 0 => dim(format!("{} behind", manager.lag)),
+        Some(_) if manager.lag > 0 && lacks_entries(model, manager) => dim(format!("{} behind", manager.lag)),
         Some(status) if status.term == 0 => dim("reachable"),
         Some(_) => dim("in sync"),
     }
+}
+
+/// A follower may report an entry before the leader reports that it has heard of that.
+fn lacks_entries(model: &Model, manager: &Manager<'_>) -> bool {
+    let position = log_position(model, manager);
+    position.stored.is_none_or(|stored| stored < position.last)
 }
 
 /// How far a manager's log reaches.
@@ -133,7 +139,7 @@ pub fn managers_table<'a>(model: &'a Model) -> Table<'a> {
         let write_us = manager.status.and_then(|status| status.log.as_ref()).map_or(u64::MAX, |log| log.fsync_p50_us);
         cells![
             name(manager),
-            state_text(manager),
+            state_text(model, manager),
             log.by_number(stored.unwrap_or(0)),
             disk(manager).by_number(write_us),
         ]
@@ -163,7 +169,7 @@ fn manager_facts(model: &Model, manager: &Manager<'_>) -> Facts<'static> {
     let node = manager.node;
     let left = time::long_left(model.now_ms, node.certificate_not_after_ms);
     let mut facts = vec![
-        ("state", state_text(manager)),
+        ("state", state_text(model, manager)),
         ("why", manager.lost.map_or_else(Text::default, bad)),
         ("address", plain(&node.address)),
         ("version", plain(&node.version)),
