@@ -8,6 +8,7 @@ use crate::model::{ListId, Model};
 use crate::rows::lists::access::keys::stolen;
 use crate::screens::Canvas;
 use crate::screens::parts::list;
+use crate::theme::sign;
 use crate::widgets::{Text, below, dim, extent, key, plain, wrap};
 
 const TITLE: &str = "If this is stolen";
@@ -43,7 +44,19 @@ pub fn draw_list(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
 pub fn explain(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let Some(theft) = stolen::selected(model) else { return };
     let inner = canvas.section(area, format!("Stolen: {}", theft.name), Text::default(), false);
-    canvas.lines(inner, explanation(model, theft, area.width));
+    let mut lines = explanation(model, theft, area.width);
+    if lines.len() > usize::from(inner.height) {
+        // The advice matters more than the end of the reason.
+        let gap = lines.iter().position(|line| line.width() == 0).unwrap_or(0);
+        lines.remove(gap);
+        let surplus = lines.len().saturating_sub(inner.height.into()).min(gap.saturating_sub(1));
+        if surplus > 0 {
+            lines.drain(gap - surplus..gap);
+            let last = &mut lines[gap - surplus - 1];
+            *last = last.clone() + plain(format!(" {}", sign::MORE));
+        }
+    }
+    canvas.lines(inner, lines);
 }
 
 fn explanation(model: &Model, theft: &Theft, width: u16) -> Vec<Text> {

@@ -140,7 +140,7 @@ fn unlock_key(view: &ClusterView) -> Theft {
     let fix = if keys::autolock(view) {
         Fix::afterwards("Rotate the unlock key. The old key can still decrypt older disk copies.", ROTATE_UNLOCK_KEY)
     } else {
-        Fix::autolock()
+        Fix::advice("Nothing, because the key is not in use while autolock is off.")
     };
     Theft { item: Item::UnlockKey, name: "the unlock key".to_owned(), opens: Opens::Nothing, reason, fix }
 }
@@ -153,7 +153,7 @@ fn disk_and_key(view: &ClusterView) -> Theft {
             ROTATE_UNLOCK_KEY,
         )
     } else {
-        Fix::autolock()
+        Fix::afterwards("Remove the manager, then rotate the root CA and every secret.", "wardroom swarm ca --rotate")
     };
     Theft { item: Item::DiskAndKey, name: "disk and unlock key".to_owned(), opens: Opens::Everything, reason, fix }
 }
