@@ -28,6 +28,8 @@ use crate::widgets::{
 
 /// The lines that the selected node needs, with the empty one above it.
 const SELECTED_MIN: u16 = 7;
+/// From this height on, the selected node is drawn however long the list is.
+const SHARED_FROM: u16 = 24;
 /// Up to this number, services are named.
 const SERVICES_NAMED: usize = 2;
 /// The lines of the charts below the box, and the size from which they are drawn.
@@ -35,8 +37,11 @@ const CHARTS: u16 = 4;
 const CHARTS_FROM: Size = Size { width: 90, height: 20 };
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
-    let reserved = if area.height > 2 * SELECTED_MIN { (area.height * 2 / 5).max(SELECTED_MIN) } else { 0 };
-    let above = Rect { height: list::height_within(model, ListId::Nodes, area).min(area.height - reserved), ..area };
+    let wanted = list::height_within(model, ListId::Nodes, area);
+    // On a low screen, a long list needs every line.
+    let has_room = area.height >= SHARED_FROM || wanted + SELECTED_MIN <= area.height;
+    let reserved = if has_room { (area.height * 2 / 5).max(SELECTED_MIN) } else { 0 };
+    let above = Rect { height: wanted.min(area.height - reserved), ..area };
     list::draw(canvas, above, model, ListId::Nodes, "", uptime::legend(model));
     axis::over_heading(canvas, above, ListId::Nodes, &recent_period(model));
     let rest = below(area, above.height + 1);

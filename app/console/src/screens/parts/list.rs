@@ -193,6 +193,7 @@ fn lines(list: &List, table: &Table<'_>, first: usize, size: Size) -> Vec<Line> 
         }
     }
     lines.truncate(height);
+    lines.pop_if(|last| matches!(last, Line::Heading(_)));
     lines
 }
 

@@ -9,7 +9,7 @@ use wardroom_view::{format, rotations, secrets, time};
 use super::reader_summary;
 use crate::input::char_key;
 use crate::model::Model;
-use crate::model::size::WIDEST;
+use crate::model::size::{WIDE, WIDEST};
 use crate::operations::OperationId;
 use crate::rows::binding::Binding;
 use crate::rows::lists::actions;
@@ -289,8 +289,12 @@ impl Delivery {
             }
             Some(held) if held.told && held.owed => problem(version + bad(format!("{} revoked", sign::BAD))),
             Some(held) if secrets::is_proof(held) => {
-                let since = time::clock_or_day(model.now_ms, held.since_ms);
-                let verification = plain(format!(" {} {since}", secrets::proved(view)));
+                let mut verification = plain(format!(" {}", secrets::proved(view)));
+                // The time of the read matters more.
+                if model.size.width >= WIDE {
+                    verification =
+                        verification + plain(format!(" {}", time::clock_or_day(model.now_ms, held.since_ms)));
+                }
                 Self { state: version + good(sign::GOOD), verification }
             }
             _ => {

@@ -42,7 +42,7 @@ const FILE_DOTS: usize = 6;
 const TIME_LINE_MIN: u16 = 14;
 const BESIDE_TIME_LINE: u16 = 60;
 /// A name is not shortened below this width.
-const NAME_MIN: u16 = 18;
+const NAME_MIN: u16 = 32;
 pub const TIME_LINE: &str = "TIMELINE";
 /// The place of the time line among the columns.
 const TIME_LINE_COLUMN: usize = 4;

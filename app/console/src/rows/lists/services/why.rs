@@ -139,10 +139,13 @@ pub fn table(model: &Model) -> Table<'_> {
         let secret = if one_secret { Text::default() } else { plain(format!(" {}", chain.secret)) };
         Some(std::iter::once(plain(&chain.name) + secret).chain(short(&chain)).collect())
     };
+    // A column that says the same in every row gives way to long names.
+    let is_granted = whys.iter().all(|why| why.links.iter().all(|link| link.holds == StepResult::Yes));
+    let of_service = |title| if is_granted { Column::new(title).optional(1) } else { Column::new(title) };
     Table::new(
         vec![
             Column::new("TASK"),
-            Column::new("MAY READ"),
+            of_service("MAY READ"),
             Column::new("VERSION"),
             Column::new("WORKER"),
             Column::new("FILE"),
