@@ -17,6 +17,9 @@ use crate::rows::lists::services::why::{Chain, chains};
 use crate::theme::{Tone, sign};
 use crate::widgets::{Text, accent, bad, below, dim, extent, good, key, plain, strong};
 
+/// The lines that a long list leaves to the selected chain.
+const EXPLANATION: u16 = 12;
+
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let found = chains(model);
     let (Some(first), Some(list)) = (found.first(), model.list(ListId::Why)) else {
@@ -31,7 +34,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     };
     let area = subject(canvas, area, "Why", &title, Text::default());
     let area = copies_to_erase(canvas, area, model);
-    let rows = height(model, ListId::Why).min(area.height / 2).max(5);
+    let rows = height(model, ListId::Why).min((area.height / 2).max(area.height.saturating_sub(EXPLANATION))).max(5);
     let [above, mut rest] = stack(area, [Height::new(5, rows), Height::new(5, area.height.saturating_sub(rows + 1))]);
     let broken = found.iter().filter(|chain| chain.problem().is_some()).count();
     let note = match broken {

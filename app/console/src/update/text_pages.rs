@@ -2,6 +2,8 @@
 
 use wardroom_commands::inspect;
 use wardroom_commands::manual::{self, Section, Style};
+use wardroom_view::format::service_name;
+use wardroom_view::order::Natural;
 use wardroom_view::time;
 
 use super::{command, navigation};
@@ -228,8 +230,9 @@ pub fn why(model: &mut Model) {
         let Some(secret) = selection::secret(model).map(|secret| secret.id.clone()) else {
             return model.show_message(Level::Info, "select a service, or one of its tasks or secrets");
         };
-        let services = model.cluster.services_granted(&secret).map(|service| Pair::new(&service.id, &secret));
-        let pairs = services.collect();
+        let mut services: Vec<_> = model.cluster.services_granted(&secret).collect();
+        services.sort_by_key(|service| Natural(service_name(service)));
+        let pairs = services.into_iter().map(|service| Pair::new(&service.id, &secret)).collect();
         return navigation::show(model, ScreenId::Why { pairs, task: None });
     };
     let secrets: Vec<String> = match selection::secret(model) {
