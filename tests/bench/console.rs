@@ -19,7 +19,7 @@ const USER_HZ: u64 = 100;
 
 /// Each screen with the keys that lead to it, and the keys that are measured there. The first of those opens it. None
 /// of them changes the cluster.
-const TOUR: [(&str, &str, &str); 24] = [
+const TOUR: [(&str, &str, &str); 26] = [
     ("Map", "2", "1jG\tj"),
     ("Health", "1", "]jG\tj"),
     ("Alerts", "1]", "]j"),
@@ -29,6 +29,7 @@ const TOUR: [(&str, &str, &str); 24] = [
     ("Secrets", "1", "4jGg\rj"),
     ("Secrets, sorted", "14", "Aooooooooj"),
     ("Secrets, filtered", "14", "/e\rj"),
+    ("Secrets, marked", "14", "**"),
     ("one secret", "14N", "\rj\tjG"),
     ("Why", "14N", "wj"),
     ("Configs", "14", "]j"),
@@ -36,6 +37,7 @@ const TOUR: [(&str, &str, &str); 24] = [
     ("Sources", "14]]", "]j"),
     ("Services", "1", "5jG"),
     ("one service", "15", "\rjG"),
+    ("the page of a grant", "15", "a\x1b"),
     ("Grants", "15", "]jG"),
     ("Nodes", "1", "6jG"),
     ("one node", "16G", "\rj"),

@@ -275,3 +275,31 @@ fn a_plan_that_is_too_long_for_the_screen_has_one_line_for_each_verb() {
     terminal.shows("STOPS       16 × shop_…");
     terminal.shows("pgdn: the details");
 }
+
+/// Revokes a secret that `api` reads until its file is gone, and waits for the page of the result.
+fn revoke_in_console(demo: &Demo, reference: &str) -> Terminal {
+    demo.line("secret create db --generate 8").ok();
+    let script = "while cat $WARDROOM_SECRETS_DIR/db >/dev/null; do sleep 0.1; done; exit 3";
+    let create = ["service", "create", "--name", "api", "--secret", "db", "--update-monitor", "10ms"];
+    demo.feed(&[&create[..], &["--", "sh", "-c", script]].concat(), b"").ok();
+    let (mut terminal, _) = plan_shows(demo, &format!("secret revoke {reference}"), &["Type db to confirm"]);
+    terminal.keys("db");
+    terminal.press_until("\r", "is revoked");
+    terminal
+}
+
+#[test]
+fn the_result_of_a_revocation_names_the_service_that_has_failed_since() {
+    let demo = Demo::empty(&binary());
+    let terminal = revoke_in_console(&demo, "db");
+    terminal.shows("failing now: api");
+}
+
+#[test]
+fn the_result_of_revoking_the_current_version_asks_for_a_new_value() {
+    let demo = Demo::empty(&binary());
+    let terminal = revoke_in_console(&demo, "db@1");
+    terminal.shows("new tasks of 1 service wait for one");
+    demo.line("secret rotate --yes --detach db --generate 8").ok();
+    terminal.until("the step is gone", |screen| !screen.contains("Set a new value"));
+}

@@ -159,3 +159,14 @@ fn the_selected_cell_is_shown_at_every_size() {
         play.keys(&"<right>".repeat(15)).last_row().keys(" ").shows("[+]");
     }
 }
+
+#[test]
+fn the_page_of_a_widely_shared_secret_has_one_row_for_each_service() {
+    let mut play = empty((120, 40));
+    play.show(with_more(0, 8));
+    play.open(ScreenId::Secrets).open_row("db_password");
+    let readers = play.model.cluster.services_granted("s-db_password").count();
+    assert!(readers > 8);
+    assert_eq!(play.model.list(ListId::Readers).unwrap().keys.len(), readers);
+    play.shows("LAST READ");
+}
