@@ -211,7 +211,6 @@ fn rotation(canvas: &mut Canvas<'_>, area: Rect, model: &Model, rotation: &Rotat
     let is_pinned = !pinned_by(model, &rotation.secret_id, rotation.from).is_empty();
     let erased = (rotation.erases_old && rotation.from > 0 && (is_running || is_destroyed || is_pinned)).then(|| {
         let left = Erasure::after_rotation(&model.cluster, rotation);
-        let text = format!(" v{} is erased on managers and workers", rotation.from);
         if is_pinned {
             warning(sign::WARNING) + plain(format!(" v{} stays, because it is pinned", rotation.from))
         } else if !left.lost.is_empty() {
@@ -220,9 +219,9 @@ fn rotation(canvas: &mut Canvas<'_>, area: Rect, model: &Model, rotation: &Rotat
             accent(sign::UNVERIFIED)
                 + plain(format!(" v{} is erased (in the Swarm, according to Docker)", rotation.from))
         } else if left.is_complete() {
-            good(sign::GOOD) + plain(text)
+            good(sign::GOOD) + plain(format!(" v{} is erased on managers and workers", rotation.from))
         } else {
-            dim(format!("{}{text}", sign::WAITING))
+            dim(format!("{} v{} is still to be erased", sign::WAITING, rotation.from))
         }
     });
     let used = flow(canvas, rest, states.into_iter().chain(erased));
@@ -245,7 +244,7 @@ fn service_states(model: &Model, rotation: &Rotation) -> Vec<Text> {
     let mut texts = Vec::new();
     for (state, names) in by_state {
         if names.len() > SERVICES_NAMED {
-            texts.push(plain(format!("{} ", format::count(names.len(), "service"))) + state);
+            texts.push(plain(format!("each of {}: ", format::count(names.len(), "service"))) + state);
         } else {
             texts.extend(names.iter().map(|name| plain(format!("{name} ")) + state.clone()));
         }

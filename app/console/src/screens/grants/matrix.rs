@@ -107,7 +107,7 @@ impl<'a> Matrix<'a> {
         let room = usize::from(self.area.width).saturating_sub(self.rows_below().width() + 3);
         let mut items: Vec<Text> = self.legend().into_iter().map(CellState::short_legend).collect();
         if self.rows.iter().any(|row| row.hidden > 0) {
-            items.push(plain("+1") + dim(" out of view"));
+            items.push(plain("+n") + dim(" out of view"));
         }
         let mut legend = Text::default();
         for item in items {
