@@ -120,6 +120,11 @@ impl ServiceContext<'_> {
             return if self.is_current(task) { self.live(task, place) } else { SlotState::ToCome };
         }
         let last = place.iter().copied().max_by_key(|task| age(task));
+        // A rotation stops a task without changing its service, so nothing says since when the slot has been waiting.
+        if let Some(old) = last.filter(|task| self.is_current(task) && self.is_stopping(&[task])) {
+            let what = format!("{}: stopping the old task", self.name(old));
+            return SlotState::Waiting(Wait { phase: Phase::Starting, what, until_ms: i64::MAX, failed_before: None });
+        }
         let is_over =
             |task: &&Task| self.is_current(task) && ended_by_itself(task) && task.desired() <= TaskState::Running;
         match last.filter(is_over) {
@@ -214,7 +219,9 @@ impl ServiceContext<'_> {
         let has_own_reason = is_sync && !task.error.is_empty();
         if let Some(file) = task.files.iter().find(|file| !is_delivered(file) && !has_own_reason) {
             let holding = secrets::holding(self.view, task, file);
-            let since_ms = holding.map_or(self.now_ms, |holding| holding.since_ms);
+            // A command reads the tasks before their files, so it may not know yet that this task is being stopped.
+            let dated = holding.filter(|holding| !(holding.owed && holding.state() == HoldingState::Present));
+            let since_ms = dated.map_or(self.now_ms, |holding| holding.since_ms);
             let refused = holding.filter(|holding| holding.state() == HoldingState::Failed);
             let why = refused.map_or_else(String::new, |holding| format!(": {}", holding.message));
             let what = format!("{} v{} is not delivered{why}", file.secret_name, file.version);

@@ -113,6 +113,13 @@ fn a_service_is_stable_after_its_monitor_time() {
 }
 
 #[test]
+fn a_task_that_a_rotation_restarts_long_after_the_last_change_is_no_failure() {
+    let stopping = |task: &mut Task| task.desired = TaskState::Shutdown.into();
+    let cluster = Cluster::new(|_| {}).task(1, TaskState::Running, 0, stopping).runs(2);
+    assert_eq!(cluster.says(3_600_000), "starting: 1 of 2 tasks running; web.1: stopping the old task");
+}
+
+#[test]
 fn only_tasks_of_the_current_spec_count() {
     let old = |task: &mut Task| (task.generation, task.desired) = (1, TaskState::Shutdown.into());
     let cluster = Cluster::new(|_| {})
@@ -255,6 +262,9 @@ fn a_service_needs_its_files_and_waits_for_erasures() {
     let (_, failed) = hold(2, HoldingState::Failed, false, false);
     assert_eq!(failed, format!("failed: {missing}"));
     assert_eq!(hold(2, HoldingState::Present, true, false).0, "running: ");
+    let (_, withdrawn) = hold(2, HoldingState::Present, true, true);
+    assert!(withdrawn.starts_with("running: "), "a file that is being taken back is not late: {withdrawn}");
+    hold(2, HoldingState::Present, true, false);
     let (waits, settled) = hold(1, HoldingState::Present, true, true);
     assert_eq!(waits, "running: files that are no longer granted are being erased");
     assert_eq!(settled, "running: ", "an unconfirmed erasure does not make the service fail");
