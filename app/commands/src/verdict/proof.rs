@@ -8,6 +8,9 @@ use wardroom_spec::enum_names;
 use wardroom_view::copies::swarm;
 use wardroom_view::{copies, members, secrets};
 
+/// More nodes are counted.
+const HOSTS_NAMED: usize = 6;
+
 /// The tasks that should have a version, such as `web.1 on worker-1`.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Proof {
@@ -72,7 +75,9 @@ impl Proof {
             let hosts: Vec<&str> = self.hosts.iter().map(String::as_str).collect();
             let tasks = enum_names::count(self.proven.len() - self.sync_tasks, "task");
             let verb = if self.is_unverified { "present" } else { "verified" };
-            parts.push(format!("{verb} in {tasks} on {}", hosts.join(", ")));
+            let hosts =
+                if hosts.len() > HOSTS_NAMED { enum_names::count(hosts.len(), "node") } else { hosts.join(", ") };
+            parts.push(format!("{verb} in {tasks} on {hosts}"));
         }
         match &self.swarm_services {
             None if self.sync_tasks > 0 => parts.push("the Docker Swarm does not store it yet".to_owned()),
