@@ -277,6 +277,7 @@ fn file_word(scene: &Scene<'_>, file: &File<'_>) -> Text {
         (FileState::Failed, _) => bad("failed"),
         (FileState::Unknown, _) => warning("unknown"),
         (FileState::Arriving, _) => accent("receiving"),
+        (FileState::Monitored, _) => accent("monitored"),
         (FileState::Stopping, _) => accent(files::stopping_word(&scene.model.cluster, &file.holding.secret_id)),
         (FileState::Old, _) if files::is_pinned(&scene.model.cluster, file.holding) => warning("pinned"),
         (FileState::Old, _) => warning("old version"),

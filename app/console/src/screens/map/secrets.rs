@@ -142,7 +142,7 @@ fn legend(model: &Model) -> [Text; LEGEND_HEIGHT as usize] {
     let done = if keys::is_docker_swarm(&model.cluster) { "reported by Docker" } else { "verified" };
     [
         (FileState::Verified, done),
-        (FileState::Arriving, "being delivered"),
+        (FileState::Arriving, "under way"),
         (FileState::Old, "the old version"),
         (FileState::MustBeErased, "must be erased"),
     ]

@@ -266,6 +266,7 @@ fn totals(scene: &Scene<'_>, workers: &[&Node], width: u16) -> Text {
         (FileState::Failed, "failed"),
         (FileState::Verified, "with it"),
         (FileState::Arriving, "receiving"),
+        (FileState::Monitored, "monitored"),
         (FileState::Stopping, stopping),
         (FileState::Old, "old"),
     ] {

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{Holding, HoldingState, RotationPhase, Secret, Task, TaskState};
+use wardroom_api::v1::{Holding, HoldingState, Reading, RotationPhase, Secret, Task, TaskState};
 use wardroom_view::copies::swarm;
 use wardroom_view::states::{FileCounts, States};
 use wardroom_view::{format, members, rotations, secrets};
@@ -22,6 +22,8 @@ pub enum FileState {
     Arriving,
     /// Its task is being stopped, and keeps the file until it has exited.
     Stopping,
+    /// It has the version of a running rotation, which restarts its task unless the program reads it in time.
+    Monitored,
     Verified,
     /// It is in a synced Docker Swarm, which sends no receipts.
     Unverified,
@@ -46,6 +48,7 @@ impl FileState {
             _ if holding.owed => Self::MustBeErased,
             HoldingState::Failed => Self::Failed,
             _ if secrets::is_proof(holding) && is_earlier(view, holding) => Self::Old,
+            _ if secrets::is_proof(holding) && is_monitored(view, holding) => Self::Monitored,
             _ if secrets::is_proof(holding) => Self::Verified,
             _ => Self::Arriving,
         }
@@ -67,7 +70,7 @@ impl FileState {
         match self {
             Self::MustBeErased | Self::Failed => toned(sign::BAD, Tone::Bad),
             Self::Unknown => toned("?", Tone::Warning),
-            Self::Arriving | Self::Stopping => toned(sign::UNDER_WAY, Tone::Accent),
+            Self::Arriving | Self::Stopping | Self::Monitored => toned(sign::UNDER_WAY, Tone::Accent),
             Self::Verified => toned(sign::GOOD, Tone::Good),
             Self::Unverified => toned(sign::UNVERIFIED, Tone::Accent),
             Self::Old => toned(sign::WAITING, Tone::Warning),
@@ -78,7 +81,7 @@ impl FileState {
     pub fn tint(self) -> Option<Tint> {
         match self {
             Self::MustBeErased | Self::Failed => Some(Tint::Bad),
-            Self::Arriving | Self::Stopping | Self::Unverified => Some(Tint::Accent),
+            Self::Arriving | Self::Stopping | Self::Monitored | Self::Unverified => Some(Tint::Accent),
             Self::Verified => Some(Tint::Good),
             Self::Old | Self::Unknown => Some(Tint::Warning),
             Self::Erased => None,
@@ -94,6 +97,7 @@ impl FileState {
             Self::Arriving,
             Self::Stopping,
             Self::Old,
+            Self::Monitored,
             Self::Verified,
             Self::Erased,
         ];
@@ -115,6 +119,19 @@ pub fn is_pinned(view: &ClusterView, holding: &Holding) -> bool {
     let service = view.tasks.get(&holding.task_id).and_then(|task| view.services.get(&task.service_id));
     let mut grants = service.iter().flat_map(|service| &service.spec).flat_map(|spec| &spec.grants);
     grants.any(|grant| grant.secret_id == holding.secret_id && grant.pinned == holding.version)
+}
+
+fn is_monitored(view: &ClusterView, holding: &Holding) -> bool {
+    let Some(rotation) = view.rotation_of_secret(&holding.secret_id) else { return false };
+    if rotation.phase() != RotationPhase::Rolling || rotation.to != holding.version || holding.told {
+        return false;
+    }
+    let Some(task) = view.tasks.get(&holding.task_id) else { return false };
+    if holding.reading() == Reading::Read || task.created_at_ms >= rotation.started_at_ms {
+        return false;
+    }
+    let part = rotation.services.iter().find(|part| part.service_id == task.service_id);
+    part.is_some_and(|part| rotations::service_progress(view, rotation, part).done < part.proven.into())
 }
 
 fn is_earlier(view: &ClusterView, holding: &Holding) -> bool {
