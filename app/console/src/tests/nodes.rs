@@ -2,7 +2,7 @@
 
 use wardroom_api::ClusterView;
 use wardroom_api::audit::Event;
-use wardroom_api::v1::{AuditRecord, Holding, NodeState};
+use wardroom_api::v1::{AuditRecord, Holding, NodeState, Task};
 
 use super::fixture::{MINUTE, NOW, cluster};
 use super::looks::looks;
@@ -92,4 +92,16 @@ fn the_files_of_ended_tasks_are_listed_until_they_are_erased() {
     }
     view.tasks.remove("t-worker.1");
     showing(view).select("wrk-2").shows("must be erased");
+}
+
+#[test]
+fn a_worker_whose_tasks_have_no_files_lists_them() {
+    let mut view = cluster();
+    let bare: Vec<_> = view.tasks.values().map(|task| Task { files: Vec::new(), ..task.clone() }).collect();
+    view.tasks = bare.into_iter().map(|task| (task.id.clone(), task)).collect();
+    view.holdings = Vec::new().into_iter().collect();
+    let mut play = empty((120, 40));
+    play.show(view);
+    play.open(ScreenId::Nodes).last_row();
+    play.shows("| api.");
 }

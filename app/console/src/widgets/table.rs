@@ -188,6 +188,8 @@ pub fn draw_with<G>(
         // A column without content is left out. In linked rows, it shows the steps that were not reached.
         let is_empty = !rows.is_empty() && rows.iter().filter_map(|row| row.get(at)).all(|cell| cell.width() == 0);
         let needed = if is_empty && !options.is_linked { 0 } else { cells.max(SafeText::new(&column.title).width()) };
+        // Cells that use the rest of their lines need no width, but their column must not be left out.
+        let needed = needed.max(usize::from(!is_empty && !rows.is_empty()));
         *width = if column.is_time_line { extent(needed) } else { (*width).max(extent(needed)) };
     }
     let x = area.x + 1;
