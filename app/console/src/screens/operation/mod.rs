@@ -98,9 +98,11 @@ fn what_happens(canvas: &mut Canvas<'_>, area: Rect, page: &OperationPage) -> u1
     // The last line of a revocation is needed only to say that there is more.
     let height = if revokes { area.height.into() } else { room };
     let width = usize::from(area.width.saturating_sub(2));
-    let has_names = page.overview.iter().flat_map(|it| &it.text.lines).any(|line| !line.names.is_empty());
-    let plan::Layout { verdict, mut lines, details } =
-        plan::what_happens(page, width, if has_names { room } else { height });
+    let mut layout = plan::what_happens(page, width, height);
+    if height > room && !layout.details.is_empty() {
+        layout = plan::what_happens(page, width, room);
+    }
+    let plan::Layout { verdict, mut lines, details } = layout;
     let essential = lines.len();
     lines.extend(details);
     if lines.len() <= height {

@@ -64,20 +64,19 @@ pub fn what_happens(page: &OperationPage, width: usize, height: usize) -> Layout
         let waiting = if waits { "the plan appears when you leave this field" } else { "preparing the plan ..." };
         return vec![dim(waiting)].into();
     };
+    let all: Vec<&PlanLine> = overview.text.lines.iter().filter(|line| !line.subject.is_empty()).collect();
+    let is_too_long = step_lines(all.clone(), loss_heading(page), width).len() > height;
+    let steps = summary::of(&all, is_too_long);
     let mut details = Vec::new();
+    if !steps.details.is_empty() {
+        details.extend([Text::default(), strong("In detail")]);
+        details.extend(step_lines(steps.details.iter().collect(), loss_heading(page), width));
+    }
+    details.extend(names(&steps.counted, width));
     let (verdict, mut parts) = if shown.plan.revoked.is_empty() {
-        let all: Vec<&PlanLine> = overview.text.lines.iter().filter(|line| !line.subject.is_empty()).collect();
-        let is_too_long = step_lines(all.clone(), loss_heading(page), width).len() > height;
-        let steps = summary::of(&all, is_too_long);
-        if !steps.details.is_empty() {
-            details.extend([Text::default(), strong("In detail")]);
-            details.extend(step_lines(steps.details.iter().collect(), loss_heading(page), width));
-        }
-        details.extend(names(&steps.counted, width));
         change(page, overview, steps.shown.iter().collect(), width, height)
     } else {
-        details = names(&overview.text.lines, width);
-        (Text::default(), revocation(&shown.plan, overview, width))
+        (Text::default(), revocation(&shown.plan, overview, steps.shown.iter().collect(), width))
     };
     parts.push(page.operation.iter().flat_map(|operation| &operation.details).chain(&page.printed).cloned().collect());
     parts.retain(|part| !part.is_empty());
@@ -141,11 +140,10 @@ fn change(
 }
 
 /// What prevents a revocation, what it does, and what it leaves.
-fn revocation(plan: &Plan, overview: &Overview, width: usize) -> Vec<Vec<Text>> {
-    let (checks, steps): (Vec<&PlanLine>, Vec<&PlanLine>) =
-        overview.text.lines.iter().partition(|line| line.subject.is_empty());
+fn revocation(plan: &Plan, overview: &Overview, steps: Vec<&PlanLine>, width: usize) -> Vec<Vec<Text>> {
+    let checks = overview.text.lines.iter().filter(|line| line.subject.is_empty());
     let (refusals, warnings): (Vec<&PlanLine>, Vec<&PlanLine>) =
-        checks.into_iter().partition(|check| check.level == CheckLevel::Blocked);
+        checks.partition(|check| check.level == CheckLevel::Blocked);
     if !refusals.is_empty() {
         return vec![refusals.iter().flat_map(|check| marked(&mark(check.level), &check.text, width)).collect()];
     }
@@ -160,8 +158,9 @@ fn revocation(plan: &Plan, overview: &Overview, width: usize) -> Vec<Vec<Text>> 
     if remains.len() == 1 {
         remains.push(good(sign::GOOD) + dim(" no known backup or running program has the value"));
     }
-    let mut parts = vec![step_lines(steps.clone(), "STOPS", width), remains];
-    if steps.iter().any(|step| step.verb == Verb::TakesFrom) {
+    let takes_from_services = steps.iter().any(|step| step.verb == Verb::TakesFrom);
+    let mut parts = vec![step_lines(steps, "STOPS", width), remains];
+    if takes_from_services {
         let advice = dim("To replace the value without an outage, rotate it instead: ");
         parts.push(vec![advice + key("esc") + dim(", then ") + key("r")]);
     }

@@ -241,6 +241,11 @@ pub fn step_rows(model: &Model) -> Vec<StepRow<'_>> {
     let mut steps: Vec<&Step> = exposure.steps.iter().collect();
     if is_result(model) {
         steps.retain(|step| !step.is_done || !matches!(step.goal, Goal::Replaced | Goal::Delivered));
+        // Without a current version, there is nothing to deliver.
+        let secret = model.gathered.leaked_id.as_ref().and_then(|id| model.cluster.secrets.get(id));
+        if secret.is_none_or(|secret| secret.current == 0) {
+            steps.retain(|step| step.goal != Goal::Delivered);
+        }
         steps.sort_by_key(|step| step.goal);
     }
     let mut rows = Vec::new();
