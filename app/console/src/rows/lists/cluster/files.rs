@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{Holding, HoldingState, Reading, RotationPhase, Secret, Task, TaskState};
+use wardroom_api::v1::{Holding, HoldingState, OnChange, Reading, RotationPhase, Secret, Task, TaskState};
 use wardroom_view::copies::swarm;
 use wardroom_view::states::{FileCounts, States};
 use wardroom_view::{format, members, rotations, secrets};
@@ -130,8 +130,12 @@ fn is_monitored(view: &ClusterView, holding: &Holding) -> bool {
     if holding.reading() == Reading::Read || task.created_at_ms >= rotation.started_at_ms {
         return false;
     }
+    let spec = view.services.get(&task.service_id).and_then(|service| service.spec.as_ref());
+    let Some(spec) = spec.filter(|spec| !spec.one_off) else { return false };
+    let mut grants = spec.grants.iter().filter(|grant| grant.secret_id == holding.secret_id);
+    let may_restart = grants.any(|grant| matches!(grant.on_change(), OnChange::Auto | OnChange::Unspecified));
     let part = rotation.services.iter().find(|part| part.service_id == task.service_id);
-    part.is_some_and(|part| rotations::service_progress(view, rotation, part).done < part.proven.into())
+    may_restart && part.is_some_and(|part| part.settled < part.proven)
 }
 
 fn is_earlier(view: &ClusterView, holding: &Holding) -> bool {
