@@ -115,7 +115,7 @@ fn the_result_of_a_prune_names_the_destroyed_version() {
     demo.line("secret create db --generate 8").ok();
     demo.line("secret rotate --yes db --generate 8").ok();
     let (mut terminal, _) = plan_shows(&demo, "secret prune --keep 0 db", &["Type db to confirm"]);
-    terminal.keys("db");
+    terminal.type_name("db");
     terminal.press_until("\r", "db: v1 destroyed, v2 in use");
 }
 
@@ -140,21 +140,9 @@ fn a_change_is_not_made_if_its_plan_has_got_another_object() {
     create("shop_a");
     let (mut terminal, _) = plan_shows(&demo, "stack rm shop", &["Type shop to confirm"]);
     create("shop_b");
-    terminal.keys("shop");
-    harness::until::until("the new plan", || {
-        terminal.press_and_await_output("\r");
-        terminal.contents().contains("shop_b").then_some(())
-    });
-
+    terminal.type_name("shop");
+    confirm_in_vain(&mut terminal, "\r", "shop_b");
     assert_eq!(demo.line("secret ls --quiet").ok().lines().count(), 2);
-}
-
-/// Types key by key, because a name that is pasted confirms nothing.
-fn type_name(terminal: &mut Terminal, name: &str) {
-    for letter in name.chars() {
-        terminal.press_and_await_output(&letter.to_string());
-    }
-    terminal.shows(&format!("to confirm  {name}"));
 }
 
 /// Presses the key once the plan may be confirmed, and no more after the console has refused it for this reason.
@@ -210,10 +198,10 @@ fn none_of_several_changes_is_made_if_one_plan_has_got_another_object() {
     create("shop", "shop_a");
     let (mut terminal, _) = plan_shows(&demo, "stack rm bank shop", &["Type 2 stacks to confirm"]);
     create("shop", "shop_b");
-    type_name(&mut terminal, "2 stacks");
+    terminal.type_name("2 stacks");
     confirm_in_vain(&mut terminal, "\r", "shop_b");
     assert_eq!(demo.line("secret ls --quiet").ok().lines().count(), 3);
-    type_name(&mut terminal, "2 stacks");
+    terminal.type_name("2 stacks");
     terminal.press_until("\r", "removed stack");
     assert_eq!(demo.line("secret ls --quiet").ok(), "");
 }
@@ -283,7 +271,7 @@ fn revoke_in_console(demo: &Demo, reference: &str) -> Terminal {
     let create = ["service", "create", "--name", "api", "--secret", "db", "--update-monitor", "10ms"];
     demo.feed(&[&create[..], &["--", "sh", "-c", script]].concat(), b"").ok();
     let (mut terminal, _) = plan_shows(demo, &format!("secret revoke {reference}"), &["Type db to confirm"]);
-    terminal.keys("db");
+    terminal.type_name("db");
     terminal.press_until("\r", "is revoked");
     terminal
 }

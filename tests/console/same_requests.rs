@@ -212,8 +212,7 @@ fn confirm_in_console(line: &str, recorder: &ChangeRecorder) -> Vec<RecordedChan
         terminal.until("the plan", |screen| screen.contains("What will ") && !screen.contains("preparing the plan"));
     let key = if command_of(line).destroys {
         let name = screen.split_once(" to confirm").unwrap().0.rsplit_once("Type ").unwrap().1;
-        terminal.keys(name);
-        terminal.shows(&format!("to confirm  {name}"));
+        terminal.type_name(name);
         "\r"
     } else {
         "y"

@@ -117,6 +117,14 @@ impl Terminal {
         !waited.timed_out()
     }
 
+    /// Types the name that confirms a plan, and waits until the console has read it. A console that is held up would
+    /// otherwise read the name together with the following presses of enter, and refuse them all as a paste.
+    #[track_caller]
+    pub fn type_name(&mut self, name: &str) {
+        self.keys(name);
+        self.shows(&format!("to confirm  {name}"));
+    }
+
     /// Presses `keys` repeatedly until the screen shows `text`, because a dialog ignores keys right after it opens.
     #[track_caller]
     pub fn press_until(&mut self, keys: &str, text: &str) {
