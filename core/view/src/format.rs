@@ -112,9 +112,33 @@ pub fn count(number: impl TryInto<u64>, noun: &str) -> String {
     format!("{} {}", self::number(number), plural(number, noun))
 }
 
+/// The length in bytes of the beginning that all names have in common, up to a separator.
+pub fn common_start<'a>(names: impl IntoIterator<Item = &'a str>) -> usize {
+    let mut names = names.into_iter();
+    let Some(first) = names.next() else { return 0 };
+    let mut common = first;
+    for name in names {
+        let same = common.char_indices().zip(name.chars()).find(|((_, a), b)| a != b).map(|((at, _), _)| at);
+        common = &common[..same.unwrap_or(common.len().min(name.len()))];
+    }
+    if common.len() == first.len() {
+        // One name, or equal names: nothing can be left out.
+        return 0;
+    }
+    let end = common.char_indices().rfind(|(_, character)| !character.is_alphanumeric());
+    end.map_or(0, |(at, separator)| at + separator.len_utf8())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_whole_words_are_common() {
+        assert_eq!(common_start(["prod_ident_0006_token", "prod_ident_0014_token"]), "prod_ident_".len());
+        assert_eq!(common_start(["tls", "tls_key"]), 0, "no name becomes empty");
+        assert_eq!(common_start(["db_password"]), 0);
+    }
 
     #[test]
     fn sizes_and_modes_are_short() {

@@ -5,8 +5,9 @@
 use std::ops::Range;
 
 use ratatui::layout::Rect;
+use wardroom_view::format;
 
-use super::{Canvas, SafeText, Text, extent, heading, line, names, toned};
+use super::{Canvas, SafeText, Text, extent, heading, line, toned};
 use crate::theme::sign;
 
 /// Space between two columns, if there is enough room.
@@ -256,7 +257,7 @@ fn common(rows: &[Vec<Text>], at: usize, width: u16) -> usize {
     let is_name = |name: &&str| name.contains(char::is_alphanumeric);
     let listed = || cells.iter().flat_map(|cell| cell.split(", ")).filter(is_name);
     let is_long = cells.iter().any(|cell| SafeText::new(cell).width() > usize::from(width));
-    if is_long && listed().all(|name| !name.contains(' ')) { names::common_start(listed()) } else { 0 }
+    if is_long && listed().all(|name| !name.contains(' ')) { format::common_start(listed()) } else { 0 }
 }
 
 /// Returns the length of the beginning that a name shares with another one of its column, if both would look the same

@@ -4,6 +4,7 @@
 pub mod grants;
 mod line;
 pub mod revocation;
+pub mod summary;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,7 +25,7 @@ const LINES: usize = 8;
 const NAMED: usize = 8;
 
 /// Begins the text of a line that stands for several equal ones.
-pub const EACH: &str = "each: ";
+const EACH: &str = "each: ";
 
 /// The secrets that a change rotates, by id.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

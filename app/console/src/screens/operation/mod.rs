@@ -3,7 +3,6 @@
 mod choice;
 mod plan;
 mod routes;
-mod summary;
 mod versions;
 
 use ratatui::layout::Rect;

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use wardroom_api::v1::CheckLevel;
 use wardroom_commands::output::{Overview, Plan};
 use wardroom_view::format::number;
-use wardroom_view::plan_text::{PlanLine, Route, RouteChange, Verb};
+use wardroom_view::plan_text::{PlanLine, Route, RouteChange, Verb, summary};
 
-use super::{routes, summary, versions};
+use super::{routes, versions};
 use crate::model::operation::OperationPage;
 use crate::operations::ConsoleChange;
 use crate::theme::{Tone, sign};

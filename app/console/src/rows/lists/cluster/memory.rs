@@ -20,7 +20,7 @@ use crate::rows::lists::actions;
 use crate::rows::lists::secrets::{search, secret};
 use crate::rows::{Description, Destination, Selection, Table, cells};
 use crate::theme::sign;
-use crate::widgets::{Column, SafeText, Text, dim, names, plain};
+use crate::widgets::{Column, SafeText, Text, dim, plain};
 
 /// With more secrets in memory, the list shows groups. With more groups, it lists the secrets again.
 const LISTED_MAX: usize = 60;
@@ -103,7 +103,7 @@ fn gather(model: &Model, gathered: &mut Gathered) {
     }
     let name = |row: usize| name_of(model, &held[row]);
     // What the first and the last name have in common, all have.
-    let common = names::common_start([name(0), name(held.len() - 1)]);
+    let common = format::common_start([name(0), name(held.len() - 1)]);
     let mut groups = Vec::new();
     if group_by_word(&name, 0..held.len(), common, &mut groups) {
         let group = |(prefix, rows): (&str, Range<usize>)| SecretGroup {

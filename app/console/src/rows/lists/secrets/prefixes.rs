@@ -13,7 +13,7 @@ use crate::model::secret_order::Entry;
 use crate::model::{List, ListId, Model, group_key, group_name};
 use crate::rows::Cell;
 use crate::theme::{Tone, sign};
-use crate::widgets::{Text, dim, names, plain, toned};
+use crate::widgets::{Text, dim, plain, toned};
 
 /// So many secrets are listed one by one.
 const LISTED_MAX: usize = 60;
@@ -87,7 +87,7 @@ fn split(entries: &[Entry], range: Range<usize>) -> Option<Vec<Part<'_>>> {
 
 /// What the first and the last name have in common, all have.
 fn common_length(entries: &[Entry]) -> usize {
-    names::common_start(entries.first().into_iter().chain(entries.last()).map(Entry::name))
+    format::common_start(entries.first().into_iter().chain(entries.last()).map(Entry::name))
 }
 
 /// The name up to and including its first separator after `common` bytes.

@@ -1,12 +1,10 @@
 //! Shortens a long plan to one line for each verb, so that all of its effects are seen at once.
 
 use wardroom_api::v1::CheckLevel;
-use wardroom_view::format;
-use wardroom_view::order::natural_order;
-use wardroom_view::plan_text::{EACH, PlanLine, Verb};
 
-use crate::theme::sign;
-use crate::widgets::names;
+use super::{EACH, PlanLine, Verb};
+use crate::format;
+use crate::order::natural_order;
 
 /// So many lines under one verb always stay as they are.
 const LINES_MAX: usize = 3;
@@ -95,7 +93,7 @@ fn relabelled(step: &PlanLine) -> PlanLine {
 
 /// The noun or the prefix that all names begin with: `service ` or `shop_`.
 fn common_start(names: &[String]) -> &str {
-    let start = &names[0][..names::common_start(names.iter().map(String::as_str))];
+    let start = &names[0][..format::common_start(names.iter().map(String::as_str))];
     start.find(' ').map_or(start, |space| &start[..=space])
 }
 
@@ -107,7 +105,7 @@ fn counted(names: &[String]) -> String {
     } else if start.is_empty() {
         format!("{} in all", format::number(names.len()))
     } else {
-        format!("{} {} {start}{}", format::number(names.len()), sign::TIMES, sign::MORE)
+        format!("{} × {start}…", format::number(names.len()))
     }
 }
 
