@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use wardroom_api::v1::{Node, OnChange, Rotation, RotationPhase, RotationProgress, TaskState};
+use wardroom_api::v1::{Node, OnChange, Rotation, RotationPhase, RotationProgress, ServiceSpec, TaskState};
 use wardroom_api::{ClusterView, RotationMessage};
 
 use crate::{format, keys, members};
@@ -61,14 +61,17 @@ pub fn count(rotation: &Rotation) -> Count {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
     pub done: u64,
+    /// The other tasks that have the new file. They are replaced unless their programs read it.
+    pub monitored: u64,
     pub tasks: u64,
 }
 
 pub fn progress(view: &ClusterView, rotation: &Rotation) -> Progress {
     let mut all = Progress::default();
     for part in &rotation.services {
-        let Progress { done, tasks } = service_progress(view, rotation, part);
+        let Progress { done, monitored, tasks } = service_progress(view, rotation, part);
         all.done += done;
+        all.monitored += monitored;
         all.tasks += tasks;
     }
     all
@@ -78,7 +81,7 @@ pub fn progress(view: &ClusterView, rotation: &Rotation) -> Progress {
 pub fn service_progress(view: &ClusterView, rotation: &Rotation, part: &RotationProgress) -> Progress {
     let spec = view.services.get(&part.service_id).and_then(|service| service.spec.as_ref());
     let Some(spec) = spec.filter(|spec| is_running(rotation) && !spec.one_off) else {
-        return Progress { done: part.proven.into(), tasks: part.tasks.into() };
+        return Progress { done: part.proven.into(), monitored: 0, tasks: part.tasks.into() };
     };
     let tasks = if spec.global {
         let concerned = view
@@ -89,11 +92,18 @@ pub fn service_progress(view: &ClusterView, rotation: &Rotation, part: &Rotation
     } else {
         spec.replicas.into()
     };
+    let delivered = u64::from(part.proven).min(tasks);
+    let done = if may_replace_tasks(view, rotation, spec) { u64::from(part.settled).min(tasks) } else { delivered };
+    Progress { done, monitored: delivered.saturating_sub(done), tasks }
+}
+
+/// Whether the rotation may still replace tasks of this service that have the new file already.
+pub fn may_replace_tasks(view: &ClusterView, rotation: &Rotation, spec: &ServiceSpec) -> bool {
+    if spec.one_off || rotation.phase() != RotationPhase::Rolling || keys::is_docker_swarm(view) {
+        return false;
+    }
     let mut grants = spec.grants.iter().filter(|grant| grant.secret_id == rotation.secret_id);
-    let may_restart = grants.any(|grant| matches!(grant.on_change(), OnChange::Auto | OnChange::Unspecified));
-    let is_open = may_restart && rotation.phase() == RotationPhase::Rolling && !keys::is_docker_swarm(view);
-    let done = if is_open { part.settled } else { part.proven };
-    Progress { done: u64::from(done).min(tasks), tasks }
+    grants.any(|grant| matches!(grant.on_change(), OnChange::Auto | OnChange::Unspecified))
 }
 
 /// Why the rotation failed, such as `failure of task web.1: exit code 3`. Empty if nothing has failed.
@@ -113,7 +123,7 @@ pub fn way_back(rotation: &Rotation) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use wardroom_api::v1::{Grant, Service, ServiceSpec};
+    use wardroom_api::v1::{Grant, Service};
 
     use super::*;
 
@@ -131,10 +141,10 @@ mod tests {
                 RotationProgress { service_id: "s".into(), tasks, proven, settled, ..RotationProgress::default() };
             let rotation =
                 Rotation { secret_id: "x".into(), phase: phase.into(), services: vec![part], ..Rotation::default() };
-            let Progress { done, tasks } = progress(&view, &rotation);
-            (done, tasks)
+            let Progress { done, monitored, tasks } = progress(&view, &rotation);
+            (done, monitored, tasks)
         });
-        assert_eq!(shown, [(0, 6), (0, 6), (3, 6), (3, 6), (6, 6)]);
+        assert_eq!(shown, [(0, 6, 6), (0, 3, 6), (3, 3, 6), (3, 0, 6), (6, 0, 6)]);
     }
 
     #[test]

@@ -218,11 +218,14 @@ fn patience(view: &ClusterView, rotation: &v1::Rotation) -> Duration {
     longest_ms.map_or(PATIENCE, Duration::from_millis)
 }
 
-/// `1 of 4 tasks updated, 0 stable`.
+/// `1 of 4 tasks updated, 0 stable`. Tasks that have the new file but may still be replaced are counted separately.
 fn progress(view: &ClusterView, rotation: &v1::Rotation) -> String {
-    let rotations::Progress { done, tasks } = rotations::progress(view, rotation);
-    let stable = rotations::count(rotation).settled.min(done);
-    format!("{} of {} updated, {} stable", format::number(done), format::count(tasks, "task"), format::number(stable))
+    let rotations::Progress { done, monitored, tasks } = rotations::progress(view, rotation);
+    let updated = format!("{} of {} updated", format::number(done), format::count(tasks, "task"));
+    if monitored > 0 {
+        return format!("{updated}, {} monitored with the new file", format::number(monitored));
+    }
+    format!("{updated}, {} stable", format::number(rotations::count(rotation).settled.min(done)))
 }
 
 /// The cause of a rollback, and how many tasks still have the new version.

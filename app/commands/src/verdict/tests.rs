@@ -146,6 +146,14 @@ fn only_the_expected_end_of_a_rotation_is_a_success() {
 }
 
 #[test]
+fn tasks_that_have_the_new_file_but_may_be_replaced_are_counted_as_monitored() {
+    let mut view = rotated();
+    let change = rotate(&mut view, RotationPhase::Rolling, |rotation| rotation.services[0].proven = 4);
+    let error = judged(&change, &view, true).into_result().unwrap_err();
+    assert!(error.message.contains("0 of 4 tasks updated, 4 monitored with the new file"), "{}", error.message);
+}
+
+#[test]
 fn a_paused_rotation_stalls_at_once_and_says_how_to_continue() {
     let mut view = rotated();
     let change = rotate(&mut view, RotationPhase::Verifying, |rotation| rotation.paused = true);

@@ -141,7 +141,7 @@ fn progress(model: &Model, rotation: &Rotation, service_id: Option<&str>) -> Tas
     if matches!(rotation.phase(), RotationPhase::Rolling | RotationPhase::Verifying) {
         let mut count = TaskCount { has: 0, all: 0 };
         for part in rotation.services.iter().filter(|part| counts(&part.service_id)) {
-            let rotations::Progress { done, tasks } = rotations::service_progress(&model.cluster, rotation, part);
+            let rotations::Progress { done, tasks, .. } = rotations::service_progress(&model.cluster, rotation, part);
             count.has += usize::try_from(done).unwrap_or(usize::MAX);
             count.all += usize::try_from(tasks).unwrap_or(usize::MAX);
         }

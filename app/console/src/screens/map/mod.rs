@@ -226,9 +226,6 @@ fn rotation_headline(model: &Model, rotation: &Rotation, name: &str, room: usize
         _ => ("rotating", Tone::Accent),
     };
     let mut count = rotations::progress(&model.cluster, rotation);
-    // These have the new file, which the map shows, but may still be restarted.
-    let delivered: u64 = rotation.services.iter().map(|part| u64::from(part.proven)).sum();
-    let monitored = delivered.min(count.tasks).saturating_sub(count.done);
     // The task that syncs a Docker Swarm has the new version long before the Swarm's tasks.
     for user in swarm::users(model.cluster.open_copies.of(&rotation.secret_id)) {
         let (version, tasks) = (user.holding.version, u64::from(user.service.tasks));
@@ -237,10 +234,10 @@ fn rotation_headline(model: &Model, rotation: &Rotation, name: &str, room: usize
     }
     let versions = dim(format!("v{} {} ", rotation.from, sign::ARROW)) + plain(format!("v{}  ", rotation.to));
     let mut tasks = plain(format!("  {} of {}", count.done, format::count(count.tasks, "task")));
-    if monitored > 0 {
-        tasks = tasks + dim(format!(", {} monitored", format::number(monitored)));
+    if count.monitored > 0 {
+        tasks = tasks + dim(format!(", {} monitored", format::number(count.monitored)));
     }
-    let progress = |cells| bar_with_pending(count.done, monitored, count.tasks, cells, tone) + tasks.clone();
+    let progress = |cells| bar_with_pending(count.done, count.monitored, count.tasks, cells, tone) + tasks.clone();
     let verb = plain(format!("{verb} "));
     let named = verb.clone() + strong(name) + "  ".into() + versions.clone();
     let choices = [named.clone() + progress(20), named + progress(8), verb.clone() + versions + progress(8)];

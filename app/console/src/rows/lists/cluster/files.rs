@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{Holding, HoldingState, OnChange, Reading, RotationPhase, Secret, Task, TaskState};
+use wardroom_api::v1::{Holding, HoldingState, Reading, RotationPhase, Secret, Task, TaskState};
 use wardroom_view::copies::swarm;
 use wardroom_view::states::{FileCounts, States};
 use wardroom_view::{format, members, rotations, secrets};
@@ -123,7 +123,7 @@ pub fn is_pinned(view: &ClusterView, holding: &Holding) -> bool {
 
 fn is_monitored(view: &ClusterView, holding: &Holding) -> bool {
     let Some(rotation) = view.rotation_of_secret(&holding.secret_id) else { return false };
-    if rotation.phase() != RotationPhase::Rolling || rotation.to != holding.version || holding.told {
+    if rotation.to != holding.version || holding.told {
         return false;
     }
     let Some(task) = view.tasks.get(&holding.task_id) else { return false };
@@ -131,11 +131,11 @@ fn is_monitored(view: &ClusterView, holding: &Holding) -> bool {
         return false;
     }
     let spec = view.services.get(&task.service_id).and_then(|service| service.spec.as_ref());
-    let Some(spec) = spec.filter(|spec| !spec.one_off) else { return false };
-    let mut grants = spec.grants.iter().filter(|grant| grant.secret_id == holding.secret_id);
-    let may_restart = grants.any(|grant| matches!(grant.on_change(), OnChange::Auto | OnChange::Unspecified));
+    if !spec.is_some_and(|spec| rotations::may_replace_tasks(view, rotation, spec)) {
+        return false;
+    }
     let part = rotation.services.iter().find(|part| part.service_id == task.service_id);
-    may_restart && part.is_some_and(|part| part.settled < part.proven)
+    part.is_some_and(|part| part.settled < part.proven)
 }
 
 fn is_earlier(view: &ClusterView, holding: &Holding) -> bool {
