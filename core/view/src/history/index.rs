@@ -28,8 +28,15 @@ const ROUTINE: [&str; 11] = [
 ];
 
 pub fn is_routine(record: &AuditRecord) -> bool {
-    let is_ready = matches!(record.event(), Some(Event::NodeState { to: "ready", reason: "", .. }));
-    record.outcome == "ok" && (is_ready || ROUTINE.contains(&record.action.as_str()))
+    // Workers are unknown until they have connected to a new leader. One that does not is reported as down.
+    let is_reconnect = matches!(
+        record.event(),
+        Some(
+            Event::NodeState { from: "ready", to: "unknown", .. }
+                | Event::NodeState { from: "unknown", to: "ready", .. }
+        )
+    );
+    record.outcome == "ok" && (is_reconnect || ROUTINE.contains(&record.action.as_str()))
 }
 
 /// The receipts that one change has caused.
@@ -151,6 +158,13 @@ pub(crate) mod tests {
             ..record
         };
         (1..).zip(lines.to_vec()).map(record).collect()
+    }
+
+    #[test]
+    fn an_outage_of_a_worker_is_news_at_both_ends_and_a_reconnect_at_neither() {
+        let routine = |from, to| is_routine(&Event::NodeState { hostname: "w1", from, to, reason: "" }.into());
+        assert!(routine("ready", "unknown") && routine("unknown", "ready"));
+        assert!(!routine("ready", "down") && !routine("unknown", "down") && !routine("down", "ready"));
     }
 
     #[test]
