@@ -1,7 +1,7 @@
 //! Tests what the lists draw beside their rows.
 
 use wardroom_api::v1::{
-    BackupRecord, Caller, Finding, Follow, LogLine, Monitoring, Node, NodeState, ReadConfigResponse, Receiver,
+    BackupRecord, Caller, Finding, Follow, LogLine, Monitoring, Mute, Node, NodeState, ReadConfigResponse, Receiver,
     ReceiverKind, Schedule, Secret, Severity, schedule,
 };
 use wardroom_api::{CallError, ClusterView};
@@ -154,6 +154,15 @@ fn a_receiver_keeps_the_deliveries_that_the_console_has_seen() {
     view.monitoring.as_mut().unwrap().receivers[0].delivered_at_ms = NOW - MINUTE;
     play.show(view);
     assert_eq!(line_with(&mut play, "none waiting").matches('*').count(), 2);
+}
+
+#[test]
+fn a_muted_finding_is_not_on_its_way_to_the_receivers() {
+    let mut view = with_monitoring();
+    showing(view.clone(), ScreenId::Alerts).hides("nothing to send");
+    let mute = Mute { name: "secret-age".into(), until_ms: NOW + DAY, ..Mute::default() };
+    view.monitoring.as_mut().unwrap().mutes.push(mute);
+    showing(view, ScreenId::Alerts).shows("nothing to send");
 }
 
 fn with_workers(count: usize) -> ClusterView {

@@ -6,7 +6,7 @@ use std::ops::Range;
 use ratatui::layout::Rect;
 use wardroom_api::v1::{Finding, Monitoring, Receiver, Severity};
 use wardroom_spec::duration;
-use wardroom_view::attention::Check;
+use wardroom_view::attention::{Check, mute_of};
 use wardroom_view::order::Natural;
 use wardroom_view::{format, time};
 
@@ -39,7 +39,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     list::draw_alone(canvas, area, model);
     let Some(monitoring) = &model.cluster.monitoring else { return };
     let rest = below(canvas.unused(area), 1);
-    let mut rest = below(route(canvas, rest, monitoring), 1);
+    let mut rest = below(route(canvas, rest, monitoring, model.now_ms), 1);
     if monitoring.receivers.is_empty() {
         rest = current_findings(canvas, rest, model);
         rest = receiver_kinds(canvas, rest);
@@ -59,8 +59,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
 }
 
 /// Draws the way of an alert from the checks to the receivers. Returns the area below.
-fn route(canvas: &mut Canvas<'_>, area: Rect, monitoring: &Monitoring) -> Rect {
-    let findings = match monitoring.findings.iter().filter(|finding| is_sent(finding)).count() {
+fn route(canvas: &mut Canvas<'_>, area: Rect, monitoring: &Monitoring, now_ms: i64) -> Rect {
+    let findings = match sent_findings(monitoring, now_ms).count() {
         0 => good(sign::GOOD) + plain(" nothing to send"),
         count => warning(sign::WARNING) + plain(format!(" {}", format::count(count, "finding"))),
     };
@@ -79,9 +79,12 @@ fn route(canvas: &mut Canvas<'_>, area: Rect, monitoring: &Monitoring) -> Rect {
     chain(canvas, area, [Station::new("checks", findings), leader, receivers])
 }
 
-/// A notice is never sent.
-fn is_sent(finding: &Finding) -> bool {
-    matches!(finding.severity(), Severity::Failure | Severity::Warning)
+/// The findings that cause alerts: the failures and warnings that are not muted.
+fn sent_findings(monitoring: &Monitoring, now_ms: i64) -> impl Iterator<Item = &Finding> {
+    monitoring.findings.iter().filter(move |finding| {
+        matches!(finding.severity(), Severity::Failure | Severity::Warning)
+            && mute_of(monitoring, &finding.name, now_ms).is_none()
+    })
 }
 
 /// Draws the newest messages to all receivers. Returns the area below.
@@ -143,8 +146,7 @@ fn strips(canvas: &mut Canvas<'_>, area: Rect, model: &Model, monitoring: &Monit
     let period = period(model, monitoring);
     let mut receivers: Vec<&Receiver> = monitoring.receivers.iter().collect();
     receivers.sort_by_key(|receiver| Natural(&receiver.name));
-    let mut findings: Vec<&Finding> = monitoring.findings.iter().collect();
-    findings.retain(|finding| is_sent(finding));
+    let mut findings: Vec<&Finding> = sent_findings(monitoring, model.now_ms).collect();
     findings.sort_by_key(|finding| (finding.severity() != Severity::Failure, Reverse(finding.since_ms)));
     let room = usize::from(inner.height.saturating_sub(1));
     let for_findings = room.saturating_sub(receivers.len()).min(FINDINGS_MAX);
