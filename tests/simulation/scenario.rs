@@ -44,6 +44,8 @@ pub(crate) const ONCE_FAILED: &[(Scenario, &[u64])] = &[
     (Scenario::ForcedRemoval, &[1_798_679_439_930]),
     // A late receipt counted as proof that a newer version, which was on its way, had never arrived.
     (Scenario::ForcedRemoval, &[1_798_683_449_356]),
+    // After a snapshot, a follower took an earlier refusal for the result of the proposal that it had sent again.
+    (Scenario::ForcedRemoval, &[1_798_718_216_353]),
 ];
 
 impl Scenario {

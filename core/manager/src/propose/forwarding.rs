@@ -185,11 +185,12 @@ impl Proposer {
                     seen.map_err(|_elapsed| ProposeError::Unseen)?;
                     return Committed::of(index, Outcome::default());
                 }
-                // The proposal changed nothing. Propose it again to learn the reason.
-                (
-                    Some(CommitResult::Unknown),
-                    Some(LeaderReply::Refused | LeaderReply::No | LeaderReply::TooFarAhead(_)),
-                ) => {}
+                // The proposal changed nothing. Propose it again to learn the reason, but catch up first: the refused
+                // entry may follow the snapshot, and would be mistaken for the new one, which has the same bytes.
+                (Some(CommitResult::Unknown), Some(LeaderReply::Refused)) => {
+                    Box::pin(self.catch_up(deadline.saturating_duration_since(Instant::now()))).await?;
+                }
+                (Some(CommitResult::Unknown), Some(LeaderReply::No | LeaderReply::TooFarAhead(_))) => {}
                 (Some(CommitResult::Unknown), Some(LeaderReply::DiskFull { manager })) => {
                     return Err(ProposeError::DiskFull { manager });
                 }

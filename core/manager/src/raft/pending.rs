@@ -77,7 +77,7 @@ impl Pending {
 
     /// Reports that a snapshot replaced the state up to an entry of `leader`. A snapshot does not contain the log's
     /// entries.
-    pub(super) fn skipped(&self, leader: LeaderId) {
+    pub(crate) fn skipped(&self, leader: LeaderId) {
         let mut table = self.0.lock();
         table.leader = leader;
         table.settle(|_| Some(CommitResult::Unknown));

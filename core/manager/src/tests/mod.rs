@@ -6,6 +6,7 @@ mod fleet;
 mod full_disk;
 mod half_alive;
 mod keys;
+mod lagging_follower;
 mod manager_fixture;
 mod many_workers;
 mod membership;
