@@ -20,15 +20,17 @@ use tonic::service::Routes;
 use wardroom_api::v1;
 use wardroom_ca::Clock;
 use wardroom_docker::api::Access;
+use wardroom_manager::state::FORMAT;
 use wardroom_manager::state::command::{Actor, Command};
-use wardroom_manager::{InitializeError, Manager, NO_LEADER, Peer};
+use wardroom_manager::{InitializeError, Manager, NO_LEADER, Peer, ProposeError};
 use wardroom_report::{Exit, Report};
 
+use super::cause_fault;
 use super::cluster_dir::ClusterDir;
 use super::cluster_node::ClusterNode;
 use super::create_cluster::cannot_write;
 use super::earlier_clock::EarlierClock;
-use super::{cause_fault, node_care};
+use super::node_care::{self, ELECTION};
 use crate::files::manifest::NodeRole;
 use crate::initial_state::system;
 use crate::messages;
@@ -41,8 +43,6 @@ use crate::server::local_server::{self, LocalServer, Queue};
 use crate::server::socket;
 use crate::unlocking::{self, Locks};
 
-/// How long the managers may take to elect a leader.
-const ELECTION: Duration = Duration::from_secs(15);
 /// How long the start waits until a leader serves each worker. After that the start continues anyway.
 const WORKERS: Duration = Duration::from_secs(2);
 const ORDERS: usize = 4;
@@ -102,34 +102,8 @@ async fn start_at(
     connections: Queue,
     clock: Arc<dyn Clock>,
 ) -> Result<Embedded, Report> {
-    let locks = Locks::new(Arc::clone(&clock));
-    let router = ControlRouter::new(
-        locks.changes(),
-        |locked| !locked.is_locked(),
-        |locked| {
-            if locked.is_locked() {
-                return Refusal::state(messages::LOCKED);
-            }
-            Refusal::unreachable("no manager of this cluster is responding: try again in a moment")
-        },
-    );
-    let (order, orders) = mpsc::channel(ORDERS);
-    let lock_api = unlocking::service(locks.clone(), router.clone(), order.clone(), ClusterRequest::Close);
-    let mut services = Routes::new(lock_api);
-    if options.has_faults {
-        services = services.add_service(cause_fault::service(order));
-    }
-    let node = |hostname: &str| ClusterNode::new(&cluster_dir, hostname, options, &clock, &locks, &router);
-    let mut cluster = Cluster {
-        nodes: cluster_dir.manifest.nodes().map(|entry| node(&entry.hostname)).collect(),
-        closed: Some((connections, router.clone().behind(services))),
-        dir: cluster_dir,
-        router: router.clone(),
-        locks: locks.clone(),
-        is_complete: watch::Sender::new(false),
-        orders,
-        server: None,
-    };
+    let mut cluster = Cluster::new(cluster_dir, options, connections, &clock);
+    let (locks, router) = (cluster.locks.clone(), cluster.router.clone());
     let is_complete = cluster.is_complete.subscribe();
     if let Err(report) = cluster.begin().await {
         cluster.end().await;
@@ -152,6 +126,37 @@ async fn start_at(
 }
 
 impl Cluster {
+    fn new(cluster_dir: Box<ClusterDir>, options: DemoOptions, connections: Queue, clock: &Arc<dyn Clock>) -> Self {
+        let locks = Locks::new(Arc::clone(clock));
+        let router = ControlRouter::new(
+            locks.changes(),
+            |locked| !locked.is_locked(),
+            |locked| {
+                if locked.is_locked() {
+                    return Refusal::state(messages::LOCKED);
+                }
+                Refusal::unreachable("no manager of this cluster is responding: try again in a moment")
+            },
+        );
+        let (order, orders) = mpsc::channel(ORDERS);
+        let lock_api = unlocking::service(locks.clone(), router.clone(), order.clone(), ClusterRequest::Close);
+        let mut services = Routes::new(lock_api);
+        if options.has_faults {
+            services = services.add_service(cause_fault::service(order));
+        }
+        let node = |hostname: &str| ClusterNode::new(&cluster_dir, hostname, options, clock, &locks, &router);
+        Self {
+            nodes: cluster_dir.manifest.nodes().map(|entry| node(&entry.hostname)).collect(),
+            closed: Some((connections, router.clone().behind(services))),
+            dir: cluster_dir,
+            router,
+            locks,
+            is_complete: watch::Sender::new(false),
+            orders,
+            server: None,
+        }
+    }
+
     async fn begin(&mut self) -> Result<(), Report> {
         self.start_nodes(NodeRole::Manager).await?;
         if self.locks.is_locked() {
@@ -216,15 +221,14 @@ impl Cluster {
         if let Some(first_change) = self.dir.first_change.clone() {
             self.found(first_change).await?;
         }
-        let leader = tokio::time::timeout(ELECTION, self.router.leader()).await;
-        let leader = leader.map_err(|_elapsed| self.no_leader())?;
+        let leader = self.wait_for_leader().await?;
         // Its node does this too, but perhaps only after the cluster counts as complete.
         let leads =
             |node: &&ClusterNode| node.router.manager().is_some_and(|manager| manager.leadership().borrow().mine);
         self.nodes.iter().filter(leads).for_each(|node| node.router.answers());
         self.serve()?;
         for node in self.nodes.iter().filter(|node| node.running.is_none() && node.role() == Some(NodeRole::Worker)) {
-            node_care::replace_refused_certificate(&leader, node).await?;
+            node_care::replace_refused_certificate(&self.router, &leader, node).await?;
         }
         self.start_nodes(NodeRole::Worker).await?;
         let workers = self.nodes.iter_mut().filter(|node| node.role() == Some(NodeRole::Worker));
@@ -237,22 +241,44 @@ impl Cluster {
         Ok(())
     }
 
+    /// The managers that the directory lists, by their Raft ids.
+    fn members(&self) -> BTreeMap<u64, Peer> {
+        let mut members = BTreeMap::new();
+        for entry in &self.dir.manifest.managers {
+            members.insert(entry.raft_id, Peer { address: entry.address.clone(), node_id: entry.node_id.clone() });
+        }
+        members
+    }
+
     /// Commits the first change of a new cluster through its first manager.
     async fn found(&mut self, first_change: Command) -> Result<(), Report> {
-        let managers = &self.dir.manifest.managers;
-        let peer = |address: &String, node_id: &String| Peer { address: address.clone(), node_id: node_id.clone() };
-        let members: BTreeMap<u64, Peer> =
-            managers.iter().map(|entry| (entry.raft_id, peer(&entry.address, &entry.node_id))).collect();
         let first = self.nodes.first().map(|node| &node.router).and_then(|router| Some((router, router.manager()?)));
         let (router, manager) = first.ok_or_else(|| Report::failure("a cluster without a manager cannot run"))?;
-        match manager.initialize(members, system(), first_change).await {
+        match manager.initialize(self.members(), system(), first_change.clone()).await {
             Ok(_) => router.answers(),
+            // On a busy machine, the first leader may be replaced at once.
+            Err(InitializeError::Bootstrap(ProposeError::NotLeader { .. })) => {
+                self.initialize_on_new_leader(first_change).await?;
+            }
             Err(InitializeError::NoQuorum) => return Err(self.no_leader()),
             Err(error) => return Err(explain(&error)),
         }
         self.dir.keep()?;
         self.dir.first_change = None;
         Ok(())
+    }
+
+    /// Makes those changes of [`Manager::initialize`] that the first manager could not make any more.
+    async fn initialize_on_new_leader(&self, first_change: Command) -> Result<(), Report> {
+        let leader = self.wait_for_leader().await?;
+        if leader.replica().read(|state| state.cluster().is_none()) {
+            node_care::propose(&self.router, first_change).await?;
+        }
+        node_care::propose(&self.router, Command::RaiseFormat { format: FORMAT }).await
+    }
+
+    async fn wait_for_leader(&self) -> Result<Manager, Report> {
+        tokio::time::timeout(ELECTION, self.router.leader()).await.map_err(|_elapsed| self.no_leader())
     }
 
     fn no_leader(&self) -> Report {

@@ -37,6 +37,24 @@ async fn a_port_in_use_is_reported_and_the_lock_is_released() {
     drop(open(scratch.path(), 1, 0));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_is_created_even_if_its_first_manager_is_not_the_leader() {
+    let scratch = tempfile::tempdir().unwrap();
+    let (_client, streams) = in_process_client::open("embedded".to_owned());
+    let clock: Arc<dyn Clock> = Arc::new(SystemClock);
+    let mut cluster = Cluster::new(open(scratch.path(), 3, 1), DemoOptions::default(), streams, &clock);
+    cluster.start_nodes(NodeRole::Manager).await.unwrap();
+    // The second manager wins the first election. Its change is refused, because there is no cluster yet.
+    let second = cluster.nodes[1].router.manager().unwrap();
+    let refused = second.initialize(cluster.members(), system(), Command::OrderDek).await;
+    assert!(matches!(refused, Err(InitializeError::Bootstrap(_))), "{refused:?}");
+
+    cluster.complete_with_quorum().await.unwrap();
+    let leader = cluster.router.leader().await;
+    assert_eq!(leader.replica().read(|state| (state.cluster().is_some(), state.format())), (true, FORMAT));
+    cluster.end().await;
+}
+
 /// Starts a cluster and stops its worker.
 async fn started_without_worker(dir: &Path, clock: &Arc<ManualClock>) -> (Embedded, Client) {
     let (cluster, client) = started_at(dir, true, clock.clone()).await;

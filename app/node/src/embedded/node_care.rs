@@ -4,14 +4,13 @@ use std::convert::Infallible;
 use std::future::pending;
 use std::time::Duration;
 
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use wardroom_ca::{KeyStorage, NodeFiles, Role as Certified};
-use wardroom_manager::Manager;
-use wardroom_manager::issuer;
 use wardroom_manager::state::State;
 use wardroom_manager::state::command::Command;
 use wardroom_manager::state::model::ids::NodeId;
 use wardroom_manager::state::model::node::{Node, Role};
+use wardroom_manager::{Manager, ProposeError, issuer};
 use wardroom_report::Report;
 
 use super::cluster_node::ClusterNode;
@@ -22,6 +21,24 @@ use crate::server::control_router::ControlRouter;
 use crate::unlocking::Locks;
 
 const AGAIN: Duration = Duration::from_secs(5);
+/// How long the managers may take to elect a leader.
+pub const ELECTION: Duration = Duration::from_secs(15);
+/// Lets a manager notice that it no longer leads.
+const NEXT_LEADER: Duration = Duration::from_millis(50);
+
+/// Makes a change through the leader, or through its successor if it is replaced before it has made the change.
+pub async fn propose(router: &ControlRouter, command: Command) -> Result<(), Report> {
+    let proposing = async {
+        loop {
+            match router.leader().await.proposer().propose(system(), command.clone()).await {
+                Err(ProposeError::NotLeader { .. }) => sleep(NEXT_LEADER).await,
+                result => return result.map(drop),
+            }
+        }
+    };
+    let result = timeout(ELECTION, proposing).await.unwrap_or(Err(ProposeError::NotLeader { leader: None }));
+    result.map_err(|error| explain(&error))
+}
 
 /// A crash can leave a manager under an earlier unlock key. Unlocks it as soon as a running manager stores that key.
 /// After an error it keeps waiting for its key.
@@ -47,7 +64,11 @@ pub async fn unlock_with_stored_keys(router: &ControlRouter, locks: &Locks) -> I
 
 /// Replaces the certificate of a stopped worker, if the managers would refuse it, for example because it has expired,
 /// or if it is a manager's.
-pub async fn replace_refused_certificate(leader: &Manager, worker: &ClusterNode) -> Result<(), Report> {
+pub async fn replace_refused_certificate(
+    router: &ControlRouter,
+    leader: &Manager,
+    worker: &ClusterNode,
+) -> Result<(), Report> {
     let identity = worker.dir.join(IDENTITY);
     let (shown, facts) = NodeFiles::identity(&identity).map_err(|error| explain(&error))?;
     let clock = &*worker.environment.clock;
@@ -62,8 +83,7 @@ pub async fn replace_refused_certificate(leader: &Manager, worker: &ClusterNode)
         // The worker was removed while it was stopped. With its new certificate it can ask the managers, who tell it.
         return Ok(());
     }
-    let command = Command::SetCertificate { node, certificate };
-    leader.proposer().propose(system(), command).await.map(drop).map_err(|error| explain(&error))
+    propose(router, Command::SetCertificate { node, certificate }).await
 }
 
 /// Lets demoted managers run tasks. A node that was created as a manager of an embedded cluster runs none.

@@ -260,17 +260,11 @@ pub(crate) async fn check_current(context: &Context) -> Result<(), Failure> {
     })
 }
 
-/// Whether there is a leader: this manager with a quorum, or another one.
-fn is_decided(context: &Context, known: &Leadership) -> bool {
-    let is_other = |leader: &Peer| leader.node_id != context.config.node_id;
-    known.mine || known.leader.as_ref().is_some_and(is_other)
-}
-
 /// The manager that leads, or `None` if this one does. A forwarded call is not forwarded again, so it fails on other
 /// managers.
 async fn leader(context: &Context, forwarded: bool) -> Result<Option<Peer>, Failure> {
     let mut leadership = context.leadership.clone();
-    let known = leadership.wait_for(|known| forwarded || is_decided(context, known));
+    let known = leadership.wait_for(|known| forwarded || known.is_decided(&context.config.node_id));
     let known = match tokio::time::timeout(ELECTION_TIMEOUT, known).await {
         Ok(Ok(known)) => known.clone(),
         Ok(Err(_)) | Err(_) => return Err(Failure::NoLeader),

@@ -154,7 +154,8 @@ impl Manager {
     }
 
     /// Creates a cluster of `members` with `bootstrap` as its first change. Call this on exactly one manager. A
-    /// repeated call finishes an initialization that a crash interrupted.
+    /// repeated call finishes an initialization that a crash interrupted. If another member becomes the leader
+    /// meanwhile, the call fails with [`ProposeError::NotLeader`], and the caller must continue there.
     pub fn initialize(
         &self,
         members: BTreeMap<u64, Peer>,
@@ -173,15 +174,14 @@ impl Manager {
                 initialized => initialized?,
             }
             let mut leadership = context.leadership.clone();
-            let elected = leadership.wait_for(|leadership| leadership.mine);
+            let elected = leadership.wait_for(|known| known.is_decided(&context.config.node_id));
             match tokio::time::timeout(FIRST_ELECTION_TIMEOUT, elected).await {
                 Ok(Ok(_)) => {}
                 Ok(Err(_)) => return Err(InitializeError::Stopped(StopReason::ShuttingDown)),
                 Err(_elapsed) => return Err(InitializeError::NoQuorum),
             }
             let committed = context.proposer.propose(actor, bootstrap).await?;
-            // The first members run this version, so the format can be raised at once. If this fails, the leader raises
-            // it later.
+            // The first members run this version, so the format can be raised at once.
             upgrade::propose(context).await?;
             Ok(committed)
         })

@@ -28,6 +28,13 @@ pub struct Leadership {
     pub(crate) leader_id: LeaderId,
 }
 
+impl Leadership {
+    /// Whether there is a leader: this manager with a quorum, or another one.
+    pub(crate) fn is_decided(&self, own_node_id: &str) -> bool {
+        self.mine || self.leader.as_ref().is_some_and(|leader| leader.node_id != own_node_id)
+    }
+}
+
 /// Raft's status at one moment.
 #[derive(Clone, PartialEq)]
 pub(crate) struct RaftStatus {
