@@ -13,35 +13,35 @@ use crate::validate;
 
 pub(super) const VERSION_SHOWN: usize = 64;
 
-pub(super) fn apply(step: &mut Transaction<'_>, node: &Node, token_digest: &[u8; 32]) -> Result<(), Refusal> {
+pub(super) fn apply(transaction: &mut Transaction<'_>, node: &Node, token_digest: &[u8; 32]) -> Result<(), Refusal> {
     validate::hostname(&node.hostname)?;
     if !node.address.is_empty() {
         validate::address(&node.address)?;
     }
-    let runner = step.state.runner_by_token(token_digest).map(|(operator, _)| operator.id.clone());
+    let runner = transaction.state.runner_by_token(token_digest).map(|(operator, _)| operator.id.clone());
     if let Some(operator) = runner {
-        return runner::admit(step, node, &operator);
+        return runner::admit(transaction, node, &operator);
     }
-    let (role, token) = step.state.token_by_digest(token_digest).ok_or(Refusal::TokenUnknown)?;
-    if token.is_expired(step.now_ms) {
+    let (role, token) = transaction.state.token_by_digest(token_digest).ok_or(Refusal::TokenUnknown)?;
+    if token.is_expired(transaction.now_ms) {
         return Err(Refusal::TokenExpired { role });
     }
-    check_key(step.state, &node.id, &node.certificate)?;
-    if let Some(known) = step.state.node_by_key(&node.certificate.key_fingerprint) {
+    check_key(transaction.state, &node.id, &node.certificate)?;
+    if let Some(known) = transaction.state.node_by_key(&node.certificate.key_fingerprint) {
         check_role(known.desired_role, role, &known.hostname)?;
-        rejoin(step, node);
+        rejoin(transaction, node);
         return Ok(());
     }
     check_role(node.role, role, &node.hostname)?;
     if token.is_used_up() {
         return Err(Refusal::TokenUsedUp { role, max_uses: token.max_uses });
     }
-    check_ids(step.state, node)?;
-    insert_joined(step, node, role);
-    let uses = count_use(step, role);
-    step.audit("node.join", &node.hostname, format!("as a {role}, with its token{uses}"));
+    check_ids(transaction.state, node)?;
+    insert_joined(transaction, node, role);
+    let uses = count_use(transaction, role);
+    transaction.audit("node.join", &node.hostname, format!("as a {role}, with its token{uses}"));
     if role == Role::Manager {
-        step.alert("new-manager", &format!("{} has joined as a manager", node.hostname));
+        transaction.alert("new-manager", &format!("{} has joined as a manager", node.hostname));
     }
     Ok(())
 }
@@ -82,8 +82,8 @@ pub(super) fn check_raft_id(state: &State, raft_id: u64) -> Result<(), Refusal> 
     Ok(())
 }
 
-pub(super) fn insert_joined(step: &mut Transaction<'_>, node: &Node, role: Role) {
-    let now_ms = step.now_ms;
+pub(super) fn insert_joined(transaction: &mut Transaction<'_>, node: &Node, role: Role) {
+    let now_ms = transaction.now_ms;
     let joined = Node {
         desired_role: role,
         state: NodeState::Unknown,
@@ -93,13 +93,13 @@ pub(super) fn insert_joined(step: &mut Transaction<'_>, node: &Node, role: Role)
         version: shorten(&node.version, VERSION_SHOWN),
         ..node.clone()
     };
-    step.insert(node.id.clone(), joined);
-    learn_root(step, &node.certificate);
+    transaction.insert(node.id.clone(), joined);
+    learn_root(transaction, &node.certificate);
 }
 
-fn count_use(step: &mut Transaction<'_>, role: Role) -> String {
+fn count_use(transaction: &mut Transaction<'_>, role: Role) -> String {
     let mut description = String::new();
-    step.edit_cluster_quietly(|cluster| {
+    transaction.edit_cluster_quietly(|cluster| {
         let token = cluster.token_mut(role);
         token.uses = token.uses.saturating_add(1);
         if token.max_uses > 0 {
@@ -109,14 +109,14 @@ fn count_use(step: &mut Transaction<'_>, role: Role) -> String {
     description
 }
 
-fn rejoin(step: &mut Transaction<'_>, node: &Node) {
-    step.edit(&node.id, |known| {
+fn rejoin(transaction: &mut Transaction<'_>, node: &Node) {
+    transaction.edit(&node.id, |known| {
         known.hostname.clone_from(&node.hostname);
         known.address.clone_from(&node.address);
         known.runs_tasks = node.runs_tasks;
         known.version = shorten(&node.version, VERSION_SHOWN);
         known.certificate = node.certificate.clone();
     });
-    learn_root(step, &node.certificate);
-    step.audit("node.join", &node.hostname, "again, with the key it had");
+    learn_root(transaction, &node.certificate);
+    transaction.audit("node.join", &node.hostname, "again, with the key it had");
 }

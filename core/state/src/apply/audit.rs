@@ -104,19 +104,19 @@ impl Transaction<'_> {
     }
 }
 
-pub(super) fn note_refusal(step: &mut Transaction<'_>, method: &str, reason: &str) {
-    step.audit_outcome(DeniedCall::ACTION, shorten(method, 200), Outcome::Denied, shorten(reason, 500));
-    if step.state.format() >= 6 {
-        let before = step.state.format6.refusals;
-        step.state.format6.refusals = before.saturating_add(DeniedCall::parse(reason).count.into());
-        step.on_undo(move |state| state.format6.refusals = before);
+pub(super) fn note_refusal(transaction: &mut Transaction<'_>, method: &str, reason: &str) {
+    transaction.audit_outcome(DeniedCall::ACTION, shorten(method, 200), Outcome::Denied, shorten(reason, 500));
+    if transaction.state.format() >= 6 {
+        let before = transaction.state.format6.refusals;
+        transaction.state.format6.refusals = before.saturating_add(DeniedCall::parse(reason).count.into());
+        transaction.on_undo(move |state| state.format6.refusals = before);
     }
 }
 
 /// Records an action that changes nothing else, such as reading a key.
-pub(super) fn note_access(step: &mut Transaction<'_>, action: &str, object: &str, detail: &str) {
-    step.audit(&shorten(action, 64), shorten(object, 200), shorten(detail, 500));
-    step.alert_of_access(action, object, detail);
+pub(super) fn note_access(transaction: &mut Transaction<'_>, action: &str, object: &str, detail: &str) {
+    transaction.audit(&shorten(action, 64), shorten(object, 200), shorten(detail, 500));
+    transaction.alert_of_access(action, object, detail);
 }
 
 /// Limits the length of external text, so that callers cannot fill the state.

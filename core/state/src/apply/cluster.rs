@@ -19,8 +19,8 @@ use crate::store::indexes::{NETWORKS, RESTORE_CONFIRMED};
 use crate::validate;
 
 /// Creates the cluster with its first nodes.
-pub(super) fn bootstrap(step: &mut Transaction<'_>, cluster: &Cluster, nodes: &[Node]) -> Result<(), Refusal> {
-    if step.state.cluster().is_some() {
+pub(super) fn bootstrap(transaction: &mut Transaction<'_>, cluster: &Cluster, nodes: &[Node]) -> Result<(), Refusal> {
+    if transaction.state.cluster().is_some() {
         return Err(Refusal::AlreadyBootstrapped);
     }
     check_members(nodes)?;
@@ -30,14 +30,14 @@ pub(super) fn bootstrap(step: &mut Transaction<'_>, cluster: &Cluster, nodes: &[
     if cluster.worker_token.is(&cluster.manager_token.digest) {
         return Err(Refusal::TokenInvalid);
     }
-    step.state.facts.cluster = Some(Cluster { version_index: step.index, ..cluster.clone() });
-    step.put(ObjectKey::Cluster);
+    transaction.state.facts.cluster = Some(Cluster { version_index: transaction.index, ..cluster.clone() });
+    transaction.put(ObjectKey::Cluster);
     for node in nodes {
-        step.insert(node.id.clone(), node.clone());
+        transaction.insert(node.id.clone(), node.clone());
     }
     let managers = nodes.iter().filter(|node| node.role == Role::Manager).count();
     let workers = counted(nodes.len() - managers, "worker");
-    step.audit("cluster.bootstrap", &cluster.name, format!("{}, {workers}", counted(managers, "manager")));
+    transaction.audit("cluster.bootstrap", &cluster.name, format!("{}, {workers}", counted(managers, "manager")));
     Ok(())
 }
 
@@ -69,8 +69,8 @@ fn check_members(nodes: &[Node]) -> Result<(), Refusal> {
     Ok(())
 }
 
-pub(super) fn update(step: &mut Transaction<'_>, new: &UpdateCluster) -> Result<(), Refusal> {
-    let cluster = step.state.cluster().ok_or(Refusal::NotBootstrapped)?;
+pub(super) fn update(transaction: &mut Transaction<'_>, new: &UpdateCluster) -> Result<(), Refusal> {
+    let cluster = transaction.state.cluster().ok_or(Refusal::NotBootstrapped)?;
     new.certificate_life_ms.map_or(Ok(()), validate::certificate_life)?;
     new.heartbeat_ms.map_or(Ok(()), validate::heartbeat)?;
     new.snapshot_every.map_or(Ok(()), validate::snapshot_every)?;
@@ -82,26 +82,26 @@ pub(super) fn update(step: &mut Transaction<'_>, new: &UpdateCluster) -> Result<
     ];
     let details: Vec<String> = changes.into_iter().flatten().collect();
     if !details.is_empty() {
-        step.edit_cluster(|cluster| {
+        transaction.edit_cluster(|cluster| {
             cluster.certificate_life_ms = new.certificate_life_ms.unwrap_or(cluster.certificate_life_ms);
             cluster.heartbeat_ms = new.heartbeat_ms.unwrap_or(cluster.heartbeat_ms);
             cluster.task_history = new.task_history.unwrap_or(cluster.task_history);
             cluster.snapshot_every = new.snapshot_every.unwrap_or(cluster.snapshot_every);
         });
-        step.audit("cluster.update", step.cluster_name(), details.join(", "));
+        transaction.audit("cluster.update", transaction.cluster_name(), details.join(", "));
     }
     Ok(())
 }
 
 /// Replaces a join token. The old one admits no node from now on.
-pub(super) fn rotate_token(step: &mut Transaction<'_>, role: Role, token: &JoinToken) -> Result<(), Refusal> {
+pub(super) fn rotate_token(transaction: &mut Transaction<'_>, role: Role, token: &JoinToken) -> Result<(), Refusal> {
     check_token(token)?;
-    if step.state.token_by_digest(&token.digest).is_some() {
+    if transaction.state.token_by_digest(&token.digest).is_some() {
         return Err(Refusal::TokenInvalid);
     }
     let details = format!("{}, {}", describe_lifetime(token), describe_uses(token.max_uses));
-    step.edit_cluster(|cluster| *cluster.token_mut(role) = unused(token));
-    step.audit("token.rotate", role.as_str(), details);
+    transaction.edit_cluster(|cluster| *cluster.token_mut(role) = unused(token));
+    transaction.audit("token.rotate", role.as_str(), details);
     Ok(())
 }
 
@@ -131,30 +131,30 @@ fn describe_uses(max_uses: u32) -> String {
 }
 
 /// Sets whether secrets in environments are refused.
-pub(super) fn set_refuse_env(step: &mut Transaction<'_>, refuse_env: bool) {
-    if step.state.cluster().is_some_and(|cluster| cluster.refuse_env != refuse_env) {
-        step.edit_cluster(|cluster| cluster.refuse_env = refuse_env);
-        audit_policy(step, "secrets in environments", !refuse_env);
+pub(super) fn set_refuse_env(transaction: &mut Transaction<'_>, refuse_env: bool) {
+    if transaction.state.cluster().is_some_and(|cluster| cluster.refuse_env != refuse_env) {
+        transaction.edit_cluster(|cluster| cluster.refuse_env = refuse_env);
+        audit_policy(transaction, "secrets in environments", !refuse_env);
     }
 }
 
-pub(super) fn allow_operators_on_managers(step: &mut Transaction<'_>, allowed: bool) {
-    if step.state.format() >= 5 && step.state.operators_on_managers() != allowed {
-        step.edit_part(|state| &mut state.format5.operators_on_managers, |is_allowed| *is_allowed = allowed);
-        audit_policy(step, "operators' programs on managers", allowed);
+pub(super) fn allow_operators_on_managers(transaction: &mut Transaction<'_>, allowed: bool) {
+    if transaction.state.format() >= 5 && transaction.state.operators_on_managers() != allowed {
+        transaction.edit_part(|state| &mut state.format5.operators_on_managers, |is_allowed| *is_allowed = allowed);
+        audit_policy(transaction, "operators' programs on managers", allowed);
     }
 }
 
 /// Records that something is allowed to everybody from now on, or refused.
-pub(super) fn audit_policy(step: &mut Transaction<'_>, what: &str, allowed: bool) {
+pub(super) fn audit_policy(transaction: &mut Transaction<'_>, what: &str, allowed: bool) {
     let policy = if allowed { "allowed" } else { "refused" };
-    step.audit("cluster.update", step.cluster_name(), format!("{what} {policy}"));
+    transaction.audit("cluster.update", transaction.cluster_name(), format!("{what} {policy}"));
 }
 
 /// Raises the format of commands and states. A manager that does not support the new one refuses the log entry by that
 /// entry's own format.
-pub(super) fn raise_format(step: &mut Transaction<'_>, format: u8) {
-    let before = step.state.format();
+pub(super) fn raise_format(transaction: &mut Transaction<'_>, format: u8) {
+    let before = transaction.state.format();
     if format <= before {
         return;
     }
@@ -162,55 +162,55 @@ pub(super) fn raise_format(step: &mut Transaction<'_>, format: u8) {
         // Operators who exist already keep what they may do.
         let is_restricted = |operator: &Operator| operator.role == OperatorRole::Operator;
         let format5 = Format5 {
-            operators_on_managers: step.state.operators().values().any(is_restricted),
-            outside_held_since_ms: step.state.restored_at_ms(),
+            operators_on_managers: transaction.state.operators().values().any(is_restricted),
+            outside_held_since_ms: transaction.state.restored_at_ms(),
             ..Format5::default()
         };
-        step.edit_part(|state| &mut state.format5, |part| *part = format5);
+        transaction.edit_part(|state| &mut state.format5, |part| *part = format5);
     }
-    step.edit_part(|state| &mut state.raised_by, |raised_by| *raised_by = format - OLDEST_FORMAT);
+    transaction.edit_part(|state| &mut state.raised_by, |raised_by| *raised_by = format - OLDEST_FORMAT);
     if before < 6 && format >= 6 {
-        step.put(ObjectKey::Monitoring);
-        step.put(ObjectKey::Teams);
+        transaction.put(ObjectKey::Monitoring);
+        transaction.put(ObjectKey::Teams);
     }
     if before < 6 {
-        super::open_copy::open_earlier_lost(step);
+        super::open_copy::open_earlier_lost(transaction);
     }
     if before < 7 {
-        super::suspect_machine::add_earlier(step);
+        super::suspect_machine::add_earlier(transaction);
     }
     if before < 7 && format >= 7 {
-        super::operator::history::begin(step, step.state.audit_length() > 1);
+        super::operator::history::begin(transaction, transaction.state.audit_length() > 1);
     }
     // A new cluster gets the newest format right after its first change, so nothing is upgraded. Formats before 5 have
     // this record in any case, because released managers write it.
-    if format < 5 || step.state.audit_length() > 1 {
-        let managers = step.state.nodes().values().filter(|node| node.role == Role::Manager).count();
+    if format < 5 || transaction.state.audit_length() > 1 {
+        let managers = transaction.state.nodes().values().filter(|node| node.role == Role::Manager).count();
         let detail = format!("format {before} -> {format}, understood by {}", counted(managers, "manager"));
-        step.audit("cluster.upgrade", step.cluster_name(), detail);
+        transaction.audit("cluster.upgrade", transaction.cluster_name(), detail);
     }
 }
 
 /// Lets changes outside the cluster wait, because another cluster may still make them.
-pub(super) fn hold_outside(step: &mut Transaction<'_>) {
-    if step.state.format() >= 5 {
-        let now_ms = step.now_ms;
-        step.edit_part(|state| &mut state.format5.outside_held_since_ms, |held_ms| *held_ms = Some(now_ms));
+pub(super) fn hold_outside(transaction: &mut Transaction<'_>) {
+    if transaction.state.format() >= 5 {
+        let now_ms = transaction.now_ms;
+        transaction.edit_part(|state| &mut state.format5.outside_held_since_ms, |held_ms| *held_ms = Some(now_ms));
     }
 }
 
-pub(super) fn confirm_old_cluster_gone(step: &mut Transaction<'_>) {
-    if step.state.format5.outside_held_since_ms.is_some() {
-        step.edit_part(|state| &mut state.format5.outside_held_since_ms, |held_ms| *held_ms = None);
-        if step.state.format() >= 8 {
-            step.set_part(
+pub(super) fn confirm_old_cluster_gone(transaction: &mut Transaction<'_>) {
+    if transaction.state.format5.outside_held_since_ms.is_some() {
+        transaction.edit_part(|state| &mut state.format5.outside_held_since_ms, |held_ms| *held_ms = None);
+        if transaction.state.format() >= 8 {
+            transaction.set_part(
                 RESTORE_CONFIRMED,
                 |state| &mut state.format8.restore_confirmed_at_ms,
                 ObjectKey::Cluster,
-                step.now_ms,
+                transaction.now_ms,
             );
         }
-        step.audit("cluster.update", step.cluster_name(), "the old cluster is gone");
+        transaction.audit("cluster.update", transaction.cluster_name(), "the old cluster is gone");
     }
 }
 
@@ -219,8 +219,8 @@ pub(super) fn confirm_old_cluster_gone(step: &mut Transaction<'_>) {
 const RETIRING_MAX: usize = 6;
 
 /// Replaces the root certificate. An older root is removed once no certificate needs it.
-pub(super) fn rotate_root(step: &mut Transaction<'_>, new: &RotateRoot) -> Result<(), Refusal> {
-    let cluster = step.state.cluster().ok_or(Refusal::NotBootstrapped)?;
+pub(super) fn rotate_root(transaction: &mut Transaction<'_>, new: &RotateRoot) -> Result<(), Refusal> {
+    let cluster = transaction.state.cluster().ok_or(Refusal::NotBootstrapped)?;
     check_unchanged(cluster.version_index, new.expected)?;
     let known = |fingerprint: &str, key_id: &str| fingerprint == new.root_fingerprint || key_id == new.root_key_id;
     let retiring = &cluster.retiring;
@@ -234,8 +234,8 @@ pub(super) fn rotate_root(step: &mut Transaction<'_>, new: &RotateRoot) -> Resul
     }
     check_tokens(cluster, new)?;
     let detail = format!("sha256 {} -> {}", cluster.root_fingerprint, new.root_fingerprint);
-    let since_ms = step.now_ms;
-    step.edit_cluster(|cluster| {
+    let since_ms = transaction.now_ms;
+    transaction.edit_cluster(|cluster| {
         cluster.retiring.push(RetiringRoot {
             certificate: std::mem::replace(&mut cluster.root_certificate, new.root_certificate.clone()),
             fingerprint: std::mem::replace(&mut cluster.root_fingerprint, new.root_fingerprint.clone()),
@@ -248,7 +248,7 @@ pub(super) fn rotate_root(step: &mut Transaction<'_>, new: &RotateRoot) -> Resul
         cluster.worker_token = unused(&new.worker_token);
         cluster.manager_token = unused(&new.manager_token);
     });
-    step.audit("root.rotate", step.cluster_name(), detail);
+    transaction.audit("root.rotate", transaction.cluster_name(), detail);
     Ok(())
 }
 
@@ -264,51 +264,51 @@ fn check_tokens(cluster: &Cluster, new: &RotateRoot) -> Result<(), Refusal> {
     Ok(())
 }
 
-pub(super) fn retire_root(step: &mut Transaction<'_>, fingerprint: &str) -> Result<(), Refusal> {
-    let cluster = step.state.cluster().ok_or(Refusal::NotBootstrapped)?;
+pub(super) fn retire_root(transaction: &mut Transaction<'_>, fingerprint: &str) -> Result<(), Refusal> {
+    let cluster = transaction.state.cluster().ok_or(Refusal::NotBootstrapped)?;
     let root = cluster.retiring.iter().find(|root| root.fingerprint == fingerprint);
     let root = root.ok_or_else(|| Refusal::RootNotRetiring { fingerprint: shorten(fingerprint, 64) })?;
-    let names = step.state.holders_of_certificates_from(&root.key_id, step.now_ms);
+    let names = transaction.state.holders_of_certificates_from(&root.key_id, transaction.now_ms);
     if !names.is_empty() {
         return Err(Refusal::RootInUse { names });
     }
-    step.edit_cluster(|cluster| cluster.retiring.retain(|root| root.fingerprint != fingerprint));
-    step.audit("root.retire", step.cluster_name(), format!("sha256 {fingerprint}, no certificate hangs on it"));
+    transaction.edit_cluster(|cluster| cluster.retiring.retain(|root| root.fingerprint != fingerprint));
+    transaction.audit("root.retire", transaction.cluster_name(), format!("sha256 {fingerprint}, no certificate hangs on it"));
     Ok(())
 }
 
 /// Does nothing in a state of an earlier format than 5, like the removal. No manager proposes it there.
-pub(super) fn create_network(step: &mut Transaction<'_>, name: &str, settings: &[u8]) -> Result<(), Refusal> {
-    if step.state.format() < 5 {
+pub(super) fn create_network(transaction: &mut Transaction<'_>, name: &str, settings: &[u8]) -> Result<(), Refusal> {
+    if transaction.state.format() < 5 {
         return Ok(());
     }
-    if step.state.networks().contains_key(name) {
+    if transaction.state.networks().contains_key(name) {
         return Err(Refusal::NameTaken { noun: Noun::Network, name: name.to_owned() });
     }
-    validate::new_network(name, settings, step.state.networks().len())?;
-    let network = Network { name: name.to_owned(), settings: settings.to_vec(), created_at_ms: step.now_ms };
-    put_network(step, name, Some(network));
-    step.audit("network.create", name, "");
+    validate::new_network(name, settings, transaction.state.networks().len())?;
+    let network = Network { name: name.to_owned(), settings: settings.to_vec(), created_at_ms: transaction.now_ms };
+    put_network(transaction, name, Some(network));
+    transaction.audit("network.create", name, "");
     Ok(())
 }
 
-pub(super) fn remove_network(step: &mut Transaction<'_>, name: &str) -> Result<(), Refusal> {
-    if step.state.format() < 5 {
+pub(super) fn remove_network(transaction: &mut Transaction<'_>, name: &str) -> Result<(), Refusal> {
+    if transaction.state.format() < 5 {
         return Ok(());
     }
-    if !step.state.networks().contains_key(name) {
+    if !transaction.state.networks().contains_key(name) {
         return Err(Refusal::NotFound { noun: Noun::Network, reference: name.to_owned() });
     }
     let uses = |service: &&Service| service.spec.run.networks.iter().any(|used| used == name);
-    if let Some(service) = step.state.services().values().find(uses) {
+    if let Some(service) = transaction.state.services().values().find(uses) {
         return Err(Refusal::NetworkInUse { network: name.to_owned(), service: service.spec.name.clone() });
     }
-    put_network(step, name, None);
-    step.audit("network.rm", name, "");
+    put_network(transaction, name, None);
+    transaction.audit("network.rm", name, "");
     Ok(())
 }
 
-pub(super) fn put_network(step: &mut Transaction<'_>, name: &str, new: Option<Network>) {
-    step.set_entry(NETWORKS, |state| &mut state.format5.networks, &name.to_owned(), new);
-    step.put(ObjectKey::Cluster);
+pub(super) fn put_network(transaction: &mut Transaction<'_>, name: &str, new: Option<Network>) {
+    transaction.set_entry(NETWORKS, |state| &mut state.format5.networks, &name.to_owned(), new);
+    transaction.put(ObjectKey::Cluster);
 }

@@ -18,71 +18,71 @@ use crate::refusal::Refusal;
 use crate::store::State;
 
 pub(super) fn set_lock(
-    step: &mut Transaction<'_>,
+    transaction: &mut Transaction<'_>,
     autolock: bool,
     new: Option<&NewUnlockKey>,
     expected: Option<u64>,
 ) -> Result<(), Refusal> {
-    let cluster = step.state.cluster().ok_or(Refusal::NotBootstrapped)?;
+    let cluster = transaction.state.cluster().ok_or(Refusal::NotBootstrapped)?;
     check_unchanged(cluster.version_index, expected)?;
     let name = cluster.name.clone();
     match (cluster.autolock, autolock, new) {
         (_, false, Some(_)) => Err(Refusal::AutolockOff),
         (false, true, None) => Err(Refusal::UnlockKeyMissing),
-        (false, true, Some(new)) => turn_on(step, name, new),
-        (true, true, Some(new)) => rotate(step, name, new),
+        (false, true, Some(new)) => turn_on(transaction, name, new),
+        (true, true, Some(new)) => rotate(transaction, name, new),
         (true, false, None) => {
-            step.edit_cluster(|cluster| cluster.autolock = false);
-            step.audit("cluster.autolock", name, "on -> off");
+            transaction.edit_cluster(|cluster| cluster.autolock = false);
+            transaction.audit("cluster.autolock", name, "on -> off");
             Ok(())
         }
         (true, true, None) | (false, false, None) => Ok(()),
     }
 }
 
-fn turn_on(step: &mut Transaction<'_>, name: String, new: &NewUnlockKey) -> Result<(), Refusal> {
-    check_new_key(step.state, new)?;
-    step.edit_cluster(|cluster| cluster.autolock = true);
-    take(step, new, true);
+fn turn_on(transaction: &mut Transaction<'_>, name: String, new: &NewUnlockKey) -> Result<(), Refusal> {
+    check_new_key(transaction.state, new)?;
+    transaction.edit_cluster(|cluster| cluster.autolock = true);
+    take(transaction, new, true);
     let detail = format!("off -> on: unlock key epoch {}", new.epoch);
-    step.audit("cluster.autolock", name, detail);
+    transaction.audit("cluster.autolock", name, detail);
     Ok(())
 }
 
-fn rotate(step: &mut Transaction<'_>, name: String, new: &NewUnlockKey) -> Result<(), Refusal> {
-    check_new_key(step.state, new)?;
-    let before = step.state.keys().unlock_epoch();
+fn rotate(transaction: &mut Transaction<'_>, name: String, new: &NewUnlockKey) -> Result<(), Refusal> {
+    check_new_key(transaction.state, new)?;
+    let before = transaction.state.keys().unlock_epoch();
     // Changes the cluster's `version_index`, so that plans made with the previous key are refused.
-    step.edit_cluster(|_| ());
+    transaction.edit_cluster(|_| ());
     // If autolock was turned on with a key that was never confirmed, the new key turns it on instead.
-    let turns_on = step.state.keys().unlock_key.as_ref().is_some_and(|record| record.turns_on && !record.is_kept());
-    take(step, new, turns_on);
+    let turns_on = transaction.state.keys().unlock_key.as_ref().is_some_and(|record| record.turns_on && !record.is_kept());
+    take(transaction, new, turns_on);
     let detail = format!("epoch {before} -> {}", new.epoch);
-    step.audit("unlock-key.rotate", name, detail);
+    transaction.audit("unlock-key.rotate", name, detail);
     Ok(())
 }
 
 /// Confirms the unlock key, which the managers' disks need from now on. A repeated confirmation changes nothing.
-pub(super) fn keep(step: &mut Transaction<'_>, epoch: u32) -> Result<(), Refusal> {
-    let current = step.state.keys().unlock_epoch();
-    let record = step.state.keys().unlock_key.as_ref().filter(|record| record.epoch == epoch);
+pub(super) fn keep(transaction: &mut Transaction<'_>, epoch: u32) -> Result<(), Refusal> {
+    let current = transaction.state.keys().unlock_epoch();
+    let record = transaction.state.keys().unlock_key.as_ref().filter(|record| record.epoch == epoch);
     let record = record.ok_or(Refusal::UnlockKeyGone { epoch, current })?;
     if record.is_kept() {
         return Ok(());
     }
-    if !step.state.cluster().is_some_and(|cluster| cluster.autolock) {
+    if !transaction.state.cluster().is_some_and(|cluster| cluster.autolock) {
         return Err(Refusal::AutolockOff);
     }
     let reason = if record.turns_on { OrderReason::Autolock } else { OrderReason::UnlockKey };
-    check_room(step.state)?;
-    let now_ms = step.now_ms;
-    step.edit_keys(|keys| {
+    check_room(transaction.state)?;
+    let now_ms = transaction.now_ms;
+    transaction.edit_keys(|keys| {
         if let Some(record) = &mut keys.unlock_key {
             record.kept_at_ms = now_ms;
         }
     });
-    let order = give(step, reason);
-    step.audit("unlock-key.keep", format!("epoch {epoch}"), format!("DEK order {order}"));
+    let order = give(transaction, reason);
+    transaction.audit("unlock-key.keep", format!("epoch {epoch}"), format!("DEK order {order}"));
     Ok(())
 }
 
@@ -100,17 +100,17 @@ fn check_new_key(state: &State, new: &NewUnlockKey) -> Result<(), Refusal> {
 
 /// Keeps the earlier unlock key for managers that are down and still need it. The first key is on every disk, so it is
 /// not kept.
-fn take(step: &mut Transaction<'_>, new: &NewUnlockKey, turns_on: bool) {
+fn take(transaction: &mut Transaction<'_>, new: &NewUnlockKey, turns_on: bool) {
     let record = UnlockKeyRecord {
         epoch: new.epoch,
         check: new.check,
         sealed: new.sealed.clone(),
-        since_ms: step.now_ms,
-        by: step.actor.name.clone(),
+        since_ms: transaction.now_ms,
+        by: transaction.actor.name.clone(),
         turns_on,
         kept_at_ms: 0,
     };
-    step.edit_keys(|keys| {
+    transaction.edit_keys(|keys| {
         // A key that was not confirmed was never on a disk.
         if let Some(before) = keys.unlock_key.replace(record).filter(UnlockKeyRecord::is_kept) {
             keys.earlier.insert(before.epoch, before.sealed);
@@ -119,11 +119,11 @@ fn take(step: &mut Transaction<'_>, new: &NewUnlockKey, turns_on: bool) {
 }
 
 /// Gives an order on an operator's request.
-pub(super) fn demand(step: &mut Transaction<'_>) -> Result<(), Refusal> {
-    check_room(step.state)?;
-    let order = give(step, OrderReason::Demand);
-    let detail = format!("on demand, {}", owed(step.state, order));
-    step.audit("dek.rotate", format!("order {order}"), detail);
+pub(super) fn demand(transaction: &mut Transaction<'_>) -> Result<(), Refusal> {
+    check_room(transaction.state)?;
+    let order = give(transaction, OrderReason::Demand);
+    let detail = format!("on demand, {}", owed(transaction.state, order));
+    transaction.audit("dek.rotate", format!("order {order}"), detail);
     Ok(())
 }
 
@@ -142,18 +142,18 @@ pub(super) fn check_room(state: &State) -> Result<(), Refusal> {
 }
 
 /// Gives an order and returns its number. The caller has checked the limit, and writes the audit record.
-pub(super) fn give(step: &mut Transaction<'_>, reason: OrderReason) -> u64 {
-    let number = step.state.keys().last_order.saturating_add(1);
+pub(super) fn give(transaction: &mut Transaction<'_>, reason: OrderReason) -> u64 {
+    let number = transaction.state.keys().last_order.saturating_add(1);
     let order = Order {
         number,
         reason,
-        at_ms: step.now_ms,
-        index: step.index,
-        by: step.actor.name.clone(),
+        at_ms: transaction.now_ms,
+        index: transaction.index,
+        by: transaction.actor.name.clone(),
         done: BTreeMap::new(),
         finished_at_ms: 0,
     };
-    step.edit_keys(|keys| {
+    transaction.edit_keys(|keys| {
         keys.last_order = number;
         keys.orders.push_back(order);
     });
@@ -167,16 +167,16 @@ pub(super) fn owed(state: &State, order: u64) -> String {
     format!("{} {verb} it", counted(owing, "manager"))
 }
 
-pub(super) fn record(step: &mut Transaction<'_>, id: &NodeId, keys: &ManagerKeys) -> Result<(), Refusal> {
-    check(step.state, id, keys)?;
-    let at_ms = step.now_ms;
+pub(super) fn record(transaction: &mut Transaction<'_>, id: &NodeId, keys: &ManagerKeys) -> Result<(), Refusal> {
+    check(transaction.state, id, keys)?;
+    let at_ms = transaction.now_ms;
     let keys = ManagerKeys { at_ms, ..keys.clone() };
-    if let Some(known) = step.state.keys().managers.get(id)
+    if let Some(known) = transaction.state.keys().managers.get(id)
         && *known == (ManagerKeys { at_ms: known.at_ms, ..keys.clone() })
     {
         return Ok(());
     }
-    step.edit_keys(|facts| {
+    transaction.edit_keys(|facts| {
         for order in unfinished(facts) {
             if order.number <= keys.order {
                 order.done.entry(id.clone()).or_insert(at_ms);
@@ -187,7 +187,7 @@ pub(super) fn record(step: &mut Transaction<'_>, id: &NodeId, keys: &ManagerKeys
         }
         facts.managers.insert(id.clone(), keys);
     });
-    forget_finished(step);
+    forget_finished(transaction);
     Ok(())
 }
 
@@ -211,9 +211,9 @@ fn check(state: &State, id: &NodeId, keys: &ManagerKeys) -> Result<(), Refusal> 
 
 /// Deletes the keys of a node that keeps no log any more. The caller then calls [`forget_finished`], once all nodes are
 /// changed.
-pub(super) fn forget(step: &mut Transaction<'_>, id: &NodeId) {
-    if step.state.keys().managers.contains_key(id) {
-        step.edit_keys(|facts| {
+pub(super) fn forget(transaction: &mut Transaction<'_>, id: &NodeId) {
+    if transaction.state.keys().managers.contains_key(id) {
+        transaction.edit_keys(|facts| {
             facts.managers.remove(id);
             for order in unfinished(facts) {
                 order.done.remove(id);
@@ -227,26 +227,26 @@ fn unfinished(facts: &mut KeyFacts) -> impl Iterator<Item = &mut Order> {
 }
 
 /// Finishes orders, and deletes old orders and unlock keys, after managers or their keys have changed.
-pub(super) fn forget_finished(step: &mut Transaction<'_>) {
-    finish_orders(step);
-    forget_orders(step);
-    forget_unlock_keys(step);
+pub(super) fn forget_finished(transaction: &mut Transaction<'_>) {
+    finish_orders(transaction);
+    forget_orders(transaction);
+    forget_unlock_keys(transaction);
 }
 
-fn finish_orders(step: &mut Transaction<'_>) {
-    let orders = step.state.keys().unfinished_orders();
-    let fulfilled = orders.filter(|order| step.state.owing(order.number).is_empty());
+fn finish_orders(transaction: &mut Transaction<'_>) {
+    let orders = transaction.state.keys().unfinished_orders();
+    let fulfilled = orders.filter(|order| transaction.state.owing(order.number).is_empty());
     let fulfilled: Vec<u64> = fulfilled.map(|order| order.number).collect();
     for number in fulfilled {
         // 0 would mean that the order is not finished.
-        let now_ms = step.now_ms.max(1);
-        step.edit_keys(|facts| {
+        let now_ms = transaction.now_ms.max(1);
+        transaction.edit_keys(|facts| {
             if let Some(order) = unfinished(facts).find(|order| order.number == number) {
                 order.finished_at_ms = now_ms;
             }
         });
-        let detail = step.state.keys().order(number).map(|order| describe_done(step.state, order));
-        step.audit("dek.done", format!("order {number}"), detail.unwrap_or_default());
+        let detail = transaction.state.keys().order(number).map(|order| describe_done(transaction.state, order));
+        transaction.audit("dek.done", format!("order {number}"), detail.unwrap_or_default());
     }
 }
 
@@ -257,12 +257,12 @@ fn describe_done(state: &State, order: &Order) -> String {
     shorten(&format!("{}: {}", order.reason, hosts.join(", ")), 500)
 }
 
-fn forget_orders(step: &mut Transaction<'_>) {
-    let keys = step.state.keys();
+fn forget_orders(transaction: &mut Transaction<'_>) {
+    let keys = transaction.state.keys();
     let finished = keys.orders.len() - keys.unfinished_orders().count();
     let mut surplus = finished.saturating_sub(FINISHED_ORDERS_KEPT);
     if surplus > 0 {
-        step.edit_keys(|facts| {
+        transaction.edit_keys(|facts| {
             facts.orders.retain(|order| {
                 let is_dropped = order.is_finished() && surplus > 0;
                 surplus -= usize::from(is_dropped);
@@ -274,13 +274,13 @@ fn forget_orders(step: &mut Transaction<'_>) {
 
 /// Deletes unlock keys older than those that the managers have reported. A manager never returns to an older key. All
 /// keys stay while a manager has not reported.
-fn forget_unlock_keys(step: &mut Transaction<'_>) {
-    let keys = step.state.keys();
-    let epochs = step.state.managers().map(|node| keys.managers.get(&node.id).map(|keys| keys.kek_epoch));
+fn forget_unlock_keys(transaction: &mut Transaction<'_>) {
+    let keys = transaction.state.keys();
+    let epochs = transaction.state.managers().map(|node| keys.managers.get(&node.id).map(|keys| keys.kek_epoch));
     let Some(oldest) = epochs.collect::<Option<Vec<u32>>>().and_then(|epochs| epochs.into_iter().min()) else {
         return;
     };
     if keys.earlier.first_key_value().is_some_and(|(epoch, _)| *epoch < oldest) {
-        step.edit_keys(|facts| facts.earlier = facts.earlier.split_off(&oldest));
+        transaction.edit_keys(|facts| facts.earlier = facts.earlier.split_off(&oldest));
     }
 }

@@ -45,12 +45,12 @@ impl State {
         if self.cluster().is_none() && !matches!(proposal.command, Command::Bootstrap { .. }) {
             return Err(Refusal::NotBootstrapped);
         }
-        let mut step = Transaction::new(self, index, proposal);
-        let outcome = dispatch(&mut step, &proposal.command);
-        debug_assert!(outcome.is_ok() || step.is_untouched(), "a refusal changes nothing");
+        let mut transaction = Transaction::new(self, index, proposal);
+        let outcome = dispatch(&mut transaction, &proposal.command);
+        debug_assert!(outcome.is_ok() || transaction.is_untouched(), "a refusal changes nothing");
         outcome?;
-        operator::history::follow(&mut step);
-        Ok(step.finish())
+        operator::history::follow(&mut transaction);
+        Ok(transaction.finish())
     }
 
     /// The object with that id, or a refusal that names it.
@@ -69,16 +69,16 @@ fn check_unchanged(version_index: u64, expected: Option<u64>) -> Result<(), Refu
 }
 
 /// Applies the commands in order, each to the result of the previous ones. A refusal undoes them all.
-fn all(step: &mut Transaction<'_>, commands: &[Command]) -> Result<(), Refusal> {
-    step.undo = Some(Vec::new());
+fn all(transaction: &mut Transaction<'_>, commands: &[Command]) -> Result<(), Refusal> {
+    transaction.undo = Some(Vec::new());
     for command in commands {
         // A nested group would end the undo log of the outer one.
         let outcome = match command {
             Command::All(_) => Err(Refusal::Nested),
-            command => dispatch(step, command),
+            command => dispatch(transaction, command),
         };
         if let Err(refusal) = outcome {
-            step.undo();
+            transaction.undo();
             return Err(refusal);
         }
     }
@@ -86,57 +86,57 @@ fn all(step: &mut Transaction<'_>, commands: &[Command]) -> Result<(), Refusal> 
 }
 
 #[expect(clippy::too_many_lines, reason = "one arm for each command")]
-fn dispatch(step: &mut Transaction<'_>, command: &Command) -> Result<(), Refusal> {
+fn dispatch(transaction: &mut Transaction<'_>, command: &Command) -> Result<(), Refusal> {
     match command {
-        Command::Bootstrap { cluster, nodes } => cluster::bootstrap(step, cluster, nodes)?,
-        Command::CreateSecret(new) => secret::create(step, new)?,
-        Command::RotateSecret(new) => rotation::rotate(step, new)?,
-        Command::RevokeSecret { secret, version, expected } => revoke::apply(step, secret, *version, *expected)?,
-        Command::RemoveSecret { secret } => secret::remove(step, secret)?,
-        Command::CreateService { id, spec } => service::create(step, id, spec)?,
+        Command::Bootstrap { cluster, nodes } => cluster::bootstrap(transaction, cluster, nodes)?,
+        Command::CreateSecret(new) => secret::create(transaction, new)?,
+        Command::RotateSecret(new) => rotation::rotate(transaction, new)?,
+        Command::RevokeSecret { secret, version, expected } => revoke::apply(transaction, secret, *version, *expected)?,
+        Command::RemoveSecret { secret } => secret::remove(transaction, secret)?,
+        Command::CreateService { id, spec } => service::create(transaction, id, spec)?,
         Command::UpdateService { id, spec, expected } => {
-            service::update(step, [SpecChange { id, spec, expected: *expected }])?;
+            service::update(transaction, [SpecChange { id, spec, expected: *expected }])?;
         }
-        Command::RemoveService { id } => service::remove(step, id)?,
-        Command::CreateTasks { tasks } => task::create(step, tasks)?,
-        Command::ChangeTasks { changes } => task::change(step, changes)?,
+        Command::RemoveService { id } => service::remove(transaction, id)?,
+        Command::CreateTasks { tasks } => task::create(transaction, tasks)?,
+        Command::ChangeTasks { changes } => task::change(transaction, changes)?,
         Command::Report { node, tasks, receipts, inventory } => {
-            report::apply(step, node, tasks, receipts, *inventory, &BTreeMap::new())?;
+            report::apply(transaction, node, tasks, receipts, *inventory, &BTreeMap::new())?;
         }
-        Command::SetNodeState { node, state, message } => node::set_state(step, node, *state, message)?,
-        Command::SetAvailability { node, availability } => node::set_availability(step, node, *availability)?,
-        Command::SetCertificate { node, certificate } => node::set_certificate(step, node, certificate)?,
+        Command::SetNodeState { node, state, message } => node::set_state(transaction, node, *state, message)?,
+        Command::SetAvailability { node, availability } => node::set_availability(transaction, node, *availability)?,
+        Command::SetCertificate { node, certificate } => node::set_certificate(transaction, node, certificate)?,
         Command::AdvanceRotation { rotation, phase, progress, message } => {
-            rotation::advance(step, rotation, *phase, progress, message)?;
+            rotation::advance(transaction, rotation, *phase, progress, message)?;
         }
-        Command::NoteRefusal { method, reason } => audit::note_refusal(step, method, reason),
-        Command::AdmitNode { node, token_digest } => admit::apply(step, node, token_digest)?,
-        Command::RotateToken { role, token } => cluster::rotate_token(step, *role, token)?,
-        Command::UpdateCluster(new) => cluster::update(step, new)?,
-        Command::RotateRoot(new) => cluster::rotate_root(step, new)?,
-        Command::RetireRoot { fingerprint } => cluster::retire_root(step, fingerprint)?,
-        Command::SetDesiredRole { node, role, raft_id } => node::set_desired_role(step, node, *role, *raft_id)?,
-        Command::SetRole { node, role, certificate } => node::set_role(step, node, *role, certificate.as_ref())?,
-        Command::SetNodeAddress { node, address } => node::set_address(step, node, address)?,
-        Command::SetLabels { node, labels } => node::set_labels(step, node, labels)?,
-        Command::RemoveNode { node, force } => node::remove(step, node, *force)?,
-        Command::ForceNewCluster { node } => node::force_new_cluster(step, node)?,
-        Command::AddOperator { operator } => operator::add(step, operator, None)?,
-        Command::RemoveOperator { id } => operator::remove(step, id, "")?,
-        Command::UpdateSecret(new) => secret::update(step, new)?,
-        Command::DescribeNode { node, hostname, version } => node::describe(step, node, hostname, version)?,
+        Command::NoteRefusal { method, reason } => audit::note_refusal(transaction, method, reason),
+        Command::AdmitNode { node, token_digest } => admit::apply(transaction, node, token_digest)?,
+        Command::RotateToken { role, token } => cluster::rotate_token(transaction, *role, token)?,
+        Command::UpdateCluster(new) => cluster::update(transaction, new)?,
+        Command::RotateRoot(new) => cluster::rotate_root(transaction, new)?,
+        Command::RetireRoot { fingerprint } => cluster::retire_root(transaction, fingerprint)?,
+        Command::SetDesiredRole { node, role, raft_id } => node::set_desired_role(transaction, node, *role, *raft_id)?,
+        Command::SetRole { node, role, certificate } => node::set_role(transaction, node, *role, certificate.as_ref())?,
+        Command::SetNodeAddress { node, address } => node::set_address(transaction, node, address)?,
+        Command::SetLabels { node, labels } => node::set_labels(transaction, node, labels)?,
+        Command::RemoveNode { node, force } => node::remove(transaction, node, *force)?,
+        Command::ForceNewCluster { node } => node::force_new_cluster(transaction, node)?,
+        Command::AddOperator { operator } => operator::add(transaction, operator, None)?,
+        Command::RemoveOperator { id } => operator::remove(transaction, id, "")?,
+        Command::UpdateSecret(new) => secret::update(transaction, new)?,
+        Command::DescribeNode { node, hostname, version } => node::describe(transaction, node, hostname, version)?,
         Command::SetLock { autolock, unlock_key, expected } => {
-            manager_keys::set_lock(step, *autolock, unlock_key.as_ref(), *expected)?;
+            manager_keys::set_lock(transaction, *autolock, unlock_key.as_ref(), *expected)?;
         }
-        Command::OrderDek => manager_keys::demand(step)?,
-        Command::ShredSecret { secret, version, expected } => revoke::shred(step, secret, *version, *expected)?,
-        Command::RecordKeys { node, keys } => manager_keys::record(step, node, keys)?,
-        Command::NoteAccess { action, object, detail } => audit::note_access(step, action, object, detail),
-        Command::KeepUnlockKey { epoch } => manager_keys::keep(step, *epoch)?,
-        Command::RollbackService { id, expected } => service::roll_back(step, id, *expected)?,
+        Command::OrderDek => manager_keys::demand(transaction)?,
+        Command::ShredSecret { secret, version, expected } => revoke::shred(transaction, secret, *version, *expected)?,
+        Command::RecordKeys { node, keys } => manager_keys::record(transaction, node, keys)?,
+        Command::NoteAccess { action, object, detail } => audit::note_access(transaction, action, object, detail),
+        Command::KeepUnlockKey { epoch } => manager_keys::keep(transaction, *epoch)?,
+        Command::RollbackService { id, expected } => service::roll_back(transaction, id, *expected)?,
         Command::UpdateServices { updates } => {
             service::update(
-                step,
+                transaction,
                 updates.iter().map(|update| SpecChange {
                     id: &update.id,
                     spec: &update.spec,
@@ -144,52 +144,52 @@ fn dispatch(step: &mut Transaction<'_>, command: &Command) -> Result<(), Refusal
                 }),
             )?;
         }
-        Command::AdvanceUpdate { service, state, message } => service::advance(step, service, *state, message)?,
-        Command::SteerRotation { rotation, steer } => rotation::steer(step, rotation, *steer)?,
-        Command::DestroyVersions { secret, versions, why } => secret::destroy(step, secret, versions, why)?,
-        Command::UpdateRetention(new) => secret::update_retention(step, new)?,
-        Command::NoteScheduleFailure { secret, reason } => secret::note_failure(step, secret, reason)?,
-        Command::SetPolicy { refuse_env } => cluster::set_refuse_env(step, *refuse_env),
+        Command::AdvanceUpdate { service, state, message } => service::advance(transaction, service, *state, message)?,
+        Command::SteerRotation { rotation, steer } => rotation::steer(transaction, rotation, *steer)?,
+        Command::DestroyVersions { secret, versions, why } => secret::destroy(transaction, secret, versions, why)?,
+        Command::UpdateRetention(new) => secret::update_retention(transaction, new)?,
+        Command::NoteScheduleFailure { secret, reason } => secret::note_failure(transaction, secret, reason)?,
+        Command::SetPolicy { refuse_env } => cluster::set_refuse_env(transaction, *refuse_env),
         Command::Vacant(never) => match *never {},
-        Command::RaiseFormat { format } => cluster::raise_format(step, *format),
+        Command::RaiseFormat { format } => cluster::raise_format(transaction, *format),
         Command::ReportWithReads { node, tasks, receipts, reads, inventory } => {
-            report::apply(step, node, tasks, receipts, *inventory, &BTreeMap::new())?;
-            report::take_reads(step, node, reads);
+            report::apply(transaction, node, tasks, receipts, *inventory, &BTreeMap::new())?;
+            report::take_reads(transaction, node, reads);
         }
         Command::ReportWithSwarms { node, tasks, receipts, reads, inventory, swarms } => {
-            report::apply(step, node, tasks, receipts, *inventory, &BTreeMap::new())?;
-            report::take_reads(step, node, reads);
-            open_copy::swarm::take_reports(step, node, swarms);
+            report::apply(transaction, node, tasks, receipts, *inventory, &BTreeMap::new())?;
+            report::take_reads(transaction, node, reads);
+            open_copy::swarm::take_reports(transaction, node, swarms);
         }
         Command::ReportWithSyncing { node, tasks, receipts, reads, inventory, swarms, syncing } => {
-            report::apply(step, node, tasks, receipts, *inventory, syncing)?;
-            report::take_reads(step, node, reads);
-            open_copy::swarm::take_reports(step, node, swarms);
+            report::apply(transaction, node, tasks, receipts, *inventory, syncing)?;
+            report::take_reads(transaction, node, reads);
+            open_copy::swarm::take_reports(transaction, node, swarms);
         }
-        Command::All(commands) => all(step, commands)?,
-        Command::EraseOld { rotation } => step.set_erase_old(rotation, true),
+        Command::All(commands) => all(transaction, commands)?,
+        Command::EraseOld { rotation } => transaction.set_erase_old(rotation, true),
         Command::SetNodeFacts { node, facts } => {
-            step.state.known(node)?;
-            step.set_node_facts(node, facts);
+            transaction.state.known(node)?;
+            transaction.set_node_facts(node, facts);
         }
-        Command::SetTimeBack => time::set_back(step),
-        Command::CreateNetwork { name, settings } => cluster::create_network(step, name, settings)?,
-        Command::RemoveNetwork { name } => cluster::remove_network(step, name)?,
-        Command::AllowOperatorsOnManagers { allowed } => cluster::allow_operators_on_managers(step, *allowed),
-        Command::ConfirmOldClusterGone => cluster::confirm_old_cluster_gone(step),
-        Command::AddRunner { operator, runner } => operator::add(step, operator, Some(runner))?,
-        Command::AllowRunners { allowed } => runner::allow(step, *allowed),
-        Command::CloseCopies { copies, closure } => open_copy::close(step, copies, closure),
-        Command::SetIssuerCa { operator, pem } => runner::set_issuer_ca(step, operator, pem)?,
-        Command::SetValueEnd { secret, version, end } => version::set_end(step, secret, version, end.as_ref())?,
-        Command::Monitoring(change) => monitoring::apply(step, change)?,
-        Command::Team(change) => operator::team::apply(step, change)?,
+        Command::SetTimeBack => time::set_back(transaction),
+        Command::CreateNetwork { name, settings } => cluster::create_network(transaction, name, settings)?,
+        Command::RemoveNetwork { name } => cluster::remove_network(transaction, name)?,
+        Command::AllowOperatorsOnManagers { allowed } => cluster::allow_operators_on_managers(transaction, *allowed),
+        Command::ConfirmOldClusterGone => cluster::confirm_old_cluster_gone(transaction),
+        Command::AddRunner { operator, runner } => operator::add(transaction, operator, Some(runner))?,
+        Command::AllowRunners { allowed } => runner::allow(transaction, *allowed),
+        Command::CloseCopies { copies, closure } => open_copy::close(transaction, copies, closure),
+        Command::SetIssuerCa { operator, pem } => runner::set_issuer_ca(transaction, operator, pem)?,
+        Command::SetValueEnd { secret, version, end } => version::set_end(transaction, secret, version, end.as_ref())?,
+        Command::Monitoring(change) => monitoring::apply(transaction, change)?,
+        Command::Team(change) => operator::team::apply(transaction, change)?,
         Command::WriteOffMachines { nodes, values, reason } => {
-            suspect_machine::write_off(step, nodes, values.as_ref(), reason);
+            suspect_machine::write_off(transaction, nodes, values.as_ref(), reason);
         }
-        Command::Retire { secret, change } => secret::retire::apply(step, secret, change)?,
-        Command::Credential(change) => secret::credential::apply(step, change)?,
-        Command::SetRotateHours { secret, hours } => secret::set_rotate_hours(step, secret, hours.as_deref())?,
+        Command::Retire { secret, change } => secret::retire::apply(transaction, secret, change)?,
+        Command::Credential(change) => secret::credential::apply(transaction, change)?,
+        Command::SetRotateHours { secret, hours } => secret::set_rotate_hours(transaction, secret, hours.as_deref())?,
     }
     Ok(())
 }

@@ -18,16 +18,16 @@ use crate::refusal::{Noun, Refusal};
 use crate::store::State;
 use crate::validate;
 
-pub(super) fn set_state(step: &mut Transaction<'_>, id: &NodeId, to: NodeState, message: &str) -> Result<(), Refusal> {
-    let node = step.state.known(id)?;
+pub(super) fn set_state(transaction: &mut Transaction<'_>, id: &NodeId, to: NodeState, message: &str) -> Result<(), Refusal> {
+    let node = transaction.state.known(id)?;
     let message = shorten(message, 500);
     let hostname = node.hostname.clone();
     let from = node.state;
     if from == to && node.message == message {
         return Ok(());
     }
-    let now_ms = step.now_ms;
-    step.edit(id, |node| {
+    let now_ms = transaction.now_ms;
+    transaction.edit(id, |node| {
         if from != to {
             node.state_since_ms = now_ms;
         }
@@ -36,58 +36,58 @@ pub(super) fn set_state(step: &mut Transaction<'_>, id: &NodeId, to: NodeState, 
     });
     if from != to {
         let [from, to] = [from, to].map(lowercase_name);
-        step.audit_event(&Event::NodeState { hostname: &hostname, from: &from, to: &to, reason: &message });
+        transaction.audit_event(&Event::NodeState { hostname: &hostname, from: &from, to: &to, reason: &message });
     }
-    if step.state.nodes().get(id).is_some_and(Node::has_left) {
-        holding::waive_receipts(step, id);
-        suspect_machine::note_departure(step, id);
+    if transaction.state.nodes().get(id).is_some_and(Node::has_left) {
+        holding::waive_receipts(transaction, id);
+        suspect_machine::note_departure(transaction, id);
     }
     Ok(())
 }
 
-pub(super) fn set_availability(step: &mut Transaction<'_>, id: &NodeId, to: Availability) -> Result<(), Refusal> {
-    let from = step.state.known(id)?.availability;
+pub(super) fn set_availability(transaction: &mut Transaction<'_>, id: &NodeId, to: Availability) -> Result<(), Refusal> {
+    let from = transaction.state.known(id)?.availability;
     if from != to {
         let detail = format!("{} -> {}", lowercase_name(from), lowercase_name(to));
-        change(step, id, "node.availability", detail, |node| node.availability = to);
+        change(transaction, id, "node.availability", detail, |node| node.availability = to);
     }
     Ok(())
 }
 
 /// Changes a node, and records that.
-fn change(step: &mut Transaction<'_>, id: &NodeId, action: &str, detail: String, edit: impl FnOnce(&mut Node)) {
-    step.edit(id, edit);
-    step.audit(action, step.hostname(id), detail);
+fn change(transaction: &mut Transaction<'_>, id: &NodeId, action: &str, detail: String, edit: impl FnOnce(&mut Node)) {
+    transaction.edit(id, edit);
+    transaction.audit(action, transaction.hostname(id), detail);
 }
 
 pub(super) fn set_certificate(
-    step: &mut Transaction<'_>,
+    transaction: &mut Transaction<'_>,
     id: &NodeId,
     certificate: &Certificate,
 ) -> Result<(), Refusal> {
-    step.state.known(id)?;
-    check_key(step.state, id, certificate)?;
-    take_certificate(step, id, certificate);
+    transaction.state.known(id)?;
+    check_key(transaction.state, id, certificate)?;
+    take_certificate(transaction, id, certificate);
     Ok(())
 }
 
 /// Records a certificate. The caller has checked the node and the key.
-pub(super) fn take_certificate(step: &mut Transaction<'_>, id: &NodeId, certificate: &Certificate) {
-    let node = step.state.nodes().get(id);
+pub(super) fn take_certificate(transaction: &mut Transaction<'_>, id: &NodeId, certificate: &Certificate) {
+    let node = transaction.state.nodes().get(id);
     if node.is_some_and(|node| node.certificate != *certificate) {
-        step.edit(id, |node| node.certificate = certificate.clone());
-        learn_root(step, certificate);
-        suspect_machine::note_certificate(step, id);
+        transaction.edit(id, |node| node.certificate = certificate.clone());
+        learn_root(transaction, certificate);
+        suspect_machine::note_certificate(transaction, id);
         let detail = format!("sha256 {}", shorten(&certificate.fingerprint, 64));
-        step.audit("node.certificate", step.hostname(id), detail);
+        transaction.audit("node.certificate", transaction.hostname(id), detail);
     }
 }
 
 /// In a cluster from before issuers were recorded, takes the root's key id from the first certificate that names it.
-pub(super) fn learn_root(step: &mut Transaction<'_>, certificate: &Certificate) {
-    let unknown = step.state.cluster().is_some_and(|cluster| cluster.root_key_id.is_empty());
+pub(super) fn learn_root(transaction: &mut Transaction<'_>, certificate: &Certificate) {
+    let unknown = transaction.state.cluster().is_some_and(|cluster| cluster.root_key_id.is_empty());
     if unknown && !certificate.issuer.is_empty() {
-        step.edit_cluster(|cluster| cluster.root_key_id.clone_from(&certificate.issuer));
+        transaction.edit_cluster(|cluster| cluster.root_key_id.clone_from(&certificate.issuer));
     }
 }
 
@@ -101,18 +101,18 @@ pub(super) fn check_key(state: &State, id: &NodeId, certificate: &Certificate) -
     }
 }
 
-pub(super) fn set_address(step: &mut Transaction<'_>, id: &NodeId, address: &str) -> Result<(), Refusal> {
-    let node = step.state.known(id)?;
+pub(super) fn set_address(transaction: &mut Transaction<'_>, id: &NodeId, address: &str) -> Result<(), Refusal> {
+    let node = transaction.state.known(id)?;
     validate::address(address)?;
     if node.address != address {
         let detail = format!("{} -> {address}", or_none(&node.address));
-        change(step, id, "node.address", detail, |node| address.clone_into(&mut node.address));
+        change(transaction, id, "node.address", detail, |node| address.clone_into(&mut node.address));
     }
     Ok(())
 }
 
-pub(super) fn describe(step: &mut Transaction<'_>, id: &NodeId, hostname: &str, version: &str) -> Result<(), Refusal> {
-    let node = step.state.known(id)?;
+pub(super) fn describe(transaction: &mut Transaction<'_>, id: &NodeId, hostname: &str, version: &str) -> Result<(), Refusal> {
+    let node = transaction.state.known(id)?;
     validate::hostname(hostname)?;
     let version = shorten(version, VERSION_SHOWN);
     let mut details = Vec::new();
@@ -123,7 +123,7 @@ pub(super) fn describe(step: &mut Transaction<'_>, id: &NodeId, hostname: &str, 
         details.push(format!("version {} -> {version}", or_none(&node.version)));
     }
     if !details.is_empty() {
-        change(step, id, "node.describe", details.join(", "), |node| {
+        change(transaction, id, "node.describe", details.join(", "), |node| {
             hostname.clone_into(&mut node.hostname);
             node.version = version;
         });
@@ -132,14 +132,14 @@ pub(super) fn describe(step: &mut Transaction<'_>, id: &NodeId, hostname: &str, 
 }
 
 pub(super) fn set_labels(
-    step: &mut Transaction<'_>,
+    transaction: &mut Transaction<'_>,
     id: &NodeId,
     labels: &BTreeMap<String, String>,
 ) -> Result<(), Refusal> {
-    let node = step.state.known(id)?;
+    let node = transaction.state.known(id)?;
     if node.labels != *labels {
         let detail = label_changes(&node.labels, labels);
-        change(step, id, "node.labels", detail, |node| node.labels.clone_from(labels));
+        change(transaction, id, "node.labels", detail, |node| node.labels.clone_from(labels));
     }
     Ok(())
 }
@@ -162,57 +162,57 @@ fn lowercase_name(value: impl fmt::Debug) -> String {
     format!("{value:?}").to_lowercase()
 }
 
-pub(super) fn set_desired_role(step: &mut Transaction<'_>, id: &NodeId, to: Role, raft_id: u64) -> Result<(), Refusal> {
-    let node = step.state.known(id)?;
+pub(super) fn set_desired_role(transaction: &mut Transaction<'_>, id: &NodeId, to: Role, raft_id: u64) -> Result<(), Refusal> {
+    let node = transaction.state.known(id)?;
     if node.desired_role == to {
         return Ok(());
     }
     match to {
-        Role::Manager => promote(step, id, raft_id),
-        Role::Worker => demote(step, id),
+        Role::Manager => promote(transaction, id, raft_id),
+        Role::Worker => demote(transaction, id),
     }
 }
 
-fn promote(step: &mut Transaction<'_>, id: &NodeId, raft_id: u64) -> Result<(), Refusal> {
-    let node = step.state.known(id)?;
+fn promote(transaction: &mut Transaction<'_>, id: &NodeId, raft_id: u64) -> Result<(), Refusal> {
+    let node = transaction.state.known(id)?;
     let hostname = node.hostname.clone();
-    if step.state.is_runner(id) {
+    if transaction.state.is_runner(id) {
         return Err(Refusal::NodeIsRunner { node: hostname });
     }
     if node.is_in_raft() {
         return Err(Refusal::StillDemoting { node: hostname });
     }
-    check_raft_id(step.state, raft_id)?;
-    change(step, id, "node.promote", "worker -> manager".to_owned(), |node| {
+    check_raft_id(transaction.state, raft_id)?;
+    change(transaction, id, "node.promote", "worker -> manager".to_owned(), |node| {
         node.desired_role = Role::Manager;
         node.raft_id = raft_id;
     });
-    step.alert("new-manager", &format!("{hostname} was promoted to a manager"));
+    transaction.alert("new-manager", &format!("{hostname} was promoted to a manager"));
     Ok(())
 }
 
 /// Demotes a manager, or cancels a promotion that is not complete. Raft may count the node as a member already, so the
 /// node keeps its Raft id until [`set_role`] records that it has left.
-fn demote(step: &mut Transaction<'_>, id: &NodeId) -> Result<(), Refusal> {
-    let node = step.state.known(id)?;
+fn demote(transaction: &mut Transaction<'_>, id: &NodeId) -> Result<(), Refusal> {
+    let node = transaction.state.known(id)?;
     let is_manager = node.role == Role::Manager;
     // A node that is still being promoted does not count.
     let remains = |other: &Node| other.id != *id && (other.role, other.desired_role) == (Role::Manager, Role::Manager);
-    if is_manager && !step.state.nodes().values().any(remains) {
+    if is_manager && !transaction.state.nodes().values().any(remains) {
         return Err(Refusal::LastManager);
     }
     let detail = if is_manager { "manager -> worker" } else { "its promotion is called off" };
-    change(step, id, "node.demote", detail.to_owned(), |node| node.desired_role = Role::Worker);
+    change(transaction, id, "node.demote", detail.to_owned(), |node| node.desired_role = Role::Worker);
     Ok(())
 }
 
 pub(super) fn set_role(
-    step: &mut Transaction<'_>,
+    transaction: &mut Transaction<'_>,
     id: &NodeId,
     to: Role,
     certificate: Option<&Certificate>,
 ) -> Result<(), Refusal> {
-    let node = step.state.known(id)?;
+    let node = transaction.state.known(id)?;
     let hostname = node.hostname.clone();
     let from = node.role;
     let desired = node.desired_role;
@@ -221,11 +221,11 @@ pub(super) fn set_role(
         return Err(Refusal::RoleNotDesired { node: hostname, desired });
     }
     if let Some(certificate) = certificate {
-        check_key(step.state, id, certificate)?;
+        check_key(transaction.state, id, certificate)?;
     }
     let leaves = to == Role::Worker && raft_id != 0;
     if from != to || leaves {
-        step.edit(id, |node| {
+        transaction.edit(id, |node| {
             node.role = to;
             if leaves {
                 node.raft_id = 0;
@@ -237,22 +237,22 @@ pub(super) fn set_role(
         } else {
             format!("{from} -> {to}")
         };
-        step.audit("node.role", hostname, detail);
+        transaction.audit("node.role", hostname, detail);
         if leaves {
-            step.retire_raft_id(raft_id);
-            suspect_machine::add_former_manager(step, id);
-            manager_keys::forget(step, id);
-            manager_keys::forget_finished(step);
+            transaction.retire_raft_id(raft_id);
+            suspect_machine::add_former_manager(transaction, id);
+            manager_keys::forget(transaction, id);
+            manager_keys::forget_finished(transaction);
         }
     }
     if let Some(certificate) = certificate {
-        take_certificate(step, id, certificate);
+        take_certificate(transaction, id, certificate);
     }
     Ok(())
 }
 
-pub(super) fn remove(step: &mut Transaction<'_>, id: &NodeId, force: bool) -> Result<(), Refusal> {
-    let node = step.state.known(id)?;
+pub(super) fn remove(transaction: &mut Transaction<'_>, id: &NodeId, force: bool) -> Result<(), Refusal> {
+    let node = transaction.state.known(id)?;
     let hostname = node.hostname.clone();
     let down = node.state == NodeState::Down;
     if node.is_in_raft() {
@@ -261,37 +261,37 @@ pub(super) fn remove(step: &mut Transaction<'_>, id: &NodeId, force: bool) -> Re
     if !down && !force {
         return Err(Refusal::NodeNotDown { node: hostname });
     }
-    let left = add_tombstone(step, id);
+    let left = add_tombstone(transaction, id);
     let forced = if down { "" } else { ", by force" };
-    step.audit("node.rm", hostname, format!("{left}{forced}"));
+    transaction.audit("node.rm", hostname, format!("{left}{forced}"));
     Ok(())
 }
 
 /// Makes this manager the only one, after the quorum was lost for good.
-pub(super) fn force_new_cluster(step: &mut Transaction<'_>, survivor: &Node) -> Result<(), Refusal> {
-    check_survivor(step, survivor)?;
-    let others = step.state.managers().filter(|node| node.id != survivor.id);
+pub(super) fn force_new_cluster(transaction: &mut Transaction<'_>, survivor: &Node) -> Result<(), Refusal> {
+    check_survivor(transaction, survivor)?;
+    let others = transaction.state.managers().filter(|node| node.id != survivor.id);
     let others: Vec<(NodeId, String)> = others.map(|node| (node.id.clone(), node.hostname.clone())).collect();
     // The other managers may still run and have a quorum without the survivor, unless there was at most one. A new
     // manager comes from a backup, so the whole old cluster may still run.
-    if others.len() > 1 || !step.state.nodes().contains_key(&survivor.id) {
-        cluster::hold_outside(step);
+    if others.len() > 1 || !transaction.state.nodes().contains_key(&survivor.id) {
+        cluster::hold_outside(transaction);
     }
-    install_survivor(step, survivor);
-    suspect_machine::add_workers(step, step.now_ms);
+    install_survivor(transaction, survivor);
+    suspect_machine::add_workers(transaction, transaction.now_ms);
     for (id, hostname) in &others {
-        suspect_machine::add_former_manager(step, id);
-        let left = add_tombstone(step, id);
-        step.audit("node.rm", hostname, format!("{left}, as a new cluster was forced"));
+        suspect_machine::add_former_manager(transaction, id);
+        let left = add_tombstone(transaction, id);
+        transaction.audit("node.rm", hostname, format!("{left}, as a new cluster was forced"));
     }
     let detail = format!("the only manager; {} removed", counted(others.len(), "other manager"));
-    step.audit("cluster.force-new", &survivor.hostname, detail);
-    manager_keys::forget_finished(step);
+    transaction.audit("cluster.force-new", &survivor.hostname, detail);
+    manager_keys::forget_finished(transaction);
     Ok(())
 }
 
-fn check_survivor(step: &Transaction<'_>, survivor: &Node) -> Result<(), Refusal> {
-    let state = &*step.state;
+fn check_survivor(transaction: &Transaction<'_>, survivor: &Node) -> Result<(), Refusal> {
+    let state = &*transaction.state;
     let id = survivor.id.to_string();
     if state.subject_removed(&id) {
         return Err(Refusal::IdRetired { noun: Noun::Node, id });
@@ -304,11 +304,11 @@ fn check_survivor(step: &Transaction<'_>, survivor: &Node) -> Result<(), Refusal
     }
 }
 
-fn install_survivor(step: &mut Transaction<'_>, survivor: &Node) {
+fn install_survivor(transaction: &mut Transaction<'_>, survivor: &Node) {
     let manager = Node { role: Role::Manager, desired_role: Role::Manager, ..survivor.clone() };
-    let Some(known) = step.state.nodes().get(&survivor.id).cloned() else {
-        let new = Node { created_at_ms: step.now_ms, state_since_ms: step.now_ms, ..manager };
-        return step.insert(survivor.id.clone(), new);
+    let Some(known) = transaction.state.nodes().get(&survivor.id).cloned() else {
+        let new = Node { created_at_ms: transaction.now_ms, state_since_ms: transaction.now_ms, ..manager };
+        return transaction.insert(survivor.id.clone(), new);
     };
     let kept = Node {
         availability: known.availability,
@@ -322,26 +322,26 @@ fn install_survivor(step: &mut Transaction<'_>, survivor: &Node) {
     }
     if kept.raft_id != known.raft_id {
         // The manager has new storage, and so new keys.
-        step.retire_raft_id(known.raft_id);
-        manager_keys::forget(step, &known.id);
+        transaction.retire_raft_id(known.raft_id);
+        manager_keys::forget(transaction, &known.id);
     }
-    step.edit(&known.id, |node| *node = kept);
+    transaction.edit(&known.id, |node| *node = kept);
 }
 
 /// Removes the node. Its tasks become orphans, and its missing erasure receipts are no longer expected.
-fn add_tombstone(step: &mut Transaction<'_>, id: &NodeId) -> String {
-    let tasks: Vec<TaskId> = step.state.tasks_on(id).map(|task| task.id.clone()).collect();
-    let reason = format!("node {} was removed", step.hostname(id));
+fn add_tombstone(transaction: &mut Transaction<'_>, id: &NodeId) -> String {
+    let tasks: Vec<TaskId> = transaction.state.tasks_on(id).map(|task| task.id.clone()).collect();
+    let reason = format!("node {} was removed", transaction.hostname(id));
     for task in &tasks {
-        orphan(step, task, &reason);
+        orphan(transaction, task, &reason);
     }
-    let owed = step.state.holdings_on(id).filter(|(_, holding)| holding.is_live());
+    let owed = transaction.state.holdings_on(id).filter(|(_, holding)| holding.is_live());
     let owed: Vec<HoldingKey> = owed.map(|(key, _)| key.clone()).collect();
     for key in &owed {
-        holding::mark_unconfirmed(step, key);
+        holding::mark_unconfirmed(transaction, key);
     }
-    step.remove_node(id);
-    manager_keys::forget(step, id);
+    transaction.remove_node(id);
+    manager_keys::forget(transaction, id);
     let receipts = counted(owed.len(), "erasure receipt");
     format!("{} left, {receipts} never came", counted(tasks.len(), "task"))
 }

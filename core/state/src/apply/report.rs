@@ -19,55 +19,55 @@ use crate::refusal::Refusal;
 const MISMATCH: &str = "the bytes read back are not this version's";
 
 pub(super) fn apply(
-    step: &mut Transaction<'_>,
+    transaction: &mut Transaction<'_>,
     node: &NodeId,
     tasks: &[TaskReport],
     receipts: &[Receipt],
     inventory: bool,
     syncing: &BTreeMap<TaskId, Syncing>,
 ) -> Result<(), Refusal> {
-    step.state.known(node)?;
+    transaction.state.known(node)?;
     let (stuck, others): (Vec<&Receipt>, Vec<&Receipt>) =
         receipts.iter().partition(|receipt| may_be_failed_erasure(receipt, tasks));
     for receipt in others.iter().filter(|receipt| receipt.state == HoldingState::Present) {
-        add_insertion(step, &key_in(node, receipt));
+        add_insertion(transaction, &key_in(node, receipt));
     }
     for receipt in others {
-        take_receipt(step, node, receipt);
+        take_receipt(transaction, node, receipt);
     }
     if inventory {
-        apply_inventory(step, node, receipts);
+        apply_inventory(transaction, node, receipts);
     }
     for report in tasks {
-        take_status(step, node, report, syncing.get(&report.task));
+        take_status(transaction, node, report, syncing.get(&report.task));
     }
     // Files that never arrived were marked as erased when their task ended. Other failed files still exist on the
     // worker.
     for receipt in stuck {
-        take_receipt(step, node, receipt);
+        take_receipt(transaction, node, receipt);
     }
     let erased = receipts.iter().filter(|receipt| receipt.state == HoldingState::Erased);
     let erased = erased.map(|receipt| key_in(node, receipt));
     for key in erased.clone() {
-        expect_again(step, &key);
+        expect_again(transaction, &key);
     }
-    suspect_machine::note_erasures(step, node, erased);
+    suspect_machine::note_erasures(transaction, node, erased);
     Ok(())
 }
 
 /// A worker that reaches no manager for a whole lease erases its files, even those that it should still have. They will
 /// be delivered again, so the holding is pending from now on, and a revoke waits for another receipt.
-fn expect_again(step: &mut Transaction<'_>, key: &HoldingKey) {
+fn expect_again(transaction: &mut Transaction<'_>, key: &HoldingKey) {
     let is_erased = |holding: &Holding| holding.state == HoldingState::Erased;
-    if step.state.holdings().get(key).is_some_and(is_erased) && is_claimed(step, key) {
-        step.edit_holding(key, |holding| holding.state = HoldingState::Pending);
+    if transaction.state.holdings().get(key).is_some_and(is_erased) && is_claimed(transaction, key) {
+        transaction.edit_holding(key, |holding| holding.state = HoldingState::Pending);
     }
 }
 
 /// Whether the file is still to be delivered. Reports that it is missing are ignored until then.
-fn awaits_delivery(step: &Transaction<'_>, key: &HoldingKey) -> bool {
+fn awaits_delivery(transaction: &Transaction<'_>, key: &HoldingKey) -> bool {
     let pending = |holding: &Holding| holding.state == HoldingState::Pending && !holding.owed;
-    step.state.holdings().get(key).is_some_and(pending) && is_claimed(step, key)
+    transaction.state.holdings().get(key).is_some_and(pending) && is_claimed(transaction, key)
 }
 
 /// Whether the receipt may report a failed erasure. A rejected task failed to get its files, so it has none to erase.
@@ -76,29 +76,29 @@ fn may_be_failed_erasure(receipt: &Receipt, tasks: &[TaskReport]) -> bool {
     receipt.state == HoldingState::Failed && !tasks.iter().any(rejected)
 }
 
-fn take_receipt(step: &mut Transaction<'_>, node: &NodeId, receipt: &Receipt) {
+fn take_receipt(transaction: &mut Transaction<'_>, node: &NodeId, receipt: &Receipt) {
     let key = key_in(node, receipt);
-    if !step.state.holdings().contains_key(&key) || step.state.open_copy(&key).is_some() {
+    if !transaction.state.holdings().contains_key(&key) || transaction.state.open_copy(&key).is_some() {
         return;
     }
-    let known = step.state.secrets().contains_key(&key.secret);
+    let known = transaction.state.secrets().contains_key(&key.secret);
     match receipt.state {
         HoldingState::Pending | HoldingState::Unconfirmed => {}
-        HoldingState::Present | HoldingState::Failed if !known => note_unverified(step, &key, receipt.state),
-        HoldingState::Erased if awaits_delivery(step, &key) => {}
-        HoldingState::Erased => erase(step, &key, &describe_erasure(&key, &receipt.message)),
-        HoldingState::Failed => failed(step, &key, &shorten(&receipt.message, 500)),
-        HoldingState::Present if proves(step, &key, receipt) => present(step, &key),
-        HoldingState::Present => failed(step, &key, MISMATCH),
+        HoldingState::Present | HoldingState::Failed if !known => note_unverified(transaction, &key, receipt.state),
+        HoldingState::Erased if awaits_delivery(transaction, &key) => {}
+        HoldingState::Erased => erase(transaction, &key, &describe_erasure(&key, &receipt.message)),
+        HoldingState::Failed => failed(transaction, &key, &shorten(&receipt.message, 500)),
+        HoldingState::Present if proves(transaction, &key, receipt) => present(transaction, &key),
+        HoldingState::Present => failed(transaction, &key, MISMATCH),
     }
 }
 
 /// Records that a file of a removed secret has arrived, although its value can no longer be verified. As long as it was
 /// pending, it would count as erased without a receipt. Since format 6.
-fn note_unverified(step: &mut Transaction<'_>, key: &HoldingKey, state: HoldingState) {
-    let is_pending = step.state.holdings().get(key).is_some_and(|holding| holding.state == HoldingState::Pending);
-    if is_pending && step.state.format() >= 6 {
-        step.edit_holding(key, |holding| holding.state = state);
+fn note_unverified(transaction: &mut Transaction<'_>, key: &HoldingKey, state: HoldingState) {
+    let is_pending = transaction.state.holdings().get(key).is_some_and(|holding| holding.state == HoldingState::Pending);
+    if is_pending && transaction.state.format() >= 6 {
+        transaction.edit_holding(key, |holding| holding.state = state);
     }
 }
 
@@ -106,118 +106,118 @@ fn key_in(node: &NodeId, receipt: &Receipt) -> HoldingKey {
     HoldingKey::new(&receipt.secret, receipt.version, node, &receipt.task, &receipt.target)
 }
 
-fn proves(step: &Transaction<'_>, key: &HoldingKey, receipt: &Receipt) -> bool {
-    let version = step.state.version(&key.secret, key.version);
+fn proves(transaction: &Transaction<'_>, key: &HoldingKey, receipt: &Receipt) -> bool {
+    let version = transaction.state.version(&key.secret, key.version);
     version.is_some_and(|version| receipt.digest == Some(version.receipt_digest))
 }
 
-fn present(step: &mut Transaction<'_>, key: &HoldingKey) {
-    let Some(holding) = step.state.holdings().get(key) else {
+fn present(transaction: &mut Transaction<'_>, key: &HoldingKey) {
+    let Some(holding) = transaction.state.holdings().get(key) else {
         return;
     };
     if holding.state == HoldingState::Present && holding.proven {
         return;
     }
     // A worker that cannot watch files says nothing, so what was known while there was no file no longer holds.
-    let is_expanded_at_last = holding.state == HoldingState::Failed && step.state.is_template(&key.secret);
-    if is_expanded_at_last && step.state.format() >= 8 && step.state.reading(key) == Some(Reading::Watched) {
-        step.set_reading(key, None);
+    let is_expanded_at_last = holding.state == HoldingState::Failed && transaction.state.is_template(&key.secret);
+    if is_expanded_at_last && transaction.state.format() >= 8 && transaction.state.reading(key) == Some(Reading::Watched) {
+        transaction.set_reading(key, None);
     }
-    change(step, key, HoldingState::Present, "");
-    step.audit_receipt(ReceiptKind::Delivery, key, Outcome::Ok, &format!("{}, proven", describe_target(key)));
-    erase_undelivered(step, key);
+    change(transaction, key, HoldingState::Present, "");
+    transaction.audit_receipt(ReceiptKind::Delivery, key, Outcome::Ok, &format!("{}, proven", describe_target(key)));
+    erase_undelivered(transaction, key);
 }
 
-fn failed(step: &mut Transaction<'_>, key: &HoldingKey, message: &str) {
-    let Some(holding) = step.state.holdings().get(key) else {
+fn failed(transaction: &mut Transaction<'_>, key: &HoldingKey, message: &str) {
+    let Some(holding) = transaction.state.holdings().get(key) else {
         return;
     };
-    let task = step.state.tasks().get(&key.task);
+    let task = transaction.state.tasks().get(&key.task);
     let ended_without = !holding.is_live() && task.is_none_or(|task| task.status.state.is_final());
     let is_known = holding.state == HoldingState::Failed && holding.message == message;
     if is_known || ended_without {
         return;
     }
     // A template that was never expanded has no file, so its worker will report no reads of it.
-    let was_never_written = holding.state == HoldingState::Pending && step.state.is_template(&key.secret);
-    if was_never_written && step.state.format() >= 8 && step.state.reading(key).is_none() {
-        step.set_reading(key, Some(Reading::Watched));
+    let was_never_written = holding.state == HoldingState::Pending && transaction.state.is_template(&key.secret);
+    if was_never_written && transaction.state.format() >= 8 && transaction.state.reading(key).is_none() {
+        transaction.set_reading(key, Some(Reading::Watched));
     }
-    change(step, key, HoldingState::Failed, message);
+    change(transaction, key, HoldingState::Failed, message);
     let detail = format!("{}: {message}", describe_target(key));
-    step.audit_receipt(ReceiptKind::Delivery, key, Outcome::Failed, &detail);
+    transaction.audit_receipt(ReceiptKind::Delivery, key, Outcome::Failed, &detail);
 }
 
 /// Records that the file is there, or may be. If its task does not need it, it has to be erased, so a version that was
 /// destroyed because all its files were erased is not destroyed any more.
-fn change(step: &mut Transaction<'_>, key: &HoldingKey, state: HoldingState, message: &str) {
-    let is_needed = is_needed(step, key);
-    step.edit_holding(key, |holding| {
+fn change(transaction: &mut Transaction<'_>, key: &HoldingKey, state: HoldingState, message: &str) {
+    let is_needed = is_needed(transaction, key);
+    transaction.edit_holding(key, |holding| {
         holding.state = state;
         holding.proven = state == HoldingState::Present;
         holding.owed |= !is_needed;
         message.clone_into(&mut holding.message);
     });
-    if step.state.holdings().get(key).is_some_and(|holding| holding.owed) {
-        version::reopen(step, &key.secret, key.version);
+    if transaction.state.holdings().get(key).is_some_and(|holding| holding.owed) {
+        version::reopen(transaction, &key.secret, key.version);
     }
 }
 
 /// Marks versions as erased that were assigned and removed before the worker received them, so that it sends no receipt
 /// for them. A receipt for the version that has replaced them at the same target proves that they are not there.
-fn erase_undelivered(step: &mut Transaction<'_>, now_there: &HoldingKey) {
+fn erase_undelivered(transaction: &mut Transaction<'_>, now_there: &HoldingKey) {
     // A receipt may be late, and whatever was assigned after its file may still be on the way to the worker.
-    let is_current = is_needed(step, now_there);
+    let is_current = is_needed(transaction, now_there);
     let was_replaced = |key: &HoldingKey| {
-        step.state.format() < 8 || is_current && key.secret == now_there.secret && key.version < now_there.version
+        transaction.state.format() < 8 || is_current && key.secret == now_there.secret && key.version < now_there.version
     };
-    let unseen = step.state.holdings_of_task(&now_there.task).filter(|(key, holding)| {
+    let unseen = transaction.state.holdings_of_task(&now_there.task).filter(|(key, holding)| {
         let other = key.target == now_there.target && *key != now_there;
         other && holding.state == HoldingState::Pending && holding.owed && was_replaced(key)
     });
     let keys: Vec<HoldingKey> = unseen.map(|(key, _)| key.clone()).collect();
     for key in keys {
-        erase(step, &key, &format!("{}, replaced before it arrived", describe_target(&key)));
+        erase(transaction, &key, &format!("{}, replaced before it arrived", describe_target(&key)));
     }
 }
 
 /// Marks files as erased that are missing in the worker's inventory. Files that the worker could not erase count as
 /// present.
-fn apply_inventory(step: &mut Transaction<'_>, node: &NodeId, receipts: &[Receipt]) {
+fn apply_inventory(transaction: &mut Transaction<'_>, node: &NodeId, receipts: &[Receipt]) {
     let there = |state| matches!(state, HoldingState::Present | HoldingState::Failed);
     let present = receipts.iter().filter(|receipt| there(receipt.state));
     let named: BTreeSet<HoldingKey> = present.map(|receipt| key_in(node, receipt)).collect();
-    suspect_machine::note_inventory(step, node, &named);
-    let missing = step.state.holdings_on(node).filter(|(key, holding)| holding.is_live() && !named.contains(key));
+    suspect_machine::note_inventory(transaction, node, &named);
+    let missing = transaction.state.holdings_on(node).filter(|(key, holding)| holding.is_live() && !named.contains(key));
     let missing: Vec<HoldingKey> = missing.map(|(key, _)| key.clone()).collect();
     for key in missing {
-        let claimed = is_claimed(step, &key);
-        let state = step.state.holdings().get(&key).map(|holding| holding.state);
+        let claimed = is_claimed(transaction, &key);
+        let state = transaction.state.holdings().get(&key).map(|holding| holding.state);
         let unseen = state == Some(HoldingState::Pending);
         // An inventory does not repeat why a file is missing, so the reason has to stay.
-        if claimed && state == Some(HoldingState::Failed) && step.state.format() >= 7 {
+        if claimed && state == Some(HoldingState::Failed) && transaction.state.format() >= 7 {
             continue;
         }
         // The leader may have sent the file after the worker had listed its files. If it is withdrawn meanwhile, the
         // worker confirms the erasure, or the leader does so for a file that it has not sent.
-        if unseen && (claimed || step.state.format() >= 5) {
+        if unseen && (claimed || transaction.state.format() >= 5) {
             continue;
         }
-        erase(step, &key, &format!("{}, not in the worker's inventory", describe_target(&key)));
+        erase(transaction, &key, &format!("{}, not in the worker's inventory", describe_target(&key)));
         if claimed {
             // The task still needs the file, so it will be delivered again.
-            step.edit_holding(&key, |holding| holding.state = HoldingState::Pending);
+            transaction.edit_holding(&key, |holding| holding.state = HoldingState::Pending);
         }
     }
 }
 
 /// Whether the file is assigned to a live task. What a template inserts is not assigned.
-fn is_claimed(step: &Transaction<'_>, key: &HoldingKey) -> bool {
-    key.insertion().is_none() && is_needed(step, key)
+fn is_claimed(transaction: &Transaction<'_>, key: &HoldingKey) -> bool {
+    key.insertion().is_none() && is_needed(transaction, key)
 }
 
-fn take_status(step: &mut Transaction<'_>, node: &NodeId, report: &TaskReport, syncing: Option<&Syncing>) {
-    let Some(task) = step.state.tasks().get(&report.task) else {
+fn take_status(transaction: &mut Transaction<'_>, node: &NodeId, report: &TaskReport, syncing: Option<&Syncing>) {
+    let Some(task) = transaction.state.tasks().get(&report.task) else {
         return;
     };
     if task.node.as_ref() != Some(node) || !is_change(task, report.state) {
@@ -226,9 +226,9 @@ fn take_status(step: &mut Transaction<'_>, node: &NodeId, report: &TaskReport, s
     let moved = report.state != task.status.state;
     let status = TaskStatus {
         state: report.state,
-        since_ms: if moved { step.now_ms } else { task.status.since_ms },
+        since_ms: if moved { transaction.now_ms } else { task.status.since_ms },
         running_since_ms: if moved && report.state == TaskState::Running {
-            step.now_ms
+            transaction.now_ms
         } else {
             task.status.running_since_ms
         },
@@ -240,14 +240,14 @@ fn take_status(step: &mut Transaction<'_>, node: &NodeId, report: &TaskReport, s
         health: shorten(&report.health, 500),
     };
     let is_same = task.status == status;
-    let syncing = if step.state.syncs_swarm(task) { syncing.cloned() } else { None };
-    step.set_syncing(&report.task, syncing);
+    let syncing = if transaction.state.syncs_swarm(task) { syncing.cloned() } else { None };
+    transaction.set_syncing(&report.task, syncing);
     if is_same {
         return;
     }
-    step.edit(&report.task, |task| task.status = status);
+    transaction.edit(&report.task, |task| task.status = status);
     if report.state.is_final() {
-        ended(step, &report.task);
+        ended(transaction, &report.task);
     }
 }
 
@@ -258,10 +258,10 @@ fn is_change(task: &Task, state: TaskState) -> bool {
 }
 
 /// Removes the files of an ended task. Delivered files must be erased; files that were never confirmed count as erased.
-fn ended(step: &mut Transaction<'_>, task: &TaskId) {
-    erase_unconfirmed(step, task, "the task ended without it");
-    cut_task(step, task);
-    open_copy::swarm::forget_if_rejected(step, task);
+fn ended(transaction: &mut Transaction<'_>, task: &TaskId) {
+    erase_unconfirmed(transaction, task, "the task ended without it");
+    cut_task(transaction, task);
+    open_copy::swarm::forget_if_rejected(transaction, task);
 }
 
 /// The text for the audit chain, with the worker's reason if it gave one.
@@ -281,14 +281,14 @@ fn describe_target(key: &HoldingKey) -> String {
 
 /// Records whether programs have read their files. Ignores files that the worker was not given. The first read of a
 /// version counts, until the program has read another version at the same target.
-pub(super) fn take_reads(step: &mut Transaction<'_>, node: &NodeId, reads: &[ReadReceipt]) {
+pub(super) fn take_reads(transaction: &mut Transaction<'_>, node: &NodeId, reads: &[ReadReceipt]) {
     for read in reads {
         let key = HoldingKey::new(&read.secret, read.version, node, &read.task, &read.target);
-        let before = step.state.reading(&key);
-        let known = step.state.holdings().contains_key(&key);
+        let before = transaction.state.reading(&key);
+        let known = transaction.state.holdings().contains_key(&key);
         let is_change = match (before, read.reading) {
             (Some(Reading::Read(first_ms)), Some(Reading::Read(at_ms))) => {
-                has_read_another(step, &key, first_ms, at_ms)
+                has_read_another(transaction, &key, first_ms, at_ms)
             }
             (Some(Reading::Read(_)), _) => false,
             (before, now) => before != now,
@@ -296,18 +296,18 @@ pub(super) fn take_reads(step: &mut Transaction<'_>, node: &NodeId, reads: &[Rea
         if !known || !is_change {
             continue;
         }
-        step.set_reading(&key, read.reading);
+        transaction.set_reading(&key, read.reading);
         if let Some(Reading::Read(_)) = read.reading {
-            step.audit_receipt(ReceiptKind::Read, &key, Outcome::Ok, &describe_target(&key));
+            transaction.audit_receipt(ReceiptKind::Read, &key, Outcome::Ok, &describe_target(&key));
         }
     }
 }
 
 /// Whether the program has read another version at the target after `from_ms` and not after `to_ms`. A version that
 /// returns then counts as read again.
-fn has_read_another(step: &Transaction<'_>, key: &HoldingKey, from_ms: i64, to_ms: i64) -> bool {
-    let mut others = step.state.holdings_of_task(&key.task).filter(|(other, _)| other.target == key.target);
-    others.any(|(other, _)| match step.state.reading(other) {
+fn has_read_another(transaction: &Transaction<'_>, key: &HoldingKey, from_ms: i64, to_ms: i64) -> bool {
+    let mut others = transaction.state.holdings_of_task(&key.task).filter(|(other, _)| other.target == key.target);
+    others.any(|(other, _)| match transaction.state.reading(other) {
         Some(Reading::Read(at_ms)) => other != key && from_ms < at_ms && at_ms <= to_ms,
         _ => false,
     })

@@ -18,74 +18,74 @@ use crate::refusal::Refusal;
 
 /// Revokes one version, or all of them.
 pub(super) fn apply(
-    step: &mut Transaction<'_>,
+    transaction: &mut Transaction<'_>,
     id: &SecretId,
     version: Option<u32>,
     expected: Option<u64>,
 ) -> Result<(), Refusal> {
-    check_unchanged(step.state.known(id)?.version_index, expected)?;
+    check_unchanged(transaction.state.known(id)?.version_index, expected)?;
     match version {
-        None => revoke_all(step, id),
-        Some(number) => revoke_version(step, id, number),
+        None => revoke_all(transaction, id),
+        Some(number) => revoke_version(transaction, id, number),
     }
 }
 
 /// Revokes a value, and orders every manager to destroy the key of its old records.
 pub(super) fn shred(
-    step: &mut Transaction<'_>,
+    transaction: &mut Transaction<'_>,
     id: &SecretId,
     version: Option<u32>,
     expected: Option<u64>,
 ) -> Result<(), Refusal> {
-    manager_keys::check_room(step.state)?;
-    match apply(step, id, version, expected) {
+    manager_keys::check_room(transaction.state)?;
+    match apply(transaction, id, version, expected) {
         // The value may be revoked already, but records from before can still be read.
         Ok(()) | Err(Refusal::AlreadyRevoked { .. } | Refusal::VersionAlreadyRevoked { .. }) => {}
         Err(refusal) => return Err(refusal),
     }
-    let secret = step.state.known(id)?;
+    let secret = transaction.state.known(id)?;
     let name = secret.name.to_string();
     let versions = version.map_or_else(|| secret.versions.keys().copied().collect(), |number| vec![number]);
     let description = version_list(&versions);
-    credential::mark_shredded(step, id, &versions);
-    let order = manager_keys::give(step, OrderReason::Shred { secret: id.clone(), name: name.clone(), versions });
-    let detail = format!("{description}: DEK order {order}, {}", manager_keys::owed(step.state, order));
-    step.audit("secret.shred", name, detail);
+    credential::mark_shredded(transaction, id, &versions);
+    let order = manager_keys::give(transaction, OrderReason::Shred { secret: id.clone(), name: name.clone(), versions });
+    let detail = format!("{description}: DEK order {order}, {}", manager_keys::owed(transaction.state, order));
+    transaction.audit("secret.shred", name, detail);
     Ok(())
 }
 
 /// Revokes every version, and removes the grants too.
-fn revoke_all(step: &mut Transaction<'_>, id: &SecretId) -> Result<(), Refusal> {
-    let secret = step.state.known(id)?;
+fn revoke_all(transaction: &mut Transaction<'_>, id: &SecretId) -> Result<(), Refusal> {
+    let secret = transaction.state.known(id)?;
     let name = secret.name.to_string();
     let live = live_versions(secret);
-    let services: Vec<ServiceId> = step.state.services_with(id).map(|service| service.id.clone()).collect();
+    let services: Vec<ServiceId> = transaction.state.services_with(id).map(|service| service.id.clone()).collect();
     if live.is_empty() && services.is_empty() {
         return Err(Refusal::AlreadyRevoked { secret: name });
     }
 
-    end(step, id, RotationPhase::Failed, "the secret was revoked");
+    end(transaction, id, RotationPhase::Failed, "the secret was revoked");
     for service in &services {
-        step.edit(service, |service| {
+        transaction.edit(service, |service| {
             service.spec.grants.retain(|grant| grant.secret != *id);
             if let Some(previous) = &mut service.previous {
                 previous.grants.retain(|grant| grant.secret != *id);
             }
         });
     }
-    credential::include_other_account(step, id);
-    let owed = withdraw(step, id, &live, |_| true);
+    credential::include_other_account(transaction, id);
+    let owed = withdraw(transaction, id, &live, |_| true);
     let note = format!("every version, cut from {}, {owed}", counted(services.len(), "service"));
-    step.audit_event(&Event::Revoked { versions: Versions::all(&name), note: &note });
+    transaction.audit_event(&Event::Revoked { versions: Versions::all(&name), note: &note });
     for number in live {
-        version::finish_revoked(step, id, number);
+        version::finish_revoked(transaction, id, number);
     }
     Ok(())
 }
 
 /// Revokes one version and keeps the grants. Without its current version, the secret has none until the next rotation.
-fn revoke_version(step: &mut Transaction<'_>, id: &SecretId, number: u32) -> Result<(), Refusal> {
-    let secret = step.state.known(id)?;
+fn revoke_version(transaction: &mut Transaction<'_>, id: &SecretId, number: u32) -> Result<(), Refusal> {
+    let secret = transaction.state.known(id)?;
     let name = secret.name.to_string();
     if !secret.versions.contains_key(&number) {
         return Err(Refusal::VersionNotFound { secret: name, version: number });
@@ -94,12 +94,12 @@ fn revoke_version(step: &mut Transaction<'_>, id: &SecretId, number: u32) -> Res
         return Err(Refusal::VersionAlreadyRevoked { secret: name, version: number });
     }
 
-    if step.state.running_rotation(id).is_some_and(|rotation| rotation.to == number) {
-        end(step, id, RotationPhase::Failed, &format!("v{number} was revoked"));
+    if transaction.state.running_rotation(id).is_some_and(|rotation| rotation.to == number) {
+        end(transaction, id, RotationPhase::Failed, &format!("v{number} was revoked"));
     }
-    let owed = withdraw(step, id, &[number], |version| version == number);
-    step.audit_event(&Event::Revoked { versions: Versions::one(&name, number), note: &owed });
-    version::finish_revoked(step, id, number);
+    let owed = withdraw(transaction, id, &[number], |version| version == number);
+    transaction.audit_event(&Event::Revoked { versions: Versions::one(&name, number), note: &owed });
+    version::finish_revoked(transaction, id, number);
     Ok(())
 }
 
@@ -110,30 +110,30 @@ fn live_versions(secret: &Secret) -> Vec<u32> {
 
 /// Deletes the values of the `live` versions, and orders the erasure of all files whose version `is_affected`. Returns
 /// how many workers have to confirm it, as `2 erasure receipts owed`.
-fn withdraw(step: &mut Transaction<'_>, id: &SecretId, live: &[u32], is_affected: impl Fn(u32) -> bool) -> String {
+fn withdraw(transaction: &mut Transaction<'_>, id: &SecretId, live: &[u32], is_affected: impl Fn(u32) -> bool) -> String {
     let has_one = |task: &&Task| task.files.iter().any(|file| file.secret == *id && is_affected(file.version));
-    let tasks: Vec<TaskId> = step.state.tasks_with(id).filter(has_one).map(|task| task.id.clone()).collect();
+    let tasks: Vec<TaskId> = transaction.state.tasks_with(id).filter(has_one).map(|task| task.id.clone()).collect();
     for task in &tasks {
-        step.edit(task, |task| task.files.retain(|file| file.secret != *id || !is_affected(file.version)));
-        holding::follow_files(step, task);
+        transaction.edit(task, |task| task.files.retain(|file| file.secret != *id || !is_affected(file.version)));
+        holding::follow_files(transaction, task);
     }
-    let keys = step.state.holdings_of_secret(id).map(|(key, _)| key).filter(|key| is_affected(key.version));
+    let keys = transaction.state.holdings_of_secret(id).map(|(key, _)| key).filter(|key| is_affected(key.version));
     let keys: Vec<HoldingKey> = keys.cloned().collect();
     let mut owing = 0;
     for key in &keys {
-        owing += usize::from(holding::cut(step, key));
-        open_copy::swarm::revoke(step, key);
+        owing += usize::from(holding::cut(transaction, key));
+        open_copy::swarm::revoke(transaction, key);
     }
-    retire::note_lost(step, id, |number| live.contains(&number), "revoked");
-    credential::revoke(step, id, &is_affected);
-    let now_ms = step.now_ms;
-    step.edit(id, |secret| {
+    retire::note_lost(transaction, id, |number| live.contains(&number), "revoked");
+    credential::revoke(transaction, id, &is_affected);
+    let now_ms = transaction.now_ms;
+    transaction.edit(id, |secret| {
         for number in live {
             secret.turn(*number, VersionState::Revoked, now_ms);
         }
         secret.current = secret.current.filter(|current| !live.contains(current));
     });
-    let open = keys.iter().filter(|key| step.state.open_copy(key).is_some()).count();
+    let open = keys.iter().filter(|key| transaction.state.open_copy(key).is_some()).count();
     match (owing, open) {
         (0, 0) => "no worker holds it".to_owned(),
         (owing, 0) => format!("{} owed", counted(owing, "erasure receipt")),

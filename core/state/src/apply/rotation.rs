@@ -22,30 +22,30 @@ use crate::validate;
 pub(super) const ROTATIONS_KEPT: usize = 10;
 
 /// Makes a new version current, and starts its rotation.
-pub(super) fn rotate(step: &mut Transaction<'_>, command: &RotateSecret) -> Result<(), Refusal> {
+pub(super) fn rotate(transaction: &mut Transaction<'_>, command: &RotateSecret) -> Result<(), Refusal> {
     let RotateSecret { secret: id, version: new, rotation, .. } = command;
-    let secret = step.state.known(id)?;
+    let secret = transaction.state.known(id)?;
     check_unchanged(secret.version_index, command.expected)?;
     check_size(&secret.name, new)?;
-    step.state.check_is_not_withdrawn(secret, new.fingerprint)?;
-    let (number, name) = step.state.next_version(secret)?;
+    transaction.state.check_is_not_withdrawn(secret, new.fingerprint)?;
+    let (number, name) = transaction.state.next_version(secret)?;
     if secret.versions.values().any(|version| version.id == new.id) {
         return Err(Refusal::IdTaken { noun: Noun::Secret, id: new.id.to_string() });
     }
-    if step.state.rotations().contains_key(rotation) {
+    if transaction.state.rotations().contains_key(rotation) {
         return Err(Refusal::IdTaken { noun: Noun::Rotation, id: rotation.to_string() });
     }
 
     let from = secret.current;
     let secret_name = secret.name.to_string();
     let same_value = secret.versions.values().rev().find(|version| version.fingerprint == new.fingerprint);
-    let same_as = if step.state.format() >= 6 { same_value.map(|version| version.number) } else { None };
+    let same_as = if transaction.state.format() >= 6 { same_value.map(|version| version.number) } else { None };
     // The newer rotation replaces a running one, so that a leaked value does not stay in use because a rollout is
     // stuck.
-    end(step, id, RotationPhase::Failed, &format!("overtaken by the rotation to v{number}"));
-    let version = version_of(step, new, number, &name);
-    let now_ms = step.now_ms;
-    step.edit(id, |secret| {
+    end(transaction, id, RotationPhase::Failed, &format!("overtaken by the rotation to v{number}"));
+    let version = version_of(transaction, new, number, &name);
+    let now_ms = transaction.now_ms;
+    transaction.edit(id, |secret| {
         if let Some(before) = secret.current {
             secret.turn(before, VersionState::Superseded, now_ms);
         }
@@ -53,10 +53,10 @@ pub(super) fn rotate(step: &mut Transaction<'_>, command: &RotateSecret) -> Resu
         secret.current = Some(number);
         secret.schedule_failure = None;
     });
-    start(step, command, from, number);
-    prune(step, id);
-    super::version::forget_oldest(step, id);
-    step.audit_event(&Event::Rotated { secret: &secret_name, from, to: number, name: &name, size: new.size, same_as });
+    start(transaction, command, from, number);
+    prune(transaction, id);
+    super::version::forget_oldest(transaction, id);
+    transaction.audit_event(&Event::Rotated { secret: &secret_name, from, to: number, name: &name, size: new.size, same_as });
     Ok(())
 }
 
@@ -78,7 +78,7 @@ impl State {
     }
 }
 
-fn start(step: &mut Transaction<'_>, command: &RotateSecret, from: Option<u32>, to: u32) {
+fn start(transaction: &mut Transaction<'_>, command: &RotateSecret, from: Option<u32>, to: u32) {
     let mut rotation = Rotation {
         id: command.rotation.clone(),
         secret: command.secret.clone(),
@@ -88,24 +88,24 @@ fn start(step: &mut Transaction<'_>, command: &RotateSecret, from: Option<u32>, 
         paused: false,
         cause: command.cause,
         progress: Vec::new(),
-        actor: step.actor.name.clone(),
+        actor: transaction.actor.name.clone(),
         message: String::new(),
-        started_at_ms: step.now_ms,
+        started_at_ms: transaction.now_ms,
         finished_at_ms: 0,
-        version_index: step.index,
+        version_index: transaction.index,
     };
-    rotation.progress = step.state.rotation_progress(&rotation);
-    step.insert(command.rotation.clone(), rotation);
-    forget_oldest(step, &command.secret);
+    rotation.progress = transaction.state.rotation_progress(&rotation);
+    transaction.insert(command.rotation.clone(), rotation);
+    forget_oldest(transaction, &command.secret);
 }
 
-fn forget_oldest(step: &mut Transaction<'_>, secret: &SecretId) {
-    let over = step.state.rotations_of(secret).filter(|rotation| rotation.phase.is_final());
+fn forget_oldest(transaction: &mut Transaction<'_>, secret: &SecretId) {
+    let over = transaction.state.rotations_of(secret).filter(|rotation| rotation.phase.is_final());
     let mut over: Vec<(u32, RotationId)> = over.map(|rotation| (rotation.to, rotation.id.clone())).collect();
     over.sort();
     let surplus = over.len().saturating_sub(ROTATIONS_KEPT);
     for (_, id) in over.drain(..surplus) {
-        step.remove_rotation(&id);
+        transaction.remove_rotation(&id);
     }
 }
 
@@ -114,20 +114,20 @@ fn version_or_none(number: Option<u32>) -> String {
 }
 
 pub(super) fn advance(
-    step: &mut Transaction<'_>,
+    transaction: &mut Transaction<'_>,
     id: &RotationId,
     phase: RotationPhase,
     progress: &[RotationProgress],
     message: &str,
 ) -> Result<(), Refusal> {
-    let before = step.state.known(id)?.clone();
-    check_step(step.state, &before, phase)?;
+    let before = transaction.state.known(id)?.clone();
+    check_step(transaction.state, &before, phase)?;
     let message = shorten(message, 500);
     if before.phase == phase && before.progress == progress && before.message == message {
         return Ok(());
     }
-    let now_ms = step.now_ms;
-    step.edit(id, |rotation| {
+    let now_ms = transaction.now_ms;
+    transaction.edit(id, |rotation| {
         rotation.phase = phase;
         rotation.paused &= !phase.is_final() && phase != RotationPhase::RollingBack;
         rotation.progress = progress.to_vec();
@@ -138,21 +138,21 @@ pub(super) fn advance(
     });
     if before.phase != phase {
         if phase == RotationPhase::RollingBack {
-            return_to_previous_version(step, &before);
+            return_to_previous_version(transaction, &before);
         }
-        record(step, &before, phase, &message);
+        record(transaction, &before, phase, &message);
         if phase.is_final() {
-            prune(step, &before.secret);
-            announce_next_rotation(step, &before.secret);
+            prune(transaction, &before.secret);
+            announce_next_rotation(transaction, &before.secret);
         }
     }
     Ok(())
 }
 
 /// Clients see in the secret when it is due, which depends on how its last rotation has ended.
-fn announce_next_rotation(step: &mut Transaction<'_>, id: &SecretId) {
-    if step.state.secrets().get(id).is_some_and(|secret| secret.schedule.is_some()) {
-        step.put(ObjectKey::Secret(id.clone()));
+fn announce_next_rotation(transaction: &mut Transaction<'_>, id: &SecretId) {
+    if transaction.state.secrets().get(id).is_some_and(|secret| secret.schedule.is_some()) {
+        transaction.put(ObjectKey::Secret(id.clone()));
     }
 }
 
@@ -188,9 +188,9 @@ fn check_previous_version(state: &State, rotation: &Rotation) -> Result<(), Refu
     Err(Refusal::NothingToReturnTo { secret: state.secret_name(&rotation.secret).to_owned() })
 }
 
-fn return_to_previous_version(step: &mut Transaction<'_>, rotation: &Rotation) {
-    let now_ms = step.now_ms;
-    step.edit(&rotation.secret, |secret| {
+fn return_to_previous_version(transaction: &mut Transaction<'_>, rotation: &Rotation) {
+    let now_ms = transaction.now_ms;
+    transaction.edit(&rotation.secret, |secret| {
         secret.turn(rotation.to, VersionState::Failed, now_ms);
         if let Some(before) = rotation.from {
             secret.turn(before, VersionState::Current, now_ms);
@@ -199,8 +199,8 @@ fn return_to_previous_version(step: &mut Transaction<'_>, rotation: &Rotation) {
     });
 }
 
-fn record(step: &mut Transaction<'_>, rotation: &Rotation, phase: RotationPhase, message: &str) {
-    let name = step.state.secret_name(&rotation.secret).to_owned();
+fn record(transaction: &mut Transaction<'_>, rotation: &Rotation, phase: RotationPhase, message: &str) {
+    let name = transaction.state.secret_name(&rotation.secret).to_owned();
     let from = version_or_none(rotation.from);
     let to = rotation.to;
     let reason = if message.is_empty() { String::new() } else { format!(": {message}") };
@@ -211,13 +211,13 @@ fn record(step: &mut Transaction<'_>, rotation: &Rotation, phase: RotationPhase,
         RotationPhase::RolledBack => ("rotation.rollback", Outcome::Ok, format!("everything is back at {from}")),
         RotationPhase::Failed => ("rotation.failed", Outcome::Failed, format!("{from} -> v{to}{reason}")),
     };
-    step.audit_outcome(action, name, outcome, detail);
+    transaction.audit_outcome(action, name, outcome, detail);
 }
 
 /// Pauses, resumes or cancels a rotation. Does nothing if the rotation has that state already.
-pub(super) fn steer(step: &mut Transaction<'_>, id: &RotationId, steer: RotationSteer) -> Result<(), Refusal> {
-    let before = step.state.known(id)?.clone();
-    let secret = step.state.secret_name(&before.secret).to_owned();
+pub(super) fn steer(transaction: &mut Transaction<'_>, id: &RotationId, steer: RotationSteer) -> Result<(), Refusal> {
+    let before = transaction.state.known(id)?.clone();
+    let secret = transaction.state.secret_name(&before.secret).to_owned();
     if before.phase.is_final() {
         return Err(Refusal::RotationOver { rotation: id.to_string() });
     }
@@ -230,12 +230,12 @@ pub(super) fn steer(step: &mut Transaction<'_>, id: &RotationId, steer: Rotation
         RotationSteer::Pause => "rotation.pause",
         RotationSteer::Resume => "rotation.resume",
         RotationSteer::Cancel => {
-            check_previous_version(step.state, &before)?;
+            check_previous_version(transaction.state, &before)?;
             "rotation.cancel"
         }
     };
-    let message = format!("cancelled by {}", step.actor.name);
-    step.edit(id, |rotation| {
+    let message = format!("cancelled by {}", transaction.actor.name);
+    transaction.edit(id, |rotation| {
         rotation.paused = steer == RotationSteer::Pause;
         if steer == RotationSteer::Cancel {
             rotation.phase = RotationPhase::RollingBack;
@@ -243,23 +243,23 @@ pub(super) fn steer(step: &mut Transaction<'_>, id: &RotationId, steer: Rotation
         }
     });
     if steer == RotationSteer::Cancel {
-        return_to_previous_version(step, &before);
+        return_to_previous_version(transaction, &before);
     }
-    step.audit(action, secret, format!("{} -> v{}", version_or_none(before.from), before.to));
+    transaction.audit(action, secret, format!("{} -> v{}", version_or_none(before.from), before.to));
     Ok(())
 }
 
 /// Ends the secret's running rotation, if there is one, because another change replaces it.
-pub(super) fn end(step: &mut Transaction<'_>, secret: &SecretId, phase: RotationPhase, message: &str) {
-    let Some(running) = step.state.running_rotation(secret).cloned() else {
+pub(super) fn end(transaction: &mut Transaction<'_>, secret: &SecretId, phase: RotationPhase, message: &str) {
+    let Some(running) = transaction.state.running_rotation(secret).cloned() else {
         return;
     };
-    let now_ms = step.now_ms;
-    step.edit(&running.id, |rotation| {
+    let now_ms = transaction.now_ms;
+    transaction.edit(&running.id, |rotation| {
         rotation.phase = phase;
         rotation.paused = false;
         message.clone_into(&mut rotation.message);
         rotation.finished_at_ms = now_ms;
     });
-    record(step, &running, phase, message);
+    record(transaction, &running, phase, message);
 }

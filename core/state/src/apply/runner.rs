@@ -11,61 +11,61 @@ use crate::model::runner::Runner;
 use crate::refusal::Refusal;
 use crate::store::indexes::{ISSUER_CAS, REMOVED, RUNNER_NODES, RUNNERS};
 
-pub(super) fn put(step: &mut Transaction<'_>, operator: &OperatorId, runner: Option<Runner>) {
-    if step.state.runner(operator).is_some() || runner.is_some() {
-        step.set_entry(RUNNERS, |state| &mut state.format5.runners, operator, runner);
+pub(super) fn put(transaction: &mut Transaction<'_>, operator: &OperatorId, runner: Option<Runner>) {
+    if transaction.state.runner(operator).is_some() || runner.is_some() {
+        transaction.set_entry(RUNNERS, |state| &mut state.format5.runners, operator, runner);
     }
-    if step.state.issuer_ca(operator).is_some() {
-        step.set_entry(ISSUER_CAS, |state| &mut state.format6.issuer_cas, operator, None);
+    if transaction.state.issuer_ca(operator).is_some() {
+        transaction.set_entry(ISSUER_CAS, |state| &mut state.format6.issuer_cas, operator, None);
     }
 }
 
-pub(super) fn set_issuer_ca(step: &mut Transaction<'_>, operator: &OperatorId, pem: &str) -> Result<(), Refusal> {
-    step.state.known(operator)?;
-    if step.state.format() >= 6 {
-        step.set_entry(ISSUER_CAS, |state| &mut state.format6.issuer_cas, operator, Some(pem.to_owned()));
-        step.put(ObjectKey::Operator(operator.clone()));
+pub(super) fn set_issuer_ca(transaction: &mut Transaction<'_>, operator: &OperatorId, pem: &str) -> Result<(), Refusal> {
+    transaction.state.known(operator)?;
+    if transaction.state.format() >= 6 {
+        transaction.set_entry(ISSUER_CAS, |state| &mut state.format6.issuer_cas, operator, Some(pem.to_owned()));
+        transaction.put(ObjectKey::Operator(operator.clone()));
     }
     Ok(())
 }
 
 /// Admits a worker that runs only what its operator allows. A runner that got no answer asks again with its key.
-pub(super) fn admit(step: &mut Transaction<'_>, node: &Node, operator: &OperatorId) -> Result<(), Refusal> {
-    let operator = step.state.known(operator)?;
-    step.state.check_new_runner(operator, step.now_ms)?;
+pub(super) fn admit(transaction: &mut Transaction<'_>, node: &Node, operator: &OperatorId) -> Result<(), Refusal> {
+    let operator = transaction.state.known(operator)?;
+    transaction.state.check_new_runner(operator, transaction.now_ms)?;
     let id = operator.id.clone();
     let name = operator.name.clone();
     if node.role != Role::Worker {
         return Err(Refusal::NodeIsRunner { node: node.hostname.clone() });
     }
-    check_key(step.state, &node.id, &node.certificate)?;
-    if step.state.operator_of_runner(&node.id).is_some_and(|(operator, _)| operator.id == id) {
-        step.state.known(&node.id)?;
-        take_certificate(step, &node.id, &node.certificate);
+    check_key(transaction.state, &node.id, &node.certificate)?;
+    if transaction.state.operator_of_runner(&node.id).is_some_and(|(operator, _)| operator.id == id) {
+        transaction.state.known(&node.id)?;
+        take_certificate(transaction, &node.id, &node.certificate);
         return Ok(());
     }
-    check_ids(step.state, node)?;
-    forget_removed(step);
-    insert_joined(step, node, Role::Worker);
-    step.set_entry(RUNNER_NODES, |state| &mut state.format5.runner_nodes, &node.id, Some(id));
-    step.audit("node.join", &node.hostname, format!("as a runner of {name}"));
+    check_ids(transaction.state, node)?;
+    forget_removed(transaction);
+    insert_joined(transaction, node, Role::Worker);
+    transaction.set_entry(RUNNER_NODES, |state| &mut state.format5.runner_nodes, &node.id, Some(id));
+    transaction.audit("node.join", &node.hostname, format!("as a runner of {name}"));
     Ok(())
 }
 
-fn forget_removed(step: &mut Transaction<'_>) {
-    let nodes = step.state.format5.runner_nodes.keys();
-    let over: Vec<NodeId> = nodes.filter(|id| step.state.is_forgotten(id, step.now_ms)).cloned().collect();
+fn forget_removed(transaction: &mut Transaction<'_>) {
+    let nodes = transaction.state.format5.runner_nodes.keys();
+    let over: Vec<NodeId> = nodes.filter(|id| transaction.state.is_forgotten(id, transaction.now_ms)).cloned().collect();
     for id in over {
-        step.set_entry(RUNNER_NODES, |state| &mut state.format5.runner_nodes, &id, None);
-        step.set_entry(REMOVED, |state| &mut state.facts.removed, &id.to_string(), None);
+        transaction.set_entry(RUNNER_NODES, |state| &mut state.format5.runner_nodes, &id, None);
+        transaction.set_entry(REMOVED, |state| &mut state.facts.removed, &id.to_string(), None);
     }
 }
 
-pub(super) fn allow(step: &mut Transaction<'_>, allowed: bool) {
-    if step.state.format() >= 5 && step.state.refuses_runners() == allowed {
-        let refused_since_ms = (!allowed).then_some(step.now_ms);
-        step.edit_part(|state| &mut state.format5.runners_refused_since_ms, |since_ms| *since_ms = refused_since_ms);
-        audit_policy(step, "runners", allowed);
+pub(super) fn allow(transaction: &mut Transaction<'_>, allowed: bool) {
+    if transaction.state.format() >= 5 && transaction.state.refuses_runners() == allowed {
+        let refused_since_ms = (!allowed).then_some(transaction.now_ms);
+        transaction.edit_part(|state| &mut state.format5.runners_refused_since_ms, |since_ms| *since_ms = refused_since_ms);
+        audit_policy(transaction, "runners", allowed);
     }
 }
 

@@ -18,12 +18,12 @@ use crate::refusal::{Noun, Refusal};
 use crate::store::State;
 use crate::validate;
 
-pub(super) fn create(step: &mut Transaction<'_>, id: &ServiceId, spec: &ServiceSpec) -> Result<(), Refusal> {
-    let spec = canonical(step.state, spec, &[])?;
-    if step.state.services().contains_key(id) {
+pub(super) fn create(transaction: &mut Transaction<'_>, id: &ServiceId, spec: &ServiceSpec) -> Result<(), Refusal> {
+    let spec = canonical(transaction.state, spec, &[])?;
+    if transaction.state.services().contains_key(id) {
         return Err(Refusal::IdTaken { noun: Noun::Service, id: id.to_string() });
     }
-    if step.state.indexes.service_names.get(&spec.name.to_lowercase()).is_some() {
+    if transaction.state.indexes.service_names.get(&spec.name.to_lowercase()).is_some() {
         return Err(Refusal::NameTaken { noun: Noun::Service, name: spec.name });
     }
     let name = spec.name.clone();
@@ -31,7 +31,7 @@ pub(super) fn create(step: &mut Transaction<'_>, id: &ServiceId, spec: &ServiceS
     if !spec.constraints.is_empty() {
         detail.push(describe_constraints(&spec.constraints));
     }
-    detail.extend(spec.grants.iter().map(|grant| grant_added(step, grant).to_string()));
+    detail.extend(spec.grants.iter().map(|grant| grant_added(transaction, grant).to_string()));
     let service = Service {
         id: id.clone(),
         spec,
@@ -39,31 +39,31 @@ pub(super) fn create(step: &mut Transaction<'_>, id: &ServiceId, spec: &ServiceS
         generation: 1,
         earlier: BTreeMap::new(),
         update_status: None,
-        created_at_ms: step.now_ms,
-        updated_at_ms: step.now_ms,
-        version_index: step.index,
+        created_at_ms: transaction.now_ms,
+        updated_at_ms: transaction.now_ms,
+        version_index: transaction.index,
     };
-    step.insert(id.clone(), service);
-    step.audit("service.create", name, detail.join(", "));
+    transaction.insert(id.clone(), service);
+    transaction.audit("service.create", name, detail.join(", "));
     Ok(())
 }
 
 /// Removes a service. Its placed tasks stay until their workers have erased the files. Unplaced tasks are removed at
 /// once.
-pub(super) fn remove(step: &mut Transaction<'_>, id: &ServiceId) -> Result<(), Refusal> {
-    let name = step.state.known(id)?.spec.name.clone();
+pub(super) fn remove(transaction: &mut Transaction<'_>, id: &ServiceId) -> Result<(), Refusal> {
+    let name = transaction.state.known(id)?.spec.name.clone();
     let tasks: Vec<(TaskId, bool)> =
-        step.state.tasks_of(id).map(|task| (task.id.clone(), task.node.is_some())).collect();
+        transaction.state.tasks_of(id).map(|task| (task.id.clone(), task.node.is_some())).collect();
     for (task, placed) in &tasks {
         if *placed {
-            step.edit(task, |task| task.desired = TaskState::Remove);
-            holding::cut_task(step, task);
+            transaction.edit(task, |task| task.desired = TaskState::Remove);
+            holding::cut_task(transaction, task);
         } else {
-            step.remove_task(task);
+            transaction.remove_task(task);
         }
     }
-    step.remove(id);
-    step.audit("service.remove", name, counted(tasks.len(), "task"));
+    transaction.remove(id);
+    transaction.audit("service.remove", name, counted(tasks.len(), "task"));
     Ok(())
 }
 
@@ -103,11 +103,11 @@ fn check_live(state: &State, grant: &Grant) -> Result<(), Refusal> {
 }
 
 /// Describes the changes, as `+api_key as key.txt (swap), -db_password, 1 replica -> 3 replicas`.
-fn difference(step: &Transaction<'_>, old: &ServiceSpec, new: &ServiceSpec) -> Vec<ServiceChange> {
+fn difference(transaction: &Transaction<'_>, old: &ServiceSpec, new: &ServiceSpec) -> Vec<ServiceChange> {
     let added = new.grants.iter().filter(|grant| !old.grants.contains(grant));
     let removed = old.grants.iter().filter(|grant| !new.grants.contains(grant));
-    let mut changes: Vec<ServiceChange> = removed.map(|grant| grant_removed(step, grant)).collect();
-    changes.extend(added.map(|grant| grant_added(step, grant)));
+    let mut changes: Vec<ServiceChange> = removed.map(|grant| grant_removed(transaction, grant)).collect();
+    changes.extend(added.map(|grant| grant_added(transaction, grant)));
     // A service never changes between replicated and global.
     if let (Mode::Replicated(from), Mode::Replicated(to)) = (old.mode, new.mode)
         && from != to
@@ -131,13 +131,13 @@ fn difference(step: &Transaction<'_>, old: &ServiceSpec, new: &ServiceSpec) -> V
     changes
 }
 
-fn grant_added(step: &Transaction<'_>, grant: &Grant) -> ServiceChange {
-    let secret = step.state.secret_name(&grant.secret);
+fn grant_added(transaction: &Transaction<'_>, grant: &Grant) -> ServiceChange {
+    let secret = transaction.state.secret_name(&grant.secret);
     ServiceChange::GrantAdded { secret: secret.to_owned(), settings: grant_settings(secret, grant) }
 }
 
-fn grant_removed(step: &Transaction<'_>, grant: &Grant) -> ServiceChange {
-    let secret = step.state.secret_name(&grant.secret);
+fn grant_removed(transaction: &Transaction<'_>, grant: &Grant) -> ServiceChange {
+    let secret = transaction.state.secret_name(&grant.secret);
     ServiceChange::GrantRemoved { secret: secret.to_owned(), settings: grant_settings(secret, grant) }
 }
 
@@ -178,20 +178,20 @@ pub(super) struct SpecChange<'a> {
 
 /// Updates services to these specs, all of them or none.
 pub(super) fn update<'a>(
-    step: &mut Transaction<'_>,
+    transaction: &mut Transaction<'_>,
     updates: impl IntoIterator<Item = SpecChange<'a>>,
 ) -> Result<(), Refusal> {
     let mut named = BTreeSet::new();
     let mut ready = Vec::new();
     for SpecChange { id, spec, expected } in updates {
-        let spec = checked(step.state, id, spec, expected)?;
+        let spec = checked(transaction.state, id, spec, expected)?;
         if !named.insert(id) {
             return Err(Refusal::ServiceNamedTwice { service: spec.name });
         }
         ready.push((id, spec));
     }
     for (id, spec) in ready {
-        begin(step, id, spec);
+        begin(transaction, id, spec);
     }
     Ok(())
 }
@@ -210,8 +210,8 @@ fn checked(state: &State, id: &ServiceId, spec: &ServiceSpec, expected: Option<u
 
 /// Starts an update. Only changes that replace or change tasks have an update state; scaling, labels and settings apply
 /// at once. Any update resumes a paused one, even with an unchanged spec.
-fn begin(step: &mut Transaction<'_>, id: &ServiceId, spec: ServiceSpec) {
-    let Some(service) = step.state.services().get(id) else {
+fn begin(transaction: &mut Transaction<'_>, id: &ServiceId, spec: ServiceSpec) {
+    let Some(service) = transaction.state.services().get(id) else {
         return;
     };
     let old = &service.spec;
@@ -221,32 +221,32 @@ fn begin(step: &mut Transaction<'_>, id: &ServiceId, spec: ServiceSpec) {
         return;
     }
     // Since format 4, a change of constraints moves the tasks one after the other.
-    let moves = step.state.has_format_4() && old.constraints != spec.constraints;
+    let moves = transaction.state.has_format_4() && old.constraints != spec.constraints;
     let rolls = old.run != spec.run || old.grants != spec.grants || moves || paused;
-    let changes = if same { vec![ServiceChange::Other("resumed".to_owned())] } else { difference(step, old, &spec) };
+    let changes = if same { vec![ServiceChange::Other("resumed".to_owned())] } else { difference(transaction, old, &spec) };
     let name = spec.name.clone();
     let previous = if same { service.previous.clone() } else { Some(old.clone()) };
     let status = if rolls {
-        Some(status(step, UpdateState::Updating, "update in progress"))
+        Some(status(transaction, UpdateState::Updating, "update in progress"))
     } else {
         service.update_status.clone()
     };
-    put_spec(step, id, spec, previous, status);
-    step.audit_event(&Event::ServiceUpdated { service: &name, changes });
+    put_spec(transaction, id, spec, previous, status);
+    transaction.audit_event(&Event::ServiceUpdated { service: &name, changes });
 }
 
-fn status(step: &Transaction<'_>, state: UpdateState, message: &str) -> UpdateStatus {
-    UpdateStatus { state, started_at_ms: step.now_ms, completed_at_ms: 0, message: shorten(message, 500) }
+fn status(transaction: &Transaction<'_>, state: UpdateState, message: &str) -> UpdateStatus {
+    UpdateStatus { state, started_at_ms: transaction.now_ms, completed_at_ms: 0, message: shorten(message, 500) }
 }
 
 fn put_spec(
-    step: &mut Transaction<'_>,
+    transaction: &mut Transaction<'_>,
     id: &ServiceId,
     spec: ServiceSpec,
     previous: Option<ServiceSpec>,
     status: Option<UpdateStatus>,
 ) {
-    step.edit(id, |service| {
+    transaction.edit(id, |service| {
         let before = std::mem::replace(&mut service.spec, spec);
         if before.run != service.spec.run {
             service.earlier.insert(service.generation, before.run);
@@ -255,21 +255,21 @@ fn put_spec(
         service.previous = previous;
         service.update_status = status;
     });
-    mark_matching_tasks_current(step, id);
-    step.forget_runs(id);
+    mark_matching_tasks_current(transaction, id);
+    transaction.forget_runs(id);
 }
 
 /// Marks tasks as current if they run the same run spec in an earlier generation.
-fn mark_matching_tasks_current(step: &mut Transaction<'_>, id: &ServiceId) {
-    let Some(service) = step.state.services().get(id) else {
+fn mark_matching_tasks_current(transaction: &mut Transaction<'_>, id: &ServiceId) {
+    let Some(service) = transaction.state.services().get(id) else {
         return;
     };
     let generation = service.generation;
     let runs_it = |earlier: u64| earlier != generation && service.run_of(earlier) == Some(&service.spec.run);
-    let same = step.state.tasks_of(id).filter(|task| runs_it(task.generation));
+    let same = transaction.state.tasks_of(id).filter(|task| runs_it(task.generation));
     let same: Vec<TaskId> = same.map(|task| task.id.clone()).collect();
     for task in same {
-        step.edit(&task, |task| task.generation = generation);
+        transaction.edit(&task, |task| task.generation = generation);
     }
 }
 
@@ -309,29 +309,29 @@ impl State {
 }
 
 /// Rolls back on an operator's request. Two rollbacks in a row restore the original spec.
-pub(super) fn roll_back(step: &mut Transaction<'_>, id: &ServiceId, expected: Option<u64>) -> Result<(), Refusal> {
-    let service = step.state.known(id)?;
+pub(super) fn roll_back(transaction: &mut Transaction<'_>, id: &ServiceId, expected: Option<u64>) -> Result<(), Refusal> {
+    let service = transaction.state.known(id)?;
     check_unchanged(service.version_index, expected)?;
-    let spec = step.state.rollback_spec(service)?.clone();
+    let spec = transaction.state.rollback_spec(service)?.clone();
     let name = spec.name.clone();
     let before = service.spec.clone();
-    let changes = difference(step, &before, &spec);
+    let changes = difference(transaction, &before, &spec);
     let detail = if changes.is_empty() { "nothing changes".to_owned() } else { ServiceChange::join(&changes) };
-    let status = status(step, UpdateState::RollbackStarted, "manually requested rollback");
-    put_spec(step, id, spec, Some(before), Some(status));
-    step.audit("service.rollback", name, detail);
+    let status = status(transaction, UpdateState::RollbackStarted, "manually requested rollback");
+    put_spec(transaction, id, spec, Some(before), Some(status));
+    transaction.audit("service.rollback", name, detail);
     Ok(())
 }
 
 /// Records the progress of an update, as proposed by the leader. As in Docker, a failed update that is rolled back
 /// leaves no previous spec.
 pub(super) fn advance(
-    step: &mut Transaction<'_>,
+    transaction: &mut Transaction<'_>,
     id: &ServiceId,
     to: UpdateState,
     message: &str,
 ) -> Result<(), Refusal> {
-    let service = step.state.known(id)?;
+    let service = transaction.state.known(id)?;
     let name = service.spec.name.clone();
     let refusal = || Refusal::UpdateStep { service: name.clone() };
     let before = service.update_status.clone().ok_or_else(refusal)?;
@@ -341,19 +341,19 @@ pub(super) fn advance(
         return Ok(());
     }
     if before.state != to && to == UpdateState::RollbackStarted {
-        let spec = step.state.rollback_spec(service)?.clone();
-        let status = status(step, to, &message);
-        put_spec(step, id, spec, None, Some(status));
+        let spec = transaction.state.rollback_spec(service)?.clone();
+        let status = status(transaction, to, &message);
+        put_spec(transaction, id, spec, None, Some(status));
     } else {
         let over = matches!(to, UpdateState::Completed | UpdateState::RollbackCompleted);
-        let completed_at_ms = if over { step.now_ms } else { 0 };
-        step.edit(id, |service| {
+        let completed_at_ms = if over { transaction.now_ms } else { 0 };
+        transaction.edit(id, |service| {
             service.update_status =
                 Some(UpdateStatus { state: to, completed_at_ms, message: message.clone(), ..before.clone() });
         });
     }
     if before.state != to {
-        record(step, name, to, message);
+        record(transaction, name, to, message);
     }
     Ok(())
 }
@@ -368,7 +368,7 @@ fn check_step(from: UpdateState, to: UpdateState) -> Option<()> {
     allowed.then_some(())
 }
 
-fn record(step: &mut Transaction<'_>, name: String, to: UpdateState, message: String) {
+fn record(transaction: &mut Transaction<'_>, name: String, to: UpdateState, message: String) {
     let (action, outcome) = match to {
         UpdateState::Updating => return,
         UpdateState::Completed => ("service.update.done", Outcome::Ok),
@@ -377,5 +377,5 @@ fn record(step: &mut Transaction<'_>, name: String, to: UpdateState, message: St
         UpdateState::RollbackPaused => ("service.rollback.pause", Outcome::Failed),
         UpdateState::RollbackCompleted => ("service.rollback.done", Outcome::Ok),
     };
-    step.audit_outcome(action, name, outcome, message);
+    transaction.audit_outcome(action, name, outcome, message);
 }

@@ -16,34 +16,34 @@ use crate::refusal::{Noun, Refusal};
 use crate::store::State;
 use crate::validate;
 
-pub(super) fn create(step: &mut Transaction<'_>, tasks: &[NewTask]) -> Result<(), Refusal> {
+pub(super) fn create(transaction: &mut Transaction<'_>, tasks: &[NewTask]) -> Result<(), Refusal> {
     let mut ids = BTreeSet::new();
     let mut ready = Vec::with_capacity(tasks.len());
     for new in tasks {
-        if !ids.insert(&new.id) || step.state.tasks().contains_key(&new.id) {
+        if !ids.insert(&new.id) || transaction.state.tasks().contains_key(&new.id) {
             return Err(Refusal::IdTaken { noun: Noun::Task, id: new.id.to_string() });
         }
-        ready.push(built(step, new)?);
+        ready.push(built(transaction, new)?);
     }
     for task in ready {
         let id = task.id.clone();
         let node = task.node.clone();
         let files = task.files.clone();
-        step.insert(id.clone(), task);
+        transaction.insert(id.clone(), task);
         if let Some(node) = node {
-            assign(step, &id, &node, &files);
+            assign(transaction, &id, &node, &files);
         }
     }
     Ok(())
 }
 
-fn built(step: &Transaction<'_>, new: &NewTask) -> Result<Task, Refusal> {
-    let owner = step.state.known(&new.service)?;
+fn built(transaction: &Transaction<'_>, new: &NewTask) -> Result<Task, Refusal> {
+    let owner = transaction.state.known(&new.service)?;
     if new.generation != owner.generation {
         return Err(Refusal::GenerationGone { service: owner.spec.name.clone() });
     }
     if let Some(id) = &new.node {
-        step.state.known(id)?;
+        transaction.state.known(id)?;
     }
     let place = match (owner.spec.mode, new.slot, &new.node) {
         (Mode::Replicated(_), 1.., _) => new.slot.to_string(),
@@ -59,10 +59,10 @@ fn built(step: &Transaction<'_>, new: &NewTask) -> Result<Task, Refusal> {
         generation: new.generation,
         node: new.node.clone(),
         desired: TaskState::Running,
-        status: TaskStatus { state, since_ms: step.now_ms, ..TaskStatus::default() },
-        files: checked_files(step.state, owner, &[], &new.files)?,
-        created_at_ms: step.now_ms,
-        version_index: step.index,
+        status: TaskStatus { state, since_ms: transaction.now_ms, ..TaskStatus::default() },
+        files: checked_files(transaction.state, owner, &[], &new.files)?,
+        created_at_ms: transaction.now_ms,
+        version_index: transaction.index,
     })
 }
 
@@ -101,16 +101,16 @@ fn checked_files(
     Ok(files)
 }
 
-pub(super) fn change(step: &mut Transaction<'_>, changes: &[TaskChange]) -> Result<(), Refusal> {
-    check(step.state, changes)?;
+pub(super) fn change(transaction: &mut Transaction<'_>, changes: &[TaskChange]) -> Result<(), Refusal> {
+    check(transaction.state, changes)?;
     for change in changes {
         match change {
-            TaskChange::Desire { task, desired } => desire(step, task, *desired),
-            TaskChange::Place { task, node } => place(step, task, node),
-            TaskChange::Files { task, files } => replace_files(step, task, files),
-            TaskChange::Orphan { task, message } => orphan(step, task, message),
-            TaskChange::Reap { task } => step.remove_task(task),
-            TaskChange::Wait { task, message } => wait(step, task, message),
+            TaskChange::Desire { task, desired } => desire(transaction, task, *desired),
+            TaskChange::Place { task, node } => place(transaction, task, node),
+            TaskChange::Files { task, files } => replace_files(transaction, task, files),
+            TaskChange::Orphan { task, message } => orphan(transaction, task, message),
+            TaskChange::Reap { task } => transaction.remove_task(task),
+            TaskChange::Wait { task, message } => wait(transaction, task, message),
         }
     }
     Ok(())
@@ -168,15 +168,15 @@ fn check_reap(state: &State, task: &Task) -> Result<(), Refusal> {
 }
 
 /// Changes the desired state, which can only move towards the end.
-fn desire(step: &mut Transaction<'_>, id: &TaskId, desired: TaskState) {
+fn desire(transaction: &mut Transaction<'_>, id: &TaskId, desired: TaskState) {
     let desired = desired.min(TaskState::Remove);
-    let Some(task) = step.state.tasks().get(id).filter(|task| task.desired < desired) else {
+    let Some(task) = transaction.state.tasks().get(id).filter(|task| task.desired < desired) else {
         return;
     };
     let was_final = task.desired.is_final();
     let unplaced = task.node.is_none();
-    let now_ms = step.now_ms;
-    step.edit(id, |task| {
+    let now_ms = transaction.now_ms;
+    transaction.edit(id, |task| {
         task.desired = desired;
         // A task that was never placed has no worker to report its end.
         if desired.is_final() && unplaced && !task.status.state.is_final() {
@@ -185,17 +185,17 @@ fn desire(step: &mut Transaction<'_>, id: &TaskId, desired: TaskState) {
         }
     });
     if desired.is_final() && !was_final {
-        cut_task(step, id);
+        cut_task(transaction, id);
     }
 }
 
-fn place(step: &mut Transaction<'_>, id: &TaskId, node: &NodeId) {
-    let Some(task) = step.state.tasks().get(id).filter(|task| task.is_live()) else {
+fn place(transaction: &mut Transaction<'_>, id: &TaskId, node: &NodeId) {
+    let Some(task) = transaction.state.tasks().get(id).filter(|task| task.is_live()) else {
         return;
     };
     let files = task.files.clone();
-    let now_ms = step.now_ms;
-    step.edit(id, |task| {
+    let now_ms = transaction.now_ms;
+    transaction.edit(id, |task| {
         task.node = Some(node.clone());
         if task.status.state < TaskState::Assigned {
             task.status.state = TaskState::Assigned;
@@ -203,20 +203,20 @@ fn place(step: &mut Transaction<'_>, id: &TaskId, node: &NodeId) {
             task.status.message.clear();
         }
     });
-    assign(step, id, node, &files);
+    assign(transaction, id, node, &files);
 }
 
 /// Records why a task has no node yet. Does nothing for a placed task.
-fn wait(step: &mut Transaction<'_>, id: &TaskId, message: &str) {
+fn wait(transaction: &mut Transaction<'_>, id: &TaskId, message: &str) {
     let message = shorten(message, 500);
     let waits = |task: &Task| task.is_live() && task.node.is_none() && task.status.message != message;
-    if step.state.tasks().get(id).is_some_and(waits) {
-        step.edit(id, |task| task.status.message = message);
+    if transaction.state.tasks().get(id).is_some_and(waits) {
+        transaction.edit(id, |task| task.status.message = message);
     }
 }
 
-fn replace_files(step: &mut Transaction<'_>, id: &TaskId, files: &[SecretFile]) {
-    let Some(task) = step.state.tasks().get(id).filter(|task| task.is_live()) else {
+fn replace_files(transaction: &mut Transaction<'_>, id: &TaskId, files: &[SecretFile]) {
+    let Some(task) = transaction.state.tasks().get(id).filter(|task| task.is_live()) else {
         return;
     };
     let mut files = files.to_vec();
@@ -226,31 +226,31 @@ fn replace_files(step: &mut Transaction<'_>, id: &TaskId, files: &[SecretFile]) 
     }
     let node = task.node.clone();
     let old = task.files.clone();
-    step.edit(id, |task| task.files.clone_from(&files));
+    transaction.edit(id, |task| task.files.clone_from(&files));
     if let Some(node) = node {
         for file in &old {
             let key = key_of(id, &node, file);
             if !files.iter().any(|file| key.is_of(file)) {
-                cut(step, &key);
+                cut(transaction, &key);
             }
         }
-        assign(step, id, &node, &files);
-        follow_files(step, id);
+        assign(transaction, id, &node, &files);
+        follow_files(transaction, id);
     }
 }
 
 /// Marks a task as orphaned because its node is gone. Its files count as unconfirmed until the node reports again.
-pub(super) fn orphan(step: &mut Transaction<'_>, id: &TaskId, message: &str) {
-    let Some(task) = step.state.tasks().get(id) else { return };
+pub(super) fn orphan(transaction: &mut Transaction<'_>, id: &TaskId, message: &str) {
+    let Some(task) = transaction.state.tasks().get(id) else { return };
     if task.status.state.is_final() {
         return;
     }
-    let now_ms = step.now_ms;
-    step.edit(id, |task| {
+    let now_ms = transaction.now_ms;
+    transaction.edit(id, |task| {
         task.status.state = TaskState::Orphaned;
         task.status.since_ms = now_ms;
         task.status.message = shorten(message, 500);
         task.status.pid = 0;
     });
-    cut_task(step, id);
+    cut_task(transaction, id);
 }

@@ -13,15 +13,15 @@ use crate::model::network::Network;
 use crate::store::indexes::Id;
 
 /// Does nothing if the time of the proposal is not earlier than the state's.
-pub(super) fn set_back(step: &mut Transaction<'_>) {
-    let now_ms = step.now_ms;
-    let ahead_ms = u64::try_from(step.state.at_ms().saturating_sub(now_ms)).unwrap_or(0);
+pub(super) fn set_back(transaction: &mut Transaction<'_>) {
+    let now_ms = transaction.now_ms;
+    let ahead_ms = u64::try_from(transaction.state.at_ms().saturating_sub(now_ms)).unwrap_or(0);
     if ahead_ms == 0 {
         return;
     }
     let limit = |times: &mut [&mut i64]| times.iter_mut().for_each(|time| **time = now_ms.min(**time));
-    edit_changed::<NodeId>(step, |node| limit(&mut [&mut node.created_at_ms, &mut node.state_since_ms]));
-    edit_changed::<SecretId>(step, |secret| {
+    edit_changed::<NodeId>(transaction, |node| limit(&mut [&mut node.created_at_ms, &mut node.state_since_ms]));
+    edit_changed::<SecretId>(transaction, |secret| {
         limit(&mut [&mut secret.created_at_ms, &mut secret.updated_at_ms]);
         for version in secret.versions.values_mut() {
             limit(&mut [&mut version.created_at_ms, &mut version.state_since_ms]);
@@ -30,59 +30,59 @@ pub(super) fn set_back(step: &mut Transaction<'_>) {
             limit(&mut [failed_ms]);
         }
     });
-    edit_changed::<ServiceId>(step, |service| {
+    edit_changed::<ServiceId>(transaction, |service| {
         limit(&mut [&mut service.created_at_ms, &mut service.updated_at_ms]);
         if let Some(update) = &mut service.update_status {
             limit(&mut [&mut update.started_at_ms, &mut update.completed_at_ms]);
         }
     });
-    edit_changed::<TaskId>(step, |task| {
+    edit_changed::<TaskId>(transaction, |task| {
         let status = &mut task.status;
         limit(&mut [&mut task.created_at_ms, &mut status.since_ms, &mut status.running_since_ms]);
     });
-    edit_changed::<RotationId>(step, |rotation| {
+    edit_changed::<RotationId>(transaction, |rotation| {
         limit(&mut [&mut rotation.started_at_ms, &mut rotation.finished_at_ms]);
     });
-    edit_changed::<HoldingKey>(step, |holding| limit(&mut [&mut holding.since_ms]));
-    let reads = step.state.format4.reads.iter();
+    edit_changed::<HoldingKey>(transaction, |holding| limit(&mut [&mut holding.since_ms]));
+    let reads = transaction.state.format4.reads.iter();
     let later = reads.filter(|(_, reading)| matches!(reading, Reading::Read(at_ms) if *at_ms > now_ms));
     for key in later.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
-        step.set_reading(&key, Some(Reading::Read(now_ms)));
+        transaction.set_reading(&key, Some(Reading::Read(now_ms)));
     }
     let limit_since = |since_ms: &mut Option<i64>| *since_ms = since_ms.map(|since_ms| since_ms.min(now_ms));
-    step.edit_part(|state| &mut state.format5.outside_held_since_ms, limit_since);
-    step.edit_part(|state| &mut state.format5.runners_refused_since_ms, limit_since);
-    let later = step.state.networks().values().filter(|network| network.created_at_ms > now_ms);
+    transaction.edit_part(|state| &mut state.format5.outside_held_since_ms, limit_since);
+    transaction.edit_part(|state| &mut state.format5.runners_refused_since_ms, limit_since);
+    let later = transaction.state.networks().values().filter(|network| network.created_at_ms > now_ms);
     for network in later.cloned().collect::<Vec<_>>() {
-        put_network(step, &network.name, Some(Network { created_at_ms: now_ms, ..network.clone() }));
+        put_network(transaction, &network.name, Some(Network { created_at_ms: now_ms, ..network.clone() }));
     }
-    let later = step.state.suspect_machines().iter().filter(|(_, machine)| machine.since_ms > now_ms);
+    let later = transaction.state.suspect_machines().iter().filter(|(_, machine)| machine.since_ms > now_ms);
     for (id, mut machine) in later.map(|(id, machine)| (id.clone(), machine.clone())).collect::<Vec<_>>() {
         machine.since_ms = now_ms;
-        super::suspect_machine::set(step, &id, Some(machine));
+        super::suspect_machine::set(transaction, &id, Some(machine));
     }
-    super::operator::history::set_back(step);
-    step.edit_monitoring(|monitoring| {
+    super::operator::history::set_back(transaction);
+    transaction.edit_monitoring(|monitoring| {
         monitoring.findings.values_mut().for_each(|finding| limit(&mut [&mut finding.since_ms]));
         monitoring.backups.iter_mut().for_each(|backup| limit(&mut [&mut backup.at_ms]));
         monitoring.former_operators.iter_mut().for_each(|former| limit(&mut [&mut former.removed_at_ms]));
         monitoring.backup_schedule.iter_mut().for_each(|schedule| limit(&mut [&mut schedule.since_ms]));
     });
-    step.put(ObjectKey::Cluster);
+    transaction.put(ObjectKey::Cluster);
     let back = duration(ahead_ms - ahead_ms % 1_000);
-    step.audit("cluster.time", step.cluster_name(), format!("{back} back, because a clock was wrong"));
+    transaction.audit("cluster.time", transaction.cluster_name(), format!("{back} back, because a clock was wrong"));
 }
 
 /// Changes the objects for which `edit` makes a difference.
-fn edit_changed<I: Id<Object: PartialEq>>(step: &mut Transaction<'_>, edit: impl Fn(&mut I::Object)) {
+fn edit_changed<I: Id<Object: PartialEq>>(transaction: &mut Transaction<'_>, edit: impl Fn(&mut I::Object)) {
     let is_changed = |object: &I::Object| {
         let mut edited = object.clone();
         edit(&mut edited);
         edited != *object
     };
-    let changed = I::all(&step.state.facts).iter().filter(|(_, object)| is_changed(object));
+    let changed = I::all(&transaction.state.facts).iter().filter(|(_, object)| is_changed(object));
     for id in changed.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
-        step.edit(&id, &edit);
+        transaction.edit(&id, &edit);
     }
 }
 

@@ -36,121 +36,121 @@ impl Secret {
 
 /// Sets when the value of a version ends, and forgets the ends of the values that are gone.
 pub(super) fn set_end(
-    step: &mut Transaction<'_>,
+    transaction: &mut Transaction<'_>,
     id: &SecretId,
     version: &VersionId,
     end: Option<&ValueEnd>,
 ) -> Result<(), Refusal> {
-    let secret = step.state.known(id)?;
+    let secret = transaction.state.known(id)?;
     let version = secret.versions.values().find(|known| known.id == *version).ok_or(Refusal::OutOfSequence)?;
     let number = version.number;
-    if step.state.format() < 6 || step.state.value_end(id, number) == end {
+    if transaction.state.format() < 6 || transaction.state.value_end(id, number) == end {
         return Ok(());
     }
     // The record of a version that this entry has created says enough.
-    let is_new = secret.version_index == step.index && version.created_at_ms == step.now_ms;
+    let is_new = secret.version_index == transaction.index && version.created_at_ms == transaction.now_ms;
     let name = secret.name.to_string();
-    let mut ends = step.state.format6.value_ends.get(id).cloned().unwrap_or_default();
+    let mut ends = transaction.state.format6.value_ends.get(id).cloned().unwrap_or_default();
     ends.retain(|kept, _| *kept != number && secret.versions.get(kept).is_some_and(|kept| kept.sealed.is_some()));
     ends.extend(end.map(|end| (number, end.clone())));
-    step.set_entry(VALUE_ENDS, |state| &mut state.format6.value_ends, id, (!ends.is_empty()).then_some(ends));
-    step.edit(id, |_| {});
+    transaction.set_entry(VALUE_ENDS, |state| &mut state.format6.value_ends, id, (!ends.is_empty()).then_some(ends));
+    transaction.edit(id, |_| {});
     if !is_new {
         let change = if end.is_some() { "a new end" } else { "no end" };
-        step.audit("secret.update", name, format!("{change} for v{number}"));
+        transaction.audit("secret.update", name, format!("{change} for v{number}"));
     }
     Ok(())
 }
 
 /// Also forgets the versions that are no longer listed.
 pub(super) fn note_same_value(
-    step: &mut Transaction<'_>,
+    transaction: &mut Transaction<'_>,
     id: &SecretId,
     version: &VersionId,
     fingerprint: [u8; 32],
 ) -> Result<(), Refusal> {
-    let secret = step.state.known(id)?;
+    let secret = transaction.state.known(id)?;
     let version = secret.versions.values().find(|known| known.id == *version).ok_or(Refusal::OutOfSequence)?;
-    let mut same = step.state.format8.same_values.get(id).cloned().unwrap_or_default();
+    let mut same = transaction.state.format8.same_values.get(id).cloned().unwrap_or_default();
     same.retain(|number, _| secret.versions.contains_key(number));
     same.insert(version.number, fingerprint);
-    step.set_entry(SAME_VALUES, |state| &mut state.format8.same_values, id, Some(same));
-    step.edit(id, |_| {});
+    transaction.set_entry(SAME_VALUES, |state| &mut state.format8.same_values, id, Some(same));
+    transaction.edit(id, |_| {});
     Ok(())
 }
 
 /// Forgets what is recorded about the values of a secret that is removed.
-pub(super) fn forget_values(step: &mut Transaction<'_>, id: &SecretId) {
-    step.set_entry(SAME_VALUES, |state| &mut state.format8.same_values, id, None);
-    step.set_entry(VALUE_ENDS, |state| &mut state.format6.value_ends, id, None);
+pub(super) fn forget_values(transaction: &mut Transaction<'_>, id: &SecretId) {
+    transaction.set_entry(SAME_VALUES, |state| &mut state.format8.same_values, id, None);
+    transaction.set_entry(VALUE_ENDS, |state| &mut state.format6.value_ends, id, None);
 }
 
 /// Destroys the version if it is no longer needed. Called after a receipt, or after a reference to the version is
 /// removed.
-pub(super) fn destroy_if_unneeded(step: &mut Transaction<'_>, secret: &SecretId, number: u32) {
-    match step.state.version(secret, number).map(|version| version.state) {
-        Some(VersionState::Revoked) => finish_revoked(step, secret, number),
-        Some(VersionState::Superseded | VersionState::Failed) => prune(step, secret),
+pub(super) fn destroy_if_unneeded(transaction: &mut Transaction<'_>, secret: &SecretId, number: u32) {
+    match transaction.state.version(secret, number).map(|version| version.state) {
+        Some(VersionState::Revoked) => finish_revoked(transaction, secret, number),
+        Some(VersionState::Superseded | VersionState::Failed) => prune(transaction, secret),
         _ => {}
     }
 }
 
 /// Destroys a revoked version once every erasure is confirmed, and its retire hook no longer needs the value.
-pub(super) fn finish_revoked(step: &mut Transaction<'_>, secret: &SecretId, number: u32) {
-    let holdings = || step.state.holdings_of_version(secret, number);
-    if holdings().any(|(_, holding)| holding.owed) || step.state.keeps_revoked_value(secret, number) {
+pub(super) fn finish_revoked(transaction: &mut Transaction<'_>, secret: &SecretId, number: u32) {
+    let holdings = || transaction.state.holdings_of_version(secret, number);
+    if holdings().any(|(_, holding)| holding.owed) || transaction.state.keeps_revoked_value(secret, number) {
         return;
     }
     let unconfirmed = holdings().filter(|(_, holding)| holding.state == HoldingState::Unconfirmed);
     let why = match unconfirmed.count() {
         0 => "revoked, and no worker holds it".to_owned(),
-        count if step.state.format() >= 6 => format!("revoked; {} not confirmed", counted(count, "erasure")),
+        count if transaction.state.format() >= 6 => format!("revoked; {} not confirmed", counted(count, "erasure")),
         count => format!("revoked; {} never came: node removed", counted(count, "erasure receipt")),
     };
-    destroy(step, secret, number, &why);
+    destroy(transaction, secret, number, &why);
 }
 
 /// Reverts [`finish_revoked`], because an erasure is unconfirmed again.
-pub(super) fn reopen(step: &mut Transaction<'_>, id: &SecretId, number: u32) {
-    if step.state.version(id, number).is_some_and(|version| version.state == VersionState::Destroyed) {
-        let now_ms = step.now_ms;
-        step.edit(id, |secret| secret.turn(number, VersionState::Revoked, now_ms));
+pub(super) fn reopen(transaction: &mut Transaction<'_>, id: &SecretId, number: u32) {
+    if transaction.state.version(id, number).is_some_and(|version| version.state == VersionState::Destroyed) {
+        let now_ms = transaction.now_ms;
+        transaction.edit(id, |secret| secret.turn(number, VersionState::Revoked, now_ms));
     }
 }
 
 /// Destroys superseded and failed versions that exceed the number to keep, unless they are still needed.
-pub(super) fn prune(step: &mut Transaction<'_>, id: &SecretId) {
-    let Some(secret) = step.state.secrets().get(id) else {
+pub(super) fn prune(transaction: &mut Transaction<'_>, id: &SecretId) {
+    let Some(secret) = transaction.state.secrets().get(id) else {
         return;
     };
     let keep = usize::try_from(secret.keep_versions).unwrap_or(usize::MAX);
     let old = secret.versions.values().rev().filter(|version| version.is_old());
     for number in old.skip(keep).map(|version| version.number).collect::<Vec<u32>>() {
-        if step.state.reason_to_keep(id, number).is_none() {
-            discard(step, id, number, &format!("older than the newest {keep} kept"));
+        if transaction.state.reason_to_keep(id, number).is_none() {
+            discard(transaction, id, number, &format!("older than the newest {keep} kept"));
         }
     }
 }
 
 /// Removes the oldest destroyed versions past the limit, unless something still refers to them. Since format 6.
-pub(super) fn forget_oldest(step: &mut Transaction<'_>, id: &SecretId) {
-    let Some(secret) = step.state.secrets().get(id).filter(|_| step.state.format() >= 6) else {
+pub(super) fn forget_oldest(transaction: &mut Transaction<'_>, id: &SecretId) {
+    let Some(secret) = transaction.state.secrets().get(id).filter(|_| transaction.state.format() >= 6) else {
         return;
     };
     let destroyed = secret.versions.values().rev().filter(|version| version.state == VersionState::Destroyed);
     let surplus = destroyed.skip(DESTROYED_KEPT).map(|version| version.number);
-    let surplus: BTreeSet<u32> = surplus.filter(|number| !step.state.is_referred_to(id, *number)).collect();
+    let surplus: BTreeSet<u32> = surplus.filter(|number| !transaction.state.is_referred_to(id, *number)).collect();
     if !surplus.is_empty() {
-        step.edit(id, |secret| secret.versions.retain(|version| !surplus.contains(&version.number)));
-        credential::forget(step, id, |key, _| surplus.contains(&key.version));
+        transaction.edit(id, |secret| secret.versions.retain(|version| !surplus.contains(&version.number)));
+        credential::forget(transaction, id, |key, _| surplus.contains(&key.version));
     }
 }
 
-fn destroy(step: &mut Transaction<'_>, id: &SecretId, number: u32, why: &str) {
-    let now_ms = step.now_ms;
-    step.edit(id, |secret| secret.turn(number, VersionState::Destroyed, now_ms));
-    let name = step.state.secret_name(id).to_owned();
-    step.audit_event(&Event::Destroyed { versions: Versions::one(&name, number), note: why });
+fn destroy(transaction: &mut Transaction<'_>, id: &SecretId, number: u32, why: &str) {
+    let now_ms = transaction.now_ms;
+    transaction.edit(id, |secret| secret.turn(number, VersionState::Destroyed, now_ms));
+    let name = transaction.state.secret_name(id).to_owned();
+    transaction.audit_event(&Event::Destroyed { versions: Versions::one(&name, number), note: why });
 }
 
 impl State {
@@ -224,11 +224,11 @@ impl State {
 /// Deletes the version's value, and the records of its erased files, so that they do not accumulate with every
 /// rotation. The audit chain still has them. A record stays if it was the last version that a running program has read,
 /// because the program still has that value in memory.
-pub(super) fn discard(step: &mut Transaction<'_>, id: &SecretId, number: u32, why: &str) {
-    destroy(step, id, number, why);
-    let holdings = step.state.holdings_of_version(id, number).map(|(key, _)| key);
-    for key in holdings.filter(|key| !is_last_read(step.state, key)).cloned().collect::<Vec<_>>() {
-        step.remove_holding(&key);
+pub(super) fn discard(transaction: &mut Transaction<'_>, id: &SecretId, number: u32, why: &str) {
+    destroy(transaction, id, number, why);
+    let holdings = transaction.state.holdings_of_version(id, number).map(|(key, _)| key);
+    for key in holdings.filter(|key| !is_last_read(transaction.state, key)).cloned().collect::<Vec<_>>() {
+        transaction.remove_holding(&key);
     }
 }
 

@@ -75,58 +75,58 @@ impl Transaction<'_> {
     }
 }
 
-pub(super) fn record_findings(step: &mut Transaction<'_>, changes: &FindingChanges) {
-    step.edit_monitoring(|monitoring| {
+pub(super) fn record_findings(transaction: &mut Transaction<'_>, changes: &FindingChanges) {
+    transaction.edit_monitoring(|monitoring| {
         monitoring.findings.retain(|name, _| !changes.ended.contains(name));
         monitoring.findings.extend(changes.open.iter().map(|finding| (finding.name.clone(), finding.clone())));
         changes.messages.iter().for_each(|message| monitoring.tell_all(message.clone()));
     });
 }
 
-pub(super) fn mute(step: &mut Transaction<'_>, name: &str, reason: &str, until_ms: i64) -> Result<(), Refusal> {
-    let now_ms = step.now_ms;
-    let mut mutes = step.state.monitoring().mutes.clone();
+pub(super) fn mute(transaction: &mut Transaction<'_>, name: &str, reason: &str, until_ms: i64) -> Result<(), Refusal> {
+    let now_ms = transaction.now_ms;
+    let mut mutes = transaction.state.monitoring().mutes.clone();
     mutes.retain(|_, mute| mute.until_ms > now_ms);
     let reason = shorten(reason, 200);
-    mutes.insert(name.to_owned(), Mute { reason: reason.clone(), by: step.actor.name.clone(), until_ms });
+    mutes.insert(name.to_owned(), Mute { reason: reason.clone(), by: transaction.actor.name.clone(), until_ms });
     if mutes.len() > MUTES_MAX {
         return Err(Refusal::TooMany { noun: Noun::Mute, most: MUTES_MAX });
     }
-    step.edit_monitoring(|monitoring| monitoring.mutes = mutes);
+    transaction.edit_monitoring(|monitoring| monitoring.mutes = mutes);
     let minutes = u64::try_from(until_ms.saturating_sub(now_ms)).unwrap_or(0).div_ceil(60_000);
     let detail = format!("for {}: {reason}", duration(minutes.saturating_mul(60_000)));
-    step.audit("alert.mute", name, &detail);
-    step.alert(CHANGED, &format!("{name} was muted {detail}"));
+    transaction.audit("alert.mute", name, &detail);
+    transaction.alert(CHANGED, &format!("{name} was muted {detail}"));
     Ok(())
 }
 
-pub(super) fn unmute(step: &mut Transaction<'_>, name: &str) -> Result<(), Refusal> {
-    if !step.state.monitoring().mutes.contains_key(name) {
+pub(super) fn unmute(transaction: &mut Transaction<'_>, name: &str) -> Result<(), Refusal> {
+    if !transaction.state.monitoring().mutes.contains_key(name) {
         return Err(Refusal::NotFound { noun: Noun::Mute, reference: name.to_owned() });
     }
-    step.edit_monitoring(|monitoring| drop(monitoring.mutes.remove(name)));
-    step.audit("alert.unmute", name, "");
+    transaction.edit_monitoring(|monitoring| drop(monitoring.mutes.remove(name)));
+    transaction.audit("alert.unmute", name, "");
     Ok(())
 }
 
 pub(super) fn add_receiver(
-    step: &mut Transaction<'_>,
+    transaction: &mut Transaction<'_>,
     name: &str,
     destination: &Destination,
     replace: bool,
 ) -> Result<(), Refusal> {
-    let receivers = &step.state.monitoring().receivers;
+    let receivers = &transaction.state.monitoring().receivers;
     let before = receivers.get(name).cloned();
     match before {
         Some(_) if !replace => return Err(Refusal::NameTaken { noun: Noun::Receiver, name: name.to_owned() }),
-        Some(_) => step.alert(CHANGED, &format!("the receiver {name} was replaced")),
+        Some(_) => transaction.alert(CHANGED, &format!("the receiver {name} was replaced")),
         None if receivers.len() >= RECEIVERS_MAX => {
             return Err(Refusal::TooMany { noun: Noun::Receiver, most: RECEIVERS_MAX });
         }
         None => {}
     }
-    let now_ms = step.now_ms;
-    step.edit_monitoring(|monitoring| {
+    let now_ms = transaction.now_ms;
+    transaction.edit_monitoring(|monitoring| {
         let mut receiver = Receiver {
             destination: destination.clone(),
             waiting: [].into(),
@@ -145,17 +145,17 @@ pub(super) fn add_receiver(
         }
         monitoring.receivers.insert(name.to_owned(), receiver);
     });
-    step.audit("alert.add", name, &destination.target);
+    transaction.audit("alert.add", name, &destination.target);
     Ok(())
 }
 
-pub(super) fn remove_receiver(step: &mut Transaction<'_>, name: &str) -> Result<(), Refusal> {
-    if !step.state.monitoring().receivers.contains_key(name) {
+pub(super) fn remove_receiver(transaction: &mut Transaction<'_>, name: &str) -> Result<(), Refusal> {
+    if !transaction.state.monitoring().receivers.contains_key(name) {
         return Err(Refusal::NotFound { noun: Noun::Receiver, reference: name.to_owned() });
     }
-    step.edit_monitoring(|monitoring| drop(monitoring.receivers.remove(name)));
-    step.audit("alert.rm", name, "");
-    step.alert(CHANGED, &format!("the receiver {name} was removed"));
+    transaction.edit_monitoring(|monitoring| drop(monitoring.receivers.remove(name)));
+    transaction.audit("alert.rm", name, "");
+    transaction.alert(CHANGED, &format!("the receiver {name} was removed"));
     Ok(())
 }
 
@@ -163,9 +163,9 @@ pub(super) fn remove_receiver(step: &mut Transaction<'_>, name: &str) -> Result<
 const TEST: &str = "a test message";
 
 /// Does nothing for a receiver that was removed meanwhile.
-pub(super) fn note_delivery(step: &mut Transaction<'_>, name: &str, delivery: &Delivery) {
-    let now_ms = step.now_ms;
-    step.edit_monitoring(|monitoring| {
+pub(super) fn note_delivery(transaction: &mut Transaction<'_>, name: &str, delivery: &Delivery) {
+    let now_ms = transaction.now_ms;
+    transaction.edit_monitoring(|monitoring| {
         let Some(receiver) = monitoring.receivers.get_mut(name) else { return };
         let failure = receiver.failure.take();
         match delivery {

@@ -12,8 +12,8 @@ use crate::refusal::{Noun, Refusal};
 const MANUAL_KEPT: usize = 50;
 const SCHEDULED_KEPT: usize = 500;
 
-pub(super) fn schedule(step: &mut Transaction<'_>, new: Option<&BackupSchedule>) {
-    let new = new.map(|new| BackupSchedule { since_ms: step.now_ms, index: step.index, failure: None, ..new.clone() });
+pub(super) fn schedule(transaction: &mut Transaction<'_>, new: Option<&BackupSchedule>) {
+    let new = new.map(|new| BackupSchedule { since_ms: transaction.now_ms, index: transaction.index, failure: None, ..new.clone() });
     let detail = new.as_ref().map_or_else(
         || "off".to_owned(),
         |BackupSchedule { every_ms, recipients, folder, keep, .. }| {
@@ -21,17 +21,17 @@ pub(super) fn schedule(step: &mut Transaction<'_>, new: Option<&BackupSchedule>)
             format!("every {} into {folder}, for {recipients}, {keep} kept", duration(*every_ms))
         },
     );
-    step.edit_monitoring(|monitoring| monitoring.backup_schedule = new);
-    step.audit("backup.schedule", step.cluster_name(), &detail);
+    transaction.edit_monitoring(|monitoring| monitoring.backup_schedule = new);
+    transaction.audit("backup.schedule", transaction.cluster_name(), &detail);
     // Whoever names the recipients can read all later backups.
-    step.alert("backups-changed", &format!("the schedule of backups is now: {detail}"));
+    transaction.alert("backups-changed", &format!("the schedule of backups is now: {detail}"));
 }
 
-pub(super) fn record(step: &mut Transaction<'_>, backup: &Backup) {
-    let backup = Backup { at_ms: step.now_ms, by: step.actor.name.clone(), verified_at_ms: None, ..backup.clone() };
+pub(super) fn record(transaction: &mut Transaction<'_>, backup: &Backup) {
+    let backup = Backup { at_ms: transaction.now_ms, by: transaction.actor.name.clone(), verified_at_ms: None, ..backup.clone() };
     let is_scheduled = backup.is_scheduled;
     let BackupFile { path, hostname } = backup.file.clone();
-    step.edit_monitoring(|Monitoring { backups, backup_schedule, .. }| {
+    transaction.edit_monitoring(|Monitoring { backups, backup_schedule, .. }| {
         backups.push(backup);
         let mut alike = backups.iter().enumerate().filter(|(_, other)| other.is_scheduled == is_scheduled);
         if let Some((oldest, _)) = alike.nth_back(if is_scheduled { SCHEDULED_KEPT } else { MANUAL_KEPT }) {
@@ -43,31 +43,31 @@ pub(super) fn record(step: &mut Transaction<'_>, backup: &Backup) {
     });
     // A person's backup has its record since it was read.
     if is_scheduled {
-        step.audit_event(&Event::BackupWritten { cluster: &step.cluster_name(), path: &path, hostname: &hostname });
+        transaction.audit_event(&Event::BackupWritten { cluster: &transaction.cluster_name(), path: &path, hostname: &hostname });
     }
 }
 
-pub(super) fn forget(step: &mut Transaction<'_>, files: &[BackupFile]) {
-    step.edit_monitoring(|it| it.backups.retain(|backup| !backup.is_scheduled || !files.contains(&backup.file)));
+pub(super) fn forget(transaction: &mut Transaction<'_>, files: &[BackupFile]) {
+    transaction.edit_monitoring(|it| it.backups.retain(|backup| !backup.is_scheduled || !files.contains(&backup.file)));
 }
 
 /// Only the first of several equal failures gets an audit record.
-pub(super) fn note_failure(step: &mut Transaction<'_>, reason: &str) {
-    let Some(schedule) = &step.state.monitoring().backup_schedule else { return };
+pub(super) fn note_failure(transaction: &mut Transaction<'_>, reason: &str) {
+    let Some(schedule) = &transaction.state.monitoring().backup_schedule else { return };
     let reason = shorten(reason, 500);
     let is_repeated = schedule.failure.as_ref().is_some_and(|(_, before)| *before == reason);
-    let schedule = BackupSchedule { failure: Some((step.now_ms, reason.clone())), ..schedule.clone() };
-    step.edit_monitoring(|monitoring| monitoring.backup_schedule = Some(schedule));
+    let schedule = BackupSchedule { failure: Some((transaction.now_ms, reason.clone())), ..schedule.clone() };
+    transaction.edit_monitoring(|monitoring| monitoring.backup_schedule = Some(schedule));
     if !is_repeated {
-        step.audit_outcome("backup.write", step.cluster_name(), Outcome::Failed, reason);
+        transaction.audit_outcome("backup.write", transaction.cluster_name(), Outcome::Failed, reason);
     }
 }
 
-pub(super) fn note_verified(step: &mut Transaction<'_>, index: u64) -> Result<(), Refusal> {
-    let found = step.state.monitoring().backups.iter().position(|backup| backup.index == index);
+pub(super) fn note_verified(transaction: &mut Transaction<'_>, index: u64) -> Result<(), Refusal> {
+    let found = transaction.state.monitoring().backups.iter().position(|backup| backup.index == index);
     let at = found.ok_or_else(|| Refusal::NotFound { noun: Noun::Backup, reference: format!("of index {index}") })?;
-    let now_ms = step.now_ms;
-    step.edit_monitoring(|monitoring| monitoring.backups[at].verified_at_ms = Some(now_ms));
-    step.audit("backup.verify", step.cluster_name(), format!("the backup of index {index}"));
+    let now_ms = transaction.now_ms;
+    transaction.edit_monitoring(|monitoring| monitoring.backups[at].verified_at_ms = Some(now_ms));
+    transaction.audit("backup.verify", transaction.cluster_name(), format!("the backup of index {index}"));
     Ok(())
 }

@@ -15,28 +15,28 @@ use crate::store::indexes::MONITORING;
 const FORWARDERS_MAX: usize = 32;
 const FORMER_OPERATORS_KEPT: usize = 100;
 
-pub(super) fn apply(step: &mut Transaction<'_>, change: &MonitoringChange) -> Result<(), Refusal> {
-    if step.state.format() < 6 {
+pub(super) fn apply(transaction: &mut Transaction<'_>, change: &MonitoringChange) -> Result<(), Refusal> {
+    if transaction.state.format() < 6 {
         return Ok(());
     }
     match change {
-        MonitoringChange::Configure(settings) => configure(step, settings),
-        MonitoringChange::RecordFindings(changes) => alerts::record_findings(step, changes),
-        MonitoringChange::Mute { name, reason, until_ms } => alerts::mute(step, name, reason, *until_ms)?,
-        MonitoringChange::Unmute { name } => alerts::unmute(step, name)?,
+        MonitoringChange::Configure(settings) => configure(transaction, settings),
+        MonitoringChange::RecordFindings(changes) => alerts::record_findings(transaction, changes),
+        MonitoringChange::Mute { name, reason, until_ms } => alerts::mute(transaction, name, reason, *until_ms)?,
+        MonitoringChange::Unmute { name } => alerts::unmute(transaction, name)?,
         MonitoringChange::AddReceiver { name, destination, replace } => {
-            alerts::add_receiver(step, name, destination, *replace)?;
+            alerts::add_receiver(transaction, name, destination, *replace)?;
         }
-        MonitoringChange::RemoveReceiver { name } => alerts::remove_receiver(step, name)?,
-        MonitoringChange::NoteDelivery { receiver, delivery } => alerts::note_delivery(step, receiver, delivery),
-        MonitoringChange::NoteForwarding { name, sequence } => note_forwarding(step, name, *sequence)?,
-        MonitoringChange::RemoveForwarder { name } => remove_forwarder(step, name)?,
-        MonitoringChange::ScheduleBackups(schedule) => backups::schedule(step, schedule.as_ref()),
-        MonitoringChange::RecordBackup(backup) => backups::record(step, backup),
-        MonitoringChange::ForgetBackups(files) => backups::forget(step, files),
-        MonitoringChange::NoteBackupFailure { reason } => backups::note_failure(step, reason),
-        MonitoringChange::NoteBackupVerified { index } => backups::note_verified(step, *index)?,
-        MonitoringChange::NoteFormerOperator(former) => note_former_operator(step, former),
+        MonitoringChange::RemoveReceiver { name } => alerts::remove_receiver(transaction, name)?,
+        MonitoringChange::NoteDelivery { receiver, delivery } => alerts::note_delivery(transaction, receiver, delivery),
+        MonitoringChange::NoteForwarding { name, sequence } => note_forwarding(transaction, name, *sequence)?,
+        MonitoringChange::RemoveForwarder { name } => remove_forwarder(transaction, name)?,
+        MonitoringChange::ScheduleBackups(schedule) => backups::schedule(transaction, schedule.as_ref()),
+        MonitoringChange::RecordBackup(backup) => backups::record(transaction, backup),
+        MonitoringChange::ForgetBackups(files) => backups::forget(transaction, files),
+        MonitoringChange::NoteBackupFailure { reason } => backups::note_failure(transaction, reason),
+        MonitoringChange::NoteBackupVerified { index } => backups::note_verified(transaction, *index)?,
+        MonitoringChange::NoteFormerOperator(former) => note_former_operator(transaction, former),
     }
     Ok(())
 }
@@ -49,7 +49,7 @@ impl Transaction<'_> {
     }
 }
 
-fn configure(step: &mut Transaction<'_>, new: &MonitoringSettings) {
+fn configure(transaction: &mut Transaction<'_>, new: &MonitoringSettings) {
     let or_any = |text: &str| if text.is_empty() { "any".to_owned() } else { text.to_owned() };
     let details = [
         new.delay_ms.map(|delay_ms| format!("delay {}", duration(delay_ms))),
@@ -57,40 +57,40 @@ fn configure(step: &mut Transaction<'_>, new: &MonitoringSettings) {
         new.networks.as_ref().map(|networks| format!("networks {}", or_any(&networks.join(" ")))),
     ];
     let detail = details.into_iter().flatten().collect::<Vec<_>>().join(", ");
-    step.edit_monitoring(|Monitoring { settings, .. }| {
+    transaction.edit_monitoring(|Monitoring { settings, .. }| {
         settings.delay_ms = new.delay_ms.or(settings.delay_ms);
         settings.hours = new.hours.clone().or(settings.hours.take());
         settings.networks = new.networks.clone().or(settings.networks.take());
     });
-    step.audit("alert.update", step.cluster_name(), &detail);
-    step.alert(alerts::CHANGED, &format!("the settings of alerts were changed to {detail}"));
+    transaction.audit("alert.update", transaction.cluster_name(), &detail);
+    transaction.alert(alerts::CHANGED, &format!("the settings of alerts were changed to {detail}"));
 }
 
 /// Writes no audit record, which would have to be forwarded in its turn.
-fn note_forwarding(step: &mut Transaction<'_>, name: &str, sequence: u64) -> Result<(), Refusal> {
-    let forwarders = &step.state.monitoring().forwarders;
+fn note_forwarding(transaction: &mut Transaction<'_>, name: &str, sequence: u64) -> Result<(), Refusal> {
+    let forwarders = &transaction.state.monitoring().forwarders;
     if !forwarders.contains_key(name) && forwarders.len() >= FORWARDERS_MAX {
         return Err(Refusal::TooMany { noun: Noun::Forwarder, most: FORWARDERS_MAX });
     }
-    let forwarder = Forwarder { sequence, at_ms: step.now_ms };
-    step.edit_monitoring(|monitoring| _ = monitoring.forwarders.insert(name.to_owned(), forwarder));
+    let forwarder = Forwarder { sequence, at_ms: transaction.now_ms };
+    transaction.edit_monitoring(|monitoring| _ = monitoring.forwarders.insert(name.to_owned(), forwarder));
     Ok(())
 }
 
-fn remove_forwarder(step: &mut Transaction<'_>, name: &str) -> Result<(), Refusal> {
-    if !step.state.monitoring().forwarders.contains_key(name) {
+fn remove_forwarder(transaction: &mut Transaction<'_>, name: &str) -> Result<(), Refusal> {
+    if !transaction.state.monitoring().forwarders.contains_key(name) {
         return Err(Refusal::NotFound { noun: Noun::Forwarder, reference: name.to_owned() });
     }
-    step.edit_monitoring(|monitoring| _ = monitoring.forwarders.remove(name));
+    transaction.edit_monitoring(|monitoring| _ = monitoring.forwarders.remove(name));
     let detail = format!("the audit forwarder {name} is no longer expected");
-    step.audit("alert.update", step.cluster_name(), &detail);
-    step.alert(alerts::CHANGED, &detail);
+    transaction.audit("alert.update", transaction.cluster_name(), &detail);
+    transaction.alert(alerts::CHANGED, &detail);
     Ok(())
 }
 
-fn note_former_operator(step: &mut Transaction<'_>, former: &FormerOperator) {
-    let former = FormerOperator { removed_at_ms: step.now_ms, ..former.clone() };
-    step.edit_monitoring(|Monitoring { former_operators: all, .. }| {
+fn note_former_operator(transaction: &mut Transaction<'_>, former: &FormerOperator) {
+    let former = FormerOperator { removed_at_ms: transaction.now_ms, ..former.clone() };
+    transaction.edit_monitoring(|Monitoring { former_operators: all, .. }| {
         all.push(former);
         all.drain(..all.len().saturating_sub(FORMER_OPERATORS_KEPT));
     });

@@ -17,96 +17,96 @@ use crate::store::indexes::OPEN_COPIES;
 const PATHS_CHARACTERS_MAX: usize = 4_096;
 
 /// Keeps the record of a file whose node is removed. The caller marks its holding as unconfirmed.
-pub(super) fn open_lost(step: &mut Transaction<'_>, key: &HoldingKey) {
-    let holder = match step.state.format5.runner_nodes.get(&key.node) {
+pub(super) fn open_lost(transaction: &mut Transaction<'_>, key: &HoldingKey) {
+    let holder = match transaction.state.format5.runner_nodes.get(&key.node) {
         Some(operator) => {
-            let name = step.state.operators().get(operator).map(|operator| &operator.name);
-            let removed = || step.state.removed().get(operator.as_str()).map(|tombstone| &tombstone.name);
+            let name = transaction.state.operators().get(operator).map(|operator| &operator.name);
+            let removed = || transaction.state.removed().get(operator.as_str()).map(|tombstone| &tombstone.name);
             Holder::LostRunner { operator: name.or_else(removed).cloned().unwrap_or_default() }
         }
         None => Holder::RemovedNode,
     };
-    open(step, key, holder);
+    open(transaction, key, holder);
 }
 
 /// Keeps the records of the files that were lost before the cluster had format 6, as far as they are still known.
-pub(super) fn open_earlier_lost(step: &mut Transaction<'_>) {
-    let lost = step.state.holdings().iter().filter(|(_, holding)| holding.state == HoldingState::Unconfirmed);
+pub(super) fn open_earlier_lost(transaction: &mut Transaction<'_>) {
+    let lost = transaction.state.holdings().iter().filter(|(_, holding)| holding.state == HoldingState::Unconfirmed);
     let lost: Vec<HoldingKey> = lost.map(|(key, _)| key.clone()).collect();
     for key in &lost {
-        open_lost(step, key);
+        open_lost(transaction, key);
     }
 }
 
 /// Records the other files into which the task's program renders the file with this key, if it does.
-pub(super) fn open_rendered(step: &mut Transaction<'_>, source: &HoldingKey) {
-    let service = step.state.tasks().get(&source.task).and_then(|task| step.state.services().get(&task.service));
+pub(super) fn open_rendered(transaction: &mut Transaction<'_>, source: &HoldingKey) {
+    let service = transaction.state.tasks().get(&source.task).and_then(|task| transaction.state.services().get(&task.service));
     let spec = service.map(|service| &service.spec).filter(|spec| spec.one_off);
     let Some(paths) = spec.and_then(|spec| spec.labels.get(RENDERED_FILES_LABEL)) else { return };
     let paths = shorten(paths, PATHS_CHARACTERS_MAX);
     // No target of a task contains `..`, so no receipt is about this key.
     let key = HoldingKey { target: "../rendered".to_owned(), ..source.clone() };
-    if open(step, &key, Holder::RenderedFiles { paths }) {
-        holding::insert(step, key, HoldingState::Unconfirmed);
+    if open(transaction, &key, Holder::RenderedFiles { paths }) {
+        holding::insert(transaction, key, HoldingState::Unconfirmed);
     }
 }
 
 /// Returns whether the copy has got a record of its own.
-fn open(step: &mut Transaction<'_>, key: &HoldingKey, holder: Holder) -> bool {
-    if step.state.format() < 6 || step.state.open_copy(key).is_some() {
+fn open(transaction: &mut Transaction<'_>, key: &HoldingKey, holder: Holder) -> bool {
+    if transaction.state.format() < 6 || transaction.state.open_copy(key).is_some() {
         return false;
     }
-    let secret_name = step.state.name_of_held_secret(key).unwrap_or_default().to_owned();
-    let of_version = step.state.holdings_of_version(&key.secret, key.version);
-    if of_version.filter(|(other, _)| step.state.open_copy(other).is_some()).count() >= NAMED_COPIES_MAX {
-        count_unnamed(step, key, secret_name);
+    let secret_name = transaction.state.name_of_held_secret(key).unwrap_or_default().to_owned();
+    let of_version = transaction.state.holdings_of_version(&key.secret, key.version);
+    if of_version.filter(|(other, _)| transaction.state.open_copy(other).is_some()).count() >= NAMED_COPIES_MAX {
+        count_unnamed(transaction, key, secret_name);
         return false;
     }
-    let task_name = step.state.tasks().get(&key.task).map(|task| task.name.clone()).unwrap_or_default();
-    let copy = OpenCopy { secret_name, hostname: step.hostname(&key.node), task_name, holder };
-    set(step, key, Some(copy));
+    let task_name = transaction.state.tasks().get(&key.task).map(|task| task.name.clone()).unwrap_or_default();
+    let copy = OpenCopy { secret_name, hostname: transaction.hostname(&key.node), task_name, holder };
+    set(transaction, key, Some(copy));
     true
 }
 
-fn count_unnamed(step: &mut Transaction<'_>, copy: &HoldingKey, secret_name: String) {
+fn count_unnamed(transaction: &mut Transaction<'_>, copy: &HoldingKey, secret_name: String) {
     let key = HoldingKey::new(&copy.secret, copy.version, &NodeId::new(""), &TaskId::new(""), "");
-    let before = match step.state.open_copy(&key) {
+    let before = match transaction.state.open_copy(&key) {
         Some(OpenCopy { holder: Holder::Others { count }, .. }) => *count,
         _ => 0,
     };
     let holder = Holder::Others { count: before.saturating_add(1) };
-    set(step, &key, Some(OpenCopy { secret_name, hostname: String::new(), task_name: String::new(), holder }));
-    holding::insert(step, key, HoldingState::Unconfirmed);
+    set(transaction, &key, Some(OpenCopy { secret_name, hostname: String::new(), task_name: String::new(), holder }));
+    holding::insert(transaction, key, HoldingState::Unconfirmed);
 }
 
-fn set(step: &mut Transaction<'_>, key: &HoldingKey, copy: Option<OpenCopy>) {
-    step.set_entry(OPEN_COPIES, |state| &mut state.format6.open_copies, key, copy);
-    step.put(ObjectKey::Holding(key.clone()));
+fn set(transaction: &mut Transaction<'_>, key: &HoldingKey, copy: Option<OpenCopy>) {
+    transaction.set_entry(OPEN_COPIES, |state| &mut state.format6.open_copies, key, copy);
+    transaction.put(ObjectKey::Holding(key.clone()));
 }
 
 /// Closes the copies. Leaves out those that are closed already, and those that cannot be erased yet.
-pub(super) fn close(step: &mut Transaction<'_>, keys: &[HoldingKey], closure: &Closure) {
+pub(super) fn close(transaction: &mut Transaction<'_>, keys: &[HoldingKey], closure: &Closure) {
     for key in keys {
-        let Some(copy) = step.state.open_copy(key) else { continue };
+        let Some(copy) = transaction.state.open_copy(key) else { continue };
         let secret = copy.secret_name.clone();
         let versions = Versions::one(&secret, key.version);
         let place = shorten(&copy.place(), 500);
         match closure {
-            Closure::Erased if !can_be_erased(step, key, copy) => continue,
-            Closure::Erased => step.audit_event(&Event::CopyErased { versions, place: &place }),
+            Closure::Erased if !can_be_erased(transaction, key, copy) => continue,
+            Closure::Erased => transaction.audit_event(&Event::CopyErased { versions, place: &place }),
             Closure::WrittenOff { reason } => {
-                step.audit_event(&Event::WrittenOff { versions, place: &place, reason: &shorten(reason, 500) });
+                transaction.audit_event(&Event::WrittenOff { versions, place: &place, reason: &shorten(reason, 500) });
             }
         }
-        set(step, key, None);
-        step.remove_holding(key);
+        set(transaction, key, None);
+        transaction.remove_holding(key);
     }
 }
 
 /// Only rendered files can be checked, and only once their task no longer has the version.
-fn can_be_erased(step: &Transaction<'_>, key: &HoldingKey, copy: &OpenCopy) -> bool {
+fn can_be_erased(transaction: &Transaction<'_>, key: &HoldingKey, copy: &OpenCopy) -> bool {
     let is_same_version = |other: &HoldingKey| other.secret == key.secret && other.version == key.version;
-    let mut of_task = step.state.holdings_of_task(&key.task);
+    let mut of_task = transaction.state.holdings_of_task(&key.task);
     matches!(copy.holder, Holder::RenderedFiles { .. })
         && !of_task.any(|(other, holding)| is_same_version(other) && holding.is_live())
 }

@@ -19,49 +19,49 @@ use crate::model::task::TaskState;
 const TARGET: &str = "../swarm";
 
 /// Opens the record for a file that is assigned, if its task puts it into a Swarm.
-pub(in crate::apply) fn expect(step: &mut Transaction<'_>, file: &HoldingKey) {
-    let Some(service) = service_of(step, &file.task) else { return };
-    let mut known = step.state.swarm_copies_of(&file.secret);
+pub(in crate::apply) fn expect(transaction: &mut Transaction<'_>, file: &HoldingKey) {
+    let Some(service) = service_of(transaction, &file.task) else { return };
+    let mut known = transaction.state.swarm_copies_of(&file.secret);
     if known.any(|(key, copy)| key.version == file.version && copy.service == service) {
         return;
     }
     drop(known);
     let key = HoldingKey { target: TARGET.to_owned(), ..file.clone() };
-    put(step, &key, SwarmCopy { service, ..SwarmCopy::default() }, None);
+    put(transaction, &key, SwarmCopy { service, ..SwarmCopy::default() }, None);
 }
 
 /// A rejected task has not written to the Swarm.
-pub(in crate::apply) fn forget_if_rejected(step: &mut Transaction<'_>, task: &TaskId) {
-    if step.state.tasks().get(task).is_none_or(|task| task.status.state != TaskState::Rejected) {
+pub(in crate::apply) fn forget_if_rejected(transaction: &mut Transaction<'_>, task: &TaskId) {
+    if transaction.state.tasks().get(task).is_none_or(|task| task.status.state != TaskState::Rejected) {
         return;
     }
-    for key in step.holding_keys_of(task) {
-        if swarm_copy(step, &key).is_some_and(|copy| copy.swarm_id.is_empty()) {
-            remove(step, &key);
+    for key in transaction.holding_keys_of(task) {
+        if swarm_copy(transaction, &key).is_some_and(|copy| copy.swarm_id.is_empty()) {
+            remove(transaction, &key);
         }
     }
 }
 
 /// Orders the removal of the copy from the Swarm's services, if the key is that of such a copy.
-pub(in crate::apply) fn revoke(step: &mut Transaction<'_>, key: &HoldingKey) {
-    let Some(mut open) = step.state.open_copy(key).cloned() else { return };
+pub(in crate::apply) fn revoke(transaction: &mut Transaction<'_>, key: &HoldingKey) {
+    let Some(mut open) = transaction.state.open_copy(key).cloned() else { return };
     if let Holder::Swarm(copy) = &mut open.holder {
         copy.revoked = true;
-        set(step, key, Some(open));
+        set(transaction, key, Some(open));
     }
 }
 
-pub(in crate::apply) fn take_reports(step: &mut Transaction<'_>, node: &NodeId, reports: &[SwarmReport]) {
+pub(in crate::apply) fn take_reports(transaction: &mut Transaction<'_>, node: &NodeId, reports: &[SwarmReport]) {
     for report in reports {
-        take_report(step, node, report);
+        take_report(transaction, node, report);
     }
 }
 
-fn take_report(step: &mut Transaction<'_>, node: &NodeId, report: &SwarmReport) {
-    let task = step.state.tasks().get(&report.task).filter(|task| task.is_live() && task.node.as_ref() == Some(node));
-    let Some(service) = task.and_then(|task| service_of(step, &task.id)) else { return };
+fn take_report(transaction: &mut Transaction<'_>, node: &NodeId, report: &SwarmReport) {
+    let task = transaction.state.tasks().get(&report.task).filter(|task| task.is_live() && task.node.as_ref() == Some(node));
+    let Some(service) = task.and_then(|task| service_of(transaction, &task.id)) else { return };
     let is_of_swarm = |copy: &SwarmCopy| copy.swarm_id.is_empty() || copy.swarm_id == report.swarm_id;
-    let known = step.state.swarm_copies().filter(|(_, copy)| copy.service == service && is_of_swarm(copy));
+    let known = transaction.state.swarm_copies().filter(|(_, copy)| copy.service == service && is_of_swarm(copy));
     let mut known: Vec<(HoldingKey, SwarmCopy)> = known.map(|(key, copy)| (key.clone(), copy.clone())).collect();
 
     for ((secret, version), reported) in &report.copies {
@@ -69,7 +69,7 @@ fn take_report(step: &mut Transaction<'_>, node: &NodeId, report: &SwarmReport) 
         let place = known.iter().position(|(known, _)| known.secret == *secret && known.version == *version);
         let before = place.map(|place| known.swap_remove(place));
         // The copy of a destroyed value has no record only if an admin has written it off.
-        if before.is_none() && step.state.version_with_value(secret, *version).is_none() {
+        if before.is_none() && transaction.state.version_with_value(secret, *version).is_none() {
             continue;
         }
         let (earlier_key, earlier) = before.unzip();
@@ -86,31 +86,31 @@ fn take_report(step: &mut Transaction<'_>, node: &NodeId, report: &SwarmReport) 
             user.reverted_at_ms = user.reverted_at_ms.max(before.map_or(0, |before| before.reverted_at_ms));
         }
         if earlier_key.as_ref() != Some(&key) || earlier != copy {
-            put(step, &key, copy.clone(), earlier_key.as_ref());
-            audit_changes(step, &key, &earlier, &copy);
+            put(transaction, &key, copy.clone(), earlier_key.as_ref());
+            audit_changes(transaction, &key, &earlier, &copy);
         }
     }
     for (key, earlier) in known.iter().filter(|_| report.is_complete) {
-        if !is_on_its_way(step, &report.task, key) {
-            audit_changes(step, key, earlier, &SwarmCopy::default());
-            remove(step, key);
+        if !is_on_its_way(transaction, &report.task, key) {
+            audit_changes(transaction, key, earlier, &SwarmCopy::default());
+            remove(transaction, key);
         }
     }
 }
 
 /// The name of the task's service, if the task has the swarm executor.
-fn service_of(step: &Transaction<'_>, task: &TaskId) -> Option<String> {
-    let task = step.state.tasks().get(task).filter(|task| step.state.syncs_swarm(task))?;
-    Some(step.state.services().get(&task.service)?.spec.name.clone())
+fn service_of(transaction: &Transaction<'_>, task: &TaskId) -> Option<String> {
+    let task = transaction.state.tasks().get(task).filter(|task| transaction.state.syncs_swarm(task))?;
+    Some(transaction.state.services().get(&task.service)?.spec.name.clone())
 }
 
-fn swarm_copy<'a>(step: &'a Transaction<'_>, key: &HoldingKey) -> Option<&'a SwarmCopy> {
-    step.state.open_copy(key)?.swarm()
+fn swarm_copy<'a>(transaction: &'a Transaction<'_>, key: &HoldingKey) -> Option<&'a SwarmCopy> {
+    transaction.state.open_copy(key)?.swarm()
 }
 
 /// Whether the task was sent the value, and may have made its report before it got it.
-fn is_on_its_way(step: &Transaction<'_>, task: &TaskId, copy: &HoldingKey) -> bool {
-    step.state.holdings_of_task(task).any(|(key, holding)| {
+fn is_on_its_way(transaction: &Transaction<'_>, task: &TaskId, copy: &HoldingKey) -> bool {
+    transaction.state.holdings_of_task(task).any(|(key, holding)| {
         key.secret == copy.secret
             && key.version == copy.version
             && holding.state == HoldingState::Pending
@@ -119,32 +119,32 @@ fn is_on_its_way(step: &Transaction<'_>, task: &TaskId, copy: &HoldingKey) -> bo
 }
 
 /// Stores the record under `key`, in place of the `earlier` one.
-fn put(step: &mut Transaction<'_>, key: &HoldingKey, copy: SwarmCopy, earlier: Option<&HoldingKey>) {
+fn put(transaction: &mut Transaction<'_>, key: &HoldingKey, copy: SwarmCopy, earlier: Option<&HoldingKey>) {
     let named = earlier.unwrap_or(key);
     let open = OpenCopy {
-        secret_name: step.state.name_of_held_secret(named).unwrap_or_default().to_owned(),
+        secret_name: transaction.state.name_of_held_secret(named).unwrap_or_default().to_owned(),
         hostname: DOCKER_SWARM.to_owned(),
-        task_name: step.state.tasks().get(&key.task).map(|task| task.name.clone()).unwrap_or_default(),
+        task_name: transaction.state.tasks().get(&key.task).map(|task| task.name.clone()).unwrap_or_default(),
         holder: Holder::Swarm(copy),
     };
-    let since_ms = step.state.holdings().get(named).map_or(step.now_ms, |holding| holding.since_ms);
+    let since_ms = transaction.state.holdings().get(named).map_or(transaction.now_ms, |holding| holding.since_ms);
     if let Some(earlier) = earlier.filter(|earlier| *earlier != key) {
-        remove(step, earlier);
+        remove(transaction, earlier);
     }
-    set(step, key, Some(open));
-    if !step.state.holdings().contains_key(key) {
-        holding::insert(step, key.clone(), HoldingState::Unconfirmed);
-        step.edit_holding(key, |holding| holding.since_ms = since_ms);
+    set(transaction, key, Some(open));
+    if !transaction.state.holdings().contains_key(key) {
+        holding::insert(transaction, key.clone(), HoldingState::Unconfirmed);
+        transaction.edit_holding(key, |holding| holding.since_ms = since_ms);
     }
 }
 
-fn remove(step: &mut Transaction<'_>, key: &HoldingKey) {
-    set(step, key, None);
-    step.remove_holding(key);
+fn remove(transaction: &mut Transaction<'_>, key: &HoldingKey) {
+    set(transaction, key, None);
+    transaction.remove_holding(key);
 }
 
 /// Records where the value has arrived and where it has gone: in Docker's store, and in the Swarm's services.
-fn audit_changes(step: &mut Transaction<'_>, key: &HoldingKey, before: &SwarmCopy, after: &SwarmCopy) {
+fn audit_changes(transaction: &mut Transaction<'_>, key: &HoldingKey, before: &SwarmCopy, after: &SwarmCopy) {
     let places = |copy: &SwarmCopy| {
         let store = (!copy.names.is_empty()).then(|| Receipt::SWARM_STORE.to_owned());
         store.into_iter().chain(copy.services.iter().map(|user| shorten(&user.name, 100))).collect::<Vec<_>>()
@@ -152,7 +152,7 @@ fn audit_changes(step: &mut Transaction<'_>, key: &HoldingKey, before: &SwarmCop
     let (before, after) = (places(before), places(after));
     let arrived = after.iter().filter(|place| !before.contains(place)).map(|place| (ReceiptKind::Delivery, place));
     let gone = before.iter().filter(|place| !after.contains(place)).map(|place| (ReceiptKind::Erasure, place));
-    let secret = step.state.name_of_held_secret(key).unwrap_or_default().to_owned();
+    let secret = transaction.state.name_of_held_secret(key).unwrap_or_default().to_owned();
     for (kind, place) in arrived.chain(gone) {
         let receipt = Receipt {
             kind,
@@ -163,6 +163,6 @@ fn audit_changes(step: &mut Transaction<'_>, key: &HoldingKey, before: &SwarmCop
             task: place,
             note: "as Docker reports; not verified",
         };
-        step.audit_event(&Event::Receipt(receipt));
+        transaction.audit_event(&Event::Receipt(receipt));
     }
 }

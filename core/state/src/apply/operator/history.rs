@@ -16,52 +16,52 @@ use crate::store::indexes::{ACCESS_SINCE, ENDED_ACCESS, OPEN_ACCESS};
 const ENDED_KEPT: usize = if cfg!(test) { 8 } else { 5_000 };
 
 /// Begins the history. What an operator or a service has now counts since its creation, because nothing else is known.
-pub(in crate::apply) fn begin(step: &mut Transaction<'_>, is_upgrade: bool) {
+pub(in crate::apply) fn begin(transaction: &mut Transaction<'_>, is_upgrade: bool) {
     if is_upgrade {
-        set_complete_since(step, step.now_ms);
+        set_complete_since(transaction, transaction.now_ms);
     }
-    for (subject, created_at_ms) in subjects(step.state) {
-        compare(step, &subject, created_at_ms);
+    for (subject, created_at_ms) in subjects(transaction.state) {
+        compare(transaction, &subject, created_at_ms);
     }
-    step.put(ObjectKey::Teams);
+    transaction.put(ObjectKey::Teams);
 }
 
 /// Records how a command has changed access.
-pub(in crate::apply) fn follow(step: &mut Transaction<'_>) {
-    if step.state.format() < 7 {
+pub(in crate::apply) fn follow(transaction: &mut Transaction<'_>) {
+    if transaction.state.format() < 7 {
         return;
     }
     let mut changed = BTreeSet::new();
-    for key in step.changed() {
+    for key in transaction.changed() {
         match key {
             ObjectKey::Operator(id) => _ = changed.insert(Subject::Operator(id.clone())),
             ObjectKey::Service(id) => _ = changed.insert(Subject::Service(id.clone())),
-            ObjectKey::Teams => changed.extend(subjects(step.state).into_iter().map(|(subject, _)| subject)),
+            ObjectKey::Teams => changed.extend(subjects(transaction.state).into_iter().map(|(subject, _)| subject)),
             _ => {}
         }
     }
     for subject in changed {
-        compare(step, &subject, step.now_ms);
+        compare(transaction, &subject, transaction.now_ms);
     }
 }
 
 /// Moves the times that are in the future to the present.
-pub(in crate::apply) fn set_back(step: &mut Transaction<'_>) {
-    let now_ms = step.now_ms;
+pub(in crate::apply) fn set_back(transaction: &mut Transaction<'_>) {
+    let now_ms = transaction.now_ms;
     let limited = |period: Period| Period {
         from_ms: period.from_ms.min(now_ms),
         until_ms: period.until_ms.map(|until_ms| until_ms.min(now_ms)),
         ..period
     };
-    let history = step.state.access_history().clone();
+    let history = transaction.state.access_history().clone();
     for (subject, periods) in history.open {
-        set_open(step, &subject, periods.into_iter().map(limited).collect());
+        set_open(transaction, &subject, periods.into_iter().map(limited).collect());
     }
     for (number, period) in history.ended {
-        set_ended(step, number, Some(limited(period)));
+        set_ended(transaction, number, Some(limited(period)));
     }
     if history.complete_since_ms > now_ms {
-        set_complete_since(step, now_ms);
+        set_complete_since(transaction, now_ms);
     }
 }
 
@@ -73,8 +73,8 @@ fn subjects(state: &State) -> Vec<(Subject, i64)> {
 }
 
 /// Ends the periods of the subject whose access is gone, and begins one at `from_ms` for each new access.
-fn compare(step: &mut Transaction<'_>, subject: &Subject, from_ms: i64) {
-    let state = &*step.state;
+fn compare(transaction: &mut Transaction<'_>, subject: &Subject, from_ms: i64) {
+    let state = &*transaction.state;
     let present: Vec<Access> = match subject {
         Subject::Operator(id) => state.operators().get(id).map(|it| rights(state, it)).into_iter().collect(),
         Subject::Service(id) => state.services().get(id).map(|it| shares(state, it)).unwrap_or_default(),
@@ -86,9 +86,9 @@ fn compare(step: &mut Transaction<'_>, subject: &Subject, from_ms: i64) {
             open.push(Period { access, from_ms, until_ms: None });
         }
     }
-    set_open(step, subject, open);
+    set_open(transaction, subject, open);
     for period in over {
-        end(step, period);
+        end(transaction, period);
     }
 }
 
@@ -117,31 +117,31 @@ fn shares(state: &State, service: &Service) -> Vec<Access> {
     secrets.filter(|secret| state.teams().owner(secret) != Some(team)).map(share).collect()
 }
 
-fn end(step: &mut Transaction<'_>, period: Period) {
-    let ended = &step.state.access_history().ended;
+fn end(transaction: &mut Transaction<'_>, period: Period) {
+    let ended = &transaction.state.access_history().ended;
     let number = ended.last_key_value().map_or(0, |(newest, _)| newest + 1);
     if let Some((&oldest, dropped)) = ended.first_key_value().filter(|_| ended.len() >= ENDED_KEPT) {
-        let since_ms = step.state.access_history().complete_since_ms.max(dropped.until_ms.unwrap_or(0));
-        set_complete_since(step, since_ms);
-        set_ended(step, oldest, None);
+        let since_ms = transaction.state.access_history().complete_since_ms.max(dropped.until_ms.unwrap_or(0));
+        set_complete_since(transaction, since_ms);
+        set_ended(transaction, oldest, None);
     }
-    set_ended(step, number, Some(Period { until_ms: Some(step.now_ms), ..period }));
+    set_ended(transaction, number, Some(Period { until_ms: Some(transaction.now_ms), ..period }));
 }
 
-fn set_open(step: &mut Transaction<'_>, subject: &Subject, periods: Vec<Period>) {
+fn set_open(transaction: &mut Transaction<'_>, subject: &Subject, periods: Vec<Period>) {
     let periods = Some(periods).filter(|periods| !periods.is_empty());
-    if step.state.access_history().open.get(subject) != periods.as_ref() {
-        step.set_entry(OPEN_ACCESS, |state| &mut state.format7.access.open, subject, periods);
-        step.put(ObjectKey::Teams);
+    if transaction.state.access_history().open.get(subject) != periods.as_ref() {
+        transaction.set_entry(OPEN_ACCESS, |state| &mut state.format7.access.open, subject, periods);
+        transaction.put(ObjectKey::Teams);
     }
 }
 
-fn set_ended(step: &mut Transaction<'_>, number: u64, period: Option<Period>) {
-    step.set_entry(ENDED_ACCESS, |state| &mut state.format7.access.ended, &number, period);
-    step.put(ObjectKey::Teams);
+fn set_ended(transaction: &mut Transaction<'_>, number: u64, period: Option<Period>) {
+    transaction.set_entry(ENDED_ACCESS, |state| &mut state.format7.access.ended, &number, period);
+    transaction.put(ObjectKey::Teams);
 }
 
-fn set_complete_since(step: &mut Transaction<'_>, since_ms: i64) {
+fn set_complete_since(transaction: &mut Transaction<'_>, since_ms: i64) {
     let part: fn(&mut State) -> &mut i64 = |state| &mut state.format7.access.complete_since_ms;
-    step.set_part(ACCESS_SINCE, part, ObjectKey::Teams, since_ms);
+    transaction.set_part(ACCESS_SINCE, part, ObjectKey::Teams, since_ms);
 }

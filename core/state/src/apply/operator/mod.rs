@@ -16,56 +16,56 @@ use crate::refusal::{Noun, Refusal};
 use crate::validate;
 
 /// `runner` is what an operator with the role runner may do.
-pub(super) fn add(step: &mut Transaction<'_>, operator: &Operator, runner: Option<&Runner>) -> Result<(), Refusal> {
+pub(super) fn add(transaction: &mut Transaction<'_>, operator: &Operator, runner: Option<&Runner>) -> Result<(), Refusal> {
     validate::operator_name(&operator.name)?;
     runner.map_or(Ok(()), |runner| validate::secret_patterns(&runner.secrets))?;
     let noun = Noun::Operator;
     let id = operator.id.to_string();
-    if step.state.subject_removed(&id) {
+    if transaction.state.subject_removed(&id) {
         return Err(Refusal::IdRetired { noun, id });
     }
     // A certificate contains only the id, so a node and an operator cannot have the same one.
-    let is_a_node = step.state.nodes().contains_key(&NodeId::new(id.as_str()));
-    if is_a_node || step.state.operators().contains_key(&operator.id) {
+    let is_a_node = transaction.state.nodes().contains_key(&NodeId::new(id.as_str()));
+    if is_a_node || transaction.state.operators().contains_key(&operator.id) {
         return Err(Refusal::IdTaken { noun, id });
     }
-    let ended = match step.state.operator_named(&operator.name, step.now_ms) {
+    let ended = match transaction.state.operator_named(&operator.name, transaction.now_ms) {
         Some((_, false)) => return Err(Refusal::NameTaken { noun, name: operator.name.clone() }),
         ended => ended.map(|(operator, _)| operator.id.clone()),
     };
     if let Some(ended) = ended {
-        remove(step, &ended, "whose token had ended")?;
+        remove(transaction, &ended, "whose token had ended")?;
     }
-    let new = Operator { created_at_ms: step.now_ms, created_by: step.actor.name.clone(), ..operator.clone() };
-    step.insert(operator.id.clone(), new);
-    learn_root(step, &operator.certificate);
+    let new = Operator { created_at_ms: transaction.now_ms, created_by: transaction.actor.name.clone(), ..operator.clone() };
+    transaction.insert(operator.id.clone(), new);
+    learn_root(transaction, &operator.certificate);
     let mut note = String::new();
     if let Some(runner) = runner {
-        runner::put(step, &operator.id, Some(runner.clone()));
-        let left_ms = u64::try_from(runner.ends_at_ms.saturating_sub(step.now_ms)).unwrap_or(0);
+        runner::put(transaction, &operator.id, Some(runner.clone()));
+        let left_ms = u64::try_from(runner.ends_at_ms.saturating_sub(transaction.now_ms)).unwrap_or(0);
         let limit = match &runner.identity {
             Some(identity) => format!("with an identity of {}", identity.issuer),
             None => format!("ends in {}", duration(left_ms)),
         };
         note = format!("for {}, {limit}", runner.secrets.join(" "));
     }
-    step.audit_event(&Event::OperatorAdded { name: &operator.name, role: operator.role.as_str(), note: &note });
+    transaction.audit_event(&Event::OperatorAdded { name: &operator.name, role: operator.role.as_str(), note: &note });
     match operator.role {
-        OperatorRole::Admin => step.alert("new-admin", &format!("{} was added as an admin", operator.name)),
-        OperatorRole::Runner => step.alert("new-runner", &format!("{} was added as a runner", operator.name)),
+        OperatorRole::Admin => transaction.alert("new-admin", &format!("{} was added as an admin", operator.name)),
+        OperatorRole::Runner => transaction.alert("new-runner", &format!("{} was added as a runner", operator.name)),
         OperatorRole::Viewer | OperatorRole::Operator => {}
     }
     Ok(())
 }
 
-pub(super) fn remove(step: &mut Transaction<'_>, id: &OperatorId, why: &str) -> Result<(), Refusal> {
-    let operator = step.state.known(id)?;
+pub(super) fn remove(transaction: &mut Transaction<'_>, id: &OperatorId, why: &str) -> Result<(), Refusal> {
+    let operator = transaction.state.known(id)?;
     let name = operator.name.clone();
     let role = operator.role;
-    runner::put(step, id, None);
-    step.edit_teams(|teams| _ = teams.members.remove(id));
-    step.remove_operator(id);
-    step.audit_event(&Event::OperatorRemoved { name: &name, role: role.as_str(), note: why });
+    runner::put(transaction, id, None);
+    transaction.edit_teams(|teams| _ = teams.members.remove(id));
+    transaction.remove_operator(id);
+    transaction.audit_event(&Event::OperatorRemoved { name: &name, role: role.as_str(), note: why });
     Ok(())
 }
 

@@ -23,21 +23,21 @@ use crate::validate;
 /// The number of superseded versions that a new secret keeps for a rollback.
 const KEEP_VERSIONS: u32 = 5;
 
-pub(super) fn create(step: &mut Transaction<'_>, new: &CreateSecret) -> Result<(), Refusal> {
+pub(super) fn create(transaction: &mut Transaction<'_>, new: &CreateSecret) -> Result<(), Refusal> {
     let CreateSecret { id, name, .. } = new;
     validate::secret_name(name)?;
     check_size(name, &new.version)?;
     if let Some(schedule) = &new.schedule {
         check_schedule(schedule, new.max_age_ms)?;
     }
-    if step.state.secrets().contains_key(id) {
+    if transaction.state.secrets().contains_key(id) {
         return Err(Refusal::IdTaken { noun: Noun::Secret, id: id.to_string() });
     }
-    if step.state.secret_named(&name.to_lowercase()).is_some() {
+    if transaction.state.secret_named(&name.to_lowercase()).is_some() {
         return Err(Refusal::NameTaken { noun: Noun::Secret, name: name.clone() });
     }
     let mut versions = Versions::default();
-    versions.insert(version_of(step, &new.version, 1, name));
+    versions.insert(version_of(transaction, &new.version, 1, name));
     let secret = Secret {
         id: id.clone(),
         name: name.as_str().into(),
@@ -51,12 +51,12 @@ pub(super) fn create(step: &mut Transaction<'_>, new: &CreateSecret) -> Result<(
         template: new.template,
         schedule: new.schedule.clone().map(Box::new),
         schedule_failure: None,
-        created_at_ms: step.now_ms,
-        updated_at_ms: step.now_ms,
-        version_index: step.index,
+        created_at_ms: transaction.now_ms,
+        updated_at_ms: transaction.now_ms,
+        version_index: transaction.index,
     };
-    step.insert(id.clone(), secret);
-    step.audit("secret.create", name, format!("v1, {} bytes", new.version.size));
+    transaction.insert(id.clone(), secret);
+    transaction.audit("secret.create", name, format!("v1, {} bytes", new.version.size));
     Ok(())
 }
 
@@ -64,16 +64,16 @@ pub(super) fn check_size(name: &str, version: &NewVersion) -> Result<(), Refusal
     validate::value_size(name, usize::try_from(version.size).unwrap_or(usize::MAX))
 }
 
-pub(super) fn version_of(step: &Transaction<'_>, new: &NewVersion, number: u32, name: &str) -> Version {
+pub(super) fn version_of(transaction: &Transaction<'_>, new: &NewVersion, number: u32, name: &str) -> Version {
     Version {
         id: new.id.clone(),
         number,
         name: name.into(),
         size: new.size,
         state: VersionState::Current,
-        state_since_ms: step.now_ms,
-        created_at_ms: step.now_ms,
-        created_by: step.actor.name.as_str().into(),
+        state_since_ms: transaction.now_ms,
+        created_at_ms: transaction.now_ms,
+        created_by: transaction.actor.name.as_str().into(),
         sealed: Some(new.sealed.clone()),
         receipt_digest: new.receipt_digest,
         fingerprint: new.fingerprint,
@@ -83,33 +83,33 @@ pub(super) fn version_of(step: &Transaction<'_>, new: &NewVersion, number: u32, 
 /// Removes a secret. Refused while a spec uses it, while a running update may return to a spec that does, or while a
 /// task still runs with such a spec. Services whose update is over lose their previous spec if it has the secret, so
 /// that a later rollback is refused as a whole. Also refused while a key has not been retired by its hook.
-pub(super) fn remove(step: &mut Transaction<'_>, id: &SecretId) -> Result<(), Refusal> {
-    let secret = step.state.known(id)?;
+pub(super) fn remove(transaction: &mut Transaction<'_>, id: &SecretId) -> Result<(), Refusal> {
+    let secret = transaction.state.known(id)?;
     let name = secret.name.to_string();
     let versions = secret.versions.len();
-    if let Some(refusal) = in_use(step.state, secret).or_else(|| in_swarm(step.state, secret)) {
+    if let Some(refusal) = in_use(transaction.state, secret).or_else(|| in_swarm(transaction.state, secret)) {
         return Err(refusal);
     }
-    retire::remove_with_secret(step, id)?;
-    let lost = drop_previous_specs(step, id);
-    let tasks: Vec<TaskId> = step.state.tasks_with(id).map(|task| task.id.clone()).collect();
+    retire::remove_with_secret(transaction, id)?;
+    let lost = drop_previous_specs(transaction, id);
+    let tasks: Vec<TaskId> = transaction.state.tasks_with(id).map(|task| task.id.clone()).collect();
     for task in tasks {
-        step.edit(&task, |task| task.files.retain(|file| file.secret != *id));
-        holding::follow_files(step, &task);
+        transaction.edit(&task, |task| task.files.retain(|file| file.secret != *id));
+        holding::follow_files(transaction, &task);
     }
-    let rotations: Vec<_> = step.state.rotations_of(id).map(|rotation| rotation.id.clone()).collect();
+    let rotations: Vec<_> = transaction.state.rotations_of(id).map(|rotation| rotation.id.clone()).collect();
     for rotation in rotations {
-        step.remove_rotation(&rotation);
+        transaction.remove_rotation(&rotation);
     }
-    let owing = keep_unconfirmed_holdings(step, id, &name);
-    forget_values(step, id);
-    step.set_entry(ROTATE_HOURS, |state| &mut state.format8.rotate_hours, id, None);
-    credential::include_other_account(step, id);
-    credential::revoke(step, id, |_| true);
-    step.remove(id);
-    credential::keep_open_ones(step, id);
+    let owing = keep_unconfirmed_holdings(transaction, id, &name);
+    forget_values(transaction, id);
+    transaction.set_entry(ROTATE_HOURS, |state| &mut state.format8.rotate_hours, id, None);
+    credential::include_other_account(transaction, id);
+    credential::revoke(transaction, id, |_| true);
+    transaction.remove(id);
+    credential::keep_open_ones(transaction, id);
     let owed = if owing == 0 { String::new() } else { format!(", {} owed", counted(owing, "erasure receipt")) };
-    step.audit("secret.remove", name, format!("{}{owed}{lost}", counted(versions, "version")));
+    transaction.audit("secret.remove", name, format!("{}{owed}{lost}", counted(versions, "version")));
     Ok(())
 }
 
@@ -143,11 +143,11 @@ pub(super) fn may_return_to_previous_spec(service: &Service) -> bool {
 
 /// Deletes the previous spec of services whose previous spec has the secret. Returns their names, as `, no way back for
 /// web`.
-fn drop_previous_specs(step: &mut Transaction<'_>, id: &SecretId) -> String {
-    let services = step.state.services_with(id).map(|service| (service.id.clone(), service.spec.name.clone()));
+fn drop_previous_specs(transaction: &mut Transaction<'_>, id: &SecretId) -> String {
+    let services = transaction.state.services_with(id).map(|service| (service.id.clone(), service.spec.name.clone()));
     let (services, mut names): (Vec<ServiceId>, Vec<String>) = services.unzip();
     for service in &services {
-        step.edit(service, |service| service.previous = None);
+        transaction.edit(service, |service| service.previous = None);
     }
     if names.is_empty() {
         return String::new();
@@ -157,26 +157,26 @@ fn drop_previous_specs(step: &mut Transaction<'_>, id: &SecretId) -> String {
 }
 
 /// Keeps the holdings of workers that have not confirmed the erasure, even after the secret itself is removed.
-fn keep_unconfirmed_holdings(step: &mut Transaction<'_>, id: &SecretId, name: &str) -> usize {
-    let keys: Vec<_> = step.state.holdings_of_secret(id).map(|(key, _)| key.clone()).collect();
+fn keep_unconfirmed_holdings(transaction: &mut Transaction<'_>, id: &SecretId, name: &str) -> usize {
+    let keys: Vec<_> = transaction.state.holdings_of_secret(id).map(|(key, _)| key.clone()).collect();
     let mut owing = 0;
     for key in keys {
-        if holding::cut(step, &key) {
+        if holding::cut(transaction, &key) {
             owing += 1;
-            step.edit_holding(&key, |holding| holding.note_removed_secret(name));
+            transaction.edit_holding(&key, |holding| holding.note_removed_secret(name));
         } else {
-            step.remove_holding(&key);
+            transaction.remove_holding(&key);
         }
     }
     owing
 }
 
-pub(super) fn update(step: &mut Transaction<'_>, new: &UpdateSecret) -> Result<(), Refusal> {
-    let secret = step.state.known(&new.secret)?;
+pub(super) fn update(transaction: &mut Transaction<'_>, new: &UpdateSecret) -> Result<(), Refusal> {
+    let secret = transaction.state.known(&new.secret)?;
     check_unchanged(secret.version_index, new.expected)?;
     new.lease_ms.map_or(Ok(()), validate::lease)?;
     // The text of a record is hashed, and earlier formats do not have this part.
-    let sensitive = new.labels.as_ref().filter(|_| step.state.format() >= 8).map(is_sensitive);
+    let sensitive = new.labels.as_ref().filter(|_| transaction.state.format() >= 8).map(is_sensitive);
     let details = [
         new.labels.as_ref().filter(|labels| **labels != secret.labels).map(|_| "new labels".to_owned()),
         changed_setting("sensitive", is_sensitive(&secret.labels), sensitive, |is| is.to_string()),
@@ -184,7 +184,7 @@ pub(super) fn update(step: &mut Transaction<'_>, new: &UpdateSecret) -> Result<(
         changed_setting("versions kept", secret.keep_versions, new.keep_versions, |count| count.to_string()),
         changed_setting("lease", secret.lease_ms, new.lease_ms, time_or_none),
     ];
-    let is_changed = record(step, &new.secret, details, |secret| {
+    let is_changed = record(transaction, &new.secret, details, |secret| {
         if let Some(labels) = &new.labels {
             secret.labels.clone_from(labels);
         }
@@ -193,32 +193,32 @@ pub(super) fn update(step: &mut Transaction<'_>, new: &UpdateSecret) -> Result<(
         secret.lease_ms = new.lease_ms.unwrap_or(secret.lease_ms);
     });
     if is_changed {
-        prune(step, &new.secret);
+        prune(transaction, &new.secret);
     }
     Ok(())
 }
 
-pub(super) fn update_retention(step: &mut Transaction<'_>, new: &UpdateRetention) -> Result<(), Refusal> {
-    let secret = step.state.known(&new.secret)?;
+pub(super) fn update_retention(transaction: &mut Transaction<'_>, new: &UpdateRetention) -> Result<(), Refusal> {
+    let secret = transaction.state.known(&new.secret)?;
     check_unchanged(secret.version_index, new.expected)?;
     if let Some(Some(schedule)) = &new.schedule {
         check_schedule(schedule, secret.max_age_ms)?;
     }
     let schedule = new.schedule.as_ref().filter(|schedule| schedule.as_ref() != secret.schedule.as_deref());
     if schedule.is_some_and(|schedule| !has_same_accounts(secret, schedule.as_ref())) {
-        let running = step.state.running_rotation(&new.secret);
+        let running = transaction.state.running_rotation(&new.secret);
         let stays_valid = [secret.current, running.and_then(|rotation| rotation.from)];
-        credential::forget(step, &new.secret, |key, _| {
+        credential::forget(transaction, &new.secret, |key, _| {
             key.kind == Kind::Account && stays_valid.contains(&Some(key.version))
         });
     }
-    let secret = step.state.known(&new.secret)?;
+    let secret = transaction.state.known(&new.secret)?;
     let origin = schedule.map(|schedule| schedule.as_ref().map_or_else(|| "nobody".to_owned(), describe_schedule));
     let details = [
         changed_setting("old versions kept for", secret.keep_ms, new.keep_ms, time_or_none),
         origin.map(|origin| format!("next value by {origin}")),
     ];
-    record(step, &new.secret, details, |secret| {
+    record(transaction, &new.secret, details, |secret| {
         secret.keep_ms = new.keep_ms.unwrap_or(secret.keep_ms);
         if let Some(schedule) = schedule {
             secret.schedule = schedule.clone().map(Box::new);
@@ -237,26 +237,26 @@ fn has_same_accounts(secret: &Secret, schedule: Option<&Schedule>) -> bool {
     }
 }
 
-pub(super) fn set_rotate_hours(step: &mut Transaction<'_>, id: &SecretId, hours: Option<&str>) -> Result<(), Refusal> {
-    step.state.known(id)?;
-    if step.state.rotate_hours(id) != hours {
-        step.set_entry(ROTATE_HOURS, |state| &mut state.format8.rotate_hours, id, hours.map(str::to_owned));
-        record(step, id, [Some(format!("rotation hours {}", shorten(hours.unwrap_or("any"), 200)))], |_| {});
+pub(super) fn set_rotate_hours(transaction: &mut Transaction<'_>, id: &SecretId, hours: Option<&str>) -> Result<(), Refusal> {
+    transaction.state.known(id)?;
+    if transaction.state.rotate_hours(id) != hours {
+        transaction.set_entry(ROTATE_HOURS, |state| &mut state.format8.rotate_hours, id, hours.map(str::to_owned));
+        record(transaction, id, [Some(format!("rotation hours {}", shorten(hours.unwrap_or("any"), 200)))], |_| {});
     }
     Ok(())
 }
 
 /// Makes a change that has words for the audit chain. Returns whether there were any.
 fn record<const N: usize>(
-    step: &mut Transaction<'_>,
+    transaction: &mut Transaction<'_>,
     id: &SecretId,
     details: [Option<String>; N],
     edit: impl FnOnce(&mut Secret),
 ) -> bool {
     let details: Vec<String> = details.into_iter().flatten().collect();
     if !details.is_empty() {
-        step.edit(id, edit);
-        step.audit("secret.update", step.state.secret_name(id).to_owned(), details.join(", "));
+        transaction.edit(id, edit);
+        transaction.audit("secret.update", transaction.state.secret_name(id).to_owned(), details.join(", "));
     }
     !details.is_empty()
 }
@@ -285,36 +285,36 @@ fn describe_schedule(schedule: &Schedule) -> String {
 
 /// Records why a scheduled rotation failed. An empty reason clears the last failure. Does nothing for a secret without
 /// a schedule.
-pub(super) fn note_failure(step: &mut Transaction<'_>, id: &SecretId, reason: &str) -> Result<(), Refusal> {
-    let secret = step.state.known(id)?;
+pub(super) fn note_failure(transaction: &mut Transaction<'_>, id: &SecretId, reason: &str) -> Result<(), Refusal> {
+    let secret = transaction.state.known(id)?;
     let Some(schedule) = secret.schedule.as_deref() else {
         return Ok(());
     };
     let follows = matches!(schedule, Schedule::Follow { .. });
     let name = secret.name.to_string();
     let reason = shorten(reason, 500);
-    let now_ms = step.now_ms;
+    let now_ms = transaction.now_ms;
     let failure = (!reason.is_empty()).then(|| Box::new((now_ms, reason.clone())));
-    step.edit(id, |secret| secret.schedule_failure = failure);
+    transaction.edit(id, |secret| secret.schedule_failure = failure);
     match reason.as_str() {
-        "" => step.audit("source.back", name, ""),
-        _ if follows => step.audit_outcome("source.failed", name, Outcome::Failed, reason),
-        _ => step.audit_outcome("rotation.failed", name, Outcome::Failed, format!("scheduled: {reason}")),
+        "" => transaction.audit("source.back", name, ""),
+        _ if follows => transaction.audit_outcome("source.failed", name, Outcome::Failed, reason),
+        _ => transaction.audit_outcome("rotation.failed", name, Outcome::Failed, format!("scheduled: {reason}")),
     }
     Ok(())
 }
 
 /// Destroys these versions, all of them or none.
-pub(super) fn destroy(step: &mut Transaction<'_>, id: &SecretId, versions: &[u32], why: &str) -> Result<(), Refusal> {
-    let secret = step.state.known(id)?;
+pub(super) fn destroy(transaction: &mut Transaction<'_>, id: &SecretId, versions: &[u32], why: &str) -> Result<(), Refusal> {
+    let secret = transaction.state.known(id)?;
     for number in versions {
-        check_spare(step.state, secret, *number)?;
+        check_spare(transaction.state, secret, *number)?;
     }
     let why = shorten(why, 200);
     for number in versions {
         // A version may be listed twice.
-        if step.state.version(id, *number).is_some_and(|version| version.sealed.is_some()) {
-            discard(step, id, *number, &why);
+        if transaction.state.version(id, *number).is_some_and(|version| version.sealed.is_some()) {
+            discard(transaction, id, *number, &why);
         }
     }
     Ok(())

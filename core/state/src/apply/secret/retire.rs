@@ -112,30 +112,30 @@ fn with_value_of(secret: &Secret, number: u32) -> impl Iterator<Item = &Version>
     secret.versions.values().filter(move |version| Some(version.fingerprint) == fingerprint)
 }
 
-pub(in crate::apply) fn apply(step: &mut Transaction<'_>, id: &SecretId, change: &RetireChange) -> Result<(), Refusal> {
-    step.state.known(id)?;
+pub(in crate::apply) fn apply(transaction: &mut Transaction<'_>, id: &SecretId, change: &RetireChange) -> Result<(), Refusal> {
+    transaction.state.known(id)?;
     match change {
-        RetireChange::SetHook(Some(name)) => set_hook(step, id, name),
-        RetireChange::SetHook(None) => remove_hook(step, id),
-        _ if step.state.format() >= 8 => Err(Refusal::OutOfSequence),
-        RetireChange::Begin { version } if step.state.may_retire(id, *version) => {
-            edit_attempt(step, id, *version, |attempt| attempt.is_running = true);
+        RetireChange::SetHook(Some(name)) => set_hook(transaction, id, name),
+        RetireChange::SetHook(None) => remove_hook(transaction, id),
+        _ if transaction.state.format() >= 8 => Err(Refusal::OutOfSequence),
+        RetireChange::Begin { version } if transaction.state.may_retire(id, *version) => {
+            edit_attempt(transaction, id, *version, |attempt| attempt.is_running = true);
             Ok(())
         }
         RetireChange::End { version, error }
-            if step.state.retire_attempt(id, *version).is_some_and(|attempt| attempt.is_running) =>
+            if transaction.state.retire_attempt(id, *version).is_some_and(|attempt| attempt.is_running) =>
         {
-            end(step, id, *version, error.as_deref())
+            end(transaction, id, *version, error.as_deref())
         }
         RetireChange::Begin { .. } | RetireChange::End { .. } => Err(Refusal::OutOfSequence),
     }
 }
 
-fn set_hook(step: &mut Transaction<'_>, id: &SecretId, name: &str) -> Result<(), Refusal> {
+fn set_hook(transaction: &mut Transaction<'_>, id: &SecretId, name: &str) -> Result<(), Refusal> {
     validate::hook(name)?;
-    let secret = step.state.known(id)?;
-    let mut hook = step.state.retire_hooks().get(id).cloned().unwrap_or_else(|| {
-        let rotation = step.state.running_rotation(id);
+    let secret = transaction.state.known(id)?;
+    let mut hook = transaction.state.retire_hooks().get(id).cloned().unwrap_or_else(|| {
+        let rotation = transaction.state.running_rotation(id);
         let is_rotating = |number: &u32| rotation.is_some_and(|it| it.from == Some(*number) || it.to == *number);
         let old = secret.versions.values().filter(|version| version.is_old()).map(|version| version.number);
         let exempt = old.filter(|number| !is_rotating(number)).collect();
@@ -143,28 +143,28 @@ fn set_hook(step: &mut Transaction<'_>, id: &SecretId, name: &str) -> Result<(),
     });
     name.clone_into(&mut hook.name);
     hook.attempts.retain(|_, attempt| attempt.is_running);
-    credential::retry(step, id);
-    if store(step, id, Some(hook)) {
-        step.audit("secret.update", step.state.secret_name(id).to_owned(), format!("retire hook {name}"));
+    credential::retry(transaction, id);
+    if store(transaction, id, Some(hook)) {
+        transaction.audit("secret.update", transaction.state.secret_name(id).to_owned(), format!("retire hook {name}"));
     }
     Ok(())
 }
 
-fn remove_hook(step: &mut Transaction<'_>, id: &SecretId) -> Result<(), Refusal> {
-    let secret = step.state.known(id)?;
+fn remove_hook(transaction: &mut Transaction<'_>, id: &SecretId) -> Result<(), Refusal> {
+    let secret = transaction.state.known(id)?;
     let name = secret.name.to_string();
     // In a restored cluster the run is that of the old one, and would not end here.
-    if let Some(version) = running_version(step.state, secret)
-        && step.state.outside_held_since_ms().is_none()
+    if let Some(version) = running_version(transaction.state, secret)
+        && transaction.state.outside_held_since_ms().is_none()
     {
         return Err(Refusal::BeingRetired { secret: name, version });
     }
     let current = secret.current;
-    note_lost(step, id, |number| Some(number) != current, "given up");
-    credential::give_up_keys(step, id);
-    if store(step, id, None) {
-        step.audit("secret.update", name, "no retire hook");
-        prune(step, id);
+    note_lost(transaction, id, |number| Some(number) != current, "given up");
+    credential::give_up_keys(transaction, id);
+    if store(transaction, id, None) {
+        transaction.audit("secret.update", name, "no retire hook");
+        prune(transaction, id);
     }
     Ok(())
 }
@@ -178,81 +178,81 @@ fn running_version(state: &State, secret: &Secret) -> Option<u32> {
     credentials.find(|(key, credential)| key.kind == Kind::Key && credential.is_running).map(|(key, _)| key.version)
 }
 
-fn end(step: &mut Transaction<'_>, id: &SecretId, number: u32, error: Option<&str>) -> Result<(), Refusal> {
-    let secret = step.state.known(id)?;
+fn end(transaction: &mut Transaction<'_>, id: &SecretId, number: u32, error: Option<&str>) -> Result<(), Refusal> {
+    let secret = transaction.state.known(id)?;
     let name = secret.name.to_string();
     let same: Vec<u32> = with_value_of(secret, number).filter(|it| it.is_old()).map(|it| it.number).collect();
-    let mut hook = step.state.retire_hooks().get(id).cloned().ok_or(Refusal::OutOfSequence)?;
+    let mut hook = transaction.state.retire_hooks().get(id).cloned().ok_or(Refusal::OutOfSequence)?;
     if let Some(error) = error {
         let error = shorten(error, 500);
-        step.audit_outcome(FAILED, name, Outcome::Failed, format!("v{number}: hook {}: {error}", hook.name));
-        let failed_at_ms = step.now_ms;
-        edit_attempt(step, id, number, |attempt| {
+        transaction.audit_outcome(FAILED, name, Outcome::Failed, format!("v{number}: hook {}: {error}", hook.name));
+        let failed_at_ms = transaction.now_ms;
+        edit_attempt(transaction, id, number, |attempt| {
             let failures = attempt.failures.saturating_add(1);
             *attempt = RetireAttempt { is_running: false, failures, failed_at_ms, error };
         });
         return Ok(());
     }
-    step.audit_event(&Event::Retired { secret: &name, version: number, hook: &hook.name });
+    transaction.audit_event(&Event::Retired { secret: &name, version: number, hook: &hook.name });
     // First, so that these versions do not count as lost below.
     hook.exempt.extend(&same);
-    store(step, id, Some(hook.clone()));
+    store(transaction, id, Some(hook.clone()));
     let is_old = |state: &State, number: u32| state.version(id, number).is_some_and(Version::is_old);
     for number in same {
-        if !is_old(step.state, number) {
+        if !is_old(transaction.state, number) {
             continue;
         }
         // A worker may have reported the file again meanwhile.
-        if step.state.use_of(id, number).is_some() {
-            revoke::apply(step, id, Some(number), None)?;
+        if transaction.state.use_of(id, number).is_some() {
+            revoke::apply(transaction, id, Some(number), None)?;
         } else {
-            discard(step, id, number, "retired at its provider");
+            discard(transaction, id, number, "retired at its provider");
         }
     }
-    hook.exempt.retain(|number| is_old(step.state, *number));
-    hook.attempts.retain(|number, _| is_old(step.state, *number));
-    store(step, id, Some(hook));
+    hook.exempt.retain(|number| is_old(transaction.state, *number));
+    hook.attempts.retain(|number, _| is_old(transaction.state, *number));
+    store(transaction, id, Some(hook));
     Ok(())
 }
 
 /// Refuses to remove a secret with old values that are not retired.
-pub(super) fn remove_with_secret(step: &mut Transaction<'_>, id: &SecretId) -> Result<(), Refusal> {
-    credential::check_keys_are_retired(step, id)?;
-    if let Some(version) = step.state.unretired(id).pop_first() {
-        return Err(Refusal::NotRetired { secret: step.state.secret_name(id).to_owned(), version });
+pub(super) fn remove_with_secret(transaction: &mut Transaction<'_>, id: &SecretId) -> Result<(), Refusal> {
+    credential::check_keys_are_retired(transaction, id)?;
+    if let Some(version) = transaction.state.unretired(id).pop_first() {
+        return Err(Refusal::NotRetired { secret: transaction.state.secret_name(id).to_owned(), version });
     }
-    note_lost(step, id, |_| true, "removed");
-    store(step, id, None);
+    note_lost(transaction, id, |_| true, "removed");
+    store(transaction, id, None);
     Ok(())
 }
 
 /// Records that the hook will not get these versions, if they are current or wait for it.
-pub(in crate::apply) fn note_lost(step: &mut Transaction<'_>, id: &SecretId, is_lost: impl Fn(u32) -> bool, how: &str) {
-    let Some(secret) = step.state.secrets().get(id).filter(|_| step.state.retire_hooks().contains_key(id)) else {
+pub(in crate::apply) fn note_lost(transaction: &mut Transaction<'_>, id: &SecretId, is_lost: impl Fn(u32) -> bool, how: &str) {
+    let Some(secret) = transaction.state.secrets().get(id).filter(|_| transaction.state.retire_hooks().contains_key(id)) else {
         return;
     };
-    let owed = step.state.unretired(id).into_iter().chain(secret.current);
+    let owed = transaction.state.unretired(id).into_iter().chain(secret.current);
     // A credential has a record that says what has become of it.
-    let lost = owed.filter(|number| is_lost(*number) && step.state.credential_of(id, *number, Kind::Key).is_none());
+    let lost = owed.filter(|number| is_lost(*number) && transaction.state.credential_of(id, *number, Kind::Key).is_none());
     for number in lost.collect::<Vec<u32>>() {
         let detail = format!("v{number}: {how} before it was retired, and may still be valid at its provider");
-        step.audit_outcome(FAILED, step.state.secret_name(id).to_owned(), Outcome::Failed, detail);
+        transaction.audit_outcome(FAILED, transaction.state.secret_name(id).to_owned(), Outcome::Failed, detail);
     }
 }
 
-fn edit_attempt(step: &mut Transaction<'_>, id: &SecretId, number: u32, edit: impl FnOnce(&mut RetireAttempt)) {
-    let Some(mut hook) = step.state.retire_hooks().get(id).cloned() else { return };
+fn edit_attempt(transaction: &mut Transaction<'_>, id: &SecretId, number: u32, edit: impl FnOnce(&mut RetireAttempt)) {
+    let Some(mut hook) = transaction.state.retire_hooks().get(id).cloned() else { return };
     edit(hook.attempts.entry(number).or_default());
-    store(step, id, Some(hook));
+    store(transaction, id, Some(hook));
 }
 
 /// Returns whether anything has changed. The secret's `version_index` stays, so that a retry does not invalidate the
 /// plan that an operator is reading.
-fn store(step: &mut Transaction<'_>, id: &SecretId, hook: Option<RetireHook>) -> bool {
-    let is_changed = step.state.retire_hooks().get(id) != hook.as_ref();
+fn store(transaction: &mut Transaction<'_>, id: &SecretId, hook: Option<RetireHook>) -> bool {
+    let is_changed = transaction.state.retire_hooks().get(id) != hook.as_ref();
     if is_changed {
-        step.set_entry(RETIRE_HOOKS, |state| &mut state.format7.retire_hooks, id, hook);
-        step.put(ObjectKey::Secret(id.clone()));
+        transaction.set_entry(RETIRE_HOOKS, |state| &mut state.format7.retire_hooks, id, hook);
+        transaction.put(ObjectKey::Secret(id.clone()));
     }
     is_changed
 }
