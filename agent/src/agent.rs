@@ -48,7 +48,7 @@ pub enum StartError {
 
 /// A worker's surroundings. With simulated ones, many workers can run in one process.
 #[derive(Clone)]
-pub struct AgentSeams {
+pub struct AgentDependencies {
     pub random: Arc<dyn Random>,
     pub net: Arc<dyn Net>,
     pub files: Arc<dyn Files>,
@@ -57,7 +57,7 @@ pub struct AgentSeams {
     pub reads: Watcher,
 }
 
-impl AgentSeams {
+impl AgentDependencies {
     /// The real surroundings: TCP, files in memory, processes of this host and containers of its engine.
     pub fn real(config: &AgentConfig, host: &Host) -> Result<Self, RootError> {
         let Prepared { files, containers, service_paths } = host.prepare()?;
@@ -90,10 +90,10 @@ impl Agent {
     /// Starts a worker inside the current runtime, on a worker node or on a manager that also runs tasks. Returns at
     /// once; [`Agent::served_by`] shows when a session with a manager is open. If `tls` gets a new certificate later,
     /// even for the other role, the next connection uses it and no task is affected.
-    pub fn start(config: AgentConfig, tls: NodeTls, seams: AgentSeams) -> Result<Self, StartError> {
+    pub fn start(config: AgentConfig, tls: NodeTls, dependencies: AgentDependencies) -> Result<Self, StartError> {
         check(&config, &tls)?;
-        let leftovers = Leftovers::of(&*seams.files);
-        leftovers.erase_others(&*seams.files)?;
+        let leftovers = Leftovers::of(&*dependencies.files);
+        leftovers.erase_others(&*dependencies.files)?;
         if !leftovers.adoptable.is_empty() {
             tracing::info!(tasks = leftovers.adoptable.len(), "adopting the tasks from the previous run");
         }
@@ -102,12 +102,12 @@ impl Agent {
         let report_reading = move |file, reading| read_outbox.change(|ledger| ledger.reading(&file, reading));
         let shared = Shared {
             templates: Arc::default(),
-            files: seams.files,
-            executors: seams.executors,
+            files: dependencies.files,
+            executors: dependencies.executors,
             values: Arc::default(),
             outbox,
             logs: Arc::default(),
-            reads: Reads::begin(seams.reads, Arc::new(report_reading)),
+            reads: Reads::begin(dependencies.reads, Arc::new(report_reading)),
             node: Arc::new(Node { id: config.node_id.clone(), hostname: config.hostname.clone() }),
             timings: config.pace,
             restart: CancellationToken::new(),
@@ -115,9 +115,9 @@ impl Agent {
         let instructions = Instructions { managers: config.managers.clone(), ..Instructions::default() };
         let session = Arc::new(SessionKeeper {
             config,
-            net: seams.net,
+            net: dependencies.net,
             tls,
-            random: seams.random,
+            random: dependencies.random,
             worker: Mutex::new(Worker::new(shared.clone(), leftovers)),
             shared,
             managers: Mutex::new(Managers::new(Vec::new())),

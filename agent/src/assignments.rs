@@ -38,7 +38,7 @@ pub(crate) struct AssignedTask {
     /// Replaced files that are erased even if a program has them open.
     pub(crate) withdrawn: Vec<FileKey>,
     /// The login to the registry of the task's image. It is stored with the values, but never written to a file.
-    pub(crate) login: Option<VersionId>,
+    pub(crate) credentials: Option<VersionId>,
     /// With the swarm executor: the copies in the Docker Swarm that the managers know of.
     pub(crate) swarm_values: Vec<SwarmValue>,
 }
@@ -158,8 +158,10 @@ impl Assignments {
         self.values.extend(new.map(|(version, _)| (version.clone(), false)));
         // Drop the values that the manager removed, and those whose last task is gone. A value that no task has listed
         // yet is kept, because its task may still come.
-        let files =
-            self.tasks.values().flat_map(|task| task.files.iter().map(|file| &file.version_id).chain(&task.login));
+        let files = self
+            .tasks
+            .values()
+            .flat_map(|task| task.files.iter().map(|file| &file.version_id).chain(&task.credentials));
         let listed: BTreeSet<&VersionId> = files.collect();
         self.values.retain(|version, was_listed| {
             let is_listed = listed.contains(version);

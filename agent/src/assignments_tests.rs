@@ -33,7 +33,7 @@ fn task(id: &str, desired: Desired, versions: &[&str]) -> AssignedTask {
         files: files.collect(),
         expired: Vec::new(),
         withdrawn: Vec::new(),
-        login: None,
+        credentials: None,
         swarm_values: Vec::new(),
     }
 }

@@ -50,7 +50,7 @@ mod template;
 mod values;
 mod worker;
 
-pub use agent::{Agent, AgentSeams, StartError};
+pub use agent::{Agent, AgentDependencies, StartError};
 pub use config::AgentConfig;
 pub use host::{Host, HostError};
 pub use ids::TaskId;

@@ -20,7 +20,7 @@ use std::time::Duration;
 use prost::Message;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
-use wardroom_api::v1::{self, HoldingState, ReadReceipt, Receipt, ReportRequest, TaskReport};
+use wardroom_api::v1::{self, FileRecordState, ReadReceipt, Receipt, ReportRequest, TaskReport};
 
 use crate::ids::{ReceiptKey, TaskId};
 use crate::reads::Reading;
@@ -113,7 +113,7 @@ pub(crate) struct Ledger {
     /// The latest state of each assigned task, and the receipts of all files that are present.
     known: Batch,
     /// What is not acknowledged yet and not in flight.
-    owed: Batch,
+    erasure_pending: Batch,
     /// Receipts that are sent before all others, and that no later one replaces: of files that were erased because
     /// their lease expired, and of files that outlast their task.
     first: BTreeMap<ReceiptKey, Receipt>,
@@ -136,13 +136,13 @@ impl Ledger {
             self.failure = Some(report.error.clone());
         }
         self.known.tasks.insert(id.clone(), report.clone());
-        self.owed.tasks.insert(id, report);
+        self.erasure_pending.tasks.insert(id, report);
     }
 
     pub(crate) fn receipt(&mut self, receipt: Receipt) {
         let key = key(&receipt);
         match receipt.state() {
-            HoldingState::Present => {
+            FileRecordState::Present => {
                 let before = self.known.receipts.insert(key.clone(), receipt.clone());
                 // After a restore, another value can have the same version number. Earlier reads were not of this one.
                 if before.is_some_and(|before| before.digest != receipt.digest) {
@@ -150,19 +150,19 @@ impl Ledger {
                 }
                 self.queue_read_receipt(&key);
             }
-            HoldingState::Erased => {
+            FileRecordState::Erased => {
                 self.known.receipts.remove(&key);
                 self.known.reads.remove(&key);
                 // Keep an unsent reading, because a program may have read the file and ended before the next report.
                 let was_read = |read: &Read| matches!(read.reading, Reading::Read(_));
-                if !self.owed.reads.get(&key).is_some_and(was_read) {
-                    self.owed.reads.remove(&key);
+                if !self.erasure_pending.reads.get(&key).is_some_and(was_read) {
+                    self.erasure_pending.reads.remove(&key);
                 }
             }
             // The file could not be written or erased, so its earlier receipt is still valid.
             _ => {}
         }
-        self.owed.receipts.insert(key, receipt);
+        self.erasure_pending.receipts.insert(key, receipt);
     }
 
     /// Records whether a file was read. A later reading means that the program has returned to this version. If
@@ -185,10 +185,10 @@ impl Ledger {
         if let Some(read) = self.known.reads.get(key)
             && self.known.receipts.contains_key(key)
         {
-            if self.owed.reads.is_empty() {
+            if self.erasure_pending.reads.is_empty() {
                 self.reads_due = Some(Instant::now() + READS_PAUSE);
             }
-            self.owed.reads.insert(key.clone(), read.clone());
+            self.erasure_pending.reads.insert(key.clone(), read.clone());
         }
     }
 
@@ -198,8 +198,8 @@ impl Ledger {
     pub(crate) fn lease_expired(&mut self, receipt: Receipt) {
         let key = key(&receipt);
         self.known.receipts.remove(&key);
-        self.owed.receipts.remove(&key);
-        self.owed.reads.remove(&key);
+        self.erasure_pending.receipts.remove(&key);
+        self.erasure_pending.reads.remove(&key);
         self.first.insert(key, receipt);
     }
 
@@ -231,10 +231,10 @@ impl Ledger {
         self.lost();
         self.inventory_owed = true;
         for (id, report) in &self.known.tasks {
-            self.owed.tasks.entry(id.clone()).or_insert_with(|| report.clone());
+            self.erasure_pending.tasks.entry(id.clone()).or_insert_with(|| report.clone());
         }
         for (key, receipt) in &self.known.receipts {
-            self.owed.receipts.entry(key.clone()).or_insert_with(|| receipt.clone());
+            self.erasure_pending.receipts.entry(key.clone()).or_insert_with(|| receipt.clone());
         }
         let present: Vec<ReceiptKey> = self.known.receipts.keys().cloned().collect();
         for key in present {
@@ -275,7 +275,10 @@ impl Ledger {
                 return Some((inventory, Kind::Inventory));
             }
         }
-        if self.owed.tasks.is_empty() && self.owed.receipts.is_empty() && self.reads_due > Some(now) {
+        if self.erasure_pending.tasks.is_empty()
+            && self.erasure_pending.receipts.is_empty()
+            && self.reads_due > Some(now)
+        {
             return None;
         }
         let batch = self.next_owed();
@@ -288,19 +291,19 @@ impl Ledger {
         // erasure is sent first.
         let hides =
             |(key, receipt): (&ReceiptKey, &Receipt)| !is_present(receipt) && self.known.receipts.contains_key(key);
-        if self.owed.receipts.iter().any(hides) {
+        if self.erasure_pending.receipts.iter().any(hides) {
             return None;
         }
         let mut budget = Budget { items: INVENTORY_ITEMS_MAX, bytes: BYTES_MAX };
-        let held = self.known.receipts.iter().filter(|(key, _)| !self.owed.receipts.contains_key(*key));
-        let fits = self.owed.tasks.values().all(|report| budget.takes(report))
-            && self.owed.receipts.values().all(|receipt| budget.takes(receipt))
+        let held = self.known.receipts.iter().filter(|(key, _)| !self.erasure_pending.receipts.contains_key(*key));
+        let fits = self.erasure_pending.tasks.values().all(|report| budget.takes(report))
+            && self.erasure_pending.receipts.values().all(|receipt| budget.takes(receipt))
             && held.map(|(_, receipt)| receipt).all(|receipt| budget.takes(receipt));
         fits.then(|| {
-            let reads = budget.split_first(&mut self.owed.reads, |read| &read.receipt);
-            let mut receipts = std::mem::take(&mut self.owed.receipts);
+            let reads = budget.split_first(&mut self.erasure_pending.reads, |read| &read.receipt);
+            let mut receipts = std::mem::take(&mut self.erasure_pending.receipts);
             receipts.extend(self.known.receipts.clone());
-            let tasks = std::mem::take(&mut self.owed.tasks);
+            let tasks = std::mem::take(&mut self.erasure_pending.tasks);
             Batch { tasks, receipts, reads }
         })
     }
@@ -309,22 +312,26 @@ impl Ledger {
     /// will not repeat.
     fn next_owed(&mut self) -> Batch {
         let mut budget = Budget { items: ITEMS_MAX, bytes: BYTES_MAX };
-        let tasks = budget.split_first(&mut self.owed.tasks, |report| report);
+        let tasks = budget.split_first(&mut self.erasure_pending.tasks, |report| report);
         let mut receipts = BTreeMap::new();
         if self.inventory_owed {
-            let owed = std::mem::take(&mut self.owed.receipts);
-            let (mut repeated, others): (BTreeMap<_, _>, _) = owed.into_iter().partition(|(_, it)| is_present(it));
-            self.owed.receipts = others;
-            receipts = budget.split_first(&mut self.owed.receipts, |receipt| receipt);
-            self.owed.receipts.append(&mut repeated);
+            let erasure_pending = std::mem::take(&mut self.erasure_pending.receipts);
+            let (mut repeated, others): (BTreeMap<_, _>, _) =
+                erasure_pending.into_iter().partition(|(_, it)| is_present(it));
+            self.erasure_pending.receipts = others;
+            receipts = budget.split_first(&mut self.erasure_pending.receipts, |receipt| receipt);
+            self.erasure_pending.receipts.append(&mut repeated);
         }
         if !self.inventory_owed || (tasks.is_empty() && receipts.is_empty()) {
-            receipts = budget.split_first(&mut self.owed.receipts, |receipt| receipt);
+            receipts = budget.split_first(&mut self.erasure_pending.receipts, |receipt| receipt);
         }
         // Read receipts follow the receipts of all files.
-        let are_due = self.owed.receipts.is_empty();
-        let reads =
-            if are_due { budget.split_first(&mut self.owed.reads, |read| &read.receipt) } else { BTreeMap::new() };
+        let are_due = self.erasure_pending.receipts.is_empty();
+        let reads = if are_due {
+            budget.split_first(&mut self.erasure_pending.reads, |read| &read.receipt)
+        } else {
+            BTreeMap::new()
+        };
         Batch { tasks, receipts, reads }
     }
 
@@ -340,13 +347,13 @@ impl Ledger {
         };
         self.inventory_owed |= kind == Kind::Inventory;
         for (id, report) in batch.tasks {
-            self.owed.tasks.entry(id).or_insert(report);
+            self.erasure_pending.tasks.entry(id).or_insert(report);
         }
         for (key, receipt) in batch.receipts {
             if kind == Kind::First {
                 self.first.entry(key).or_insert(receipt);
             } else if !self.first.contains_key(&key) {
-                self.owed.receipts.entry(key).or_insert(receipt);
+                self.erasure_pending.receipts.entry(key).or_insert(receipt);
             }
         }
         for key in batch.reads.into_keys() {
@@ -355,7 +362,7 @@ impl Ledger {
     }
 
     fn is_idle(&self) -> bool {
-        let owes = !self.owed.is_empty() || !self.first.is_empty() || self.inventory_owed;
+        let owes = !self.erasure_pending.is_empty() || !self.first.is_empty() || self.inventory_owed;
         self.in_flight.is_none() && !owes
     }
 }
@@ -370,7 +377,7 @@ fn key(receipt: &Receipt) -> ReceiptKey {
 }
 
 fn is_present(receipt: &Receipt) -> bool {
-    receipt.state() == HoldingState::Present
+    receipt.state() == FileRecordState::Present
 }
 
 impl Batch {

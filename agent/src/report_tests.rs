@@ -10,7 +10,7 @@ fn report(task: &str, state: TaskState) -> TaskReport {
     TaskReport { task_id: task.into(), state: state as i32, ..Default::default() }
 }
 
-fn receipt(task: &str, version: u32, state: HoldingState) -> Receipt {
+fn receipt(task: &str, version: u32, state: FileRecordState) -> Receipt {
     Receipt {
         task_id: task.into(),
         secret_id: "s".into(),
@@ -21,7 +21,7 @@ fn receipt(task: &str, version: u32, state: HoldingState) -> Receipt {
     }
 }
 
-fn states(request: &ReportRequest) -> Vec<(u32, HoldingState)> {
+fn states(request: &ReportRequest) -> Vec<(u32, FileRecordState)> {
     request.receipts.iter().map(|receipt| (receipt.version, receipt.state())).collect()
 }
 
@@ -42,29 +42,29 @@ fn the_latest_state_of_a_task_wins() {
 fn a_lost_report_is_sent_again_with_newer_changes() {
     let mut ledger = Ledger::default();
     ledger.task(report("a", TaskState::Running));
-    ledger.receipt(receipt("a", 1, HoldingState::Present));
+    ledger.receipt(receipt("a", 1, FileRecordState::Present));
     ledger.take("s").unwrap();
-    ledger.receipt(receipt("a", 1, HoldingState::Erased));
+    ledger.receipt(receipt("a", 1, FileRecordState::Erased));
     ledger.lost();
     let again = ledger.take("s").unwrap();
     assert_eq!(again.tasks, [report("a", TaskState::Running)]);
-    assert_eq!(states(&again), [(1, HoldingState::Erased)], "the older word does not come back");
+    assert_eq!(states(&again), [(1, FileRecordState::Erased)], "the older word does not come back");
 }
 
 #[test]
 fn a_session_begins_with_an_inventory_of_all_files() {
     let mut ledger = Ledger::default();
     ledger.task(report("a", TaskState::Running));
-    ledger.receipt(receipt("a", 1, HoldingState::Present));
-    ledger.receipt(receipt("a", 2, HoldingState::Present));
+    ledger.receipt(receipt("a", 1, FileRecordState::Present));
+    ledger.receipt(receipt("a", 2, FileRecordState::Present));
     ledger.take("old").unwrap();
     ledger.acknowledged();
-    ledger.receipt(receipt("a", 1, HoldingState::Erased));
+    ledger.receipt(receipt("a", 1, FileRecordState::Erased));
     ledger.connected();
     let inventory = ledger.take("new").unwrap();
     assert!(inventory.inventory);
     assert_eq!(inventory.tasks, [report("a", TaskState::Running)]);
-    assert_eq!(states(&inventory), [(1, HoldingState::Erased), (2, HoldingState::Present)]);
+    assert_eq!(states(&inventory), [(1, FileRecordState::Erased), (2, FileRecordState::Present)]);
     ledger.lost();
     assert!(ledger.take("new").unwrap().inventory, "a lost inventory is owed as an inventory");
 }
@@ -90,19 +90,19 @@ fn an_inventory_waits_until_files_are_written() {
 #[test]
 fn a_failed_erasure_stays_in_the_inventory() {
     let mut ledger = Ledger::default();
-    ledger.receipt(receipt("a", 1, HoldingState::Present));
-    ledger.receipt(receipt("a", 1, HoldingState::Failed));
+    ledger.receipt(receipt("a", 1, FileRecordState::Present));
+    ledger.receipt(receipt("a", 1, FileRecordState::Failed));
     ledger.take("s").unwrap();
     ledger.acknowledged();
     ledger.connected();
-    assert_eq!(states(&ledger.take("s").unwrap()), [(1, HoldingState::Present)]);
+    assert_eq!(states(&ledger.take("s").unwrap()), [(1, FileRecordState::Present)]);
 }
 
 #[test]
 fn a_large_ledger_is_sent_in_parts() {
     let mut ledger = Ledger::default();
     for version in 0..2500 {
-        ledger.receipt(receipt("a", version, HoldingState::Erased));
+        ledger.receipt(receipt("a", version, FileRecordState::Erased));
     }
     let mut sent = Vec::new();
     while let Some(request) = ledger.take("s") {
@@ -134,15 +134,15 @@ fn a_large_inventory_is_sent_last_and_contains_all_files() {
     let mut ledger = Ledger::default();
     for number in 0..3500 {
         ledger.task(report(&format!("t{number}"), TaskState::Running));
-        ledger.receipt(receipt("a", number, HoldingState::Present));
-        ledger.receipt(receipt("b", number, HoldingState::Erased));
+        ledger.receipt(receipt("a", number, FileRecordState::Present));
+        ledger.receipt(receipt("b", number, FileRecordState::Erased));
     }
     ledger.connected();
     let parts = drain(&mut ledger);
     let (last, before) = parts.split_last().unwrap();
     assert!(before.len() >= 2 && before.iter().all(|part| !part.inventory));
     assert!(last.inventory);
-    let present = states(last).into_iter().filter(|(_, state)| *state == HoldingState::Present);
+    let present = states(last).into_iter().filter(|(_, state)| *state == FileRecordState::Present);
     assert_eq!(present.count(), 3500, "the manager takes what it leaves out as gone");
     assert_eq!(parts.iter().map(|part| part.tasks.len()).sum::<usize>(), 3500);
     assert!(ledger.is_idle());
@@ -152,7 +152,7 @@ fn a_large_inventory_is_sent_last_and_contains_all_files() {
 fn files_that_do_not_fit_into_one_inventory_are_sent_in_plain_reports() {
     let mut ledger = Ledger::default();
     for number in 0..9000 {
-        ledger.receipt(receipt("a", number, HoldingState::Present));
+        ledger.receipt(receipt("a", number, FileRecordState::Present));
     }
     drain(&mut ledger);
     ledger.connected();
@@ -161,12 +161,12 @@ fn files_that_do_not_fit_into_one_inventory_are_sent_in_plain_reports() {
     assert_eq!(parts.iter().map(|part| part.receipts.len()).sum::<usize>(), 9000);
     // Once enough of the files are gone, the inventory is sent.
     for number in 0..8000 {
-        ledger.receipt(receipt("a", number, HoldingState::Erased));
+        ledger.receipt(receipt("a", number, FileRecordState::Erased));
     }
     let parts = drain(&mut ledger);
     let last = parts.last().unwrap();
     assert!(last.inventory);
-    let present = states(last).iter().filter(|(_, state)| *state == HoldingState::Present).count();
+    let present = states(last).iter().filter(|(_, state)| *state == FileRecordState::Present).count();
     assert_eq!(present, 1000);
     assert!(ledger.is_idle());
 }
@@ -180,7 +180,7 @@ fn an_inventory_can_contain_thousands_of_files_with_ids_of_full_length() {
             secret_id: "s".repeat(25),
             target: format!("{number:0>12}"),
             digest: vec![7; 32],
-            ..receipt("", 1, HoldingState::Present)
+            ..receipt("", 1, FileRecordState::Present)
         };
         ledger.receipt(receipt);
     }
@@ -192,25 +192,25 @@ fn an_inventory_can_contain_thousands_of_files_with_ids_of_full_length() {
 #[test]
 fn an_expired_lease_is_reported_first_even_if_the_file_is_back() {
     let mut ledger = Ledger::default();
-    ledger.receipt(receipt("a", 1, HoldingState::Present));
-    ledger.receipt(receipt("a", 2, HoldingState::Present));
+    ledger.receipt(receipt("a", 1, FileRecordState::Present));
+    ledger.receipt(receipt("a", 2, FileRecordState::Present));
     let unanswered = ledger.take("old").unwrap();
     assert_eq!(unanswered.receipts.len(), 2);
-    ledger.lease_expired(receipt("a", 1, HoldingState::Erased));
+    ledger.lease_expired(receipt("a", 1, FileRecordState::Erased));
     ledger.unsettled.insert(TaskId::new("a"));
     ledger.connected();
-    assert_eq!(states(&ledger.take("new").unwrap()), [(1, HoldingState::Erased)]);
+    assert_eq!(states(&ledger.take("new").unwrap()), [(1, FileRecordState::Erased)]);
     assert!(ledger.take("new").is_none());
     // The answer is lost, and meanwhile the file is present again.
-    ledger.receipt(receipt("a", 1, HoldingState::Present));
+    ledger.receipt(receipt("a", 1, FileRecordState::Present));
     ledger.unsettled.clear();
     ledger.connected();
     let again = ledger.take("newer").unwrap();
-    assert_eq!((states(&again), again.inventory), (vec![(1, HoldingState::Erased)], false));
+    assert_eq!((states(&again), again.inventory), (vec![(1, FileRecordState::Erased)], false));
     ledger.acknowledged();
     let inventory = ledger.take("newer").unwrap();
     assert!(inventory.inventory);
-    assert_eq!(states(&inventory), [(1, HoldingState::Present), (2, HoldingState::Present)]);
+    assert_eq!(states(&inventory), [(1, FileRecordState::Present), (2, FileRecordState::Present)]);
     ledger.acknowledged();
     assert!(ledger.is_idle());
 }
@@ -218,9 +218,9 @@ fn an_expired_lease_is_reported_first_even_if_the_file_is_back() {
 #[test]
 fn an_expired_lease_replaces_earlier_receipts_of_the_file() {
     let mut ledger = Ledger::default();
-    ledger.receipt(receipt("a", 1, HoldingState::Present));
-    ledger.lease_expired(receipt("a", 1, HoldingState::Erased));
-    assert_eq!(states(&ledger.take("s").unwrap()), [(1, HoldingState::Erased)]);
+    ledger.receipt(receipt("a", 1, FileRecordState::Present));
+    ledger.lease_expired(receipt("a", 1, FileRecordState::Erased));
+    assert_eq!(states(&ledger.take("s").unwrap()), [(1, FileRecordState::Erased)]);
     ledger.acknowledged();
     assert!(ledger.is_idle());
 }
@@ -229,8 +229,10 @@ fn an_expired_lease_replaces_earlier_receipts_of_the_file() {
 fn long_texts_are_split_into_more_parts() {
     let mut ledger = Ledger::default();
     for number in 0..400 {
-        let receipt =
-            Receipt { target: format!("{number}{}", "x".repeat(4000)), ..receipt("a", number, HoldingState::Present) };
+        let receipt = Receipt {
+            target: format!("{number}{}", "x".repeat(4000)),
+            ..receipt("a", number, FileRecordState::Present)
+        };
         ledger.receipt(receipt);
     }
     ledger.connected();
@@ -242,16 +244,16 @@ fn long_texts_are_split_into_more_parts() {
 #[test]
 fn an_inventory_contains_a_file_whose_failed_erasure_is_being_reported() {
     let mut ledger = Ledger::default();
-    ledger.receipt(receipt("a", 1, HoldingState::Present));
+    ledger.receipt(receipt("a", 1, FileRecordState::Present));
     ledger.take("s").unwrap();
     ledger.acknowledged();
-    ledger.receipt(receipt("a", 1, HoldingState::Failed));
+    ledger.receipt(receipt("a", 1, FileRecordState::Failed));
     ledger.connected();
     let parts = drain(&mut ledger);
     let last = parts.last().unwrap();
     assert!(last.inventory);
-    assert_eq!(states(last), [(1, HoldingState::Present)], "its bytes are still there");
-    assert_eq!(states(&parts[0]), [(1, HoldingState::Failed)]);
+    assert_eq!(states(last), [(1, FileRecordState::Present)], "its bytes are still there");
+    assert_eq!(states(&parts[0]), [(1, FileRecordState::Failed)]);
 }
 
 /// The versions in a request, and whether each was read.
@@ -261,7 +263,7 @@ fn readings(request: &ReportRequest) -> Vec<(u32, v1::Reading)> {
 }
 
 fn file(version: u32) -> ReceiptKey {
-    key(&receipt("a", version, HoldingState::Present))
+    key(&receipt("a", version, FileRecordState::Present))
 }
 
 #[test]
@@ -269,12 +271,12 @@ fn a_reading_follows_the_receipt_of_its_file() {
     let mut ledger = Ledger::default();
     ledger.reading(&file(1), Reading::Watched);
     assert!(ledger.take("s").is_none(), "nobody knows the file yet");
-    ledger.receipt(receipt("a", 1, HoldingState::Present));
+    ledger.receipt(receipt("a", 1, FileRecordState::Present));
     assert_eq!(readings(&ledger.take("s").unwrap()), [(1, v1::Reading::Watched)]);
     ledger.acknowledged();
     ledger.connected();
     assert_eq!(readings(&ledger.take("s").unwrap()), [(1, v1::Reading::Watched)], "a new manager is told all of them");
-    ledger.receipt(receipt("a", 1, HoldingState::Erased));
+    ledger.receipt(receipt("a", 1, FileRecordState::Erased));
     ledger.lost();
     ledger.connected();
     assert_eq!(readings(&ledger.take("s").unwrap()), []);
@@ -284,7 +286,7 @@ fn a_reading_follows_the_receipt_of_its_file() {
 async fn a_report_with_only_readings_waits_for_more() {
     let outbox = Outbox::default();
     for version in [1, 2] {
-        outbox.change(|ledger| ledger.receipt(receipt("a", version, HoldingState::Present)));
+        outbox.change(|ledger| ledger.receipt(receipt("a", version, FileRecordState::Present)));
     }
     outbox.next("s").await;
     outbox.change(Ledger::acknowledged);
@@ -376,18 +378,18 @@ proptest! {
                     ledger.task(report);
                 }
                 Step::Receipt(task, version, there) => {
-                    let state = if there { HoldingState::Present } else { HoldingState::Erased };
+                    let state = if there { FileRecordState::Present } else { FileRecordState::Erased };
                     let receipt = receipt(&format!("t{task}"), version, state);
                     expected.receipts.insert(key(&receipt), receipt.clone());
                     ledger.receipt(receipt);
                 }
                 Step::Read(task, version, read) => {
-                    let about = key(&receipt(&format!("t{task}"), version, HoldingState::Present));
+                    let about = key(&receipt(&format!("t{task}"), version, FileRecordState::Present));
                     let reading = if read { Reading::Read(Instant::now()) } else { Reading::Watched };
                     ledger.reading(&about, reading);
                 }
                 Step::Expire(task, version) => {
-                    let receipt = receipt(&format!("t{task}"), version, HoldingState::Erased);
+                    let receipt = receipt(&format!("t{task}"), version, FileRecordState::Erased);
                     expected.receipts.insert(key(&receipt), receipt.clone());
                     ledger.lease_expired(receipt);
                 }

@@ -12,7 +12,7 @@ use wardroom_api::{Method, TcpNet, v1};
 use wardroom_ca::{CredentialError, JoinTls, KeyRequest, NodeTls, RunnerToken, SystemClock};
 use wardroom_keys::{OsRandom, SecretBytes};
 
-use crate::agent::{Agent, AgentSeams, StartError};
+use crate::agent::{Agent, AgentDependencies, StartError};
 use crate::config::AgentConfig;
 use crate::executor::{Executors, FilesOnly, HeldFiles};
 use crate::files::erase_after_kill::Eraser;
@@ -81,7 +81,7 @@ impl Runner {
             let process = format!("{pid}:{}", started_at(pid).unwrap_or_default());
             let holder = Arc::new(FilesOnly { runner: Some(process), ..FilesOnly::default() });
             let held = holder.held.subscribe();
-            let seams = AgentSeams {
+            let dependencies = AgentDependencies {
                 random: Arc::new(OsRandom),
                 net: Arc::new(TcpNet),
                 files: Arc::new(TmpfsFiles::new(choose_root(&node.node_id)?)),
@@ -98,7 +98,7 @@ impl Runner {
                 pace: TaskTimings::default(),
                 facts: [].into(),
             };
-            let agent = Agent::start(config, tls.clone(), seams)?;
+            let agent = Agent::start(config, tls.clone(), dependencies)?;
             Ok(Self { agent, tls, managers, held, eraser })
         })
     }

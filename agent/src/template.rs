@@ -229,7 +229,7 @@ mod tests {
             files: Vec::new(),
             expired: Vec::new(),
             withdrawn: Vec::new(),
-            login: None,
+            credentials: None,
             swarm_values: Vec::new(),
         };
         let node = Node { id: "n1".into(), hostname: "host-a".into() };

@@ -84,7 +84,7 @@ pub(crate) fn report_screens() {
     let mut worker_groups = worker_groups(workers, &leader.address);
     join(leader, &mut worker_groups, workers);
     open(&runtime, client, &mut worker_groups, workers);
-    let seen = &mut ObjectWatch::new(client, v1::Kind::Holding);
+    let seen = &mut ObjectWatch::new(client, v1::Kind::FileRecord);
     runtime.block_on(workloads::create_secret(client));
     runtime.block_on(grant(client, seen, workers, "node.role==worker"));
     settled(&runtime, client);
@@ -158,7 +158,7 @@ fn settled(runtime: &Runtime, client: &Client) {
 /// Measures the delivery of a secret to all workers, of its next version, and its erasure.
 fn deliveries(runtime: &Runtime, leader: &Daemon, workers: usize) {
     let client = &Client::unix(&leader.socket);
-    let seen = &mut ObjectWatch::new(client, v1::Kind::Holding);
+    let seen = &mut ObjectWatch::new(client, v1::Kind::FileRecord);
     runtime.block_on(workloads::create_secret(client));
     delivery(runtime, leader, workers, "grant to", grant(client, seen, workers, "node.role==worker"));
     delivery(runtime, leader, workers, "rotation for", workloads::rotate(client, seen, workers, 2));
@@ -187,7 +187,7 @@ async fn grant(client: &Client, seen: &mut ObjectWatch, workers: usize, constrai
     let constraints = vec![constraint.to_owned()];
     let spec = v1::ServiceSpec { global: true, constraints, ..workloads::service(run, 0) };
     workloads::create_service(client, spec).await;
-    seen.all("the workers have the secret", workers, workloads::held(1, v1::HoldingState::Present)).await;
+    seen.all("the workers have the secret", workers, workloads::held(1, v1::FileRecordState::Present)).await;
     started.elapsed()
 }
 
@@ -226,7 +226,7 @@ fn restart(runtime: &Runtime, leader: &Daemon, worker_groups: &mut [WorkerGroup]
 /// Counts what the other workers receive while the secret of one worker changes.
 fn one_worker(runtime: &Runtime, client: &Client, worker_groups: &mut [WorkerGroup], workers: usize) {
     const CHANGES: u32 = 20;
-    let mut seen = ObjectWatch::new(client, v1::Kind::Holding);
+    let mut seen = ObjectWatch::new(client, v1::Kind::FileRecord);
     runtime.block_on(workloads::create_secret(client));
     runtime.block_on(grant(client, &mut seen, 1, "node.hostname==w1"));
     let mut received = || worker_groups[1..].iter_mut().map(WorkerGroup::received).sum::<u64>();

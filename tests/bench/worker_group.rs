@@ -269,8 +269,8 @@ async fn join(
 
 /// Starts the agent, and returns when a manager has accepted its session.
 async fn open((config, tls, net): (AgentConfig, NodeTls, OwnAddress)) -> Agent {
-    let seams = simulated(Arc::new(OsRandom), Arc::new(net), Arc::new(SimulatedFiles::new()));
-    let agent = Agent::start(config, tls, seams).unwrap();
+    let dependencies = simulated(Arc::new(OsRandom), Arc::new(net), Arc::new(SimulatedFiles::new()));
+    let agent = Agent::start(config, tls, dependencies).unwrap();
     let mut served_by = agent.served_by();
     let served = timeout(DEADLINE, served_by.wait_for(Option::is_some)).await;
     served.expect("every agent has a session before the deadline").unwrap();

@@ -57,7 +57,7 @@ pub(crate) fn tasks(runtime: &Runtime, client: &Client, tasks: usize, run: Run, 
         }
         Reader::MustRestart => spec.grants[0].set_on_change(v1::OnChange::Restart),
     }
-    let mut seen = ObjectWatch::new(client, v1::Kind::Holding);
+    let mut seen = ObjectWatch::new(client, v1::Kind::FileRecord);
     runtime.block_on(create_secret(client));
     let started = Instant::now();
     runtime.block_on(create_service(client, spec));
@@ -67,7 +67,7 @@ pub(crate) fn tasks(runtime: &Runtime, client: &Client, tasks: usize, run: Run, 
     runtime.block_on(start_rotation(client, 2));
     wait("all programs have read the next value", || marked(folder.path(), "2") >= tasks);
     let rotated = started.elapsed();
-    runtime.block_on(seen.all("every task has the next version", tasks, held(2, v1::HoldingState::Present)));
+    runtime.block_on(seen.all("every task has the next version", tasks, held(2, v1::FileRecordState::Present)));
     let revoked = runtime.block_on(revoke(client, &mut seen, tasks));
     clear(runtime, client);
     [created, rotated, revoked]
@@ -84,7 +84,7 @@ pub(crate) async fn revoke(client: &Client, seen: &mut ObjectWatch, tasks: usize
     let revoke = v1::RevokeSecretRequest { reference: SECRET.into(), ..Default::default() };
     let started = Instant::now();
     client.control().revoke_secret(revoke).await.unwrap();
-    seen.all("the secret is erased everywhere", tasks, held(2, v1::HoldingState::Erased)).await;
+    seen.all("the secret is erased everywhere", tasks, held(2, v1::FileRecordState::Erased)).await;
     started.elapsed()
 }
 
@@ -93,9 +93,9 @@ pub(crate) async fn revoke(client: &Client, seen: &mut ObjectWatch, tasks: usize
 pub(crate) async fn rotate(client: &Client, seen: &mut ObjectWatch, tasks: usize, next: u32) -> Duration {
     let started = Instant::now();
     start_rotation(client, next).await;
-    seen.all("every task has the next version", tasks, held(next, v1::HoldingState::Present)).await;
+    seen.all("every task has the next version", tasks, held(next, v1::FileRecordState::Present)).await;
     let taken = started.elapsed();
-    seen.all("no task has the previous version", tasks, held(next - 1, v1::HoldingState::Erased)).await;
+    seen.all("no task has the previous version", tasks, held(next - 1, v1::FileRecordState::Erased)).await;
     taken
 }
 
@@ -126,12 +126,12 @@ pub(crate) async fn create_service(client: &Client, spec: v1::ServiceSpec) {
 }
 
 /// Finds the task of a receipt with this version and state. A file counts as present only after its receipt.
-pub(crate) fn held(version: u32, state: v1::HoldingState) -> impl Fn(&Thing) -> Option<String> {
+pub(crate) fn held(version: u32, state: v1::FileRecordState) -> impl Fn(&Thing) -> Option<String> {
     move |thing| {
-        let Thing::Holding(holding) = thing else { return None };
-        let is_so = holding.secret_name == SECRET && holding.version == version && holding.state() == state;
-        let is_proven = holding.proven || state != v1::HoldingState::Present;
-        (is_so && is_proven).then(|| holding.task_id.clone())
+        let Thing::FileRecord(file_record) = thing else { return None };
+        let is_so = file_record.secret_name == SECRET && file_record.version == version && file_record.state() == state;
+        let is_verified = file_record.verified || state != v1::FileRecordState::Present;
+        (is_so && is_verified).then(|| file_record.task_id.clone())
     }
 }
 

@@ -18,7 +18,6 @@ mod logs;
 mod lost_machines;
 mod manager_down;
 mod on_change;
-mod open_copies;
 mod outcomes;
 mod plan_exit_codes;
 mod plans;
@@ -36,6 +35,7 @@ mod stack;
 mod swarm;
 mod swarm_sync;
 mod templates;
+mod unconfirmed_copies;
 mod why;
 mod withdrawals;
 

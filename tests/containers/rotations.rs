@@ -134,8 +134,8 @@ impl Stage {
     fn held(&self) -> Vec<(u64, bool)> {
         let holders: Value = self.manager.run(&["secret", "holders", "password", "--format", "json"]).json();
         let held = holders.as_array().unwrap().iter();
-        held.filter(|holding| holding["state"] == "present")
-            .map(|holding| (holding["version"].as_u64().unwrap(), holding["proven"].as_bool().unwrap()))
+        held.filter(|file_record| file_record["state"] == "present")
+            .map(|file_record| (file_record["version"].as_u64().unwrap(), file_record["proven"].as_bool().unwrap()))
             .collect()
     }
 }
@@ -180,7 +180,7 @@ fn a_version_that_breaks_the_program_is_rolled_back() {
         assert!(said.err.contains("rolled back"), "{on_change}: {}", said.err);
         until("every task has confirmed the old password", || {
             let held = stage.held();
-            (held.len() == REPLICAS && held.iter().all(|(version, proven)| *version == 1 && *proven)).then_some(())
+            (held.len() == REPLICAS && held.iter().all(|(version, verified)| *version == 1 && *verified)).then_some(())
         });
         stage.forget();
         until("every container reads the old password", || {
@@ -208,7 +208,7 @@ fn a_worker_killed_during_a_rotation_finishes_it_after_its_restart() {
     stage.worker.start();
     until("the rotation is over and every task has confirmed the new password", || {
         let held = stage.held();
-        (held.len() == REPLICAS && held.iter().all(|(version, proven)| *version == 2 && *proven)).then_some(())
+        (held.len() == REPLICAS && held.iter().all(|(version, verified)| *version == 2 && *verified)).then_some(())
     });
     // A file is confirmed before the container that reads it starts.
     until("every task has a new container, and those of the killed worker are removed", || {

@@ -281,9 +281,9 @@ impl<'a> Team<'a> {
         eventually(|| self.site.docker(&format!("node update --availability {availability} {worker}")))?;
         self.worker_availability = availability;
         if availability == "drain" {
-            let is_there = |name: &&str| self.swarm.service(&format!("shop_{name}")).unwrap().runs_on(&worker);
+            let exists = |name: &&str| self.swarm.service(&format!("shop_{name}")).unwrap().runs_on(&worker);
             eventually(|| {
-                CHECKED.into_iter().find(is_there).map_or(Ok(()), |name| Err(format!("{name} is not drained")))
+                CHECKED.into_iter().find(exists).map_or(Ok(()), |name| Err(format!("{name} is not drained")))
             })?;
         }
         self.await_rest()

@@ -9,7 +9,7 @@ use std::process::{Command, Output};
 use std::sync::Arc;
 
 use harness::skip;
-use wardroom_keys::{Keyring, MemKeyStore, OsRandom, SealingRoot, SharedKeyring};
+use wardroom_keys::{Keyring, MasterKey, MemKeyStore, OsRandom, SharedKeyring};
 use wardroom_log::{Disk, Identity, Log, LogOptions, RealDisk, Record, Snapshots};
 
 fn vectors(name: &str) -> PathBuf {
@@ -67,7 +67,7 @@ fn the_script_reads_a_new_log_with_a_dek_rotation() {
     let scratch = tempfile::tempdir().unwrap();
     let disk: Arc<dyn Disk> = Arc::new(RealDisk::new(scratch.path()).unwrap());
     let identity = Identity { cluster: "c".into(), node: "n".into() };
-    let keys = Keyring::create(&OsRandom, "c", "n", &SealingRoot::generate(&OsRandom), 1);
+    let keys = Keyring::create(&OsRandom, "c", "n", &MasterKey::generate(&OsRandom), 1);
     let store = Arc::new(MemKeyStore::default());
     let keys = Arc::new(SharedKeyring::new(keys, Arc::clone(&store) as _));
     let options = LogOptions::default();

@@ -14,7 +14,7 @@ type Key = [u8; 32];
 /// The keys that the file contains or unlocks.
 pub struct Keys {
     pub unlock_key: Key,
-    pub sealing_root: Key,
+    pub master_key: Key,
     /// The current DEK, and the new one during a DEK rotation.
     pub deks: Vec<Key>,
 }
@@ -39,12 +39,12 @@ impl Keys {
         };
         let wrap = hkdf(&unlock_key, &bind("wardroom/kek-wrap/v1", &[]));
         let open = |domain, epoch: &[u8], wrapped| unwrap(&wrap, &bind(domain, &[cluster, node, epoch]), wrapped);
-        let sealing_root = open("wardroom/sealing-root/v1", kek_epoch, take(&mut rest, 72));
+        let master_key = open("wardroom/sealing-root/v1", kek_epoch, take(&mut rest, 72));
         let deks = (0..*slots).map(|_| {
             let slot = take(&mut rest, 96);
             open("wardroom/dek/v1", &slot[..4], &slot[24..])
         });
-        Self { unlock_key, sealing_root, deks: deks.collect() }
+        Self { unlock_key, master_key, deks: deks.collect() }
     }
 
     /// The unlock key as operators see it: `SWMKEY-1-...`.
@@ -56,7 +56,7 @@ impl Keys {
     /// All keys with their names.
     pub fn all(&self) -> impl Iterator<Item = (&'static str, &Key)> {
         let deks = self.deks.iter().map(|dek| ("DEK", dek));
-        [("unlock key", &self.unlock_key), ("sealing root", &self.sealing_root)].into_iter().chain(deks)
+        [("unlock key", &self.unlock_key), ("sealing root", &self.master_key)].into_iter().chain(deks)
     }
 }
 
@@ -91,25 +91,25 @@ fn unwrap(key: &Key, aad: &[u8], wrapped: &[u8]) -> Key {
 
 #[cfg(test)]
 mod tests {
-    use wardroom_keys::{Keyring, SealingRoot, SeededRandom};
+    use wardroom_keys::{Keyring, MasterKey, SeededRandom};
 
     use super::*;
 
     #[test]
     fn the_keys_read_are_those_of_the_keyring() {
         let random = SeededRandom::new(1);
-        let root = SealingRoot::generate(&random);
+        let root = MasterKey::generate(&random);
         let mut keyring = Keyring::create(&random, "c1", "n1", &root, 0);
         assert!(keyring.begin_dek_rotation(&random, 1, 0));
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), keyring.encode().expose()).unwrap();
         let keys = Keys::read(file.path(), None);
-        assert!(root.danger_expose().equals(&keys.sealing_root));
+        assert!(root.danger_expose().equals(&keys.master_key));
         assert_eq!(keys.deks.len(), 2);
         let text = keys.unlock_key_text();
         assert!(keyring.unlock_key().text().equals(text.as_bytes()));
         keyring.set_autolock(true);
         std::fs::write(file.path(), keyring.encode().expose()).unwrap();
-        assert_eq!(Keys::read(file.path(), Some(&text)).sealing_root, keys.sealing_root);
+        assert_eq!(Keys::read(file.path(), Some(&text)).master_key, keys.master_key);
     }
 }

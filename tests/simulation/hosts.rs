@@ -14,7 +14,7 @@ use wardroom_api::Client;
 use wardroom_ca::Clock;
 use wardroom_keys::SeededRandom;
 use wardroom_log::{Disk, Spawn};
-use wardroom_manager::{LocalConnection, Manager, ManagerConfig, Seams, Timing};
+use wardroom_manager::{Dependencies, LocalConnection, Manager, ManagerConfig, Timing};
 use wardroom_state::command::Actor;
 
 use crate::clock::SimClock;
@@ -66,7 +66,7 @@ pub(crate) async fn start(place: usize, life: &str, world: &Rc<World>) -> Manage
         kept_entries: SNAPSHOT_EVERY,
         is_embedded: false,
     };
-    let seams = Seams {
+    let dependencies = Dependencies {
         clock: Arc::<SimClock>::clone(&machine.clock),
         random: Arc::new(SeededRandom::new(world.seed).derive(life)),
         net: Arc::new(SimNet),
@@ -76,7 +76,7 @@ pub(crate) async fn start(place: usize, life: &str, world: &Rc<World>) -> Manage
     };
     let keyring = machine.keyring();
     let tls = machine.tls();
-    let manager = match Manager::start(config, keyring, tls.clone(), seams).await {
+    let manager = match Manager::start(config, keyring, tls.clone(), dependencies).await {
         Ok(manager) => manager,
         Err(error) => {
             world.refused_starts.borrow_mut().insert(place, error.to_string());
@@ -108,10 +108,10 @@ pub(crate) async fn worker(place: usize, world: Rc<World>) -> turmoil::Result {
     let life = world.next_life(&machine.name);
     for _ in 0..STARTS_MAX {
         let random = SeededRandom::new(world.seed).derive(&life);
-        let mut seams = simulated(Arc::new(random), Arc::new(SimNet), files(place, &world));
-        seams.executors.process = Arc::new(Programs::new(place == ADOPTING_WORKER, world.overlaps.clone()));
+        let mut dependencies = simulated(Arc::new(random), Arc::new(SimNet), files(place, &world));
+        dependencies.executors.process = Arc::new(Programs::new(place == ADOPTING_WORKER, world.overlaps.clone()));
         let tls = machine.credentials.tls(Arc::clone(&machine.clock) as Arc<dyn Clock>);
-        match Agent::start(config(&machine, &world), tls, seams) {
+        match Agent::start(config(&machine, &world), tls, dependencies) {
             Ok(running) => {
                 let process = RunningWorker { served_by: running.served_by(), instructions: running.instructions() };
                 world.workers.borrow_mut().insert(place, process);

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use wardroom_ca::{Clock, IssueRequest, KeyRequest, NODE_LIFETIME, NodeFiles, NodeTls, Role, Root};
 use wardroom_keys::{
-    KeyStore, Keyring, KeyringFile, MemKeyStore, Random, SealingRoot, SecretBytes, SeededRandom, SharedKeyring,
+    KeyStore, Keyring, KeyringFile, MasterKey, MemKeyStore, Random, SecretBytes, SeededRandom, SharedKeyring,
 };
 use wardroom_log_testing::MemDisk;
 use wardroom_manager::Peer;
@@ -142,7 +142,7 @@ pub(crate) struct SimulatedCluster {
     pub(crate) workers: Vec<Rc<WorkerMachine>>,
     root: Root,
     /// Decrypts every value. Only the checks use it.
-    pub(crate) sealing_root: SealingRoot,
+    pub(crate) master_key: MasterKey,
     pub(crate) bootstrap: Command,
     /// The unlock keys that the operator has confirmed.
     pub(crate) key_store: Rc<StoredUnlockKeys>,
@@ -174,11 +174,11 @@ impl SimulatedCluster {
 /// planted in it.
 pub(crate) fn found(seed: u64, scenario: Scenario, plant: PlantedBug) -> SimulatedCluster {
     let maker = ClusterBuilder::new(seed);
-    let sealing_root = SealingRoot::generate(&maker.random);
+    let master_key = MasterKey::generate(&maker.random);
     let mut nodes = Vec::new();
     let managers = (1..=scenario.managers())
         .map(|number| {
-            let machine = maker.manager(number, &sealing_root, plant);
+            let machine = maker.manager(number, &master_key, plant);
             let mut node = node(&machine.name, &machine.tls(), node::Role::Manager);
             if number <= scenario.founders() {
                 machine.raft_id.set(number as u64);
@@ -200,14 +200,14 @@ pub(crate) fn found(seed: u64, scenario: Scenario, plant: PlantedBug) -> Simulat
             Rc::new(machine)
         })
         .collect();
-    let cluster = maker.cluster(&sealing_root);
+    let cluster = maker.cluster(&master_key);
     let bootstrap = Command::Bootstrap { cluster, nodes };
     SimulatedCluster {
         cluster_id: maker.cluster_id,
         managers,
         workers,
         root: maker.root,
-        sealing_root,
+        master_key,
         bootstrap,
         key_store: maker.key_store,
         plant,
@@ -234,9 +234,9 @@ impl ClusterBuilder {
         NodeCredentials::issue(&self.root, &self.random, node_id, role, 0)
     }
 
-    fn manager(&self, number: usize, sealing_root: &SealingRoot, plant: PlantedBug) -> ManagerMachine {
+    fn manager(&self, number: usize, master_key: &MasterKey, plant: PlantedBug) -> ManagerMachine {
         let node_id = id(&self.random);
-        let keyring = Keyring::create(&self.random, &self.cluster_id, &node_id, sealing_root, BEGIN_MS);
+        let keyring = Keyring::create(&self.random, &self.cluster_id, &node_id, master_key, BEGIN_MS);
         let keys = Arc::new(MemKeyStore::default());
         keys.save_keyring(&keyring.encode()).expect("a key store in memory accepts every keyring");
         ManagerMachine {
@@ -266,7 +266,7 @@ impl ClusterBuilder {
         }
     }
 
-    fn cluster(&self, sealing_root: &SealingRoot) -> Cluster {
+    fn cluster(&self, master_key: &MasterKey) -> Cluster {
         Cluster {
             refuse_env: false,
             id: ClusterId::new(&self.cluster_id),
@@ -276,13 +276,13 @@ impl ClusterBuilder {
             root_fingerprint: self.root.fingerprint().to_owned(),
             root_key_id: self.root.key_id().to_owned(),
             root_not_after_ms: self.root.facts().not_after_ms,
-            sealed_root_key: sealing_root.seal_root_key(&self.random, &self.cluster_id, self.root.key_der()),
+            encrypted_root_key: master_key.encrypt_root_key(&self.random, &self.cluster_id, self.root.key_der()),
             retiring: Vec::new(),
-            certificate_life_ms: u64::try_from(NODE_LIFETIME.as_millis())
+            certificate_lifetime_ms: u64::try_from(NODE_LIFETIME.as_millis())
                 .expect("90 days in milliseconds fit into 64 bits"),
             worker_token: JoinToken::default(),
             manager_token: JoinToken::default(),
-            sealing_root_check: sealing_root.check(),
+            master_key_check: master_key.check(),
             autolock: false,
             heartbeat_ms: WORKER_HEARTBEAT_MS,
             task_history: TASK_HISTORY,

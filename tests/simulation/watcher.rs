@@ -21,14 +21,14 @@ struct Listed {
 
 /// Runs until the host crashes.
 pub(crate) async fn run(client: Client, world: Rc<World>) {
-    let mut feed = WatchFeed::new(client, &[Kind::Secret, Kind::Holding], false);
+    let mut feed = WatchFeed::new(client, &[Kind::Secret, Kind::FileRecord], false);
     let mut view = ClusterView::default();
     let mut listed = BTreeMap::new();
     loop {
         let FeedEvent::Message(message) = feed.event().await else { continue };
         view.take(message);
         if world.cluster.plant == PlantedBug::FalseErasure {
-            view.open_copies = Grouped::default();
+            view.unconfirmed_copies = Grouped::default();
         }
         for secret in view.secrets.values() {
             for version in &secret.versions {

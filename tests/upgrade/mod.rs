@@ -144,8 +144,8 @@ fn an_embedded_cluster_of_the_first_release_keeps_its_value() {
     // The files of the earlier tasks stay listed as erased for a while.
     until("a task has the file again and has confirmed it", || {
         let holders = run(&["secret", "holders", "db_password", "--format", "json"]).json();
-        let is_proved = |held: &serde_json::Value| held["state"] == "present" && held["proven"] == true;
-        holders.as_array()?.iter().any(is_proved).then_some(())
+        let is_verified = |held: &serde_json::Value| held["state"] == "present" && held["proven"] == true;
+        holders.as_array()?.iter().any(is_verified).then_some(())
     });
 }
 

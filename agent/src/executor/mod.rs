@@ -58,14 +58,14 @@ pub struct Job {
     pub log: Arc<Log>,
     /// Must be notified of health checks and `exec` sessions, because they read the task's files, too.
     pub reads: Arc<TaskReads>,
-    pub login: Login,
+    pub credentials: RegistryCredentials,
     /// The progress of the preparation, as text for users.
     pub progress: Arc<watch::Sender<String>>,
 }
 
 /// An optional login to a registry: Docker's `AuthConfig` as JSON.
 #[derive(Clone, Default)]
-pub struct Login(pub(crate) Option<Arc<Value>>);
+pub struct RegistryCredentials(pub(crate) Option<Arc<Value>>);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Exit {

@@ -131,7 +131,7 @@ fn take(event: &FanotifyEvent, files: &Files) -> bool {
     if pid == std::process::id() {
         return true;
     }
-    let by = opener(&readers, file, pid);
+    let by = decryptor(&readers, file, pid);
     files.opened_by(id, by, Proc::find(pid))
 }
 
@@ -140,7 +140,7 @@ pub(super) fn id(file: BorrowedFd<'_>) -> Result<FileId, Errno> {
 }
 
 /// Decides which process opened `file`. The kernel opens the handle through the same mount as the reader did.
-fn opener(readers: &Readers, file: BorrowedFd<'_>, pid: u32) -> Opener {
+fn decryptor(readers: &Readers, file: BorrowedFd<'_>, pid: u32) -> Opener {
     let is_through = |mount| fstatvfs(file).is_ok_and(|found| found.f_flag.contains(mount));
     match readers.kind {
         Kind::Process if is_through(OF_PROGRAM) => Opener::Program,

@@ -371,7 +371,7 @@ pub(super) mod tests {
     #[test]
     fn a_parent_that_ends_during_the_search_is_skipped() {
         let lookups = Cell::new(0);
-        let opener = walk_ancestors(62, 60, |pid| {
+        let decryptor = walk_ancestors(62, 60, |pid| {
             lookups.set(lookups.get() + 1);
             match pid {
                 62 if lookups.get() == 1 => Some(Status { parent: 61, inside: Some(8) }),
@@ -380,7 +380,7 @@ pub(super) mod tests {
                 _ => None,
             }
         });
-        assert_eq!(opener, Opener::Program);
+        assert_eq!(decryptor, Opener::Program);
     }
 
     #[test]

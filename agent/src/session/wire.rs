@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use wardroom_api::v1;
 use wardroom_api::v1::assignment_change::Change as Wire;
-use wardroom_keys::{Random, TransitError, TransitOffer, TransitOpener};
+use wardroom_keys::{Random, TransitDecryptor, TransitError, TransitOffer};
 
 use crate::assignments::ServiceInfo;
 use crate::assignments::{AssignedFile, AssignedTask, Desired, FileKey, Update};
@@ -17,7 +17,7 @@ use crate::values::{Driver, Value};
 pub(crate) struct AssignmentsReader {
     /// Set until the first message has brought the leader's half of the key agreement.
     offer: Option<TransitOffer>,
-    opener: Option<TransitOpener>,
+    decryptor: Option<TransitDecryptor>,
 }
 
 impl AssignmentsReader {
@@ -25,21 +25,21 @@ impl AssignmentsReader {
     pub(crate) fn new(random: &dyn Random) -> (Self, Vec<u8>) {
         let offer = TransitOffer::new(random);
         let transit_key = offer.public().to_vec();
-        (Self { offer: Some(offer), opener: None }, transit_key)
+        (Self { offer: Some(offer), decryptor: None }, transit_key)
     }
 
     /// Whether the first message was read, which is the complete one.
     pub(crate) fn is_complete(&self) -> bool {
-        self.opener.is_some()
+        self.decryptor.is_some()
     }
 
     /// Splits a message into its parts. Ignores empty changes, which only a newer manager could send. After an error
     /// the stream must be closed, because its keys are out of step.
     pub(crate) fn read(&mut self, message: v1::AssignmentsMessage) -> Result<Update, TransitError> {
         if let Some(offer) = self.offer.take() {
-            self.opener = Some(offer.opener(&message.transit_key)?);
+            self.decryptor = Some(offer.decryptor(&message.transit_key)?);
         }
-        let transit = self.opener.as_mut().ok_or(TransitError::Key)?;
+        let transit = self.decryptor.as_mut().ok_or(TransitError::Key)?;
         let v1::AssignmentsMessage { complete, applies_to, results_in, started, changes, .. } = message;
         let started = started.into_iter().map(TaskId::new).collect();
         let mut update = Update { complete, applies_to, results_in, started, ..Update::default() };
@@ -47,7 +47,7 @@ impl AssignmentsReader {
         for change in changes.into_iter().filter_map(|change| change.change) {
             match change {
                 Wire::Secret(secret) => {
-                    let opened = transit.open(&secret.version_id, &secret.sealed)?;
+                    let opened = transit.open(&secret.version_id, &secret.encrypted)?;
                     let value = Value {
                         bytes: opened.value,
                         digest_key: opened.digest_key,
@@ -57,13 +57,13 @@ impl AssignmentsReader {
                     update.values.insert(VersionId::new(secret.version_id), Some(value));
                 }
                 Wire::Task(mut task) => {
-                    let sealed = std::mem::take(&mut task.registry_login);
-                    if !sealed.is_empty() {
-                        let opened = transit.open(&task.id, &sealed)?;
-                        let login = Value { bytes: opened.value, ..Value::default() };
-                        update.values.insert(login_of(&task.id), Some(login));
+                    let encrypted = std::mem::take(&mut task.registry_credentials);
+                    if !encrypted.is_empty() {
+                        let opened = transit.open(&task.id, &encrypted)?;
+                        let credentials = Value { bytes: opened.value, ..Value::default() };
+                        update.values.insert(login_of(&task.id), Some(credentials));
                     }
-                    let wanted = wanted(task, !sealed.is_empty());
+                    let wanted = wanted(task, !encrypted.is_empty());
                     update.tasks.insert(wanted.id.clone(), Some(wanted));
                 }
                 Wire::SecretRemoved(version) => _ = update.values.insert(VersionId::new(version), None),
@@ -93,7 +93,7 @@ fn wanted(task: v1::TaskAssignment, has_login: bool) -> AssignedTask {
         target: file.target,
     };
     AssignedTask {
-        login: has_login.then(|| login_of(&task.id)),
+        credentials: has_login.then(|| login_of(&task.id)),
         id: TaskId::new(task.id),
         name: task.name,
         service: Arc::new(ServiceInfo {
@@ -131,29 +131,29 @@ fn wanted_file(file: v1::SecretFile) -> AssignedFile {
 
 #[cfg(test)]
 mod tests {
-    use wardroom_keys::{Opened, SecretBytes, SeededRandom, TransitOffer, TransitSealer};
+    use wardroom_keys::{Opened, SecretBytes, SeededRandom, TransitEncryptor, TransitOffer};
 
     use super::*;
 
     /// The leader's side of the encryption, and a reader that has read its first message.
-    fn transit() -> (TransitSealer, AssignmentsReader) {
+    fn transit() -> (TransitEncryptor, AssignmentsReader) {
         let leader = TransitOffer::new(&SeededRandom::new(1));
         let (mut reader, transit_key) = AssignmentsReader::new(&SeededRandom::new(2));
         let first = v1::AssignmentsMessage { transit_key: leader.public().to_vec(), ..Default::default() };
         assert!(!reader.is_complete());
         reader.read(first).expect("a fresh key");
         assert!(reader.is_complete());
-        (leader.sealer(&transit_key).expect("a fresh key"), reader)
+        (leader.encryptor(&transit_key).expect("a fresh key"), reader)
     }
 
-    fn sealed(sealer: &mut TransitSealer) -> v1::SecretAssignment {
+    fn encrypted(encryptor: &mut TransitEncryptor) -> v1::SecretAssignment {
         let opened =
             Opened { value: SecretBytes::new(b"plaintext".to_vec()), digest_key: SecretBytes::new(vec![7; 32]) };
         v1::SecretAssignment {
             version_id: "v1".into(),
             secret_id: "s".into(),
             number: 1,
-            sealed: sealer.seal("v1", &opened),
+            encrypted: encryptor.encrypt("v1", &opened),
             lease_ms: 3_600_000,
             template_driver: String::new(),
         }
@@ -161,9 +161,9 @@ mod tests {
 
     #[test]
     fn a_value_of_another_stream_is_an_error() {
-        let (mut sealer, mut reader) = transit();
-        let _missed = sealed(&mut sealer);
-        let change = Some(Wire::Secret(sealed(&mut sealer)));
+        let (mut encryptor, mut reader) = transit();
+        let _missed = encrypted(&mut encryptor);
+        let change = Some(Wire::Secret(encrypted(&mut encryptor)));
         let message = v1::AssignmentsMessage { changes: vec![v1::AssignmentChange { change }], ..Default::default() };
         assert!(reader.read(message).is_err());
     }
@@ -177,8 +177,8 @@ mod tests {
 
     #[test]
     fn a_value_is_decrypted_and_an_empty_change_is_ignored() {
-        let (mut sealer, mut reader) = transit();
-        let secret = sealed(&mut sealer);
+        let (mut encryptor, mut reader) = transit();
+        let secret = encrypted(&mut encryptor);
         let message = v1::AssignmentsMessage {
             complete: true,
             results_in: 4,

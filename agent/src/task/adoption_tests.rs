@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use tokio::time::sleep;
-use wardroom_api::v1::HoldingState::{Erased, Present};
+use wardroom_api::v1::FileRecordState::{Erased, Present};
 use wardroom_keys::{SecretBytes, receipt_digest};
 
 use super::fixture::{KEY, TestWorker, assigned, file, start_worker, value, version_id};
@@ -72,9 +72,9 @@ async fn the_first_inventory_proves_the_adopted_files_and_an_unchanged_task_is_l
 async fn a_rotation_and_a_revoke_of_the_gap_are_carried_out() {
     let other = AssignedFile { secret: SecretId::new("other"), ..file("b", 5) };
     let mut next = start(stop(running(vec![signalled("a", 1), other]).await).await).await;
-    assert_eq!(next.received.holding("t1", 5, "b"), Some(Present));
+    assert_eq!(next.received.file_record("t1", 5, "b"), Some(Present));
     next.bring(Desired::Running, vec![signalled("a", 2)]);
-    next.until(|it| [it.holding("t1", 1, "a"), it.holding("t1", 5, "b")] == [Some(Erased); 2]).await;
+    next.until(|it| [it.file_record("t1", 1, "a"), it.file_record("t1", 5, "b")] == [Some(Erased); 2]).await;
     assert_eq!([1, 2, 5].map(|version| next.files.contains(&value(version))), [false, true, false]);
     assert_eq!((next.workloads.running(), next.workloads.signals()), (1, 1));
 }
@@ -83,7 +83,7 @@ async fn a_rotation_and_a_revoke_of_the_gap_are_carried_out() {
 async fn a_task_that_is_no_longer_assigned_ends() {
     let mut next = start(stop(running(vec![file("a", 1)]).await).await).await;
     next.send(Vec::new());
-    next.until(|received| received.holding("t1", 1, "a") == Some(Erased)).await;
+    next.until(|received| received.file_record("t1", 1, "a") == Some(Erased)).await;
     assert_eq!((next.files.contains(&value(1)), next.workloads.running()), (false, 0));
 }
 
@@ -92,11 +92,11 @@ async fn a_replaced_file_that_a_program_has_open_is_adopted_and_erased_later() {
     let mut test = running(vec![file("a", 1)]).await;
     test.files.keep_open(true);
     test.bring(Desired::Running, vec![file("a", 2)]);
-    test.until(|received| received.holding("t1", 2, "a") == Some(Present)).await;
+    test.until(|received| received.file_record("t1", 2, "a") == Some(Present)).await;
     let mut next = start(stop(test).await).await;
-    assert_eq!(next.received.holding("t1", 1, "a"), Some(Present));
+    assert_eq!(next.received.file_record("t1", 1, "a"), Some(Present));
     next.files.keep_open(false);
-    next.until(|received| received.holding("t1", 1, "a") == Some(Erased)).await;
+    next.until(|received| received.file_record("t1", 1, "a") == Some(Erased)).await;
     assert!(!next.files.contains(&value(1)));
 }
 
@@ -104,9 +104,9 @@ async fn a_replaced_file_that_a_program_has_open_is_adopted_and_erased_later() {
 async fn present_and_earlier_values_stay_masked_through_two_restarts() {
     let mut test = running(vec![file("a", 1)]).await;
     test.bring(Desired::Running, vec![file("a", 2)]);
-    test.until(|received| received.holding("t1", 1, "a") == Some(Erased)).await;
+    test.until(|received| received.file_record("t1", 1, "a") == Some(Erased)).await;
     let mut next = start(stop(test).await).await;
-    assert_eq!(next.received.holding("t1", 1, "a"), None, "it was erased after the record was written");
+    assert_eq!(next.received.file_record("t1", 1, "a"), None, "it was erased after the record was written");
     next.until(|received| received.state("t1").is_some()).await;
     let last = start(stop(next).await).await;
     let log = last.logs.find(&t1()).unwrap();
@@ -182,6 +182,6 @@ async fn a_record_of_format_1_is_adopted() {
     let files = stop(running(vec![signalled("a", 1)]).await).await;
     files.write_record(&t1(), FORMAT_1).unwrap();
     let next = start(files).await;
-    assert_eq!(next.received.holding("t1", 1, "a"), Some(Present));
+    assert_eq!(next.received.file_record("t1", 1, "a"), Some(Present));
     assert_eq!(next.logs.find(&t1()).unwrap().excerpt(&value(1)), "•••••");
 }

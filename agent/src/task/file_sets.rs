@@ -116,7 +116,7 @@ pub(super) struct FileSets {
     withdrawn: Vec<FileKey>,
     /// The files of the last set that was read back completely. If it differs from the visible set, the visible set is
     /// not trusted.
-    proven: Vec<AssignedFile>,
+    verified: Vec<AssignedFile>,
     /// The templates among those files that were left out.
     withheld: Vec<Withheld>,
     /// The targets that templates have inserted so far, and those whose lease has expired.
@@ -139,7 +139,7 @@ impl FileSets {
             visible_set: None,
             replaced_sets: Vec::new(),
             withdrawn: Vec::new(),
-            proven: Vec::new(),
+            verified: Vec::new(),
             withheld: Vec::new(),
             known_inputs: BTreeSet::new(),
             reads,
@@ -158,7 +158,7 @@ impl FileSets {
             is_visible: stored.is_visible(),
         };
         self.stuck().is_empty().then(|| SavedSets {
-            assigned: self.proven.clone(),
+            assigned: self.verified.clone(),
             visible_set: self.visible_set.clone(),
             files: self.stored.iter().map(saved).collect(),
             withheld: self.withheld.clone(),
@@ -181,7 +181,7 @@ impl FileSets {
         let replaced = sets.into_iter().filter(|set| Some(set) != saved.visible_set.as_ref());
         self.replaced_sets = replaced.map(|set| (set, erase_at)).collect();
         self.visible_set = saved.visible_set;
-        self.proven = saved.assigned;
+        self.verified = saved.assigned;
         self.withheld = saved.withheld;
         self.known_inputs = saved.known_inputs;
     }
@@ -198,7 +198,7 @@ impl FileSets {
     /// Whether exactly the files of `wanted` are visible and were read back, except for withheld templates.
     pub(super) fn shows(&self, wanted: &[AssignedFile]) -> bool {
         let expected = wanted.iter().filter(|file| self.withheld.iter().all(|withheld| withheld.file != **file));
-        self.visible_set.is_some() && self.proven == wanted && self.visible().map(|stored| &stored.file).eq(expected)
+        self.visible_set.is_some() && self.verified == wanted && self.visible().map(|stored| &stored.file).eq(expected)
     }
 
     pub(super) fn withheld(&self) -> &[Withheld] {
@@ -226,7 +226,7 @@ impl FileSets {
     /// Returns the files of `wanted` whose version differs from the last one that was read back at the same target.
     pub(super) fn changed(&self, wanted: &[AssignedFile]) -> Vec<AssignedFile> {
         let is_new = |file: &&AssignedFile| {
-            !self.proven.iter().any(|held| held.target == file.target && held.version_id == file.version_id)
+            !self.verified.iter().any(|held| held.target == file.target && held.version_id == file.version_id)
         };
         wanted.iter().filter(is_new).cloned().collect()
     }
@@ -276,7 +276,7 @@ impl FileSets {
             self.files.check_visible(&self.task, &planned.target, stored.state)?;
             proofs.extend(planned.content.proofs(stored.content));
         }
-        self.proven = wanted.to_vec();
+        self.verified = wanted.to_vec();
         self.withheld = withheld;
         Ok(proofs)
     }
@@ -372,7 +372,7 @@ impl FileSets {
     /// version of a file's secret, the file stays until the new version can be published. Returns the files that do not
     /// exist any more.
     pub(super) fn erase_unwanted(&mut self, wanted: &[AssignedFile]) -> (Vec<AssignedFile>, Option<FilesError>) {
-        self.proven.retain(|file| is_of_use(file, wanted));
+        self.verified.retain(|file| is_of_use(file, wanted));
         let is_unwanted = |stored: &Stored| stored.sources().any(|source| !is_of_use(source, wanted));
         let unwanted = self.visible().filter(|stored| is_unwanted(stored));
         let targets: Vec<Target> = unwanted.map(|stored| stored.target.clone()).collect();
@@ -426,7 +426,7 @@ impl FileSets {
         self.stored.clear();
         self.visible_set = None;
         self.replaced_sets.clear();
-        self.proven.clear();
+        self.verified.clear();
         self.withheld.clear();
         Ok(all.into_values().collect())
     }

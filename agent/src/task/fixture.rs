@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use parking_lot::MutexGuard;
 use tokio::time::Instant;
-use wardroom_api::v1::{HoldingState, Receipt, ReportRequest, RunSpec, TaskReport, TaskState};
+use wardroom_api::v1::{FileRecordState, Receipt, ReportRequest, RunSpec, TaskReport, TaskState};
 use wardroom_keys::SecretBytes;
 
 use super::*;
@@ -54,7 +54,7 @@ impl Received {
         self.tasks.get(task).map(TaskReport::state)
     }
 
-    pub(super) fn holding(&self, task: &str, version: u32, target: &str) -> Option<HoldingState> {
+    pub(super) fn file_record(&self, task: &str, version: u32, target: &str) -> Option<FileRecordState> {
         self.receipts.get(&(task.to_owned(), version, target.to_owned())).map(Receipt::state)
     }
 }
@@ -145,7 +145,7 @@ pub(super) fn wanted(desired: Desired, files: Vec<AssignedFile>) -> AssignedTask
         files,
         expired: Vec::new(),
         withdrawn: Vec::new(),
-        login: None,
+        credentials: None,
         swarm_values: Vec::new(),
     }
 }

@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use tokio::time::{Instant, advance, sleep};
-use wardroom_api::v1::{HoldingState, TaskState};
+use wardroom_api::v1::{FileRecordState, TaskState};
 use wardroom_keys::receipt_digest;
 
 use super::fixture::{KEY, TestWorker, assigned, file, test_worker, value, version_id, wanted};
@@ -32,7 +32,7 @@ fn targets(test: &TestWorker) -> Vec<String> {
 }
 
 /// The versions and states in each report, and whether it was an inventory.
-fn sent_receipts(test: &TestWorker) -> Vec<(Vec<(u32, HoldingState)>, bool)> {
+fn sent_receipts(test: &TestWorker) -> Vec<(Vec<(u32, FileRecordState)>, bool)> {
     let reports = test.received.reports.iter();
     let receipts = |report: &wardroom_api::v1::ReportRequest| {
         let receipts = report.receipts.iter();
@@ -76,14 +76,14 @@ async fn expired_files_are_restored_before_an_inventory_is_sent() {
     // The new session's assignment has not arrived yet.
     let first = test.outbox.next("session").await;
     assert_eq!(first.receipts.len(), 1);
-    assert_eq!(first.receipts[0].state(), HoldingState::Erased);
+    assert_eq!(first.receipts[0].state(), FileRecordState::Erased);
     assert_eq!(first.receipts[0].message, "lease ran out");
     test.outbox.change(Ledger::acknowledged);
     let early = tokio::time::timeout(LEASE, test.outbox.next("session")).await;
     assert!(early.is_err(), "{:?}", early.unwrap());
     test.reconnect_with(assigned(Desired::Running, vec![file("a", 1), file("b", 2)]));
-    test.until(|received| received.holding("t1", 1, "a") == Some(HoldingState::Present)).await;
-    let everything = vec![(1, HoldingState::Present), (2, HoldingState::Present)];
+    test.until(|received| received.file_record("t1", 1, "a") == Some(FileRecordState::Present)).await;
+    let everything = vec![(1, FileRecordState::Present), (2, FileRecordState::Present)];
     assert_eq!(sent_receipts(&test), [(everything, true)]);
     let receipt = &test.received.receipts[&("t1".into(), 1, "a".into())];
     assert_eq!(receipt.digest, receipt_digest(KEY, &value(1)));
@@ -101,7 +101,7 @@ async fn the_workload_is_notified_of_a_restored_file() {
     assert_eq!(test.workloads.signals(), 0, "there is nothing to read");
     test.received.receipts.clear();
     test.reconnect_with(assigned(Desired::Running, vec![with_signal()]));
-    test.until(|received| received.holding("t1", 1, "a") == Some(HoldingState::Present)).await;
+    test.until(|received| received.file_record("t1", 1, "a") == Some(FileRecordState::Present)).await;
     assert_eq!(test.workloads.signals(), 1);
 }
 
@@ -110,9 +110,9 @@ async fn a_worker_gets_the_new_version_after_a_rotation_while_disconnected() {
     let mut test = leased().await;
     sleep(2 * LEASE).await;
     test.reconnect_with(assigned(Desired::Running, vec![file("a", 3), file("b", 2)]));
-    test.until(|received| received.holding("t1", 3, "a") == Some(HoldingState::Present)).await;
-    let everything = vec![(2, HoldingState::Present), (3, HoldingState::Present)];
-    assert_eq!(sent_receipts(&test), [(vec![(1, HoldingState::Erased)], false), (everything, true)]);
+    test.until(|received| received.file_record("t1", 3, "a") == Some(FileRecordState::Present)).await;
+    let everything = vec![(2, FileRecordState::Present), (3, FileRecordState::Present)];
+    assert_eq!(sent_receipts(&test), [(vec![(1, FileRecordState::Erased)], false), (everything, true)]);
     assert!(!test.files.contains(&value(1)));
 }
 
@@ -124,7 +124,7 @@ async fn i6_a_secret_revoked_while_disconnected_is_erased_when_its_lease_expires
     test.until(|received| received.reports.len() == 2).await;
     assert_eq!(
         sent_receipts(&test),
-        [(vec![(1, HoldingState::Erased)], false), (vec![(2, HoldingState::Present)], true)]
+        [(vec![(1, FileRecordState::Erased)], false), (vec![(2, FileRecordState::Present)], true)]
     );
     assert!(!test.files.contains(&value(1)));
     assert_eq!(test.workloads.running(), 1);
@@ -166,7 +166,7 @@ async fn expired_files_are_erased_even_on_a_full_host() {
     assert!(!test.files.contains(&value(1)));
     test.files.fail_publish(0);
     test.reconnect_with(assigned(Desired::Running, vec![file("a", 1), file("b", 2)]));
-    test.until(|received| received.holding("t1", 1, "a") == Some(HoldingState::Present)).await;
+    test.until(|received| received.file_record("t1", 1, "a") == Some(FileRecordState::Present)).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -178,7 +178,7 @@ async fn a_failed_erasure_is_retried_until_it_succeeds() {
     assert_eq!(targets(&test), ["b"]);
     sleep(10 * TaskTimings::default().erase_retry).await;
     assert!(!test.files.contains(&value(1)));
-    test.until(|received| received.holding("t1", 1, "a") == Some(HoldingState::Erased)).await;
+    test.until(|received| received.file_record("t1", 1, "a") == Some(FileRecordState::Erased)).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -187,14 +187,14 @@ async fn an_old_version_is_erased_when_the_lease_of_its_replacement_expires() {
     test.files.fail_publish(u32::MAX);
     test.leases.insert(version_id(3), LEASE);
     test.bring(Desired::Running, vec![file("a", 3), file("b", 2)]);
-    test.until(|received| received.holding("t1", 3, "a") == Some(HoldingState::Failed)).await;
+    test.until(|received| received.file_record("t1", 3, "a") == Some(FileRecordState::Failed)).await;
     assert_eq!(targets(&test), ["a", "b"]);
     sleep(LEASE + TICK).await;
     assert_eq!(targets(&test), ["b"]);
     assert!(!test.files.contains(&value(1)));
     test.until(|received| {
-        received.holding("t1", 1, "a") == Some(HoldingState::Erased)
-            && received.holding("t1", 3, "a") == Some(HoldingState::Erased)
+        received.file_record("t1", 1, "a") == Some(FileRecordState::Erased)
+            && received.file_record("t1", 3, "a") == Some(FileRecordState::Erased)
     })
     .await;
 }
@@ -225,8 +225,8 @@ async fn a_task_can_end_while_the_worker_is_disconnected() {
     test.reconnect_with(Vec::new());
     test.until(|received| received.state("t1") == Some(TaskState::Shutdown)).await;
     test.until(|received| received.reports.iter().any(|report| report.inventory)).await;
-    assert_eq!(test.received.holding("t1", 1, "a"), Some(HoldingState::Erased));
-    assert_eq!(test.received.holding("t1", 2, "b"), Some(HoldingState::Erased));
+    assert_eq!(test.received.file_record("t1", 1, "a"), Some(FileRecordState::Erased));
+    assert_eq!(test.received.file_record("t1", 2, "b"), Some(FileRecordState::Erased));
 }
 
 #[tokio::test(start_paused = true)]
@@ -246,8 +246,8 @@ async fn two_tasks_lose_and_get_back_the_same_version_together() {
     test.received.receipts.clear();
     test.reconnect_with(changes);
     test.until(|received| {
-        let is_there = |task| received.holding(task, 1, "a") == Some(HoldingState::Present);
-        is_there("t1") && is_there("t2")
+        let exists = |task| received.file_record(task, 1, "a") == Some(FileRecordState::Present);
+        exists("t1") && exists("t2")
     })
     .await;
     assert_eq!(test.workloads.running(), 2);

@@ -19,7 +19,7 @@ use super::file_sets::FileSets;
 use super::receipts::Receipts;
 use super::{End, Order, Predecessor, Shared, Withdrawn, report};
 use crate::assignments::{AssignedTask, Desired};
-use crate::executor::{Executor, Job, Login};
+use crate::executor::{Executor, Job, RegistryCredentials};
 use crate::files::Reach;
 use crate::output::Log;
 use crate::panics;
@@ -156,7 +156,7 @@ impl TaskRunner {
     }
 
     pub(super) fn job(&self) -> Result<(Arc<dyn Executor>, Job), End> {
-        let AssignedTask { id, name, service, run, login, .. } = &self.task;
+        let AssignedTask { id, name, service, run, credentials, .. } = &self.task;
         let executor = self.shared.executors.of(run).map_err(End::rejected)?;
         let run = self.shared.templates.spend(|budget| self.file_sets.context.expand_run(run, budget));
         let job = Job {
@@ -164,7 +164,9 @@ impl TaskRunner {
             name: name.clone(),
             service: Arc::clone(service),
             run: run.map_err(End::rejected)?,
-            login: Login(login.as_ref().and_then(|login| self.shared.values.find(login))),
+            credentials: RegistryCredentials(
+                credentials.as_ref().and_then(|credentials| self.shared.values.find(credentials)),
+            ),
             progress: Arc::default(),
             secrets_dir: self.shared.files.directory(id),
             hidden: self.shared.files.hidden(),

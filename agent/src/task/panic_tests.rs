@@ -6,7 +6,7 @@ use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Poll;
 
-use wardroom_api::v1::{HoldingState, TaskState};
+use wardroom_api::v1::{FileRecordState, TaskState};
 use wardroom_keys::failpoint::{self, Armed};
 
 use super::fixture::{assigned, file, test_worker, test_worker_on, value, version_id, wanted};
@@ -133,7 +133,7 @@ async fn i6_a_revocation_completes_despite_panics() {
         test.until(|received| {
             let erased = |version: &u32| {
                 let target = if version % 2 == 1 { "a" } else { "b" };
-                received.holding("t1", *version, target) == Some(HoldingState::Erased)
+                received.file_record("t1", *version, target) == Some(FileRecordState::Erased)
             };
             all.iter().all(erased)
         })
@@ -193,7 +193,7 @@ async fn a_new_session_ends_no_running_task() {
     test.until(|received| received.state("t1") == Some(TaskState::Running)).await;
     test.started = [crate::ids::TaskId::new("t1")].into();
     test.reconnect_with(assigned(Desired::Running, vec![file("a", 2)]));
-    test.until(|received| received.holding("t1", 2, "a") == Some(HoldingState::Present)).await;
+    test.until(|received| received.file_record("t1", 2, "a") == Some(FileRecordState::Present)).await;
     assert_eq!(test.received.state("t1"), Some(TaskState::Running));
     assert_eq!(test.workloads.running(), 1);
 }

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use wardroom_api::v1::{HoldingState, Receipt};
+use wardroom_api::v1::{FileRecordState, Receipt};
 
 use super::Withdrawn;
 use crate::assignments::{AssignedFile, AssignedTask, Desired, FileKey};
@@ -44,7 +44,7 @@ impl Receipts {
         }
     }
 
-    fn receipt(&self, file: &AssignedFile, state: HoldingState) -> Receipt {
+    fn receipt(&self, file: &AssignedFile, state: FileRecordState) -> Receipt {
         Receipt {
             task_id: self.task.to_string(),
             secret_id: file.secret.to_string(),
@@ -56,7 +56,7 @@ impl Receipts {
     }
 
     pub(super) fn present(&mut self, file: &AssignedFile, digest: [u8; 32]) {
-        self.send(Receipt { digest: digest.to_vec(), ..self.receipt(file, HoldingState::Present) });
+        self.send(Receipt { digest: digest.to_vec(), ..self.receipt(file, FileRecordState::Present) });
     }
 
     /// The digest in the last receipt of the file, if that says it is present.
@@ -66,13 +66,13 @@ impl Receipts {
 
     pub(super) fn failed(&mut self, files: &[AssignedFile], error: &str) {
         for file in files {
-            self.send(Receipt { message: error.to_owned(), ..self.receipt(file, HoldingState::Failed) });
+            self.send(Receipt { message: error.to_owned(), ..self.receipt(file, FileRecordState::Failed) });
         }
     }
 
     pub(super) fn erased(&mut self, gone: &[AssignedFile]) {
         for file in gone {
-            let receipt = self.receipt(file, HoldingState::Erased);
+            let receipt = self.receipt(file, FileRecordState::Erased);
             // This also applies to an older version at the same target, which the expired version was to replace.
             let is_same = |expired: &AssignedFile| expired.secret == file.secret && expired.target == file.target;
             if self.expired.iter().any(is_same) {
@@ -89,8 +89,8 @@ impl Receipts {
     /// before they heard of its failure wait until its files are erased.
     pub(super) fn send_never_held_receipts(&mut self, wanted: &AssignedTask) {
         let is_settled = |file: &&AssignedFile| match self.last_sent(file) {
-            Some(HoldingState::Failed) => wanted.desired != Desired::Stopped,
-            sent => sent == Some(HoldingState::Erased),
+            Some(FileRecordState::Failed) => wanted.desired != Desired::Stopped,
+            sent => sent == Some(FileRecordState::Erased),
         };
         let unsent: Vec<AssignedFile> = wanted.files.iter().filter(|file| !is_settled(file)).cloned().collect();
         self.erased(&unsent);
@@ -100,9 +100,9 @@ impl Receipts {
     /// prevented these receipts before.
     pub(super) fn send_erased_receipts(&mut self) {
         let sent = self.sent.values();
-        let present = sent.filter(|receipt| receipt.state() == HoldingState::Present);
+        let present = sent.filter(|receipt| receipt.state() == FileRecordState::Present);
         let gone = |receipt: &Receipt| Receipt {
-            state: HoldingState::Erased.into(),
+            state: FileRecordState::Erased.into(),
             digest: Vec::new(),
             message: String::new(),
             ..receipt.clone()
@@ -119,7 +119,7 @@ impl Receipts {
         let answered = withdrawn.len();
         let held: BTreeSet<FileKey> = held.iter().map(AssignedFile::key).collect();
         let (here, gone): (Vec<_>, Vec<_>) = withdrawn.into_iter().partition(|file| held.contains(&file.key()));
-        let unsent = |file: &AssignedFile| self.last_sent(file) != Some(HoldingState::Erased);
+        let unsent = |file: &AssignedFile| self.last_sent(file) != Some(FileRecordState::Erased);
         let gone: Vec<AssignedFile> = gone.into_iter().filter(unsent).collect();
         self.erased(&gone);
         self.unproven.extend(here.iter().map(AssignedFile::key));
@@ -134,7 +134,7 @@ impl Receipts {
         let again = shown.iter().map(AssignedFile::key);
         let again = again.filter(|key| self.unproven.contains(key));
         let sent = again.filter_map(|key| self.sent.get(&key));
-        let proofs = sent.filter(|receipt| receipt.state() == HoldingState::Present);
+        let proofs = sent.filter(|receipt| receipt.state() == FileRecordState::Present);
         for proof in proofs.cloned().collect::<Vec<_>>() {
             self.send(proof);
         }
@@ -149,14 +149,14 @@ impl Receipts {
         let secret = SecretId::new(receipt.secret_id.clone());
         let key = FileKey { secret, version: receipt.version, target: receipt.target.clone() };
         self.unproven.remove(&key);
-        if receipt.state() == HoldingState::Present {
+        if receipt.state() == FileRecordState::Present {
             // Otherwise this would grow with each rotation. At worst, an erasure is reported once more.
-            self.sent.retain(|old, sent| old.target != key.target || sent.state() != HoldingState::Erased);
+            self.sent.retain(|old, sent| old.target != key.target || sent.state() != FileRecordState::Erased);
         }
         self.sent.insert(key, receipt.clone());
     }
 
-    fn last_sent(&self, file: &AssignedFile) -> Option<HoldingState> {
+    fn last_sent(&self, file: &AssignedFile) -> Option<FileRecordState> {
         self.sent.get(&file.key()).map(Receipt::state)
     }
 }

@@ -168,7 +168,7 @@ impl Record {
             files: self.sets.assigned.clone(),
             expired: Vec::new(),
             withdrawn: Vec::new(),
-            login: None,
+            credentials: None,
             swarm_values: Vec::new(),
         }
     }

@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use tokio::time::{Instant, timeout};
-use wardroom_api::v1::{HoldingState, TaskState};
+use wardroom_api::v1::{FileRecordState, TaskState};
 use wardroom_keys::receipt_digest;
 
 use super::fixture::{KEY, file, test_worker, value, version_id, wanted};
@@ -21,7 +21,7 @@ async fn i6_a_removed_file_is_erased_even_if_no_new_set_can_be_written() {
     test.files.fail_publish(ALWAYS);
     let begun = Instant::now();
     test.send(vec![Change::Task(wanted(Desired::Running, vec![file("b", 2)])), Change::ValueRemoved(version_id(1))]);
-    test.until(|received| received.holding("t1", 1, "a") == Some(HoldingState::Erased)).await;
+    test.until(|received| received.file_record("t1", 1, "a") == Some(FileRecordState::Erased)).await;
     assert_eq!(begun.elapsed(), Duration::ZERO, "a revoke waits for nothing");
     assert!(!test.files.contains(&value(1)));
     assert_eq!(test.files.targets(&TaskId::new("t1")), ["b"], "what is wanted stays");
@@ -36,11 +36,11 @@ async fn i6_a_revocation_during_a_rotation_needs_no_free_memory() {
     test.running(vec![file("a", 1), file("b", 2)]).await;
     // The set from before the rotation still exists, and also contains the file.
     test.bring(Desired::Running, vec![file("a", 1), file("b", 3)]);
-    test.until(|received| received.holding("t1", 3, "b") == Some(HoldingState::Present)).await;
+    test.until(|received| received.file_record("t1", 3, "b") == Some(FileRecordState::Present)).await;
     test.files.fail_publish(ALWAYS);
     let begun = Instant::now();
     test.bring(Desired::Running, vec![file("b", 3)]);
-    test.until(|received| received.holding("t1", 1, "a") == Some(HoldingState::Erased)).await;
+    test.until(|received| received.file_record("t1", 1, "a") == Some(FileRecordState::Erased)).await;
     assert_eq!(begun.elapsed(), Duration::ZERO);
     assert!(!test.files.contains(&value(1)), "no set has it any more");
 }
@@ -52,9 +52,9 @@ async fn a_file_is_erased_if_another_secret_gets_its_target() {
     test.files.fail_publish(1);
     let other = AssignedFile { secret: SecretId::new("other"), ..file("a", 2) };
     test.bring(Desired::Running, vec![other]);
-    test.until(|received| received.holding("t1", 1, "a") == Some(HoldingState::Erased)).await;
+    test.until(|received| received.file_record("t1", 1, "a") == Some(FileRecordState::Erased)).await;
     assert!(!test.files.contains(&value(1)));
-    test.until(|received| received.holding("t1", 2, "a") == Some(HoldingState::Present)).await;
+    test.until(|received| received.file_record("t1", 2, "a") == Some(FileRecordState::Present)).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -64,14 +64,14 @@ async fn publishing_a_set_is_retried_without_a_new_order() {
     test.files.fail_publish(4);
     test.bring(Desired::Running, vec![file("b", 3)]);
     test.until(|received| {
-        received.holding("t1", 3, "b") == Some(HoldingState::Failed)
-            && received.holding("t1", 1, "a") == Some(HoldingState::Erased)
+        received.file_record("t1", 3, "b") == Some(FileRecordState::Failed)
+            && received.file_record("t1", 1, "a") == Some(FileRecordState::Erased)
     })
     .await;
     let visible = test.files.read(&TaskId::new("t1"), &Target::parse("b").unwrap());
     assert!(visible.unwrap().equals(&value(2)), "the version before, until there is room");
-    test.until(|received| received.holding("t1", 3, "b") == Some(HoldingState::Present)).await;
-    test.until(|received| received.holding("t1", 2, "b") == Some(HoldingState::Erased)).await;
+    test.until(|received| received.file_record("t1", 3, "b") == Some(FileRecordState::Present)).await;
+    test.until(|received| received.file_record("t1", 2, "b") == Some(FileRecordState::Erased)).await;
     test.until(|received| received.tasks["t1"].error.is_empty()).await;
 }
 
@@ -81,9 +81,9 @@ async fn a_file_that_was_never_written_counts_as_erased_when_its_managers_have_e
     test.files.fail_publish(1);
     test.bring(Desired::Running, vec![file("a", 1)]);
     test.until(|received| received.state("t1") == Some(TaskState::Rejected)).await;
-    assert_eq!(test.received.holding("t1", 1, "a"), Some(HoldingState::Failed));
+    assert_eq!(test.received.file_record("t1", 1, "a"), Some(FileRecordState::Failed));
     test.reconnect_with(vec![Change::Task(wanted(Desired::Stopped, vec![file("a", 1)]))]);
-    test.until(|received| received.holding("t1", 1, "a") == Some(HoldingState::Erased)).await;
+    test.until(|received| received.file_record("t1", 1, "a") == Some(FileRecordState::Erased)).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -93,7 +93,7 @@ async fn a_failure_that_repeats_is_reported_once() {
     test.files.fail_publish(ALWAYS);
     test.bring(Desired::Running, vec![file("a", 2)]);
     test.until(|received| {
-        received.holding("t1", 2, "a") == Some(HoldingState::Failed) && !received.tasks["t1"].error.is_empty()
+        received.file_record("t1", 2, "a") == Some(FileRecordState::Failed) && !received.tasks["t1"].error.is_empty()
     })
     .await;
     let more = timeout(Duration::from_secs(600), test.outbox.next("session")).await;
@@ -105,10 +105,10 @@ async fn a_value_that_arrives_late_is_used() {
     let mut test = test_worker();
     test.running(vec![file("a", 1)]).await;
     test.send(vec![Change::Task(wanted(Desired::Running, vec![file("a", 2)]))]);
-    test.until(|received| received.holding("t1", 2, "a") == Some(HoldingState::Failed)).await;
+    test.until(|received| received.file_record("t1", 2, "a") == Some(FileRecordState::Failed)).await;
     // A new session sends the value again, and the task unchanged.
     test.bring(Desired::Running, vec![file("a", 2)]);
-    test.until(|received| received.holding("t1", 2, "a") == Some(HoldingState::Present)).await;
+    test.until(|received| received.file_record("t1", 2, "a") == Some(FileRecordState::Present)).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -118,9 +118,9 @@ async fn a_failed_erasure_from_the_visible_set_is_reported_and_retried() {
     test.files.fail_publish(ALWAYS);
     test.files.fail_erase(2);
     test.bring(Desired::Running, vec![file("b", 2)]);
-    test.until(|received| received.holding("t1", 1, "a") == Some(HoldingState::Failed)).await;
+    test.until(|received| received.file_record("t1", 1, "a") == Some(FileRecordState::Failed)).await;
     assert!(test.files.contains(&value(1)));
-    test.until(|received| received.holding("t1", 1, "a") == Some(HoldingState::Erased)).await;
+    test.until(|received| received.file_record("t1", 1, "a") == Some(FileRecordState::Erased)).await;
     assert!(!test.files.contains(&value(1)));
 }
 
@@ -131,11 +131,11 @@ async fn i6_a_half_written_set_counts_as_erased_only_when_its_bytes_are_gone() {
     test.files.abandon_set(1);
     test.files.fail_erase(ALWAYS);
     test.bring(Desired::Running, vec![file("a", 1), file("b", 2)]);
-    test.until(|received| received.holding("t1", 2, "b") == Some(HoldingState::Failed)).await;
+    test.until(|received| received.file_record("t1", 2, "b") == Some(FileRecordState::Failed)).await;
     test.files.fail_publish(ALWAYS);
     test.files.fail_erase(5);
     test.bring(Desired::Running, vec![file("a", 1)]);
-    test.until(|received| received.holding("t1", 2, "b") == Some(HoldingState::Erased)).await;
+    test.until(|received| received.file_record("t1", 2, "b") == Some(FileRecordState::Erased)).await;
     assert!(!test.files.contains(&value(2)));
     assert!(test.files.contains(&value(1)));
 }
@@ -148,11 +148,11 @@ async fn a_set_counts_only_after_it_was_read_back() {
     test.files.fail_read(1);
     test.bring(Desired::Running, vec![with_signal(2)]);
     test.until(|received| {
-        received.holding("t1", 2, "a") == Some(HoldingState::Failed) && !received.tasks["t1"].error.is_empty()
+        received.file_record("t1", 2, "a") == Some(FileRecordState::Failed) && !received.tasks["t1"].error.is_empty()
     })
     .await;
     assert_eq!(test.workloads.signals(), 0, "nobody is sent to a file that is not proven");
-    test.until(|received| received.holding("t1", 2, "a") == Some(HoldingState::Present)).await;
+    test.until(|received| received.file_record("t1", 2, "a") == Some(FileRecordState::Present)).await;
     let receipt = &test.received.receipts[&("t1".into(), 2, "a".into())];
     assert_eq!(receipt.digest, receipt_digest(KEY, &value(2)));
     assert_eq!(test.workloads.signals(), 1);
@@ -165,10 +165,10 @@ async fn an_order_back_to_the_previous_files_is_carried_out() {
     test.running(vec![file("a", 1)]).await;
     test.files.fail_read(ALWAYS);
     test.bring(Desired::Running, vec![file("a", 2)]);
-    test.until(|received| received.holding("t1", 2, "a") == Some(HoldingState::Failed)).await;
+    test.until(|received| received.file_record("t1", 2, "a") == Some(FileRecordState::Failed)).await;
     test.files.fail_read(0);
     test.bring(Desired::Running, vec![file("a", 1)]);
-    test.until(|received| received.holding("t1", 2, "a") == Some(HoldingState::Erased)).await;
+    test.until(|received| received.file_record("t1", 2, "a") == Some(FileRecordState::Erased)).await;
     let visible = test.files.read(&TaskId::new("t1"), &Target::parse("a").unwrap());
     assert!(visible.unwrap().equals(&value(1)));
 }
@@ -187,13 +187,13 @@ async fn a_file_that_outlasts_its_task_is_reported_as_present_before_the_end() {
         test.files.fail_erase(u32::MAX);
         test.bring(desired, vec![file("db", version)]);
         tokio::time::sleep(Duration::from_millis(1)).await;
-        test.until(|received| received.holding("t1", 1, "db").is_some()).await;
+        test.until(|received| received.file_record("t1", 1, "db").is_some()).await;
         assert_eq!(
-            (test.received.holding("t1", 1, "db"), test.received.state("t1")),
-            (Some(HoldingState::Present), None)
+            (test.received.file_record("t1", 1, "db"), test.received.state("t1")),
+            (Some(FileRecordState::Present), None)
         );
         test.until(|received| received.state("t1") == Some(ends_as)).await;
-        assert_eq!(test.received.holding("t1", 1, "db"), Some(HoldingState::Failed));
+        assert_eq!(test.received.file_record("t1", 1, "db"), Some(FileRecordState::Failed));
         assert!(test.files.contains(&value(1)));
     }
 }

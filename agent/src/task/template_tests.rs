@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use tokio::time::sleep;
-use wardroom_api::v1::HoldingState::{Erased, Failed, Present};
+use wardroom_api::v1::FileRecordState::{Erased, Failed, Present};
 
 use super::fixture::{TestWorker, assigned, file, test_worker, value, version_id};
 use super::*;
@@ -25,7 +25,7 @@ async fn with_template() -> TestWorker {
     test.contents.insert(TEMPLATE, br#"postgres://app:{{secret "pw"}}@db/shop"#.to_vec());
     test.leases.insert(version_id(1), LEASE);
     test.running(vec![file("pw", 1), url()]).await;
-    test.until(|received| received.holding("t1", 1, INSERTED) == Some(Present)).await;
+    test.until(|received| received.file_record("t1", 1, INSERTED) == Some(Present)).await;
     test
 }
 
@@ -39,13 +39,13 @@ async fn a_template_is_erased_before_the_receipt_of_its_input_and_returns_with_i
         let mut test = with_template().await;
         test.files.fail_publish(failures);
         test.bring(Desired::Running, vec![url()]);
-        test.until(|received| received.holding("t1", 1, "pw") == Some(Erased)).await;
+        test.until(|received| received.file_record("t1", 1, "pw") == Some(Erased)).await;
         assert!(!test.files.contains(&value(1)), "with {failures} failures of a new set");
-        assert_eq!(test.received.holding("t1", 1, INSERTED), Some(Erased));
+        assert_eq!(test.received.file_record("t1", 1, INSERTED), Some(Erased));
 
         test.files.fail_publish(0);
         test.bring(Desired::Running, vec![file("pw", 2), url()]);
-        test.until(|received| received.holding("t1", 2, INSERTED) == Some(Present)).await;
+        test.until(|received| received.file_record("t1", 2, INSERTED) == Some(Present)).await;
         assert!(test.files.contains(b"postgres://app:c4n4ry-2@db/shop"));
     }
 }
@@ -54,7 +54,7 @@ async fn a_template_is_erased_before_the_receipt_of_its_input_and_returns_with_i
 async fn a_withheld_template_is_reported_and_holds_up_no_other_file() {
     let mut test = with_template().await;
     test.bring(Desired::Running, vec![file("other", 3), url()]);
-    test.until(|received| received.holding("t1", TEMPLATE, "url") == Some(Failed)).await;
+    test.until(|received| received.file_record("t1", TEMPLATE, "url") == Some(Failed)).await;
     assert_eq!(targets(&test), ["other"]);
     test.until(|received| !received.tasks["t1"].error.is_empty()).await;
     assert_eq!(test.received.tasks["t1"].error, "the template of url needs pw, which the task no longer has");
@@ -65,7 +65,7 @@ async fn a_new_version_with_a_mistake_leaves_the_previous_one_in_place() {
     let mut test = with_template().await;
     test.contents.insert(10, br#"{{secret "typo"}}"#.to_vec());
     test.bring(Desired::Running, vec![file("pw", 1), file("url", 10)]);
-    test.until(|received| received.holding("t1", 10, "url") == Some(Failed)).await;
+    test.until(|received| received.file_record("t1", 10, "url") == Some(Failed)).await;
     assert!(test.files.contains(b"postgres://app:c4n4ry-1@db/shop"));
 }
 
@@ -77,7 +77,7 @@ async fn a_template_follows_the_lease_of_its_input() {
     assert_eq!(targets(&test), [""; 0]);
     test.received.receipts.clear();
     test.reconnect_with(assigned(Desired::Running, vec![file("pw", 1), url()]));
-    test.until(|received| received.holding("t1", TEMPLATE, "url") == Some(Present)).await;
+    test.until(|received| received.file_record("t1", TEMPLATE, "url") == Some(Present)).await;
     assert_eq!(targets(&test), ["pw", "url"]);
 }
 
@@ -85,7 +85,7 @@ async fn a_template_follows_the_lease_of_its_input() {
 async fn a_new_input_sends_the_signal_of_the_template() {
     let mut test = with_template().await;
     test.bring(Desired::Running, vec![file("pw", 2), url()]);
-    test.until(|received| received.holding("t1", 1, "pw") == Some(Erased)).await;
+    test.until(|received| received.file_record("t1", 1, "pw") == Some(Erased)).await;
     assert!(!test.files.contains(&value(1)));
     assert_eq!(test.workloads.signals(), 1);
 }

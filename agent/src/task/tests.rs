@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use tokio::time::{Instant, sleep};
-use wardroom_api::v1::{Executor, HoldingState, RunSpec, TaskState};
+use wardroom_api::v1::{Executor, FileRecordState, RunSpec, TaskState};
 use wardroom_keys::receipt_digest;
 
 use super::fixture::{KEY, assigned, file, test_worker, value, version_id, wanted};
@@ -22,7 +22,7 @@ async fn a_task_runs_with_its_files_and_proves_them() {
     assert!(report.pid > 0);
     assert_eq!(report.secrets_dir, "/memory/t1/secrets");
     let receipt = &test.received.receipts[&("t1".into(), 2, "tls/b".into())];
-    assert_eq!(receipt.state(), HoldingState::Present);
+    assert_eq!(receipt.state(), FileRecordState::Present);
     assert_eq!(receipt.digest, receipt_digest(KEY, &value(2)));
     assert_eq!(test.files.targets(&TaskId::new("t1")), ["a", "tls/b"]);
 }
@@ -33,7 +33,7 @@ async fn i5_a_task_does_not_start_without_complete_files() {
     test.files.fail_publish(1);
     test.bring(Desired::Running, vec![file("a", 1)]);
     test.until(|received| received.state("t1") == Some(TaskState::Rejected)).await;
-    assert_eq!(test.received.holding("t1", 1, "a"), Some(HoldingState::Failed));
+    assert_eq!(test.received.file_record("t1", 1, "a"), Some(FileRecordState::Failed));
     assert!(test.received.tasks["t1"].error.contains("no space left"), "{}", test.received.tasks["t1"].error);
     assert_eq!(test.workloads.running(), 0);
 }
@@ -52,7 +52,7 @@ async fn a_target_outside_the_tasks_directory_is_refused() {
     let mut test = test_worker();
     test.bring(Desired::Running, vec![file("../../etc/passwd", 1)]);
     test.until(|received| received.state("t1") == Some(TaskState::Rejected)).await;
-    assert_eq!(test.received.holding("t1", 1, "../../etc/passwd"), Some(HoldingState::Failed));
+    assert_eq!(test.received.file_record("t1", 1, "../../etc/passwd"), Some(FileRecordState::Failed));
 }
 
 #[tokio::test(start_paused = true)]
@@ -60,7 +60,10 @@ async fn a_ready_task_has_its_files_and_waits_to_be_started() {
     let mut test = test_worker();
     test.bring(Desired::Ready, vec![file("a", 1)]);
     test.until(|received| received.state("t1") == Some(TaskState::Ready)).await;
-    assert_eq!((test.workloads.running(), test.received.holding("t1", 1, "a")), (0, Some(HoldingState::Present)));
+    assert_eq!(
+        (test.workloads.running(), test.received.file_record("t1", 1, "a")),
+        (0, Some(FileRecordState::Present))
+    );
     test.running(vec![file("a", 1)]).await;
     assert_eq!(test.workloads.running(), 1);
 }
@@ -71,11 +74,11 @@ async fn a_replaced_file_is_erased_after_the_grace_period() {
     test.running(vec![file("a", 1)]).await;
     let begun = Instant::now();
     test.bring(Desired::Running, vec![file("a", 2)]);
-    test.until(|received| received.holding("t1", 2, "a") == Some(HoldingState::Present)).await;
+    test.until(|received| received.file_record("t1", 2, "a") == Some(FileRecordState::Present)).await;
     assert_eq!(begun.elapsed(), Duration::ZERO, "the new version is there at once");
-    assert_eq!(test.received.holding("t1", 1, "a"), Some(HoldingState::Present));
+    assert_eq!(test.received.file_record("t1", 1, "a"), Some(FileRecordState::Present));
     assert!(test.files.contains(&value(1)), "who opened the old file just before still reads it");
-    test.until(|received| received.holding("t1", 1, "a") == Some(HoldingState::Erased)).await;
+    test.until(|received| received.file_record("t1", 1, "a") == Some(FileRecordState::Erased)).await;
     assert!(begun.elapsed() >= TaskTimings::default().swap_grace);
     assert!(!test.files.contains(&value(1)));
     assert_eq!(test.received.state("t1"), Some(TaskState::Running), "the process went on");
@@ -90,7 +93,7 @@ async fn a_replaced_file_stays_while_a_program_has_it_open() {
     sleep(Duration::from_secs(3600)).await;
     assert!(test.files.contains(&value(1)), "the program reads the old bytes until it has closed the file");
     test.files.keep_open(false);
-    test.until(|received| received.holding("t1", 1, "a") == Some(HoldingState::Erased)).await;
+    test.until(|received| received.file_record("t1", 1, "a") == Some(FileRecordState::Erased)).await;
     assert!(!test.files.contains(&value(1)) && test.files.contains(&value(2)));
 }
 
@@ -109,7 +112,7 @@ async fn i6_a_withdrawn_file_is_erased_even_if_a_program_has_it_open() {
         let Some(Change::Task(task)) = changes.last_mut() else { panic!("{changes:?}") };
         task.withdrawn = vec![file("a", 1).key()];
         test.send(changes);
-        test.until(|received| received.holding("t1", 1, "a") == Some(HoldingState::Erased)).await;
+        test.until(|received| received.file_record("t1", 1, "a") == Some(FileRecordState::Erased)).await;
         let grace = if is_withdrawn_later { Duration::ZERO } else { TaskTimings::default().swap_grace };
         assert!((grace..grace + Duration::from_millis(50)).contains(&begun.elapsed()), "{:?}", begun.elapsed());
         assert!(!test.files.contains(&value(1)) && test.files.contains(&value(2)));
@@ -122,10 +125,10 @@ async fn i6_a_removed_file_is_erased_from_every_set_at_once() {
     test.running(vec![file("a", 1), file("b", 2)]).await;
     // Replacing b leaves an old set behind that still contains a.
     test.bring(Desired::Running, vec![file("a", 1), file("b", 3)]);
-    test.until(|received| received.holding("t1", 3, "b") == Some(HoldingState::Present)).await;
+    test.until(|received| received.file_record("t1", 3, "b") == Some(FileRecordState::Present)).await;
     let begun = Instant::now();
     test.send(vec![Change::Task(wanted(Desired::Running, vec![file("b", 3)])), Change::ValueRemoved(version_id(1))]);
-    test.until(|received| received.holding("t1", 1, "a") == Some(HoldingState::Erased)).await;
+    test.until(|received| received.file_record("t1", 1, "a") == Some(FileRecordState::Erased)).await;
     assert_eq!(begun.elapsed(), Duration::ZERO, "a revoke waits for nothing");
     assert!(!test.files.contains(&value(1)), "no set has it any more");
     assert!(test.values.find(&version_id(1)).is_none(), "nor has this worker's own memory");
@@ -138,7 +141,7 @@ async fn a_failed_replacement_keeps_the_previous_set_and_is_reported() {
     test.running(vec![file("a", 1)]).await;
     test.files.fail_publish(1);
     test.bring(Desired::Running, vec![file("a", 2)]);
-    test.until(|received| received.holding("t1", 2, "a") == Some(HoldingState::Failed)).await;
+    test.until(|received| received.file_record("t1", 2, "a") == Some(FileRecordState::Failed)).await;
     assert_eq!(test.received.state("t1"), Some(TaskState::Running));
     assert!(test.received.tasks["t1"].error.contains("no space left"));
     assert!(test.files.read(&TaskId::new("t1"), &Target::parse("a").unwrap()).unwrap().equals(&value(1)));
@@ -146,10 +149,10 @@ async fn a_failed_replacement_keeps_the_previous_set_and_is_reported() {
     test.received.receipts.clear();
     test.bring(Desired::Running, vec![file("a", 1)]);
     test.until(|received| received.tasks["t1"].error.is_empty()).await;
-    test.until(|received| received.holding("t1", 2, "a") == Some(HoldingState::Erased)).await;
-    assert_eq!(test.received.holding("t1", 1, "a"), Some(HoldingState::Present));
+    test.until(|received| received.file_record("t1", 2, "a") == Some(FileRecordState::Erased)).await;
+    assert_eq!(test.received.file_record("t1", 1, "a"), Some(FileRecordState::Present));
     test.bring(Desired::Running, vec![file("a", 3)]);
-    test.until(|received| received.holding("t1", 3, "a") == Some(HoldingState::Present)).await;
+    test.until(|received| received.file_record("t1", 3, "a") == Some(FileRecordState::Present)).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -161,11 +164,11 @@ async fn an_ended_task_erases_its_files_then_reports_then_sends_receipts() {
         test.until(|received| received.state("t1") == Some(state)).await;
         assert!(!test.files.contains(&value(1)), "I5: none keeps its files after it ended");
         assert_eq!(test.received.tasks["t1"].exit_code, code);
-        assert_eq!(test.received.holding("t1", 1, "a"), Some(HoldingState::Erased), "in the same report");
+        assert_eq!(test.received.file_record("t1", 1, "a"), Some(FileRecordState::Erased), "in the same report");
         // The file was assigned before the manager received the report of the end. The receipt says that it does not
         // exist.
         test.bring(Desired::Running, vec![file("a", 2)]);
-        test.until(|received| received.holding("t1", 2, "a") == Some(HoldingState::Erased)).await;
+        test.until(|received| received.file_record("t1", 2, "a") == Some(FileRecordState::Erased)).await;
         assert_eq!(test.workloads.running(), 0);
     }
 }
@@ -177,7 +180,7 @@ async fn a_workload_that_does_not_start_keeps_no_files() {
     test.bring(Desired::Running, vec![file("a", 1)]);
     test.until(|received| received.state("t1") == Some(TaskState::Failed)).await;
     assert!(test.received.tasks["t1"].error.contains("told to fail"));
-    assert_eq!(test.received.holding("t1", 1, "a"), Some(HoldingState::Erased));
+    assert_eq!(test.received.file_record("t1", 1, "a"), Some(FileRecordState::Erased));
     assert!(!test.files.contains(&value(1)));
 }
 
@@ -187,13 +190,13 @@ async fn a_task_to_stop_ends_even_if_it_never_ran_here() {
     test.running(vec![file("a", 1)]).await;
     test.bring(Desired::Stopped, vec![file("a", 1)]);
     test.until(|received| received.state("t1") == Some(TaskState::Shutdown)).await;
-    assert_eq!(test.received.holding("t1", 1, "a"), Some(HoldingState::Erased));
+    assert_eq!(test.received.file_record("t1", 1, "a"), Some(FileRecordState::Erased));
     assert_eq!(test.workloads.running(), 0);
 
     let mut test = self::test_worker();
     test.bring(Desired::Stopped, vec![file("a", 1)]);
     test.until(|received| received.state("t1") == Some(TaskState::Shutdown)).await;
-    test.until(|received| received.holding("t1", 1, "a") == Some(HoldingState::Erased)).await;
+    test.until(|received| received.file_record("t1", 1, "a") == Some(FileRecordState::Erased)).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -202,9 +205,9 @@ async fn a_failed_erasure_is_reported_and_retried_until_it_succeeds() {
     test.running(vec![file("a", 1)]).await;
     test.files.fail_erase(3);
     test.bring(Desired::Stopped, vec![file("a", 1)]);
-    test.until(|received| received.holding("t1", 1, "a") == Some(HoldingState::Failed)).await;
+    test.until(|received| received.file_record("t1", 1, "a") == Some(FileRecordState::Failed)).await;
     assert!(test.files.contains(&value(1)));
-    test.until(|received| received.holding("t1", 1, "a") == Some(HoldingState::Erased)).await;
+    test.until(|received| received.file_record("t1", 1, "a") == Some(FileRecordState::Erased)).await;
     assert!(!test.files.contains(&value(1)));
 }
 
@@ -216,8 +219,8 @@ async fn a_file_withdrawn_and_assigned_again_gets_a_new_receipt() {
     // Both orders arrive before the task has handled the first. For the manager, version 1 is new again.
     test.bring(Desired::Running, vec![file("a", 2)]);
     test.bring(Desired::Running, vec![file("a", 1)]);
-    test.until(|received| received.holding("t1", 1, "a") == Some(HoldingState::Present)).await;
-    assert_eq!(test.received.holding("t1", 2, "a"), Some(HoldingState::Erased));
+    test.until(|received| received.file_record("t1", 1, "a") == Some(FileRecordState::Present)).await;
+    assert_eq!(test.received.file_record("t1", 2, "a"), Some(FileRecordState::Erased));
 }
 
 #[tokio::test(start_paused = true)]
@@ -227,12 +230,12 @@ async fn files_withdrawn_before_they_were_written_get_receipts() {
     // Both orders arrive before the task has handled the first.
     test.bring(Desired::Running, vec![file("a", 1), file("b", 2)]);
     test.bring(Desired::Running, vec![file("a", 1)]);
-    test.until(|received| received.holding("t1", 2, "b") == Some(HoldingState::Erased)).await;
-    assert_eq!(test.received.holding("t1", 1, "a"), Some(HoldingState::Present));
+    test.until(|received| received.file_record("t1", 2, "b") == Some(FileRecordState::Erased)).await;
+    assert_eq!(test.received.file_record("t1", 1, "a"), Some(FileRecordState::Present));
     // The same, if only the end of the task follows.
     test.bring(Desired::Running, vec![file("a", 3)]);
     test.send(vec![Change::TaskRemoved(TaskId::new("t1"))]);
-    test.until(|received| received.holding("t1", 3, "a") == Some(HoldingState::Erased)).await;
+    test.until(|received| received.file_record("t1", 3, "a") == Some(FileRecordState::Erased)).await;
     assert!(!test.files.contains(b"c4n4ry"));
 }
 
@@ -243,13 +246,13 @@ async fn a_grant_with_a_signal_signals_the_workload_once() {
     test.running(vec![with_signal("a", 1), with_signal("b", 2), file("c", 3)]).await;
     assert_eq!(test.workloads.signals(), 0, "at the start there is nobody to tell");
     test.bring(Desired::Running, vec![with_signal("a", 4), with_signal("b", 5), file("c", 3)]);
-    test.until(|received| received.holding("t1", 5, "b") == Some(HoldingState::Present)).await;
+    test.until(|received| received.file_record("t1", 5, "b") == Some(FileRecordState::Present)).await;
     assert_eq!(test.workloads.signals(), 1);
     test.bring(Desired::Running, vec![with_signal("a", 4), with_signal("b", 5), file("c", 6)]);
-    test.until(|received| received.holding("t1", 6, "c") == Some(HoldingState::Present)).await;
+    test.until(|received| received.file_record("t1", 6, "c") == Some(FileRecordState::Present)).await;
     assert_eq!(test.workloads.signals(), 1, "what changed asks for no signal");
     test.bring(Desired::Running, vec![with_signal("a", 4), with_signal("b", 5), with_signal("c", 6), file("d", 7)]);
-    test.until(|received| received.holding("t1", 7, "d") == Some(HoldingState::Present)).await;
+    test.until(|received| received.file_record("t1", 7, "d") == Some(FileRecordState::Present)).await;
     assert_eq!(test.workloads.signals(), 2, "the program has not heard of c's new version yet");
 }
 
@@ -261,7 +264,7 @@ async fn a_version_that_arrives_while_the_workload_is_signalled_is_published_nex
     test.workloads.delay_signals(1_000);
     for version in [2, 3] {
         test.bring(Desired::Running, with_signal(version));
-        test.until(|received| received.holding("t1", version, "a") == Some(HoldingState::Present)).await;
+        test.until(|received| received.file_record("t1", version, "a") == Some(FileRecordState::Present)).await;
     }
     assert_eq!(test.workloads.signals(), 1, "the second one is under way");
 }
@@ -273,9 +276,9 @@ async fn a_failed_signal_is_repeated_even_if_another_file_changes_first() {
     test.running(vec![with_signal(1), file("b", 2)]).await;
     test.workloads.refuse_signals(1);
     test.bring(Desired::Running, vec![with_signal(3), file("b", 2)]);
-    test.until(|received| received.holding("t1", 3, "a") == Some(HoldingState::Failed)).await;
+    test.until(|received| received.file_record("t1", 3, "a") == Some(FileRecordState::Failed)).await;
     test.bring(Desired::Running, vec![with_signal(3), file("b", 4)]);
-    test.until(|received| received.holding("t1", 4, "b") == Some(HoldingState::Present)).await;
+    test.until(|received| received.file_record("t1", 4, "b") == Some(FileRecordState::Present)).await;
     assert_eq!(test.workloads.signals(), 1);
 }
 
@@ -297,7 +300,7 @@ async fn a_task_keeps_the_run_spec_it_was_created_with() {
     let run = RunSpec { command: vec!["something else".into()], ..RunSpec::default() };
     let task = AssignedTask { run: Arc::new(run), ..wanted(Desired::Running, vec![file("a", 2)]) };
     test.send(vec![Change::Value(version_id(2)), Change::Task(task)]);
-    test.until(|received| received.holding("t1", 2, "a") == Some(HoldingState::Present)).await;
+    test.until(|received| received.file_record("t1", 2, "a") == Some(FileRecordState::Present)).await;
     assert_eq!(test.received.tasks["t1"].pid, pid);
     assert_eq!(test.workloads.running(), 1);
 }
@@ -311,7 +314,7 @@ async fn a_task_with_a_health_check_is_running_once_it_is_healthy() {
     assert_eq!(test.received.state("t1"), Some(TaskState::Starting));
     let begun = Instant::now();
     test.bring(Desired::Running, vec![file("a", 2)]);
-    test.until(|received| received.holding("t1", 2, "a") == Some(HoldingState::Present)).await;
+    test.until(|received| received.file_record("t1", 2, "a") == Some(FileRecordState::Present)).await;
     assert_eq!(test.received.state("t1"), Some(TaskState::Starting), "its files change meanwhile");
     test.until(|received| received.state("t1") == Some(TaskState::Running)).await;
     assert!(begun.elapsed() >= Duration::from_secs(4));
@@ -337,13 +340,13 @@ async fn a_log_keeps_only_the_values_of_existing_files() {
     let log = test.logs.find(&TaskId::new("t1")).unwrap();
     log.write(crate::output::Stream::Output, &value(1));
     test.bring(Desired::Running, vec![file("a", 2)]);
-    test.until(|received| received.holding("t1", 1, "a") == Some(HoldingState::Erased)).await;
+    test.until(|received| received.file_record("t1", 1, "a") == Some(FileRecordState::Erased)).await;
     log.write(crate::output::Stream::Error, &value(2));
     let texts: Vec<_> = log.lines().iter().map(|line| line.text.expose().to_vec()).collect();
     assert_eq!(texts, ["•••••".as_bytes(), "•••••".as_bytes()]);
     assert!(log.known().keys().eq([&version_id(2)]), "what is erased is held nowhere");
     test.send(vec![Change::TaskRemoved(TaskId::new("t1"))]);
-    test.until(|received| received.holding("t1", 2, "a") == Some(HoldingState::Erased)).await;
+    test.until(|received| received.file_record("t1", 2, "a") == Some(FileRecordState::Erased)).await;
     assert!(log.known().is_empty());
 }
 
@@ -354,9 +357,9 @@ async fn a_task_assigned_again_waits_until_its_old_files_are_erased() {
     test.files.fail_erase(2);
     test.send(vec![Change::TaskRemoved(TaskId::new("t1"))]);
     test.bring(Desired::Running, vec![file("a", 2)]);
-    test.until(|received| received.holding("t1", 2, "a") == Some(HoldingState::Present)).await;
+    test.until(|received| received.file_record("t1", 2, "a") == Some(FileRecordState::Present)).await;
     assert!(!test.files.contains(&value(1)), "the earlier life is over first");
-    assert_eq!(test.received.holding("t1", 1, "a"), Some(HoldingState::Erased));
+    assert_eq!(test.received.file_record("t1", 1, "a"), Some(FileRecordState::Erased));
 }
 
 #[tokio::test(start_paused = true)]
@@ -371,7 +374,7 @@ async fn a_closed_worker_has_no_files_or_values() {
     assert!(test.values.find(&version_id(1)).is_none());
     assert_eq!(test.workloads.running(), 0);
     test.until(|received| received.state("t1") == Some(TaskState::Shutdown)).await;
-    assert_eq!(test.received.holding("t1", 1, "a"), Some(HoldingState::Erased));
+    assert_eq!(test.received.file_record("t1", 1, "a"), Some(FileRecordState::Erased));
     test.bring(Desired::Running, vec![file("a", 2)]);
     assert!(test.values.find(&version_id(2)).is_none(), "it takes nothing more");
 }
@@ -388,7 +391,7 @@ async fn a_template_is_expanded_and_its_receipt_has_the_templates_digest() {
     let receipt = &test.received.receipts[&("t1".into(), 1, "conf".into())];
     assert_eq!(receipt.digest, receipt_digest(KEY, &test.contents[&1]));
     test.bring(Desired::Running, vec![file("conf", 1), file("pw", 3)]);
-    test.until(|received| received.holding("t1", 3, "pw") == Some(HoldingState::Present)).await;
+    test.until(|received| received.file_record("t1", 3, "pw") == Some(FileRecordState::Present)).await;
     let read = test.files.read(&TaskId::new("t1"), &target).unwrap();
     assert_eq!(read.expose(), b"user=web.1.t1 password=c4n4ry-3", "it follows what it names");
 }
@@ -400,7 +403,7 @@ async fn a_task_whose_template_cannot_be_expanded_is_rejected() {
     test.contents.insert(1, b"{{secret \"pw\"}}".to_vec());
     test.bring(Desired::Running, vec![file("conf", 1)]);
     test.until(|received| received.state("t1") == Some(TaskState::Rejected)).await;
-    assert_eq!(test.received.holding("t1", 1, "conf"), Some(HoldingState::Failed));
+    assert_eq!(test.received.file_record("t1", 1, "conf"), Some(FileRecordState::Failed));
     let receipt = &test.received.receipts[&("t1".into(), 1, "conf".into())];
     assert!(receipt.message.contains("\"pw\" is not a target of this task"), "{}", receipt.message);
 }

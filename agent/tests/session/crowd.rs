@@ -19,8 +19,8 @@ async fn many_workers_run_in_one_process() {
     let start = |number: u32| {
         let name = format!("worker{number}");
         let files = Arc::new(SimulatedFiles::new());
-        let seams = fixture.seams(number.into(), files.clone());
-        let agent = Agent::start(config(&name, &["m1"]), fixture.authority.tls(&name, Role::Worker), seams);
+        let dependencies = fixture.dependencies(number.into(), files.clone());
+        let agent = Agent::start(config(&name, &["m1"]), fixture.authority.tls(&name, Role::Worker), dependencies);
         (agent.unwrap(), files)
     };
     let workers: Vec<_> = (0..WORKERS).map(start).collect();

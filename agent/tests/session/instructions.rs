@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use wardroom_agent::Instructions;
-use wardroom_api::v1::{self, HoldingState, SessionMessage, TaskState};
+use wardroom_api::v1::{self, FileRecordState, SessionMessage, TaskState};
 use wardroom_ca::Role;
 
 use crate::manager::REMOVED;
@@ -61,7 +61,7 @@ async fn neither_a_new_session_nor_another_role_affects_tasks() {
     assert_eq!(agent.instructions().borrow().desired_role, None, "it has this role");
     assert_eq!(leader.read(|received| received.tasks["t1"].pid), pid);
     assert_eq!(fixture.workloads.running(), 1);
-    assert_eq!(leader.read(|received| received.holding("file1")), Some(HoldingState::Present));
+    assert_eq!(leader.read(|received| received.file_record("file1")), Some(FileRecordState::Present));
 }
 
 #[tokio::test(start_paused = true)]

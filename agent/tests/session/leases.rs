@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use tokio::time::sleep;
-use wardroom_api::v1::HoldingState;
+use wardroom_api::v1::FileRecordState;
 
 use crate::{fixture, leased, secret, task};
 
@@ -42,7 +42,7 @@ async fn a_disconnected_worker_erases_its_secrets_and_gets_them_back() {
     assert!(fixture.files.contains(b"c4n4ry-2"));
     fixture.net.bring_up("m1:2377", host);
     leader.until(|received| received.expiries == ["file1"]).await;
-    leader.until(|received| received.holding("file1") == Some(HoldingState::Present)).await;
+    leader.until(|received| received.file_record("file1") == Some(FileRecordState::Present)).await;
     assert!(fixture.files.contains(b"c4n4ry-1"));
     assert_eq!(leader.read(|received| received.tasks["t1"].pid), pid, "the task went on");
 }
@@ -57,7 +57,9 @@ async fn a_session_is_reopened_if_its_manager_did_not_answer_during_a_lease() {
     leader.mute_heartbeats(1);
     leader.until(|received| received.sessions == 2).await;
     leader
-        .until(|received| received.expiries == ["file1"] && received.holding("file1") == Some(HoldingState::Present))
+        .until(|received| {
+            received.expiries == ["file1"] && received.file_record("file1") == Some(FileRecordState::Present)
+        })
         .await;
     sleep(10 * LEASE).await;
     assert_eq!(leader.read(|received| received.sessions), 2, "nothing is lacking any more");

@@ -19,9 +19,9 @@ use manager::{Authority, CLUSTER, FakeManager, RECEIPT_KEY};
 use net::MemoryNet;
 use simulated::{Simulated, SimulatedFiles, simulated};
 use wardroom_agent::executor::Executors;
-use wardroom_agent::{Agent, AgentConfig, AgentSeams, StartError, TaskTimings};
+use wardroom_agent::{Agent, AgentConfig, AgentDependencies, StartError, TaskTimings};
 use wardroom_api::v1::assignment_change::Change;
-use wardroom_api::v1::{Executor, HoldingState, RunSpec, SecretAssignment, SecretFile, TaskAssignment, TaskState};
+use wardroom_api::v1::{Executor, FileRecordState, RunSpec, SecretAssignment, SecretFile, TaskAssignment, TaskState};
 use wardroom_ca::{NodeTls, Role};
 use wardroom_keys::{SeededRandom, receipt_digest};
 
@@ -55,14 +55,14 @@ impl Fixture {
     }
 
     fn start_with(&self, tls: NodeTls, managers: &[&str]) -> Result<Agent, StartError> {
-        let seams = AgentSeams {
+        let dependencies = AgentDependencies {
             executors: Executors { process: self.workloads.clone(), files: self.workloads.clone(), container: None },
-            ..self.seams(2, self.files.clone())
+            ..self.dependencies(2, self.files.clone())
         };
-        Agent::start(config("worker1", managers), tls, seams)
+        Agent::start(config("worker1", managers), tls, dependencies)
     }
 
-    fn seams(&self, seed: u64, files: Arc<SimulatedFiles>) -> AgentSeams {
+    fn dependencies(&self, seed: u64, files: Arc<SimulatedFiles>) -> AgentDependencies {
         simulated(Arc::new(SeededRandom::new(seed)), self.net.clone(), files)
     }
 
@@ -89,7 +89,7 @@ fn leased(number: u32, lease: Duration) -> Change {
         secret_id: "s".into(),
         number,
         // The fake manager encrypts the value for each of its streams.
-        sealed: [&RECEIPT_KEY[..], format!("c4n4ry-{number}").as_bytes()].concat(),
+        encrypted: [&RECEIPT_KEY[..], format!("c4n4ry-{number}").as_bytes()].concat(),
         lease_ms: u64::try_from(lease.as_millis()).unwrap(),
         template_driver: String::new(),
     })
@@ -127,7 +127,7 @@ async fn a_worker_finds_the_leader_by_a_hint_and_sends_receipts() {
     leader.until(|received| received.state("t1") == Some(TaskState::Running)).await;
     assert!(begun.elapsed() < Duration::from_millis(100), "a hint is followed without waiting");
     let receipt = leader.read(|received| received.receipts["file1"].clone());
-    assert_eq!(receipt.state(), HoldingState::Present);
+    assert_eq!(receipt.state(), FileRecordState::Present);
     assert_eq!(receipt.digest, receipt_digest(&RECEIPT_KEY, b"c4n4ry-1"));
     assert!(leader.read(|received| received.first_reports[0].0), "a session begins with an inventory");
     assert_eq!(agent.served_by().borrow().as_deref(), Some("m2:2377"));
@@ -155,10 +155,12 @@ async fn a_gap_in_the_assignments_opens_the_session_again() {
     let leader = fixture.manager("m1");
     let _agent = fixture.run(&leader, vec![secret(1), task(&[1])]).await;
     leader.change(1, vec![secret(2), task(&[1, 2])]).await;
-    leader.until(|received| received.holding("file2") == Some(HoldingState::Present)).await;
+    leader.until(|received| received.file_record("file2") == Some(FileRecordState::Present)).await;
     leader.assign(vec![secret(1), secret(2), secret(3), task(&[1, 2, 3])]);
     leader.change(7, vec![secret(3), task(&[1, 2, 3])]).await;
-    leader.until(|received| received.sessions == 2 && received.holding("file3") == Some(HoldingState::Present)).await;
+    leader
+        .until(|received| received.sessions == 2 && received.file_record("file3") == Some(FileRecordState::Present))
+        .await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -168,7 +170,7 @@ async fn a_refused_report_is_sent_again() {
     leader.assign(vec![secret(1), task(&[1])]);
     leader.refuse_reports(3);
     let _agent = fixture.start(&["m1"]);
-    leader.until(|received| received.holding("file1") == Some(HoldingState::Present)).await;
+    leader.until(|received| received.file_record("file1") == Some(FileRecordState::Present)).await;
     leader.until(|received| received.state("t1") == Some(TaskState::Running)).await;
     assert!(leader.read(|received| received.sessions) >= 4);
 }
@@ -203,7 +205,7 @@ async fn a_shutdown_erases_everything_and_reports_it() {
     assert!(!fixture.files.contains(b"c4n4ry"));
     assert_eq!(fixture.workloads.running(), 0);
     assert_eq!(leader.read(|received| received.state("t1")), Some(TaskState::Shutdown));
-    assert_eq!(leader.read(|received| received.holding("file1")), Some(HoldingState::Erased));
+    assert_eq!(leader.read(|received| received.file_record("file1")), Some(FileRecordState::Erased));
 }
 
 #[tokio::test(start_paused = true)]

@@ -14,7 +14,7 @@ use tonic::{Request, Response, Status, Streaming, async_trait};
 use wardroom_api::v1::dispatcher_server::{Dispatcher, DispatcherServer};
 use wardroom_api::v1::*;
 use wardroom_ca::{IssueRequest, Issued, ManualClock, NODE_LIFETIME, NodeTls, Role, Root};
-use wardroom_keys::{Opened, SecretBytes, SeededRandom, TransitOffer, TransitSealer};
+use wardroom_keys::{Opened, SecretBytes, SeededRandom, TransitEncryptor, TransitOffer};
 
 use crate::net::MemoryNet;
 
@@ -80,19 +80,19 @@ struct Inner {
 /// One open stream of assignments.
 struct Assigned {
     stream: mpsc::Sender<Result<AssignmentsMessage, Status>>,
-    sealer: TransitSealer,
+    encryptor: TransitEncryptor,
 }
 
 impl Assigned {
-    /// Encrypts the values and sends the message. In scripts, the `sealed` field contains the digest key and the value
+    /// Encrypts the values and sends the message. In scripts, the `encrypted` field contains the digest key and the value
     /// in clear.
     async fn send(&mut self, mut message: AssignmentsMessage, changes: &[assignment_change::Change]) {
         for mut change in changes.iter().cloned() {
             if let assignment_change::Change::Secret(secret) = &mut change {
-                let (key, value) = secret.sealed.split_at(RECEIPT_KEY.len());
+                let (key, value) = secret.encrypted.split_at(RECEIPT_KEY.len());
                 let opened =
                     Opened { value: SecretBytes::new(value.to_vec()), digest_key: SecretBytes::new(key.to_vec()) };
-                secret.sealed = self.sealer.seal(&secret.version_id, &opened);
+                secret.encrypted = self.encryptor.encrypt(&secret.version_id, &opened);
             }
             message.changes.push(AssignmentChange { change: Some(change) });
         }
@@ -122,7 +122,7 @@ impl Received {
         self.tasks.get(task).map(TaskReport::state)
     }
 
-    pub(crate) fn holding(&self, target: &str) -> Option<HoldingState> {
+    pub(crate) fn file_record(&self, target: &str) -> Option<FileRecordState> {
         self.receipts.get(target).map(Receipt::state)
     }
 }
@@ -312,8 +312,8 @@ impl Dispatcher for FakeManager {
             transit_key: offer.public().to_vec(),
             ..Default::default()
         };
-        let sealer = offer.sealer(&request.get_ref().transit_key).unwrap();
-        let mut assigned = Assigned { stream, sealer };
+        let encryptor = offer.encryptor(&request.get_ref().transit_key).unwrap();
+        let mut assigned = Assigned { stream, encryptor };
         let changes = self.0.complete.lock().unwrap().clone();
         assigned.send(first, &changes).await;
         self.0.assignments.lock().unwrap().push(assigned);
@@ -328,7 +328,7 @@ impl Dispatcher for FakeManager {
         let report = request.into_inner();
         self.0.received.send_modify(|received| {
             if received.reported == 0 {
-                let present = report.receipts.iter().filter(|receipt| receipt.state() == HoldingState::Present);
+                let present = report.receipts.iter().filter(|receipt| receipt.state() == FileRecordState::Present);
                 let targets = present.map(|receipt| receipt.target.clone()).collect();
                 received.first_reports.push((report.inventory, targets));
             }

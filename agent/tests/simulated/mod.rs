@@ -6,7 +6,7 @@ mod workloads;
 
 use std::sync::Arc;
 
-use wardroom_agent::AgentSeams;
+use wardroom_agent::AgentDependencies;
 use wardroom_agent::executor::{Executors, FilesOnly};
 use wardroom_agent::files::Files;
 use wardroom_agent::reads::Watcher;
@@ -19,8 +19,8 @@ pub use workloads::{Behaviour, Simulated};
 /// Simulates files and processes: workloads are timers that run until they are stopped, and the `shim` of the
 /// configuration is ignored. Only the connections over `net` are real. A worker costs little more than its session and
 /// its data, so a thousand of them can run in one process. Each needs `files` of its own, such as [`SimulatedFiles`].
-pub fn simulated(random: Arc<dyn Random>, net: Arc<dyn Net>, files: Arc<dyn Files>) -> AgentSeams {
+pub fn simulated(random: Arc<dyn Random>, net: Arc<dyn Net>, files: Arc<dyn Files>) -> AgentDependencies {
     let executors =
         Executors { process: Arc::new(Simulated::default()), files: Arc::new(FilesOnly::default()), container: None };
-    AgentSeams { random, net, files, executors, reads: Watcher::Simulated }
+    AgentDependencies { random, net, files, executors, reads: Watcher::Simulated }
 }

@@ -10,17 +10,17 @@ use crate::lesson;
 use crate::operations::{Call, Job};
 
 /// Matches an answer with its request. An answer that no page waits for is dropped.
-pub type Ticket = u64;
+pub type RequestId = u64;
 
 #[derive(Debug)]
 pub enum Effect {
-    Call(Ticket, Call),
+    Call(RequestId, Call),
     /// Runs commands, or makes their plans.
-    Run(Ticket, Job),
+    Run(RequestId, Job),
     /// Finds out what is at a path on this machine, and how the path could go on.
-    LookAtPath(Ticket, String),
+    LookAtPath(RequestId, String),
     /// Reads the output of tasks until `StopLogs`. Only one stream runs at a time.
-    ReadLogs(Ticket, LogsRequest),
+    ReadLogs(RequestId, LogsRequest),
     StopLogs,
     /// Copies a name to the terminal's clipboard.
     Copy(String),
@@ -35,7 +35,7 @@ pub enum Effect {
     /// Opens a text in the user's editor, on the terminal of the console.
     /// The first field is the name of its file, by which the editor recognizes the format.
     Edit(&'static str, Vec<u8>),
-    Lesson(Ticket, lesson::Request),
+    Lesson(RequestId, lesson::Request),
     Redraw,
     Suspend,
     Quit,
@@ -43,7 +43,7 @@ pub enum Effect {
 
 /// The answer to [`Effect::LookAtPath`].
 #[derive(Debug)]
-pub struct PathFacts {
+pub struct PathInfo {
     /// A description of the file, without its content.
     pub file: Result<String, ReadFileError>,
     /// The names in its folder that begin like its last part, sorted. That of a folder ends with a slash.

@@ -6,7 +6,7 @@ use wardroom_api::v1::{Confidential, LogLine};
 use wardroom_api::{CallError, FeedEvent};
 use wardroom_commands::output::Transcript;
 
-use crate::effect::{EditorError, PathFacts, Ticket};
+use crate::effect::{EditorError, PathInfo, RequestId};
 use crate::input::Key;
 use crate::input::burst::Keys;
 use crate::lesson;
@@ -23,21 +23,21 @@ pub enum Msg {
     /// A shown age or countdown has changed.
     Tick,
     Feed(Box<FeedEvent>),
-    Response(Ticket, Result<Response, CallError>),
+    Response(RequestId, Result<Response, CallError>),
     /// What each command of a job has reported. A change stops at the first that fails.
-    Ran(Ticket, Vec<Transcript>),
-    PathSeen(Ticket, PathFacts),
+    Ran(RequestId, Vec<Transcript>),
+    PathSeen(RequestId, PathInfo),
     /// How far a long change is.
-    Progress(Ticket, String),
+    Progress(RequestId, String),
     /// New lines of tasks' output.
-    Logged(Ticket, Vec<LogLine>),
-    LogsEnded(Ticket, Result<(), CallError>),
+    Logged(RequestId, Vec<LogLine>),
+    LogsEnded(RequestId, Result<(), CallError>),
     /// The text as it was saved in the editor, or the reason why there is none.
     Edited(Result<Vec<u8>, EditorError>),
     /// The program continues after it was suspended.
     Resumed,
     /// The request of a lesson is done. The cluster then has this index.
-    Lesson(Ticket, Result<u64, lesson::RequestError>),
+    Lesson(RequestId, Result<u64, lesson::RequestError>),
 }
 
 impl From<Keys> for Msg {

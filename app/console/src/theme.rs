@@ -152,7 +152,7 @@ impl Theme {
 }
 
 /// All characters that are not text. Each is one column wide, and has an ASCII character for terminals that need it.
-pub mod sign {
+pub mod symbol {
     pub const LEADER: &str = "★";
     pub const GOOD: &str = "●";
     /// A value in a synced Docker Swarm, which only Docker reports.
@@ -206,7 +206,7 @@ pub mod sign {
 }
 
 /// All signs, and the ASCII characters that stand for them, in the same order.
-const SIGNS: &str = "★●○◐✕▲◆·━─╸▶▌├╰│›↑↓╭╮┴┬┼✓…×↻▁▂▃▄▅▆▇█◇•◀▼→╌╎╯■░▒┤□";
+const SYMBOLS: &str = "★●○◐✕▲◆·━─╸▶▌├╰│›↑↓╭╮┴┬┼✓…×↻▁▂▃▄▅▆▇█◇•◀▼→╌╎╯■░▒┤□";
 const ASCII: &str = "**o~x!#.=-|>||`|>^v++++++~x@_.:-=+*#o*<v>.:'#:%|=";
 
 /// Replaces the signs of a frame, for a terminal that can only show ASCII.
@@ -216,8 +216,8 @@ pub fn to_ascii(frame: &mut Buffer) {
         if cell.symbol().is_ascii() {
             continue;
         }
-        let sign = cell.symbol().chars().next();
-        if let Some((_, ascii)) = SIGNS.chars().zip(ASCII.chars()).find(|(known, _)| Some(*known) == sign) {
+        let symbol = cell.symbol().chars().next();
+        if let Some((_, ascii)) = SYMBOLS.chars().zip(ASCII.chars()).find(|(known, _)| Some(*known) == symbol) {
             cell.set_char(ascii);
         }
     }
@@ -320,7 +320,7 @@ mod tests {
 
     #[test]
     fn every_sign_has_an_ascii_character() {
-        assert_eq!(SIGNS.chars().count(), ASCII.len());
+        assert_eq!(SYMBOLS.chars().count(), ASCII.len());
     }
 
     #[test]

@@ -102,7 +102,7 @@ impl FolderHooks {
             }
             SourceOperation::Renew => {
                 answer.renew_after = self.sources.renew(source).await?;
-                answer.login_ends_at_ms = self.sources.login_ends_at_ms(source).unwrap_or(0);
+                answer.credentials_expire_at_ms = self.sources.credentials_expire_at_ms(source).unwrap_or(0);
             }
             SourceOperation::List => answer.paths = self.sources.list(source, path).await?,
             SourceOperation::Make { current, fresh, max_age_ms } => {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use wardroom_ca::{JoinToken, Root};
-use wardroom_keys::{Random, SealingRoot};
+use wardroom_keys::{MasterKey, Random};
 use wardroom_manager::state::command::Actor;
 use wardroom_manager::state::model::cluster::{self, Cluster};
 use wardroom_manager::state::model::ids::{ClusterId, NodeId, id_from_entropy};
@@ -18,24 +18,24 @@ const TASK_HISTORY: u32 = 5;
 /// Number of applied entries between two snapshots, as in Docker.
 const SNAPSHOT_EVERY: u64 = 10_000;
 /// Lifetime of a certificate, as in Docker: 90 days.
-const CERTIFICATE_LIFE_MS: u64 = 90 * 24 * 3600 * 1000;
+const CERTIFICATE_LIFETIME_MS: u64 = 90 * 24 * 3600 * 1000;
 
 /// Returns the settings of a new cluster with this root, and the workers' join token.
 pub fn new_cluster(
     root: &Root,
-    sealing_root: &SealingRoot,
+    master_key: &MasterKey,
     name: &str,
     now_ms: i64,
     random: &dyn Random,
 ) -> (Cluster, JoinToken) {
-    let seal = |role: Role| {
+    let encrypt = |role: Role| {
         let token = JoinToken::create(root.certificate_der(), random);
-        let sealed_secret = sealing_root.seal_join_secret(random, root.cluster_id(), role.as_str(), token.secret());
+        let encrypted_secret = master_key.encrypt_join_secret(random, root.cluster_id(), role.as_str(), token.secret());
         let digest = token.digest();
-        (cluster::JoinToken { sealed_secret, digest, created_at_ms: now_ms, ..cluster::JoinToken::default() }, token)
+        (cluster::JoinToken { encrypted_secret, digest, created_at_ms: now_ms, ..cluster::JoinToken::default() }, token)
     };
-    let (worker_token, shown) = seal(Role::Worker);
-    let (manager_token, _) = seal(Role::Manager);
+    let (worker_token, shown) = encrypt(Role::Worker);
+    let (manager_token, _) = encrypt(Role::Manager);
     let cluster = Cluster {
         id: ClusterId::new(root.cluster_id()),
         name: name.to_owned(),
@@ -44,12 +44,12 @@ pub fn new_cluster(
         root_fingerprint: root.fingerprint().to_owned(),
         root_key_id: root.key_id().to_owned(),
         root_not_after_ms: root.facts().not_after_ms,
-        sealed_root_key: sealing_root.seal_root_key(random, root.cluster_id(), root.key_der()),
+        encrypted_root_key: master_key.encrypt_root_key(random, root.cluster_id(), root.key_der()),
         retiring: Vec::new(),
-        certificate_life_ms: CERTIFICATE_LIFE_MS,
+        certificate_lifetime_ms: CERTIFICATE_LIFETIME_MS,
         worker_token,
         manager_token,
-        sealing_root_check: sealing_root.check(),
+        master_key_check: master_key.check(),
         autolock: false,
         heartbeat_ms: HEARTBEAT_MS,
         task_history: TASK_HISTORY,
@@ -108,17 +108,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_sealed_tokens_are_the_valid_join_tokens() {
+    fn the_encrypted_tokens_are_the_valid_join_tokens() {
         let random = SeededRandom::new(1);
         let root = Root::create("c1", &SystemClock, &random).unwrap();
-        let sealing_root = SealingRoot::generate(&random);
-        let (cluster, shown) = new_cluster(&root, &sealing_root, "name", 7, &random);
+        let master_key = MasterKey::generate(&random);
+        let (cluster, shown) = new_cluster(&root, &master_key, "name", 7, &random);
         assert!(cluster.worker_token.is(&shown.digest()));
         assert!(!cluster.manager_token.is(&shown.digest()), "another role, another token");
         assert!(shown.pin().is_of(root.certificate_der()));
         for role in [Role::Worker, Role::Manager] {
             let token = cluster.token(role);
-            let secret = sealing_root.open_join_secret("c1", role.as_str(), &token.sealed_secret).unwrap();
+            let secret = master_key.decrypt_join_secret("c1", role.as_str(), &token.encrypted_secret).unwrap();
             let opened = JoinToken::from_parts(root.certificate_der(), secret).unwrap();
             assert!(token.is(&opened.digest()), "{role}");
         }

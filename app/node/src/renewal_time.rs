@@ -4,7 +4,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use wardroom_ca::{BACKDATE, CertificateFacts, Clock};
+use wardroom_ca::{BACKDATE, CertificateInfo, Clock};
 use wardroom_keys::Random;
 
 /// Range in which the timer renews, in percent of a certificate's lifetime.
@@ -18,7 +18,7 @@ pub fn random_percent(random: &dyn Random) -> u64 {
 
 /// Returns the time at which `percent` of a certificate's lifetime are over. The lifetime starts when the certificate
 /// was issued, which is later than its backdated start.
-pub fn point_ms(facts: &CertificateFacts, percent: u64) -> i64 {
+pub fn point_ms(facts: &CertificateInfo, percent: u64) -> i64 {
     let end = i128::from(facts.not_after_ms);
     let backdated = i128::try_from(BACKDATE.as_millis()).expect("an hour fits");
     let made = (i128::from(facts.not_before_ms) + backdated).min(end);
@@ -46,8 +46,8 @@ mod tests {
 
     use super::*;
 
-    fn facts(not_before_ms: i64, not_after_ms: i64) -> CertificateFacts {
-        CertificateFacts {
+    fn facts(not_before_ms: i64, not_after_ms: i64) -> CertificateInfo {
+        CertificateInfo {
             fingerprint: String::new(),
             not_before_ms,
             not_after_ms,

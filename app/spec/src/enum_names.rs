@@ -59,7 +59,7 @@ mod tests {
         let version = v1::Version { state: 99, ..v1::Version::default() };
         assert_eq!((version.state().word(), protocol(99)), ("unknown", "unknown"));
         assert_eq!(task_state(1), "Unknown");
-        assert_eq!(v1::HoldingState::Present.word(), "present");
+        assert_eq!(v1::FileRecordState::Present.word(), "present");
         assert_eq!(count(1, "task"), "1 task");
         assert_eq!(count(0, "task"), "0 tasks");
     }

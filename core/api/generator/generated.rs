@@ -36,6 +36,30 @@ use crate::method::{methods, plaintext, rpcs, written};
 /// The fields of `method::Outcome` that some answers to changes have, besides the index.
 const OUTCOME: [&str; 8] = ["id", "rotation_id", "order", "epoch", "destroyed", "leader", "gap_ms", "plan"];
 
+/// Names in the protos, and what the code calls them. The protos are a public API, so they keep their names. Each
+/// replacement also applies inside longer names, such as `HoldingState`.
+const RENAMED: [(&str, &str); 19] = [
+    ("Holding", "FileRecord"),
+    ("pub holdings:", "pub file_records:"),
+    ("OpenCopy", "UnconfirmedCopy"),
+    ("LockFacts", "LockStatus"),
+    ("JoinTokenFacts", "JoinTokenInfo"),
+    ("pub facts: ::core", "pub info: ::core"),
+    ("pub facts: ::prost", "pub attributes: ::prost"),
+    ("life_ms:", "lifetime_ms:"),
+    ("pub owed:", "pub erasure_pending:"),
+    ("pub proven:", "pub verified:"),
+    ("pub told:", "pub assumed:"),
+    ("pub sealed:", "pub encrypted:"),
+    ("sealing_root", "master_key"),
+    ("pub place:", "pub location:"),
+    ("pub places:", "pub locations:"),
+    ("pub login:", "pub credentials:"),
+    ("registry_login", "registry_credentials"),
+    ("pub login_error:", "pub credentials_error:"),
+    ("pub login_ends_at_ms:", "pub credentials_expire_at_ms:"),
+];
+
 /// Generates the messages and services, and what `method.rs` needs to know about each method.
 fn generate() -> [(&'static str, String); 2] {
     let root = Path::new(API).join("proto");
@@ -99,7 +123,14 @@ fn generate() -> [(&'static str, String); 2] {
     for (name, lines) in [("rpcs", rpcs), ("methods", methods), ("plaintext", plaintext), ("written", written)] {
         list.extend(["\n", name, "! {\n", &String::from_iter(lines), "}\n"]);
     }
-    [("wardroom.v1.rs", code), ("methods.rs", list)]
+    [("wardroom.v1.rs", renamed(code)), ("methods.rs", renamed(list))]
+}
+
+fn renamed(mut code: String) -> String {
+    for (in_proto, in_code) in RENAMED {
+        code = code.replace(in_proto, in_code);
+    }
+    code
 }
 
 /// Lets the servers handle requests without a stream through `encoded/`, which describes why.

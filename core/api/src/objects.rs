@@ -1,8 +1,8 @@
 //! Adds methods to the API's objects, such as a key of kind and id, or a secret's current version.
 
 use crate::v1::{
-    Executor, Holding, Kind, Node, NodeState, Object, ObjectKey, RunSpec, Secret, ServiceSpec, Version, VersionState,
-    object,
+    Executor, FileRecord, Kind, Node, NodeState, Object, ObjectKey, RunSpec, Secret, ServiceSpec, Version,
+    VersionState, object,
 };
 
 impl Object {
@@ -15,7 +15,7 @@ impl Object {
             object::Kind::Service(service) => (Kind::Service, service.id.clone()),
             object::Kind::Task(task) => (Kind::Task, task.id.clone()),
             object::Kind::Rotation(rotation) => (Kind::Rotation, rotation.id.clone()),
-            object::Kind::Holding(holding) => (Kind::Holding, holding.id()),
+            object::Kind::FileRecord(file_record) => (Kind::FileRecord, file_record.id()),
             object::Kind::Operator(operator) => (Kind::Operator, operator.id.clone()),
             object::Kind::Audit(record) => (Kind::Audit, record.sequence.to_string()),
             object::Kind::Monitoring(_) => (Kind::Monitoring, String::new()),
@@ -54,10 +54,10 @@ macro_rules! objects {
 }
 objects!(
     Cluster => Cluster [*], Node => Node, Secret => Secret, Service => Service [*], Task => Task, Rotation => Rotation,
-    Holding => Holding, AuditRecord => Audit, Operator => Operator, Monitoring => Monitoring [*], Teams => Teams,
+    FileRecord => FileRecord, AuditRecord => Audit, Operator => Operator, Monitoring => Monitoring [*], Teams => Teams,
 );
 
-impl Holding {
+impl FileRecord {
     /// `node/task/secret/version/target`. The target comes last because it may contain slashes.
     pub fn id(&self) -> String {
         let Self { node_id, task_id, secret_id, version, target, .. } = self;
@@ -175,7 +175,7 @@ mod tests {
         check(Task { id: "t".into(), ..Default::default() }, Kind::Task, "t");
         check(Rotation { id: "r".into(), ..Default::default() }, Kind::Rotation, "r");
         check(AuditRecord { sequence: 7, ..Default::default() }, Kind::Audit, "7");
-        let holding = Holding {
+        let file_record = FileRecord {
             node_id: "n".into(),
             task_id: "t".into(),
             secret_id: "s".into(),
@@ -183,7 +183,7 @@ mod tests {
             target: "a/b".into(),
             ..Default::default()
         };
-        check(holding, Kind::Holding, "n/t/s/2/a/b");
+        check(file_record, Kind::FileRecord, "n/t/s/2/a/b");
         assert_eq!(Object { kind: None }.key(), None);
     }
 

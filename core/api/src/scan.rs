@@ -215,11 +215,11 @@ fn in_setting(name: &str, value: &str, found: &mut Vec<Piece>) {
     };
     let (place, path) = address.split_at(address.find(['/', '?', '#']).unwrap_or(address.len()));
     let is_web = scheme.starts_with("http");
-    let login = place.rsplit_once('@').map(|(login, _)| login);
+    let credentials = place.rsplit_once('@').map(|(credentials, _)| credentials);
     // In a web address, a token may take the place of the user.
-    let password = login.and_then(|login| match login.split_once(':') {
+    let password = credentials.and_then(|credentials| match credentials.split_once(':') {
         Some((_, password)) => Some(password),
-        None => is_web.then_some(login),
+        None => is_web.then_some(credentials),
     });
     if let Some(password) = password {
         let plain = Zeroizing::new(percent_decode_str(password).collect::<Vec<u8>>());

@@ -2,7 +2,7 @@
 //! stack files, JSON and both of Docker's APIs use this table in both directions.
 
 use crate::v1::{
-    Availability, CheckLevel, Executor, FailureAction, HoldingState, LocalState, MountKind, NodeState, OnChange,
+    Availability, CheckLevel, Executor, FailureAction, FileRecordState, LocalState, MountKind, NodeState, OnChange,
     OperatorRole, PlanAction, Protocol, ReceiverKind, RestartCondition, Role, RollOrder, RotationCause, RotationPhase,
     ServiceSpec, TaskState, UpdateState, VersionState,
 };
@@ -60,7 +60,7 @@ words!(
     OnChange: "auto" = Auto, "swap" = Swap, "restart" = Restart, "signal" = Signal;
     VersionState: "current" = Current, "superseded" = Superseded, "revoked" = Revoked, "destroyed" = Destroyed,
         "failed" = Failed;
-    HoldingState: "pending" = Pending, "present" = Present, "erased" = Erased, "failed" = Failed;
+    FileRecordState: "pending" = Pending, "present" = Present, "erased" = Erased, "failed" = Failed;
     RotationPhase: "rolling" = Rolling, "verifying" = Verifying, "done" = Done, "rolling back" = RollingBack,
         "rolled back" = RolledBack, "failed" = Failed;
     RotationCause: "operator" = Operator, "age" = Age, "source" = Source;
@@ -118,7 +118,7 @@ mod tests {
         check::<Executor>();
         check::<OnChange>();
         check::<VersionState>();
-        check::<HoldingState>();
+        check::<FileRecordState>();
         check::<RotationPhase>();
         check::<RotationCause>();
         check::<PlanAction>();

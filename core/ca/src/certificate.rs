@@ -17,7 +17,7 @@ const CERTIFICATES_MAX: usize = 32;
 
 /// A certificate's data, except for the identity of its holder.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CertificateFacts {
+pub struct CertificateInfo {
     /// SHA-256 of the DER, hex.
     pub fingerprint: String,
     pub not_before_ms: i64,
@@ -29,7 +29,7 @@ pub struct CertificateFacts {
     pub state_index: u64,
 }
 
-impl CertificateFacts {
+impl CertificateInfo {
     pub fn is_valid_at(&self, now_ms: i64) -> bool {
         (self.not_before_ms..self.not_after_ms).contains(&now_ms)
     }
@@ -37,14 +37,14 @@ impl CertificateFacts {
 
 /// The content of a root certificate.
 #[derive(Clone)]
-pub(crate) struct RootFacts {
+pub(crate) struct RootInfo {
     pub(crate) cluster_id: String,
     pub(crate) common_name: String,
     pub(crate) key_id: String,
-    pub(crate) facts: CertificateFacts,
+    pub(crate) facts: CertificateInfo,
 }
 
-impl RootFacts {
+impl RootInfo {
     /// Parses a root certificate and reads its cluster id. Accepts arbitrary bytes and returns an error for anything
     /// else. A certificate that may not issue others, or that another issuer signed, is refused, because it is not a
     /// root.
@@ -64,10 +64,10 @@ impl RootFacts {
 }
 
 /// The key id of the first root in the text, hex. Certificates that it issued contain it as
-/// [`CertificateFacts::issuer`].
+/// [`CertificateInfo::issuer`].
 pub fn key_id_of(root_pem: &str) -> Result<String, IdentityError> {
     let der = CertificateDer::from_pem_slice(root_pem.as_bytes()).map_err(|_| IdentityError::Malformed)?;
-    Ok(RootFacts::from_der(&der)?.key_id)
+    Ok(RootInfo::from_der(&der)?.key_id)
 }
 
 /// SHA-256 of a certificate's DER, hex.
@@ -115,9 +115,9 @@ pub(crate) fn is_name(name: &str) -> bool {
     !name.is_empty() && name.len() <= NAME_CHARACTERS_MAX && name.bytes().all(plain)
 }
 
-pub(crate) fn facts(certificate: &X509Certificate<'_>, der: &[u8]) -> CertificateFacts {
+pub(crate) fn facts(certificate: &X509Certificate<'_>, der: &[u8]) -> CertificateInfo {
     let validity = certificate.validity();
-    CertificateFacts {
+    CertificateInfo {
         fingerprint: fingerprint(der),
         not_before_ms: validity.not_before.timestamp().saturating_mul(1000),
         not_after_ms: validity.not_after.timestamp().saturating_mul(1000),

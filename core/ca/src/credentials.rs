@@ -13,7 +13,7 @@ use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use wardroom_keys::SecretBytes;
 
-use crate::certificate::{CertificateFacts, certificates_in, facts, fingerprint, parse};
+use crate::certificate::{CertificateInfo, certificates_in, facts, fingerprint, parse};
 use crate::handshake_error::PeerRefusal;
 use crate::identity::{Identity, IdentityError};
 use crate::trust::{Roots, Trust};
@@ -45,7 +45,7 @@ pub enum CredentialError {
 /// A certificate with its key and intermediates, checked against the roots.
 pub(crate) struct Credentials {
     pub(crate) identity: Identity,
-    pub(crate) facts: CertificateFacts,
+    pub(crate) facts: CertificateInfo,
     /// SHA-256 of the key's `SubjectPublicKeyInfo`, hex.
     pub(crate) key_fingerprint: String,
     pub(crate) certified: Arc<CertifiedKey>,

@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use crate::certificate::{CertificateFacts, facts, only, parse};
+use crate::certificate::{CertificateInfo, facts, only, parse};
 
 /// The role in a certificate: that of a node, or of an operator's client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -77,7 +77,7 @@ pub enum IdentityError {
 impl Identity {
     /// Parses a certificate, which must fill all of `der`. Accepts arbitrary bytes and returns an error for anything
     /// else.
-    pub fn from_der(der: &[u8]) -> Result<(Self, CertificateFacts), IdentityError> {
+    pub fn from_der(der: &[u8]) -> Result<(Self, CertificateInfo), IdentityError> {
         let certificate = parse(der)?;
         let subject = certificate.subject();
         let node_id = only("common name", subject.iter_common_name())?;
@@ -95,7 +95,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::certificate::{RootFacts, fingerprint};
+    use crate::certificate::{RootInfo, fingerprint};
     use crate::root::tests::{issue, root};
 
     #[test]
@@ -129,7 +129,7 @@ mod tests {
             let position = at.index(der.len());
             der[position] = to;
             let _ = Identity::from_der(&der);
-            let _ = RootFacts::from_der(&der);
+            let _ = RootInfo::from_der(&der);
             der.truncate(cut.index(der.len()));
             prop_assert!(Identity::from_der(&der).is_err());
         }

@@ -10,7 +10,7 @@ use rustls::pki_types::CertificateDer;
 use time::OffsetDateTime;
 use wardroom_keys::{Random, SecretBytes};
 
-use crate::certificate::{CertificateFacts, facts, is_name, parse};
+use crate::certificate::{CertificateInfo, facts, is_name, parse};
 use crate::csr::requested_key;
 use crate::identity::Role;
 use crate::key::{key_fingerprint, key_pair, new_key};
@@ -53,7 +53,7 @@ impl Issued {
 pub struct Signed {
     /// The certificate, then the intermediates that lead from its root to older ones.
     pub certificate_pem: String,
-    pub facts: CertificateFacts,
+    pub facts: CertificateInfo,
     /// SHA-256 of the `SubjectPublicKeyInfo`'s DER, hex.
     pub key_fingerprint: String,
 }

@@ -31,13 +31,13 @@ mod serial;
 mod tls;
 mod trust;
 
-pub use certificate::{CertificateFacts, fingerprint, key_id_of};
+pub use certificate::{CertificateInfo, fingerprint, key_id_of};
 pub use clock::{Clock, ManualClock, SystemClock};
 pub use credentials::CredentialError;
 pub use csr::{KeyRequest, RequestError, key_fingerprint_of};
 pub use files::bundle::{Bundle, BundleError, BundleFault};
 pub use files::node_files::{FilesError, NodeFiles};
-pub use files::node_key::{KeySeal, KeyStorage};
+pub use files::node_key::{KeyEncryption, KeyStorage};
 pub use foreign::{CertificateProblem, ForeignCertificate};
 pub use handshake_error::{HandshakeError, PeerRefusal};
 pub use identity::{Identity, IdentityError, Role};

@@ -8,7 +8,7 @@ use rustls::pki_types::pem::PemObject;
 use wardroom_keys::{Random, SecretBytes, hex};
 use zeroize::Zeroizing;
 
-use crate::certificate::{CertificateFacts, RootFacts, parse};
+use crate::certificate::{CertificateInfo, RootInfo, parse};
 use crate::clock::Clock;
 use crate::csr::RequestError;
 use crate::identity::IdentityError;
@@ -24,7 +24,7 @@ const KEY_ID_DIGITS: usize = 16;
 
 /// The cluster's root: certificate and key. Its owner can impersonate any node.
 pub struct Root {
-    read: RootFacts,
+    read: RootInfo,
     certificate_pem: String,
     certificate_der: CertificateDer<'static>,
     key: SecretBytes,
@@ -67,7 +67,7 @@ impl Root {
     pub fn from_parts(certificate_pem: &str, key: SecretBytes) -> Result<Self, IssueError> {
         let certificate_der = CertificateDer::from_pem_slice(certificate_pem.as_bytes())
             .map_err(|_| IssueError::Root(IdentityError::Malformed))?;
-        let read = RootFacts::from_der(&certificate_der)?;
+        let read = RootInfo::from_der(&certificate_der)?;
         if parse(&certificate_der)?.public_key().raw != pair(&key)?.subject_public_key_info() {
             return Err(IssueError::RootKey);
         }
@@ -91,12 +91,12 @@ impl Root {
         &self.read.facts.fingerprint
     }
 
-    /// The id of the root's key, hex. Every certificate that it issues contains it as [`CertificateFacts::issuer`].
+    /// The id of the root's key, hex. Every certificate that it issues contains it as [`CertificateInfo::issuer`].
     pub fn key_id(&self) -> &str {
         &self.read.key_id
     }
 
-    pub fn facts(&self) -> &CertificateFacts {
+    pub fn facts(&self) -> &CertificateInfo {
         &self.read.facts
     }
 

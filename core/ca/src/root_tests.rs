@@ -40,7 +40,7 @@ impl Root {
     /// A root with the same key and name but for another organisation, which only a stolen root key could create.
     pub(crate) fn forged_for(&self, cluster_id: &str) -> Self {
         Self {
-            read: RootFacts { cluster_id: cluster_id.into(), ..self.read.clone() },
+            read: RootInfo { cluster_id: cluster_id.into(), ..self.read.clone() },
             certificate_pem: self.certificate_pem.clone(),
             certificate_der: self.certificate_der.clone(),
             key: SecretBytes::new(self.key.expose().to_vec()),
@@ -52,7 +52,7 @@ impl Root {
     /// A node that acts as a root: its own certificate and key issue other certificates.
     pub(crate) fn played_by(issued: &Issued, cluster_id: &str) -> Self {
         Self {
-            read: RootFacts { common_name: "n1".into(), key_id: String::new(), ..root(cluster_id).read },
+            read: RootInfo { common_name: "n1".into(), key_id: String::new(), ..root(cluster_id).read },
             certificate_pem: issued.certificate_pem.clone(),
             certificate_der: CertificateDer::from(issued.certificate_der().to_vec()),
             key: SecretBytes::new(issued.key.expose().to_vec()),

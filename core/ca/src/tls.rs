@@ -17,7 +17,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::{TlsAcceptor, TlsConnector, client, server};
 use wardroom_keys::SecretBytes;
 
-use crate::certificate::CertificateFacts;
+use crate::certificate::CertificateInfo;
 use crate::clock::Clock;
 use crate::credentials::{CredentialError, Credentials, CurrentCredentials, unix_time};
 use crate::handshake_error::{HandshakeError, PeerRefusal};
@@ -32,7 +32,7 @@ pub const HANDSHAKE_DEADLINE: Duration = Duration::from_secs(5);
 const ALPN: &[u8] = b"h2";
 
 /// The verified identity and certificate of a peer.
-pub type Peer = (Identity, CertificateFacts);
+pub type Peer = (Identity, CertificateInfo);
 
 /// The node that must answer a connection. Only managers listen, so both variants mean a manager.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -94,7 +94,7 @@ impl NodeTls {
     }
 
     /// This node's certificate.
-    pub fn facts(&self) -> CertificateFacts {
+    pub fn facts(&self) -> CertificateInfo {
         self.0.own.current().facts.clone()
     }
 

@@ -11,7 +11,7 @@ use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::{CertificateError, DistinguishedName, OtherError, RootCertStore};
 
-use crate::certificate::{RootFacts, certificate_pem, certificates_in};
+use crate::certificate::{RootInfo, certificate_pem, certificates_in};
 use crate::credentials::CredentialError;
 use crate::handshake_error::PeerRefusal;
 use crate::identity::{Identity, IdentityError, Role};
@@ -38,7 +38,7 @@ pub(crate) struct Roots {
 
 impl Roots {
     fn new(certificates: Vec<CertificateDer<'static>>, provider: &Arc<CryptoProvider>) -> Result<Self, IdentityError> {
-        let read: Result<Vec<_>, _> = certificates.iter().map(|root| RootFacts::from_der(root)).collect();
+        let read: Result<Vec<_>, _> = certificates.iter().map(|root| RootInfo::from_der(root)).collect();
         let mut read = read?.into_iter();
         let newest = read.next().ok_or(IdentityError::Malformed)?;
         if read.any(|older| older.cluster_id != newest.cluster_id) {

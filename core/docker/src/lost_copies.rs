@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
-use wardroom_api::v1::{Holding, OpenCopy};
+use wardroom_api::v1::{FileRecord, UnconfirmedCopy};
 use wardroom_engine::objects::Labels;
 use wardroom_engine::{Engine, EngineError};
 
@@ -27,8 +27,8 @@ pub(crate) struct LostCopy {
 }
 
 impl LostCopy {
-    pub(crate) fn of(file: Holding, hostname: &str) -> Self {
-        let Holding { node_id, task_id, task_name, secret_id, secret_name, version, target, since_ms, .. } = file;
+    pub(crate) fn of(file: FileRecord, hostname: &str) -> Self {
+        let FileRecord { node_id, task_id, task_name, secret_id, secret_name, version, target, since_ms, .. } = file;
         let hostname = hostname.to_owned();
         Self { node_id, hostname, task_id, task_name, secret_id, secret_name, version, target, since_ms }
     }
@@ -37,11 +37,11 @@ impl LostCopy {
         format!("{} on the removed node {}", self.task_name, self.hostname)
     }
 
-    pub(crate) fn holding(&self) -> Holding {
+    pub(crate) fn file_record(&self) -> FileRecord {
         let place = self.place();
         let Self { node_id, hostname, task_id, task_name, secret_id, secret_name, version, target, since_ms } =
             self.clone();
-        Holding {
+        FileRecord {
             node_id,
             task_id,
             task_name,
@@ -51,13 +51,13 @@ impl LostCopy {
             target,
             since_ms,
             never_confirmed: true,
-            copy: Some(OpenCopy { hostname, place, ..OpenCopy::default() }),
-            ..Holding::default()
+            copy: Some(UnconfirmedCopy { hostname, place, ..UnconfirmedCopy::default() }),
+            ..FileRecord::default()
         }
     }
 
     fn label(&self) -> String {
-        format!("{LABEL}{}", wardroom_keys::hex(&Sha256::digest(self.holding().id())[..16]))
+        format!("{LABEL}{}", wardroom_keys::hex(&Sha256::digest(self.file_record().id())[..16]))
     }
 }
 

@@ -56,15 +56,19 @@ struct Descriptor {
 }
 
 /// The header with a registry login, or `None` if the login is not in Docker's format.
-pub fn login_header(login: &[u8]) -> Option<Headers> {
-    let is_login = serde_json::from_slice::<Value>(login).is_ok_and(|login| login.is_object());
-    is_login.then(|| vec![("x-registry-auth", URL_SAFE.encode(login))])
+pub fn login_header(credentials: &[u8]) -> Option<Headers> {
+    let is_login = serde_json::from_slice::<Value>(credentials).is_ok_and(|credentials| credentials.is_object());
+    is_login.then(|| vec![("x-registry-auth", URL_SAFE.encode(credentials))])
 }
 
 /// Returns the image with the digest that its registry currently has for the tag, so that every node runs the same.
 /// `None` if the image already has a digest, if it was built on this engine and never came from a registry, or if this
 /// machine has no engine that can ask.
-pub async fn resolve(local: &LocalEngine, image: &str, login: Option<&[u8]>) -> Result<Option<String>, RegistryError> {
+pub async fn resolve(
+    local: &LocalEngine,
+    image: &str,
+    credentials: Option<&[u8]>,
+) -> Result<Option<String>, RegistryError> {
     let Ok(engine) = local.connect().await else {
         return Ok(None);
     };
@@ -78,16 +82,16 @@ pub async fn resolve(local: &LocalEngine, image: &str, login: Option<&[u8]>) -> 
         Some(Origin::Unknown { digest }) => Some(digest),
         Some(Origin::Registry) | None => None,
     };
-    let login = login.and_then(login_header).unwrap_or_default();
+    let credentials = credentials.and_then(login_header).unwrap_or_default();
     let image = tagged(image);
-    let digest = match digest_in_registry(&engine, &image, login.clone()).await {
+    let digest = match digest_in_registry(&engine, &image, credentials.clone()).await {
         Err(error) if own_digest.is_some() && is_missing(&error, &image) => return Ok(None),
         found => found?,
     };
     // An image that was pulled before its tag moved is still in the registry. One that was built here is not.
     if let Some(own) = own_digest.filter(|own| Some(own) != digest.as_ref()) {
         let own = format!("{}@{own}", repository(&image));
-        if digest_in_registry(&engine, &own, login).await.is_err_and(|error| is_missing(&error, &own)) {
+        if digest_in_registry(&engine, &own, credentials).await.is_err_and(|error| is_missing(&error, &own)) {
             return Ok(None);
         }
     }
@@ -123,9 +127,14 @@ impl Origin {
     }
 }
 
-async fn digest_in_registry(engine: &Engine, image: &str, login: Headers) -> Result<Option<String>, RegistryError> {
+async fn digest_in_registry(
+    engine: &Engine,
+    image: &str,
+    credentials: Headers,
+) -> Result<Option<String>, RegistryError> {
     let path = format!("/distribution/{}/json", escaped(image));
-    let response = tokio::time::timeout(REGISTRY_TIMEOUT, engine.call(Method::GET, &path, login, Vec::new())).await;
+    let response =
+        tokio::time::timeout(REGISTRY_TIMEOUT, engine.call(Method::GET, &path, credentials, Vec::new())).await;
     let found: Distribution = json::read(&response.map_err(|_elapsed| RegistryError::Timeout)??);
     Ok(found.descriptor.digest)
 }

@@ -22,31 +22,31 @@ pub type Nonce = [u8; NONCE_LEN];
 /// attacker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("authentication failed for this key and context")]
-pub struct OpenError;
+pub struct CipherError;
 
 /// Ciphertext followed by the tag.
-pub(crate) fn seal(key: &[u8; 32], nonce: &Nonce, aad: &[u8], plaintext: &[u8]) -> Vec<u8> {
+pub(crate) fn encrypt(key: &[u8; 32], nonce: &Nonce, aad: &[u8], plaintext: &[u8]) -> Vec<u8> {
     XChaCha20Poly1305::new(key.into())
         .encrypt(nonce.into(), Payload { msg: plaintext, aad })
         .expect("plaintexts are far below the cipher's 256 GiB")
 }
 
-pub(crate) fn open(key: &[u8; 32], nonce: &Nonce, aad: &[u8], sealed: &[u8]) -> Result<Vec<u8>, OpenError> {
-    XChaCha20Poly1305::new(key.into()).decrypt(nonce.into(), Payload { msg: sealed, aad }).map_err(|_| OpenError)
+pub(crate) fn open(key: &[u8; 32], nonce: &Nonce, aad: &[u8], encrypted: &[u8]) -> Result<Vec<u8>, CipherError> {
+    XChaCha20Poly1305::new(key.into()).decrypt(nonce.into(), Payload { msg: encrypted, aad }).map_err(|_| CipherError)
 }
 
 /// Returns `nonce | ciphertext | tag` with a new random nonce.
-pub(crate) fn seal_random(key: &[u8; 32], random: &dyn Random, aad: &[u8], plaintext: &[u8]) -> Vec<u8> {
+pub(crate) fn encrypt_random(key: &[u8; 32], random: &dyn Random, aad: &[u8], plaintext: &[u8]) -> Vec<u8> {
     let mut nonce = [0; NONCE_LEN];
     random.fill(&mut nonce);
     let mut out = nonce.to_vec();
-    out.extend_from_slice(&seal(key, &nonce, aad, plaintext));
+    out.extend_from_slice(&encrypt(key, &nonce, aad, plaintext));
     out
 }
 
-/// Decrypts the output of [`seal_random`].
-pub(crate) fn open_random(key: &[u8; 32], aad: &[u8], sealed: &[u8]) -> Result<Vec<u8>, OpenError> {
-    let (nonce, rest) = sealed.split_first_chunk::<NONCE_LEN>().ok_or(OpenError)?;
+/// Decrypts the output of [`encrypt_random`].
+pub(crate) fn decrypt_random(key: &[u8; 32], aad: &[u8], encrypted: &[u8]) -> Result<Vec<u8>, CipherError> {
+    let (nonce, rest) = encrypted.split_first_chunk::<NONCE_LEN>().ok_or(CipherError)?;
     open(key, nonce, aad, rest)
 }
 
@@ -116,12 +116,12 @@ mod tests {
             hex("bd6d179d3e83d43b9576579493c0e939572a1700252bfaccbed2902c21396cbb731c7f1b0b4aa6440bf3a82f4eda7e39
              ae64c6708c54c216cb96b72e1213b4522f8c9ba40db5d945b11b69b982c1bb9e3f3fac2bc369488f76b2383565d3fff9
              21f9664c97637da9768812f615c68b13b52e c0875924c1c7987947deafd8780acf49");
-        assert_eq!(seal(&key, &nonce, &aad, plaintext), expected);
+        assert_eq!(encrypt(&key, &nonce, &aad, plaintext), expected);
         assert_eq!(open(&key, &nonce, &aad, &expected).as_deref(), Ok(plaintext));
         for bit in 0..expected.len() * 8 {
             let mut damaged_copy = expected.clone();
             damaged_copy[bit / 8] ^= 1 << (bit % 8);
-            assert_eq!(open(&key, &nonce, &aad, &damaged_copy), Err(OpenError));
+            assert_eq!(open(&key, &nonce, &aad, &damaged_copy), Err(CipherError));
         }
     }
 
@@ -142,7 +142,7 @@ mod tests {
     #[test]
     fn bytes_shorter_than_a_nonce_cause_an_error() {
         for len in 0..NONCE_LEN + TAG_LEN {
-            assert_eq!(open_random(&[0; 32], b"", &vec![0; len]), Err(OpenError));
+            assert_eq!(decrypt_random(&[0; 32], b"", &vec![0; len]), Err(CipherError));
         }
     }
 }

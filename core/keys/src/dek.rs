@@ -2,7 +2,7 @@
 //! none of them. Every segment and snapshot gets its own keys from a random salt, so a disk restored from an image
 //! never reuses a nonce.
 
-use crate::cipher::{Nonce, OpenError, mac, open, same, seal};
+use crate::cipher::{CipherError, Nonce, encrypt, mac, open, same};
 use crate::key::Key;
 use crate::random::Random;
 
@@ -61,12 +61,12 @@ pub struct SegmentCipher {
 
 impl SegmentCipher {
     /// Returns the ciphertext followed by the 16-byte tag.
-    pub fn seal(&self, nonce: &Nonce, aad: &[u8], plaintext: &[u8]) -> Vec<u8> {
-        seal(self.record.bytes(), nonce, aad, plaintext)
+    pub fn encrypt(&self, nonce: &Nonce, aad: &[u8], plaintext: &[u8]) -> Vec<u8> {
+        encrypt(self.record.bytes(), nonce, aad, plaintext)
     }
 
-    pub fn open(&self, nonce: &Nonce, aad: &[u8], sealed: &[u8]) -> Result<Vec<u8>, OpenError> {
-        open(self.record.bytes(), nonce, aad, sealed)
+    pub fn open(&self, nonce: &Nonce, aad: &[u8], encrypted: &[u8]) -> Result<Vec<u8>, CipherError> {
+        open(self.record.bytes(), nonce, aad, encrypted)
     }
 
     /// The chain value after a record. It depends on the record's header and tag and on all records before.
@@ -98,12 +98,18 @@ pub struct SnapshotCipher {
 
 impl SnapshotCipher {
     /// `counter` starts at 0; `last` marks the final chunk. Never use a counter twice with one snapshot id.
-    pub fn seal_chunk(&self, counter: u32, last: bool, aad: &[u8], plaintext: &[u8]) -> Vec<u8> {
-        seal(self.key.bytes(), &self.nonce(counter, last), aad, plaintext)
+    pub fn encrypt_chunk(&self, counter: u32, last: bool, aad: &[u8], plaintext: &[u8]) -> Vec<u8> {
+        encrypt(self.key.bytes(), &self.nonce(counter, last), aad, plaintext)
     }
 
-    pub fn open_chunk(&self, counter: u32, last: bool, aad: &[u8], sealed: &[u8]) -> Result<Vec<u8>, OpenError> {
-        open(self.key.bytes(), &self.nonce(counter, last), aad, sealed)
+    pub fn decrypt_chunk(
+        &self,
+        counter: u32,
+        last: bool,
+        aad: &[u8],
+        encrypted: &[u8],
+    ) -> Result<Vec<u8>, CipherError> {
+        open(self.key.bytes(), &self.nonce(counter, last), aad, encrypted)
     }
 
     #[cfg(test)]
@@ -132,8 +138,8 @@ mod tests {
 
     #[test]
     fn every_part_of_a_segments_identity_changes_its_keys() {
-        let sealed = dek(1).segment_cipher("c", "n", 1, [1; 16]).seal(&[0; 24], b"aad", b"text");
-        let open = |cipher: SegmentCipher| cipher.open(&[0; 24], b"aad", &sealed);
+        let encrypted = dek(1).segment_cipher("c", "n", 1, [1; 16]).encrypt(&[0; 24], b"aad", b"text");
+        let open = |cipher: SegmentCipher| cipher.open(&[0; 24], b"aad", &encrypted);
         assert_eq!(open(dek(1).segment_cipher("c", "n", 1, [1; 16])).as_deref(), Ok(b"text".as_slice()));
         for other in [
             dek(2).segment_cipher("c", "n", 1, [1; 16]),
@@ -143,7 +149,7 @@ mod tests {
             dek(1).segment_cipher("c", "n", 2, [1; 16]),
             dek(1).segment_cipher("c", "n", 1, [2; 16]),
         ] {
-            assert_eq!(open(other), Err(OpenError));
+            assert_eq!(open(other), Err(CipherError));
         }
     }
 
@@ -161,12 +167,12 @@ mod tests {
     #[test]
     fn a_chunk_can_be_decrypted_only_at_its_own_position() {
         let cipher = dek(1).snapshot_cipher("c", "n", [1; 16]);
-        let chunk = cipher.seal_chunk(3, false, b"head", b"text");
-        assert_eq!(cipher.open_chunk(3, false, b"head", &chunk).as_deref(), Ok(b"text".as_slice()));
-        assert_eq!(cipher.open_chunk(4, false, b"head", &chunk), Err(OpenError));
-        assert_eq!(cipher.open_chunk(3, true, b"head", &chunk), Err(OpenError));
-        assert_eq!(cipher.open_chunk(3, false, b"heap", &chunk), Err(OpenError));
+        let chunk = cipher.encrypt_chunk(3, false, b"head", b"text");
+        assert_eq!(cipher.decrypt_chunk(3, false, b"head", &chunk).as_deref(), Ok(b"text".as_slice()));
+        assert_eq!(cipher.decrypt_chunk(4, false, b"head", &chunk), Err(CipherError));
+        assert_eq!(cipher.decrypt_chunk(3, true, b"head", &chunk), Err(CipherError));
+        assert_eq!(cipher.decrypt_chunk(3, false, b"heap", &chunk), Err(CipherError));
         let other = dek(1).snapshot_cipher("c", "n", [2; 16]);
-        assert_eq!(other.open_chunk(3, false, b"head", &chunk), Err(OpenError));
+        assert_eq!(other.decrypt_chunk(3, false, b"head", &chunk), Err(CipherError));
     }
 }

@@ -7,7 +7,7 @@ use crate::process_hardening::KeyMemory;
 use crate::protected_memory::KeySlot;
 use crate::random::Random;
 
-/// A 256-bit key. The public types (`Dek`, `SealingRoot`, `UnlockKey`) name its purpose.
+/// A 256-bit key. The public types (`Dek`, `MasterKey`, `UnlockKey`) name its purpose.
 pub(crate) struct Key(KeySlot);
 
 impl Key {

@@ -10,6 +10,7 @@
 
 mod cipher;
 mod dek;
+mod encryption;
 pub mod failpoint;
 mod hex;
 mod key;
@@ -21,7 +22,6 @@ mod placeholder;
 pub mod process_hardening;
 mod protected_memory;
 mod random;
-mod sealing;
 mod secret_bytes;
 mod shamir;
 mod testing;
@@ -31,8 +31,9 @@ mod text_encoding;
 mod transit;
 mod unlock_key;
 
-pub use cipher::{NONCE_LEN, Nonce, OpenError, TAG_LEN};
+pub use cipher::{CipherError, NONCE_LEN, Nonce, TAG_LEN};
 pub use dek::{Dek, SegmentCipher, SnapshotCipher};
+pub use encryption::{DecryptError, Encrypted, MasterKey, Opened, ValueContext, receipt_digest};
 pub use hex::hex;
 pub use keyring::file::{KEYRING_FORMAT, KeyringFile};
 pub use keyring::shared::{KeyStore, SharedKeyring};
@@ -42,10 +43,9 @@ pub use password::password;
 pub use placeholder::Placeholder;
 pub use process_hardening::KeyMemory;
 pub use random::{OsRandom, Random, SeededRandom};
-pub use sealing::{Opened, SealContext, Sealed, SealingRoot, UnsealError, receipt_digest};
 pub use secret_bytes::SecretBytes;
 pub use shamir::{Progress, Share, ShareCollection, ShareError, SplitError, split};
 pub use testing::MemKeyStore;
 pub use text_encoding::{Encoding, encoding, saved_text};
-pub use transit::{TransitError, TransitOffer, TransitOpener, TransitSealer};
+pub use transit::{TransitDecryptor, TransitEncryptor, TransitError, TransitOffer};
 pub use unlock_key::{UnlockKey, UnlockKeyError};

@@ -4,7 +4,7 @@
 use thiserror::Error;
 use zeroize::Zeroizing;
 
-use crate::cipher::{bind, open_random, seal_random, subkey};
+use crate::cipher::{bind, decrypt_random, encrypt_random, subkey};
 use crate::dek::Dek;
 use crate::random::Random;
 use crate::secret_bytes::SecretBytes;
@@ -25,10 +25,10 @@ pub enum NodeKeyError {
     )]
     Newer { format: u16 },
     #[error(
-        "the node key is encrypted under DEK epoch {sealed}, not {given}; the keyring and the node key do not match: \
+        "the node key is encrypted under DEK epoch {encrypted}, not {given}; the keyring and the node key do not match: \
          restore both files from the same backup, or join the node again"
     )]
-    OtherEpoch { sealed: u32, given: u32 },
+    OtherEpoch { encrypted: u32, given: u32 },
     #[error("the node key is damaged, or belongs to another node; restore it from a copy, or join the node again")]
     Damaged,
 }
@@ -41,24 +41,24 @@ pub fn node_key_epoch(bytes: &[u8]) -> Option<u32> {
 
 impl Dek {
     /// Encrypts `der`, a PKCS#8 private key, into the bytes of a node key file. Only this manager can decrypt them.
-    pub fn seal_node_key(&self, random: &dyn Random, cluster: &str, node: &str, der: &SecretBytes) -> Vec<u8> {
+    pub fn encrypt_node_key(&self, random: &dyn Random, cluster: &str, node: &str, der: &SecretBytes) -> Vec<u8> {
         let mut out = MAGIC.to_vec();
         out.extend_from_slice(&FORMAT.to_le_bytes());
         out.extend_from_slice(&self.epoch().to_le_bytes());
         let (key, aad) = self.node_key_parts(cluster, node);
-        out.extend_from_slice(&seal_random(&key, random, &aad, der.expose()));
+        out.extend_from_slice(&encrypt_random(&key, random, &aad, der.expose()));
         out
     }
 
-    /// Decrypts the output of [`Self::seal_node_key`] with the same DEK, for the same node.
-    pub fn open_node_key(&self, cluster: &str, node: &str, bytes: &[u8]) -> Result<SecretBytes, NodeKeyError> {
-        let (sealed, wrapped) = header(bytes)?;
+    /// Decrypts the output of [`Self::encrypt_node_key`] with the same DEK, for the same node.
+    pub fn decrypt_node_key(&self, cluster: &str, node: &str, bytes: &[u8]) -> Result<SecretBytes, NodeKeyError> {
+        let (encrypted, wrapped) = header(bytes)?;
         let given = self.epoch();
-        if sealed != given {
-            return Err(NodeKeyError::OtherEpoch { sealed, given });
+        if encrypted != given {
+            return Err(NodeKeyError::OtherEpoch { encrypted, given });
         }
         let (key, aad) = self.node_key_parts(cluster, node);
-        open_random(&key, &aad, wrapped).map(SecretBytes::new).map_err(|_| NodeKeyError::Damaged)
+        decrypt_random(&key, &aad, wrapped).map(SecretBytes::new).map_err(|_| NodeKeyError::Damaged)
     }
 
     /// The key that encrypts the node key, and the associated data, from which that key is also derived.
@@ -95,19 +95,19 @@ mod tests {
         Dek::generate(&SeededRandom::new(1), epoch, 0, 0)
     }
 
-    fn sealed() -> Vec<u8> {
+    fn encrypted() -> Vec<u8> {
         let der = SecretBytes::new(b"pkcs8".to_vec());
-        dek(3).seal_node_key(&SeededRandom::new(2), "c", "n", &der)
+        dek(3).encrypt_node_key(&SeededRandom::new(2), "c", "n", &der)
     }
 
     #[test]
     fn a_node_key_can_be_decrypted_only_with_its_own_dek_and_node() {
-        let sealed = sealed();
-        assert_eq!(node_key_epoch(&sealed), Some(3));
-        let opened = dek(3).open_node_key("c", "n", &sealed);
+        let encrypted = encrypted();
+        assert_eq!(node_key_epoch(&encrypted), Some(3));
+        let opened = dek(3).decrypt_node_key("c", "n", &encrypted);
         assert!(opened.is_ok_and(|der| der.equals(b"pkcs8")));
-        let error = |dek: &Dek, cluster, node| dek.open_node_key(cluster, node, &sealed).err();
-        assert_eq!(error(&dek(4), "c", "n"), Some(NodeKeyError::OtherEpoch { sealed: 3, given: 4 }));
+        let error = |dek: &Dek, cluster, node| dek.decrypt_node_key(cluster, node, &encrypted).err();
+        assert_eq!(error(&dek(4), "c", "n"), Some(NodeKeyError::OtherEpoch { encrypted: 3, given: 4 }));
         assert_eq!(error(&dek(3), "d", "n"), Some(NodeKeyError::Damaged));
         assert_eq!(error(&dek(3), "c", "m"), Some(NodeKeyError::Damaged));
         let other = Dek::generate(&SeededRandom::new(9), 3, 0, 0);
@@ -118,15 +118,15 @@ mod tests {
     fn a_key_in_clear_is_not_taken_for_an_encrypted_one() {
         let der = [0x30, 0x81, 0x87, 0x02, 0x01, 0x00];
         assert_eq!(node_key_epoch(&der), None);
-        let error = dek(3).open_node_key("c", "n", &der).err();
+        let error = dek(3).decrypt_node_key("c", "n", &der).err();
         assert_eq!(error, Some(NodeKeyError::NotANodeKey));
     }
 
     #[test]
     fn the_error_names_a_newer_format() {
-        let mut newer = sealed();
+        let mut newer = encrypted();
         newer[8] = 2;
-        let error = dek(3).open_node_key("c", "n", &newer).err();
+        let error = dek(3).decrypt_node_key("c", "n", &newer).err();
         assert_eq!(error, Some(NodeKeyError::Newer { format: 2 }));
         assert_eq!(node_key_epoch(&newer), None);
     }

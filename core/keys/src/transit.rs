@@ -10,10 +10,10 @@ use thiserror::Error;
 use x25519_dalek::{X25519_BASEPOINT_BYTES, x25519};
 use zeroize::Zeroizing;
 
-use crate::cipher::{NONCE_LEN, OpenError, bind, open, seal};
+use crate::cipher::{CipherError, NONCE_LEN, bind, encrypt, open};
+use crate::encryption::Opened;
 use crate::key::Key;
 use crate::random::Random;
-use crate::sealing::Opened;
 use crate::secret_bytes::SecretBytes;
 
 /// Bytes of the receipt key, which precedes the value.
@@ -25,7 +25,7 @@ pub enum TransitError {
     #[error("the remote side sent an invalid encryption key; check that both sides run the same version of wardroom")]
     Key,
     #[error("a value was encrypted for another stream, or arrived out of order")]
-    Value(#[source] OpenError),
+    Value(#[source] CipherError),
 }
 
 /// One end's part of the key agreement. It can be used once.
@@ -47,15 +47,15 @@ impl TransitOffer {
     }
 
     /// Creates the sender's end, from the public key that the receiver has sent.
-    pub fn sealer(self, receiver: &[u8]) -> Result<TransitSealer, TransitError> {
+    pub fn encryptor(self, receiver: &[u8]) -> Result<TransitEncryptor, TransitError> {
         let receiver = public(receiver)?;
-        Ok(TransitSealer(Chain(self.agree(&receiver, &self.public, &receiver)?)))
+        Ok(TransitEncryptor(Chain(self.agree(&receiver, &self.public, &receiver)?)))
     }
 
     /// Creates the receiver's end, from the public key that the sender has sent.
-    pub fn opener(self, sender: &[u8]) -> Result<TransitOpener, TransitError> {
+    pub fn decryptor(self, sender: &[u8]) -> Result<TransitDecryptor, TransitError> {
         let sender = public(sender)?;
-        Ok(TransitOpener(Chain(self.agree(&sender, &sender, &self.public)?)))
+        Ok(TransitDecryptor(Chain(self.agree(&sender, &sender, &self.public)?)))
     }
 
     fn agree(&self, theirs: &[u8; 32], sender: &[u8; 32], receiver: &[u8; 32]) -> Result<Key, TransitError> {
@@ -84,27 +84,29 @@ impl Chain {
 }
 
 /// Encrypts the values of one stream, in the order in which they are sent.
-pub struct TransitSealer(Chain);
+pub struct TransitEncryptor(Chain);
 
-impl TransitSealer {
+impl TransitEncryptor {
     /// `version` is the id of the delivered version.
-    pub fn seal(&mut self, version: &str, opened: &Opened) -> Vec<u8> {
+    pub fn encrypt(&mut self, version: &str, opened: &Opened) -> Vec<u8> {
         let mut plain = Zeroizing::new(Vec::with_capacity(RECEIPT_KEY_LEN + opened.value.len()));
         plain.extend_from_slice(opened.digest_key.expose());
         plain.extend_from_slice(opened.value.expose());
         // The nonce may be constant, because each key encrypts only one message.
-        seal(self.0.next().bytes(), &[0; NONCE_LEN], &aad(version), &plain)
+        encrypt(self.0.next().bytes(), &[0; NONCE_LEN], &aad(version), &plain)
     }
 }
 
 /// Decrypts the values of one stream, in the order in which they were encrypted. No value may be skipped.
-pub struct TransitOpener(Chain);
+pub struct TransitDecryptor(Chain);
 
-impl TransitOpener {
-    pub fn open(&mut self, version: &str, sealed: &[u8]) -> Result<Opened, TransitError> {
-        let plain = open(self.0.next().bytes(), &[0; NONCE_LEN], &aad(version), sealed).map_err(TransitError::Value)?;
+impl TransitDecryptor {
+    pub fn open(&mut self, version: &str, encrypted: &[u8]) -> Result<Opened, TransitError> {
+        let plain =
+            open(self.0.next().bytes(), &[0; NONCE_LEN], &aad(version), encrypted).map_err(TransitError::Value)?;
         let plain = Zeroizing::new(plain);
-        let (digest_key, value) = plain.split_first_chunk::<RECEIPT_KEY_LEN>().ok_or(TransitError::Value(OpenError))?;
+        let (digest_key, value) =
+            plain.split_first_chunk::<RECEIPT_KEY_LEN>().ok_or(TransitError::Value(CipherError))?;
         Ok(Opened { value: SecretBytes::new(value.to_vec()), digest_key: SecretBytes::new(digest_key.to_vec()) })
     }
 }
@@ -118,13 +120,13 @@ mod tests {
     use super::*;
     use crate::random::SeededRandom;
 
-    fn ends() -> (TransitSealer, TransitOpener) {
+    fn ends() -> (TransitEncryptor, TransitDecryptor) {
         let worker = TransitOffer::new(&SeededRandom::new(1));
         let leader = TransitOffer::new(&SeededRandom::new(2));
         let to_worker = *leader.public();
         let to_leader = *worker.public();
-        let sealer = leader.sealer(&to_leader).expect("a new key");
-        (sealer, worker.opener(&to_worker).expect("a new key"))
+        let encryptor = leader.encryptor(&to_leader).expect("a new key");
+        (encryptor, worker.decryptor(&to_worker).expect("a new key"))
     }
 
     fn opened(value: &[u8]) -> Opened {
@@ -135,8 +137,8 @@ mod tests {
     fn values_are_decrypted_in_order() {
         let (mut to, mut from) = ends();
         for value in [b"one".as_slice(), b"", &vec![0xff; 512_000]] {
-            let sealed = to.seal("v1", &opened(value));
-            let back = from.open("v1", &sealed).expect("the next in order");
+            let encrypted = to.encrypt("v1", &opened(value));
+            let back = from.open("v1", &encrypted).expect("the next in order");
             assert!(back.value.equals(value) && back.digest_key.equals(&[7; RECEIPT_KEY_LEN]));
         }
     }
@@ -144,36 +146,36 @@ mod tests {
     #[test]
     fn equal_values_have_different_ciphertexts() {
         let (mut to, _) = ends();
-        assert_ne!(to.seal("v1", &opened(b"x")), to.seal("v1", &opened(b"x")));
+        assert_ne!(to.encrypt("v1", &opened(b"x")), to.encrypt("v1", &opened(b"x")));
     }
 
     #[test]
     fn a_value_cannot_be_decrypted_twice_or_in_another_stream() {
         let fails = |version: &str, change: &dyn Fn(&mut Vec<u8>)| {
             let (mut to, mut from) = ends();
-            let mut sealed = to.seal("v1", &opened(b"hunter2"));
-            change(&mut sealed);
-            from.open(version, &sealed).is_err()
+            let mut encrypted = to.encrypt("v1", &opened(b"hunter2"));
+            change(&mut encrypted);
+            from.open(version, &encrypted).is_err()
         };
         assert!(!fails("v1", &|_| {}));
         assert!(fails("v2", &|_| {}));
-        assert!(fails("v1", &|sealed| sealed[0] ^= 1));
-        assert!(fails("v1", &|sealed| sealed.truncate(20)));
+        assert!(fails("v1", &|encrypted| encrypted[0] ^= 1));
+        assert!(fails("v1", &|encrypted| encrypted.truncate(20)));
         let (mut to, mut from) = ends();
-        let first = to.seal("v1", &opened(b"hunter2"));
+        let first = to.encrypt("v1", &opened(b"hunter2"));
         from.open("v1", &first).expect("in order");
         assert!(from.open("v1", &first).is_err(), "its key was wiped");
         let (mut other, _) = ends();
         let another = TransitOffer::new(&SeededRandom::new(3));
-        let stranger = another.opener(&[9; 32]);
-        assert!(stranger.is_ok_and(|mut stranger| stranger.open("v1", &other.seal("v1", &opened(b"x"))).is_err()));
+        let stranger = another.decryptor(&[9; 32]);
+        assert!(stranger.is_ok_and(|mut stranger| stranger.open("v1", &other.encrypt("v1", &opened(b"x"))).is_err()));
     }
 
     #[test]
     fn an_invalid_public_key_is_refused() {
         for none in [&[][..], &[1; 31], &[1; 33], &[0; 32]] {
             let offer = TransitOffer::new(&SeededRandom::new(1));
-            assert_eq!(offer.opener(none).err(), Some(TransitError::Key));
+            assert_eq!(offer.decryptor(none).err(), Some(TransitError::Key));
         }
     }
 

@@ -6,7 +6,7 @@ use std::fs::File;
 use std::os::unix::fs::FileExt;
 
 use wardroom_keys::{
-    KeyMemory, Keyring, KeyringFile, OsRandom, SealContext, SecretBytes, ShareCollection, UnlockKey, split,
+    KeyMemory, Keyring, KeyringFile, OsRandom, SecretBytes, ShareCollection, UnlockKey, ValueContext, split,
 };
 
 /// Keys are only compared under this mask, so that the search does not find its own copies.
@@ -100,21 +100,21 @@ fn live() -> Keyring {
     assert!(Keyring::unlock(file(), &UnlockKey::generate(&random), CLUSTER, NODE).is_err());
     let mut keyring = Keyring::unlock(file(), &key, CLUSTER, NODE).unwrap();
     let dek = keyring.dek();
-    let root = keyring.sealing_root();
+    let root = keyring.master_key();
 
     let segment = dek.segment_cipher(CLUSTER, NODE, 1, [1; 16]);
-    let sealed = segment.seal(&[0; 24], b"aad", b"record");
-    assert!(segment.open(&[0; 24], b"aad", &sealed).is_ok());
-    let chunk = dek.snapshot_cipher(CLUSTER, NODE, [2; 16]).seal_chunk(0, true, b"", b"chunk");
+    let encrypted = segment.encrypt(&[0; 24], b"aad", b"record");
+    assert!(segment.open(&[0; 24], b"aad", &encrypted).is_ok());
+    let chunk = dek.snapshot_cipher(CLUSTER, NODE, [2; 16]).encrypt_chunk(0, true, b"", b"chunk");
     assert_eq!(chunk.len(), 5 + 16);
-    let node_key = dek.seal_node_key(&random, CLUSTER, NODE, &SecretBytes::new(vec![0x30; 138]));
-    assert!(dek.open_node_key(CLUSTER, NODE, &node_key).is_ok());
+    let node_key = dek.encrypt_node_key(&random, CLUSTER, NODE, &SecretBytes::new(vec![0x30; 138]));
+    assert!(dek.decrypt_node_key(CLUSTER, NODE, &node_key).is_ok());
 
-    let context = SealContext { cluster: CLUSTER, secret: "s", version: "v" };
-    let value = root.seal(&random, &context, &SecretBytes::new(b"value".to_vec()));
+    let context = ValueContext { cluster: CLUSTER, secret: "s", version: "v" };
+    let value = root.encrypt(&random, &context, &SecretBytes::new(b"value".to_vec()));
     assert!(root.open(&context, &value.wrapped_key, &value.ciphertext).is_ok());
-    let unlock_key = root.seal_unlock_key(&random, CLUSTER, 2, &key);
-    assert!(root.open_unlock_key(CLUSTER, 2, &unlock_key).is_ok());
+    let unlock_key = root.encrypt_unlock_key(&random, CLUSTER, 2, &key);
+    assert!(root.decrypt_unlock_key(CLUSTER, 2, &unlock_key).is_ok());
     drop(root.danger_expose());
 
     let mut shares = ShareCollection::default();
@@ -153,7 +153,7 @@ fn keys_are_only_in_key_memory() {
     assert!(found.is_empty(), "{found:#?}");
 
     // As a control, copies that are left behind on the heap or the stack are found.
-    let copy = keyring.sealing_root().danger_expose();
+    let copy = keyring.master_key().danger_expose();
     let hex = &vector("kek")[0];
     let mut on_stack: [u8; 32] = std::array::from_fn(|at| unhex_byte(hex, at));
     std::hint::black_box(&on_stack);

@@ -48,7 +48,7 @@ pub(crate) fn aad_prefix(identity: &Identity, header: &Header) -> Vec<u8> {
 }
 
 /// Appends one encrypted record to `out`, and updates `link`.
-pub(crate) fn seal(
+pub(crate) fn encrypt(
     out: &mut Vec<u8>,
     segment: &Segment,
     link: &mut ChainPosition,
@@ -66,11 +66,11 @@ pub(crate) fn seal(
     head[17..25].copy_from_slice(&seq.to_le_bytes());
     random.fill(&mut head[25..]);
     let nonce = head[BOUND_LEN..].first_chunk().expect("the head ends with the nonce");
-    let sealed = segment.cipher.seal(nonce, &aad(segment, &head, &link.chain), plain);
-    let tag = &sealed[plain.len()..];
+    let encrypted = segment.cipher.encrypt(nonce, &aad(segment, &head, &link.chain), plain);
+    let tag = &encrypted[plain.len()..];
     *link = ChainPosition { seq, chain: segment.cipher.chain(&link.chain, &head, tag) };
     out.extend_from_slice(&head);
-    out.extend_from_slice(&sealed);
+    out.extend_from_slice(&encrypted);
 }
 
 /// Decrypts the record at the start of `bytes`, which must be the one that follows `link`.
@@ -81,11 +81,11 @@ pub(crate) fn open(bytes: &[u8], segment: &Segment, link: &ChainPosition) -> Res
     if head[5..9] != segment.epoch.to_le_bytes() || head[9..17] != seq.to_le_bytes() || head[17..25] != head[9..17] {
         return Err(Damage::RecordPosition);
     }
-    let sealed = bytes[HEAD_LEN..].get(..len).ok_or(Damage::RecordIncomplete)?;
+    let encrypted = bytes[HEAD_LEN..].get(..len).ok_or(Damage::RecordIncomplete)?;
     let nonce = head[BOUND_LEN..].first_chunk().expect("the head ends with the nonce");
-    let plain = segment.cipher.open(nonce, &aad(segment, head, &link.chain), sealed);
+    let plain = segment.cipher.open(nonce, &aad(segment, head, &link.chain), encrypted);
     let plain = plain.map_err(|_| Damage::RecordNotAuthentic)?;
-    let chain = segment.cipher.chain(&link.chain, head, &sealed[len - TAG_LEN..]);
+    let chain = segment.cipher.chain(&link.chain, head, &encrypted[len - TAG_LEN..]);
     Ok(Framed { kind: head[4] & !BATCH_START, plain, len: HEAD_LEN + len, link: ChainPosition { seq, chain } })
 }
 

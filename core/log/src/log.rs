@@ -76,7 +76,7 @@ impl StoredSegment {
 }
 
 /// A batch that is encrypted for its position, and not written yet.
-pub(crate) struct Sealed {
+pub(crate) struct Encrypted {
     bytes: Vec<u8>,
     link: ChainPosition,
     places: Vec<RecordPosition>,
@@ -130,8 +130,8 @@ impl Log {
         self.make_room(records)?;
         let marks = if self.is_at_head() { self.marks.records() } else { Vec::new() };
         let all = marks.iter().chain(records.iter().copied());
-        let sealed = self.seal(all.map(|record| (record.kind(), record.encode(self.keep_from(record)))));
-        let mut places = self.put(sealed)?;
+        let encrypted = self.encrypt(all.map(|record| (record.kind(), record.encode(self.keep_from(record)))));
+        let mut places = self.put(encrypted)?;
         places.drain(..marks.len()); // keep the positions of the caller's records
         for record in records {
             self.marks.keep(self.keep_from(record));
@@ -158,17 +158,17 @@ impl Log {
     }
 
     /// Writes an encrypted batch and makes it durable. Returns the position of each record.
-    pub(crate) fn put(&mut self, sealed: Sealed) -> Result<Vec<RecordPosition>, LogError> {
+    pub(crate) fn put(&mut self, encrypted: Encrypted) -> Result<Vec<RecordPosition>, LogError> {
         let segment = Arc::clone(&self.current().segment);
         let began = self.measure.then(Instant::now);
-        if let Err(error) = segment.file.write_at(self.position, &sealed.bytes) {
-            return Err(self.write_failed(&segment, sealed.bytes.len(), error));
+        if let Err(error) = segment.file.write_at(self.position, &encrypted.bytes) {
+            return Err(self.write_failed(&segment, encrypted.bytes.len(), error));
         }
         segment.file.sync().map_err(|error| self.poison("syncing", segment.number, error))?;
-        let bytes = sealed.bytes.len() as u64;
-        let records = sealed.places.len() as u64;
+        let bytes = encrypted.bytes.len() as u64;
+        let records = encrypted.places.len() as u64;
         self.position += bytes;
-        self.link = sealed.link;
+        self.link = encrypted.link;
         let current = self.kept.back_mut().expect("a log has a current segment");
         current.records += records;
         let mut index = self.index.lock();
@@ -182,18 +182,18 @@ impl Log {
         if let Some(began) = began {
             index.sync_times.add(began.elapsed());
         }
-        Ok(sealed.places)
+        Ok(encrypted.places)
     }
 
     /// Encrypts kinds and plaintexts as one batch for the current position.
-    pub(crate) fn seal(&self, batch: impl Iterator<Item = (u8, Vec<u8>)>) -> Sealed {
+    pub(crate) fn encrypt(&self, batch: impl Iterator<Item = (u8, Vec<u8>)>) -> Encrypted {
         let segment = &self.current().segment;
-        let mut out = Sealed { bytes: Vec::new(), link: self.link, places: Vec::new() };
+        let mut out = Encrypted { bytes: Vec::new(), link: self.link, places: Vec::new() };
         for (kind, plain) in batch {
             let flag = if out.bytes.is_empty() { BATCH_START } else { 0 };
             let before = out.link;
             let start = out.bytes.len();
-            frame::seal(&mut out.bytes, segment, &mut out.link, kind | flag, &plain, &*self.random);
+            frame::encrypt(&mut out.bytes, segment, &mut out.link, kind | flag, &plain, &*self.random);
             let offset = self.position + start as u64;
             let len = out.bytes.len() - start;
             out.places.push(RecordPosition::new(segment.number, offset, len, before));

@@ -264,7 +264,7 @@ impl Log {
 mod tests {
     #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
-    use wardroom_keys::{Keyring, MemKeyStore, SealingRoot, SeededRandom};
+    use wardroom_keys::{Keyring, MasterKey, MemKeyStore, SeededRandom};
 
     use super::*;
     use crate::RealDisk;
@@ -274,7 +274,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let disk = Arc::new(RealDisk::new(folder.path()).unwrap());
         let random = Arc::new(SeededRandom::new(1));
-        let keyring = Keyring::create(&*random, "cluster", "node", &SealingRoot::generate(&*random), 0);
+        let keyring = Keyring::create(&*random, "cluster", "node", &MasterKey::generate(&*random), 0);
         let keyring = Arc::new(SharedKeyring::new(keyring, Arc::new(MemKeyStore::default())));
         let identity = Identity { cluster: "cluster".into(), node: "node".into() };
         let options = LogOptions { segment_bytes: 4096, cache_bytes: 0 };

@@ -64,8 +64,8 @@ impl Log {
         let marks = self.marks.records();
         let marks = marks.iter().map(|mark| (mark.kind(), mark.encode(keep_from)));
         let keep = (KEEP, keep_from.to_le_bytes().to_vec());
-        let sealed = self.seal(marks.chain([keep]));
-        self.put(sealed)?;
+        let encrypted = self.encrypt(marks.chain([keep]));
+        self.put(encrypted)?;
         self.marks.keep(keep_from);
         Ok(())
     }

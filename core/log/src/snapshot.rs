@@ -87,7 +87,7 @@ impl Snapshots {
         let number = older.last().map_or(1, |last| last + 1);
         let mut bytes = 0;
         let write = |file: &dyn DiskFile| {
-            bytes = self.seal(number, meta, encode, file)?;
+            bytes = self.encrypt(number, meta, encode, file)?;
             Ok(())
         };
         write_file_with(&*self.disk, &FILES.path(number), write).map_err(io_error("storing", number))?;
@@ -138,7 +138,7 @@ impl Snapshots {
     }
 
     /// Encrypts a snapshot into the file, and returns the size of its data.
-    fn seal(
+    fn encrypt(
         &self,
         number: u64,
         meta: &[u8],
@@ -262,7 +262,7 @@ impl SnapshotWriter<'_> {
     }
 
     fn put(&mut self, is_last: bool) -> io::Result<()> {
-        self.out.extend_from_slice(&self.cipher.seal_chunk(self.counter, is_last, &self.header, &self.chunk));
+        self.out.extend_from_slice(&self.cipher.encrypt_chunk(self.counter, is_last, &self.header, &self.chunk));
         self.counter += 1;
         self.chunk.clear();
         if self.out.len() < PIECE && !is_last {
@@ -367,13 +367,13 @@ impl Chunks {
 
     /// Reads and decrypts one chunk.
     fn open(&self, counter: u64) -> Result<Vec<u8>, SnapshotError> {
-        let sealed = self.chunk + TAG_LEN as u64;
-        let at = self.header.len() as u64 + counter * sealed;
-        let end = (at + sealed).min(self.size);
+        let encrypted = self.chunk + TAG_LEN as u64;
+        let at = self.header.len() as u64 + counter * encrypted;
+        let end = (at + encrypted).min(self.size);
         let mut chunk = vec![0; usize::try_from(end.saturating_sub(at)).unwrap_or_default()];
         read_exact_at(&*self.file, at, &mut chunk).map_err(io_error("reading", self.number))?;
         let number = u32::try_from(counter).map_err(|_| self.damaged(counter))?;
-        let opened = self.cipher.open_chunk(number, end == self.size, &self.header, &chunk);
+        let opened = self.cipher.decrypt_chunk(number, end == self.size, &self.header, &chunk);
         opened.map_err(|_| self.damaged(counter))
     }
 

@@ -64,7 +64,7 @@ impl Default for Timing {
 
 /// A manager's interfaces to everything outside itself.
 #[derive(Clone)]
-pub struct Seams {
+pub struct Dependencies {
     pub clock: Arc<dyn Clock>,
     pub random: Arc<dyn Random>,
     pub net: Arc<dyn Net>,

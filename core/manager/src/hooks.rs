@@ -175,7 +175,7 @@ pub struct SourceReply {
     /// After which time the login has to be renewed. `None` if it need not be.
     pub renew_after: Option<Duration>,
     /// When a login ends that cannot be renewed for ever, in Unix milliseconds. 0 if that is not known.
-    pub login_ends_at_ms: i64,
+    pub credentials_expire_at_ms: i64,
     /// From when on the source refuses the value that it has created, in Unix milliseconds.
     pub value_ends_at_ms: Option<i64>,
     pub sessions_ended: u32,

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use wardroom_ca::{CertificateFacts, IssueError, IssueRequest, KeyRequest, NodeFiles, Role, Root};
+use wardroom_ca::{CertificateInfo, IssueError, IssueRequest, KeyRequest, NodeFiles, Role, Root};
 use wardroom_keys::Random;
 use wardroom_keys::failpoint::is_planted;
 use wardroom_state::model::cluster::Cluster;
@@ -32,14 +32,14 @@ impl Issuer {
             root,
             roots_pem: std::iter::once(cluster.root_certificate.as_str()).chain(older).collect(),
             intermediates_pem: crossed.collect(),
-            life: Duration::from_millis(cluster.certificate_life_ms),
+            life: Duration::from_millis(cluster.certificate_lifetime_ms),
             state_index: 0,
         }
     }
 
     /// Issues certificates that have the index of `present`, from which their role is taken. Without the index, a
     /// manager that has missed the holder's promotion would take it for a worker, and refuse its entries.
-    fn replacing(self, present: Option<&CertificateFacts>) -> Self {
+    fn replacing(self, present: Option<&CertificateInfo>) -> Self {
         Self { state_index: present.map_or(0, |facts| facts.state_index), ..self }
     }
 
@@ -68,11 +68,11 @@ pub fn replacement(
     manager: &Manager,
     node_id: &str,
     role: Role,
-    present: Option<&CertificateFacts>,
+    present: Option<&CertificateInfo>,
     now_ms: i64,
     random: &dyn Random,
 ) -> Result<Option<(NodeFiles, Certificate)>, RootError> {
-    let is_refused = |facts: &CertificateFacts, cluster: &Cluster| {
+    let is_refused = |facts: &CertificateInfo, cluster: &Cluster| {
         let mut roots = cluster.retiring.iter().map(|root| &root.key_id).chain([&cluster.root_key_id]);
         let now_ms = if is_planted("issuer.only-expired") { now_ms.max(facts.not_before_ms) } else { now_ms };
         // Clusters that were created before certificates named their root have no key id.
@@ -86,8 +86,8 @@ pub fn replacement(
 }
 
 /// Converts a certificate's facts to the format of the state.
-pub fn recorded(facts: CertificateFacts, key_fingerprint: String) -> Certificate {
-    let CertificateFacts { fingerprint, not_before_ms, not_after_ms, issuer, state_index: _ } = facts;
+pub fn recorded(facts: CertificateInfo, key_fingerprint: String) -> Certificate {
+    let CertificateInfo { fingerprint, not_before_ms, not_after_ms, issuer, state_index: _ } = facts;
     Certificate { fingerprint, key_fingerprint, issuer, not_before_ms, not_after_ms }
 }
 

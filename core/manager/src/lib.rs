@@ -6,7 +6,7 @@
 //!                                              └─────> reconcile ─> propose      on the leader only
 //! ```
 //!
-//! All I/O goes through [`Seams`], so that a test can replay a whole cluster in one thread from a seed.
+//! All I/O goes through [`Dependencies`], so that a test can replay a whole cluster in one thread from a seed.
 //!
 //! A part imports only parts that are listed after it.
 //!
@@ -69,7 +69,7 @@ mod tests;
 mod wire;
 mod worklist;
 
-pub use config::{ManagerConfig, Seams, Timing};
+pub use config::{Dependencies, ManagerConfig, Timing};
 pub use hooks::{
     AccountStep, AlertError, AlertRequest, Hooks, JobIssuer, NoHooks, OldValue, SourceOperation, SourceReply,
 };
@@ -82,8 +82,8 @@ pub use peer::lock_audit::LockEvent;
 pub use propose::forwarding::Proposer;
 pub use propose::local::Committed;
 pub use raft::{
-    ForceNewClusterError, InitializeError, Leadership, LostEntries, NO_LEADER, NewClusterPosition, NewClusterSource,
-    OpenError, ProposeError, SnapshotGone, StopReason, force_new_cluster,
+    CipherError, ForceNewClusterError, InitializeError, Leadership, LostEntries, NO_LEADER, NewClusterPosition,
+    NewClusterSource, ProposeError, SnapshotGone, StopReason, force_new_cluster,
 };
 pub use replica::{Applied, Replica};
 pub use root_ca::{RootError, open as open_root};

@@ -2,11 +2,11 @@
 
 use wardroom_api::NEW_VALUE;
 use wardroom_ca::ForeignCertificate;
-use wardroom_keys::{Placeholder, SealContext, SecretBytes};
+use wardroom_keys::{Placeholder, SecretBytes, ValueContext};
 use wardroom_state::State;
 use wardroom_state::command::{Command, NewVersion};
 use wardroom_state::model::ids::{SecretId, VersionId};
-use wardroom_state::model::secret::{SealedValue, Secret, Template, ValueEnd};
+use wardroom_state::model::secret::{EncryptedValue, Secret, Template, ValueEnd};
 use wardroom_state::validate::{CONFIG, SOURCE};
 
 use crate::context::Context;
@@ -14,15 +14,15 @@ use crate::wire::error::Failure;
 use crate::wire::value_origin::ValueOrigin;
 
 /// Encrypts a value as a new version of the secret.
-pub(crate) fn seal(context: &Context, secret: &SecretId, value: &SecretBytes, origin: ValueOrigin) -> NewVersion {
+pub(crate) fn encrypt(context: &Context, secret: &SecretId, value: &SecretBytes, origin: ValueOrigin) -> NewVersion {
     let id = origin.version_id(context.new_id());
-    let names = SealContext { cluster: &context.config.cluster_id, secret: secret.as_str(), version: id.as_str() };
-    let sealed = context.keyring.sealing_root().seal(&*context.random, &names, value);
+    let names = ValueContext { cluster: &context.config.cluster_id, secret: secret.as_str(), version: id.as_str() };
+    let encrypted = context.keyring.master_key().encrypt(&*context.random, &names, value);
     NewVersion {
         size: u32::try_from(value.len()).expect("validated sizes are below 512000"),
-        sealed: SealedValue::new(&sealed.wrapped_key, &sealed.ciphertext, sealed.key_check),
-        receipt_digest: sealed.receipt_digest,
-        fingerprint: sealed.fingerprint,
+        encrypted: EncryptedValue::new(&encrypted.wrapped_key, &encrypted.ciphertext, encrypted.key_check),
+        receipt_digest: encrypted.receipt_digest,
+        fingerprint: encrypted.fingerprint,
         id,
     }
 }
@@ -100,11 +100,12 @@ pub(super) fn open(
     context: &Context,
     secret: &SecretId,
     version: &VersionId,
-    sealed: &SealedValue,
+    encrypted: &EncryptedValue,
 ) -> Result<SecretBytes, Failure> {
-    let names = SealContext { cluster: &context.config.cluster_id, secret: secret.as_str(), version: version.as_str() };
-    let root = context.keyring.sealing_root();
-    let opened = root.open(&names, sealed.wrapped_key(), sealed.ciphertext());
+    let names =
+        ValueContext { cluster: &context.config.cluster_id, secret: secret.as_str(), version: version.as_str() };
+    let root = context.keyring.master_key();
+    let opened = root.open(&names, encrypted.wrapped_key(), encrypted.ciphertext());
     let opened = opened.map_err(|error| Failure::precondition(error.to_string()))?;
     Ok(opened.value)
 }

@@ -4,7 +4,7 @@
 //! All decisions follow from the reads that workers report for each version, so a new leader decides the same.
 
 use wardroom_state::State;
-use wardroom_state::model::holding::{HoldingKey, HoldingState, Reading};
+use wardroom_state::model::file_record::{FileRecordKey, FileRecordState, Reading};
 use wardroom_state::model::secret::VersionState;
 use wardroom_state::model::service::{Executor, OnChange, Service};
 use wardroom_state::model::task::{SecretFile, Task, TaskState};
@@ -17,19 +17,19 @@ pub(crate) enum VersionInUse {
     /// The present version; read at this time (Unix milliseconds).
     Present(i64),
     /// An earlier version; read at this time.
-    Earlier(HoldingKey, i64),
+    Earlier(FileRecordKey, i64),
     /// Unknown, because the worker cannot see which programs read files.
     Unknown,
 }
 
 /// Since when the task has a receipt that matches the version of the file.
-pub(crate) fn proven_since_ms(state: &State, task: &Task, file: &SecretFile) -> Option<i64> {
-    let (_, holding) = state.holdings_of_task(&task.id).find(|(key, _)| key.is_of(file))?;
-    (holding.state == HoldingState::Present && holding.proven).then_some(holding.since_ms)
+pub(crate) fn verified_since_ms(state: &State, task: &Task, file: &SecretFile) -> Option<i64> {
+    let (_, file_record) = state.file_records_of_task(&task.id).find(|(key, _)| key.is_of(file))?;
+    (file_record.state == FileRecordState::Present && file_record.verified).then_some(file_record.since_ms)
 }
 
 pub(crate) fn uses(state: &State, task: &Task, file: &SecretFile) -> VersionInUse {
-    let is_present = |key: &HoldingKey| key.secret == file.secret && key.version == file.version;
+    let is_present = |key: &FileRecordKey| key.secret == file.secret && key.version == file.version;
     uses_at(state, task, &file.target, is_present)
 }
 
@@ -38,13 +38,13 @@ pub(crate) fn will_use(state: &State, task: &Task, target: &str) -> VersionInUse
     uses_at(state, task, target, |_| false)
 }
 
-fn uses_at(state: &State, task: &Task, target: &str, is_present: impl Fn(&HoldingKey) -> bool) -> VersionInUse {
+fn uses_at(state: &State, task: &Task, target: &str, is_present: impl Fn(&FileRecordKey) -> bool) -> VersionInUse {
     if state.syncs_swarm(task) {
         // It has no program. The Swarm's containers never change their version, and are known from the copies.
         return VersionInUse::None;
     }
-    let versions = state.holdings_of_task(&task.id).filter(|(key, _)| key.target == target);
-    let versions: Vec<(&HoldingKey, Option<Reading>)> = versions.map(|(key, _)| (key, state.reading(key))).collect();
+    let versions = state.file_records_of_task(&task.id).filter(|(key, _)| key.target == target);
+    let versions: Vec<(&FileRecordKey, Option<Reading>)> = versions.map(|(key, _)| (key, state.reading(key))).collect();
     let reads = versions.iter().filter_map(|(key, reading)| match reading {
         Some(Reading::Read(at_ms)) => Some((*at_ms, is_present(key), *key)),
         _ => None,
@@ -80,13 +80,13 @@ pub(crate) fn replace_at_ms(state: &State, service: &Service, task: &Task, file:
     if task.status.state != TaskState::Running || !may_use_old_value(state, service, task, file) {
         return None;
     }
-    let since_ms = proven_since_ms(state, task, file)?.max(task.status.running_since_ms);
+    let since_ms = verified_since_ms(state, task, file)?.max(task.status.running_since_ms);
     Some(since_ms.saturating_add_unsigned(service.spec.update.monitor_ms))
 }
 
 /// Whether the program uses a version whose rotation was rolled back.
 pub(crate) fn uses_failed_version(state: &State, task: &Task) -> bool {
-    let failed = |key: &HoldingKey| {
+    let failed = |key: &FileRecordKey| {
         let version = state.version(&key.secret, key.version);
         version.is_some_and(|version| version.state == VersionState::Failed)
     };

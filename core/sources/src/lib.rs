@@ -124,7 +124,7 @@ impl Sources {
     }
 
     /// When the source's login ends, in Unix milliseconds, if its last use has shown that it does.
-    pub fn login_ends_at_ms(&self, definition: &Definition) -> Option<i64> {
+    pub fn credentials_expire_at_ms(&self, definition: &Definition) -> Option<i64> {
         self.logins.end(definition).map(jiff::Timestamp::as_millisecond)
     }
 

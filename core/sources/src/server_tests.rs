@@ -177,8 +177,8 @@ async fn deleted_and_forbidden_values_have_different_errors() {
     let forbidden = &[OWN, ("mounts", 403, FORBIDDEN), ("GET", 403, FORBIDDEN)];
     let why = asked(Kind::Vault, TOKEN, "kv/app", forbidden).await.unwrap_err();
     assert!(why.contains("are not allowed to read kv/data/app, or the mount does not exist"), "{why}");
-    let sealed = &[("GET", 503, r#"{"errors":["Vault is sealed"]}"#)];
-    let why = asked(Kind::Vault, TOKEN, "kv/app", sealed).await.unwrap_err();
+    let encrypted = &[("GET", 503, r#"{"errors":["Vault is sealed"]}"#)];
+    let why = asked(Kind::Vault, TOKEN, "kv/app", encrypted).await.unwrap_err();
     assert_eq!(why, "the server is sealed or in maintenance: Vault is sealed");
 }
 

@@ -16,7 +16,7 @@ use zeroize::Zeroizing;
 use crate::{Definition, Key, Kind, SourceError, shown};
 
 /// Ten years.
-const AUTHORITY_LIFE: Duration = Duration::from_secs(10 * 365 * 86_400);
+const AUTHORITY_LIFETIME: Duration = Duration::from_secs(10 * 365 * 86_400);
 /// Certificates begin this long in the past, because programs' clocks may be behind.
 const BACKDATE: Duration = Duration::from_secs(3_600);
 
@@ -34,7 +34,7 @@ fn params(name: &str, life: Duration) -> CertificateParams {
 /// Creates a CA, and returns its certificate and key in PEM.
 pub fn authority(name: &str) -> Result<Zeroizing<String>, rcgen::Error> {
     let key = KeyPair::generate()?;
-    let mut params = params(&format!("{name} (services)"), AUTHORITY_LIFE);
+    let mut params = params(&format!("{name} (services)"), AUTHORITY_LIFETIME);
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     let certificate = params.self_signed(&key)?.pem();

@@ -1,7 +1,7 @@
 //! Defines events, which name the objects that a command has changed. Subscribers read the objects' content from the
 //! state at that index.
 
-use crate::model::holding::HoldingKey;
+use crate::model::file_record::FileRecordKey;
 use crate::model::ids::{NodeId, OperatorId, RotationId, SecretId, ServiceId, TaskId};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,7 +27,7 @@ pub enum ObjectKey {
     Service(ServiceId),
     Task(TaskId),
     Rotation(RotationId),
-    Holding(HoldingKey),
+    FileRecord(FileRecordKey),
     Monitoring,
     Teams,
     /// By sequence.

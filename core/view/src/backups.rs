@@ -33,9 +33,9 @@ pub fn surplus<'a>(
     keep: u32,
     held_since_ms: i64,
 ) -> impl Iterator<Item = &'a BackupRecord> {
-    let is_there = move |backup: &&BackupRecord| Path::new(&backup.file).parent() == Some(Path::new(folder));
+    let exists = move |backup: &&BackupRecord| Path::new(&backup.file).parent() == Some(Path::new(folder));
     let own = backups.iter().rev().filter(move |backup| backup.scheduled && backup.at_ms > held_since_ms);
-    own.filter(is_there).skip(keep as usize)
+    own.filter(exists).skip(keep as usize)
 }
 
 /// A backup that contains a value. Whoever has its key can read the value there, whatever the cluster has erased since.
@@ -130,7 +130,7 @@ pub fn revoked_values<'a>(records: impl Iterator<Item = &'a AuditRecord>) -> Vec
 
 /// When the managers deleted the value. A revoked version counts as destroyed only later, with the last receipt.
 fn deleted_at_ms(view: &ClusterView, secret: &Secret, version: &Version, records: &[&AuditRecord]) -> i64 {
-    if secrets::is_sealed(view, &secret.id, version.number) || version.state_since_ms == 0 {
+    if secrets::is_encrypted(view, &secret.id, version.number) || version.state_since_ms == 0 {
         return i64::MAX;
     }
     let revokes_it = |record: &AuditRecord| match record.event() {

@@ -139,7 +139,7 @@ fn by_person(key: String, name: String, at_ms: i64, what: &str, about: About) ->
 
 fn of_operators(view: &ClusterView) -> impl Iterator<Item = Due> {
     view.operators.values().filter_map(|operator| {
-        let (_, ends_ms) = members::operator_life(operator);
+        let (_, ends_ms) = members::operator_lifetime(operator);
         let what =
             if operator.role() == OperatorRole::Runner { "the token expires" } else { "the certificate expires" };
         let name = format!("{} {}", members::operator_role(operator), operator.name);
@@ -151,7 +151,7 @@ fn of_operators(view: &ClusterView) -> impl Iterator<Item = Due> {
 fn of_sources(view: &ClusterView) -> impl Iterator<Item = Due> {
     Source::all(view).into_iter().filter_map(|source| {
         let name = source.name();
-        let at_ms = source.login_ends_at_ms()?;
+        let at_ms = source.credentials_expire_at_ms()?;
         let due = by_person(
             format!("source/{name}"),
             format!("source {name}"),

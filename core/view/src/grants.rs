@@ -42,14 +42,15 @@ pub fn version(secret: &Secret, grant: &Grant) -> u32 {
 }
 
 /// How many of these tasks have that version in the grant's file, confirmed by their workers.
-pub fn proven(view: &ClusterView, tasks: &[&Task], grant: &Grant, version: u32) -> usize {
+pub fn verified(view: &ClusterView, tasks: &[&Task], grant: &Grant, version: u32) -> usize {
     let is_wanted =
         |file: &SecretFile| (&file.secret_id, &file.target, file.version) == (&grant.secret_id, &grant.target, version);
-    let has_it = |task: &&&Task| task.files.iter().any(|file| is_wanted(file) && secrets::is_proved(view, task, file));
+    let has_it =
+        |task: &&&Task| task.files.iter().any(|file| is_wanted(file) && secrets::is_verified(view, task, file));
     tasks.iter().filter(has_it).count()
 }
 
 /// Whether there are tasks, and all of them have the confirmed version.
 pub fn is_settled(view: &ClusterView, tasks: &[&Task], grant: &Grant, version: u32) -> bool {
-    !tasks.is_empty() && proven(view, tasks, grant, version) == tasks.len()
+    !tasks.is_empty() && verified(view, tasks, grant, version) == tasks.len()
 }

@@ -59,13 +59,13 @@ pub fn managers(view: &ClusterView) -> Vec<Manager<'_>> {
                 .filter(|matched| *matched > 0);
             let last = leader.map_or(0, |leader| leader.last_index);
             let has = matched.or(status.map(|status| status.last_index)).unwrap_or(last);
-            let silent = view.lost_managers.get(&node.id).map(String::as_str);
+            let unreachable = view.lost_managers.get(&node.id).map(String::as_str);
             Manager {
                 node,
                 status,
-                lost: silent,
+                lost: unreachable,
                 lag: last.saturating_sub(has),
-                is_stalled: silent.is_none()
+                is_stalled: unreachable.is_none()
                     && !learns(view, node)
                     && leader.is_some_and(|it| it.stalled.contains(&node.id)),
                 learns: learns(view, node),

@@ -1,6 +1,6 @@
 //! Finds nodes that change role, certificates from older roots, and facts about join tokens.
 
-use wardroom_api::v1::{JoinTokenFacts, Node, NodeState, Operator, OperatorRole, Role, Task, TaskState};
+use wardroom_api::v1::{JoinTokenInfo, Node, NodeState, Operator, OperatorRole, Role, Task, TaskState};
 use wardroom_api::{ClusterView, Word};
 
 use crate::managers;
@@ -37,12 +37,12 @@ pub enum RaftStatus {
 
 pub fn manager_status(view: &ClusterView, node: &Node) -> RaftStatus {
     let status = view.managers.get(&node.id);
-    let silent = view.lost_managers.contains_key(&node.id);
+    let unreachable = view.lost_managers.contains_key(&node.id);
     let is_manager = node.role() == Role::Manager;
     match status {
         _ if !is_manager && node.desired_role() != Role::Manager => RaftStatus::Worker,
-        _ if silent && is_manager => RaftStatus::Unreachable,
-        Some(status) if status.role == "learner" && !silent => RaftStatus::Learner,
+        _ if unreachable && is_manager => RaftStatus::Unreachable,
+        Some(status) if status.role == "learner" && !unreachable => RaftStatus::Learner,
         Some(status) if status.role == "leader" && is_manager && !view.has_lost_quorum() => RaftStatus::Leader,
         Some(_) if is_manager => RaftStatus::Voter,
         None if is_manager && !managers::learns(view, node) => RaftStatus::Unknown,
@@ -76,12 +76,12 @@ pub fn is_lost_runner(node: &Node) -> bool {
 }
 
 /// Whether the node does not answer, as a manager or as a worker.
-pub fn is_silent(view: &ClusterView, node: &Node) -> bool {
+pub fn is_node_unreachable(view: &ClusterView, node: &Node) -> bool {
     is_down(node) || view.lost_managers.contains_key(&node.id)
 }
 
 /// The known facts about the join token for a role.
-pub fn join_token(view: &ClusterView, role: Role) -> Option<&JoinTokenFacts> {
+pub fn join_token(view: &ClusterView, role: Role) -> Option<&JoinTokenInfo> {
     let cluster = view.cluster.as_ref()?;
     cluster.join_tokens.iter().find(|facts| facts.role() == role)
 }
@@ -101,7 +101,7 @@ pub fn comes_in_with(operator: &Operator) -> String {
 }
 
 /// From when until when the operator's certificate is valid, or the token of a runner.
-pub fn operator_life(operator: &Operator) -> (i64, i64) {
+pub fn operator_lifetime(operator: &Operator) -> (i64, i64) {
     match operator.role() {
         OperatorRole::Runner => (operator.created_at_ms, operator.ends_at_ms),
         _ => (operator.certificate_not_before_ms, operator.certificate_not_after_ms),
@@ -157,9 +157,9 @@ mod tests {
         assert_eq!(manager_status(&heard("learner"), &promoted), RaftStatus::Learner);
         assert_eq!(manager_status(&ClusterView::default(), &promoted), RaftStatus::Waiting);
         assert_eq!(manager_status(&heard("leader"), &node(Role::Worker, Role::Worker)), RaftStatus::Worker);
-        let mut silent = heard("follower");
-        silent.lost_managers.insert("n".into(), "no answer".into());
-        assert_eq!(manager_status(&silent, &manager), RaftStatus::Unreachable);
+        let mut unreachable = heard("follower");
+        unreachable.lost_managers.insert("n".into(), "no answer".into());
+        assert_eq!(manager_status(&unreachable, &manager), RaftStatus::Unreachable);
     }
 
     #[test]

@@ -30,7 +30,7 @@ pub fn kept<'a>(view: &ClusterView, rotations: impl IntoIterator<Item = &'a Rota
 pub fn stored_version(view: &ClusterView, rotation: &Rotation) -> Option<u32> {
     let secret = view.secrets.get(&rotation.secret_id)?;
     let same = secret.versions_with_value_of(secret.version(rotation.from)?).map(|version| version.number);
-    same.rev().find(|number| *number < rotation.to && secrets::is_sealed(view, &secret.id, *number))
+    same.rev().find(|number| *number < rotation.to && secrets::is_encrypted(view, &secret.id, *number))
 }
 
 /// From when on it is a problem that the old value of an ended rotation still exists. Until then, it may just be being
@@ -142,11 +142,11 @@ pub fn obstacles(view: &ClusterView, secret: &Secret, version: u32, now_ms: i64)
         }
     }
     let holds = |node_id: &str| {
-        let mut held = secrets::holdings_on(view, node_id);
+        let mut held = secrets::file_records_on(view, node_id);
         held.any(|it| it.secret_id == secret.id && it.version == version && secrets::is_in_memory(it))
     };
-    let silent = view.nodes.values().filter(|node| members::is_down(node) && holds(&node.id));
-    found.extend(silent.map(|node| Obstacle::UnreachableNode(format::node_name(view, node))));
+    let unreachable = view.nodes.values().filter(|node| members::is_down(node) && holds(&node.id));
+    found.extend(unreachable.map(|node| Obstacle::UnreachableNode(format::node_name(view, node))));
     for credential in credentials::unfinished(secret) {
         if credential.version != version || !credentials::works(&credential) {
             continue;

@@ -3,20 +3,20 @@
 use std::collections::BTreeMap;
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{Executor, Holding, HoldingState, Reading, ServiceSpec, Task};
+use wardroom_api::v1::{Executor, FileRecord, FileRecordState, Reading, ServiceSpec, Task};
 
 use crate::secrets;
 
 /// The values that the task's program uses: the version that it has read last from each file, also inside a
 /// template.
-pub fn used<'a>(view: &'a ClusterView, task: &Task) -> Vec<&'a Holding> {
-    let mut last: BTreeMap<&str, &Holding> = BTreeMap::new();
+pub fn used<'a>(view: &'a ClusterView, task: &Task) -> Vec<&'a FileRecord> {
+    let mut last: BTreeMap<&str, &FileRecord> = BTreeMap::new();
     let hook = view.services.get(&task.service_id).and_then(|it| it.spec.as_ref()?.run.as_ref()?.reload.as_ref());
     // Such a unit is stopped before a file is erased, so it keeps nothing that it has read before.
     let is_restarted = hook.is_some_and(|hook| hook.restarted_unit().is_some());
-    let is_kept = |holding: &Holding| !is_restarted || holding.state() != HoldingState::Erased;
-    let holdings = secrets::holdings_of(view, task).chain(secrets::insertions_of(view, task));
-    for read in holdings.filter(|it| it.reading() == Reading::Read && is_kept(it)) {
+    let is_kept = |file_record: &FileRecord| !is_restarted || file_record.state() != FileRecordState::Erased;
+    let file_records = secrets::file_records_of(view, task).chain(secrets::insertions_of(view, task));
+    for read in file_records.filter(|it| it.reading() == Reading::Read && is_kept(it)) {
         let known = last.entry(&read.target).or_insert(read);
         if read.read_at_ms >= known.read_at_ms {
             *known = read;
@@ -26,7 +26,7 @@ pub fn used<'a>(view: &'a ClusterView, task: &Task) -> Vec<&'a Holding> {
 }
 
 /// The version that the task's program has read last from `target`.
-pub fn version_in_use<'a>(view: &'a ClusterView, task: &Task, target: &str) -> Option<&'a Holding> {
+pub fn version_in_use<'a>(view: &'a ClusterView, task: &Task, target: &str) -> Option<&'a FileRecord> {
     used(view, task).into_iter().find(|read| read.target == target)
 }
 
@@ -41,7 +41,7 @@ pub(super) fn renewal(spec: &ServiceSpec, secret: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use wardroom_api::v1::{Grant, HoldingState, Secret, SecretFile, Service, TaskState, UpdateState, UpdateStatus};
+    use wardroom_api::v1::{FileRecordState, Grant, Secret, SecretFile, Service, TaskState, UpdateState, UpdateStatus};
 
     use super::*;
     use crate::attention::attention;
@@ -50,7 +50,7 @@ mod tests {
 
     /// A view in which the program of `web` has read version 1, and also version 2 if `has_read`.
     fn view(has_read: bool) -> ClusterView {
-        let holding = |version, state: HoldingState, read_at_ms: i64| Holding {
+        let file_record = |version, state: FileRecordState, read_at_ms: i64| FileRecord {
             node_id: "n".into(),
             task_id: "t".into(),
             secret_id: "x".into(),
@@ -58,13 +58,14 @@ mod tests {
             target: "db".into(),
             state: state.into(),
             since_ms: ROTATED,
-            proven: state == HoldingState::Present,
+            verified: state == FileRecordState::Present,
             reading: if read_at_ms > 0 { Reading::Read } else { Reading::Watched }.into(),
             read_at_ms,
-            ..Holding::default()
+            ..FileRecord::default()
         };
         let read_at_ms = if has_read { ROTATED + 1 } else { 0 };
-        let holdings = [holding(1, HoldingState::Erased, 5), holding(2, HoldingState::Present, read_at_ms)];
+        let file_records =
+            [file_record(1, FileRecordState::Erased, 5), file_record(2, FileRecordState::Present, read_at_ms)];
         let task = Task {
             id: "t".into(),
             name: "web.1".into(),
@@ -90,7 +91,7 @@ mod tests {
             tasks: [("t".to_owned(), task)].into(),
             services: [("s".to_owned(), service)].into(),
             secrets: [("x".to_owned(), secret)].into(),
-            holdings: holdings.map(|holding| (holding.id(), holding)).into(),
+            file_records: file_records.map(|file_record| (file_record.id(), file_record)).into(),
             ..ClusterView::default()
         }
     }

@@ -39,8 +39,9 @@ pub fn blocking_node<'a>(view: &'a ClusterView, rotation: &Rotation) -> Option<&
     if rotation.phase() != RotationPhase::RollingBack || keys::is_docker_swarm(view) {
         return None;
     }
-    let owed = view.holdings_of_secret(&rotation.secret_id).filter(|it| it.owed && it.version == rotation.to);
-    owed.filter_map(|holding| view.nodes.get(&holding.node_id)).find(|node| members::is_down(node))
+    let erasure_pending =
+        view.file_records_of_secret(&rotation.secret_id).filter(|it| it.erasure_pending && it.version == rotation.to);
+    erasure_pending.filter_map(|file_record| view.nodes.get(&file_record.node_id)).find(|node| members::is_down(node))
 }
 
 /// The numbers of tasks, of those that have the confirmed new version, and of those that have also stayed healthy with
@@ -48,13 +49,13 @@ pub fn blocking_node<'a>(view: &'a ClusterView, rotation: &Rotation) -> Option<&
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Count {
     pub tasks: u64,
-    pub proven: u64,
+    pub verified: u64,
     pub settled: u64,
 }
 
 pub fn count(rotation: &Rotation) -> Count {
     let sum = |number: fn(&RotationProgress) -> u32| rotation.services.iter().map(|it| u64::from(number(it))).sum();
-    Count { tasks: sum(|it| it.tasks), proven: sum(|it| it.proven), settled: sum(|it| it.settled) }
+    Count { tasks: sum(|it| it.tasks), verified: sum(|it| it.verified), settled: sum(|it| it.settled) }
 }
 
 /// The tasks that a rotation is done with, of a total that does not change while tasks are replaced.
@@ -81,7 +82,7 @@ pub fn progress(view: &ClusterView, rotation: &Rotation) -> Progress {
 pub fn service_progress(view: &ClusterView, rotation: &Rotation, part: &RotationProgress) -> Progress {
     let spec = view.services.get(&part.service_id).and_then(|service| service.spec.as_ref());
     let Some(spec) = spec.filter(|spec| is_running(rotation) && !spec.one_off) else {
-        return Progress { done: part.proven.into(), monitored: 0, tasks: part.tasks.into() };
+        return Progress { done: part.verified.into(), monitored: 0, tasks: part.tasks.into() };
     };
     let tasks = if spec.global {
         let concerned = view
@@ -92,7 +93,7 @@ pub fn service_progress(view: &ClusterView, rotation: &Rotation, part: &Rotation
     } else {
         spec.replicas.into()
     };
-    let delivered = u64::from(part.proven).min(tasks);
+    let delivered = u64::from(part.verified).min(tasks);
     let done = if may_replace_tasks(view, rotation, spec) { u64::from(part.settled).min(tasks) } else { delivered };
     Progress { done, monitored: delivered.saturating_sub(done), tasks }
 }
@@ -136,9 +137,9 @@ mod tests {
         let (rolling, verifying) = (RotationPhase::Rolling, RotationPhase::Verifying);
         let reports =
             [(rolling, 6, 6, 0), (rolling, 3, 3, 0), (rolling, 6, 6, 3), (rolling, 3, 3, 3), (verifying, 6, 6, 3)];
-        let shown = reports.map(|(phase, tasks, proven, settled)| {
+        let shown = reports.map(|(phase, tasks, verified, settled)| {
             let part =
-                RotationProgress { service_id: "s".into(), tasks, proven, settled, ..RotationProgress::default() };
+                RotationProgress { service_id: "s".into(), tasks, verified, settled, ..RotationProgress::default() };
             let rotation =
                 Rotation { secret_id: "x".into(), phase: phase.into(), services: vec![part], ..Rotation::default() };
             let Progress { done, monitored, tasks } = progress(&view, &rotation);

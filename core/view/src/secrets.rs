@@ -2,7 +2,7 @@
 
 use wardroom_api::v1::schedule::Source;
 use wardroom_api::v1::{
-    Executor, Grant, Holding, HoldingState, Secret, SecretFile, Service, Task, TaskState, Version, VersionState,
+    Executor, FileRecord, FileRecordState, Grant, Secret, SecretFile, Service, Task, TaskState, Version, VersionState,
 };
 use wardroom_api::{ClusterView, Grouped};
 
@@ -147,60 +147,62 @@ pub fn created_at_ms(secret: &Secret) -> i64 {
 }
 
 /// Whether the task's worker has confirmed this version in this file.
-pub fn is_proved(view: &ClusterView, task: &Task, file: &SecretFile) -> bool {
-    holding(view, task, file).is_some_and(is_proof)
+pub fn is_verified(view: &ClusterView, task: &Task, file: &SecretFile) -> bool {
+    file_record(view, task, file).is_some_and(is_proof)
 }
 
 /// The definition of "proved": the worker's digest of the file matches the sealed value, and the file was not revoked
-/// since. A Docker Swarm sends no digests, so its report counts, and [`proved`] returns another word.
-pub fn is_proof(holding: &Holding) -> bool {
-    (holding.proven || holding.told) && !holding.owed && holding.state() == HoldingState::Present
+/// since. A Docker Swarm sends no digests, so its report counts, and [`verified`] returns another word.
+pub fn is_proof(file_record: &FileRecord) -> bool {
+    (file_record.verified || file_record.told)
+        && !file_record.erasure_pending
+        && file_record.state() == FileRecordState::Present
 }
 
 /// The word for a file for which [`is_proof`] is true.
-pub fn proved(view: &ClusterView) -> &'static str {
+pub fn verified(view: &ClusterView) -> &'static str {
     if keys::is_docker_swarm(view) { "present" } else { "verified" }
 }
 
 /// The words for a file for which [`is_proof`] is not true yet.
-pub fn not_proved(view: &ClusterView) -> &'static str {
+pub fn not_verified(view: &ClusterView) -> &'static str {
     if keys::is_docker_swarm(view) { "not present yet" } else { "not verified yet" }
 }
 
 /// The last report of the task's worker about this version in this file.
-pub fn holding<'a>(view: &'a ClusterView, task: &Task, file: &SecretFile) -> Option<&'a Holding> {
+pub fn file_record<'a>(view: &'a ClusterView, task: &Task, file: &SecretFile) -> Option<&'a FileRecord> {
     let SecretFile { secret_id, version, target, .. } = file;
-    view.holdings.get(&format!("{}/{}/{secret_id}/{version}/{target}", task.node_id, task.id))
+    view.file_records.get(&format!("{}/{}/{secret_id}/{version}/{target}", task.node_id, task.id))
 }
 
-pub fn holdings_on<'a>(view: &'a ClusterView, node_id: &str) -> impl Iterator<Item = &'a Holding> + use<'a> {
-    below(&view.holdings, format!("{node_id}/"))
+pub fn file_records_on<'a>(view: &'a ClusterView, node_id: &str) -> impl Iterator<Item = &'a FileRecord> + use<'a> {
+    below(&view.file_records, format!("{node_id}/"))
 }
 
 /// The current and past holdings of a task.
-pub fn holdings_of<'a>(view: &'a ClusterView, task: &Task) -> impl Iterator<Item = &'a Holding> + use<'a> {
-    below(&view.holdings, format!("{}/{}/", task.node_id, task.id))
+pub fn file_records_of<'a>(view: &'a ClusterView, task: &Task) -> impl Iterator<Item = &'a FileRecord> + use<'a> {
+    below(&view.file_records, format!("{}/{}/", task.node_id, task.id))
 }
 
 /// The current and past holdings of the values that the task's templates have inserted.
-pub fn insertions_of<'a>(view: &'a ClusterView, task: &Task) -> impl Iterator<Item = &'a Holding> + use<'a> {
+pub fn insertions_of<'a>(view: &'a ClusterView, task: &Task) -> impl Iterator<Item = &'a FileRecord> + use<'a> {
     below(&view.insertions, format!("{}/{}/", task.node_id, task.id))
 }
 
 /// The holdings whose key has this prefix. Keys begin with the node, then the task.
-fn below(holdings: &Grouped<Holding>, prefix: String) -> impl Iterator<Item = &Holding> {
-    let from = holdings.range(prefix.clone()..);
-    from.take_while(move |(key, _)| key.starts_with(&prefix)).map(|(_, holding)| holding)
+fn below(file_records: &Grouped<FileRecord>, prefix: String) -> impl Iterator<Item = &FileRecord> {
+    let from = file_records.range(prefix.clone()..);
+    from.take_while(move |(key, _)| key.starts_with(&prefix)).map(|(_, file_record)| file_record)
 }
 
 /// Whether the file may be in memory. A failed holding may be one that could not be erased.
-pub fn is_in_memory(holding: &Holding) -> bool {
-    matches!(holding.state(), HoldingState::Present | HoldingState::Failed)
-        || (holding.owed && holding.state() != HoldingState::Erased)
+pub fn is_in_memory(file_record: &FileRecord) -> bool {
+    matches!(file_record.state(), FileRecordState::Present | FileRecordState::Failed)
+        || (file_record.erasure_pending && file_record.state() != FileRecordState::Erased)
 }
 
 /// Whether the managers still have the value of that version.
-pub fn is_sealed(view: &ClusterView, secret_id: &str, version: u32) -> bool {
+pub fn is_encrypted(view: &ClusterView, secret_id: &str, version: u32) -> bool {
     let versions = view.secrets.get(secret_id).into_iter().flat_map(|secret| &secret.versions);
     let mut known = versions.filter(|known| known.number == version);
     // A Docker Swarm does not report keys, and also stores revoked versions.
@@ -217,7 +219,7 @@ pub fn is_mounted(view: &ClusterView, service: &Service, grant: &Grant) -> bool 
         && tasks.all(|task| {
             let wanted =
                 task.files.iter().find(|file| file.secret_id == grant.secret_id && file.target == grant.target);
-            wanted.is_some_and(|file| is_proved(view, task, file))
+            wanted.is_some_and(|file| is_verified(view, task, file))
         })
 }
 

@@ -24,13 +24,13 @@ pub fn source_of(secret: &Secret) -> Option<&str> {
 }
 
 /// The name of the source whose login this secret is.
-pub fn name(login: &Secret) -> &str {
-    login.name.strip_prefix(SOURCE).unwrap_or(&login.name)
+pub fn name(credentials: &Secret) -> &str {
+    credentials.name.strip_prefix(SOURCE).unwrap_or(&credentials.name)
 }
 
 #[derive(Debug)]
 pub struct Source<'a> {
-    pub login: &'a Secret,
+    pub credentials: &'a Secret,
     /// Those of all managers since the login was stored, oldest first.
     pub checks: Vec<&'a SourceCheck>,
     /// Only the leader renews logins.
@@ -42,29 +42,29 @@ impl<'a> Source<'a> {
         format!("wardroom source add --replace {} {}", self.name(), self.kind())
     }
 
-    pub fn new(view: &'a ClusterView, login: &'a Secret) -> Self {
-        let is_it = |status: &&SourceStatus| status.name.eq_ignore_ascii_case(name(login));
-        let stored_ms = login.current_version().map_or(0, |version| version.created_at_ms);
+    pub fn new(view: &'a ClusterView, credentials: &'a Secret) -> Self {
+        let is_it = |status: &&SourceStatus| status.name.eq_ignore_ascii_case(name(credentials));
+        let stored_ms = credentials.current_version().map_or(0, |version| version.created_at_ms);
         let statuses = view.managers.values().flat_map(|manager| &manager.sources).filter(is_it);
         let checks = statuses.flat_map(|status| &status.checks).filter(|check| check.at_ms >= stored_ms);
         let mut checks: Vec<&SourceCheck> = checks.collect();
         checks.sort_by_key(|check| check.at_ms);
-        Self { login, checks, of_leader: view.leader().and_then(|leader| leader.sources.iter().find(is_it)) }
+        Self { credentials, checks, of_leader: view.leader().and_then(|leader| leader.sources.iter().find(is_it)) }
     }
 
     /// All sources, by name.
     pub fn all(view: &'a ClusterView) -> Vec<Self> {
-        let mut all: Vec<Self> = view.sources.values().map(|login| Self::new(view, login)).collect();
+        let mut all: Vec<Self> = view.sources.values().map(|credentials| Self::new(view, credentials)).collect();
         all.sort_by(|a, b| natural_order(a.name(), b.name()));
         all
     }
 
     pub fn name(&self) -> &'a str {
-        name(self.login)
+        name(self.credentials)
     }
 
     pub fn kind(&self) -> &'a str {
-        self.login.labels.get(KIND_LABEL).map_or("", String::as_str)
+        self.credentials.labels.get(KIND_LABEL).map_or("", String::as_str)
     }
 
     /// A CA and a program need none.
@@ -73,12 +73,12 @@ impl<'a> Source<'a> {
     }
 
     pub fn address(&self) -> &'a str {
-        self.login.labels.get(ADDRESS_LABEL).map_or("", String::as_str)
+        self.credentials.labels.get(ADDRESS_LABEL).map_or("", String::as_str)
     }
 
     /// Why the source cannot be used now, without its name.
     pub fn error(&self) -> Option<&'a str> {
-        let of_login = self.of_leader.map(|status| status.login_error.as_str());
+        let of_login = self.of_leader.map(|status| status.credentials_error.as_str());
         let of_check = self.checks.last().map(|check| check.error.as_str());
         let error = of_login.into_iter().chain(of_check).find(|error| !error.is_empty())?;
         Some(wardroom_api::cause_at_source(error).unwrap_or(error))
@@ -89,7 +89,7 @@ impl<'a> Source<'a> {
         self.checks.iter().rev().take_while(|check| !check.error.is_empty()).last().map(|check| check.at_ms)
     }
 
-    pub fn login_ends_at_ms(&self) -> Option<i64> {
-        self.of_leader.map(|status| status.login_ends_at_ms).filter(|at_ms| *at_ms > 0)
+    pub fn credentials_expire_at_ms(&self) -> Option<i64> {
+        self.of_leader.map(|status| status.credentials_expire_at_ms).filter(|at_ms| *at_ms > 0)
     }
 }

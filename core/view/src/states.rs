@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{
-    Change, Holding, HoldingState, Kind, NodeState, RotationPhase, Secret, Service, VersionState, WatchMessage, change,
-    watch_message,
+    Change, FileRecord, FileRecordState, Kind, NodeState, RotationPhase, Secret, Service, VersionState, WatchMessage,
+    change, watch_message,
 };
 
 use crate::secrets::{self, SecretState};
@@ -16,34 +16,42 @@ use crate::{old_values, rotations};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FileCounts {
     /// Files whose bytes the worker has confirmed.
-    pub proved: usize,
+    pub verified: usize,
     pub waiting: usize,
     /// Files that should be erased already.
-    pub owed: usize,
+    pub erasure_pending: usize,
 }
 
 impl FileCounts {
     /// One file. What is in use until the next version is proved is not being erased yet.
-    fn of(holding: &Holding, is_in_use: bool) -> Self {
+    fn of(file_record: &FileRecord, is_in_use: bool) -> Self {
         match () {
-            () if holding.owed && !is_in_use => Self { owed: 1, ..Self::default() },
-            () if secrets::is_proof(holding) => Self { proved: 1, ..Self::default() },
+            () if file_record.erasure_pending && !is_in_use => Self { erasure_pending: 1, ..Self::default() },
+            () if secrets::is_proof(file_record) => Self { verified: 1, ..Self::default() },
             () => Self { waiting: 1, ..Self::default() },
         }
     }
 
     pub fn sum(self) -> usize {
-        self.proved + self.waiting + self.owed
+        self.verified + self.waiting + self.erasure_pending
     }
 
     #[must_use]
     pub fn with(self, other: Self) -> Self {
-        Self { proved: self.proved + other.proved, waiting: self.waiting + other.waiting, owed: self.owed + other.owed }
+        Self {
+            verified: self.verified + other.verified,
+            waiting: self.waiting + other.waiting,
+            erasure_pending: self.erasure_pending + other.erasure_pending,
+        }
     }
 
     #[must_use]
     pub fn without(self, other: Self) -> Self {
-        Self { proved: self.proved - other.proved, waiting: self.waiting - other.waiting, owed: self.owed - other.owed }
+        Self {
+            verified: self.verified - other.verified,
+            waiting: self.waiting - other.waiting,
+            erasure_pending: self.erasure_pending - other.erasure_pending,
+        }
     }
 }
 
@@ -55,7 +63,7 @@ struct RelatedObjects {
     files: FileCounts,
     by_node: Vec<(String, FileCounts)>,
     /// The keys of the holdings whose erasure is not confirmed, and how each is counted.
-    owed: BTreeMap<String, FileCounts>,
+    erasure_pending: BTreeMap<String, FileCounts>,
     /// Whether its rotation is paused, if one is under way.
     rolling: Option<bool>,
     /// From when on it is a problem that a value exists that should be gone.
@@ -90,10 +98,10 @@ impl States {
     pub fn of(view: &ClusterView, now_ms: i64) -> Self {
         let mut states = Self::default();
         view.services.values().for_each(|service| states.service(service, true));
-        view.holdings.iter().for_each(|(key, holding)| states.holding(key, holding, true));
-        let owed = states.secrets.iter().filter(|(_, it)| !it.owed.is_empty()).map(|(id, _)| id);
+        view.file_records.iter().for_each(|(key, file_record)| states.file_record(key, file_record, true));
+        let erasure_pending = states.secrets.iter().filter(|(_, it)| !it.erasure_pending.is_empty()).map(|(id, _)| id);
         let rotated = view.rotations.values().map(|rotation| &rotation.secret_id);
-        let to_settle: BTreeSet<String> = owed.chain(rotated).cloned().collect();
+        let to_settle: BTreeSet<String> = erasure_pending.chain(rotated).cloned().collect();
         for id in to_settle {
             states.settle(view, &id);
         }
@@ -124,26 +132,26 @@ impl States {
     }
 
     /// Takes away what these objects say before they change, and adds it afterwards.
-    fn note(&mut self, view: &ClusterView, objects: &BTreeSet<(Kind, String)>, is_there: bool) {
+    fn note(&mut self, view: &ClusterView, objects: &BTreeSet<(Kind, String)>, exists: bool) {
         for (kind, id) in objects {
             match kind {
                 Kind::Secret => {
                     self.changed.insert(id.clone());
-                    self.new.extend((!is_there && !view.secrets.contains_key(id)).then(|| id.clone()));
+                    self.new.extend((!exists && !view.secrets.contains_key(id)).then(|| id.clone()));
                 }
                 Kind::Service => {
                     let Some(service) = view.services.get(id) else { continue };
-                    self.service(service, is_there);
+                    self.service(service, exists);
                     let grants = service.spec.iter().flat_map(|spec| &spec.grants);
                     self.changed.extend(grants.map(|grant| grant.secret_id.clone()));
                 }
                 Kind::Rotation => {
                     self.changed.extend(view.rotations.get(id).map(|rotation| rotation.secret_id.clone()));
                 }
-                Kind::Holding => {
-                    let Some(holding) = view.holdings.get(id) else { continue };
-                    self.holding(id, holding, is_there);
-                    self.changed.insert(holding.secret_id.clone());
+                Kind::FileRecord => {
+                    let Some(file_record) = view.file_records.get(id) else { continue };
+                    self.file_record(id, file_record, exists);
+                    self.changed.insert(file_record.secret_id.clone());
                 }
                 _ => {}
             }
@@ -154,36 +162,36 @@ impl States {
         self.secrets.entry(secret_id.to_owned()).or_default()
     }
 
-    fn service(&mut self, service: &Service, is_there: bool) {
+    fn service(&mut self, service: &Service, exists: bool) {
         for (grant, spec) in service.spec.iter().flat_map(|spec| spec.grants.iter().map(move |grant| (grant, spec))) {
-            set(&mut self.about(&grant.secret_id).readers, &spec.name, is_there);
+            set(&mut self.about(&grant.secret_id).readers, &spec.name, exists);
         }
     }
 
-    fn holding(&mut self, key: &str, holding: &Holding, is_there: bool) {
+    fn file_record(&mut self, key: &str, file_record: &FileRecord, exists: bool) {
         let none = FileCounts::default();
-        let one = FileCounts::of(holding, false);
-        match (holding.owed, is_there) {
-            (false, _) if holding.state() == HoldingState::Erased => {}
-            (false, true) => self.count(holding, none, one),
-            (false, false) => self.count(holding, one, none),
+        let one = FileCounts::of(file_record, false);
+        match (file_record.erasure_pending, exists) {
+            (false, _) if file_record.state() == FileRecordState::Erased => {}
+            (false, true) => self.count(file_record, none, one),
+            (false, false) => self.count(file_record, one, none),
             (true, true) => {
-                self.about(&holding.secret_id).owed.insert(key.to_owned(), one);
-                self.count(holding, none, one);
+                self.about(&file_record.secret_id).erasure_pending.insert(key.to_owned(), one);
+                self.count(file_record, none, one);
             }
             (true, false) => {
-                let counted = self.about(&holding.secret_id).owed.remove(key);
-                self.count(holding, counted.unwrap_or_default(), none);
+                let counted = self.about(&file_record.secret_id).erasure_pending.remove(key);
+                self.count(file_record, counted.unwrap_or_default(), none);
             }
         }
     }
 
     /// Replaces one file in the counts of its secret and its node.
-    fn count(&mut self, holding: &Holding, before: FileCounts, now: FileCounts) {
-        let id = &holding.secret_id;
-        let node = &holding.node_id;
+    fn count(&mut self, file_record: &FileRecord, before: FileCounts, now: FileCounts) {
+        let id = &file_record.secret_id;
+        let node = &file_record.node_id;
         let about = self.secrets.entry(id.clone()).or_default();
-        let was_proved = about.files.proved == about.files.sum();
+        let was_verified = about.files.verified == about.files.sum();
         let of_secret = about.by_node.iter_mut().find(|(known, _)| known == node).map(|(_, counts)| counts);
         match (of_secret, self.by_node.get_mut(node)) {
             (Some(of_secret), Some(of_node)) => {
@@ -206,9 +214,9 @@ impl States {
         if now.sum() == 0 {
             about.by_node.retain(|(_, counts)| counts.sum() > 0);
         }
-        let is_proved = about.files.proved == about.files.sum();
-        if is_proved != was_proved {
-            set(&mut self.unproved, id, !is_proved);
+        let is_verified = about.files.verified == about.files.sum();
+        if is_verified != was_verified {
+            set(&mut self.unproved, id, !is_verified);
         }
     }
 
@@ -226,19 +234,19 @@ impl States {
         let current = view.secrets.get(id).map(|secret| secret.current);
         let to_erase = kept.iter().filter(|it| it.phase() != RotationPhase::RolledBack || Some(it.from) != current);
         let reported = to_erase.map(|rotation| old_values::reported_from_ms(rotation)).min();
-        about.owed_from_ms = if about.owed.is_empty() { reported } else { Some(0) };
+        about.owed_from_ms = if about.erasure_pending.is_empty() { reported } else { Some(0) };
         set(&mut self.with_old_value, id, !kept.is_empty());
         // This version is in use until the next one is proved, unless it was revoked.
         let leaves = running.filter(|it| it.phase() != RotationPhase::RollingBack).map(|it| it.from);
-        let leaves = leaves.filter(|version| secrets::is_sealed(view, id, *version));
-        let mut owed = std::mem::take(&mut about.owed);
-        for (key, counted) in &mut owed {
-            if let Some(holding) = view.holdings.get(key) {
-                let now = FileCounts::of(holding, leaves == Some(holding.version));
-                self.count(holding, std::mem::replace(counted, now), now);
+        let leaves = leaves.filter(|version| secrets::is_encrypted(view, id, *version));
+        let mut erasure_pending = std::mem::take(&mut about.erasure_pending);
+        for (key, counted) in &mut erasure_pending {
+            if let Some(file_record) = view.file_records.get(key) {
+                let now = FileCounts::of(file_record, leaves == Some(file_record.version));
+                self.count(file_record, std::mem::replace(counted, now), now);
             }
         }
-        self.about(id).owed = owed;
+        self.about(id).erasure_pending = erasure_pending;
     }
 
     /// Determines the states of the secrets that have changed, or whose time has come. Returns their ids.
@@ -276,8 +284,8 @@ impl States {
             self.end_of.insert(id.clone(), at_ms);
             self.ends.insert((at_ms, id.clone()));
         }
-        let owed = self.secrets.get(id).and_then(|about| about.owed_from_ms);
-        let times = [owed, secrets::stale_from_ms(secret)];
+        let erasure_pending = self.secrets.get(id).and_then(|about| about.owed_from_ms);
+        let times = [erasure_pending, secrets::stale_from_ms(secret)];
         self.due.extend(times.into_iter().flatten().filter(|at| *at > now_ms).map(|at| (at, id.clone())));
     }
 
@@ -329,20 +337,26 @@ impl States {
     }
 
     /// The files on nodes that do not answer. This is what they said last, and may be wrong by now.
-    pub fn silent(&self, view: &ClusterView) -> FileCounts {
-        let silent = view.nodes.values().filter(|node| node.state() != NodeState::Ready);
-        silent.fold(FileCounts::default(), |sum, node| sum.with(self.files_of_node(&node.id)))
+    pub fn unreachable(&self, view: &ClusterView) -> FileCounts {
+        let unreachable = view.nodes.values().filter(|node| node.state() != NodeState::Ready);
+        unreachable.fold(FileCounts::default(), |sum, node| sum.with(self.files_of_node(&node.id)))
     }
 
     /// The erasures of a secret that its workers have not confirmed.
-    pub fn pending_erasures<'a>(&'a self, view: &'a ClusterView, secret_id: &str) -> impl Iterator<Item = &'a Holding> {
-        let owed = self.secrets.get(secret_id).into_iter().flat_map(|about| &about.owed);
-        owed.filter(|(_, counted)| counted.owed > 0).filter_map(|(key, _)| view.holdings.get(key))
+    pub fn pending_erasures<'a>(
+        &'a self,
+        view: &'a ClusterView,
+        secret_id: &str,
+    ) -> impl Iterator<Item = &'a FileRecord> {
+        let erasure_pending = self.secrets.get(secret_id).into_iter().flat_map(|about| &about.erasure_pending);
+        erasure_pending
+            .filter(|(_, counted)| counted.erasure_pending > 0)
+            .filter_map(|(key, _)| view.file_records.get(key))
     }
 }
 
-fn set(ids: &mut BTreeSet<String>, id: &str, is_there: bool) {
-    if !is_there {
+fn set(ids: &mut BTreeSet<String>, id: &str, exists: bool) {
+    if !exists {
         ids.remove(id);
     } else if !ids.contains(id) {
         ids.insert(id.to_owned());
@@ -381,10 +395,19 @@ mod tests {
                 Rotation { id, secret_id, from, phase, erases_old: is_even, ..Rotation::default() }.into()
             }
             _ => {
-                let state = [HoldingState::Present, HoldingState::Erased][usize::from(is_even)].into();
+                let state = [FileRecordState::Present, FileRecordState::Erased][usize::from(is_even)].into();
                 let node_id = format!("n{}", pick(48, 2));
-                let owed = pick(96, 2) == 0;
-                Holding { node_id, secret_id, version, state, owed, proven: true, ..Holding::default() }.into()
+                let erasure_pending = pick(96, 2) == 0;
+                FileRecord {
+                    node_id,
+                    secret_id,
+                    version,
+                    state,
+                    erasure_pending,
+                    verified: true,
+                    ..FileRecord::default()
+                }
+                .into()
             }
         };
         let removed = pick(192, 4) == 0;

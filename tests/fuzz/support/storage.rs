@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, LazyLock};
 
-use wardroom_keys::{Keyring, MemKeyStore, SealingRoot, SeededRandom, SharedKeyring};
+use wardroom_keys::{Keyring, MasterKey, MemKeyStore, SeededRandom, SharedKeyring};
 use wardroom_log::Identity;
 
 pub const CLUSTER: &str = "cluster";
@@ -19,7 +19,7 @@ pub fn random() -> Arc<SeededRandom> {
 pub fn keyring() -> Arc<SharedKeyring> {
     static KEYRING: LazyLock<Arc<SharedKeyring>> = LazyLock::new(|| {
         let random = random();
-        let keyring = Keyring::create(&*random, CLUSTER, NODE, &SealingRoot::generate(&*random), 0);
+        let keyring = Keyring::create(&*random, CLUSTER, NODE, &MasterKey::generate(&*random), 0);
         Arc::new(SharedKeyring::new(keyring, Arc::new(MemKeyStore::default())))
     });
     Arc::clone(&KEYRING)

@@ -68,7 +68,7 @@ fn written(mut input: &[u8]) -> MemDisk {
                 let next = Segment::new(segment.number + 1, segment.next_sequence, segment.chain, content);
                 std::mem::replace(&mut segment, next).store(&disk);
             }
-            kind => segment.seal(kind, content),
+            kind => segment.encrypt(kind, content),
         }
     }
     segment.store(&disk);
@@ -107,19 +107,19 @@ impl Segment {
         Self { number, epoch: dek.epoch(), cipher, next_sequence, chain, bytes }
     }
 
-    fn seal(&mut self, kind: u8, plaintext: &[u8]) {
+    fn encrypt(&mut self, kind: u8, plaintext: &[u8]) {
         let mut head = ((plaintext.len() + TAG_LEN) as u32).to_le_bytes().to_vec();
         head.push(kind);
         head.extend(self.epoch.to_le_bytes());
         head.extend(self.next_sequence.to_le_bytes());
         let mut nonce = [1; 24];
         nonce[..8].copy_from_slice(&self.next_sequence.to_le_bytes());
-        let sealed = self.cipher.seal(&nonce, &self.associated_data(&head), plaintext);
+        let encrypted = self.cipher.encrypt(&nonce, &self.associated_data(&head), plaintext);
         head.extend(nonce);
-        self.chain = self.cipher.chain(&self.chain, &head, &sealed[plaintext.len()..]);
+        self.chain = self.cipher.chain(&self.chain, &head, &encrypted[plaintext.len()..]);
         self.next_sequence += 1;
         self.bytes.extend(head);
-        self.bytes.extend(sealed);
+        self.bytes.extend(encrypted);
     }
 
     fn associated_data(&self, head: &[u8]) -> Vec<u8> {

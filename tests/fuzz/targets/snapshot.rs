@@ -20,13 +20,13 @@ fn run(input: &[u8]) {
     match input {
         [] => {}
         [0, file @ ..] => read_file(file.to_vec()),
-        [format @ 1..=3, plaintext @ ..] => read_file(sealed(u16::from(*format), plaintext)),
+        [format @ 1..=3, plaintext @ ..] => read_file(encrypted(u16::from(*format), plaintext)),
         [piece_bytes, state @ ..] => decode_state(state, usize::from(*piece_bytes)),
     }
 }
 
 /// Writes a file by `core/log/FORMAT.md`.
-fn sealed(format: u16, plaintext: &[u8]) -> Vec<u8> {
+fn encrypted(format: u16, plaintext: &[u8]) -> Vec<u8> {
     let dek = storage::keyring().dek();
     let mut header = b"WRDRSNAP".to_vec();
     header.extend(format.to_le_bytes());
@@ -39,7 +39,7 @@ fn sealed(format: u16, plaintext: &[u8]) -> Vec<u8> {
     let count = chunks.len();
     let mut file = header.clone();
     for (counter, chunk) in chunks.enumerate() {
-        file.extend(cipher.seal_chunk(counter as u32, counter + 1 == count, &header, chunk));
+        file.extend(cipher.encrypt_chunk(counter as u32, counter + 1 == count, &header, chunk));
     }
     file
 }

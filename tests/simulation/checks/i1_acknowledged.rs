@@ -68,7 +68,7 @@ impl Case<'_> {
         let Some(version) = secret.versions.get(&answer.version) else {
             return Some(format!("version {} is lost", answer.version));
         };
-        if version.sealed.is_none() {
+        if version.encrypted.is_none() {
             let newest = secret.versions.keys().next_back().copied().unwrap_or(0);
             let old = version.state == VersionState::Destroyed && newest > answer.version + secret.keep_versions;
             let excused = old || self.history.asked_to_revoke(&answer.id);
@@ -88,7 +88,7 @@ impl Case<'_> {
         let mut made_before = made_before.filter(|made| made.id == id && made.index < revoke.index);
         let alive = made_before.find(|made| {
             secret.versions.get(&made.version).is_none_or(|version| {
-                !matches!(version.state, VersionState::Revoked | VersionState::Destroyed) || version.sealed.is_some()
+                !matches!(version.state, VersionState::Revoked | VersionState::Destroyed) || version.encrypted.is_some()
             })
         });
         alive.map(|made| format!("version {} was revoked but is valid again", made.version))

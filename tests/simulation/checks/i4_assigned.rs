@@ -29,7 +29,7 @@ impl Assigned {
         }
         // Each assignment has a holding, and the events name it even if the state does not have it any more.
         for key in keys() {
-            let ObjectKey::Holding(key) = key else { continue };
+            let ObjectKey::FileRecord(key) = key else { continue };
             let version = self.versions.get(&(key.secret.clone(), key.version));
             self.files.extend(version.map(|version| (key.node.to_string(), version.clone())));
         }

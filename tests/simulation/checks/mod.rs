@@ -7,7 +7,7 @@ mod i1_durable;
 mod i2_agreement;
 mod i3_plaintext;
 mod i4_assigned;
-mod i5_holdings;
+mod i5_file_records;
 mod i6_erased;
 mod i9_audit;
 mod leaders;
@@ -140,7 +140,7 @@ impl Checks {
             let who = &world.cluster.managers[*place].name;
             life.manager.replica().read(|state| {
                 findings.extend(i1_acknowledged::check(who, &history, state, world));
-                findings.extend(i5_holdings::check(who, state, world));
+                findings.extend(i5_file_records::check(who, state, world));
                 findings.extend(i9_audit::check(who, &history, state));
                 findings.extend(service_changes::check(who, state));
             });

@@ -2,7 +2,7 @@
 //! rotation is in progress.
 
 use wardroom_state::State;
-use wardroom_state::model::holding::HoldingState;
+use wardroom_state::model::file_record::FileRecordState;
 use wardroom_state::model::ids::NodeId;
 use wardroom_state::model::node::NodeState;
 use wardroom_state::model::rotation::Rotation;
@@ -79,13 +79,15 @@ fn moving(state: &State) -> Option<String> {
     if let Some(rotation) = state.rotations().values().find(moves) {
         return Some(format!("a rotation is {:?}: {}", rotation.phase, rotation.message));
     }
-    if let Some((key, holding)) = state.holdings().iter().find(|(_, holding)| holding.owed) {
-        return Some(format!("a receipt is owed: {key:?} {holding:?}"));
+    if let Some((key, file_record)) = state.file_records().iter().find(|(_, file_record)| file_record.erasure_pending) {
+        return Some(format!("a receipt is owed: {key:?} {file_record:?}"));
     }
-    let pending =
-        state.holdings().iter().find(|(_, holding)| holding.is_live() && !is_proven(holding.state, holding.proven));
-    if let Some((key, holding)) = pending {
-        return Some(format!("a file is not proven: {key:?} {holding:?}"));
+    let pending = state
+        .file_records()
+        .iter()
+        .find(|(_, file_record)| file_record.is_live() && !is_verified(file_record.state, file_record.verified));
+    if let Some((key, file_record)) = pending {
+        return Some(format!("a file is not proven: {key:?} {file_record:?}"));
     }
     if let Some(why) = key_changes::unsettled(state).or_else(|| service_changes::unsettled(state)) {
         return Some(why);
@@ -101,6 +103,6 @@ fn moving(state: &State) -> Option<String> {
     })
 }
 
-fn is_proven(state: HoldingState, proven: bool) -> bool {
-    state == HoldingState::Present && proven
+fn is_verified(state: FileRecordState, verified: bool) -> bool {
+    state == FileRecordState::Present && verified
 }

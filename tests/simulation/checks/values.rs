@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use wardroom_keys::SealContext;
+use wardroom_keys::ValueContext;
 use wardroom_manager::Applied;
 use wardroom_state::State;
 use wardroom_state::event::{Event, ObjectKey};
@@ -48,9 +48,9 @@ impl Values {
 
 /// The plaintext of a version, or `None` if its encrypted value was deleted or cannot be decrypted.
 pub(crate) fn open(world: &World, secret: &Secret, version: &Version) -> Option<Vec<u8>> {
-    let sealed = version.sealed.as_ref()?;
+    let encrypted = version.encrypted.as_ref()?;
     let context =
-        SealContext { cluster: &world.cluster.cluster_id, secret: secret.id.as_str(), version: version.id.as_str() };
-    let opened = world.cluster.sealing_root.open(&context, sealed.wrapped_key(), sealed.ciphertext());
+        ValueContext { cluster: &world.cluster.cluster_id, secret: secret.id.as_str(), version: version.id.as_str() };
+    let opened = world.cluster.master_key.open(&context, encrypted.wrapped_key(), encrypted.ciphertext());
     opened.ok().map(|opened| opened.value.expose().to_vec())
 }

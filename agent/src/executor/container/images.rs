@@ -41,7 +41,7 @@ pub(super) async fn pull(
 ) -> Result<(), ContainerError> {
     download(job, docker, engine, report).await.map_err(|source| ContainerError::Pull {
         image: job.run.image.clone(),
-        has_login: job.login.0.is_some(),
+        has_login: job.credentials.0.is_some(),
         source: Box::new(source),
     })
 }
@@ -49,9 +49,11 @@ pub(super) async fn pull(
 async fn download(job: &Job, docker: &Docker, engine: &LocalEngine, report: impl Fn(String)) -> Result<(), PullError> {
     let platform = create::platform(&job.run);
     let path = format!("/images/create?fromImage={}&platform={}", escaped(&tagged(&job.run.image)), escaped(platform));
-    let login = job.login.0.as_ref();
-    let login = login.map(|login| login_header(login.bytes.expose()).ok_or(PullError::InvalidLogin)).transpose()?;
-    let mut pulling = docker.objects(Method::POST, path, login.unwrap_or_default());
+    let credentials = job.credentials.0.as_ref();
+    let credentials = credentials
+        .map(|credentials| login_header(credentials.bytes.expose()).ok_or(PullError::InvalidLogin))
+        .transpose()?;
+    let mut pulling = docker.objects(Method::POST, path, credentials.unwrap_or_default());
     let mut layers = Layers::default();
     let mut report_at = Instant::now();
     while let Some(line) = pulling.next().await {

@@ -200,7 +200,7 @@ impl Lent<'_> {
     pub async fn files(&mut self) -> Result<SecretFiles, Report> {
         match self {
             Self::Machine(service, session) => {
-                let dir = service.proven(session).await?.secrets_dir.into();
+                let dir = service.verified(session).await?.secrets_dir.into();
                 Ok(SecretFiles { dir, is_mounted: rustix::process::geteuid().is_root(), reads: None })
             }
             Self::Runner(runner) => {

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use wardroom_agent::reads::started_at;
-use wardroom_api::v1::{self, Executor, HoldingState, Kind, LocalState, RestartCondition, TaskState};
+use wardroom_api::v1::{self, Executor, FileRecordState, Kind, LocalState, RestartCondition, TaskState};
 use wardroom_api::{CallError, CallKind, Client, ClusterView, Word};
 use wardroom_commands::connection::endpoint::EndpointKind;
 use wardroom_commands::daemon_paths::DAEMON_SOCKET;
@@ -17,7 +17,7 @@ use wardroom_view::secrets;
 use wardroom_commands::follow::wait::{self, Observation};
 use wardroom_commands::session::{LONG_DEADLINE, Session};
 
-const WATCHED: &[Kind] = &[Kind::Service, Kind::Task, Kind::Holding, Kind::Node];
+const WATCHED: &[Kind] = &[Kind::Service, Kind::Task, Kind::FileRecord, Kind::Node];
 /// The variable with the id of this process. The worker ends the task when that process has ended.
 pub const RUN_PID: &str = "WARDROOM_RUN_PID";
 /// The prefix of the names of these services. Random letters follow.
@@ -79,7 +79,7 @@ pub async fn lend(spec: v1::ServiceSpec, exposes_env: bool, session: &Session) -
 
 impl TemporaryService {
     /// Waits until the worker has confirmed every file.
-    pub async fn proven(&mut self, session: &Session) -> Result<v1::Task, Report> {
+    pub async fn verified(&mut self, session: &Session) -> Result<v1::Task, Report> {
         let service_id = &self.service_id;
         let tasks = &mut self.tasks;
         let mut observe = |view: &ClusterView| {
@@ -152,14 +152,16 @@ fn observe(view: &ClusterView, service_id: &str) -> Observation<String, Result<v
     let Some(task) = view.tasks_of_service(service_id).next() else {
         return pending("the service has no task yet".to_owned());
     };
-    if let Some(failed) = secrets::holdings_of(view, task).find(|holding| holding.state() == HoldingState::Failed) {
+    if let Some(failed) =
+        secrets::file_records_of(view, task).find(|file_record| file_record.state() == FileRecordState::Failed)
+    {
         return Observation::Done(Err(DeliveryError::FileFailed {
             secret: failed.secret_name.clone(),
             message: failed.message.clone(),
         }));
     }
     match task.state() {
-        TaskState::Running if proven(view, task) => Observation::Done(Ok(task.clone())),
+        TaskState::Running if verified(view, task) => Observation::Done(Ok(task.clone())),
         state if state > TaskState::Running => {
             Observation::Done(Err(DeliveryError::TaskEnded { message: task_message(task) }))
         }
@@ -179,17 +181,17 @@ fn in_parentheses(text: &str) -> String {
 }
 
 /// Whether the worker has confirmed every file and reported their directory.
-fn proven(view: &ClusterView, task: &v1::Task) -> bool {
+fn verified(view: &ClusterView, task: &v1::Task) -> bool {
     let mut files = task.files.iter();
-    !task.secrets_dir.is_empty() && files.all(|file| secrets::is_proved(view, task, file))
+    !task.secrets_dir.is_empty() && files.all(|file| secrets::is_verified(view, task, file))
 }
 
 /// The number of files of these tasks whose erasure is not confirmed.
 fn left(view: &ClusterView, tasks: &BTreeSet<String>) -> usize {
-    view.holdings
+    view.file_records
         .values()
-        .filter(|holding| tasks.contains(&holding.task_id))
-        .filter(|holding| holding.owed || holding.state() == HoldingState::Present)
+        .filter(|file_record| tasks.contains(&file_record.task_id))
+        .filter(|file_record| file_record.erasure_pending || file_record.state() == FileRecordState::Present)
         .count()
 }
 

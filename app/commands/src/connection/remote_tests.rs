@@ -67,10 +67,10 @@ async fn why(tls: &NodeTls, managers: &[String]) -> ConnectFailure {
 #[tokio::test]
 async fn the_first_manager_that_answers_is_used() {
     let cluster = Cluster::new(1);
-    let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let unreachable = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let managers = [
         refused_port().await,
-        silent.local_addr().unwrap().to_string(),
+        unreachable.local_addr().unwrap().to_string(),
         serve(cluster.tls("m1", Role::Manager, Duration::ZERO)).await,
     ];
     let stream = first(&cluster.operator(), &managers).await.ok().unwrap();

@@ -14,7 +14,7 @@ use super::wait::{self, LiveView, Observation};
 use crate::session::Session;
 use crate::{time, verdict};
 
-const WATCHED: &[Kind] = &[Kind::Service, Kind::Task, Kind::Holding, Kind::Node, Kind::Rotation];
+const WATCHED: &[Kind] = &[Kind::Service, Kind::Task, Kind::FileRecord, Kind::Node, Kind::Rotation];
 
 /// A change of a service that was accepted.
 #[derive(Clone, Debug)]

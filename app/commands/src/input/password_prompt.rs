@@ -66,11 +66,11 @@ fn typed(prompt: &str, hint: &str) -> Result<(Option<SecretBytes>, bool), Report
     let mut notes = io::stderr();
     let (typed, has_more) = {
         // Echo is turned off before the prompt appears, so that an early answer is neither shown nor lost.
-        let silent = NoEcho::begin().map_err(terminal)?;
+        let unreachable = NoEcho::begin().map_err(terminal)?;
         notes.write_all(prompt.as_bytes()).map_err(terminal)?;
         notes.flush().map_err(terminal)?;
         let line = read_line();
-        (line, silent.take_rest())
+        (line, unreachable.take_rest())
     };
     writeln!(notes).map_err(terminal)?;
     match typed.map_err(terminal)? {
@@ -97,25 +97,25 @@ pub fn ask_twice(prompt: &str, hint: &str, input: &Input) -> Result<SecretBytes,
 /// between. Dropping it restores the previous settings.
 struct NoEcho {
     before: Termios,
-    silent: Termios,
+    unreachable: Termios,
 }
 
 impl NoEcho {
     fn begin() -> io::Result<Self> {
         let before = tcgetattr(io::stdin())?;
-        let mut silent = before.clone();
-        silent.local_modes -= LocalModes::ECHO | LocalModes::ECHONL | LocalModes::ICANON | LocalModes::ISIG;
-        silent.special_codes[SpecialCodeIndex::VMIN] = 1;
-        silent.special_codes[SpecialCodeIndex::VTIME] = 0;
-        tcsetattr(io::stdin(), OptionalActions::Flush, &silent)?;
-        Ok(Self { before, silent })
+        let mut unreachable = before.clone();
+        unreachable.local_modes -= LocalModes::ECHO | LocalModes::ECHONL | LocalModes::ICANON | LocalModes::ISIG;
+        unreachable.special_codes[SpecialCodeIndex::VMIN] = 1;
+        unreachable.special_codes[SpecialCodeIndex::VTIME] = 0;
+        tcsetattr(io::stdin(), OptionalActions::Flush, &unreachable)?;
+        Ok(Self { before, unreachable })
     }
 
     /// Discards text that was pasted after the line, because the shell would run it and store it in its history.
     /// Returns whether the text was more than white space.
     fn take_rest(&self) -> bool {
         // A read returns after 0.1 s without a key.
-        let mut soon = self.silent.clone();
+        let mut soon = self.unreachable.clone();
         soon.special_codes[SpecialCodeIndex::VMIN] = 0;
         soon.special_codes[SpecialCodeIndex::VTIME] = 1;
         let mut rest = [0_u8; 256];

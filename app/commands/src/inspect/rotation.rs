@@ -14,7 +14,7 @@ pub fn document(rotation: &v1::Rotation) -> Value {
     let service = |progress: &v1::RotationProgress| {
         object!(progress =>
             service: progress.service_name,
-            service_id, tasks, proven, settled,
+            service_id, tasks, verified, settled,
         )
     };
     object!(rotation =>

@@ -31,8 +31,8 @@ pub fn page(why: &Why, now_ms: i64, advice: &Advice) -> String {
             let tasks = wardroom_spec::enum_names::count(why.tasks.len(), "file");
             let mut links = why.tasks.iter().flat_map(|chain| &chain.links);
             let is_open = links.any(|link| link.step == Step::Digest && link.holds == StepResult::Open);
-            let proven = if is_open { "" } else { " and verified" };
-            let _ = writeln!(text, "complete: {tasks} in place{proven}, at index {}", why.index);
+            let verified = if is_open { "" } else { " and verified" };
+            let _ = writeln!(text, "complete: {tasks} in place{verified}, at index {}", why.index);
         }
         Some((chain, link)) => {
             let at = chain.map_or_else(String::new, |chain| format!(" in {}", sanitize(&chain.task)));

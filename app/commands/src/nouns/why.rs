@@ -13,7 +13,7 @@ use crate::inspect::why::{document, page};
 use crate::session::{ServiceOrTask, Session};
 use crate::time;
 
-const READ: &[Kind] = &[Kind::Secret, Kind::Service, Kind::Task, Kind::Node, Kind::Rotation, Kind::Holding];
+const READ: &[Kind] = &[Kind::Secret, Kind::Service, Kind::Task, Kind::Node, Kind::Rotation, Kind::FileRecord];
 
 pub async fn run(of: &str, reference: &str, session: &mut Session) -> Result<(), Report> {
     let secret = match session.look_up::<v1::Secret>(reference).await {
@@ -44,7 +44,7 @@ fn unknown_service(missing: Report, name: &str, view: &ClusterView) -> Report {
         return missing;
     }
     let own = view.services.values().map(service_name);
-    let in_swarms = swarm::users(view.open_copies.values()).map(|user| user.service.name.as_str());
+    let in_swarms = swarm::users(view.unconfirmed_copies.values()).map(|user| user.service.name.as_str());
     let hint = match did_you_mean::suggest(name, own.chain(in_swarms)) {
         Some(near) => format!("did you mean {near}? "),
         None => String::new(),

@@ -1,6 +1,6 @@
 //! Defines the results that commands report to the front end, beside the answers that they print.
 
-use wardroom_api::v1::{Confidential, LockFacts};
+use wardroom_api::v1::{Confidential, LockStatus};
 
 #[derive(Debug)]
 pub enum Outcome {
@@ -14,7 +14,7 @@ pub enum Outcome {
     RunnerToken(Confidential),
     /// The versions that a search has found, by the names of their secrets.
     Leaks(Vec<(String, u32)>),
-    Locked(LockFacts),
+    Locked(LockStatus),
 }
 
 /// A change whose progress can be followed. Objects are named by id.

@@ -13,7 +13,7 @@ use crate::output::{Ask, Plan, ReviewedCluster};
 
 /// The objects that the text of a rotation's plan needs.
 const ROTATION_KINDS: &[Kind] =
-    &[Kind::Cluster, Kind::Secret, Kind::Service, Kind::Task, Kind::Node, Kind::Holding, Kind::Rotation];
+    &[Kind::Cluster, Kind::Secret, Kind::Service, Kind::Task, Kind::Node, Kind::FileRecord, Kind::Rotation];
 
 /// The copies of values, the backups and the audit records. The view has only the secrets that need attention.
 pub struct Evidence {

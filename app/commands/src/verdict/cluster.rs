@@ -57,7 +57,7 @@ pub(super) fn node(facts: &Facts<'_>, id: &str) -> Verdict {
     };
     let name = &node.hostname;
     let tasks = view.tasks_on_node(id).filter(|task| format::is_active(task)).count();
-    let files = secrets::holdings_on(view, id).filter(|file| secrets::is_in_memory(file)).count();
+    let files = secrets::file_records_on(view, id).filter(|file| secrets::is_in_memory(file)).count();
     let votes = matches!(members::manager_status(view, node), RaftStatus::Leader | RaftStatus::Voter);
     match (node.desired_role(), node.availability()) {
         (Role::Manager, _) if !votes => {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use wardroom_api::ClusterView;
 use wardroom_api::audit::{DOCKER_SWARM, Event};
-use wardroom_api::v1::{AuditFilter, AuditRecord, Holding, HoldingState, VersionState};
+use wardroom_api::v1::{AuditFilter, AuditRecord, FileRecord, FileRecordState, VersionState};
 use wardroom_report::{Exit, Report};
 use wardroom_view::copies::{self, Copies, Erasure, swarm};
 use wardroom_view::{credentials, format};
@@ -25,7 +25,7 @@ pub struct Revocation<'a> {
     version: u32,
     pub left: Erasure,
     /// The files that have or had the value.
-    pub files: Vec<&'a Holding>,
+    pub files: Vec<&'a FileRecord>,
     /// Whether the managers have yet to destroy the value.
     is_stored: bool,
     /// For a shredding, the number of its DEK rotation and the progress of the managers.
@@ -45,8 +45,11 @@ impl<'a> Revocation<'a> {
     /// `order` is the number of the DEK rotation that shreds the value; 0 for none.
     pub fn of(facts: &Facts<'a>, secret_id: &'a str, name: &'a str, version: u32, order: u64) -> Self {
         let view = facts.view;
-        let files =
-            view.holdings.of(secret_id).chain(view.insertions.of(secret_id)).chain(view.open_copies.of(secret_id));
+        let files = view
+            .file_records
+            .of(secret_id)
+            .chain(view.insertions.of(secret_id))
+            .chain(view.unconfirmed_copies.of(secret_id));
         Self {
             secret_id,
             name,
@@ -106,7 +109,7 @@ impl<'a> Revocation<'a> {
 
     /// `2 erasure receipts`.
     fn receipts(&self) -> String {
-        let erased = self.files.iter().filter(|file| file.state() == HoldingState::Erased && !file.owed);
+        let erased = self.files.iter().filter(|file| file.state() == FileRecordState::Erased && !file.erasure_pending);
         format::count(erased.count(), "erasure receipt")
     }
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{Holding, HoldingState};
+use wardroom_api::v1::{FileRecord, FileRecordState};
 use wardroom_spec::enum_names;
 use wardroom_view::copies::swarm;
 use wardroom_view::{copies, members, secrets};
@@ -14,14 +14,14 @@ const HOSTS_NAMED: usize = 6;
 /// The tasks that should have a version, such as `web.1 on worker-1`.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Proof {
-    pub proven: Vec<String>,
+    pub verified: Vec<String>,
     pub waiting: Vec<String>,
     /// The tasks on nodes that are down, for which a rotation does not wait.
     pub unreachable: Vec<String>,
     hosts: BTreeSet<String>,
     /// Whether the facts come from a Docker Swarm, which sends no receipts.
     is_unverified: bool,
-    /// How many of the `proven` tasks only pass the version on to a Docker Swarm.
+    /// How many of the `verified` tasks only pass the version on to a Docker Swarm.
     sync_tasks: usize,
     /// The numbers of tasks of synced Docker Swarms that have the version, by service. `None` if no Swarm has it.
     swarm_services: Option<BTreeMap<String, u32>>,
@@ -30,34 +30,34 @@ pub struct Proof {
 impl Proof {
     pub fn of_version(view: &ClusterView, secret_id: &str, version: u32) -> Self {
         let mut proof = Self::default();
-        for holding in view.holdings_of_secret(secret_id).filter(|holding| holding.version == version) {
-            let place = copies::place(view, holding);
-            match holding.state() {
-                _ if secrets::is_proof(holding) => {
-                    let service = view.service_named(wardroom_api::service_of(&holding.task_name));
+        for file_record in view.file_records_of_secret(secret_id).filter(|file_record| file_record.version == version) {
+            let place = copies::place(view, file_record);
+            match file_record.state() {
+                _ if secrets::is_proof(file_record) => {
+                    let service = view.service_named(wardroom_api::service_of(&file_record.task_name));
                     if service.is_some_and(swarm::syncs) {
                         proof.sync_tasks += 1;
                     } else {
-                        proof.hosts.insert(view.hostname(&holding.node_id).to_owned());
+                        proof.hosts.insert(view.hostname(&file_record.node_id).to_owned());
                     }
-                    proof.is_unverified |= holding.told;
-                    proof.proven.push(place);
+                    proof.is_unverified |= file_record.told;
+                    proof.verified.push(place);
                 }
                 // Files that are being erased are neither a proof nor waited for.
-                HoldingState::Erased => {}
-                _ if holding.owed => {}
+                FileRecordState::Erased => {}
+                _ if file_record.erasure_pending => {}
                 _ => proof.waiting.push(place),
             }
         }
-        let is_behind = |holding: &&Holding| {
-            let has_version = holding.version == version && secrets::is_proof(holding);
-            let is_wanted = !holding.owed && holding.state() != HoldingState::Erased;
-            is_wanted && !has_version && view.nodes.get(&holding.node_id).is_some_and(members::is_down)
+        let is_behind = |file_record: &&FileRecord| {
+            let has_version = file_record.version == version && secrets::is_proof(file_record);
+            let is_wanted = !file_record.erasure_pending && file_record.state() != FileRecordState::Erased;
+            is_wanted && !has_version && view.nodes.get(&file_record.node_id).is_some_and(members::is_down)
         };
-        proof.unreachable = copies::places(view, view.holdings_of_secret(secret_id).filter(is_behind));
+        proof.unreachable = copies::places(view, view.file_records_of_secret(secret_id).filter(is_behind));
         let in_swarms =
-            view.open_copies.of(secret_id).filter(|it| it.version == version && swarm::copy_of(it).is_some());
-        let in_swarms: Vec<&Holding> = in_swarms.collect();
+            view.unconfirmed_copies.of(secret_id).filter(|it| it.version == version && swarm::copy_of(it).is_some());
+        let in_swarms: Vec<&FileRecord> = in_swarms.collect();
         let services =
             swarm::users(in_swarms.iter().copied()).map(|user| (user.service.name.clone(), user.service.tasks));
         proof.swarm_services = (!in_swarms.is_empty()).then(|| services.collect());
@@ -65,15 +65,15 @@ impl Proof {
     }
 
     /// `verified in 4 tasks on worker-1, worker-2`.
-    pub fn proven_text(&self) -> String {
-        if self.proven.is_empty() {
+    pub fn verified_text(&self) -> String {
+        if self.verified.is_empty() {
             let is_used = !self.waiting.is_empty() || !self.unreachable.is_empty();
             return if is_used { "no task has received it yet" } else { "no task uses it" }.to_owned();
         }
         let mut parts = Vec::new();
-        if self.proven.len() > self.sync_tasks {
+        if self.verified.len() > self.sync_tasks {
             let hosts: Vec<&str> = self.hosts.iter().map(String::as_str).collect();
-            let tasks = enum_names::count(self.proven.len() - self.sync_tasks, "task");
+            let tasks = enum_names::count(self.verified.len() - self.sync_tasks, "task");
             let verb = if self.is_unverified { "present" } else { "verified" };
             let hosts =
                 if hosts.len() > HOSTS_NAMED { enum_names::count(hosts.len(), "node") } else { hosts.join(", ") };

@@ -51,7 +51,7 @@ pub(super) fn of(facts: &Facts<'_>, id: &str, is_cancelled: bool) -> Verdict {
             if let Some(back) = rotations::way_back(rotation) {
                 verdict.note(NoteLevel::Note, back);
             }
-            if rotation.erases_old && secrets::is_sealed(facts.view, &rotation.secret_id, *from) {
+            if rotation.erases_old && secrets::is_encrypted(facts.view, &rotation.secret_id, *from) {
                 verdict.note(NoteLevel::Warning, format!("v{from} was not erased"));
             }
             verdict
@@ -126,7 +126,7 @@ fn delivered(facts: &Facts<'_>, rotation: &v1::Rotation) -> Verdict {
     let mut verdict = unfinished.unwrap_or_else(|| {
         let is_erased = erases && Erasure::after_rotation(view, rotation).is_complete();
         let ending = if is_erased { format!("; v{from} is erased") } else { String::new() };
-        Verdict::done(format!("{current}, {}{ending}", proof.proven_text()))
+        Verdict::done(format!("{current}, {}{ending}", proof.verified_text()))
     });
     if let Some(text) = proof.unreachable_text() {
         verdict.note(NoteLevel::Warning, text);
@@ -231,7 +231,7 @@ fn progress(view: &ClusterView, rotation: &v1::Rotation) -> String {
 /// The cause of a rollback, and how many tasks still have the new version.
 fn going_back(view: &ClusterView, rotation: &v1::Rotation) -> String {
     let cause = format::with_hostnames(view, rotations::cause(rotation));
-    format!("{cause}; {} left", format::count(rotations::count(rotation).proven, "task"))
+    format!("{cause}; {} left", format::count(rotations::count(rotation).verified, "task"))
 }
 
 pub fn phase(rotation: &v1::Rotation) -> String {

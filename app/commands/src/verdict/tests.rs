@@ -2,15 +2,15 @@
 #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
 
 use wardroom_api::v1::{
-    BackupRecord, Grant, Holding, HoldingState, Monitoring, Reading, Rotation, RotationPhase, RotationProgress, Secret,
-    Service, ServiceSpec, Task, TaskState, Version, VersionState,
+    BackupRecord, FileRecord, FileRecordState, Grant, Monitoring, Reading, Rotation, RotationPhase, RotationProgress,
+    Secret, Service, ServiceSpec, Task, TaskState, Version, VersionState,
 };
 
 use super::*;
 use crate::fixture;
 
 /// The secret `db` with versions in these states, and the service `web`, whose task on `w1` has read v1.
-fn cluster(versions: &[VersionState], file: HoldingState) -> ClusterView {
+fn cluster(versions: &[VersionState], file: FileRecordState) -> ClusterView {
     let mut view = fixture::nodes(&[("n1", "w1")]);
     view.index = 9;
     let version = |(number, state): (u32, &VersionState)| Version {
@@ -36,7 +36,7 @@ fn cluster(versions: &[VersionState], file: HoldingState) -> ClusterView {
         ..Task::default()
     };
     view.tasks.insert("t".into(), task);
-    let holding = Holding {
+    let file_record = FileRecord {
         node_id: "n1".into(),
         task_id: "t".into(),
         task_name: "web.1".into(),
@@ -44,11 +44,11 @@ fn cluster(versions: &[VersionState], file: HoldingState) -> ClusterView {
         version: 1,
         target: "db".into(),
         state: file.into(),
-        owed: file == HoldingState::Present && current == 0,
+        erasure_pending: file == FileRecordState::Present && current == 0,
         reading: Reading::Read.into(),
-        ..Holding::default()
+        ..FileRecord::default()
     };
-    view.holdings.insert(holding.id(), holding);
+    view.file_records.insert(file_record.id(), file_record);
     view
 }
 
@@ -62,7 +62,7 @@ fn revocation() -> Change {
 
 /// Adds a rotation from v1 to v2, and returns its change.
 fn rotate(view: &mut ClusterView, phase: RotationPhase, edit: fn(&mut Rotation)) -> Change {
-    let part = RotationProgress { service_id: "s".into(), tasks: 4, proven: 1, ..RotationProgress::default() };
+    let part = RotationProgress { service_id: "s".into(), tasks: 4, verified: 1, ..RotationProgress::default() };
     let mut rotation = Rotation {
         id: "r".into(),
         secret_id: "x".into(),
@@ -79,12 +79,12 @@ fn rotate(view: &mut ClusterView, phase: RotationPhase, edit: fn(&mut Rotation))
 }
 
 fn rotated() -> ClusterView {
-    cluster(&[VersionState::Superseded, VersionState::Current], HoldingState::Present)
+    cluster(&[VersionState::Superseded, VersionState::Current], FileRecordState::Present)
 }
 
 #[test]
 fn a_revocation_warns_of_a_running_reader_and_of_a_backup() {
-    let mut view = cluster(&[VersionState::Destroyed], HoldingState::Erased);
+    let mut view = cluster(&[VersionState::Destroyed], FileRecordState::Erased);
     let backup = BackupRecord { at_ms: 2_000, file: "a.age".into(), hostname: "m1".into(), ..BackupRecord::default() };
     view.monitoring = Some(Monitoring { backups: vec![backup], ..Monitoring::default() });
     let verdict = judged(&revocation(), &view, false);
@@ -96,7 +96,7 @@ fn a_revocation_warns_of_a_running_reader_and_of_a_backup() {
 
 #[test]
 fn unreadable_records_are_no_proof_that_no_backup_has_the_value() {
-    let view = cluster(&[VersionState::Destroyed], HoldingState::Erased);
+    let view = cluster(&[VersionState::Destroyed], FileRecordState::Erased);
     let facts = Facts { view: &view, records: Err("no leader"), now_ms: 10_000, has_stalled: false };
     let verdict = Verdict::of(&revocation(), 9, &facts);
     assert_eq!(verdict.notes[2].text, "cannot determine which backups contain the value: no leader");
@@ -104,7 +104,7 @@ fn unreadable_records_are_no_proof_that_no_backup_has_the_value() {
 
 #[test]
 fn an_erasure_without_its_receipt_stalls_and_names_the_task() {
-    let view = cluster(&[VersionState::Revoked], HoldingState::Present);
+    let view = cluster(&[VersionState::Revoked], FileRecordState::Present);
     assert_eq!(judged(&revocation(), &view, false).text, "db is revoked; waiting for 1 confirmation of its erasure");
     let error = judged(&revocation(), &view, true).into_result().unwrap_err();
     assert_eq!(error.message, "db is revoked (0 erasure receipts), but the erasure is not confirmed yet: web.1 on w1");
@@ -113,7 +113,7 @@ fn an_erasure_without_its_receipt_stalls_and_names_the_task() {
 
 #[test]
 fn a_view_from_before_the_change_proves_nothing() {
-    let view = ClusterView { index: 8, ..cluster(&[VersionState::Destroyed], HoldingState::Erased) };
+    let view = ClusterView { index: 8, ..cluster(&[VersionState::Destroyed], FileRecordState::Erased) };
     assert!(judged(&revocation(), &view, false).is_under_way());
     assert_eq!(judged(&revocation(), &view, true).into_result().unwrap_err().exit, Exit::Timeout);
 }
@@ -148,7 +148,7 @@ fn only_the_expected_end_of_a_rotation_is_a_success() {
 #[test]
 fn tasks_that_have_the_new_file_but_may_be_replaced_are_counted_as_monitored() {
     let mut view = rotated();
-    let change = rotate(&mut view, RotationPhase::Rolling, |rotation| rotation.services[0].proven = 4);
+    let change = rotate(&mut view, RotationPhase::Rolling, |rotation| rotation.services[0].verified = 4);
     let error = judged(&change, &view, true).into_result().unwrap_err();
     assert!(error.message.contains("0 of 4 tasks updated, 4 monitored with the new file"), "{}", error.message);
 }

@@ -7,7 +7,7 @@ use super::{Action, Binding, Context, bindings, context, rights, takes_text};
 use crate::input::Key;
 use crate::model::{ListId, Model, Overlay, RevealKind, RevealStage, ScreenId};
 use crate::operations::OperationId;
-use crate::operations::catalog::{edit_config, open_copies, rollback};
+use crate::operations::catalog::{edit_config, rollback, unconfirmed_copies};
 use crate::rows::{Selection, lists, selection};
 
 /// An action that does something here, with its keys.
@@ -66,7 +66,7 @@ fn applies(model: &Model, row: &Selection<'_>, binding: &Binding) -> bool {
             selection::rotates(model) || row.secret.is_some_and(|secret| rollback::candidates(view, secret).is_ok())
         }
         Action::Change(OperationId::WriteOffCopies) => {
-            row.secret.is_some_and(|it| open_copies::needs_write_off(view, it))
+            row.secret.is_some_and(|it| unconfirmed_copies::needs_write_off(view, it))
         }
         Action::Change(OperationId::MuteOrUnmute) => selection::finding_to_mute(model).is_some(),
         Action::Change(OperationId::EndBackupSchedule) => {

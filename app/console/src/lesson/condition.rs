@@ -115,9 +115,9 @@ pub fn parse(text: &str, values: Values) -> Result<Condition, ConditionError> {
     let mut checks = Vec::new();
     loop {
         let (fact, kind) = fact(&mut words)?;
-        let (at, sign) = words.next();
-        let known = OPERATORS.iter().find(|(known, _)| *known == sign).map(|(_, holds)| *holds);
-        let holds = known.ok_or_else(|| ConditionError::new(at, expected("=, !=, >, <, >= or <=", sign, [])))?;
+        let (at, symbol) = words.next();
+        let known = OPERATORS.iter().find(|(known, _)| *known == symbol).map(|(_, holds)| *holds);
+        let holds = known.ok_or_else(|| ConditionError::new(at, expected("=, !=, >, <, >= or <=", symbol, [])))?;
         let (from, first) = words.next();
         let mut value = vec![first];
         let is_last = loop {
@@ -129,8 +129,8 @@ pub fn parse(text: &str, values: Values) -> Result<Condition, ConditionError> {
         };
         let wanted = match (value.join(" ").as_str(), kind) {
             ("", _) => return Err(ConditionError::new(from, expected("a value", "", []))),
-            (_, Value::Text(_)) if !matches!(sign, "=" | "!=") => {
-                return Err(ConditionError::new(at, Cause::OrderedText { operator: sign.to_owned() }));
+            (_, Value::Text(_)) if !matches!(symbol, "=" | "!=") => {
+                return Err(ConditionError::new(at, Cause::OrderedText { operator: symbol.to_owned() }));
             }
             (START, _) => None,
             (number, Value::Number(_)) => {

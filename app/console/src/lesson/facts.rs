@@ -102,14 +102,14 @@ pub const SUBJECTS: &[Subject] = &[
                 number(secret(source, name).and_then(Secret::current_version).map_or(0, |version| version.size))
             }),
             ("values", |source, name| {
-                let sealed = |it: &Secret| {
+                let encrypted = |it: &Secret| {
                     let numbers = it.versions.iter().map(|version| version.number);
-                    numbers.filter(|number| secrets::is_sealed(source.view, &it.id, *number)).count()
+                    numbers.filter(|number| secrets::is_encrypted(source.view, &it.id, *number)).count()
                 };
-                number(secret(source, name).map_or(0, sealed))
+                number(secret(source, name).map_or(0, encrypted))
             }),
-            ("files", |source, name| number(files(source, name).proved)),
-            ("erasing", |source, name| number(files(source, name).owed)),
+            ("files", |source, name| number(files(source, name).verified)),
+            ("erasing", |source, name| number(files(source, name).erasure_pending)),
             ("rotation", |source, name| {
                 let newest = secret(source, name).and_then(|it| source.view.rotation_of_secret(&it.id));
                 word(newest.map(|rotation| rotation.phase().word()))
@@ -138,7 +138,8 @@ pub const SUBJECTS: &[Subject] = &[
         facts: &[
             ("state", |source, name| {
                 word(
-                    node(source, name).map(|node| if members::is_silent(source.view, node) { "down" } else { "ready" }),
+                    node(source, name)
+                        .map(|node| if members::is_node_unreachable(source.view, node) { "down" } else { "ready" }),
                 )
             }),
             ("availability", |source, name| word(node(source, name).map(|node| node.availability().word()))),
@@ -185,7 +186,7 @@ pub const SUBJECTS: &[Subject] = &[
             ("managers", |source, _| number(Quorum::of(source.view).answering)),
             ("workers", |source, _| {
                 let workers = source.view.nodes.values().filter(|node| node.role() == Role::Worker);
-                number(workers.filter(|node| !members::is_silent(source.view, node)).count())
+                number(workers.filter(|node| !members::is_node_unreachable(source.view, node)).count())
             }),
             ("secrets", |source, _| number(source.view.secrets.len())),
             ("services", |source, _| number(source.view.services.len())),

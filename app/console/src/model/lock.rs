@@ -1,10 +1,10 @@
 //! Keeps the state of the unlock screen, with the key that is being typed: which managers are locked, the number of
 //! shares so far, and when the next attempt is allowed.
 
-use wardroom_api::v1::LockFacts;
+use wardroom_api::v1::LockStatus;
 
 use super::Level;
-use crate::effect::Ticket;
+use crate::effect::RequestId;
 use crate::input::SecretInput;
 
 /// How an unlock key and a share begin. Other input is probably not meant for this field, and is not sent.
@@ -15,9 +15,9 @@ const LENGTH_MAX: usize = 512;
 /// The request whose answer the screen waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PendingRequest {
-    Facts(Ticket),
+    Facts(RequestId),
     /// A key or a share was sent.
-    Try(Ticket),
+    Try(RequestId),
 }
 
 /// The shares of an unlock key that the manager has received, and those that it needs.
@@ -31,7 +31,7 @@ pub struct Shares {
 pub struct Locked {
     pub input: SecretInput,
     /// `None` until the manager has answered.
-    pub facts: Option<LockFacts>,
+    pub facts: Option<LockStatus>,
     /// The time of the next allowed attempt; 0 if it is allowed now.
     pub until_ms: i64,
     pub pending: Option<PendingRequest>,
@@ -57,12 +57,12 @@ impl Locked {
     }
 
     /// Applies the manager's answer. Returns whether the screen changes.
-    pub fn apply_facts(&mut self, facts: LockFacts, now_ms: i64) -> bool {
+    pub fn apply_facts(&mut self, facts: LockStatus, now_ms: i64) -> bool {
         let wait = i64::try_from(facts.wait_ms).unwrap_or(i64::MAX);
         let until_ms = if wait > 0 { now_ms.saturating_add(wait) } else { 0 };
         // The same end of the wait, computed at another moment, may differ slightly.
         let moved = until_ms.abs_diff(self.until_ms) >= 1000;
-        let shown = |it: &LockFacts| LockFacts { wait_ms: 0, ..it.clone() };
+        let shown = |it: &LockStatus| LockStatus { wait_ms: 0, ..it.clone() };
         let changed = moved || self.facts.as_ref().map(shown) != Some(shown(&facts));
         if moved {
             self.until_ms = until_ms;
@@ -101,8 +101,8 @@ impl Locked {
 mod tests {
     use super::*;
 
-    fn facts(wait_ms: u64, have: u32) -> LockFacts {
-        LockFacts { locked: true, shares_have: have, shares_need: 3, wait_ms, ..Default::default() }
+    fn facts(wait_ms: u64, have: u32) -> LockStatus {
+        LockStatus { locked: true, shares_have: have, shares_need: 3, wait_ms, ..Default::default() }
     }
 
     #[test]

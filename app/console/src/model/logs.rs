@@ -6,7 +6,7 @@ use anstream::adapter::strip_str;
 use wardroom_api::v1::LogLine;
 
 use super::ScreenId;
-use crate::effect::Ticket;
+use crate::effect::RequestId;
 
 /// The most lines and bytes that are kept.
 const LINES_MAX: usize = 5000;
@@ -56,7 +56,7 @@ pub enum Stream {
 
 #[derive(Debug)]
 pub struct Logs {
-    pub ticket: Ticket,
+    pub request_id: RequestId,
     pub about: Subject,
     pub stream: Stream,
     pub tasks: Vec<LoggedTask>,
@@ -103,9 +103,9 @@ impl Lines {
 }
 
 impl Logs {
-    pub fn new(about: Subject, ticket: Ticket) -> Self {
+    pub fn new(about: Subject, request_id: RequestId) -> Self {
         Self {
-            ticket,
+            request_id,
             about,
             stream: Stream::Open,
             tasks: Vec::new(),

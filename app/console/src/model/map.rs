@@ -64,7 +64,7 @@ impl SecretGroup {
 }
 
 #[derive(Debug, Default)]
-pub struct MapFacts {
+pub struct MapCache {
     /// Empty if the secrets are listed one by one.
     pub groups: Vec<SecretGroup>,
     /// The ids of the secrets that are in memory only as a part of a template's file.

@@ -2,13 +2,12 @@
 //! `update` changes it, and `screens` draws it.
 
 pub mod activity;
-pub mod coach;
 pub mod filter;
 mod followed;
-pub mod gathered;
 pub mod geometry;
-pub mod key_facts;
+pub mod key_cache;
 pub mod leadership;
+pub mod lesson_state;
 pub mod list;
 pub mod lock;
 pub mod logs;
@@ -18,6 +17,7 @@ pub mod navigation;
 pub mod operation;
 pub mod overlay;
 pub mod records;
+pub mod screen_cache;
 pub mod secret_order;
 pub mod size;
 
@@ -32,16 +32,15 @@ use wardroom_view::attention::Attention;
 use wardroom_view::rotations;
 use wardroom_view::states::States;
 
-use crate::effect::{Effect, Ticket};
+use crate::effect::{Effect, RequestId};
 use crate::operations::{Call, Edit, Pair};
 use crate::options::TuiOptions;
 use crate::theme::Tone;
 use activity::Activity;
-use coach::{Coach, DemoReset};
 pub use filter::{Fields, Filter};
 pub use followed::FollowedChanges;
-use gathered::{ConfigText, Gathered};
 use leadership::Leadership;
+use lesson_state::{DemoReset, LessonState};
 pub use list::{FOLD, Folded, List, Sort, SortOrder, group_key, group_name};
 pub use lock::{Locked, PendingRequest};
 use logs::Logs;
@@ -49,6 +48,7 @@ pub use navigation::{AuditView, History, ListId, ScreenId, TABS, Tab};
 pub use operation::{Editing, OperationPage, UnmarkedPaste};
 pub use overlay::{Overlay, RevealKind, RevealStage};
 use records::OlderRecords;
+use screen_cache::{ConfigText, ScreenCache};
 use secret_order::SecretOrder;
 use wardroom_commands::output::Created;
 
@@ -101,7 +101,7 @@ pub struct UnreadSecrets {
     /// The summary's index. An older page lacks changes that no message repeats.
     pub from: u64,
     /// The call for the next page.
-    pub call: Option<Ticket>,
+    pub call: Option<RequestId>,
     /// Where it begins.
     pub after: String,
     /// The secrets that were removed since the summary.
@@ -174,8 +174,8 @@ pub struct Model {
     /// Whether all nodes of the cluster run in one process.
     pub is_embedded: bool,
     /// The calls whose answers give these two facts.
-    pub demo_probe: Option<Ticket>,
-    pub daemon_probe: Option<Ticket>,
+    pub demo_probe: Option<RequestId>,
+    pub daemon_probe: Option<RequestId>,
     pub now_ms: i64,
     pub terminal: Size,
     /// The part of the terminal that the screens use. A lesson may take some columns.
@@ -197,7 +197,7 @@ pub struct Model {
     /// the one before.
     pub problems: Vec<Attention>,
     pub broken_record: Option<u64>,
-    pub gathered: Gathered,
+    pub screen_cache: ScreenCache,
     pub older_records: OlderRecords,
     /// What the user has just created, until the cluster has it and its row is selected.
     pub created: Option<Created>,
@@ -221,7 +221,7 @@ pub struct Model {
     pub earlier_changes: Vec<FollowedChanges>,
     /// Set while the connected manager is locked. The unlock screen then hides all others.
     pub lock: Option<Box<Locked>>,
-    pub coach: Option<Box<Coach>>,
+    pub lesson_state: Option<Box<LessonState>>,
     pub finished_lessons: BTreeSet<String>,
     pub demo_reset: DemoReset,
     pub messages: VecDeque<Message>,
@@ -236,7 +236,7 @@ pub struct Model {
     /// Keys before this time are dropped, because they belong to a paste that ended early.
     pub swallow_until_ms: i64,
     pub unmarked_paste: Option<UnmarkedPaste>,
-    pub next_ticket: Ticket,
+    pub next_request_id: RequestId,
     /// What the last message has caused and the event loop has to execute.
     pub effects: Vec<Effect>,
 }
@@ -347,16 +347,16 @@ impl Model {
         self.show_message(Level::Warn, text);
     }
 
-    pub fn ticket(&mut self) -> Ticket {
-        self.next_ticket += 1;
-        self.next_ticket
+    pub fn request_id(&mut self) -> RequestId {
+        self.next_request_id += 1;
+        self.next_request_id
     }
 
     /// Makes a call. The answer comes with the returned ticket.
-    pub fn call(&mut self, call: Call) -> Ticket {
-        let ticket = self.ticket();
-        self.effects.push(Effect::Call(ticket, call));
-        ticket
+    pub fn call(&mut self, call: Call) -> RequestId {
+        let request_id = self.request_id();
+        self.effects.push(Effect::Call(request_id, call));
+        request_id
     }
 
     pub fn needs(&mut self, rebuild: Rebuild) {
@@ -466,7 +466,7 @@ impl Model {
 
         let frame = self.motions.next_frame_ms(now_ms);
         let soon =
-            [fades.filter(|at| *at > now_ms), lagging, frame, counts.then_some(second), self.next_coach_key_ms()];
+            [fades.filter(|at| *at > now_ms), lagging, frame, counts.then_some(second), self.next_lesson_key_ms()];
         soon.into_iter().flatten().min().map_or(Some(minute), |soon| Some(soon.min(minute)))
     }
 }

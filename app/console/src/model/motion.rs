@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{Holding, HoldingState, WatchMessage, change, object, watch_message};
+use wardroom_api::v1::{FileRecord, FileRecordState, WatchMessage, change, object, watch_message};
 
 /// How long one event is shown as motion.
 pub const DURATION_MS: i64 = 700;
@@ -47,7 +47,7 @@ impl Motions {
         for change in &changes.changes {
             let Some(change::Action::Put(object)) = &change.action else { continue };
             match &object.kind {
-                Some(object::Kind::Holding(holding)) => self.observe_holding(view, holding, now_ms),
+                Some(object::Kind::FileRecord(file_record)) => self.observe_file_record(view, file_record, now_ms),
                 Some(object::Kind::Secret(secret))
                     if view.secrets.get(&secret.id).is_some_and(|known| known.current < secret.current) =>
                 {
@@ -58,18 +58,20 @@ impl Motions {
         }
     }
 
-    fn observe_holding(&mut self, view: &ClusterView, holding: &Holding, now_ms: i64) {
-        let id = holding.id();
-        let known = view.holdings.get(&id).or_else(|| view.insertions.get(&id));
-        if known.is_some_and(|known| known.state == holding.state) {
+    fn observe_file_record(&mut self, view: &ClusterView, file_record: &FileRecord, now_ms: i64) {
+        let id = file_record.id();
+        let known = view.file_records.get(&id).or_else(|| view.insertions.get(&id));
+        if known.is_some_and(|known| known.state == file_record.state) {
             return;
         }
-        let secret_id = holding.secret_id.clone();
-        match holding.state() {
-            HoldingState::Present => {
-                self.start(Motion::Delivered { secret_id, node_id: holding.node_id.clone() }, now_ms);
+        let secret_id = file_record.secret_id.clone();
+        match file_record.state() {
+            FileRecordState::Present => {
+                self.start(Motion::Delivered { secret_id, node_id: file_record.node_id.clone() }, now_ms);
             }
-            HoldingState::Erased => self.start(Motion::Erased { secret_id, task_id: holding.task_id.clone() }, now_ms),
+            FileRecordState::Erased => {
+                self.start(Motion::Erased { secret_id, task_id: file_record.task_id.clone() }, now_ms)
+            }
             _ => {}
         }
     }

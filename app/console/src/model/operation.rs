@@ -4,8 +4,8 @@ use wardroom_api::ClusterView;
 use wardroom_commands::output::Overview;
 
 use super::{Level, Model};
-use crate::effect::PathFacts;
-use crate::effect::Ticket;
+use crate::effect::PathInfo;
+use crate::effect::RequestId;
 use crate::input::{LineInput, SecretInput};
 use crate::operations::ShownPlan;
 use crate::operations::form::{FormError, PathUse};
@@ -26,13 +26,13 @@ pub struct OperationPage {
     pub overview: Option<Overview>,
     pub planned_ms: i64,
     /// The job that makes a plan, and whether the input has changed since it began.
-    pub planning: Option<(Ticket, bool)>,
+    pub planning: Option<(RequestId, bool)>,
     /// What a command has printed before it failed.
     pub printed: Vec<Text>,
     /// What is at the path that the user types.
     pub path: Option<PathLookup>,
     /// The change was confirmed, and the console waits for its result.
-    pub sent: Option<Ticket>,
+    pub sent: Option<RequestId>,
     /// What the attempts so far have done to the cluster.
     pub changed: Changed,
     /// What is odd about the typed value, as the plan shows it.
@@ -73,16 +73,16 @@ pub enum LastKey {
 /// A job whose page is closed, or that had none.
 #[derive(Debug)]
 pub struct DetachedJob {
-    pub ticket: Ticket,
+    pub request_id: RequestId,
     pub operation: Operation,
 }
 
 #[derive(Debug)]
 pub struct PathLookup {
     pub typed: String,
-    pub ticket: Ticket,
+    pub request_id: RequestId,
     /// `None` until the answer has arrived.
-    pub found: Option<PathFacts>,
+    pub found: Option<PathInfo>,
 }
 
 /// What is open in the user's editor.
@@ -90,7 +90,7 @@ pub struct PathLookup {
 pub enum Editing {
     Service(Edited),
     /// The editor opens when this call has read the config with this id.
-    Reading(Ticket, String),
+    Reading(RequestId, String),
     Config(EditedConfig),
 }
 
@@ -171,7 +171,7 @@ impl OperationPage {
     }
 
     /// What is known about this path.
-    pub fn found_at(&self, path: &str) -> Option<&PathFacts> {
+    pub fn found_at(&self, path: &str) -> Option<&PathInfo> {
         self.path.as_ref().filter(|lookup| lookup.typed == path)?.found.as_ref()
     }
 
@@ -220,8 +220,8 @@ impl OperationPage {
 
 impl Model {
     /// The changes that have begun and are not finished. Each may consist of several calls.
-    pub fn changes_under_way(&self) -> Vec<Ticket> {
-        let detached = self.detached_jobs.iter().filter(|job| !job.operation.only_reads()).map(|job| job.ticket);
+    pub fn changes_under_way(&self) -> Vec<RequestId> {
+        let detached = self.detached_jobs.iter().filter(|job| !job.operation.only_reads()).map(|job| job.request_id);
         detached.chain(self.operation.as_ref().and_then(|page| page.sent)).collect()
     }
 }

@@ -4,7 +4,7 @@ use wardroom_api::v1::{Confidential, Role};
 use wardroom_view::format;
 
 use super::ListId;
-use crate::effect::Ticket;
+use crate::effect::RequestId;
 use crate::input::LineInput;
 use crate::widgets::Text;
 
@@ -152,7 +152,7 @@ pub enum RevealKind {
 pub enum RevealStage {
     /// Contains a message about the last event.
     Hidden(String),
-    Waiting(Ticket),
+    Waiting(RequestId),
     Open {
         text: Confidential,
         /// The address that a machine joins at, `host:port`. Empty for an unlock key.

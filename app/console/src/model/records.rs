@@ -3,13 +3,13 @@
 use wardroom_api::v1::AuditRecord;
 
 use super::{Model, group_name};
-use crate::effect::Ticket;
+use crate::effect::RequestId;
 
 #[derive(Debug, Default)]
 pub enum OlderRecords {
     #[default]
     NotRead,
-    Reading(Ticket),
+    Reading(RequestId),
     Read(ReadRecords),
     /// With the cause.
     Failed(String),

@@ -30,7 +30,7 @@ pub enum Response {
     JoinToken(v1::JoinTokenResponse),
     UnlockKey(v1::GetUnlockKeyResponse),
     UnlockKeyKept,
-    Lock(v1::LockFacts),
+    Lock(v1::LockStatus),
     /// The answer to [`Call::Demo`] or [`Call::Daemon`].
     Understood,
 }

@@ -71,7 +71,7 @@ pub enum PageError {
     #[error("{secret} is not being rotated")]
     NotRotating { secret: String },
     #[error("{secret} has no unconfirmed copy to write off")]
-    NoOpenCopy { secret: String },
+    NoUnconfirmedCopy { secret: String },
     #[error("a grant needs a secret and a service: create them first")]
     NothingToGrant,
 }

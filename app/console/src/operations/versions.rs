@@ -30,7 +30,7 @@ impl VersionChange {
             return None;
         }
         let has_account = secret.credentials.iter().any(|credential| credential.version == secret.current);
-        let in_memory = view.holdings_of_secret(&secret.id).filter(|file| secrets::is_in_memory(file));
+        let in_memory = view.file_records_of_secret(&secret.id).filter(|file| secrets::is_in_memory(file));
         let files = in_memory.filter(|file| file.version == secret.current);
         let hosts: Vec<&str> = files.map(|file| view.hostname(&file.node_id)).collect();
         Some(Self {

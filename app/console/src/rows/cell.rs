@@ -7,7 +7,7 @@ use wardroom_view::format;
 use wardroom_view::order::Natural;
 
 use crate::theme::Tone;
-use crate::widgets::{Text, dim, plain, toned};
+use crate::widgets::{Text, dim, plain, styled};
 
 /// A cell that shows a number, a size or a time has to carry that value, because its text is never parsed. A [`Text`]
 /// alone is a name or a word.
@@ -100,12 +100,12 @@ impl Status {
     }
 
     pub fn text(self) -> Text {
-        toned(format!("{} ", self.glyph), self.tone) + self.word.into()
+        styled(format!("{} ", self.glyph), self.tone) + self.word.into()
     }
 
     /// `● 12 in use`
     pub fn counted(self, count: usize) -> Text {
-        toned(format!("{} ", self.glyph), self.tone) + plain(format!("{} {}", format::number(count), self.word))
+        styled(format!("{} ", self.glyph), self.tone) + plain(format!("{} {}", format::number(count), self.word))
     }
 }
 

@@ -5,7 +5,7 @@ use wardroom_view::attention::About;
 use super::binding::Binding;
 use super::details::Details;
 use super::{Selection, Table, filtering, selection};
-use crate::model::gathered::Gathered;
+use crate::model::screen_cache::ScreenCache;
 use crate::model::{List, ListId, Model, ScreenId, Tab};
 use crate::widgets::Text;
 
@@ -30,7 +30,7 @@ pub struct Description {
     /// The list whose rows head the groups of this one. Its description applies while such a row is selected.
     pub groups: Option<ListId>,
     /// Collects from many objects what its cells need. It runs when the rows are built, not for each frame.
-    pub gather: fn(&Model, &mut Gathered),
+    pub gather: fn(&Model, &mut ScreenCache),
     /// Whether it changes with each new audit record.
     pub follows_records: bool,
     /// Whether it needs the audit records from before the console was started.

@@ -3,7 +3,7 @@
 use wardroom_view::time;
 
 use crate::model::Model;
-use crate::widgets::{Text, dim, key, plain, toned, wrap};
+use crate::widgets::{Text, dim, key, plain, styled, wrap};
 
 /// The name of each fact, and its text.
 pub type Facts<'a> = Vec<(&'a str, Text)>;
@@ -78,7 +78,7 @@ pub fn wrapped(text: &Text, width: usize) -> Vec<Text> {
     let mut lines = Vec::new();
     for line in wrap(&text.string(), width) {
         let words = line.split_inclusive(' ').zip(&mut tones);
-        lines.push(words.fold(Text::default(), |line, (word, tone)| line + toned(word, tone)));
+        lines.push(words.fold(Text::default(), |line, (word, tone)| line + styled(word, tone)));
     }
     lines
 }

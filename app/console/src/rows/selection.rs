@@ -110,7 +110,7 @@ pub fn finding_to_mute(model: &Model) -> Option<&Attention> {
     let row = of(model);
     match row.due.map(|due| &due.about) {
         Some(about @ About::Secret(_)) => {
-            let mut findings = model.gathered.checklist.iter().filter_map(Checked::finding);
+            let mut findings = model.screen_cache.checklist.iter().filter_map(Checked::finding);
             findings.find(|it| it.about == *about && matches!(it.check, Check::SecretEnds | Check::SecretAge))
         }
         _ if model.focused() == ListId::Memory => model.problems.first(),
@@ -182,7 +182,7 @@ pub fn all(model: &Model) -> Selected<'_> {
         view,
         secret: row.secret,
         version: row.version,
-        leak: model.gathered.exposure.as_ref(),
+        leak: model.screen_cache.exposure.as_ref(),
         service: row.service,
         node: row.node,
         operator: row.operator,

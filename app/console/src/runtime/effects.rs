@@ -14,7 +14,7 @@ use wardroom_commands::connection::endpoint::{ClusterEndpoint, EndpointKind};
 
 use super::command;
 use super::files;
-use crate::effect::Ticket;
+use crate::effect::RequestId;
 use crate::lesson;
 use crate::msg::Msg;
 use crate::operations::{Call, Job, Response};
@@ -45,16 +45,16 @@ impl EffectExecutor {
         self.reconnect.clone()
     }
 
-    pub fn call(&self, ticket: Ticket, call: Call) {
-        self.spawn(|client, _| async move { Msg::Response(ticket, make_call(&client, call).await) });
+    pub fn call(&self, request_id: RequestId, call: Call) {
+        self.spawn(|client, _| async move { Msg::Response(request_id, make_call(&client, call).await) });
     }
 
-    pub fn run(&self, ticket: Ticket, job: Job) {
+    pub fn run(&self, request_id: RequestId, job: Job) {
         let target = self.target.clone();
         self.spawn(|client, sender| async move {
             // If the console is busy, this report is skipped. The next step sends another.
-            let on_progress = move |text: &str| _ = sender.try_send(Msg::Progress(ticket, text.to_owned()));
-            Msg::Ran(ticket, command::run(job, client, target, on_progress).await)
+            let on_progress = move |text: &str| _ = sender.try_send(Msg::Progress(request_id, text.to_owned()));
+            Msg::Ran(request_id, command::run(job, client, target, on_progress).await)
         });
     }
 
@@ -68,10 +68,10 @@ impl EffectExecutor {
         tokio::spawn(async move { _ = sender.send(task.await).await }).abort_handle()
     }
 
-    pub fn read_logs(&mut self, ticket: Ticket, request: LogsRequest) {
+    pub fn read_logs(&mut self, request_id: RequestId, request: LogsRequest) {
         self.stop_logs();
         let reading = self.spawn(|client, sender| async move {
-            Msg::LogsEnded(ticket, send_logs(&client, &sender, ticket, request).await)
+            Msg::LogsEnded(request_id, send_logs(&client, &sender, request_id, request).await)
         });
         self.logs = Some(reading);
     }
@@ -83,7 +83,7 @@ impl EffectExecutor {
         }
     }
 
-    pub fn lesson(&mut self, ticket: Ticket, request: lesson::Request) {
+    pub fn lesson(&mut self, request_id: RequestId, request: lesson::Request) {
         let directory = match request {
             lesson::Request::Prepare { .. } => lesson::folder(self.client.address()),
             lesson::Request::Samples { .. } => {
@@ -99,7 +99,7 @@ impl EffectExecutor {
             let executed = lesson::execute(&client, request).await;
             // Without it, the lesson's commands say which file they do not find.
             let _ = directory.map(std::env::set_current_dir);
-            Msg::Lesson(ticket, executed)
+            Msg::Lesson(request_id, executed)
         });
     }
 
@@ -108,8 +108,8 @@ impl EffectExecutor {
         let _ = self.directory_before_lesson.take().map(std::env::set_current_dir);
     }
 
-    pub fn look_at_path(&self, ticket: Ticket, typed: String, now_ms: i64) {
-        self.spawn(|_, _| async move { Msg::PathSeen(ticket, files::look_at(&typed, now_ms).await) });
+    pub fn look_at_path(&self, request_id: RequestId, typed: String, now_ms: i64) {
+        self.spawn(|_, _| async move { Msg::PathSeen(request_id, files::look_at(&typed, now_ms).await) });
     }
 }
 
@@ -149,7 +149,7 @@ const BATCH: usize = 256;
 async fn send_logs(
     client: &Client,
     sender: &mpsc::Sender<Msg>,
-    ticket: Ticket,
+    request_id: RequestId,
     request: LogsRequest,
 ) -> Result<(), CallError> {
     let feed = LogFeed::open(client.clone(), request).await?;
@@ -157,13 +157,13 @@ async fn send_logs(
         let line = feed.line().await?;
         Some((line, feed))
     });
-    forward_lines(sender, ticket, Box::pin(lines)).await
+    forward_lines(sender, request_id, Box::pin(lines)).await
 }
 
 /// Waits while the console is busy, so that no lines pile up here.
 async fn forward_lines(
     sender: &mpsc::Sender<Msg>,
-    ticket: Ticket,
+    request_id: RequestId,
     lines: impl futures_util::Stream<Item = Result<LogLine, CallError>> + Unpin,
 ) -> Result<(), CallError> {
     let mut batches = lines.ready_chunks(BATCH);
@@ -176,7 +176,7 @@ async fn forward_lines(
                 Err(error) => failure = Some(error),
             }
         }
-        if !received.is_empty() && sender.send(Msg::Logged(ticket, received)).await.is_err() {
+        if !received.is_empty() && sender.send(Msg::Logged(request_id, received)).await.is_err() {
             return Ok(());
         }
         if let Some(error) = failure {

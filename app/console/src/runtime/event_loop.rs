@@ -95,8 +95,8 @@ impl<'a, S: Screen> EventLoop<'a, S> {
                 },
             };
             match msg {
-                Some(Msg::Ran(ticket, transcripts)) if changes.contains(&ticket) => {
-                    changes.retain(|other| *other != ticket);
+                Some(Msg::Ran(request_id, transcripts)) if changes.contains(&request_id) => {
+                    changes.retain(|other| *other != request_id);
                     let _ = writeln!(io::stderr(), "{}", SafeText::new(&summary(&transcripts)).as_str());
                 }
                 Some(_) => {}
@@ -255,10 +255,10 @@ impl<'a, S: Screen> EventLoop<'a, S> {
     fn apply(&mut self, msg: Msg) -> io::Result<Option<Exit>> {
         for effect in update(&mut self.model, now_ms(), msg) {
             match effect {
-                Effect::Call(ticket, call) => self.executor.call(ticket, call),
-                Effect::Run(ticket, job) => self.executor.run(ticket, job),
-                Effect::LookAtPath(ticket, path) => self.executor.look_at_path(ticket, path, now_ms()),
-                Effect::ReadLogs(ticket, request) => self.executor.read_logs(ticket, request),
+                Effect::Call(request_id, call) => self.executor.call(request_id, call),
+                Effect::Run(request_id, job) => self.executor.run(request_id, job),
+                Effect::LookAtPath(request_id, path) => self.executor.look_at_path(request_id, path, now_ms()),
+                Effect::ReadLogs(request_id, request) => self.executor.read_logs(request_id, request),
                 Effect::StopLogs => self.executor.stop_logs(),
                 Effect::Copy(text) => self.screen.copy(SafeText::new(&text).as_str().as_bytes())?,
                 Effect::CopyHidden(mut text) => {
@@ -268,7 +268,7 @@ impl<'a, S: Screen> EventLoop<'a, S> {
                 Effect::Switch(context) => return Ok(Some(Exit::Switch(context))),
                 Effect::Start(command) => return Ok(Some(Exit::Start(command))),
                 Effect::Edit(file, text) => self.text = Some((file, text)),
-                Effect::Lesson(ticket, request) => self.executor.lesson(ticket, request),
+                Effect::Lesson(request_id, request) => self.executor.lesson(request_id, request),
                 Effect::Reconnect => self.executor.reconnect_signal().notify_one(),
                 Effect::Redraw => {
                     self.screen.forget()?;

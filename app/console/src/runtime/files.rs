@@ -8,7 +8,7 @@ use wardroom_api::v1::Confidential;
 use wardroom_commands::secret_value;
 use wardroom_view::format;
 
-use crate::effect::{PathFacts, ReadFileError};
+use crate::effect::{PathInfo, ReadFileError};
 
 /// One byte more than the longest value, so that a longer file is detected.
 const FILE_MAX: usize = 512_000;
@@ -43,14 +43,14 @@ async fn read_now(path: &str) -> Result<Confidential, ReadFileError> {
     result.map(|_length| bytes).map_err(failed)
 }
 
-pub async fn look_at(typed: &str, now_ms: i64) -> PathFacts {
+pub async fn look_at(typed: &str, now_ms: i64) -> PathInfo {
     let (folder, start) = typed.rsplit_once('/').map_or((".", typed), |(folder, name)| (&typed[..=folder.len()], name));
     let names = tokio::time::timeout(FILE_TIMEOUT, names_in(&with_home(folder), start)).await;
     let file = read(&with_home(typed).display().to_string()).await.map(|content| match content.bytes.len() {
         FILE_MAX => format!("{} or more", format::size(FILE_MAX as u64)),
         _ => secret_value::describe(&content.bytes, now_ms),
     });
-    PathFacts { file, names: names.ok().flatten().unwrap_or_default() }
+    PathInfo { file, names: names.ok().flatten().unwrap_or_default() }
 }
 
 /// `None` if the folder cannot be read, or has too many entries to tell.

@@ -7,13 +7,13 @@ use wardroom_view::time;
 
 use super::Canvas;
 use super::parts::list;
-use crate::model::gathered::{AuditCount, AuditStep};
 use crate::model::records::OlderRecords;
+use crate::model::screen_cache::{AuditCount, AuditStep};
 use crate::model::size::WIDEST;
 use crate::model::{AuditView, ListId, Model, ScreenId};
 use crate::rows::lists::monitoring::audit::{self, Search};
-use crate::theme::{Tone, sign};
-use crate::widgets::{Text, accent, bad, below, dim, extent, good, line, strong, toned, warning};
+use crate::theme::{Tone, symbol};
+use crate::widgets::{Text, accent, bad, below, dim, good, line, strong, styled, to_u16, warning};
 
 /// The lines that are left for the selected record on a high screen.
 const SELECTED: u16 = 9;
@@ -53,7 +53,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
 fn chain(model: &Model) -> Text {
     let older = if let OlderRecords::Read(read) = &model.older_records { Some(read) } else { None };
     if let Some(record) = model.broken_record.or(older.and_then(|read| read.broken)) {
-        return bad(format!("{} the hash chain is broken at record {record}", sign::BAD));
+        return bad(format!("{} the hash chain is broken at record {record}", symbol::BAD));
     }
     let known = model.record_count();
     match (&model.older_records, older.map_or(0, |read| read.earlier)) {
@@ -64,10 +64,10 @@ fn chain(model: &Model) -> Text {
         _ if keys::is_docker_swarm(&model.cluster) => {
             dim(format!("{}; Docker's admins can change them", format::count(known, "record")))
         }
-        (_, 0) => good(sign::GOOD) + dim(format!(" {}, hash chain intact", format::count(known, "record"))),
+        (_, 0) => good(symbol::GOOD) + dim(format!(" {}, hash chain intact", format::count(known, "record"))),
         (_, earlier) => {
             let chained = format::count(known - earlier, "chained record");
-            good(sign::GOOD) + dim(format!(" {chained}, and {}", format::count(earlier, "earlier change")))
+            good(symbol::GOOD) + dim(format!(" {chained}, and {}", format::count(earlier, "earlier change")))
         }
     }
 }
@@ -87,9 +87,9 @@ fn views(canvas: &mut Canvas<'_>, area: Rect, model: &Model) -> u16 {
             AuditView::Refused => "refused",
         };
         let text = if *model.screen() == screen {
-            accent(sign::GOOD) + strong(format!(" {name}"))
+            accent(symbol::GOOD) + strong(format!(" {name}"))
         } else {
-            dim(format!("{} {name}", sign::WAITING))
+            dim(format!("{} {name}", symbol::WAITING))
         };
         let end = canvas.text((x, area.y), right.saturating_sub(x), text);
         canvas.geometry.tabs.push((Rect::new(x, area.y, end - x, 1), screen));
@@ -116,7 +116,7 @@ struct Bar {
 impl Chart {
     /// It ends now, or so many pages earlier that it has the selected record.
     fn of(model: &Model, length: u16) -> Self {
-        let step = model.gathered.audit_step;
+        let step = model.screen_cache.audit_step;
         let length = i64::from(length.max(1));
         let selected = model.selected(ListId::Audit).and_then(|key| model.record_of(key));
         let selected_ms = selected.map(|record| step.start_of(record.at_ms));
@@ -129,7 +129,7 @@ impl Chart {
         };
         let bar = |steps_before: i64| {
             let start_ms = last_ms - steps_before * step.ms();
-            let count = model.gathered.audit_counts.get(&start_ms).copied();
+            let count = model.screen_cache.audit_counts.get(&start_ms).copied();
             Bar { start_ms, count: if start_ms < known_from_ms { count } else { Some(count.unwrap_or_default()) } }
         };
         let bars: Vec<Bar> = (0..length).rev().map(bar).collect();
@@ -148,7 +148,7 @@ impl Chart {
     fn draw(&self, canvas: &mut Canvas<'_>, area: Rect) {
         let right = area.right().saturating_sub(1);
         for (at, bar) in self.bars.iter().enumerate() {
-            let x = area.x + 1 + extent(at) * BAR_WIDTH;
+            let x = area.x + 1 + to_u16(at) * BAR_WIDTH;
             self.draw_bar(canvas, Rect { x, width: BAR_WIDTH - 1, ..area }, bar);
             if bar.start_ms / self.step.ms() % BARS_PER_LABEL != 0 {
                 continue;
@@ -159,7 +159,7 @@ impl Chart {
                 AuditStep::TenSeconds => dim(time::clock(bar.start_ms)),
                 _ => dim(time::minute(bar.start_ms)),
             };
-            if x + extent(label.width()) <= right {
+            if x + to_u16(label.width()) <= right {
                 canvas.text((x, area.bottom()), right - x, label);
             }
         }
@@ -167,7 +167,7 @@ impl Chart {
 
     fn draw_bar(&self, canvas: &mut Canvas<'_>, area: Rect, bar: &Bar) {
         let Some(count) = bar.count else { return };
-        let level = |eighths: usize| sign::LEVELS[eighths.min(8) - 1].to_string().repeat(area.width.into());
+        let level = |eighths: usize| symbol::LEVELS[eighths.min(8) - 1].to_string().repeat(area.width.into());
         if count.records == 0 {
             canvas.text((area.x, area.bottom() - 1), area.width, line(level(1)));
             return;
@@ -180,7 +180,7 @@ impl Chart {
         // One eighth is the line of a time without a record.
         let eighths = (count.records * 8 * usize::from(area.height)).div_ceil(self.most).max(2);
         for (y, below) in (area.y..area.bottom()).rev().zip((0..eighths).step_by(8)) {
-            canvas.text((area.x, y), area.width, toned(level(eighths - below), tone));
+            canvas.text((area.x, y), area.width, styled(level(eighths - below), tone));
         }
     }
 }

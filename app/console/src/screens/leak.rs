@@ -13,8 +13,8 @@ use crate::model::records::OlderRecords;
 use crate::model::{ListId, Model};
 use crate::rows::lists::secrets::leak::{StepRow, has_secret, is_result, period, selected_step, step_rows};
 use crate::rows::selection;
-use crate::theme::{Tone, sign};
-use crate::widgets::{Text, bad, dim, extent, good, key, plain, toned, warning, wrap};
+use crate::theme::{Tone, symbol};
+use crate::widgets::{Text, bad, dim, good, key, plain, styled, to_u16, warning, wrap};
 
 /// People and backups matter more than the limits, which are the same for every leak.
 const OTHERS_ROWS: u16 = 6;
@@ -22,14 +22,14 @@ const OTHERS_ROWS: u16 = 6;
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, name: &str, version: u32) {
     let leaked = if version == 0 { name.to_owned() } else { format!("{name} v{version}") };
     let title = format!("{leaked} {}", if is_result(model) { "is revoked" } else { "has leaked" });
-    if let Some(exposure) = &model.gathered.exposure
+    if let Some(exposure) = &model.screen_cache.exposure
         && is_result(model)
     {
         draw_result(canvas, area, model, &title, exposure);
         return draw_map(canvas, area, model);
     }
     let area = subject(canvas, area, "Secrets", &title, Text::default());
-    let Some(exposure) = &model.gathered.exposure else {
+    let Some(exposure) = &model.screen_cache.exposure else {
         let text = match &model.older_records {
             OlderRecords::Failed(cause) => warning(format!("cannot read the audit log: {cause}")),
             _ if model.has_all_records() && has_secret(model, name) => {
@@ -53,9 +53,9 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, name: &str, vers
         area,
         [
             Height::new(4, height(model, ListId::LeakHolders)),
-            Height::new(OTHERS_ROWS, extent(others.len())),
+            Height::new(OTHERS_ROWS, to_u16(others.len())),
             Height::new(steps, steps),
-            Height::new(0, extent(limits.len()) + 1),
+            Height::new(0, to_u16(limits.len()) + 1),
         ],
     );
     let title = format!("Who had {}", exposure.version_names());
@@ -63,7 +63,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, name: &str, vers
     axis::over_heading(canvas, holders, ListId::LeakHolders, &period(model));
     if others.len() > usize::from(below_holders.height) {
         others.truncate(usize::from(below_holders.height).saturating_sub(1));
-        others.push(warning(format!("{} more possible holders: see the report", sign::MORE)));
+        others.push(warning(format!("{} more possible holders: see the report", symbol::MORE)));
     }
     canvas.lines(below_holders, others);
     list::draw(canvas, closing, model, ListId::LeakSteps, "Closing the leak", progress(model, exposure));
@@ -102,7 +102,7 @@ fn draw_result(canvas: &mut Canvas<'_>, area: Rect, model: &Model, title: &str, 
         ("What wardroom cannot know or do".to_owned(), limits.map(dim).collect())
     };
     let steps = list::height_within(model, ListId::LeakSteps, area) + 1;
-    let text = extent(lines.len()) + 1;
+    let text = to_u16(lines.len()) + 1;
     // Without air between the parts, the steps would not stand out.
     let holders = height(model, ListId::LeakHolders);
     let holders = Height::new(0, if steps + text + holders + 2 <= area.height { holders } else { 0 });
@@ -142,7 +142,7 @@ fn open_step(model: &Model, exposure: &Exposure, row: &StepRow<'_>, width: usize
     }
     let mut lines = Vec::new();
     for (text, tone) in paragraphs {
-        lines.extend(wrap(&text, width).into_iter().map(|line| toned(line, tone)));
+        lines.extend(wrap(&text, width).into_iter().map(|line| styled(line, tone)));
     }
     if !step.command.is_empty() && step.sql.is_empty() {
         lines.extend([Text::default(), fix_line(step.restarts.len(), &step.command)]);
@@ -170,9 +170,9 @@ fn progress(model: &Model, exposure: &Exposure) -> Text {
     let rows = step_rows(model);
     let done = rows.iter().filter(|row| row.is_done()).count();
     if done == rows.len() {
-        good(format!("{} {}, {done} of {done} done", sign::GOOD, exposure.state()))
-    } else if exposure.is_closed() && model.gathered.disruptions.is_empty() {
-        warning(format!("{} {}", sign::WARNING, exposure.state()))
+        good(format!("{} {}, {done} of {done} done", symbol::GOOD, exposure.state()))
+    } else if exposure.is_closed() && model.screen_cache.disruptions.is_empty() {
+        warning(format!("{} {}", symbol::WARNING, exposure.state()))
     } else {
         warning(format!("{done} of {} done", rows.len()))
     }

@@ -8,9 +8,9 @@ use wardroom_view::{format, time};
 use super::Canvas;
 use crate::model::lock::Shares;
 use crate::model::{Locked, Model};
-use crate::theme::{Tone, sign};
+use crate::theme::{Tone, symbol};
 use crate::widgets::text::{Dots, dots};
-use crate::widgets::{Border, Text, below, dim, extent, plain, strong, warning};
+use crate::widgets::{Border, Text, below, dim, plain, strong, to_u16, warning};
 
 const BOX_WIDTH: u16 = 24;
 const BOX_HEIGHT: u16 = 5;
@@ -46,7 +46,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, locked: &Locked)
     }
     lines.extend(progress(model, locked));
     rest = below(rest, 1);
-    let used = extent(lines.len());
+    let used = to_u16(lines.len());
     canvas.lines(rest, lines);
     rest = below(rest, used + u16::from(is_roomy));
     match &locked.note {
@@ -78,8 +78,8 @@ fn draw_boxes(canvas: &mut Canvas<'_>, area: Rect, managers: &[LockedManager]) -
         let place = Rect::new(area.x + 1 + at * (BOX_WIDTH + 2), area.y, BOX_WIDTH, BOX_HEIGHT);
         let inner = canvas.boxed(place, Border::Solid(Tone::Accent), strong(name(manager)), Text::default());
         let lines = [
-            warning(format!("{} locked", sign::WARNING)),
-            dim(sign::SNAPSHOT.repeat(12)),
+            warning(format!("{} locked", symbol::WARNING)),
+            dim(symbol::SNAPSHOT.repeat(12)),
             dim(format!("needs {}", key_name(manager))),
         ];
         let room = usize::from(inner.width - 2);
@@ -98,7 +98,7 @@ fn draw_field(canvas: &mut Canvas<'_>, area: Rect, model: &Model, locked: &Locke
         _ => locked.input.shown(model.now_ms),
     };
     let end = canvas.text((area.x + 1, area.y), area.width.saturating_sub(2), labelled("Unlock key", plain(typed)));
-    canvas.highlight(Rect::new(area.x + 1 + extent(LABEL), area.y, FIELD, 1));
+    canvas.highlight(Rect::new(area.x + 1 + to_u16(LABEL), area.y, FIELD, 1));
     canvas.cursor = Some(Position::new(end, area.y));
 }
 
@@ -106,8 +106,8 @@ fn draw_field(canvas: &mut Canvas<'_>, area: Rect, model: &Model, locked: &Locke
 fn progress(model: &Model, locked: &Locked) -> Vec<Text> {
     let mut lines = Vec::new();
     if let Some(Shares { have, need }) = locked.shares() {
-        let entered = Dots { count: have as usize, sign: sign::GOOD, tone: Tone::Good };
-        let missing = Dots { count: need.saturating_sub(have) as usize, sign: sign::WAITING, tone: Tone::Dim };
+        let entered = Dots { count: have as usize, symbol: symbol::GOOD, tone: Tone::Good };
+        let missing = Dots { count: need.saturating_sub(have) as usize, symbol: symbol::WAITING, tone: Tone::Dim };
         lines.push(labelled("Shares", dots(&[entered, missing], 16) + plain(format!("  {have} of {need} entered"))));
     }
     let wrong = locked.facts.as_ref().map_or(0, |facts| facts.wrong);

@@ -14,9 +14,9 @@ use super::parts::list;
 use crate::model::geometry::NO_ROW;
 use crate::model::logs::{Line, LoggedTask, Logs, Stream, Subject};
 use crate::model::{List, ListId, Model, ScreenId};
-use crate::theme::{Tone, sign};
+use crate::theme::{Tone, symbol};
 use crate::widgets::{
-    SafeText, Text, accent, bad, below, dim, extent, good, line as rule, plain, toned, warning, wrap,
+    SafeText, Text, accent, bad, below, dim, good, line as rule, plain, styled, to_u16, warning, wrap,
 };
 
 /// The width of a time, and of the longest name of a task beside a line.
@@ -67,14 +67,14 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
 
 /// The colour of the task at this place.
 fn mark(place: usize) -> Text {
-    toned(sign::FOCUS.to_string(), TASKS[place % TASKS.len()])
+    styled(symbol::FOCUS.to_string(), TASKS[place % TASKS.len()])
 }
 
 /// The name of a task and its worker, and how it has ended.
 fn about_task(model: &Model, task: &LoggedTask) -> Text {
     let view = &model.cluster;
     let worker = if task.node_id.is_empty() { "" } else { view.hostname(&task.node_id) };
-    let ended = task.ended.as_ref().map(|how| dim(format!(" {} {how}", sign::NOTHING)));
+    let ended = task.ended.as_ref().map(|how| dim(format!(" {} {how}", symbol::NOTHING)));
     plain(format::with_hostnames(view, &task.name)) + dim(format!(" {worker}")) + ended.unwrap_or_default()
 }
 
@@ -95,7 +95,7 @@ fn note(logs: &Logs, list: Option<&List>) -> Text {
     let at = hits.iter().position(|hit| Some(*hit) == selected);
     let count = at
         .map_or_else(|| format::count(hits.len(), "matching line"), |at| format!("match {} of {}", at + 1, hits.len()));
-    toned(format!("/{}", logs.search()), Tone::Hit) + dim(format!("  {count}   ")) + state
+    styled(format!("/{}", logs.search()), Tone::Hit) + dim(format!("  {count}   ")) + state
 }
 
 /// A step of a rotation, which stands between the lines of output.
@@ -116,14 +116,14 @@ fn milestones(model: &Model) -> Vec<Milestone> {
             continue;
         }
         let name = &rotation.secret_name;
-        let started = accent(format!("{} rotation of {name} to v{} started", sign::RENEWED, rotation.to));
+        let started = accent(format!("{} rotation of {name} to v{} started", symbol::RENEWED, rotation.to));
         found.push(Milestone { at_ms: rotation.started_at_ms, text: started });
         let failure = match rotation.phase() {
             RotationPhase::RolledBack => format!("{name} rolled back to v{}", rotation.from),
             RotationPhase::Failed => format!("rotation of {name} failed"),
             _ => continue,
         };
-        found.push(Milestone { at_ms: rotation.finished_at_ms, text: bad(format!("{} {failure}", sign::BAD)) });
+        found.push(Milestone { at_ms: rotation.finished_at_ms, text: bad(format!("{} {failure}", symbol::BAD)) });
     }
     found.sort_by_key(|milestone| milestone.at_ms);
     found
@@ -153,7 +153,7 @@ fn lines(canvas: &mut Canvas<'_>, area: Rect, model: &Model, logs: &Logs, list: 
     };
     let names: Vec<SafeText> = logs.tasks.iter().map(short).collect();
     let widest = names.iter().map(SafeText::width).max().unwrap_or(0);
-    let name_width = extent(widest);
+    let name_width = to_u16(widest);
     let tells_tasks_apart = names.len() > 1;
     let text_x = area.x + 1 + TIME + 2 + if tells_tasks_apart { name_width + 2 } else { 0 };
     let width = usize::from(area.right().saturating_sub(text_x + 1));
@@ -181,7 +181,7 @@ fn lines(canvas: &mut Canvas<'_>, area: Rect, model: &Model, logs: &Logs, list: 
         }
         let Some(line) = line(key) else { continue };
         for (number, part) in parts(key).into_iter().enumerate() {
-            let y = area.y + extent(shown.len());
+            let y = area.y + to_u16(shown.len());
             if y >= area.bottom() {
                 break;
             }
@@ -202,12 +202,12 @@ fn lines(canvas: &mut Canvas<'_>, area: Rect, model: &Model, logs: &Logs, list: 
             } else {
                 levels(part).marked(logs.search())
             };
-            canvas.text((text_x, y), extent(width), before + text);
+            canvas.text((text_x, y), to_u16(width), before + text);
         }
         for milestone in milestones_after(&milestones, logs, key).iter().take(room - shown.len()) {
             let text = dim(time::clock(milestone.at_ms)) + "  ".into();
             let width = usize::from(area.width.saturating_sub(TIME + 4));
-            canvas.lines(below(area, extent(shown.len())), [text + ruled(milestone.text.clone(), width)]);
+            canvas.lines(below(area, to_u16(shown.len())), [text + ruled(milestone.text.clone(), width)]);
             shown.push(NO_ROW);
         }
     }
@@ -217,7 +217,7 @@ fn lines(canvas: &mut Canvas<'_>, area: Rect, model: &Model, logs: &Logs, list: 
 
 /// A rule across the output with a message that no task has written.
 fn ruled(message: Text, width: usize) -> Text {
-    let dashes = |length: usize| rule(std::iter::repeat_n(sign::RULE, length).collect::<String>());
+    let dashes = |length: usize| rule(std::iter::repeat_n(symbol::RULE, length).collect::<String>());
     let rest = width.saturating_sub(message.width() + 4);
     dashes(2) + " ".into() + message + " ".into() + dashes(rest)
 }
@@ -230,7 +230,7 @@ fn levels(text: &str) -> Text {
         Some((at, length, tone)) => {
             let (before, rest) = text.split_at(at);
             let (word, after) = rest.split_at(length);
-            plain(SafeText::prose(before)) + toned(word, tone) + plain(SafeText::prose(after))
+            plain(SafeText::prose(before)) + styled(word, tone) + plain(SafeText::prose(after))
         }
         None => plain(SafeText::prose(text)),
     }
@@ -304,7 +304,7 @@ fn failures(model: &Model) -> Option<(&Logs, usize)> {
 
 /// The height that the last lines of failed tasks need; 0 if there are none.
 pub fn last_lines_height(model: &Model) -> u16 {
-    failures(model).map_or(0, |(logs, _)| extent(logs.numbers().count()).saturating_add(1).min(12))
+    failures(model).map_or(0, |(logs, _)| to_u16(logs.numbers().count()).saturating_add(1).min(12))
 }
 
 #[cfg(test)]

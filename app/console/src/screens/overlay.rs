@@ -12,7 +12,7 @@ use crate::model::{Model, Sort, SortOrder};
 use crate::rows::selection;
 use crate::theme::Tone;
 use crate::widgets::{Column, key, strong, table};
-use crate::widgets::{Text, accent, below, dim, extent, plain, warning};
+use crate::widgets::{Text, accent, below, dim, plain, to_u16, warning};
 
 pub fn page(canvas: &mut Canvas<'_>, area: Rect, page: &TextPage) {
     let target = page.link.and_then(|at| page.links.get(at));
@@ -28,9 +28,9 @@ pub fn page(canvas: &mut Canvas<'_>, area: Rect, page: &TextPage) {
     if let Some((link, line)) = target.and_then(|link| Some((link, link.line.checked_sub(top)?)))
         && line < height
     {
-        let x = inner.x.saturating_add(1).saturating_add(extent(link.column));
-        let y = inner.y + extent(line);
-        canvas.highlight(Rect::new(x, y, extent(link.width), 1));
+        let x = inner.x.saturating_add(1).saturating_add(to_u16(link.column));
+        let y = inner.y + to_u16(line);
+        canvas.highlight(Rect::new(x, y, to_u16(link.width), 1));
     }
 }
 
@@ -40,7 +40,7 @@ pub fn menu(canvas: &mut Canvas<'_>, area: Rect, model: &Model, selected: usize)
     let title = selection::name(model)
         .map_or_else(|| "What you can do here".to_owned(), |name| format!("What you can do with {name}"));
     let inner = canvas.section(area, title, dim("you review a plan before any change"), true);
-    let height = extent(offers.len()).min(inner.height.saturating_sub(2).max(1));
+    let height = to_u16(offers.len()).min(inner.height.saturating_sub(2).max(1));
     let common = keymap::common_offers(model);
     let hint = |offer: &Offer| Some(key(offer.keys.first()?.name()) + plain(format!(" {}", offer.binding.word)));
     if offers.is_empty() && common.is_empty() {
@@ -58,7 +58,7 @@ pub fn menu(canvas: &mut Canvas<'_>, area: Rect, model: &Model, selected: usize)
     };
     let rows: Vec<Vec<Text>> = offers.iter().skip(first).map(cells).collect();
     table::draw(canvas, inner, &vec![Column::untitled(); 3], &rows);
-    canvas.select(Rect { y: inner.y + extent(selected - first), height: 1, ..inner }.intersection(inner));
+    canvas.select(Rect { y: inner.y + to_u16(selected - first), height: 1, ..inner }.intersection(inner));
 }
 
 pub fn columns(canvas: &mut Canvas<'_>, area: Rect, model: &Model, columns: &Columns) {

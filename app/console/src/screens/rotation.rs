@@ -17,12 +17,12 @@ use super::{Canvas, logs, secret};
 use crate::model::{List, ListId, Model};
 use crate::rows::Status;
 use crate::rows::lists;
-use crate::rows::lists::secrets::rotation::{Sign, Versions, glyph, sign_label, signs, versions};
+use crate::rows::lists::secrets::rotation::{Symbol, Versions, glyph, sign_label, symbols, versions};
 use crate::rows::lists::services::service;
-use crate::theme::{Tone, sign};
+use crate::theme::{Tone, symbol};
 use crate::widgets::text::{Dots, dots};
 use crate::widgets::{
-    Column, Text, accent, bad, bar, below, dim, extent, good, heading, plain, strong, table, toned, wrap,
+    Column, Text, accent, bad, bar, below, dim, good, heading, plain, strong, styled, table, to_u16, wrap,
 };
 
 /// The most symbols for the tasks of one service.
@@ -35,7 +35,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
     let began = format!("to v{}, started by {who} at {}", rotation.to, time::clock(rotation.started_at_ms));
     let area = subject(canvas, area, "Secrets", &rotation.secret_name, dim(began));
     let Some(list) = model.list(ListId::RotationTasks) else { return };
-    let found = signs(model, rotation);
+    let found = symbols(model, rotation);
     let strips = Strips::new(ListId::RotationTasks, &strips::groups(&list.keys, |id| worker(model, id)), area.width, 1);
     let has_lanes = list.total <= usize::from(area.height / 3);
     let tasks = match found.len() {
@@ -43,12 +43,12 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
         _ if has_lanes => list::height(model, ListId::RotationTasks),
         _ => strips.height().saturating_add(2),
     };
-    let services = if rotation.services.is_empty() { 0 } else { extent(rotation.services.len()).saturating_add(2) };
+    let services = if rotation.services.is_empty() { 0 } else { to_u16(rotation.services.len()).saturating_add(2) };
     let lines = logs::last_lines_height(model);
     let Outcome { text, tone } = outcome(model, rotation);
-    let above = extent(wrap(&text, area.width.saturating_sub(2).into()).len()).min(OUTCOME_LINES) + 2;
+    let above = to_u16(wrap(&text, area.width.saturating_sub(2).into()).len()).min(OUTCOME_LINES) + 2;
     // The Swarm's services say nothing about a rotation that has ended.
-    let copies = model.cluster.open_copies.of(&rotation.secret_id).filter(|_| rotations::is_running(rotation));
+    let copies = model.cluster.unconfirmed_copies.of(&rotation.secret_id).filter(|_| rotations::is_running(rotation));
     let swarm_rows = lists::services::swarm::rows(&model.cluster, copies::swarm::users(copies));
     let [progress, tasks, services, in_swarm, lines] = stack(
         area,
@@ -80,8 +80,8 @@ pub fn draw_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model, rotation
     let branch = |part: &RotationProgress| {
         let TaskCount { has, all } = progress(model, rotation, Some(&part.service_id));
         let groups = [
-            Dots { count: has, sign: sign::GOOD, tone: Tone::Good },
-            Dots { count: all - has, sign: sign::WAITING, tone: Tone::Dim },
+            Dots { count: has, symbol: symbol::GOOD, tone: Tone::Good },
+            Dots { count: all - has, symbol: symbol::WAITING, tone: Tone::Dim },
         ];
         vec![plain(&part.service_name), dots(&groups, TASK_DOTS), service_state(model, rotation, part)]
     };
@@ -118,9 +118,9 @@ pub fn keys(model: &Model, rotation: &Rotation) -> Text {
 fn time_to_go(view: &ClusterView, rotation: &Rotation, now_ms: i64) -> Option<i64> {
     let forwards = matches!(rotation.phase(), RotationPhase::Rolling | RotationPhase::Verifying);
     let progress = rotations::progress(view, rotation);
-    let proven = i64::try_from(progress.done).ok()?;
+    let verified = i64::try_from(progress.done).ok()?;
     let left = i64::try_from(progress.tasks.saturating_sub(progress.done)).ok()?;
-    let estimate = (now_ms - rotation.started_at_ms).max(0).saturating_mul(left).checked_div(proven)?;
+    let estimate = (now_ms - rotation.started_at_ms).max(0).saturating_mul(left).checked_div(verified)?;
     (forwards && !rotation.paused && left > 0).then_some(estimate)
 }
 
@@ -147,9 +147,9 @@ fn progress(model: &Model, rotation: &Rotation, service_id: Option<&str>) -> Tas
         }
         return count;
     }
-    let mut found = signs(model, rotation);
+    let mut found = symbols(model, rotation);
     found.retain(|(task, _)| counts(&task.service_id));
-    TaskCount { has: found.iter().filter(|(_, sign)| *sign == Sign::Has).count(), all: found.len() }
+    TaskCount { has: found.iter().filter(|(_, symbol)| *symbol == Symbol::Has).count(), all: found.len() }
 }
 
 /// The bar with the number of tasks that have the version they should have.
@@ -177,17 +177,17 @@ pub fn service_state(model: &Model, rotation: &Rotation, part: &RotationProgress
     let mut tasks = model.cluster.tasks_of_service(&part.service_id).filter(|task| format::is_active(task));
     let is_syncing = tasks.any(|task| task.message.starts_with(SYNCING));
     match () {
-        () if all == 0 => dim(format!("{} no running task", sign::WAITING)),
+        () if all == 0 => dim(format!("{} no running task", symbol::WAITING)),
         () if rotation.phase() == RotationPhase::Failed && has < all => {
-            bad(sign::BAD) + plain(format!(" {has} of {all} have v{to}"))
+            bad(symbol::BAD) + plain(format!(" {has} of {all} have v{to}"))
         }
-        () if has == all && to < from => good(sign::GOOD) + plain(format!(" back on v{to}")),
-        () if rotation.phase() == RotationPhase::Done => good(sign::GOOD) + plain(format!(" every task got v{to}")),
-        () if has == all && part.settled >= part.tasks => good(sign::GOOD) + plain(format!(" every task has v{to}")),
-        () if has == all => accent(sign::UNDER_WAY) + plain(" is being monitored"),
-        () if is_syncing => accent(sign::UNDER_WAY) + plain(" is syncing"),
-        () if has > 0 || part.proven > 0 => accent(sign::UNDER_WAY) + plain(format!(" {has} of {all}")),
-        () => dim(format!("{} waiting", sign::WAITING)),
+        () if has == all && to < from => good(symbol::GOOD) + plain(format!(" back on v{to}")),
+        () if rotation.phase() == RotationPhase::Done => good(symbol::GOOD) + plain(format!(" every task got v{to}")),
+        () if has == all && part.settled >= part.tasks => good(symbol::GOOD) + plain(format!(" every task has v{to}")),
+        () if has == all => accent(symbol::UNDER_WAY) + plain(" is being monitored"),
+        () if is_syncing => accent(symbol::UNDER_WAY) + plain(" is syncing"),
+        () if has > 0 || part.verified > 0 => accent(symbol::UNDER_WAY) + plain(format!(" {has} of {all}")),
+        () => dim(format!("{} waiting", symbol::WAITING)),
     }
 }
 
@@ -221,7 +221,7 @@ fn result(model: &Model, rotation: &Rotation) -> String {
     let finished = format!("The rotation to v{} finished within {took}.", rotation.to);
     match rotation.from {
         0 => finished,
-        from if secrets::is_sealed(&model.cluster, &rotation.secret_id, from) => {
+        from if secrets::is_encrypted(&model.cluster, &rotation.secret_id, from) => {
             format!("{finished} The managers still store v{from}.")
         }
         from => format!("{finished} The managers have erased v{from}."),
@@ -238,43 +238,44 @@ fn draw_tasks(
     area: Rect,
     model: &Model,
     rotation: &Rotation,
-    found: &[(&Task, Sign)],
+    found: &[(&Task, Symbol)],
     strips: &Strips,
     list: &List,
 ) {
-    let by_id: BTreeMap<&str, (&Task, Sign)> =
-        found.iter().map(|(task, sign)| (task.id.as_str(), (*task, *sign))).collect();
-    let mut signs = vec![Sign::Has, Sign::Changing, Sign::Before, Sign::Failed];
-    signs.retain(|sign| found.iter().any(|(_, known)| known == sign));
-    let legend = signs.into_iter().map(|sign| glyph(sign) + dim(format!(" {}   ", sign_label(rotation, sign))));
+    let by_id: BTreeMap<&str, (&Task, Symbol)> =
+        found.iter().map(|(task, symbol)| (task.id.as_str(), (*task, *symbol))).collect();
+    let mut symbols = vec![Symbol::Has, Symbol::Changing, Symbol::Before, Symbol::Failed];
+    symbols.retain(|symbol| found.iter().any(|(_, known)| known == symbol));
+    let legend = symbols.into_iter().map(|symbol| glyph(symbol) + dim(format!(" {}   ", sign_label(rotation, symbol))));
     let legend = legend.fold(heading("TASKS   "), |all, one| all + one);
     let rank = |id: &str| match by_id.get(id) {
-        Some((_, Sign::Failed)) => 2,
-        Some((_, Sign::Changing)) => 1,
+        Some((_, Symbol::Failed)) => 2,
+        Some((_, Symbol::Changing)) => 1,
         _ => 0,
     };
     let note = |id: &str| {
-        let Some((task, sign)) = by_id.get(id).copied() else { return Text::default() };
+        let Some((task, symbol)) = by_id.get(id).copied() else { return Text::default() };
         let since = time::counted(model.now_ms.saturating_sub(task.state_since_ms));
         let name = format::with_hostnames(&model.cluster, &task.name);
-        let text = match sign {
+        let text = match symbol {
             // A running task gets the file in place. It has been running for much longer.
-            Sign::Changing if task.state() != TaskState::Running => {
+            Symbol::Changing if task.state() != TaskState::Running => {
                 format!("{name} {}, for {since}", task.state().word())
             }
-            _ => format!("{name} {}", sign_label(rotation, sign)),
+            _ => format!("{name} {}", sign_label(rotation, symbol)),
         };
-        let tone = match sign {
-            Sign::Changing => Tone::Accent,
-            Sign::Failed => Tone::Bad,
-            Sign::Has | Sign::Before => Tone::Dim,
+        let tone = match symbol {
+            Symbol::Changing => Tone::Accent,
+            Symbol::Failed => Tone::Bad,
+            Symbol::Has | Symbol::Before => Tone::Dim,
         };
-        toned(text, tone)
+        styled(text, tone)
     };
-    let sign = |id: &str| by_id.get(id).map_or_else(|| dim(" "), |(_, sign)| glyph(*sign));
+    let symbol = |id: &str| by_id.get(id).map_or_else(|| dim(" "), |(_, symbol)| glyph(*symbol));
     let spacing = u16::from(area.height > 4);
     let area = below(area, spacing);
-    let style = StripStyle { title: "WORKER", legend, sign: &sign, rank: &rank, worst: 2, note: &note, counts: false };
+    let style =
+        StripStyle { title: "WORKER", legend, symbol: &symbol, rank: &rank, worst: 2, note: &note, counts: false };
     strips.draw(canvas, area, list, true, &style);
 }
 
@@ -307,7 +308,7 @@ mod tests {
 
     #[test]
     fn the_time_to_go_follows_from_the_time_that_the_others_took() {
-        let part = |tasks, proven| RotationProgress { tasks, proven, ..Default::default() };
+        let part = |tasks, verified| RotationProgress { tasks, verified, ..Default::default() };
         let rotation = |parts: Vec<RotationProgress>| Rotation {
             services: parts,
             phase: RotationPhase::Rolling.into(),

@@ -15,13 +15,13 @@ use super::rotation::{self, Outcome};
 use super::{Canvas, map};
 use crate::model::size::WIDE;
 use crate::model::{ListId, Model};
-use crate::operations::catalog::{edit_config, open_copies};
+use crate::operations::catalog::{edit_config, unconfirmed_copies};
 use crate::rows::lists::secrets::readers;
 use crate::rows::lists::secrets::versions::{copies_table, history_table, lifetime, pinned_by, versions_table};
 use crate::rows::lists::services::grants::people;
 use crate::rows::{Row, Table};
-use crate::theme::{Tone, sign};
-use crate::widgets::{Column, Text, accent, bad, below, dim, extent, good, plain, table, warning};
+use crate::theme::{Tone, symbol};
+use crate::widgets::{Column, Text, accent, bad, below, dim, good, plain, table, to_u16, warning};
 
 /// The most open copies on the page of a secret.
 const COPIES_SHOWN: u16 = 5;
@@ -45,7 +45,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
     let versions = height(model, ListId::Versions);
     let readers = height(model, ListId::Readers);
     let history = if roomy { 8 } else { 0 };
-    let open = model.cluster.open_copies.of(id).count() + Copies::of(&model.cluster, id, 0).machines.len();
+    let open = model.cluster.unconfirmed_copies.of(id).count() + Copies::of(&model.cluster, id, 0).machines.len();
     let open = u16::try_from(open).unwrap_or(u16::MAX);
     let copies = if open == 0 { 0 } else { open.min(COPIES_SHOWN) + 2 };
     let parts = stack(
@@ -76,7 +76,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
     let rest = Rect { height: area.bottom().saturating_sub(parts[4].y), ..parts[4] };
     history_and_people(canvas, if model.focused() == ListId::Readers { parts[4] } else { rest }, model, secret);
     if open > 0 {
-        let can_write_off = open_copies::needs_write_off(&model.cluster, secret);
+        let can_write_off = unconfirmed_copies::needs_write_off(&model.cluster, secret);
         let note = dim(format!("{open}{}", if can_write_off { "; press . (dot) to write them off" } else { "" }));
         list::draw_static(canvas, parts[3], "Copies that no worker will erase", note, &copies_table(model, id));
     }
@@ -157,12 +157,12 @@ fn facts(model: &Model, secret: &Secret) -> Text {
 
 fn in_memory(model: &Model, secret: &Secret) -> Text {
     let files = model.states.files(&secret.id);
-    if files.owed > 0 {
+    if files.erasure_pending > 0 {
         // These belong to tasks that have ended, so no row shows them.
         let left = model.states.pending_erasures(&model.cluster, &secret.id);
         let workers: BTreeSet<String> = left.map(|file| model.cluster.hostname(&file.node_id).to_owned()).collect();
         let workers = copies::list(&Vec::from_iter(workers));
-        return bad(format!("{} {} to erase on {workers}", sign::BAD, format::count(files.owed, "file")));
+        return bad(format!("{} {} to erase on {workers}", symbol::BAD, format::count(files.erasure_pending, "file")));
     }
     if files.sum() == 0 { Text::default() } else { dim(format!("{} in memory", format::count(files.sum(), "file"))) }
 }
@@ -177,7 +177,7 @@ pub fn newest_versions(canvas: &mut Canvas<'_>, area: Rect, model: &Model, secre
     let newest = versions.rows().into_iter().take(inner.height.min(VERSIONS_SHOWN).into());
     let rows: Vec<Vec<Text>> = newest.map(|row| versions.cells(&row.key)).collect();
     let layout = table::draw_with(canvas, inner, &versions.columns, &rows, table::Options::default());
-    let rest = below(inner, extent(rows.len()));
+    let rest = below(inner, to_u16(rows.len()));
     if let Some(place) = layout.time_line.filter(|_| rest.height > 0) {
         axis::draw(canvas, place, rest.y, &lifetime(model, secret));
     }
@@ -207,21 +207,21 @@ fn rotation(canvas: &mut Canvas<'_>, area: Rect, model: &Model, rotation: &Rotat
     }
     let states = service_states(model, rotation);
     let is_running = rotations::is_running(rotation);
-    let is_destroyed = !secrets::is_sealed(&model.cluster, &rotation.secret_id, rotation.from);
+    let is_destroyed = !secrets::is_encrypted(&model.cluster, &rotation.secret_id, rotation.from);
     let is_pinned = !pinned_by(model, &rotation.secret_id, rotation.from).is_empty();
     let erased = (rotation.erases_old && rotation.from > 0 && (is_running || is_destroyed || is_pinned)).then(|| {
         let left = Erasure::after_rotation(&model.cluster, rotation);
         if is_pinned {
-            warning(sign::WARNING) + plain(format!(" v{} stays, because it is pinned", rotation.from))
+            warning(symbol::WARNING) + plain(format!(" v{} stays, because it is pinned", rotation.from))
         } else if !left.lost.is_empty() {
-            bad(format!("{} v{} is not erased everywhere", sign::BAD, rotation.from))
-        } else if left.is_complete() && open_copies::is_synced(&model.cluster, &rotation.secret_id) {
-            accent(sign::UNVERIFIED)
+            bad(format!("{} v{} is not erased everywhere", symbol::BAD, rotation.from))
+        } else if left.is_complete() && unconfirmed_copies::is_synced(&model.cluster, &rotation.secret_id) {
+            accent(symbol::UNVERIFIED)
                 + plain(format!(" v{} is erased (in the Swarm, according to Docker)", rotation.from))
         } else if left.is_complete() {
-            good(sign::GOOD) + plain(format!(" v{} is erased on managers and workers", rotation.from))
+            good(symbol::GOOD) + plain(format!(" v{} is erased on managers and workers", rotation.from))
         } else {
-            dim(format!("{} v{} is still to be erased", sign::WAITING, rotation.from))
+            dim(format!("{} v{} is still to be erased", symbol::WAITING, rotation.from))
         }
     });
     let used = flow(canvas, rest, states.into_iter().chain(erased));

@@ -11,7 +11,7 @@ use super::parts::list::{self, height};
 use super::parts::swarm;
 use super::{Canvas, logs, tasks};
 use crate::model::activity::Event;
-use crate::model::gathered::Stack;
+use crate::model::screen_cache::Stack;
 use crate::model::size::{WIDEST, left_width};
 use crate::model::{ListId, Model};
 use crate::rows::details::Details;
@@ -40,7 +40,7 @@ pub fn draw_list(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
         return;
     }
     let row = selection::of(model);
-    match (row.service, row.stack.and_then(|name| model.gathered.stacks.get_key_value(name))) {
+    match (row.service, row.stack.and_then(|name| model.screen_cache.stacks.get_key_value(name))) {
         (Some(service), _) if rest.width < WIDEST => draw_preview(canvas, rest, model, service),
         (Some(service), _) => draw_wide_preview(canvas, rest, model, service),
         (None, Some((name, stack))) => draw_stack(canvas, rest, model, name, stack),
@@ -50,7 +50,7 @@ pub fn draw_list(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
 
 fn totals(model: &Model) -> Text {
     let services = format::count(model.cluster.services.len(), "service");
-    match model.gathered.stacks.len() {
+    match model.screen_cache.stacks.len() {
         0 => Text::default(),
         stacks => dim(format!("{services}, {}", format::count(stacks, "stack"))),
     }
@@ -101,7 +101,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
     let area = draw_failure(canvas, area, model, service);
     let wanted = [ListId::ServiceTasks, ListId::ServiceGrants].map(|list| height(model, list));
     let last_lines = logs::last_lines_height(model);
-    let users = copies::swarm::users(model.cluster.open_copies.values());
+    let users = copies::swarm::users(model.cluster.unconfirmed_copies.values());
     let users =
         users.filter(|user| copies::swarm::syncs(service) && user.copy.service == format::service_name(service));
     let in_swarm = lists::services::swarm::rows(&model.cluster, users);

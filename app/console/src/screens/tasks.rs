@@ -15,7 +15,7 @@ use crate::model::{ListId, Model};
 use crate::rows::lists::monitoring::audit;
 use crate::rows::lists::services::tasks::{event_bars, file_read, file_state, recent_period, status};
 use crate::rows::{Row, Table};
-use crate::theme::{Tone, sign};
+use crate::theme::{Tone, symbol};
 use crate::widgets::{Column, Text, accent, bad, below, dim, key, plain, strong};
 
 /// So many of the newest audit records are searched for each frame.
@@ -26,7 +26,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let [rotations, tasks] =
         stack(area, [Height::new(4, rotations.min(area.height / 2)), Height::new(5, height(model, ListId::Tasks))]);
     list::draw(canvas, rotations, model, ListId::Rotations, "Rotations", Text::default());
-    let legend = accent(sign::GOOD) + dim(" file delivered   ") + bad(sign::BAD) + dim(" failed");
+    let legend = accent(symbol::GOOD) + dim(" file delivered   ") + bad(symbol::BAD) + dim(" failed");
     let has_tasks = !model.cluster.tasks.is_empty();
     list::draw(canvas, tasks, model, ListId::Tasks, "Tasks", if has_tasks { legend } else { Text::default() });
     axis::over_heading(canvas, tasks, ListId::Tasks, &recent_period(model));

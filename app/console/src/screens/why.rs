@@ -14,8 +14,8 @@ use super::parts::list::{self, height};
 use crate::model::{ListId, Model, ScreenId};
 use crate::rows::details::Details;
 use crate::rows::lists::services::why::{Chain, chains};
-use crate::theme::{Tone, sign};
-use crate::widgets::{Text, accent, bad, below, dim, extent, good, key, plain, strong};
+use crate::theme::{Tone, symbol};
+use crate::widgets::{Text, accent, bad, below, dim, good, key, plain, strong, to_u16};
 
 /// The lines that a long list leaves to the selected chain.
 const EXPLANATION: u16 = 12;
@@ -39,10 +39,10 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let broken = found.iter().filter(|chain| chain.problem().is_some()).count();
     let note = match broken {
         0 if found.iter().any(|chain| chain.links.iter().any(|link| chain.is_unverified(link))) => {
-            accent(sign::UNVERIFIED) + plain(" every task has it, according to Docker")
+            accent(symbol::UNVERIFIED) + plain(" every task has it, according to Docker")
         }
-        0 => good(sign::GOOD) + plain(" every task has it"),
-        _ => bad(format!("{} {broken} of {} incomplete", sign::BAD, found.len())),
+        0 => good(symbol::GOOD) + plain(" every task has it"),
+        _ => bad(format!("{} {broken} of {} incomplete", symbol::BAD, found.len())),
     };
     list::draw(canvas, above, model, ListId::Why, "From the grant to the program", note);
     let selected = list.selected.as_ref().and_then(|key| found.iter().find(|chain| chain.key == *key));
@@ -64,7 +64,7 @@ fn copies_to_erase(canvas: &mut Canvas<'_>, area: Rect, model: &Model) -> Rect {
     if left.is_empty() {
         return area;
     }
-    let text = format!("{} {} still to be erased", sign::BAD, format::count(left.len(), "old file"));
+    let text = format!("{} {} still to be erased", symbol::BAD, format::count(left.len(), "old file"));
     canvas.lines(area, [bad(text) + dim(format!(": {}", copies::list(&copies::places(&model.cluster, left))))]);
     below(area, 2)
 }
@@ -102,9 +102,9 @@ fn explain(canvas: &mut Canvas<'_>, area: Rect, chain: &Chain<'_>, is_selected: 
 fn complete_steps(canvas: &mut Canvas<'_>, area: Rect, chain: &Chain<'_>) -> Rect {
     let step = |link: &Link| {
         let mark = match link.holds {
-            _ if chain.is_unverified(link) => accent(sign::UNVERIFIED),
-            StepResult::Open => dim(sign::NOTHING),
-            _ => good(sign::GOOD),
+            _ if chain.is_unverified(link) => accent(symbol::UNVERIFIED),
+            StepResult::Open => dim(symbol::NOTHING),
+            _ => good(symbol::GOOD),
         };
         let text = chain.text(link);
         let text = match text.split_once(", ") {
@@ -116,7 +116,7 @@ fn complete_steps(canvas: &mut Canvas<'_>, area: Rect, chain: &Chain<'_>) -> Rec
     };
     let lines =
         Details::new("", chain.links.iter().copied().map(step).collect()).lines(area.width.saturating_sub(2).into());
-    let used = extent(lines.len());
+    let used = to_u16(lines.len());
     canvas.lines(area, lines);
     below(area, used)
 }

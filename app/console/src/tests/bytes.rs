@@ -125,7 +125,7 @@ fn names_cannot_send_terminal_sequences() {
         let view = &mut play.model.cluster;
         view.secrets.values_mut().for_each(|secret| secret.name = hostile.into());
         view.nodes.values_mut().for_each(|node| node.hostname = hostile.into());
-        view.holdings.values_mut().for_each(|holding| holding.target = hostile.into());
+        view.file_records.values_mut().for_each(|file_record| file_record.target = hostile.into());
         view.tasks.values_mut().for_each(|task| task.message = hostile.into());
         view.audit.values_mut().for_each(|record| record.actor = hostile.into());
         view.lost_managers.insert("id-mgr-3".into(), hostile.into());

@@ -11,7 +11,7 @@ use super::looks::looks;
 use super::play::{Play, sized};
 use super::secrets::with_environments;
 use super::steps::{on, on_sized};
-use crate::effect::{Effect, Ticket};
+use crate::effect::{Effect, RequestId};
 use crate::model::{ListId, ScreenId, VISITED};
 use crate::msg::Msg;
 use crate::operations::Response;
@@ -84,9 +84,9 @@ fn a_config_shows_its_last_change() {
 fn with_source() -> ClusterView {
     let mut view = cluster();
     let labels = [("kind".to_owned(), "vault".to_owned()), ("at".to_owned(), "vault.example".to_owned())].into();
-    let login =
+    let credentials =
         Secret { id: "vault".into(), name: "source/vault".into(), labels, ..view.secrets["s-smtp_key"].clone() };
-    view.sources.insert(login.id.clone(), login);
+    view.sources.insert(credentials.id.clone(), credentials);
     for (id, from) in [("s-session_seed", "vault:kv/web#seed"), ("s-smtp_key", "vault:kv/mail#password")] {
         let source = Some(schedule::Source::Follow(Follow { from: from.into(), ..Follow::default() }));
         view.secrets.get_mut(id).unwrap().schedule = Some(Schedule { source });
@@ -219,9 +219,11 @@ fn a_leak_draws_who_had_the_value_when() {
     assert!(line_with(&mut play, "3 backups").contains('#'));
 }
 
-fn log_ticket(play: &Play) -> Ticket {
-    let mut tickets =
-        play.effects.iter().filter_map(|it| if let Effect::ReadLogs(ticket, _) = it { Some(*ticket) } else { None });
+fn log_request_id(play: &Play) -> RequestId {
+    let mut tickets = play
+        .effects
+        .iter()
+        .filter_map(|it| if let Effect::ReadLogs(request_id, _) = it { Some(*request_id) } else { None });
     tickets.next_back().unwrap()
 }
 
@@ -237,7 +239,7 @@ fn a_rotation_stands_between_the_lines_of_output() {
     };
     let mut lines = vec![line(MINUTE, "before"); 50];
     lines.push(line(1_000, "afterwards"));
-    play.send(Msg::Logged(log_ticket(&play), lines));
+    play.send(Msg::Logged(log_request_id(&play), lines));
     let screen = play.screen();
     let places = ["before", "rotation of db_password to v4", "afterwards"].map(|words| screen.rfind(words).unwrap());
     assert!(places.is_sorted(), "{screen}");
@@ -247,7 +249,7 @@ fn a_rotation_stands_between_the_lines_of_output() {
 fn refused_output_shows_the_refusal() {
     let mut play = on(ScreenId::Services);
     play.act("logs");
-    play.send(Msg::LogsEnded(log_ticket(&play), Err(CallError::Unavailable("team pay does not own api".into()))));
+    play.send(Msg::LogsEnded(log_request_id(&play), Err(CallError::Unavailable("team pay does not own api".into()))));
     play.shows("team pay does not own api");
     play.hides("no output yet");
 }

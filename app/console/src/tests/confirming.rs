@@ -90,8 +90,8 @@ fn the_first_letter_chooses_where_a_value_comes_from() {
 fn a_value_from_a_source_has_a_choice_of_sources_and_a_path_of_its_own() {
     let mut play = play("");
     for name in ["services", "vault"] {
-        let login = Secret { id: name.into(), name: format!("source/{name}"), ..Secret::default() };
-        play.model.cluster.sources.insert(login.id.clone(), login);
+        let credentials = Secret { id: name.into(), name: format!("source/{name}"), ..Secret::default() };
+        play.model.cluster.sources.insert(credentials.id.clone(), credentials);
     }
     play.keys(":secret create pw<enter><tab>a<tab>v<tab>kv/app");
     assert_eq!(shell(&play), "wardroom secret create pw --from vault:kv/app");

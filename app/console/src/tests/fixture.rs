@@ -3,7 +3,7 @@
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{
-    Cluster, ClusterKeys, DekOrder, DekOrderDone, DekReason, DekUse, Election, Follower, JoinTokenFacts, KeyStatus,
+    Cluster, ClusterKeys, DekOrder, DekOrderDone, DekReason, DekUse, Election, Follower, JoinTokenInfo, KeyStatus,
     LogStatus, ManagerKeys, ManagerStatus, Node, NodeState, Operator, OperatorRole, Role, Secret, TermStart, Version,
     VersionState,
 };
@@ -24,7 +24,7 @@ pub fn cluster() -> ClusterView {
         root_fingerprint: "9b1c5d".into(),
         root_not_after_ms: NOW + 7283 * DAY,
         heartbeat_ms: 5000,
-        sealing_root_check: "77ab01cd".into(),
+        master_key_check: "77ab01cd".into(),
         autolock: true,
         keys: Some(keys()),
         join_tokens: vec![token(Role::Worker, 12, 3, 0), token(Role::Manager, 30, 2, 5)],
@@ -84,8 +84,8 @@ fn keys() -> ClusterKeys {
     }
 }
 
-fn token(role: Role, days: i64, uses: u32, max_uses: u32) -> JoinTokenFacts {
-    JoinTokenFacts { role: role.into(), created_at_ms: NOW - days * DAY, expires_at_ms: 0, max_uses, uses }
+fn token(role: Role, days: i64, uses: u32, max_uses: u32) -> JoinTokenInfo {
+    JoinTokenInfo { role: role.into(), created_at_ms: NOW - days * DAY, expires_at_ms: 0, max_uses, uses }
 }
 
 /// An operator who was added 40 days ago, and whose certificate is valid for `left` more milliseconds.
@@ -178,7 +178,7 @@ fn manager(view: &mut ClusterView, number: u64) {
             dek_order: 4,
             dek_due_ms: NOW + 87 * DAY,
             memory: "secret".into(),
-            sealing_root_check: "77ab01cd".into(),
+            master_key_check: "77ab01cd".into(),
             uses: vec![DekUse {
                 epoch: 12,
                 segments: 2,

@@ -2,8 +2,8 @@
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{
-    AuditRecord, Executor, Grant, Holding, HoldingState, OnChange, Reading, Rotation, RotationPhase, RotationProgress,
-    RunSpec, SecretFile, Service, ServiceSpec, Task, TaskState,
+    AuditRecord, Executor, FileRecord, FileRecordState, Grant, OnChange, Reading, Rotation, RotationPhase,
+    RotationProgress, RunSpec, SecretFile, Service, ServiceSpec, Task, TaskState,
 };
 
 use super::fixture::{DAY, MINUTE, NOW};
@@ -80,22 +80,22 @@ fn task(view: &mut ClusterView, service: &str, slot: u32, grants: &[Grant]) {
             2 => Reading::Read,
             _ => Reading::Unknown,
         };
-        let holding = Holding {
+        let file_record = FileRecord {
             node_id: node_id.clone(),
             task_id: format!("t-{name}"),
             secret_id: grant.secret_id.clone(),
             secret_name: grant.secret_name.clone(),
             version: if late { 3 } else { version },
             target: grant.target.clone(),
-            state: HoldingState::Present.into(),
+            state: FileRecordState::Present.into(),
             since_ms: NOW - if grant.secret_name == "db_password" && !late { 6000 } else { 14 * DAY },
-            proven: true,
+            verified: true,
             task_name: name.clone(),
             reading: reading.into(),
             read_at_ms: if late { NOW - 14 * DAY } else { NOW - 5000 },
-            ..Holding::default()
+            ..FileRecord::default()
         };
-        view.holdings.insert(holding.id(), holding);
+        view.file_records.insert(file_record.id(), file_record);
     }
     let task = Task {
         id: format!("t-{name}"),
@@ -116,12 +116,12 @@ fn task(view: &mut ClusterView, service: &str, slot: u32, grants: &[Grant]) {
 }
 
 pub fn rotations(view: &mut ClusterView) {
-    let progress = |service: &str, tasks, proven| RotationProgress {
+    let progress = |service: &str, tasks, verified| RotationProgress {
         service_id: format!("v-{service}"),
         service_name: service.into(),
         tasks,
-        proven,
-        settled: proven,
+        verified,
+        settled: verified,
     };
     let rotation = Rotation {
         id: "r-1".into(),

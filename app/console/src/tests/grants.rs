@@ -19,10 +19,10 @@ fn showing(size: (u16, u16), view: ClusterView) -> Play {
 }
 
 /// The signs in a secret's row of the matrix, in a cluster with four services.
-fn signs(play: &mut Play, secret: &str) -> String {
+fn symbols(play: &mut Play, secret: &str) -> String {
     let screen = play.screen();
     let row = screen.lines().find_map(|line| line.trim_start().strip_prefix(secret)).unwrap();
-    row.chars().filter(|sign| !" []".contains(*sign)).take(4).collect()
+    row.chars().filter(|symbol| !" []".contains(*symbol)).take(4).collect()
 }
 
 /// With a team, a runner, and two people who were removed.
@@ -84,17 +84,17 @@ fn a_secret_beyond_the_listed_ones_is_reached_by_a_filter_and_from_its_menu() {
 #[test]
 fn a_cell_says_whether_the_secret_is_delivered_and_read() {
     let mut view = cluster();
-    let holdings: Vec<_> = view.holdings.values().cloned().collect();
-    for mut holding in holdings.into_iter().filter(|holding| holding.secret_name == "pay_tls_key") {
-        holding.set_reading(Reading::Unknown);
-        view.holdings.insert(holding.id(), holding);
+    let file_records: Vec<_> = view.file_records.values().cloned().collect();
+    for mut file_record in file_records.into_iter().filter(|file_record| file_record.secret_name == "pay_tls_key") {
+        file_record.set_reading(Reading::Unknown);
+        view.file_records.insert(file_record.id(), file_record);
     }
     let mut play = showing((120, 40), view);
-    assert_eq!(signs(&mut play, "db_password"), "*~..");
-    assert_eq!(signs(&mut play, "pay_webhook_sig"), "..*o");
-    assert_eq!(signs(&mut play, "pay_tls_key"), "..#.");
+    assert_eq!(symbols(&mut play, "db_password"), "*~..");
+    assert_eq!(symbols(&mut play, "pay_webhook_sig"), "..*o");
+    assert_eq!(symbols(&mut play, "pay_tls_key"), "..#.");
     play.keys(" ").shows("a task read it");
-    assert_eq!(signs(&mut play, "db_password"), "-~..");
+    assert_eq!(symbols(&mut play, "db_password"), "-~..");
 }
 
 #[test]
@@ -107,7 +107,7 @@ fn a_revoked_secret_has_no_version_zero() {
         let mut play = showing(size, view.clone());
         play.select("session_seed").shows("revoked");
         play.hides("v0");
-        assert_eq!(signs(&mut play, "session_seed"), "x...");
+        assert_eq!(symbols(&mut play, "session_seed"), "x...");
     }
 }
 

@@ -103,7 +103,7 @@ fn names_never_control_the_terminal() {
                 .values_mut()
                 .filter_map(|service| service.spec.as_mut())
                 .for_each(|spec| rename(&mut spec.name));
-            view.holdings.values_mut().for_each(|holding| rename(&mut holding.task_name));
+            view.file_records.values_mut().for_each(|file_record| rename(&mut file_record.task_name));
             view.audit.values_mut().for_each(|record| rename(&mut record.object));
             view.cluster.iter_mut().for_each(|cluster| rename(&mut cluster.name));
             play.keys(keys);

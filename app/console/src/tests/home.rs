@@ -3,7 +3,7 @@
 use wardroom_api::ClusterView;
 use wardroom_api::audit::{Event, Versions};
 use wardroom_api::v1::{
-    AuditRecord, BackupRecord, Holding, ListResponse, Monitoring, NodeState, RotationPhase, TaskState, VersionState,
+    AuditRecord, BackupRecord, FileRecord, ListResponse, Monitoring, NodeState, RotationPhase, TaskState, VersionState,
 };
 
 use super::fixture::{NOW, cluster};
@@ -67,9 +67,9 @@ fn the_audit_log_is_called_intact_only_when_all_of_it_was_checked() {
 fn a_task_that_a_rotation_restarts_need_not_erase_the_new_version_yet() {
     let mut view = cluster();
     view.tasks.get_mut("t-api.1").unwrap().set_desired(TaskState::Shutdown);
-    let files: Vec<Holding> = view.holdings.values().filter(|it| it.task_name == "api.1").cloned().collect();
+    let files: Vec<FileRecord> = view.file_records.values().filter(|it| it.task_name == "api.1").cloned().collect();
     for file in files {
-        view.holdings.insert(file.id(), Holding { owed: true, ..file });
+        view.file_records.insert(file.id(), FileRecord { erasure_pending: true, ..file });
     }
     let mut play = showing((120, 40), view.clone());
     play.shows("restarting");
@@ -105,13 +105,13 @@ fn after_a_rollback_the_version_in_use_is_lit() {
 #[test]
 fn a_folded_row_counts_secrets_beside_its_name_and_files_in_their_column() {
     let mut view = cluster();
-    let file = view.holdings.values().next().unwrap().clone();
+    let file = view.file_records.values().next().unwrap().clone();
     let secret = view.secrets["s-smtp_key"].clone();
     for number in 0..70 {
         let (id, name) = (format!("i{number}"), format!("ident_{number}"));
         for target in ["a", "b"] {
-            let file = Holding { secret_id: id.clone(), target: target.into(), ..file.clone() };
-            view.holdings.insert(file.id(), file);
+            let file = FileRecord { secret_id: id.clone(), target: target.into(), ..file.clone() };
+            view.file_records.insert(file.id(), file);
         }
         view.secrets.insert(id.clone(), wardroom_api::v1::Secret { id, name, ..secret.clone() });
     }

@@ -11,7 +11,7 @@ use super::fixture::{DAY, NOW, cluster, operator};
 use super::looks::looks;
 use super::play::{Play, empty};
 use super::teams::with_teams;
-use crate::model::key_facts::Opens;
+use crate::model::key_cache::Opens;
 use crate::model::{ListId, ScreenId};
 use crate::msg::Msg;
 use crate::rows::lists::access::keys::values;
@@ -100,7 +100,7 @@ fn runner(name: &str, pattern: &str) -> Operator {
 #[track_caller]
 fn opens(view: &ClusterView, name: &str) -> Opens {
     let play = keys_of(view.clone());
-    play.model.gathered.keys.thefts.iter().find(|theft| theft.name == name).expect(name).opens
+    play.model.screen_cache.keys.thefts.iter().find(|theft| theft.name == name).expect(name).opens
 }
 
 #[track_caller]

@@ -2,7 +2,7 @@
 //! unlock.
 
 use ratatui::layout::Size;
-use wardroom_api::v1::{Confidential, LockFacts, LockedManager};
+use wardroom_api::v1::{Confidential, LockStatus, LockedManager};
 use wardroom_api::{CallError, FeedEvent};
 
 use super::play::{Play, assert_no_canary, empty, play, sized};
@@ -21,22 +21,22 @@ fn refused(play: &mut Play) {
     play.send(Msg::Feed(Box::new(lost)));
 }
 
-fn facts(names: &[&str]) -> LockFacts {
+fn facts(names: &[&str]) -> LockStatus {
     let manager = |name: &&str| LockedManager {
         node_id: format!("id-{name}"),
         hostname: (*name).into(),
         unlock_key_epoch: 7,
         unlock_key_check: "9f2c11aa".into(),
     };
-    LockFacts {
+    LockStatus {
         locked: !names.is_empty(),
         cluster_id: "c0".into(),
         managers: names.iter().map(manager).collect(),
-        ..LockFacts::default()
+        ..LockStatus::default()
     }
 }
 
-fn respond_with(play: &mut Play, facts: LockFacts) {
+fn respond_with(play: &mut Play, facts: LockStatus) {
     play.respond(Ok(Response::Lock(facts)));
 }
 

@@ -2,7 +2,9 @@
 //! stores new pictures.
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{HoldingState, LogLine, NodeState, RotationPhase, RotationProgress, Service, Task, TaskState};
+use wardroom_api::v1::{
+    FileRecordState, LogLine, NodeState, RotationPhase, RotationProgress, Service, Task, TaskState,
+};
 
 use super::fixture::{MINUTE, NOW, cluster};
 use super::play::{Play, sized};
@@ -65,10 +67,11 @@ fn travelling() -> ClusterView {
     let mut view = cluster();
     let service = view.services["v-api"].clone();
     let task = view.tasks["t-api.1"].clone();
-    let holding = view.holdings.values().find(|it| it.task_id == task.id && it.secret_name == "db_password").cloned();
+    let file_record =
+        view.file_records.values().find(|it| it.task_id == task.id && it.secret_name == "db_password").cloned();
     let worker = view.nodes["id-wrk-1"].clone();
     view.tasks.clear();
-    view.holdings.clear();
+    view.file_records.clear();
     for number in 1..=12 {
         let name = format!("worker-{number}");
         let node = wardroom_api::v1::Node { id: format!("id-{name}"), hostname: name, ..worker.clone() };
@@ -84,14 +87,14 @@ fn travelling() -> ClusterView {
             task.state = TaskState::Starting.into();
             task.state_since_ms = NOW - 3000;
         } else {
-            let held = wardroom_api::v1::Holding {
+            let held = wardroom_api::v1::FileRecord {
                 node_id: task.node_id.clone(),
                 task_id: task.id.clone(),
                 task_name: name,
                 version,
-                ..holding.clone().unwrap()
+                ..file_record.clone().unwrap()
             };
-            view.holdings.insert(held.id(), held);
+            view.file_records.insert(held.id(), held);
         }
         view.tasks.insert(task.id.clone(), task);
     }
@@ -102,7 +105,7 @@ fn travelling() -> ClusterView {
         service_id: service.id,
         service_name: "api".into(),
         tasks: 240,
-        proven: 148,
+        verified: 148,
         settled: 140,
     }];
     view
@@ -129,17 +132,17 @@ fn went_back() -> ClusterView {
     for task in view.tasks.values_mut() {
         task.files.iter_mut().filter(|file| file.secret_name == "db_password").for_each(|file| file.version = 3);
     }
-    let held = view.holdings.values().filter(|it| it.secret_name == "db_password").cloned().collect::<Vec<_>>();
-    for mut holding in held {
-        view.holdings.remove(&holding.id());
-        holding.version = 3;
-        view.holdings.insert(holding.id(), holding);
+    let held = view.file_records.values().filter(|it| it.secret_name == "db_password").cloned().collect::<Vec<_>>();
+    for mut file_record in held {
+        view.file_records.remove(&file_record.id());
+        file_record.version = 3;
+        view.file_records.insert(file_record.id(), file_record);
     }
     let rotation = view.rotations.get_mut("r-1").unwrap();
     rotation.phase = RotationPhase::RolledBack.into();
     rotation.message = "api.1 on id-wrk-2: exit code 3".into();
     rotation.finished_at_ms = NOW - 1000;
-    rotation.services.iter_mut().for_each(|part| part.proven = 0);
+    rotation.services.iter_mut().for_each(|part| part.verified = 0);
     view
 }
 
@@ -173,9 +176,9 @@ fn a_rotation_that_went_back_says_why_and_where_the_tasks_are() {
 #[test]
 fn a_version_in_use_is_not_shown_as_to_be_erased() {
     let mut view = cluster();
-    let held = view.holdings.values().find(|it| it.task_name == "batch.1").cloned().unwrap();
-    let owed = wardroom_api::v1::Holding { task_id: "t-before".into(), owed: true, ..held };
-    view.holdings.insert(owed.id(), owed);
+    let held = view.file_records.values().find(|it| it.task_name == "batch.1").cloned().unwrap();
+    let erasure_pending = wardroom_api::v1::FileRecord { task_id: "t-before".into(), erasure_pending: true, ..held };
+    view.file_records.insert(erasure_pending.id(), erasure_pending);
     let mut play = sized((120, 40), "");
     play.show(view);
     play.open(ScreenId::Secrets).enter();
@@ -196,11 +199,12 @@ fn log(at: i64, task: &str, text: &str) -> LogLine {
 }
 
 fn output(play: &mut Play, lines: Vec<LogLine>) {
-    let Some(Effect::ReadLogs(ticket, _)) = play.effects.iter().rfind(|it| matches!(it, Effect::ReadLogs(..))) else {
+    let Some(Effect::ReadLogs(request_id, _)) = play.effects.iter().rfind(|it| matches!(it, Effect::ReadLogs(..)))
+    else {
         panic!("{:?}", play.effects)
     };
-    let ticket = *ticket;
-    play.send(Msg::Logged(ticket, lines));
+    let request_id = *request_id;
+    play.send(Msg::Logged(request_id, lines));
 }
 
 /// Earlier lines arrive task by task. One is longer than every screen.
@@ -286,8 +290,8 @@ fn a_failed_task_is_shown_with_its_last_lines() {
 #[test]
 fn a_drained_node_has_nothing_in_memory() {
     let mut view = cluster();
-    let on_node = view.holdings.values_mut().filter(|it| it.node_id == "id-wrk-2");
-    on_node.for_each(|it| it.state = HoldingState::Erased.into());
+    let on_node = view.file_records.values_mut().filter(|it| it.node_id == "id-wrk-2");
+    on_node.for_each(|it| it.state = FileRecordState::Erased.into());
     looks("node_drained", &view, |play| {
         play.open(ScreenId::Nodes).last_row().enter();
     });
@@ -307,20 +311,20 @@ fn many() -> ClusterView {
     let mut view = cluster();
     let secret = view.secrets["s-session_seed"].clone();
     let service = view.services["v-worker"].clone();
-    let held = view.holdings.values().find(|it| it.secret_name == "session_seed").cloned().unwrap();
+    let held = view.file_records.values().find(|it| it.secret_name == "session_seed").cloned().unwrap();
     view.secrets.clear();
-    view.holdings.clear();
+    view.file_records.clear();
     for number in 0..408_usize {
         let group = ["checkout", "ident", "payments", "report", "search", "web"][number % 6];
         let name = format!("prod_{group}_{number:04}_token");
         let secret = wardroom_api::v1::Secret { id: format!("s-{name}"), name: name.clone(), ..secret.clone() };
-        let holding = wardroom_api::v1::Holding {
+        let file_record = wardroom_api::v1::FileRecord {
             secret_id: secret.id.clone(),
             secret_name: name,
-            owed: number == 7,
+            erasure_pending: number == 7,
             ..held.clone()
         };
-        view.holdings.insert(holding.id(), holding);
+        view.file_records.insert(file_record.id(), file_record);
         view.secrets.insert(secret.id.clone(), secret);
     }
     for number in 0..60 {

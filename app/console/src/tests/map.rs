@@ -2,7 +2,7 @@
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{
-    Change, Changes, Holding, HoldingState, Node, NodeState, Object, Role, Task, change, watch_message,
+    Change, Changes, FileRecord, FileRecordState, Node, NodeState, Object, Role, Task, change, watch_message,
 };
 
 use super::fixture::cluster;
@@ -41,9 +41,9 @@ fn after(play: &mut Play, ms: i64) -> String {
     play.send(Msg::Tick).screen()
 }
 
-fn holding(play: &Play, task: &str, secret: &str) -> Holding {
-    let mut holdings = play.model.cluster.holdings.values();
-    holdings.find(|it| it.task_name == task && it.secret_name == secret).unwrap().clone()
+fn file_record(play: &Play, task: &str, secret: &str) -> FileRecord {
+    let mut file_records = play.model.cluster.file_records.values();
+    file_records.find(|it| it.task_name == task && it.secret_name == secret).unwrap().clone()
 }
 
 /// The cluster with more workers. Every second one has a task of `api`, and the last one is down.
@@ -51,7 +51,7 @@ pub fn with_workers(count: u32) -> ClusterView {
     let mut view = cluster();
     let worker = view.nodes["id-wrk-1"].clone();
     let task = view.tasks["t-api.2"].clone();
-    let files: Vec<Holding> = view.holdings.values().filter(|it| it.task_id == task.id).cloned().collect();
+    let files: Vec<FileRecord> = view.file_records.values().filter(|it| it.task_id == task.id).cloned().collect();
     for number in 3..=count {
         let node_id = format!("id-wrk-{number}");
         let state = if number == count { NodeState::Down } else { NodeState::Ready }.into();
@@ -63,9 +63,13 @@ pub fn with_workers(count: u32) -> ClusterView {
         let name = format!("api.{number}");
         let task = Task { id: format!("t-{name}"), name: name.clone(), node_id: node_id.clone(), ..task.clone() };
         for file in &files {
-            let file =
-                Holding { node_id: node_id.clone(), task_id: task.id.clone(), task_name: name.clone(), ..file.clone() };
-            view.holdings.insert(file.id(), file);
+            let file = FileRecord {
+                node_id: node_id.clone(),
+                task_id: task.id.clone(),
+                task_name: name.clone(),
+                ..file.clone()
+            };
+            view.file_records.insert(file.id(), file);
         }
         view.tasks.insert(task.id.clone(), task);
     }
@@ -78,11 +82,11 @@ fn one_machine() -> ClusterView {
     view.managers.retain(|id, _| id == "id-mgr-2");
     view.nodes.values_mut().for_each(|node| node.runs_tasks = true);
     view.tasks.values_mut().for_each(|task| task.node_id = "id-mgr-2".into());
-    let files: Vec<Holding> = view.holdings.values().cloned().collect();
-    view.holdings.clear();
+    let files: Vec<FileRecord> = view.file_records.values().cloned().collect();
+    view.file_records.clear();
     for file in files {
-        let file = Holding { node_id: "id-mgr-2".into(), ..file };
-        view.holdings.insert(file.id(), file);
+        let file = FileRecord { node_id: "id-mgr-2".into(), ..file };
+        view.file_records.insert(file.id(), file);
     }
     view
 }
@@ -185,7 +189,7 @@ fn a_click_selects_a_machine() {
 #[test]
 fn a_delivery_travels_and_then_the_map_is_still() {
     let mut play = showing((120, 40), cluster());
-    let arrived = Holding { version: 4, ..holding(&play, "batch.1", "db_password") };
+    let arrived = FileRecord { version: 4, ..file_record(&play, "batch.1", "db_password") };
     put(&mut play, arrived);
     let frames = [0, 300, 300].map(|ms| after(&mut play, ms));
     assert!(frames[0] != frames[1] && frames[1] != frames[2], "{}", frames[1]);
@@ -198,11 +202,11 @@ fn a_delivery_travels_and_then_the_map_is_still() {
 #[test]
 fn nothing_moves_without_an_event_or_with_motion_turned_off() {
     let mut play = showing((120, 40), cluster());
-    let known = holding(&play, "api.1", "db_password");
-    put(&mut play, Holding { read_at_ms: 5, ..known.clone() });
+    let known = file_record(&play, "api.1", "db_password");
+    put(&mut play, FileRecord { read_at_ms: 5, ..known.clone() });
     assert_eq!(play.model.motions.next_frame_ms(play.now_ms), None, "a read is no delivery");
     play.model.options.no_motion = true;
-    put(&mut play, Holding { state: HoldingState::Erased.into(), ..known });
+    put(&mut play, FileRecord { state: FileRecordState::Erased.into(), ..known });
     assert_eq!(play.model.motions.next_frame_ms(play.now_ms), None);
     play.shows("erased");
 }
@@ -212,7 +216,7 @@ fn an_erased_file_fades_and_its_secret_stays_selected() {
     let mut play = showing((120, 40), cluster());
     play.select("pay_tls_cert");
     for task in ["edge.1", "edge.2"] {
-        let erased = Holding { state: HoldingState::Erased.into(), ..holding(&play, task, "pay_tls_cert") };
+        let erased = FileRecord { state: FileRecordState::Erased.into(), ..file_record(&play, task, "pay_tls_cert") };
         put(&mut play, erased);
     }
     assert!(after(&mut play, DURATION_MS / 2).contains("......._cert"), "{}", play.screen());
@@ -237,10 +241,10 @@ fn a_new_leader_slides_to_the_middle() {
 #[test]
 fn a_value_inside_a_template_is_on_the_map() {
     let mut view = cluster();
-    let file = view.holdings.values().next().unwrap().clone();
+    let file = view.file_records.values().next().unwrap().clone();
     let target = format!("{}/../smtp", file.target);
     let inserted =
-        Holding { secret_id: "s-smtp_key".into(), secret_name: "smtp_key".into(), version: 1, target, ..file };
+        FileRecord { secret_id: "s-smtp_key".into(), secret_name: "smtp_key".into(), version: 1, target, ..file };
     view.insertions.insert(inserted.id(), inserted);
     let mut play = showing((120, 40), view);
     play.select("smtp_key").shows("smtp_key is in 1 file on 1 of 2 workers");
@@ -252,7 +256,7 @@ fn an_empty_cluster_says_what_wardroom_is_above_its_map() {
     view.secrets.clear();
     view.services.clear();
     view.tasks.clear();
-    view.holdings.clear();
+    view.file_records.clear();
     view.rotations.clear();
     looks("map_empty", &view, |play| play.model.options.offers_demo = true);
     let mut play = showing((80, 24), view);

@@ -103,12 +103,12 @@ fn held_output_does_not_scroll_when_lines_arrive() {
     };
     let mut play = on(ScreenId::Services);
     play.act("logs");
-    let Some(Effect::ReadLogs(ticket, _)) = play.effects.last() else { panic!("{:?}", play.effects) };
-    let ticket = *ticket;
-    play.send(Msg::Logged(ticket, lines(0, 40)));
+    let Some(Effect::ReadLogs(request_id, _)) = play.effects.last() else { panic!("{:?}", play.effects) };
+    let request_id = *request_id;
+    play.send(Msg::Logged(request_id, lines(0, 40)));
     play.shows("line 39");
     play.keys(" ");
-    play.send(Msg::Logged(ticket, lines(40, 5040)));
+    play.send(Msg::Logged(request_id, lines(40, 5040)));
     play.shows("line 39");
     play.shows("5,000 lines unseen");
     play.keys(" ");
@@ -118,9 +118,9 @@ fn held_output_does_not_scroll_when_lines_arrive() {
 #[test]
 fn a_refusal_takes_the_place_of_the_output() {
     let mut play = on(ScreenId::Services);
-    let ticket = play.act("logs").model.logs.as_ref().unwrap().ticket;
+    let request_id = play.act("logs").model.logs.as_ref().unwrap().request_id;
     let refusal = wardroom_api::CallError::PermissionDenied("ben of team pay may not read the output of api".into());
-    play.send(Msg::LogsEnded(ticket, Err(refusal)));
+    play.send(Msg::LogsEnded(request_id, Err(refusal)));
     play.shows("may not read the output of api");
     play.hides("no output yet");
 }

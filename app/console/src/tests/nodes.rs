@@ -2,7 +2,7 @@
 
 use wardroom_api::ClusterView;
 use wardroom_api::audit::Event;
-use wardroom_api::v1::{AuditRecord, Holding, NodeState, Task};
+use wardroom_api::v1::{AuditRecord, FileRecord, NodeState, Task};
 
 use super::fixture::{MINUTE, NOW, cluster};
 use super::looks::looks;
@@ -37,9 +37,9 @@ fn showing(view: ClusterView) -> Play {
 fn last_hour(play: &mut Play, hostname: &str) -> String {
     let screen = play.screen();
     let line = screen.lines().find_map(|line| line.split_once(hostname)).unwrap().1;
-    let mut signs: Vec<char> = line.chars().filter(|sign| "━╌─".contains(*sign)).collect();
-    signs.dedup();
-    signs.into_iter().collect()
+    let mut symbols: Vec<char> = line.chars().filter(|symbol| "━╌─".contains(*symbol)).collect();
+    symbols.dedup();
+    symbols.into_iter().collect()
 }
 
 #[test]
@@ -86,9 +86,9 @@ fn the_steps_to_join_name_the_selected_token() {
 #[test]
 fn the_files_of_ended_tasks_are_listed_until_they_are_erased() {
     let mut view = with_outages();
-    let holdings: Vec<_> = view.holdings.values().filter(|it| it.task_id == "t-worker.1").cloned().collect();
-    for holding in holdings {
-        view.holdings.insert(holding.id(), Holding { owed: true, ..holding });
+    let file_records: Vec<_> = view.file_records.values().filter(|it| it.task_id == "t-worker.1").cloned().collect();
+    for file_record in file_records {
+        view.file_records.insert(file_record.id(), FileRecord { erasure_pending: true, ..file_record });
     }
     view.tasks.remove("t-worker.1");
     showing(view).select("wrk-2").shows("must be erased");
@@ -99,7 +99,7 @@ fn a_worker_whose_tasks_have_no_files_lists_them() {
     let mut view = cluster();
     let bare: Vec<_> = view.tasks.values().map(|task| Task { files: Vec::new(), ..task.clone() }).collect();
     view.tasks = bare.into_iter().map(|task| (task.id.clone(), task)).collect();
-    view.holdings = Vec::new().into_iter().collect();
+    view.file_records = Vec::new().into_iter().collect();
     let mut play = empty((120, 40));
     play.show(view);
     play.open(ScreenId::Nodes).last_row();

@@ -11,7 +11,7 @@ use wardroom_commands::output::{Outcome, Plan, Stage, Transcript};
 use wardroom_view::plan_text::Rotated;
 
 use super::fixture::{NOW, cluster};
-use crate::effect::{Effect, Ticket};
+use crate::effect::{Effect, RequestId};
 use crate::input::Key;
 use crate::keymap;
 use crate::model::{Link, Model, Rebuild};
@@ -119,16 +119,16 @@ impl Play {
     /// Answers the request for a plan, if the page waits for one. The plans of the real commands are tested with a real
     /// cluster, in `tests/console`.
     pub fn plan(&mut self) {
-        while let Some((ticket, _)) = self.model.operation.as_ref().and_then(|page| page.planning) {
+        while let Some((request_id, _)) = self.model.operation.as_ref().and_then(|page| page.planning) {
             let plans = self.last_job().1.requests.iter().map(|request| sample_plan(request, &self.model.cluster));
             let transcripts = plans.map(|plan| Transcript { plans: vec![plan], ..Transcript::default() }).collect();
-            self.send(Msg::Ran(ticket, transcripts));
+            self.send(Msg::Ran(request_id, transcripts));
         }
     }
 
-    pub fn last_job(&self) -> (Ticket, &Job) {
+    pub fn last_job(&self) -> (RequestId, &Job) {
         let mut jobs = self.effects.iter().rev().filter_map(|effect| match effect {
-            Effect::Run(ticket, job) => Some((*ticket, job)),
+            Effect::Run(request_id, job) => Some((*request_id, job)),
             _ => None,
         });
         jobs.next().unwrap()
@@ -153,9 +153,9 @@ impl Play {
 
     /// Answers the last job.
     pub fn ran(&mut self, transcripts: Vec<Transcript>) -> &mut Self {
-        let ticket = self.last_job().0;
+        let request_id = self.last_job().0;
         self.now_ms += KEY_MS;
-        self.send(Msg::Ran(ticket, transcripts))
+        self.send(Msg::Ran(request_id, transcripts))
     }
 
     pub fn succeed(&mut self, outcome: Outcome) -> &mut Self {
@@ -178,14 +178,14 @@ impl Play {
 
     /// Answers the last call.
     pub fn respond(&mut self, response: Result<Response, CallError>) -> &mut Self {
-        let ticket = self.last_call().0;
+        let request_id = self.last_call().0;
         self.now_ms += KEY_MS;
-        self.send(Msg::Response(ticket, response))
+        self.send(Msg::Response(request_id, response))
     }
 
-    pub fn last_call(&self) -> (Ticket, &Call) {
+    pub fn last_call(&self) -> (RequestId, &Call) {
         let calls = self.effects.iter().rev().filter_map(|effect| match effect {
-            Effect::Call(ticket, call) => Some((*ticket, call)),
+            Effect::Call(request_id, call) => Some((*request_id, call)),
             _ => None,
         });
         calls.into_iter().next().unwrap()

@@ -2,7 +2,7 @@
 //! as much as it shows or changes.
 
 use wardroom_api::v1::{
-    AuditRecord, Change, Changes, Holding, HoldingState, ListResponse, Object, Rotation, Secret, SecretsLeftOut,
+    AuditRecord, Change, Changes, FileRecord, FileRecordState, ListResponse, Object, Rotation, Secret, SecretsLeftOut,
     Service, Snapshot, Version, VersionState, change, watch_message,
 };
 use wardroom_api::{CallError, ClusterView, FeedEvent};
@@ -37,17 +37,17 @@ fn large(secrets: usize, records: u64) -> ClusterView {
             name: format!("secret_{number:05}"),
             ..template.clone()
         };
-        let holding = Holding {
+        let file_record = FileRecord {
             node_id: format!("id-wrk-{}", 1 + number % 2),
             task_id: format!("t-{number}"),
             secret_id: secret.id.clone(),
             version: 1,
             target: secret.name.clone(),
-            state: HoldingState::Present.into(),
-            proven: true,
-            ..Holding::default()
+            state: FileRecordState::Present.into(),
+            verified: true,
+            ..FileRecord::default()
         };
-        view.holdings.insert(holding.id(), holding);
+        view.file_records.insert(file_record.id(), file_record);
         view.secrets.insert(secret.id.clone(), secret);
     }
     for sequence in 0..records {
@@ -87,7 +87,9 @@ fn the_work_follows_from_what_is_shown_and_not_from_the_number_of_secrets() {
         ("", &press("j")),
         ("", &|play| change(play, record(7))),
         ("", &|play| change(play, Secret { id: "s-new".into(), name: "new".into(), ..Secret::default() })),
-        ("", &|play| change(play, Holding { secret_id: "s00000".into(), owed: true, ..Holding::default() })),
+        ("", &|play| {
+            change(play, FileRecord { secret_id: "s00000".into(), erasure_pending: true, ..FileRecord::default() })
+        }),
         ("", &|play| _ = play.send(Msg::Tick)),
         ("3", &press("j")),
         ("4", &press("jk<pgdn>j")),
@@ -190,14 +192,14 @@ fn the_changed_rows_are_the_same_as_if_all_were_built() {
         let view = play.model.cluster.clone();
         let secret = |id: &str, name: &str| Secret { id: id.into(), name: name.into(), ..view.secrets[id].clone() };
         let service = view.services.values().find(|it| it.spec.as_ref().is_some_and(|spec| !spec.grants.is_empty()));
-        let holding = Holding { owed: true, ..view.holdings.values().next().unwrap().clone() };
+        let file_record = FileRecord { erasure_pending: true, ..view.file_records.values().next().unwrap().clone() };
         let rotation = view.rotations.values().next().unwrap().clone();
         let objects: [Object; 6] = [
             secret("s-smtp_key", "a_first").into(),
             Secret { schedule_error: "no hook".into(), ..secret("s-session_seed", "z_last") }.into(),
             Secret { id: "s-new".into(), name: "m_new".into(), ..Secret::default() }.into(),
             Service { spec: None, ..service.unwrap().clone() }.into(),
-            holding.into(),
+            file_record.into(),
             Rotation { paused: !rotation.paused, ..rotation }.into(),
         ];
         let removed = objects[2].key().map(change::Action::Removed);

@@ -207,9 +207,9 @@ fn a_change_to_several_objects_is_under_way_until_it_is_answered() {
     let mut play = on(ScreenId::Secrets);
     play.mark_all().act("rotate");
     assert_eq!(play.model.changes_under_way(), [0; 0]);
-    let ticket = play.keys("y").last_job().0;
-    assert_eq!(play.model.changes_under_way(), [ticket]);
-    assert_eq!(play.keys("<esc>").model.changes_under_way(), [ticket]);
+    let request_id = play.keys("y").last_job().0;
+    assert_eq!(play.model.changes_under_way(), [request_id]);
+    assert_eq!(play.keys("<esc>").model.changes_under_way(), [request_id]);
     play.ran(Vec::new());
     assert_eq!(play.model.changes_under_way(), [0; 0]);
 }

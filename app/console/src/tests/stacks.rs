@@ -167,6 +167,6 @@ fn people_have_the_number_of_secrets_that_they_can_read_in_each_team() {
     let mut play = empty((120, 40));
     play.show(view);
     play.open(ScreenId::People).screen();
-    let counts = |id: &str| play.model.gathered.readable[id].clone();
+    let counts = |id: &str| play.model.screen_cache.readable[id].clone();
     assert_eq!(["o-jo", "o-kim", "o-ben", "o-ci"].map(counts), [[30, 30, 126], [0, 0, 0], [30, 0, 1], [0, 11, 0]]);
 }

@@ -1,26 +1,31 @@
 //! Tests the screens that show a synced Docker Swarm.
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{Executor, Holding, NodeState, OpenCopy, RunSpec, SwarmCopy, SwarmService};
+use wardroom_api::v1::{Executor, FileRecord, NodeState, RunSpec, SwarmCopy, SwarmService, UnconfirmedCopy};
 
 use super::fixture::cluster;
 use super::looks::looks;
 use super::play::{Play, sized};
 use crate::model::ScreenId;
-use crate::operations::catalog::{edit_service, open_copies};
+use crate::operations::catalog::{edit_service, unconfirmed_copies};
 use crate::theme::Tone;
 
 fn add_copy(view: &mut ClusterView, secret: &str, version: u32, swarm: SwarmCopy) {
     let swarm = Some(SwarmCopy { service: "batch".into(), swarm_id: "sw".into(), names: vec![secret.into()], ..swarm });
-    let copy = Some(OpenCopy {
+    let copy = Some(UnconfirmedCopy {
         hostname: "Docker Swarm".into(),
         place: "the Docker Swarm".into(),
         swarm,
-        ..OpenCopy::default()
+        ..UnconfirmedCopy::default()
     });
-    let copy =
-        Holding { secret_id: format!("s-{secret}"), secret_name: secret.into(), version, copy, ..Holding::default() };
-    view.open_copies.insert(copy.id(), copy);
+    let copy = FileRecord {
+        secret_id: format!("s-{secret}"),
+        secret_name: secret.into(),
+        version,
+        copy,
+        ..FileRecord::default()
+    };
+    view.unconfirmed_copies.insert(copy.id(), copy);
 }
 
 fn used_by(services: impl IntoIterator<Item = u32>, tasks: u32) -> SwarmCopy {
@@ -91,8 +96,8 @@ fn each_swarm_has_a_box_or_is_counted() {
     let mut view = syncing(1);
     add_copy(&mut view, "smtp_key", 1, used_by([2], 1));
     add_copy(&mut view, "session_seed", 1, used_by([3], 1));
-    for holding in view.open_copies.values_mut() {
-        holding.copy.as_mut().unwrap().swarm.as_mut().unwrap().swarm_id.clone_from(&holding.secret_name);
+    for file_record in view.unconfirmed_copies.values_mut() {
+        file_record.copy.as_mut().unwrap().swarm.as_mut().unwrap().swarm_id.clone_from(&file_record.secret_name);
     }
     let screen = |size| {
         let mut play = sized(size, "");
@@ -122,9 +127,9 @@ fn no_screen_draws_dockers_copy_as_verified() {
 #[test]
 fn a_write_off_is_offered_once_no_service_looks_after_the_copy() {
     let mut view = syncing(1);
-    assert!(!open_copies::needs_write_off(&view, &view.secrets["s-db_password"]));
+    assert!(!unconfirmed_copies::needs_write_off(&view, &view.secrets["s-db_password"]));
     view.services.remove("v-batch");
-    assert!(open_copies::needs_write_off(&view, &view.secrets["s-db_password"]));
+    assert!(unconfirmed_copies::needs_write_off(&view, &view.secrets["s-db_password"]));
 }
 
 #[test]

@@ -288,7 +288,7 @@ fn sideways(model: &mut Model, list: ListId, action: Action) {
     }
     match list {
         ListId::Variables => {
-            let environments = model.gathered.environments.names.len();
+            let environments = model.screen_cache.environments.names.len();
             model.list_mut(list).step_cell(right, environments);
         }
         ListId::Logs => logs::adjust_view(model, action),

@@ -9,8 +9,8 @@ use wardroom_view::access::Reach;
 use wardroom_view::secrets;
 
 use super::feed::error_with_hint;
-use crate::effect::Ticket;
-use crate::model::gathered::{ConfigText, Difference};
+use crate::effect::RequestId;
+use crate::model::screen_cache::{ConfigText, Difference};
 use crate::model::{Model, ScreenId};
 use crate::operations::{Call, Response};
 use crate::rows::selection;
@@ -26,17 +26,17 @@ pub fn sync(model: &mut Model) {
     let is_hidden = model.myself().is_some_and(|myself| Reach::of(&model.cluster, myself).way(config).is_none());
     if model.config_text.as_ref().is_none_or(|text| (&text.id, text.version) != (&id, version)) {
         // A look at the list must not cause a refusal in the audit chain.
-        let (ticket, data) = if is_hidden {
-            (model.ticket(), Some(Err("your team does not own this config".to_owned())))
+        let (request_id, data) = if is_hidden {
+            (model.request_id(), Some(Err("your team does not own this config".to_owned())))
         } else {
             (model.call(Call::ReadConfig(ReadConfigRequest { reference: id.clone(), version })), None)
         };
-        model.config_text = Some(ConfigText { id, version, ticket, data, difference: None });
+        model.config_text = Some(ConfigText { id, version, request_id, data, difference: None });
     }
 }
 
-pub fn awaits(model: &Model, ticket: Ticket) -> bool {
-    model.config_text.as_ref().is_some_and(|text| text.ticket == ticket)
+pub fn awaits(model: &Model, request_id: RequestId) -> bool {
+    model.config_text.as_ref().is_some_and(|text| text.request_id == request_id)
 }
 
 pub fn on_response(model: &mut Model, response: Result<Response, CallError>) {
@@ -59,8 +59,8 @@ fn read_previous(model: &mut Model) {
     let view = &model.cluster;
     let versions = view.secrets.get(&text.id).into_iter().flat_map(|config| &config.versions);
     let earlier = versions.map(|version| version.number).filter(|number| *number < text.version);
-    if let Some(version) = earlier.filter(|number| secrets::is_sealed(view, &text.id, *number)).max() {
-        text.ticket = model.call(Call::ReadConfig(ReadConfigRequest { reference: text.id.clone(), version }));
+    if let Some(version) = earlier.filter(|number| secrets::is_encrypted(view, &text.id, *number)).max() {
+        text.request_id = model.call(Call::ReadConfig(ReadConfigRequest { reference: text.id.clone(), version }));
     }
     model.config_text = Some(text);
 }

@@ -4,8 +4,8 @@ use crate::keymap::{self, Action, Binding, Offer};
 use crate::model::overlay::TextPage;
 use crate::model::{Model, Overlay};
 use crate::rows::details::wrapped;
-use crate::theme::{Tone, sign};
-use crate::widgets::{Text, key as key_text, plain, strong, toned};
+use crate::theme::{Tone, symbol};
+use crate::widgets::{Text, key as key_text, plain, strong, styled};
 
 /// A section of the help.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -65,14 +65,14 @@ fn group(binding: &Binding) -> Option<Group> {
 }
 
 const SYMBOLS: [(&str, Tone, &str); 8] = [
-    (sign::GOOD, Tone::Good, "works, verified"),
-    (sign::UNDER_WAY, Tone::Accent, "under way"),
-    (sign::WAITING, Tone::Warning, "not yet"),
-    (sign::WARNING, Tone::Warning, "needs attention"),
-    (sign::BAD, Tone::Bad, "failed"),
-    (sign::LEADER, Tone::Accent, "the leader"),
-    (sign::UNVERIFIED, Tone::Accent, "not verified"),
-    (sign::NOTHING, Tone::Dim, "none, or ended"),
+    (symbol::GOOD, Tone::Good, "works, verified"),
+    (symbol::UNDER_WAY, Tone::Accent, "under way"),
+    (symbol::WAITING, Tone::Warning, "not yet"),
+    (symbol::WARNING, Tone::Warning, "needs attention"),
+    (symbol::BAD, Tone::Bad, "failed"),
+    (symbol::LEADER, Tone::Accent, "the leader"),
+    (symbol::UNVERIFIED, Tone::Accent, "not verified"),
+    (symbol::NOTHING, Tone::Dim, "none, or ended"),
 ];
 const SYMBOL_COLUMN: usize = 19;
 
@@ -152,7 +152,7 @@ fn legend(width: usize) -> Vec<Text> {
     for symbols in SYMBOLS.chunks((width / SYMBOL_COLUMN).max(1)) {
         let mut line = Text::default();
         for (symbol, tone, meaning) in symbols {
-            line = line + (toned(*symbol, *tone) + plain(format!(" {meaning}"))).padded(SYMBOL_COLUMN);
+            line = line + (styled(*symbol, *tone) + plain(format!(" {meaning}"))).padded(SYMBOL_COLUMN);
         }
         lines.push(line);
     }

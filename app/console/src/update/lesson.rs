@@ -10,12 +10,12 @@ use wardroom_view::{members, sources};
 
 use super::operation;
 use super::{actions, rebuild_rows};
-use crate::effect::{Effect, Ticket};
+use crate::effect::{Effect, RequestId};
 use crate::input::{Code, Key, key};
 use crate::keymap::{self, Action, Context};
 use crate::lesson::file::{self, Format, Line, Outcome};
 use crate::lesson::{LESSONS, Opened, Request, RequestError, WATCHER, next_after, numbered, route, table};
-use crate::model::coach::{Coach, DemoReset, LessonStage};
+use crate::model::lesson_state::{DemoReset, LessonStage, LessonState};
 use crate::model::operation::LastKey;
 use crate::model::overlay::{Overlay, TextPage};
 use crate::model::size::{LESSON_AT_SIDE_FROM, LESSON_WIDTH};
@@ -39,7 +39,7 @@ const PREPARING: &str = "this lesson is still being prepared: try again in a mom
 pub fn open(model: &mut Model, finished: BTreeSet<String>) {
     model.finished_lessons = finished;
     if let Some(opened) = model.options.lesson.take() {
-        set_coach(model, opened, LessonStage::Starting);
+        set_lesson(model, opened, LessonStage::Starting);
         fit(model);
     }
     let lines = std::mem::take(&mut model.options.notice);
@@ -63,7 +63,7 @@ pub fn command(model: &mut Model, words: &[&str]) {
     let opened = match words {
         // While the commands of a lesson run, another lesson cannot begin.
         ["off"] if !is_preparing(model) => {
-            model.coach = None;
+            model.lesson_state = None;
             return fit(model);
         }
         [] => Some(next_after(&model.finished_lessons)),
@@ -83,7 +83,7 @@ pub fn command(model: &mut Model, words: &[&str]) {
         let text = format!("type `learn` and a number from 1 to {}, `learn list` or `learn off`", LESSONS.len());
         return model.show_message(Level::Warn, text);
     };
-    set_coach(model, opened, LessonStage::Confirming);
+    set_lesson(model, opened, LessonStage::Confirming);
     fit(model);
 }
 
@@ -93,9 +93,9 @@ fn list(model: &mut Model) {
     model.overlay = Some(Overlay::Page(TextPage::new("Lessons", text.lines().map(Text::from).collect())));
 }
 
-fn set_coach(model: &mut Model, mut opened: Opened, stage: LessonStage) {
+fn set_lesson(model: &mut Model, mut opened: Opened, stage: LessonStage) {
     keymap::former::translate(&mut opened.lesson);
-    model.coach = Some(Box::new(Coach::new(opened, stage)));
+    model.lesson_state = Some(Box::new(LessonState::new(opened, stage)));
 }
 
 fn opened(number: usize) -> Option<Opened> {
@@ -104,18 +104,18 @@ fn opened(number: usize) -> Option<Opened> {
 
 /// Applies a key that the user has pressed. Returns false if it is none of the coach's.
 pub fn pressed(model: &mut Model, key: Key) -> bool {
-    let Some(coach) = &mut model.coach else { return restore_samples(model, key) };
+    let Some(lesson_state) = &mut model.lesson_state else { return restore_samples(model, key) };
     // The user goes on alone.
-    coach.typing.clear();
+    lesson_state.typing.clear();
     let Code::F(number) = key.code else { return false };
     match number {
-        1 => coach.shows_hint = !coach.shows_hint,
+        1 => lesson_state.shows_hint = !lesson_state.shows_hint,
         2 => show(model),
         3 => next(model),
         4 => begin(model),
         5 => {
-            coach.is_hidden = !coach.is_hidden;
-            if coach.is_hidden {
+            lesson_state.is_hidden = !lesson_state.is_hidden;
+            if lesson_state.is_hidden {
                 model.show_message(Level::Info, "F5 shows the lesson again");
             }
         }
@@ -139,10 +139,10 @@ fn restore_samples(model: &mut Model, key: Key) -> bool {
             DemoReset::Asked
         }
         DemoReset::Asked => {
-            let ticket = model.ticket();
-            model.effects.push(Effect::Lesson(ticket, Request::Samples { before: reset(&model.cluster) }));
+            let request_id = model.request_id();
+            model.effects.push(Effect::Lesson(request_id, Request::Samples { before: reset(&model.cluster) }));
             model.show_message(Level::Info, "the samples are being created");
-            DemoReset::Running(ticket)
+            DemoReset::Running(request_id)
         }
     };
     is_wanted
@@ -150,44 +150,44 @@ fn restore_samples(model: &mut Model, key: Key) -> bool {
 
 /// Types the keys that reach the current goal, or says that there is nothing to press.
 fn show(model: &mut Model) {
-    let Some(coach) = &mut model.coach else { return };
-    let Some(steps) = coach.goal().map(|goal| goal.show.clone()) else { return };
+    let Some(lesson_state) = &mut model.lesson_state else { return };
+    let Some(steps) = lesson_state.goal().map(|goal| goal.show.clone()) else { return };
     if steps.is_empty() {
         return model.show_message(Level::Info, "this goal has no keys to demonstrate; its hint says what to do");
     }
     // An open page would take the keys.
     let asks_first = model.operation.as_ref().is_some_and(|page| page.asks_before_leaving());
     let pages = usize::from(model.overlay.is_some()) + usize::from(model.operation.is_some()) + usize::from(asks_first);
-    coach.typing = std::iter::repeat_n((key(Code::Esc), KEY_MS), pages).collect();
+    lesson_state.typing = std::iter::repeat_n((key(Code::Esc), KEY_MS), pages).collect();
     for step in &steps {
         let keys = file::keys(step);
         let last = keys.len() - 1;
         let timed = keys.into_iter().enumerate().map(|(at, key)| (key, if at == last { KEY_MS } else { LETTER_MS }));
-        coach.typing.extend(timed);
+        lesson_state.typing.extend(timed);
     }
-    coach.typed_at_ms = model.now_ms;
+    lesson_state.typed_at_ms = model.now_ms;
 }
 
 /// Whether the demo is being emptied and filled. A second lesson would mix its commands with those of the first.
 fn is_preparing(model: &Model) -> bool {
-    let prepares = |coach: &Coach| match coach.stage {
+    let prepares = |lesson_state: &LessonState| match lesson_state.stage {
         LessonStage::Preparing(_) => true,
         LessonStage::CatchingUp(index) => model.cluster.index < index,
         _ => false,
     };
-    matches!(model.demo_reset, DemoReset::Running(_)) || model.coach.as_deref().is_some_and(prepares)
+    matches!(model.demo_reset, DemoReset::Running(_)) || model.lesson_state.as_deref().is_some_and(prepares)
 }
 
 fn next(model: &mut Model) {
     if is_preparing(model) {
         return model.show_message(Level::Info, PREPARING);
     }
-    let Some(coach) = &model.coach else { return };
+    let Some(lesson_state) = &model.lesson_state else { return };
     // The user has agreed already that lessons empty this demo.
-    let is_agreed = coach.stage != LessonStage::Confirming;
-    let number = coach.number.map_or(1, |number| number % LESSONS.len() + 1);
+    let is_agreed = lesson_state.stage != LessonStage::Confirming;
+    let number = lesson_state.number.map_or(1, |number| number % LESSONS.len() + 1);
     if let Some(opened) = opened(number) {
-        set_coach(model, opened, LessonStage::Confirming);
+        set_lesson(model, opened, LessonStage::Confirming);
         if is_agreed {
             begin(model);
         }
@@ -203,17 +203,17 @@ fn begin(model: &mut Model) {
     if is_preparing(model) {
         return model.show_message(Level::Info, PREPARING);
     }
-    let ticket = model.ticket();
-    let Some(coach) = &mut model.coach else { return };
-    let is_new = coach.stage == LessonStage::Starting;
-    coach.stage = LessonStage::Preparing(ticket);
+    let request_id = model.request_id();
+    let Some(lesson_state) = &mut model.lesson_state else { return };
+    let is_new = lesson_state.stage == LessonStage::Starting;
+    lesson_state.stage = LessonStage::Preparing(request_id);
     // The index is known once the demo is prepared.
-    coach.earlier_index = u64::MAX;
-    coach.reached = 0;
-    coach.shows_hint = false;
-    let lines = reset(&model.cluster).into_iter().chain(coach.lesson.start.iter().cloned()).collect();
-    let request = Request::Prepare { files: coach.lesson.files.clone(), lines };
-    model.effects.push(Effect::Lesson(ticket, request));
+    lesson_state.earlier_index = u64::MAX;
+    lesson_state.reached = 0;
+    lesson_state.shows_hint = false;
+    let lines = reset(&model.cluster).into_iter().chain(lesson_state.lesson.start.iter().cloned()).collect();
+    let request = Request::Prepare { files: lesson_state.lesson.files.clone(), lines };
+    model.effects.push(Effect::Lesson(request_id, request));
     if is_new {
         return;
     }
@@ -263,22 +263,23 @@ fn reset(view: &ClusterView) -> Vec<Line> {
 }
 
 /// The demo is prepared, or the lesson is recorded as finished.
-pub fn prepared(model: &mut Model, ticket: Ticket, response: Result<u64, RequestError>) {
-    if model.demo_reset == DemoReset::Running(ticket) {
+pub fn prepared(model: &mut Model, request_id: RequestId, response: Result<u64, RequestError>) {
+    if model.demo_reset == DemoReset::Running(request_id) {
         model.demo_reset = DemoReset::No;
         if response.is_ok() {
             model.show_message(Level::Good, "the samples have been restored");
         }
     }
-    let waits = model.coach.as_mut().filter(|coach| coach.stage == LessonStage::Preparing(ticket));
+    let waits =
+        model.lesson_state.as_mut().filter(|lesson_state| lesson_state.stage == LessonStage::Preparing(request_id));
     match (waits, response) {
-        (Some(coach), Ok(index)) => {
-            coach.stage = LessonStage::CatchingUp(index);
-            coach.earlier_index = index;
+        (Some(lesson_state), Ok(index)) => {
+            lesson_state.stage = LessonStage::CatchingUp(index);
+            lesson_state.earlier_index = index;
         }
-        (Some(coach), Err(error)) => {
-            coach.stage = LessonStage::Failed(error.to_string());
-            coach.earlier_index = 0;
+        (Some(lesson_state), Err(error)) => {
+            lesson_state.stage = LessonStage::Failed(error.to_string());
+            lesson_state.earlier_index = 0;
         }
         (None, Err(error)) => model.show_message(Level::Warn, error.to_string()),
         (None, Ok(_)) => {}
@@ -288,38 +289,38 @@ pub fn prepared(model: &mut Model, ticket: Ticket, response: Result<u64, Request
 
 /// Checks the current goal. Must be called after every message.
 pub fn observe(model: &mut Model) {
-    let Some(mut coach) = model.coach.take() else { return };
-    let before = (coach.stage.clone(), coach.reached);
+    let Some(mut lesson_state) = model.lesson_state.take() else { return };
+    let before = (lesson_state.stage.clone(), lesson_state.reached);
     let source = facts(model);
     let mut begins = false;
-    match coach.stage {
+    match lesson_state.stage {
         LessonStage::Starting => begins = is_ready(model),
         LessonStage::CatchingUp(index) if model.cluster.index >= index && is_ready(model) => {
-            coach.lesson.goals.iter_mut().for_each(|goal| goal.begin(&source));
-            coach.stage = LessonStage::Running;
+            lesson_state.lesson.goals.iter_mut().for_each(|goal| goal.begin(&source));
+            lesson_state.stage = LessonStage::Running;
         }
         // A page takes no keys until its change has been answered, so the next goal could not be begun.
         LessonStage::Running if model.operation.as_ref().is_some_and(|page| page.sent.is_some()) => {}
         LessonStage::Running if model.link == Link::Live => {
-            while coach.goal().is_some_and(|goal| goal.until.holds(&source)) {
-                coach.reached += 1;
-                coach.shows_hint = false;
+            while lesson_state.goal().is_some_and(|goal| goal.until.holds(&source)) {
+                lesson_state.reached += 1;
+                lesson_state.shows_hint = false;
             }
-            if coach.reached == coach.lesson.goals.len() {
-                coach.stage = LessonStage::Ended;
+            if lesson_state.reached == lesson_state.lesson.goals.len() {
+                lesson_state.stage = LessonStage::Ended;
             }
         }
         _ => {}
     }
-    let is_changed = before != (coach.stage.clone(), coach.reached);
-    let name = coach.number.and_then(|number| LESSONS.get(number - 1)).map(|(name, _)| (*name).to_owned());
-    if let Some(name) = name.filter(|_| is_changed && coach.stage == LessonStage::Ended)
+    let is_changed = before != (lesson_state.stage.clone(), lesson_state.reached);
+    let name = lesson_state.number.and_then(|number| LESSONS.get(number - 1)).map(|(name, _)| (*name).to_owned());
+    if let Some(name) = name.filter(|_| is_changed && lesson_state.stage == LessonStage::Ended)
         && model.finished_lessons.insert(name.clone())
     {
-        let ticket = model.ticket();
-        model.effects.push(Effect::Lesson(ticket, Request::Finish(name)));
+        let request_id = model.request_id();
+        model.effects.push(Effect::Lesson(request_id, Request::Finish(name)));
     }
-    model.coach = Some(coach);
+    model.lesson_state = Some(lesson_state);
     if begins {
         begin(model);
     }
@@ -340,18 +341,18 @@ fn is_ready(model: &Model) -> bool {
 
 /// Presses the next key, if it is time for it.
 pub fn tick(model: &mut Model) {
-    if model.next_coach_key_ms().is_none_or(|at| at > model.now_ms) {
+    if model.next_lesson_key_ms().is_none_or(|at| at > model.now_ms) {
         return;
     }
     let waits = model.operation.as_ref().is_some_and(|page| page.planning.is_some() || page.sent.is_some());
-    let Some(coach) = &mut model.coach else { return };
+    let Some(lesson_state) = &mut model.lesson_state else { return };
     if waits {
-        coach.typed_at_ms = model.now_ms + KEY_MS;
+        lesson_state.typed_at_ms = model.now_ms + KEY_MS;
         return;
     }
-    let Some((key, pause)) = coach.typing.pop_front() else { return };
-    coach.typed_at_ms = model.now_ms + pause;
-    let format = coach.lesson.format;
+    let Some((key, pause)) = lesson_state.typing.pop_front() else { return };
+    lesson_state.typed_at_ms = model.now_ms + pause;
+    let format = lesson_state.lesson.format;
     let context = keymap::context(model);
     let former = if format == Format::First { former_action(model, key) } else { None };
     match (former, keymap::binding(&model.options.keys, context, key).map(|binding| binding.action)) {
@@ -391,7 +392,7 @@ fn former_action(model: &Model, key: Key) -> Option<Action> {
 /// Gives the screens the columns that the lesson leaves.
 pub fn fit(model: &mut Model) {
     let Size { width, height } = model.terminal;
-    let is_at_side = model.shown_coach().is_some() && width >= LESSON_AT_SIDE_FROM;
+    let is_at_side = model.shown_lesson().is_some() && width >= LESSON_AT_SIDE_FROM;
     model.size = Size::new(if is_at_side { width - LESSON_WIDTH } else { width }, height);
     model.needs(Rebuild::Rows);
     model.wants_frame(Dirty::Now);

@@ -1,12 +1,12 @@
 //! Handles the unlock screen: asks for the lock's state, and sends keys and shares. After the unlock, the console
 //! returns to the previous screen.
 
-use wardroom_api::v1::{Confidential, LockFacts, UnlockRequest};
+use wardroom_api::v1::{Confidential, LockStatus, UnlockRequest};
 use wardroom_api::{CallError, CallKind};
 use wardroom_view::format;
 
 use super::feed;
-use crate::effect::{Effect, Ticket};
+use crate::effect::{Effect, RequestId};
 use crate::input::Key;
 use crate::keymap::Action;
 use crate::model::{Dirty, Level, Link, Locked, Model, PendingRequest};
@@ -35,7 +35,7 @@ fn enter(model: &mut Model) {
 }
 
 /// This console has locked the manager, and the manager has confirmed it.
-pub fn closed(model: &mut Model, facts: LockFacts) {
+pub fn closed(model: &mut Model, facts: LockStatus) {
     enter(model);
     model.show_message(Level::Good, "the manager is locked, and has wiped its keys");
     apply_facts(model, facts);
@@ -43,10 +43,10 @@ pub fn closed(model: &mut Model, facts: LockFacts) {
 
 /// Asks for the state of the lock, unless a request is running.
 fn request_facts(model: &mut Model) {
-    let ticket = model.ticket();
+    let request_id = model.request_id();
     let Some(locked) = model.lock.as_mut().filter(|locked| locked.pending.is_none()) else { return };
-    locked.pending = Some(PendingRequest::Facts(ticket));
-    model.effects.push(Effect::Call(ticket, Call::GetLock));
+    locked.pending = Some(PendingRequest::Facts(request_id));
+    model.effects.push(Effect::Call(request_id, Call::GetLock));
 }
 
 /// Connected. The console shows the cluster's data from now on.
@@ -119,7 +119,7 @@ pub fn paste(model: &mut Model, pasted: Vec<u8>) {
 
 /// Sends the typed key to the manager, and wipes it here.
 fn send(model: &mut Model) {
-    let ticket = model.ticket();
+    let request_id = model.request_id();
     let now_ms = model.now_ms;
     let read_only = model.read_only();
     let Some(locked) = model.lock.as_mut().filter(|locked| !locked.is_sending() && !locked.opened) else { return };
@@ -143,14 +143,14 @@ fn send(model: &mut Model) {
     locked.input.clear();
     locked.note = None;
     // Ignore an answer about the lock's state that is still on its way.
-    locked.pending = Some(PendingRequest::Try(ticket));
-    model.effects.push(Effect::Call(ticket, Call::Unlock(UnlockRequest { key: Some(key) })));
+    locked.pending = Some(PendingRequest::Try(request_id));
+    model.effects.push(Effect::Call(request_id, Call::Unlock(UnlockRequest { key: Some(key) })));
 }
 
 /// Whether the screen waits for this answer.
-pub fn awaits(model: &Model, ticket: Ticket) -> bool {
+pub fn awaits(model: &Model, request_id: RequestId) -> bool {
     let pending = model.lock.as_ref().and_then(|locked| locked.pending);
-    matches!(pending, Some(PendingRequest::Facts(it) | PendingRequest::Try(it)) if it == ticket)
+    matches!(pending, Some(PendingRequest::Facts(it) | PendingRequest::Try(it)) if it == request_id)
 }
 
 pub fn on_response(model: &mut Model, response: Result<Response, CallError>) {
@@ -182,7 +182,7 @@ pub fn on_response(model: &mut Model, response: Result<Response, CallError>) {
 }
 
 /// Describes the result of an accepted attempt.
-fn describe_attempt(locked: &mut Locked, facts: &LockFacts) {
+fn describe_attempt(locked: &mut Locked, facts: &LockStatus) {
     let before = locked.facts.as_ref().map_or(0, |facts| facts.managers.len());
     let left = facts.managers.len();
     let text = if !facts.locked || left == 0 {
@@ -198,7 +198,7 @@ fn describe_attempt(locked: &mut Locked, facts: &LockFacts) {
     locked.set_note(Level::Good, text);
 }
 
-fn apply_facts(model: &mut Model, facts: LockFacts) {
+fn apply_facts(model: &mut Model, facts: LockStatus) {
     let now_ms = model.now_ms;
     let Some(locked) = &mut model.lock else { return };
     let was_opened = locked.opened;

@@ -7,7 +7,7 @@ use wardroom_api::CallError;
 use wardroom_api::v1::{LogLine, LogsRequest, Task, TaskState};
 
 use super::{feed, rebuild_rows};
-use crate::effect::{Effect, Ticket};
+use crate::effect::{Effect, RequestId};
 use crate::keymap::Action;
 use crate::model::logs::{Logs, Stream, Subject};
 use crate::model::size::WIDEST;
@@ -83,11 +83,11 @@ fn failures(model: &Model) -> Vec<String> {
 }
 
 fn begin(model: &mut Model, about: Subject) {
-    let ticket = model.ticket();
+    let request_id = model.request_id();
     let request = request(&about, Some(TAIL), 0);
-    model.logs = Some(Box::new(Logs::new(about, ticket)));
+    model.logs = Some(Box::new(Logs::new(about, request_id)));
     model.needs(Rebuild::Rows);
-    model.effects.push(Effect::ReadLogs(ticket, request));
+    model.effects.push(Effect::ReadLogs(request_id, request));
 }
 
 fn request(about: &Subject, tail: Option<u32>, since_ms: i64) -> LogsRequest {
@@ -105,30 +105,30 @@ fn request(about: &Subject, tail: Option<u32>, since_ms: i64) -> LogsRequest {
 
 /// Continues an interrupted stream after its last line, once the console is connected again.
 pub fn reconnected(model: &mut Model) {
-    let ticket = model.ticket();
+    let request_id = model.request_id();
     let Some(logs) = model.logs.as_mut().filter(|logs| matches!(logs.stream, Stream::Broken(_))) else { return };
-    logs.ticket = ticket;
+    logs.request_id = request_id;
     logs.stream = Stream::Open;
     let since_ms = logs.newest_ms().saturating_add(1);
     let tail = (logs.newest_ms() == 0).then_some(TAIL);
     let request = request(&logs.about, tail, if tail.is_some() { 0 } else { since_ms });
-    model.effects.push(Effect::ReadLogs(ticket, request));
+    model.effects.push(Effect::ReadLogs(request_id, request));
 }
 
-fn reading(model: &mut Model, ticket: Ticket) -> Option<&mut Logs> {
-    model.logs.as_deref_mut().filter(|logs| logs.ticket == ticket)
+fn reading(model: &mut Model, request_id: RequestId) -> Option<&mut Logs> {
+    model.logs.as_deref_mut().filter(|logs| logs.request_id == request_id)
 }
 
-pub fn append(model: &mut Model, ticket: Ticket, lines: Vec<LogLine>) {
-    if let Some(logs) = reading(model, ticket) {
+pub fn append(model: &mut Model, request_id: RequestId, lines: Vec<LogLine>) {
+    if let Some(logs) = reading(model, request_id) {
         logs.append(lines);
         model.cluster_moved = true;
         model.wants_frame(Dirty::Background);
     }
 }
 
-pub fn ended(model: &mut Model, ticket: Ticket, how: Result<(), CallError>) {
-    if let Some(logs) = reading(model, ticket) {
+pub fn ended(model: &mut Model, request_id: RequestId, how: Result<(), CallError>) {
+    if let Some(logs) = reading(model, request_id) {
         logs.stream = match how {
             Ok(()) => Stream::Over,
             Err(error) => Stream::Broken(feed::error_with_hint(&error)),

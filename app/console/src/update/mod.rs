@@ -100,15 +100,15 @@ fn dispatch(model: &mut Model, msg: Msg) {
                 operation::follow_subjects(model);
             }
         }
-        Msg::Response(ticket, response) => feed::on_response(model, ticket, response),
-        Msg::Ran(ticket, transcripts) => operation::ran(model, ticket, transcripts),
-        Msg::PathSeen(ticket, facts) => operation::paths::seen(model, ticket, facts),
+        Msg::Response(request_id, response) => feed::on_response(model, request_id, response),
+        Msg::Ran(request_id, transcripts) => operation::ran(model, request_id, transcripts),
+        Msg::PathSeen(request_id, facts) => operation::paths::seen(model, request_id, facts),
         Msg::Edited(response) => edit::edited(model, response),
         Msg::Tick => tick(model),
-        Msg::Progress(ticket, text) => operation::progress(model, ticket, text),
-        Msg::Logged(ticket, lines) => logs::append(model, ticket, lines),
-        Msg::LogsEnded(ticket, how) => logs::ended(model, ticket, how),
-        Msg::Lesson(ticket, response) => lesson::prepared(model, ticket, response),
+        Msg::Progress(request_id, text) => operation::progress(model, request_id, text),
+        Msg::Logged(request_id, lines) => logs::append(model, request_id, lines),
+        Msg::LogsEnded(request_id, how) => logs::ended(model, request_id, how),
+        Msg::Lesson(request_id, response) => lesson::prepared(model, request_id, response),
     }
 }
 

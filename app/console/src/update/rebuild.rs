@@ -3,7 +3,7 @@
 use wardroom_view::attention::{attention_with, summed};
 use wardroom_view::history;
 
-use crate::model::gathered::Gathered;
+use crate::model::screen_cache::ScreenCache;
 use crate::model::{ListId, Model, Rebuild};
 use crate::rows::{filtering, lists};
 
@@ -25,11 +25,11 @@ pub fn rebuild_rows(model: &mut Model) {
     let focused = model.focused();
     let description = lists::of(focused);
     let follows = description.follows_first_row && model.selected(focused) == (description.first_row)(model).as_deref();
-    let mut gathered = Gathered::default();
+    let mut screen_cache = ScreenCache::default();
     for list in lists::shown(model) {
-        (list.gather)(model, &mut gathered);
+        (list.gather)(model, &mut screen_cache);
     }
-    model.gathered = gathered;
+    model.screen_cache = screen_cache;
     for id in model.screen().lists() {
         let list = model.history.here_mut().lists.remove(id).unwrap_or_default();
         let was_first = list.position().is_none_or(|at| at == 0);

@@ -4,7 +4,7 @@ use wardroom_api::CallError;
 use wardroom_api::v1::{GetJoinTokenRequest, GetUnlockKeyRequest, Role};
 
 use super::feed;
-use crate::effect::{Effect, Ticket};
+use crate::effect::{Effect, RequestId};
 use crate::keymap::Action;
 use crate::model::overlay::{Reveal, RevealKind, RevealStage, SHOWN_MS, word};
 use crate::model::{Dirty, Level, Model, Overlay};
@@ -26,23 +26,23 @@ fn opened(model: &mut Model) -> Option<&mut Reveal> {
 }
 
 pub fn key(model: &mut Model, action: Option<Action>) {
-    let ticket = model.ticket();
+    let request_id = model.request_id();
     let Some(shown) = opened(model) else { return };
     match (action, &shown.stage) {
         (Some(Action::Run), RevealStage::Hidden(_)) => {
-            shown.stage = RevealStage::Waiting(ticket);
+            shown.stage = RevealStage::Waiting(request_id);
             let call = match shown.what {
                 RevealKind::Token(role) => Call::GetJoinToken(GetJoinTokenRequest { role: role.into() }),
                 RevealKind::UnlockKey => Call::GetUnlockKey(GetUnlockKeyRequest::default()),
                 RevealKind::RunnerToken => return shown.hide("the token cannot be shown again"),
             };
-            model.effects.push(Effect::Call(ticket, call));
+            model.effects.push(Effect::Call(request_id, call));
         }
         // The user has stored the key. From now on the managers may need it.
         (Some(Action::Run), RevealStage::Open { epoch, .. }) if shown.what == RevealKind::UnlockKey => {
             let call = Call::KeepUnlockKey(*epoch);
-            shown.stage = RevealStage::Waiting(ticket);
-            model.effects.push(Effect::Call(ticket, call));
+            shown.stage = RevealStage::Waiting(request_id);
+            model.effects.push(Effect::Call(request_id, call));
         }
         (Some(Action::Copy), RevealStage::Open { text, .. }) => {
             let copy = text.clone();
@@ -62,8 +62,8 @@ pub fn key(model: &mut Model, action: Option<Action>) {
 }
 
 /// Whether the page waits for this answer.
-pub fn awaits(model: &mut Model, ticket: Ticket) -> bool {
-    opened(model).is_some_and(|shown| matches!(shown.stage, RevealStage::Waiting(waiting) if waiting == ticket))
+pub fn awaits(model: &mut Model, request_id: RequestId) -> bool {
+    opened(model).is_some_and(|shown| matches!(shown.stage, RevealStage::Waiting(waiting) if waiting == request_id))
 }
 
 pub fn on_response(model: &mut Model, response: Result<Response, CallError>) {

@@ -14,7 +14,7 @@ use crate::model::{Level, ListId, Model, ScreenId};
 use crate::operations::Pair;
 use crate::rows::details::Details;
 use crate::rows::{lists, selection};
-use crate::widgets::{SafeText, Text, accent, dim, key as key_text, plain, strong, toned, wrap};
+use crate::widgets::{SafeText, Text, accent, dim, key as key_text, plain, strong, styled, wrap};
 
 /// The columns by which long lines scroll.
 const SCROLL: usize = 20;
@@ -185,7 +185,7 @@ pub fn manual(model: &mut Model, name: &str) {
 /// Shows the messages, newest first.
 pub fn messages(model: &mut Model) {
     let line = |message: &crate::model::Message| {
-        let text = toned(&message.text, message.level.tone());
+        let text = styled(&message.text, message.level.tone());
         let times = if message.times > 1 { dim(format!("   {} times", message.times)) } else { Text::default() };
         dim(format!("{}  ", time::clock(message.at_ms))) + text + times
     };

@@ -2,8 +2,8 @@
 
 use ratatui::layout::{Margin, Rect};
 
-use super::{Canvas, Text, extent, toned};
-use crate::theme::{Tone, sign};
+use super::{Canvas, Text, styled, to_u16};
+use crate::theme::{Tone, symbol};
 
 /// The line around a box.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,22 +20,22 @@ impl<G> Canvas<'_, G> {
             return Rect { height: 0, ..area };
         }
         let (tone, across, down) = match border {
-            Border::Solid(tone) => (tone, sign::RULE, sign::VERTICAL),
-            Border::Broken(tone) => (tone, sign::BROKEN_RULE, sign::BROKEN_VERTICAL),
+            Border::Solid(tone) => (tone, symbol::RULE, symbol::VERTICAL),
+            Border::Broken(tone) => (tone, symbol::BROKEN_RULE, symbol::BROKEN_VERTICAL),
         };
-        let [top_left, top_right, bottom_right, bottom_left] = sign::CORNERS;
+        let [top_left, top_right, bottom_right, bottom_left] = symbol::CORNERS;
         let rule = across.to_string().repeat(usize::from(area.width - 2));
-        self.text((area.x, area.y), area.width, toned(format!("{top_left}{rule}{top_right}"), tone));
-        self.text((area.x, area.bottom() - 1), area.width, toned(format!("{bottom_left}{rule}{bottom_right}"), tone));
+        self.text((area.x, area.y), area.width, styled(format!("{top_left}{rule}{top_right}"), tone));
+        self.text((area.x, area.bottom() - 1), area.width, styled(format!("{bottom_left}{rule}{bottom_right}"), tone));
         for y in area.y + 1..area.bottom() - 1 {
-            self.text((area.x, y), 1, toned(down, tone));
-            self.text((area.right() - 1, y), 1, toned(down, tone));
+            self.text((area.x, y), 1, styled(down, tone));
+            self.text((area.right() - 1, y), 1, styled(down, tone));
         }
         let padded = |text: Text| Text::from(" ") + text + " ".into();
-        let indent = if extent(title.width()).saturating_add(5) <= area.width { 2 } else { 1 };
+        let indent = if to_u16(title.width()).saturating_add(5) <= area.width { 2 } else { 1 };
         let end = self.text((area.x + indent, area.y), area.width - indent - 1, padded(title));
         let room = area.right().saturating_sub(end + 3);
-        if note.width() > 0 && extent(note.width() + 2) <= room {
+        if note.width() > 0 && to_u16(note.width() + 2) <= room {
             self.right((end + 1, area.y), room, padded(note));
         }
         area.inner(Margin::new(1, 1))

@@ -6,9 +6,9 @@ use ratatui::layout::{Position, Rect};
 use ratatui::style::{Color, Modifier, Style};
 
 use super::text::Text;
-use super::{SafeText, line, strong, toned};
+use super::{SafeText, line, strong, styled};
 use crate::input::LineInput;
-use crate::theme::{Theme, Tint, Tone, sign};
+use crate::theme::{Theme, Tint, Tone, symbol};
 
 /// The surface of one frame. `G` collects what its user has to know later about the places of things.
 pub struct Canvas<'a, G> {
@@ -88,7 +88,7 @@ impl<'a, G> Canvas<'a, G> {
     /// Writes right-aligned within `width` columns. Returns the column where the text begins.
     pub fn right(&mut self, (x, y): (u16, u16), width: u16, text: impl Into<Text>) -> u16 {
         let text = text.into();
-        let used = extent(text.width()).min(width);
+        let used = to_u16(text.width()).min(width);
         let from = x.saturating_add(width - used);
         self.text((from, y), used, text);
         from
@@ -109,8 +109,8 @@ impl<'a, G> Canvas<'a, G> {
     /// Writes text over several rows, broken between words, with a free column at both sides. Returns the area below.
     pub fn paragraph(&mut self, area: Rect, text: impl Into<SafeText>, tone: Tone) -> Rect {
         let lines = wrap(text.into().as_str(), area.width.saturating_sub(2).into());
-        let used = extent(lines.len());
-        self.lines(area, lines.into_iter().map(|line| toned(line, tone)));
+        let used = to_u16(lines.len());
+        self.lines(area, lines.into_iter().map(|line| styled(line, tone)));
         below(area, used)
     }
 
@@ -150,7 +150,7 @@ impl<'a, G> Canvas<'a, G> {
     /// leaves no copy on the heap.
     pub fn find(&self, area: Rect, text: &str) -> Vec<Rect> {
         let area = area.intersection(self.area());
-        let width = extent(text.chars().count());
+        let width = to_u16(text.chars().count());
         let has_text = |place: &Rect| {
             let mut cells = place.positions().zip(text.chars());
             cells.all(|(position, character)| self.buffer[position].symbol().starts_with(character))
@@ -177,14 +177,14 @@ impl<'a, G> Canvas<'a, G> {
             return Rect { height: 0, ..area };
         }
         if focused {
-            self.text((area.x, area.y), 1, toned(sign::FOCUS.to_string(), Tone::Accent));
+            self.text((area.x, area.y), 1, styled(symbol::FOCUS.to_string(), Tone::Accent));
         }
         let room = area.width - 2;
         let at = self.text((area.x + 1, area.y), room, title + " ".into());
         let end = area.x + 1 + room;
-        let note_width = extent(note.width());
+        let note_width = to_u16(note.width());
         let note_from = if note_width == 0 { end } else { end.saturating_sub(note_width + 1).max(at) };
-        let rule: String = std::iter::repeat_n(sign::RULE, usize::from(note_from.saturating_sub(at))).collect();
+        let rule: String = std::iter::repeat_n(symbol::RULE, usize::from(note_from.saturating_sub(at))).collect();
         let at = self.text((at, area.y), note_from.saturating_sub(at), line(rule));
         if note_width > 0 {
             self.text((at + 1, area.y), end.saturating_sub(at + 1), note);
@@ -207,7 +207,7 @@ impl<'a, G> Canvas<'a, G> {
 }
 
 /// A number of rows or columns, as positions on the screen are counted.
-pub fn extent(count: usize) -> u16 {
+pub fn to_u16(count: usize) -> u16 {
     u16::try_from(count).unwrap_or(u16::MAX)
 }
 

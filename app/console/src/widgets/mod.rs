@@ -8,7 +8,7 @@ pub mod table;
 pub mod text;
 
 pub use boxes::Border;
-pub use canvas::{Canvas, below, extent, wrap};
+pub use canvas::{Canvas, below, to_u16, wrap};
 pub use safe_text::SafeText;
 pub use table::Column;
-pub use text::{Text, accent, bad, bar, dim, good, heading, key, line, plain, span, spark, strong, toned, warning};
+pub use text::{Text, accent, bad, bar, dim, good, heading, key, line, plain, span, spark, strong, styled, warning};

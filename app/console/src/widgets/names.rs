@@ -2,7 +2,7 @@
 //! `prod_ident_0014_token`.
 
 use super::SafeText;
-use crate::theme::sign;
+use crate::theme::symbol;
 
 /// Returns the name in at most `width` cells. It loses its first words, which others tend to have too.
 pub fn shortened(name: &str, width: usize) -> SafeText {
@@ -14,7 +14,7 @@ pub fn shortened(name: &str, width: usize) -> SafeText {
         if text.width() <= width {
             break;
         }
-        text = SafeText::from(format!("{}{rest}", sign::MORE));
+        text = SafeText::from(format!("{}{rest}", symbol::MORE));
     }
     text.cut_middle(width)
 }

@@ -9,7 +9,7 @@ use std::ops::RangeInclusive;
 
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
-use crate::theme::sign;
+use crate::theme::symbol;
 
 /// Longest text that is kept, in characters. A screen shows far less.
 const LENGTH_MAX: usize = 4096;
@@ -50,7 +50,7 @@ impl SafeText {
         }
         let mut kept = take_width(&self.0, width.saturating_sub(1)).to_owned();
         if width > 0 {
-            kept.push(sign::MORE);
+            kept.push(symbol::MORE);
         }
         Self(kept)
     }
@@ -65,7 +65,7 @@ impl SafeText {
         }
         let tail_width = (width - 1) / 2;
         let head = take_width(&self.0, width - 1 - tail_width);
-        Self(format!("{head}{}{}", sign::MORE, last_width(&self.0, tail_width)))
+        Self(format!("{head}{}{}", symbol::MORE, last_width(&self.0, tail_width)))
     }
 
     /// Returns the end of the text, as much as fits into `width` columns.

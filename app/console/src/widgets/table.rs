@@ -7,8 +7,8 @@ use std::ops::Range;
 use ratatui::layout::Rect;
 use wardroom_view::format;
 
-use super::{Canvas, SafeText, Text, extent, heading, line, toned};
-use crate::theme::sign;
+use super::{Canvas, SafeText, Text, heading, line, styled, to_u16};
+use crate::theme::symbol;
 
 /// Space between two columns, if there is enough room.
 const GAP: u16 = 3;
@@ -191,7 +191,7 @@ pub fn draw_with<G>(
         let needed = if is_empty && !options.is_linked { 0 } else { cells.max(SafeText::new(&column.title).width()) };
         // Cells that use the rest of their lines need no width, but their column must not be left out.
         let needed = needed.max(usize::from(!is_empty && !rows.is_empty()));
-        *width = if column.is_time_line { extent(needed) } else { (*width).max(extent(needed)) };
+        *width = if column.is_time_line { to_u16(needed) } else { (*width).max(to_u16(needed)) };
     }
     let x = area.x + 1;
     let room = area.width.saturating_sub(2);
@@ -202,7 +202,7 @@ pub fn draw_with<G>(
     let wanted: Vec<u16> = wanted.collect();
     let (widths, gap) =
         if options.skip == 0 { fit(columns, &wanted, room) } else { scrolled(&wanted, options.skip, room) };
-    let columns_shown = extent(widths.iter().filter(|width| **width > 0).count()).max(1);
+    let columns_shown = to_u16(widths.iter().filter(|width| **width > 0).count()).max(1);
     let spare = room.saturating_sub(needed(&widths, gap)) / columns_shown;
     let gap = if options.is_linked { gap + spare.min(6) } else { gap };
     let last = widths.iter().rposition(|width| *width > 0).unwrap_or(0);
@@ -234,7 +234,7 @@ pub fn draw_with<G>(
                 let end = canvas.text((at, y), width, shortened(cell, usize::from(width), common));
                 let next = at.saturating_add(width).saturating_add(gap);
                 if options.is_linked && index > 0 && !ends && !(headed && number == 0) && next > end + 2 {
-                    let rule = std::iter::repeat_n(sign::RULE, usize::from(next - end - 2));
+                    let rule = std::iter::repeat_n(symbol::RULE, usize::from(next - end - 2));
                     canvas.text((end + 1, y), left.saturating_sub(end + 1 - at), line(rule.collect::<String>()));
                 }
             }
@@ -288,13 +288,13 @@ fn shortened(cell: &Text, width: usize, common: usize) -> Text {
     let Some((_, tone)) = cell.0.last().filter(|_| cell.width() > width && common >= 2) else { return cell.clone() };
     let text = cell.string();
     let without = |beginning: usize| {
-        let rests = text.split(", ").map(|name| format!("{}{}", sign::MORE, name.get(beginning..).unwrap_or(name)));
+        let rests = text.split(", ").map(|name| format!("{}{}", symbol::MORE, name.get(beginning..).unwrap_or(name)));
         SafeText::from(rests.collect::<Vec<_>>().join(", "))
     };
     let beginning = || text.char_indices().take_while(|(at, _)| *at < common);
     let after_separators = beginning().filter(|(_, it)| !it.is_alphanumeric()).map(|(at, it)| at + it.len_utf8());
     let mut shorter = after_separators.chain(beginning().map(|(at, _)| at)).map(without);
-    toned(shorter.find(|text| text.width() <= width).unwrap_or_else(|| without(common)), *tone)
+    styled(shorter.find(|text| text.width() <= width).unwrap_or_else(|| without(common)), *tone)
 }
 
 #[cfg(test)]

@@ -3,18 +3,18 @@
 use std::ops::{Add, Range};
 
 use super::SafeText;
-use crate::theme::{Tone, sign};
+use crate::theme::{Tone, symbol};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Text(pub Vec<(SafeText, Tone)>);
 
-pub fn toned(text: impl Into<SafeText>, tone: Tone) -> Text {
+pub fn styled(text: impl Into<SafeText>, tone: Tone) -> Text {
     Text(vec![(text.into(), tone)])
 }
 
 macro_rules! tones {
     ($($name:ident $tone:ident),*) => {
-        $(pub fn $name(text: impl Into<SafeText>) -> Text { toned(text, Tone::$tone) })*
+        $(pub fn $name(text: impl Into<SafeText>) -> Text { styled(text, Tone::$tone) })*
     };
 }
 tones!(plain Plain, strong Strong, dim Dim, heading Heading, line Line, accent Accent, key Key, good Good,
@@ -123,8 +123,8 @@ pub fn bar_with_pending(part: u64, pending: u64, whole: u64, width: usize, tone:
     let full = filled(part, whole, width);
     let begun = filled(part.saturating_add(pending), whole, width);
     let cells = |glyph: char, count: usize| std::iter::repeat_n(glyph, count).collect::<String>();
-    toned(cells(sign::FULL, full) + &cells(sign::BROKEN_RULE, begun - full), tone)
-        + line(cells(sign::EMPTY, width - begun))
+    styled(cells(symbol::FULL, full) + &cells(symbol::BROKEN_RULE, begun - full), tone)
+        + line(cells(symbol::EMPTY, width - begun))
 }
 
 /// Counts as a row of small bars, the highest one full. A time about which nothing is known stays empty.
@@ -132,16 +132,16 @@ pub fn spark(counts: &[Option<u32>], tone: Tone) -> Text {
     let most = counts.iter().flatten().max().copied().unwrap_or(0);
     let bar = |count: &Option<u32>| match count {
         None => ' ',
-        Some(count) => sign::LEVELS[(count * 7).div_ceil(most.max(1)).min(7) as usize],
+        Some(count) => symbol::LEVELS[(count * 7).div_ceil(most.max(1)).min(7) as usize],
     };
     let bars: String = counts.iter().map(bar).collect();
-    toned(bars, if most == 0 { Tone::Line } else { tone })
+    styled(bars, if most == 0 { Tone::Line } else { tone })
 }
 
 /// Some things that are in the same state, and the symbol for one of them.
 pub struct Dots {
     pub count: usize,
-    pub sign: &'static str,
+    pub symbol: &'static str,
     pub tone: Tone,
 }
 
@@ -159,7 +159,7 @@ pub fn dots(groups: &[Dots], most: usize) -> Text {
     }
     let mut text = Text::default();
     for (group, count) in groups.iter().zip(shown) {
-        text = text + toned(group.sign.repeat(count), group.tone);
+        text = text + styled(group.symbol.repeat(count), group.tone);
     }
     if all > most { text + plain(format!(" {}", wardroom_view::format::number(all))) } else { text }
 }
@@ -195,13 +195,13 @@ impl Track {
     /// Draws a bar from `start` to `end`, or to now if it has no end.
     pub fn span(&mut self, start: i64, end: Option<i64>, tone: Tone) {
         let last = end.unwrap_or(self.period.end).max(start);
-        self.fill(start..last, sign::FULL, tone);
-        self.fill(last..last, if end.is_some() { sign::END } else { sign::NOW }, tone);
+        self.fill(start..last, symbol::FULL, tone);
+        self.fill(last..last, if end.is_some() { symbol::END } else { symbol::NOW }, tone);
     }
 
     /// Draws a symbol, unless its time is before the period.
-    pub fn mark(&mut self, at_ms: i64, sign: &str, tone: Tone) {
-        if let Some(glyph) = sign.chars().next()
+    pub fn mark(&mut self, at_ms: i64, symbol: &str, tone: Tone) {
+        if let Some(glyph) = symbol.chars().next()
             && at_ms >= self.period.start
         {
             self.fill(at_ms..at_ms, glyph, tone);
@@ -211,7 +211,7 @@ impl Track {
     pub fn text(&self) -> Text {
         let mut text = Text::default();
         for run in self.cells.chunk_by(|a, b| a.1 == b.1) {
-            text = text + toned(run.iter().map(|(glyph, _)| glyph).collect::<String>(), run[0].1);
+            text = text + styled(run.iter().map(|(glyph, _)| glyph).collect::<String>(), run[0].1);
         }
         text
     }
@@ -242,8 +242,8 @@ mod tests {
     #[test]
     fn many_dots_keep_the_one_that_differs() {
         let drawn = |failed, well| {
-            let failed = Dots { count: failed, sign: sign::BAD, tone: Tone::Bad };
-            dots(&[failed, Dots { count: well, sign: sign::GOOD, tone: Tone::Good }], 5).string()
+            let failed = Dots { count: failed, symbol: symbol::BAD, tone: Tone::Bad };
+            dots(&[failed, Dots { count: well, symbol: symbol::GOOD, tone: Tone::Good }], 5).string()
         };
         assert_eq!(drawn(1, 2), "✕●●");
         assert_eq!(drawn(1, 1999), "✕●●●● 2,000");

@@ -7,7 +7,7 @@ use wardroom_agent::{Instructions, manager_client};
 use wardroom_api::PORT;
 use wardroom_ca::{KeyRequest, NodeFiles, NodeTls, Role};
 use wardroom_manager::issuer;
-use wardroom_manager::{FetchError, Manager, Seams, fetch_keys};
+use wardroom_manager::{Dependencies, FetchError, Manager, fetch_keys};
 use wardroom_report::Report;
 
 use super::address;
@@ -120,7 +120,7 @@ impl Supervisor {
         }
         let Some(keys) = member.keys.clone() else {
             let tls = member.tls.clone();
-            if let Err(report) = ask_for_keys(member, tls, None, self.environment.seams(&self.home)) {
+            if let Err(report) = ask_for_keys(member, tls, None, self.environment.dependencies(&self.home)) {
                 did_not_start(member, report);
             }
             return;
@@ -302,14 +302,14 @@ pub fn ask_for_keys(
     member: &mut Member,
     tls: NodeTls,
     files: Option<Box<NodeFiles>>,
-    seams: Result<Seams, Report>,
+    dependencies: Result<Dependencies, Report>,
 ) -> Result<(), Report> {
-    let seams = seams?;
+    let dependencies = dependencies?;
     let manifest = member.manifest.clone();
     let addresses = addresses(member);
     tracing::info!(node = manifest.node_id, "requesting the cluster's keys");
     member.ask(async move {
-        let answer = fetch_keys(&seams, &tls, &manifest.cluster_id, &manifest.node_id, &addresses).await;
+        let answer = fetch_keys(&dependencies, &tls, &manifest.cluster_id, &manifest.node_id, &addresses).await;
         NodeEvent::Keys(files, answer)
     });
     Ok(())

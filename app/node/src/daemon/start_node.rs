@@ -6,13 +6,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use wardroom_agent::{Agent, AgentConfig, AgentSeams, Host, TaskTimings as AgentPace};
+use wardroom_agent::{Agent, AgentConfig, AgentDependencies, Host, TaskTimings as AgentPace};
 use wardroom_api::{Net, TcpNet};
 use wardroom_ca::{Clock, NodeFiles, NodeTls, SystemClock};
 use wardroom_engine::LocalEngine;
 use wardroom_keys::{Keyring, OsRandom, Random};
 use wardroom_log::{RealDisk, Spawn};
-use wardroom_manager::{Manager, ManagerConfig, Seams, StartError, Timing};
+use wardroom_manager::{Dependencies, Manager, ManagerConfig, StartError, Timing};
 use wardroom_report::Report;
 
 use super::advertised_address::LoopbackNet;
@@ -76,10 +76,10 @@ impl DaemonEnvironment {
         })
     }
 
-    pub fn seams(&self, home: &StateDir) -> Result<Seams, Report> {
+    pub fn dependencies(&self, home: &StateDir) -> Result<Dependencies, Report> {
         let store = home.store();
         let disk = RealDisk::new(&store).map_err(|error| cannot_use(&store, &error))?;
-        Ok(Seams {
+        Ok(Dependencies {
             clock: Arc::clone(&self.clock),
             random: Arc::clone(&self.random),
             net: Arc::clone(&self.net),
@@ -110,13 +110,13 @@ impl DaemonEnvironment {
 
     /// Returns the keys of a keyring that is on this machine's disk already.
     pub fn open_keys(&self, home: &StateDir, keyring: Keyring) -> Result<OpenManagerKeys, Report> {
-        let disk = self.seams(home)?.disk;
+        let disk = self.dependencies(home)?.disk;
         Ok(OpenManagerKeys::open(keyring, disk, home.identity(), Arc::clone(&self.random)))
     }
 
     /// Saves a new keyring, and returns its keys. Durable on return.
     pub fn create_keys(&self, home: &StateDir, keyring: Keyring) -> Result<OpenManagerKeys, Report> {
-        let disk = self.seams(home)?.disk;
+        let disk = self.dependencies(home)?.disk;
         let made = OpenManagerKeys::create(keyring, disk, home.identity(), Arc::clone(&self.random));
         made.map_err(|error| cannot_use(home.dir(), &error))
     }
@@ -135,7 +135,8 @@ impl DaemonEnvironment {
         tls: &NodeTls,
     ) -> Result<Manager, Report> {
         let about = |error: &dyn Error| explain_with("the manager failed to start", error);
-        let started = Manager::start(self.manager_config(manifest), keys.ring(), tls.clone(), self.seams(home)?).await;
+        let started =
+            Manager::start(self.manager_config(manifest), keys.ring(), tls.clone(), self.dependencies(home)?).await;
         let manager = started.map_err(|error| match &error {
             StartError::Bind { .. } => about(&error).hint(
                 "check which process is listening on the address with `ss -ltnp`, and that this machine has the \
@@ -185,9 +186,9 @@ impl DaemonEnvironment {
         {
             tracing::warn!(%error, "cannot record the container engine; --end-tasks may miss containers");
         }
-        let mut seams = AgentSeams::real(&config, &host).map_err(|error| about(&error))?;
-        seams.net = Arc::new(LoopbackNet::new(Arc::clone(&self.net), manifest));
-        Agent::start(config, tls.clone(), seams).map_err(|error| about(&error))
+        let mut dependencies = AgentDependencies::real(&config, &host).map_err(|error| about(&error))?;
+        dependencies.net = Arc::new(LoopbackNet::new(Arc::clone(&self.net), manifest));
+        Agent::start(config, tls.clone(), dependencies).map_err(|error| about(&error))
     }
 }
 

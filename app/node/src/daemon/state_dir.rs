@@ -13,7 +13,7 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-use wardroom_ca::{CertificateFacts, Identity, KeyRequest, KeyStorage, NodeFiles};
+use wardroom_ca::{CertificateInfo, Identity, KeyRequest, KeyStorage, NodeFiles};
 use wardroom_keys::Random;
 use wardroom_report::private_file::{self, LOST_AND_FOUND};
 use wardroom_report::{Exit, Report};
@@ -67,7 +67,7 @@ impl StateDir {
     }
 
     /// Reads this node's certificate. Works even if its key is encrypted.
-    pub fn certificate(&self) -> Result<(Identity, CertificateFacts), Report> {
+    pub fn certificate(&self) -> Result<(Identity, CertificateInfo), Report> {
         NodeFiles::identity(&self.identity()).map_err(|error| explain(&error))
     }
 

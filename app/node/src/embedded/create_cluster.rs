@@ -9,7 +9,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use wardroom_ca::{Clock, FilesError, IssueError, KeyStorage, Role, Root, durable_file};
-use wardroom_keys::{Keyring, Random, SealingRoot};
+use wardroom_keys::{Keyring, MasterKey, Random};
 use wardroom_manager::issuer::Issuer;
 use wardroom_manager::state::command::Command;
 use wardroom_manager::state::model::node::Node;
@@ -63,9 +63,9 @@ fn make(
     let refused = |error: IssueError| Report::failure(format!("cannot create the cluster's certificates: {error}"));
     let clock = EarlierClock::new(wanted.age);
     let root = Root::create(&manifest.cluster_id, &clock, random).map_err(refused)?;
-    let sealing_root = SealingRoot::generate(random);
+    let master_key = MasterKey::generate(random);
     let now_ms = clock.now_ms();
-    let (cluster, _token) = new_cluster(&root, &sealing_root, &wanted.name, now_ms, random);
+    let (cluster, _token) = new_cluster(&root, &master_key, &wanted.name, now_ms, random);
     let issuer = Issuer::new(root, &cluster);
     let managers = (1..=wanted.managers).map(|number| (Role::Manager, number));
     let workers = (1..=wanted.workers).map(|number| (Role::Worker, number));
@@ -88,7 +88,7 @@ fn make(
             other => crate::reports::explain(&other),
         })?;
         if is_manager {
-            let keyring = Keyring::create(random, &manifest.cluster_id, &entry.node_id, &sealing_root, now_ms);
+            let keyring = Keyring::create(random, &manifest.cluster_id, &entry.node_id, &master_key, now_ms);
             durable_file::create(&store.join(KEYRING), keyring.encode().expose(), 0o600).map_err(io)?;
         }
         let described = new_node(&manifest.of_node(&entry), &entry.hostname, certificate, now_ms);

@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use wardroom_api::Client;
-use wardroom_ca::{CertificateFacts, KeyStorage, ManualClock, NodeFiles, Role, SystemClock};
+use wardroom_ca::{CertificateInfo, KeyStorage, ManualClock, NodeFiles, Role, SystemClock};
 use wardroom_keys::OsRandom;
 use wardroom_manager::issuer::Issuer;
 use wardroom_manager::state::model::ids::NodeId;
@@ -63,7 +63,7 @@ async fn started_without_worker(dir: &Path, clock: &Arc<ManualClock>) -> (Embedd
 }
 
 /// Reads the certificates of the nodes in a directory. Reads nothing else, because the running cluster uses the keys.
-fn certificates(dir: &Path) -> BTreeMap<NodeId, CertificateFacts> {
+fn certificates(dir: &Path) -> BTreeMap<NodeId, CertificateInfo> {
     let manifest = Manifest::read(dir).unwrap().unwrap();
     let certificate = |node: &NodeEntry| {
         let (identity, facts) = NodeFiles::identity(&dir.join(&node.hostname).join(IDENTITY)).unwrap();
@@ -80,7 +80,7 @@ async fn recorded(dir: &Path, cluster: &Embedded, clock: &ManualClock) -> i64 {
     let all_are = async {
         loop {
             let certificates = certificates(dir);
-            let is_recorded = |(node, facts): (&NodeId, &CertificateFacts)| {
+            let is_recorded = |(node, facts): (&NodeId, &CertificateInfo)| {
                 facts.not_after_ms > clock.now_ms()
                     && replica.read(|state| state.nodes()[node].certificate.fingerprint == facts.fingerprint)
             };

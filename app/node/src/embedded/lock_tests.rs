@@ -116,11 +116,11 @@ fn keyring(dir: &Path, number: u8) -> KeyringFile {
 /// Waits until the audit chain has this record.
 async fn is_noted(cluster: &Embedded, action: &str, object: &str, detail: &str) {
     let said = (action, object, detail);
-    let is_there = |state: &State| {
+    let exists = |state: &State| {
         let mut records = state.audit();
         records.any(|record| (record.action.as_str(), record.object.as_str(), record.detail.as_str()) == said)
     };
-    cluster.state_is("the audit chain has the record", is_there).await;
+    cluster.state_is("the audit chain has the record", exists).await;
 }
 
 /// Waits until every manager's keyring is locked under `epoch`, and no node key is or was in clear. After that no

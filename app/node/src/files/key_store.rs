@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::watch;
 use wardroom_agent::manager_client::chain;
-use wardroom_ca::{FilesError, KeySeal, KeyStorage, NodeFiles, durable_file};
+use wardroom_ca::{FilesError, KeyEncryption, KeyStorage, NodeFiles, durable_file};
 use wardroom_keys::{Dek, KeyStore, Keyring, KeyringError, KeyringFile, Random, SecretBytes, SharedKeyring, UnlockKey};
 use wardroom_log::{Disk, DiskKeyring};
 use wardroom_report::Report;
@@ -128,7 +128,12 @@ impl Store {
 
     fn form<'a>(&'a self, dek: Option<&'a Dek>) -> KeyStorage<'a> {
         dek.map_or(KeyStorage::Clear, |dek| {
-            KeyStorage::Sealed(KeySeal { dek, cluster: &self.cluster, node: &self.node, random: &*self.random })
+            KeyStorage::Encrypted(KeyEncryption {
+                dek,
+                cluster: &self.cluster,
+                node: &self.node,
+                random: &*self.random,
+            })
         })
     }
 

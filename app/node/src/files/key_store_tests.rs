@@ -4,7 +4,7 @@
 use std::fs::{self, Permissions};
 
 use wardroom_ca::{Clock as _, Role, Root, SystemClock};
-use wardroom_keys::{OsRandom, SealingRoot, SeededRandom};
+use wardroom_keys::{MasterKey, OsRandom, SeededRandom};
 use wardroom_log::RealDisk;
 use wardroom_manager::issuer::Issuer;
 
@@ -19,8 +19,8 @@ struct KeyFixture {
 impl KeyFixture {
     fn new() -> Self {
         let root = Root::create("c1", &SystemClock, &OsRandom).unwrap();
-        let sealing_root = SealingRoot::generate(&OsRandom);
-        let (cluster, _) = new_cluster(&root, &sealing_root, "name", SystemClock.now_ms(), &OsRandom);
+        let master_key = MasterKey::generate(&OsRandom);
+        let (cluster, _) = new_cluster(&root, &master_key, "name", SystemClock.now_ms(), &OsRandom);
         let issuer = Issuer::new(root, &cluster);
         let dir = tempfile::tempdir().unwrap();
         Self { dir, issuer }
@@ -37,7 +37,7 @@ impl KeyFixture {
 
     /// Creates a manager's keys.
     fn create(&self, locks: bool) -> OpenManagerKeys {
-        let mut keyring = Keyring::create(&OsRandom, "c1", "n1", &SealingRoot::generate(&OsRandom), 0);
+        let mut keyring = Keyring::create(&OsRandom, "c1", "n1", &MasterKey::generate(&OsRandom), 0);
         keyring.set_autolock(locks);
         let folder = self.dir.path().to_owned();
         OpenManagerKeys::create(keyring, self.disk(), folder, Arc::new(OsRandom)).unwrap()
@@ -191,7 +191,7 @@ fn a_node_key_that_does_not_match_the_keyring_is_reported() {
 fn saved(dir: &Path, autolock: bool) -> PathBuf {
     let path = dir.join("keyring");
     let random = SeededRandom::new(1);
-    let mut keyring = Keyring::create(&random, "c1", "n1", &SealingRoot::generate(&random), 0);
+    let mut keyring = Keyring::create(&random, "c1", "n1", &MasterKey::generate(&random), 0);
     keyring.set_autolock(autolock);
     durable_file::replace(&path, keyring.encode().expose(), 0o600).unwrap();
     path

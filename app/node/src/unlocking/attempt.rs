@@ -151,7 +151,7 @@ impl UnlockAttempts {
     }
 
     /// Describes the lock to clients, without any key.
-    pub(super) fn facts(&self, now_ms: i64) -> v1::LockFacts {
+    pub(super) fn facts(&self, now_ms: i64) -> v1::LockStatus {
         let manager = |keyring: &LockedKeyring| v1::LockedManager {
             node_id: keyring.file.node.clone(),
             hostname: keyring.hostname.clone(),
@@ -159,7 +159,7 @@ impl UnlockAttempts {
             unlock_key_check: hex(&keyring.file.kek_check),
         };
         let (shares_have, shares_need) = self.shares.progress(now_ms);
-        v1::LockFacts {
+        v1::LockStatus {
             locked: self.is_locked(),
             cluster_id: self.cluster_id.clone(),
             managers: self.keyrings.iter().map(manager).collect(),

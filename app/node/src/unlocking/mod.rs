@@ -96,9 +96,9 @@ impl Locks {
     }
 
     /// Describes the lock to clients. It counts as open if other managers of this process answer.
-    pub fn facts(&self, router: &ControlRouter) -> v1::LockFacts {
+    pub fn facts(&self, router: &ControlRouter) -> v1::LockStatus {
         let facts = self.attempts.borrow().facts(self.clock.now_ms());
-        v1::LockFacts { locked: facts.locked && router.managers().is_empty(), ..facts }
+        v1::LockStatus { locked: facts.locked && router.managers().is_empty(), ..facts }
     }
 
     /// Tries a key or a share. `means` begins the detail in the audit chain.
@@ -195,12 +195,12 @@ impl<O> Service<O> {
 
 #[tonic::async_trait]
 impl<O: Send + 'static> Lock for Service<O> {
-    async fn get_lock(&self, _: Request<v1::GetLockRequest>) -> Result<Response<v1::LockFacts>, Status> {
+    async fn get_lock(&self, _: Request<v1::GetLockRequest>) -> Result<Response<v1::LockStatus>, Status> {
         self.await_start().await;
         Ok(Response::new(self.locks.facts(&self.router)))
     }
 
-    async fn unlock(&self, request: Request<v1::UnlockRequest>) -> Result<Response<v1::LockFacts>, Status> {
+    async fn unlock(&self, request: Request<v1::UnlockRequest>) -> Result<Response<v1::LockStatus>, Status> {
         self.await_start().await;
         let by = actor_without_role(&request).unwrap_or_else(system);
         let key = SecretBytes::new(request.into_inner().key.unwrap_or_default().take());
@@ -217,7 +217,7 @@ impl<O: Send + 'static> Lock for Service<O> {
         Ok(Response::new(facts))
     }
 
-    async fn close(&self, request: Request<v1::CloseRequest>) -> Result<Response<v1::LockFacts>, Status> {
+    async fn close(&self, request: Request<v1::CloseRequest>) -> Result<Response<v1::LockStatus>, Status> {
         let by = actor_of(&request).unwrap_or_else(system);
         tracing::info!(by = by.name, "locking this manager");
         ask(&self.orders, |reply| (self.close)(by, reply)).await?;

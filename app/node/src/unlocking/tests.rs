@@ -8,7 +8,7 @@ use tokio::sync::mpsc;
 use tonic::Code;
 use wardroom_api::WRONG_KEY;
 use wardroom_ca::{Clock, ManualClock};
-use wardroom_keys::{Keyring, KeyringFile, SealingRoot, SecretBytes, SeededRandom, Share, UnlockKey, split};
+use wardroom_keys::{Keyring, KeyringFile, MasterKey, SecretBytes, SeededRandom, Share, UnlockKey, split};
 
 use super::attempt::{LockedKeyring, Throttle, UnlockAttempts};
 use super::{Locks, system};
@@ -21,7 +21,7 @@ fn key(seed: u64) -> UnlockKey {
 fn locked_keyring(number: u32, key: &UnlockKey, epoch: u32) -> LockedKeyring {
     let random = SeededRandom::new(u64::from(number) + 100);
     let node = format!("n{number}");
-    let root = SealingRoot::generate(&random);
+    let root = MasterKey::generate(&random);
     let mut keyring = Keyring::join(&random, "c1", &node, &root, key, epoch, 0);
     keyring.set_autolock(true);
     LockedKeyring {

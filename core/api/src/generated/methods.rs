@@ -89,7 +89,7 @@ methods! {
     AddReceiverRequest -> AddReceiverResponse;
     AdmitRequest -> AdmitResponse;
     CheckDeploymentRequest -> CheckDeploymentResponse;
-    CloseRequest -> LockFacts;
+    CloseRequest -> LockStatus;
     ConfirmErasureRequest -> ConfirmErasureResponse;
     CreateSecretRequest -> CreateSecretResponse;
     CreateServiceRequest -> CreateServiceResponse;
@@ -99,7 +99,7 @@ methods! {
     EnterTaskRequest -> EnterTaskResponse;
     FaultRequest -> FaultResponse;
     GetJoinTokenRequest -> JoinTokenResponse;
-    GetLockRequest -> LockFacts;
+    GetLockRequest -> LockStatus;
     GetUnlockKeyRequest -> GetUnlockKeyResponse;
     HeartbeatRequest -> HeartbeatResponse;
     InfoRequest -> InfoResponse;
@@ -140,7 +140,7 @@ methods! {
     StepDownRequest -> StepDownResponse;
     TestReceiverRequest -> TestReceiverResponse;
     TestSourceRequest -> TestSourceResponse;
-    UnlockRequest -> LockFacts;
+    UnlockRequest -> LockStatus;
     UpdateClusterRequest -> UpdateClusterResponse, plan_only, plan_basis;
     UpdateGrantsRequest -> UpdateGrantsResponse, plan_only, plan_basis;
     UpdateMonitoringRequest -> UpdateMonitoringResponse;
@@ -173,7 +173,7 @@ plaintext! {
     ConfirmErasureResponse: ;
     CreateSecretRequest: value;
     CreateSecretResponse: ;
-    CreateServiceRequest: registry_login;
+    CreateServiceRequest: registry_credentials;
     CreateServiceResponse: ;
     CreateTeamRequest: ;
     CreateTeamResponse: ;
@@ -202,14 +202,14 @@ plaintext! {
     KeepUnlockKeyRequest: ;
     KeepUnlockKeyResponse: ;
     KeysRequest: ;
-    KeysResponse: sealing_root unlock_key;
+    KeysResponse: master_key unlock_key;
     LeaveRequest: ;
     LeaveResponse: ;
     LendSecretsRequest: ;
     LendSecretsResponse: ;
     ListRequest: ;
     ListResponse: ;
-    LockFacts: ;
+    LockStatus: ;
     LogBatch: ;
     LogLine: ;
     LogRequest: ;
@@ -297,7 +297,7 @@ plaintext! {
     UpdateOperatorResponse: ;
     UpdateSecretRequest: ;
     UpdateSecretResponse: ;
-    UpdateServiceRequest: registry_login;
+    UpdateServiceRequest: registry_credentials;
     UpdateServiceResponse: ;
     UpdateTeamRequest: ;
     UpdateTeamResponse: ;

@@ -413,7 +413,7 @@ pub mod object {
         #[prost(message, tag = "6")]
         Rotation(super::Rotation),
         #[prost(message, tag = "7")]
-        Holding(super::Holding),
+        FileRecord(super::FileRecord),
         #[prost(message, tag = "8")]
         Audit(super::AuditRecord),
         #[prost(message, tag = "9")]
@@ -452,7 +452,7 @@ pub struct Cluster {
     pub audit_head: ::prost::alloc::string::String,
     /// check value of the root that wraps data keys, hex
     #[prost(string, tag = "11")]
-    pub sealing_root_check: ::prost::alloc::string::String,
+    pub master_key_check: ::prost::alloc::string::String,
     /// PEM; public
     #[prost(string, tag = "12")]
     pub root_certificate: ::prost::alloc::string::String,
@@ -461,9 +461,9 @@ pub struct Cluster {
     pub retiring: ::prost::alloc::vec::Vec<RetiringRoot>,
     /// never the token itself
     #[prost(message, repeated, tag = "14")]
-    pub join_tokens: ::prost::alloc::vec::Vec<JoinTokenFacts>,
+    pub join_tokens: ::prost::alloc::vec::Vec<JoinTokenInfo>,
     #[prost(uint64, tag = "15")]
-    pub certificate_life_ms: u64,
+    pub certificate_lifetime_ms: u64,
     /// finished tasks kept per slot
     #[prost(uint32, tag = "16")]
     pub task_history: u32,
@@ -649,7 +649,7 @@ pub struct RetiringRoot {
     pub remaining: u32,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct JoinTokenFacts {
+pub struct JoinTokenInfo {
     #[prost(enumeration = "Role", tag = "1")]
     pub role: i32,
     #[prost(int64, tag = "2")]
@@ -1155,7 +1155,7 @@ pub struct ContainerOptions {
     pub job: bool,
     /// for the image's registry, sealed; only managers have it, and clients never get it
     #[prost(bytes = "vec", tag = "31")]
-    pub login: ::prost::alloc::vec::Vec<u8>,
+    pub credentials: ::prost::alloc::vec::Vec<u8>,
     /// numbers for the kernel, by their keys in stack files; a new one needs no field
     #[prost(btree_map = "string, int64", tag = "32")]
     pub tuning: ::prost::alloc::collections::BTreeMap<
@@ -1569,14 +1569,14 @@ pub struct RotationProgress {
     pub tasks: u32,
     /// tasks whose receipt matches the new bytes
     #[prost(uint32, tag = "4")]
-    pub proven: u32,
+    pub verified: u32,
     /// proven tasks that have run without failure for their service's monitor time
     #[prost(uint32, tag = "5")]
     pub settled: u32,
 }
 /// The last report of a worker about one version in one task. The worker is identified by its certificate.
 #[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Holding {
+pub struct FileRecord {
     #[prost(string, tag = "1")]
     pub node_id: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
@@ -1590,19 +1590,19 @@ pub struct Holding {
     /// TEMPLATE/../TARGET for a value that a template has inserted into its file
     #[prost(string, tag = "6")]
     pub target: ::prost::alloc::string::String,
-    #[prost(enumeration = "HoldingState", tag = "7")]
+    #[prost(enumeration = "FileRecordState", tag = "7")]
     pub state: i32,
     /// of that state, by the manager's clock
     #[prost(int64, tag = "8")]
     pub since_ms: i64,
     /// the file's keyed digest matched the sealed value's
     #[prost(bool, tag = "9")]
-    pub proven: bool,
+    pub verified: bool,
     #[prost(string, tag = "10")]
     pub message: ::prost::alloc::string::String,
     /// the erasure is not confirmed yet
     #[prost(bool, tag = "11")]
-    pub owed: bool,
+    pub erasure_pending: bool,
     #[prost(string, tag = "12")]
     pub task_name: ::prost::alloc::string::String,
     #[prost(enumeration = "Reading", tag = "13")]
@@ -1618,11 +1618,11 @@ pub struct Holding {
     pub never_confirmed: bool,
     /// set with never_confirmed
     #[prost(message, optional, tag = "17")]
-    pub copy: ::core::option::Option<OpenCopy>,
+    pub copy: ::core::option::Option<UnconfirmedCopy>,
 }
 /// A copy of a value whose erasure no worker will confirm. Its record outlives the task, the node and the secret.
 #[derive(Clone, PartialEq, ::prost::Message)]
-pub struct OpenCopy {
+pub struct UnconfirmedCopy {
     #[prost(string, tag = "1")]
     pub hostname: ::prost::alloc::string::String,
     /// web.1 on the removed node ember
@@ -1748,7 +1748,7 @@ pub enum Kind {
     Service = 4,
     Task = 5,
     Rotation = 6,
-    Holding = 7,
+    FileRecord = 7,
     Audit = 8,
     Operator = 9,
     Monitoring = 10,
@@ -1768,7 +1768,7 @@ impl Kind {
             Self::Service => "KIND_SERVICE",
             Self::Task => "KIND_TASK",
             Self::Rotation => "KIND_ROTATION",
-            Self::Holding => "KIND_HOLDING",
+            Self::FileRecord => "KIND_HOLDING",
             Self::Audit => "KIND_AUDIT",
             Self::Operator => "KIND_OPERATOR",
             Self::Monitoring => "KIND_MONITORING",
@@ -1785,7 +1785,7 @@ impl Kind {
             "KIND_SERVICE" => Some(Self::Service),
             "KIND_TASK" => Some(Self::Task),
             "KIND_ROTATION" => Some(Self::Rotation),
-            "KIND_HOLDING" => Some(Self::Holding),
+            "KIND_HOLDING" => Some(Self::FileRecord),
             "KIND_AUDIT" => Some(Self::Audit),
             "KIND_OPERATOR" => Some(Self::Operator),
             "KIND_MONITORING" => Some(Self::Monitoring),
@@ -2447,7 +2447,7 @@ impl RotationCause {
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
-pub enum HoldingState {
+pub enum FileRecordState {
     Unspecified = 0,
     /// assigned or revoked, no receipt yet
     Pending = 1,
@@ -2455,7 +2455,7 @@ pub enum HoldingState {
     Erased = 3,
     Failed = 4,
 }
-impl HoldingState {
+impl FileRecordState {
     /// String value of the enum field names used in the ProtoBuf definition.
     ///
     /// The values are not transformed in any way and thus are considered stable
@@ -3417,10 +3417,10 @@ pub struct SourceStatus {
     pub checks: ::prost::alloc::vec::Vec<SourceCheck>,
     /// when a token ends that cannot be renewed; 0: not known
     #[prost(int64, tag = "3")]
-    pub login_ends_at_ms: i64,
+    pub credentials_expire_at_ms: i64,
     /// why the last renewal of its login failed; empty once the source answers again
     #[prost(string, tag = "4")]
-    pub login_error: ::prost::alloc::string::String,
+    pub credentials_error: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SourceCheck {
@@ -3519,7 +3519,7 @@ pub struct KeyStatus {
     #[prost(string, tag = "12")]
     pub memory: ::prost::alloc::string::String,
     #[prost(string, tag = "13")]
-    pub sealing_root_check: ::prost::alloc::string::String,
+    pub master_key_check: ::prost::alloc::string::String,
     /// the newest order that the current DEK fulfils
     #[prost(uint64, tag = "14")]
     pub dek_order: u64,
@@ -3633,7 +3633,7 @@ pub struct KeysRequest {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KeysResponse {
     #[prost(message, optional, tag = "1")]
-    pub sealing_root: ::core::option::Option<Confidential>,
+    pub master_key: ::core::option::Option<Confidential>,
     /// the KEK of this epoch
     #[prost(message, optional, tag = "2")]
     pub unlock_key: ::core::option::Option<Confidential>,
@@ -4932,7 +4932,7 @@ pub struct CreateServiceRequest {
     pub exposes_env: bool,
     /// for the image's registry: Docker's AuthConfig as JSON
     #[prost(message, optional, tag = "3")]
-    pub registry_login: ::core::option::Option<Confidential>,
+    pub registry_credentials: ::core::option::Option<Confidential>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateServiceResponse {
@@ -4964,7 +4964,7 @@ pub struct UpdateServiceRequest {
     pub expected: ::core::option::Option<u64>,
     /// for the image's registry; absent: unchanged
     #[prost(message, optional, tag = "9")]
-    pub registry_login: ::core::option::Option<Confidential>,
+    pub registry_credentials: ::core::option::Option<Confidential>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct UpdateServiceResponse {
@@ -5109,7 +5109,7 @@ pub struct WriteOffCopiesResponse {
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ConfirmErasureRequest {
     #[prost(string, repeated, tag = "1")]
-    pub holdings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    pub file_records: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ConfirmErasureResponse {
@@ -5235,7 +5235,7 @@ pub struct JoinTokenResponse {
     #[prost(message, optional, tag = "1")]
     pub token: ::core::option::Option<Confidential>,
     #[prost(message, optional, tag = "2")]
-    pub facts: ::core::option::Option<JoinTokenFacts>,
+    pub facts: ::core::option::Option<JoinTokenInfo>,
     /// host:port of the manager that answers, for the join command
     #[prost(string, tag = "3")]
     pub address: ::prost::alloc::string::String,
@@ -5246,7 +5246,7 @@ pub struct JoinTokenResponse {
 pub struct UpdateClusterRequest {
     /// at least one hour
     #[prost(uint64, optional, tag = "1")]
-    pub certificate_life_ms: ::core::option::Option<u64>,
+    pub certificate_lifetime_ms: ::core::option::Option<u64>,
     #[prost(uint64, optional, tag = "2")]
     pub heartbeat_ms: ::core::option::Option<u64>,
     #[prost(uint32, optional, tag = "3")]
@@ -5295,7 +5295,7 @@ pub struct RotateRootRequest {
     #[prost(string, tag = "2")]
     pub plan_basis: ::prost::alloc::string::String,
     #[prost(uint64, optional, tag = "3")]
-    pub certificate_life_ms: ::core::option::Option<u64>,
+    pub certificate_lifetime_ms: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RotateRootResponse {
@@ -5390,7 +5390,7 @@ pub struct AddOperatorRequest {
     pub csr_pem: ::prost::alloc::string::String,
     /// 0: as long as nodes' certificates; for a runner, one day
     #[prost(uint64, tag = "4")]
-    pub life_ms: u64,
+    pub lifetime_ms: u64,
     /// only for a runner, which needs no csr_pem: patterns for the names of its secrets
     #[prost(string, repeated, tag = "5")]
     pub secrets: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
@@ -7998,7 +7998,7 @@ pub struct InitRequest {
     pub force_new_cluster: bool,
     /// 0: 90 days
     #[prost(uint64, tag = "5")]
-    pub certificate_life_ms: u64,
+    pub certificate_lifetime_ms: u64,
     /// 0: 5 s
     #[prost(uint64, tag = "6")]
     pub heartbeat_ms: u64,
@@ -8790,7 +8790,7 @@ pub struct SecretAssignment {
     pub number: u32,
     /// the key of its receipts and the value, see core/keys/FORMAT.md
     #[prost(bytes = "vec", tag = "4")]
-    pub sealed: ::prost::alloc::vec::Vec<u8>,
+    pub encrypted: ::prost::alloc::vec::Vec<u8>,
     /// the worker erases it after so long without a manager; 0: never
     #[prost(uint64, tag = "5")]
     pub lease_ms: u64,
@@ -8823,7 +8823,7 @@ pub struct TaskAssignment {
     pub slot: u32,
     /// sealed for this stream like a value, with the task's id; must be opened in the order of the messages
     #[prost(bytes = "vec", tag = "12")]
-    pub registry_login: ::prost::alloc::vec::Vec<u8>,
+    pub registry_credentials: ::prost::alloc::vec::Vec<u8>,
     #[prost(message, repeated, tag = "13")]
     pub withdrawn: ::prost::alloc::vec::Vec<ReplacedFile>,
     /// With the swarm executor: the copies that are on record for its service, without their names and services.
@@ -8941,7 +8941,7 @@ pub struct Receipt {
     #[prost(string, tag = "4")]
     pub target: ::prost::alloc::string::String,
     /// PRESENT, ERASED or FAILED
-    #[prost(enumeration = "HoldingState", tag = "5")]
+    #[prost(enumeration = "FileRecordState", tag = "5")]
     pub state: i32,
     /// HMAC-SHA256 over the bytes read back from the file, with PRESENT
     #[prost(bytes = "vec", tag = "6")]
@@ -9508,7 +9508,7 @@ pub struct UnlockRequest {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CloseRequest {}
 #[derive(Clone, PartialEq, ::prost::Message)]
-pub struct LockFacts {
+pub struct LockStatus {
     #[prost(bool, tag = "1")]
     pub locked: bool,
     #[prost(string, tag = "2")]
@@ -9635,7 +9635,7 @@ pub mod lock_client {
         pub async fn get_lock(
             &mut self,
             request: impl tonic::IntoRequest<super::GetLockRequest>,
-        ) -> std::result::Result<tonic::Response<super::LockFacts>, tonic::Status> {
+        ) -> std::result::Result<tonic::Response<super::LockStatus>, tonic::Status> {
             self.inner
                 .ready()
                 .await
@@ -9656,7 +9656,7 @@ pub mod lock_client {
         pub async fn unlock(
             &mut self,
             request: impl tonic::IntoRequest<super::UnlockRequest>,
-        ) -> std::result::Result<tonic::Response<super::LockFacts>, tonic::Status> {
+        ) -> std::result::Result<tonic::Response<super::LockStatus>, tonic::Status> {
             self.inner
                 .ready()
                 .await
@@ -9675,7 +9675,7 @@ pub mod lock_client {
         pub async fn close(
             &mut self,
             request: impl tonic::IntoRequest<super::CloseRequest>,
-        ) -> std::result::Result<tonic::Response<super::LockFacts>, tonic::Status> {
+        ) -> std::result::Result<tonic::Response<super::LockStatus>, tonic::Status> {
             self.inner
                 .ready()
                 .await
@@ -9708,19 +9708,19 @@ pub mod lock_server {
         async fn get_lock(
             &self,
             request: tonic::Request<super::GetLockRequest>,
-        ) -> std::result::Result<tonic::Response<super::LockFacts>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::LockStatus>, tonic::Status>;
         /// Takes the unlock key, or one of its shares. Errors: INVALID_ARGUMENT for malformed text, UNAUTHENTICATED for a
         /// wrong key, RESOURCE_EXHAUSTED after too many wrong keys until `wait_ms` has passed, FAILED_PRECONDITION if the
         /// manager is not locked.
         async fn unlock(
             &self,
             request: tonic::Request<super::UnlockRequest>,
-        ) -> std::result::Result<tonic::Response<super::LockFacts>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::LockStatus>, tonic::Status>;
         /// Wipes the keys from memory at once, which locks the manager. Only with autolock on.
         async fn close(
             &self,
             request: tonic::Request<super::CloseRequest>,
-        ) -> std::result::Result<tonic::Response<super::LockFacts>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::LockStatus>, tonic::Status>;
     }
     #[derive(Debug)]
     pub struct LockServer<T> {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 
-use crate::v1::{Holding, Rotation, Secret, Task};
+use crate::v1::{FileRecord, Rotation, Secret, Task};
 
 /// An object that belongs to another one for its whole life.
 pub trait Part {
@@ -23,7 +23,7 @@ impl Part for Rotation {
     }
 }
 
-impl Part for Holding {
+impl Part for FileRecord {
     fn owner(&self) -> String {
         self.secret_id.clone()
     }

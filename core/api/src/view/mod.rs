@@ -11,8 +11,9 @@ use std::collections::{BTreeMap, BTreeSet};
 pub use self::grouped::Grouped;
 use crate::SOURCE;
 use crate::v1::{
-    AuditRecord, Caller, Change, Cluster, Holding, Kind, ManagerStatus, Monitoring, Node, Object, ObjectKey, Operator,
-    Rotation, Secret, SecretsLeftOut, Service, Snapshot, Task, Teams, WatchMessage, change, object, watch_message,
+    AuditRecord, Caller, Change, Cluster, FileRecord, Kind, ManagerStatus, Monitoring, Node, Object, ObjectKey,
+    Operator, Rotation, Secret, SecretsLeftOut, Service, Snapshot, Task, Teams, WatchMessage, change, object,
+    watch_message,
 };
 
 /// All objects and managers' statuses, by id.
@@ -34,11 +35,11 @@ pub struct ClusterView {
     /// Grouped by secret, as the holdings are.
     pub rotations: Grouped<Rotation>,
     /// By `node/task/secret/version/target`.
-    pub holdings: Grouped<Holding>,
-    /// The holdings whose erasure no worker will confirm. They are not among `holdings`.
-    pub open_copies: Grouped<Holding>,
-    /// The holdings of values inside the files of templates. They are not among `holdings`, which has one per file.
-    pub insertions: Grouped<Holding>,
+    pub file_records: Grouped<FileRecord>,
+    /// The holdings whose erasure no worker will confirm. They are not among `file_records`.
+    pub unconfirmed_copies: Grouped<FileRecord>,
+    /// The holdings of values inside the files of templates. They are not among `file_records`, which has one per file.
+    pub insertions: Grouped<FileRecord>,
     pub audit: BTreeMap<u64, AuditRecord>,
     pub operators: BTreeMap<String, Operator>,
     /// `None` on a Docker Swarm, and until all managers support format 6.
@@ -135,15 +136,15 @@ impl ClusterView {
             Some(Kind::Task(task)) => self.tasks.insert(task.id.clone(), task),
             Some(Kind::Rotation(rotation)) => self.rotations.insert(rotation.id.clone(), rotation),
             Some(Kind::Operator(operator)) => drop(self.operators.insert(operator.id.clone(), operator)),
-            Some(Kind::Holding(holding)) if holding.never_confirmed => {
-                self.holdings.remove(&holding.id());
-                self.insertions.remove(&holding.id());
-                self.open_copies.insert(holding.id(), holding);
+            Some(Kind::FileRecord(file_record)) if file_record.never_confirmed => {
+                self.file_records.remove(&file_record.id());
+                self.insertions.remove(&file_record.id());
+                self.unconfirmed_copies.insert(file_record.id(), file_record);
             }
-            Some(Kind::Holding(holding)) if holding.insertion().is_some() => {
-                self.insertions.insert(holding.id(), holding);
+            Some(Kind::FileRecord(file_record)) if file_record.insertion().is_some() => {
+                self.insertions.insert(file_record.id(), file_record);
             }
-            Some(Kind::Holding(holding)) => self.holdings.insert(holding.id(), holding),
+            Some(Kind::FileRecord(file_record)) => self.file_records.insert(file_record.id(), file_record),
             Some(Kind::Audit(record)) => drop(self.audit.insert(record.sequence, record)),
             None => {}
         }
@@ -167,10 +168,10 @@ impl ClusterView {
             Kind::Service => drop(self.services.remove(id)),
             Kind::Task => self.tasks.remove(id),
             Kind::Rotation => self.rotations.remove(id),
-            Kind::Holding => {
-                self.holdings.remove(id);
+            Kind::FileRecord => {
+                self.file_records.remove(id);
                 self.insertions.remove(id);
-                self.open_copies.remove(id);
+                self.unconfirmed_copies.remove(id);
             }
             Kind::Operator => drop(self.operators.remove(id)),
             Kind::Audit => drop(id.parse().ok().and_then(|sequence: u64| self.audit.remove(&sequence))),
@@ -222,8 +223,8 @@ impl ClusterView {
         self.tasks.values().filter(move |task| task.node_id == node_id)
     }
 
-    pub fn holdings_of_secret(&self, secret_id: &str) -> impl Iterator<Item = &Holding> {
-        self.holdings.of(secret_id)
+    pub fn file_records_of_secret(&self, secret_id: &str) -> impl Iterator<Item = &FileRecord> {
+        self.file_records.of(secret_id)
     }
 
     /// The newest rotation of the secret, running or not.

@@ -38,8 +38,8 @@ fn secret(id: &str, name: &str) -> Secret {
     Secret { id: id.into(), name: name.into(), ..Default::default() }
 }
 
-fn holding(node: &str, target: &str) -> Holding {
-    Holding { node_id: node.into(), target: target.into(), secret_id: "s1".into(), ..Default::default() }
+fn file_record(node: &str, target: &str) -> FileRecord {
+    FileRecord { node_id: node.into(), target: target.into(), secret_id: "s1".into(), ..Default::default() }
 }
 
 fn view(messages: &[WatchMessage]) -> ClusterView {
@@ -58,7 +58,7 @@ fn one_of_each() -> Vec<Object> {
         Service { id: "v1".into(), ..Default::default() }.into(),
         Task { id: "t1".into(), ..Default::default() }.into(),
         Rotation { id: "r1".into(), ..Default::default() }.into(),
-        holding("n1", "a/b").into(),
+        file_record("n1", "a/b").into(),
         AuditRecord { sequence: 3, ..Default::default() }.into(),
     ]
 }
@@ -69,7 +69,7 @@ fn a_snapshot_and_the_same_objects_as_changes_give_the_same_view() {
     let steps: Vec<_> = one_of_each().into_iter().map(|object| changes(9, vec![change::Action::Put(object)])).collect();
     assert_eq!(at_once, view(&steps));
     assert_eq!(at_once.index, 9);
-    assert!(at_once.holdings.contains_key("n1//s1/0/a/b") && at_once.audit.contains_key(&3));
+    assert!(at_once.file_records.contains_key("n1//s1/0/a/b") && at_once.audit.contains_key(&3));
 }
 
 #[test]
@@ -133,7 +133,7 @@ fn queries_find_related_objects() {
     let task = Task { id: "t1".into(), service_id: "v1".into(), node_id: "n1".into(), ..Default::default() };
     let rotation =
         |id: &str, at| Rotation { id: id.into(), secret_id: "s1".into(), started_at_ms: at, ..Default::default() };
-    let held = Holding { task_id: "t1".into(), ..holding("n1", "a") };
+    let held = FileRecord { task_id: "t1".into(), ..file_record("n1", "a") };
     let objects = vec![
         node("n1").into(),
         secret("s1", "Db").into(),
@@ -149,7 +149,7 @@ fn queries_find_related_objects() {
     assert_eq!(known.services_granted("s1").count(), 1);
     assert_eq!(known.services_granted("s2").count(), 0);
     assert_eq!(known.tasks_of_service("v1").count() + known.tasks_on_node("n1").count(), 2);
-    assert_eq!(known.holdings_of_secret("s1").count(), 1);
+    assert_eq!(known.file_records_of_secret("s1").count(), 1);
     assert_eq!(known.rotation_of_secret("s1").map(|rotation| rotation.id.as_str()), Some("a"));
     assert_eq!((known.hostname("n1"), known.hostname("n9")), ("host-n1", "n9"));
 }

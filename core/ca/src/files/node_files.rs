@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 use wardroom_keys::{NodeKeyError, SecretBytes, SharedKeyring};
 
-use crate::certificate::{CertificateFacts, certificates_in};
+use crate::certificate::{CertificateInfo, certificates_in};
 use crate::durable_file;
 use crate::files::node_key::{self, KeyStorage};
 use crate::identity::{Identity, IdentityError};
@@ -57,9 +57,9 @@ pub enum FilesError {
     Mismatch { folder: PathBuf },
     #[error("{} is encrypted with the keys of this node's manager: restore the keyring that was saved with it, or \
              unlock the manager", path.display())]
-    Sealed { path: PathBuf },
+    Encrypted { path: PathBuf },
     #[error("{} cannot be decrypted", path.display())]
-    Unseal {
+    Decrypt {
         path: PathBuf,
         #[source]
         source: NodeKeyError,
@@ -82,7 +82,7 @@ impl NodeFiles {
     }
 
     /// The identity in the saved certificate. Needs no key, so it also works while the key is sealed.
-    pub fn identity(folder: &Path) -> Result<(Identity, CertificateFacts), FilesError> {
+    pub fn identity(folder: &Path) -> Result<(Identity, CertificateInfo), FilesError> {
         let path = folder.join(CERTIFICATE);
         let chain = certificates_in(&read_text(&path)?);
         let read = chain.and_then(|chain| Identity::from_der(chain.first().ok_or(IdentityError::Malformed)?));

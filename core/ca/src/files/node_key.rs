@@ -1,5 +1,5 @@
 //! Stores a node's private key on disk, in clear or encrypted under the manager's DEK. Workers and managers without
-//! autolock use `key.der`, managers with autolock `key.sealed`. Both exist only during a change.
+//! autolock use `key.der`, managers with autolock `key.encrypted`. Both exist only during a change.
 //!
 //! A new key is written to a `.new` file and takes its place once its certificate is saved. The old form is overwritten
 //! in place, but only after the new one is durable.
@@ -19,7 +19,7 @@ use crate::durable_file::{self, overwrite, sync_folder_of, temporary_path, write
 use crate::files::node_files::{CERTIFICATE, FilesError, NodeFiles, place_text, read_text};
 
 pub(crate) const CLEAR: &str = "key.der";
-pub(crate) const SEALED: &str = "key.sealed";
+pub(crate) const ENCRYPTED: &str = "key.sealed";
 const EXPOSED: &str = "key.exposed";
 
 /// The form in which a key is stored.
@@ -27,12 +27,12 @@ const EXPOSED: &str = "key.exposed";
 pub enum KeyStorage<'a> {
     /// PKCS#8 DER, readable by its owner only. For workers, and for managers without autolock.
     Clear,
-    Sealed(KeySeal<'a>),
+    Encrypted(KeyEncryption<'a>),
 }
 
 /// The DEK that seals the key of its manager, with the ids that are bound to it.
 #[derive(Clone, Copy)]
-pub struct KeySeal<'a> {
+pub struct KeyEncryption<'a> {
     pub dek: &'a Dek,
     pub cluster: &'a str,
     pub node: &'a str,
@@ -43,14 +43,14 @@ impl KeyStorage<'_> {
     pub(crate) fn name(&self) -> &'static str {
         match self {
             Self::Clear => CLEAR,
-            Self::Sealed(_) => SEALED,
+            Self::Encrypted(_) => ENCRYPTED,
         }
     }
 
     fn other(&self) -> &'static str {
         match self {
-            Self::Clear => SEALED,
-            Self::Sealed(_) => CLEAR,
+            Self::Clear => ENCRYPTED,
+            Self::Encrypted(_) => CLEAR,
         }
     }
 
@@ -62,8 +62,8 @@ impl KeyStorage<'_> {
         let bytes = read_private(path)?;
         Ok(match self {
             Self::Clear => bytes.equals(key.expose()),
-            Self::Sealed(seal) => {
-                let opened = seal.dek.open_node_key(seal.cluster, seal.node, bytes.expose());
+            Self::Encrypted(encrypt) => {
+                let opened = encrypt.dek.decrypt_node_key(encrypt.cluster, encrypt.node, bytes.expose());
                 opened.is_ok_and(|found| found.equals(key.expose()))
             }
         })
@@ -106,7 +106,9 @@ pub(crate) fn stage(folder: &Path, key: &SecretBytes, rest: &KeyStorage<'_>) -> 
     let write = |bytes: &[u8]| write_new(&path, bytes, 0o600).and_then(|()| sync_folder_of(&path));
     let written = match rest {
         KeyStorage::Clear => write(key.expose()),
-        KeyStorage::Sealed(seal) => write(&seal.dek.seal_node_key(seal.random, seal.cluster, seal.node, key)),
+        KeyStorage::Encrypted(encrypt) => {
+            write(&encrypt.dek.encrypt_node_key(encrypt.random, encrypt.cluster, encrypt.node, key))
+        }
     };
     written.map_err(|source| FilesError::Write { path, source })?;
     reach("node-key.written");
@@ -122,7 +124,7 @@ pub(crate) fn remove_other_form(
 ) -> Result<(), FilesError> {
     let others = [folder.join(rest.other()), waiting(folder, rest.other())];
     let was_clear = |path: &PathBuf| KeyStorage::Clear.is_at(path, key);
-    if matches!(rest, KeyStorage::Sealed(_)) && (was_clear(&others[0])? || was_clear(&others[1])?) {
+    if matches!(rest, KeyStorage::Encrypted(_)) && (was_clear(&others[0])? || was_clear(&others[1])?) {
         place_text(folder, EXPOSED, &key_fingerprint(certificate_pem).unwrap_or_default())?;
     }
     for path in others {
@@ -139,7 +141,7 @@ pub(crate) fn find(
     keyring: Option<&SharedKeyring>,
 ) -> Result<SecretBytes, FilesError> {
     let mut why_not = None;
-    for name in [SEALED, CLEAR] {
+    for name in [ENCRYPTED, CLEAR] {
         for (path, is_waiting) in [(waiting(folder, name), true), (folder.join(name), false)] {
             if !path.exists() {
                 continue;
@@ -159,7 +161,7 @@ pub(crate) fn find(
     }
     Err(match why_not {
         Some(error) => error,
-        None if !folder.join(CLEAR).exists() && !folder.join(SEALED).exists() => {
+        None if !folder.join(CLEAR).exists() && !folder.join(ENCRYPTED).exists() => {
             FilesError::Read { path: folder.join(CLEAR), source: io::ErrorKind::NotFound.into() }
         }
         None => FilesError::Mismatch { folder: folder.to_owned() },
@@ -171,12 +173,12 @@ fn open(path: &Path, name: &str, keyring: Option<&SharedKeyring>) -> Result<Secr
     if name == CLEAR {
         return Ok(bytes);
     }
-    let keyring = keyring.ok_or_else(|| FilesError::Sealed { path: path.to_owned() })?;
+    let keyring = keyring.ok_or_else(|| FilesError::Encrypted { path: path.to_owned() })?;
     // During a DEK rotation the keyring has two. If it has none of the key's epoch, the current one gives the right
     // error.
     let dek = node_key_epoch(bytes.expose()).and_then(|epoch| keyring.dek_of(epoch)).unwrap_or_else(|| keyring.dek());
-    dek.open_node_key(keyring.cluster(), keyring.node(), bytes.expose())
-        .map_err(|source| FilesError::Unseal { path: path.to_owned(), source })
+    dek.decrypt_node_key(keyring.cluster(), keyring.node(), bytes.expose())
+        .map_err(|source| FilesError::Decrypt { path: path.to_owned(), source })
 }
 
 /// Whether the certificate's key was stored in clear before it was sealed.

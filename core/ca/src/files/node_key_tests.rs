@@ -4,7 +4,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use wardroom_keys::{Keyring, MemKeyStore, SealingRoot, SeededRandom, failpoint};
+use wardroom_keys::{Keyring, MasterKey, MemKeyStore, SeededRandom, failpoint};
 
 use super::*;
 use crate::files::node_files::tests::files;
@@ -13,7 +13,7 @@ use crate::identity::Role;
 /// A manager's keyring during a DEK rotation, with DEKs 1 and 2.
 fn keyring() -> Keyring {
     let random = SeededRandom::new(1);
-    let mut keyring = Keyring::create(&random, "c1", "n1", &SealingRoot::generate(&random), 0);
+    let mut keyring = Keyring::create(&random, "c1", "n1", &MasterKey::generate(&random), 0);
     keyring.set_autolock(true);
     assert!(keyring.begin_dek_rotation(&random, 1, 0));
     keyring
@@ -24,9 +24,9 @@ fn shared(keyring: Keyring) -> SharedKeyring {
 }
 
 /// Calls `work` with a key form that is sealed under the DEK of that epoch.
-fn sealed<T>(epoch: u32, work: impl FnOnce(&KeyStorage<'_>) -> T) -> T {
+fn encrypted<T>(epoch: u32, work: impl FnOnce(&KeyStorage<'_>) -> T) -> T {
     let dek = keyring().dek_of(epoch).unwrap();
-    work(&KeyStorage::Sealed(KeySeal { dek: &dek, cluster: "c1", node: "n1", random: &SeededRandom::new(9) }))
+    work(&KeyStorage::Encrypted(KeyEncryption { dek: &dek, cluster: "c1", node: "n1", random: &SeededRandom::new(9) }))
 }
 
 fn names(folder: &Path) -> Vec<String> {
@@ -58,34 +58,34 @@ fn loaded(folder: &Path) -> i64 {
 }
 
 #[test]
-fn a_sealed_key_can_only_be_loaded_with_its_keyring() {
+fn a_encrypted_key_can_only_be_loaded_with_its_keyring() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
-    sealed(1, |rest| files(1).save(folder, rest)).unwrap();
-    assert_eq!(names(folder), ["cert.pem", SEALED, "root.pem"]);
+    encrypted(1, |rest| files(1).save(folder, rest)).unwrap();
+    assert_eq!(names(folder), ["cert.pem", ENCRYPTED, "root.pem"]);
     assert_hidden(folder, &[1]);
     assert_eq!(loaded(folder), 1);
     let error = NodeFiles::load(folder, None).err().unwrap();
-    assert!(matches!(error, FilesError::Sealed { .. }), "{error}");
+    assert!(matches!(error, FilesError::Encrypted { .. }), "{error}");
     let (identity, _) = NodeFiles::identity(folder).unwrap();
     assert_eq!((identity.node_id.as_str(), identity.role), ("n1", Role::Manager));
-    let stranger = Keyring::create(&SeededRandom::new(5), "c1", "n1", &SealingRoot::generate(&SeededRandom::new(5)), 0);
+    let stranger = Keyring::create(&SeededRandom::new(5), "c1", "n1", &MasterKey::generate(&SeededRandom::new(5)), 0);
     let error = NodeFiles::load(folder, Some(&shared(stranger))).err().unwrap();
-    assert!(matches!(error, FilesError::Unseal { .. }), "{error}");
+    assert!(matches!(error, FilesError::Decrypt { .. }), "{error}");
 }
 
 #[test]
 fn key_and_keyring_can_be_saved_separately_during_a_rotation() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
-    sealed(1, |rest| files(1).save(folder, rest)).unwrap();
-    sealed(2, |rest| NodeFiles::rest_key(folder, &files(1).key, rest)).unwrap();
-    assert_eq!(node_key_epoch(&fs::read(folder.join(SEALED)).unwrap()), Some(2));
+    encrypted(1, |rest| files(1).save(folder, rest)).unwrap();
+    encrypted(2, |rest| NodeFiles::rest_key(folder, &files(1).key, rest)).unwrap();
+    assert_eq!(node_key_epoch(&fs::read(folder.join(ENCRYPTED)).unwrap()), Some(2));
     assert_eq!(loaded(folder), 1);
     let mut finished = keyring();
     assert!(finished.finish_dek_rotation(&SeededRandom::new(3)));
     assert!(NodeFiles::load(folder, Some(&shared(finished))).is_ok());
-    assert_eq!(names(folder), ["cert.pem", SEALED, "root.pem"]);
+    assert_eq!(names(folder), ["cert.pem", ENCRYPTED, "root.pem"]);
 }
 
 #[test]
@@ -95,22 +95,22 @@ fn a_key_once_stored_in_clear_is_noted_until_it_is_replaced() {
     files(1).save(folder, &KeyStorage::Clear).unwrap();
     assert!(!NodeFiles::was_exposed(folder).unwrap());
     fs::hard_link(folder.join(CLEAR), folder.join("copy")).unwrap();
-    sealed(1, |rest| NodeFiles::rest_key(folder, &files(1).key, rest)).unwrap();
+    encrypted(1, |rest| NodeFiles::rest_key(folder, &files(1).key, rest)).unwrap();
     assert!(NodeFiles::was_exposed(folder).unwrap());
     assert_hidden(folder, &[1]); // the hard link shows that the removed file was overwritten too
-    sealed(2, |rest| NodeFiles::rest_key(folder, &files(1).key, rest)).unwrap();
+    encrypted(2, |rest| NodeFiles::rest_key(folder, &files(1).key, rest)).unwrap();
     assert!(NodeFiles::was_exposed(folder).unwrap(), "sealing it again changes nothing");
-    sealed(2, |rest| files(2).save(folder, rest)).unwrap();
+    encrypted(2, |rest| files(2).save(folder, rest)).unwrap();
     assert!(!NodeFiles::was_exposed(folder).unwrap());
     assert_eq!(loaded(folder), 2);
     assert!(!folder.join(EXPOSED).exists(), "the note is removed with the key");
 }
 
 #[test]
-fn a_sealed_key_can_be_stored_in_clear_again() {
+fn a_encrypted_key_can_be_stored_in_clear_again() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
-    sealed(1, |rest| files(1).save(folder, rest)).unwrap();
+    encrypted(1, |rest| files(1).save(folder, rest)).unwrap();
     NodeFiles::rest_key(folder, &files(1).key, &KeyStorage::Clear).unwrap();
     assert_eq!(names(folder), ["cert.pem", CLEAR, "root.pem"]);
     assert!(NodeFiles::load(folder, None).is_ok());
@@ -118,11 +118,11 @@ fn a_sealed_key_can_be_stored_in_clear_again() {
 }
 
 #[test]
-fn a_staged_key_is_sealed_and_noted_when_its_certificate_is_saved() {
+fn a_staged_key_is_encrypted_and_noted_when_its_certificate_is_saved() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
     NodeFiles::stage_key(folder, &files(1).key).unwrap();
-    sealed(1, |rest| files(1).save(folder, rest)).unwrap();
+    encrypted(1, |rest| files(1).save(folder, rest)).unwrap();
     assert_hidden(folder, &[1]);
     assert!(NodeFiles::was_exposed(folder).unwrap());
 }
@@ -131,9 +131,9 @@ fn a_staged_key_is_sealed_and_noted_when_its_certificate_is_saved() {
 fn an_incomplete_staged_key_is_ignored() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
-    sealed(1, |rest| files(1).save(folder, rest)).unwrap();
+    encrypted(1, |rest| files(1).save(folder, rest)).unwrap();
     for half in [&b""[..], b"WRDNODEK", b"WRDNODEK\x01\x00\x01\x00\x00\x00half"] {
-        write_new(&waiting(folder, SEALED), half, 0o600).unwrap();
+        write_new(&waiting(folder, ENCRYPTED), half, 0o600).unwrap();
         assert_eq!(loaded(folder), 1);
     }
 }
@@ -167,13 +167,13 @@ fn a_crash_at_any_step_leaves_a_matching_key_and_can_be_repaired() {
         let folder = folder.path();
         match what {
             "locked" => files(1).save(folder, &KeyStorage::Clear).unwrap(),
-            _ => sealed(1, |rest| files(1).save(folder, rest)).unwrap(),
+            _ => encrypted(1, |rest| files(1).save(folder, rest)).unwrap(),
         }
         let copies = crashes(folder, || match what {
-            "locked" => sealed(2, |rest| NodeFiles::rest_key(folder, &files(1).key, rest)).unwrap(),
+            "locked" => encrypted(2, |rest| NodeFiles::rest_key(folder, &files(1).key, rest)).unwrap(),
             "unlocked" => NodeFiles::rest_key(folder, &files(1).key, &KeyStorage::Clear).unwrap(),
-            "renewed" => sealed(1, |rest| files(2).save(folder, rest)).unwrap(),
-            _ => sealed(2, |rest| NodeFiles::rest_key(folder, &files(1).key, rest)).unwrap(),
+            "renewed" => encrypted(1, |rest| files(2).save(folder, rest)).unwrap(),
+            _ => encrypted(2, |rest| NodeFiles::rest_key(folder, &files(1).key, rest)).unwrap(),
         });
         assert_eq!(copies.len(), 3, "{what}");
         for (step, copy) in copies.iter().enumerate() {
@@ -185,7 +185,7 @@ fn a_crash_at_any_step_leaves_a_matching_key_and_can_be_repaired() {
             }
             // The next start finishes the change.
             let key = files(number).key;
-            sealed(2, |rest| NodeFiles::rest_key(copy, &key, rest)).unwrap();
+            encrypted(2, |rest| NodeFiles::rest_key(copy, &key, rest)).unwrap();
             assert_eq!(loaded(copy), number, "{what} {step}");
             assert_hidden(copy, &[1, 2]);
             let exposed = what == "locked" || what == "unlocked"; // the key was in clear on the disk

@@ -141,11 +141,11 @@ impl Filters {
 
     /// Whether all labels match, each given as `k` or `k=v`.
     pub(super) fn labels(&self, filter: &str, labels: &BTreeMap<String, String>) -> bool {
-        let is_there = |wanted: &String| match wanted.split_once('=') {
+        let exists = |wanted: &String| match wanted.split_once('=') {
             Some((label, value)) => labels.get(label).is_some_and(|there| there == value),
             None => labels.contains_key(wanted),
         };
-        self.0.get(filter).is_none_or(|wanted| wanted.iter().all(is_there))
+        self.0.get(filter).is_none_or(|wanted| wanted.iter().all(exists))
     }
 }
 

@@ -208,7 +208,7 @@ pub(super) fn swarm(cluster: &Cluster, tokens: &BTreeMap<&str, String>) -> Value
                 "Orchestration": { "TaskHistoryRetentionLimit": cluster.task_history },
                 "Raft": { "SnapshotInterval": cluster.snapshot_every, "HeartbeatTick": 1, "ElectionTick": 10 },
                 "Dispatcher": { "HeartbeatPeriod": cluster.heartbeat_ms * NS },
-                "CAConfig": { "NodeCertExpiry": cluster.certificate_life_ms * NS, "ForceRotate": 0 },
+                "CAConfig": { "NodeCertExpiry": cluster.certificate_lifetime_ms * NS, "ForceRotate": 0 },
                 "EncryptionConfig": { "AutoLockManagers": cluster.autolock },
                 "TaskDefaults": {},
             },

@@ -160,7 +160,7 @@ async fn services(request: &ApiRequest, rest: &[&str], client: &Client) -> ApiRe
     if let ("POST", ["create"]) = (request.method.as_str(), rest) {
         let message = v1::CreateServiceRequest {
             spec: Some(wanted(request, None, client).await?),
-            registry_login: login,
+            registry_credentials: login,
             ..Default::default()
         };
         let created = client.call(message).await?;
@@ -204,7 +204,7 @@ async fn update_service(
             reference: found.id.clone(),
             spec: Some(wanted(request, found.spec.as_ref(), client).await?),
             expected: Some(found.version_index),
-            registry_login: login.clone(),
+            registry_credentials: login.clone(),
             ..Default::default()
         };
         match client.call(message).await {

@@ -70,7 +70,7 @@ pub(super) async fn handle(request: &ApiRequest, rest: &[&str], client: &Client)
                 advertise: init.advertise_addr,
                 availability: availability(&init.availability).into(),
                 force_new_cluster: init.force_new_cluster,
-                certificate_life_ms: spec.ca_config.node_cert_expiry.as_ms(),
+                certificate_lifetime_ms: spec.ca_config.node_cert_expiry.as_ms(),
                 heartbeat_ms: spec.dispatcher.heartbeat_period.as_ms(),
                 task_history: spec.orchestration.task_history(),
                 snapshot_every: spec.raft.snapshot_interval,
@@ -171,7 +171,7 @@ async fn update(request: &ApiRequest, client: &Client) -> ApiResult {
     let history = history.and_then(|history| u32::try_from(history).ok());
     let autolock = spec.encryption_config.auto_lock_managers;
     let message = v1::UpdateClusterRequest {
-        certificate_life_ms: other(cluster.certificate_life_ms, spec.ca_config.node_cert_expiry.as_ms()),
+        certificate_lifetime_ms: other(cluster.certificate_lifetime_ms, spec.ca_config.node_cert_expiry.as_ms()),
         heartbeat_ms: other(cluster.heartbeat_ms, spec.dispatcher.heartbeat_period.as_ms()),
         task_history: history.filter(|history| *history != cluster.task_history),
         snapshot_every: other(cluster.snapshot_every, spec.raft.snapshot_interval),

@@ -6,7 +6,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use sha2::{Digest, Sha256};
 use wardroom_api::v1::{
-    Availability, Cluster, JoinTokenFacts, ManagerLost, ManagerStatus, Node, NodeState, Object, OnChange, RetiringRoot,
+    Availability, Cluster, JoinTokenInfo, ManagerLost, ManagerStatus, Node, NodeState, Object, OnChange, RetiringRoot,
     Role, Rotation, RotationCause, RotationPhase, RotationProgress, Secret, SecretFile, Service, ServiceSpec, Task,
     UpdateState, UpdateStatus, Version, VersionState,
 };
@@ -14,7 +14,7 @@ use wardroom_api::{RotationMessage, Word};
 use wardroom_engine::json::{self, WithRaw};
 
 use super::engine_objects::{EngineObjects, count};
-use super::tasks::{holdings, number_slots, task};
+use super::tasks::{file_records, number_slots, task};
 use super::versions::{self, VersionedSecret};
 use crate::names::is_own_label;
 use crate::objects::{self, Reference, Templating};
@@ -49,7 +49,7 @@ pub(crate) fn objects(docker: &EngineObjects, is_attended: &dyn Fn(&str) -> bool
     objects.extend(docker.audit_records.iter().cloned().map(Object::from));
     objects.extend(docker.nodes.iter().map(|own| node(own, &docker.swarm).into()));
     objects.extend(secrets.values().map(|own| secret(own).into()));
-    objects.extend(tasks.iter().flat_map(holdings).map(Object::from));
+    objects.extend(tasks.iter().flat_map(file_records).map(Object::from));
     for secret in secrets.values() {
         objects.extend(secret.versions.iter().filter_map(|version| {
             let journal = version.journal.as_ref()?;
@@ -72,7 +72,7 @@ fn rotation(docker: &EngineObjects, secret: &VersionedSecret, to: &versions::Ver
             service_id: service.id.clone(),
             service_name: service.name.clone(),
             tasks: counts.wanted,
-            proven: if is_done { counts.wanted } else { counts.running },
+            verified: if is_done { counts.wanted } else { counts.running },
             settled: if is_done { counts.wanted } else { counts.settled },
         }
     });
@@ -184,7 +184,7 @@ fn cluster(docker: &EngineObjects) -> Cluster {
         retiring: is_rotating.then_some(retiring).into_iter().collect(),
         // Docker does not return the tokens' age and number of uses.
         join_tokens: [Role::Worker, Role::Manager]
-            .map(|role| JoinTokenFacts { role: role.into(), ..Default::default() })
+            .map(|role| JoinTokenInfo { role: role.into(), ..Default::default() })
             .into(),
         id: swarm.id.clone(),
         name: "Docker Swarm".to_owned(),
@@ -193,7 +193,7 @@ fn cluster(docker: &EngineObjects) -> Cluster {
         heartbeat_ms: swarm.spec.dispatcher.heartbeat_period.as_ms(),
         version_index: swarm.version.index,
         root_certificate: swarm.tls_info.trust_root.clone(),
-        certificate_life_ms: swarm.spec.ca_config.node_cert_expiry.as_ms(),
+        certificate_lifetime_ms: swarm.spec.ca_config.node_cert_expiry.as_ms(),
         task_history: swarm.spec.orchestration.task_history(),
         snapshot_every: swarm.spec.raft.snapshot_interval,
         audit_length: newest_record.sequence,

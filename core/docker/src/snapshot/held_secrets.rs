@@ -34,14 +34,14 @@ pub(super) fn mark(objects: &mut [Object], docker: &EngineObjects) {
     let tasks: BTreeMap<&str, &Task> =
         docker.tasks.iter().filter(has_one).map(|task| (task.id.as_str(), task)).collect();
     for object in objects {
-        let Some(object::Kind::Holding(holding)) = &mut object.kind else { continue };
-        let Some(task) = tasks.get(holding.task_id.as_str()) else { continue };
+        let Some(object::Kind::FileRecord(file_record)) = &mut object.kind else { continue };
+        let Some(task) = tasks.get(file_record.task_id.as_str()) else { continue };
         let mut references = task.spec.container_spec.references();
         if let Some(reference) =
-            references.find(|own| own.file.name == holding.target && revoked.contains(own.version_id()))
+            references.find(|own| own.file.name == file_record.target && revoked.contains(own.version_id()))
         {
-            holding.owed = true;
-            holding.message = reason(docker, task, reference.version_id());
+            file_record.erasure_pending = true;
+            file_record.message = reason(docker, task, reference.version_id());
         }
     }
 }
@@ -87,7 +87,7 @@ pub(crate) fn holders(docker: &EngineObjects, versions: &[String]) -> Option<(Ve
 #[cfg(test)]
 mod tests {
     use serde_json::{Value, json};
-    use wardroom_api::v1::{Holding, Secret, VersionState};
+    use wardroom_api::v1::{FileRecord, Secret, VersionState};
 
     use super::*;
     use crate::snapshot::convert;
@@ -115,28 +115,31 @@ mod tests {
         docker
     }
 
-    fn found(docker: &EngineObjects) -> (Vec<Secret>, Vec<Holding>) {
+    fn found(docker: &EngineObjects) -> (Vec<Secret>, Vec<FileRecord>) {
         let mut objects = convert::objects(docker, &|_| false);
         mark(&mut objects, docker);
         let mut secrets = Vec::new();
-        let mut holdings = Vec::new();
+        let mut file_records = Vec::new();
         for object in objects {
             match object.kind {
                 Some(object::Kind::Secret(secret)) => secrets.push(secret),
-                Some(object::Kind::Holding(holding)) => holdings.push(holding),
+                Some(object::Kind::FileRecord(file_record)) => file_records.push(file_record),
                 _ => {}
             }
         }
-        (secrets, holdings)
+        (secrets, file_records)
     }
 
     #[test]
     fn a_removed_secret_is_listed_until_no_container_has_it() {
         let kept = swarm(&[task("a", Some("x"), "running", "running"), task("b", None, "failed", "shutdown")]);
-        let (secrets, holdings) = found(&kept);
+        let (secrets, file_records) = found(&kept);
         assert_eq!((secrets[0].name.as_str(), secrets[0].versions[0].state()), ("leak", VersionState::Revoked));
-        assert!(holdings[0].owed && holdings[0].secret_id == secrets[0].id, "{holdings:?}");
-        assert!(holdings[0].message.contains("needy fails without the secret: unhealthy container"), "{holdings:?}");
+        assert!(file_records[0].erasure_pending && file_records[0].secret_id == secrets[0].id, "{file_records:?}");
+        assert!(
+            file_records[0].message.contains("needy fails without the secret: unhealthy container"),
+            "{file_records:?}"
+        );
         let holders = holders(&kept, &["x".to_owned()]);
         assert_eq!(holders, Some((vec!["needy.2 on m1".to_owned()], "needy".to_owned())));
 

@@ -129,7 +129,7 @@ impl Poller {
                     active.contains(rotation) || active_rotations::has(rotation) || docker.is_run_elsewhere(rotation)
                 });
                 held_secrets::mark(&mut objects, &docker);
-                objects.extend(docker.lost_copies.iter().map(|copy| copy.holding().into()));
+                objects.extend(docker.lost_copies.iter().map(|copy| copy.file_record().into()));
                 let keyed = objects.into_iter().filter_map(|object| {
                     let key = object.key()?;
                     Some(((key.kind, key.id), object))

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use wardroom_api::Word;
-use wardroom_api::v1::{Holding, HoldingState, Service, Task, TaskState};
+use wardroom_api::v1::{FileRecord, FileRecordState, Service, Task, TaskState};
 
 use super::convert::{VersionIndex, file};
 use crate::objects;
@@ -46,11 +46,11 @@ pub(super) fn task(docker: &objects::Task, services: &BTreeMap<String, Service>,
 }
 
 /// The files of a task. A container has them from before its start until it has stopped, whatever its desired state is.
-pub(super) fn holdings(task: &Task) -> Vec<Holding> {
-    let is_there = matches!(task.state(), TaskState::Starting | TaskState::Running);
-    let files = task.files.iter().filter(|_| is_there);
+pub(super) fn file_records(task: &Task) -> Vec<FileRecord> {
+    let exists = matches!(task.state(), TaskState::Starting | TaskState::Running);
+    let files = task.files.iter().filter(|_| exists);
     files
-        .map(|file| Holding {
+        .map(|file| FileRecord {
             node_id: task.node_id.clone(),
             task_id: task.id.clone(),
             task_name: task.name.clone(),
@@ -58,10 +58,10 @@ pub(super) fn holdings(task: &Task) -> Vec<Holding> {
             secret_name: file.secret_name.clone(),
             version: file.version,
             target: file.target.clone(),
-            state: HoldingState::Present.into(),
+            state: FileRecordState::Present.into(),
             since_ms: task.state_since_ms,
             told: true,
-            ..Holding::default()
+            ..FileRecord::default()
         })
         .collect()
 }

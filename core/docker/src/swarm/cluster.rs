@@ -86,7 +86,7 @@ impl Swarm {
         let address = own_address(&self.engine).await?;
         Ok(v1::JoinTokenResponse {
             token: Some(v1::Confidential::new(token.expose().to_vec())),
-            facts: Some(v1::JoinTokenFacts { role: role.into(), ..Default::default() }),
+            facts: Some(v1::JoinTokenInfo { role: role.into(), ..Default::default() }),
             address,
             index: self.index().await,
         })
@@ -135,7 +135,7 @@ impl Swarm {
         let id = node.id.clone();
         check_removal(node, request.force)?;
         if !request.plan_only {
-            let files = snapshot.of_kind(v1::Kind::Holding).cloned().filter_map(v1::Holding::of);
+            let files = snapshot.of_kind(v1::Kind::FileRecord).cloned().filter_map(v1::FileRecord::of);
             let files = files.filter(|file| file.node_id == id && !file.secret_name.starts_with(CONFIG));
             let lost: Vec<LostCopy> = files.map(|file| LostCopy::of(file, &node.description.hostname)).collect();
             // First, because Docker forgets the tasks with their node.
@@ -201,7 +201,7 @@ impl Swarm {
         let span = |ms: Option<u64>| ms.map(|ms| json!(ms * NS));
         let wanted = [
             ("/EncryptionConfig/AutoLockManagers", request.autolock.map(Value::from)),
-            ("/CAConfig/NodeCertExpiry", span(request.certificate_life_ms)),
+            ("/CAConfig/NodeCertExpiry", span(request.certificate_lifetime_ms)),
             ("/Dispatcher/HeartbeatPeriod", span(request.heartbeat_ms)),
             ("/Orchestration/TaskHistoryRetentionLimit", request.task_history.map(Value::from)),
             ("/Raft/SnapshotInterval", request.snapshot_every.map(Value::from)),
@@ -233,7 +233,7 @@ impl Swarm {
             let before = json::read::<SwarmSpec>(spec).ca_config.force_rotate;
             let authority = &mut spec["CAConfig"];
             authority["ForceRotate"] = json!(before + 1);
-            if let Some(life) = request.certificate_life_ms {
+            if let Some(life) = request.certificate_lifetime_ms {
                 authority["NodeCertExpiry"] = json!(life * NS);
             }
             true

@@ -33,7 +33,9 @@ impl Swarm {
                 let uses = |id: &String| task.files.iter().any(|file| file.secret_id == *id);
                 is(&service, &task.service_id) && is(&node, &task.node_id) && secret.as_ref().is_none_or(uses)
             }
-            Some(object::Kind::Holding(holding)) => is(&secret, &holding.secret_id) && is(&node, &holding.node_id),
+            Some(object::Kind::FileRecord(file_record)) => {
+                is(&secret, &file_record.secret_id) && is(&node, &file_record.node_id)
+            }
             Some(object::Kind::Rotation(rotation)) => is(&secret, &rotation.secret_id),
             Some(object::Kind::Service(service)) => secret.as_ref().is_none_or(|id| {
                 let mut grants = service.spec.iter().flat_map(|spec| &spec.grants);

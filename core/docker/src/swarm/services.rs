@@ -20,7 +20,7 @@ impl Swarm {
         &self,
         request: v1::UpdateServiceRequest,
     ) -> CallResult<v1::UpdateServiceResponse> {
-        if request.registry_login.is_some() {
+        if request.registry_credentials.is_some() {
             return Err(Status::failed_precondition(
                 "wardroom does not set registry credentials on a Docker Swarm; use `docker service update \
                  --with-registry-auth`",

@@ -8,13 +8,13 @@ use std::sync::Arc;
 use thiserror::Error;
 use zeroize::Zeroizing;
 
-use crate::cipher::{bind, open_random, seal_random, subkey};
+use crate::cipher::{bind, decrypt_random, encrypt_random, subkey};
 use crate::dek::Dek;
+use crate::encryption::MasterKey;
 use crate::key::Key;
 use crate::keyring::file::{DekSlot, KEYRING_FORMAT, KeyringFile, WRAPPED_LEN, id_fits};
 use crate::process_hardening::KeyMemory;
 use crate::random::Random;
-use crate::sealing::SealingRoot;
 use crate::secret_bytes::SecretBytes;
 use crate::unlock_key::UnlockKey;
 
@@ -73,13 +73,13 @@ pub struct Keyring {
     kek: Arc<UnlockKey>,
     /// The DEKs in the order of the file: the current one, then the pending one while a rotation runs.
     deks: Vec<Arc<Dek>>,
-    root: Arc<SealingRoot>,
+    root: Arc<MasterKey>,
 }
 
 impl Keyring {
     /// Creates the keyring of a cluster's first manager: a new KEK (epoch 1) and DEK (epoch 1), with autolock off. Ids
     /// have 1 to 255 bytes.
-    pub fn create(random: &dyn Random, cluster: &str, node: &str, root: &SealingRoot, now_ms: i64) -> Self {
+    pub fn create(random: &dyn Random, cluster: &str, node: &str, root: &MasterKey, now_ms: i64) -> Self {
         let kek = UnlockKey::generate(random);
         Self::join(random, cluster, node, root, &kek, 1, now_ms)
     }
@@ -90,7 +90,7 @@ impl Keyring {
         random: &dyn Random,
         cluster: &str,
         node: &str,
-        root: &SealingRoot,
+        root: &MasterKey,
         kek: &UnlockKey,
         kek_epoch: u32,
         now_ms: i64,
@@ -111,7 +111,7 @@ impl Keyring {
             },
             kek,
             deks: vec![Arc::new(Dek::generate(random, 1, 0, now_ms))],
-            root: Arc::new(SealingRoot(Key::copy_from(root.bytes()))),
+            root: Arc::new(MasterKey(Key::copy_from(root.bytes()))),
         };
         keyring.wrap(random);
         keyring
@@ -151,7 +151,7 @@ impl Keyring {
         self.deks.iter().find(|dek| dek.epoch == epoch).cloned()
     }
 
-    pub fn sealing_root(&self) -> Arc<SealingRoot> {
+    pub fn master_key(&self) -> Arc<MasterKey> {
         Arc::clone(&self.root)
     }
 
@@ -251,7 +251,7 @@ impl Keyring {
     fn wrap(&mut self, random: &dyn Random) {
         let key = wrap_key(&self.kek);
         let wrap = |aad: Vec<u8>, secret: &[u8; 32]| -> [u8; WRAPPED_LEN] {
-            seal_random(&key, random, &aad, secret).try_into().expect("32 bytes are encrypted to 72")
+            encrypt_random(&key, random, &aad, secret).try_into().expect("32 bytes are encrypted to 72")
         };
         self.file.wrapped_root = wrap(root_aad(&self.file), self.root.bytes());
         let slot = |dek: &Arc<Dek>| DekSlot {
@@ -269,10 +269,10 @@ impl Keyring {
         file.check_key(&kek)?;
         let key = wrap_key(&kek);
         let unwrap = |aad: Vec<u8>, wrapped: &[u8]| -> Result<Key, KeyringError> {
-            let bytes = Zeroizing::new(open_random(&key, &aad, wrapped).map_err(|_| KeyringError::Damaged)?);
+            let bytes = Zeroizing::new(decrypt_random(&key, &aad, wrapped).map_err(|_| KeyringError::Damaged)?);
             bytes.as_slice().try_into().map(Key::copy_from).map_err(|_| KeyringError::Damaged)
         };
-        let root = Arc::new(SealingRoot(unwrap(root_aad(&file), &file.wrapped_root)?));
+        let root = Arc::new(MasterKey(unwrap(root_aad(&file), &file.wrapped_root)?));
         let mut deks = Vec::with_capacity(2);
         for slot in &file.deks {
             let key = unwrap(dek_aad(&file, slot.epoch), &slot.wrapped)?;

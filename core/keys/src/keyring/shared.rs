@@ -5,9 +5,9 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 use crate::dek::Dek;
+use crate::encryption::MasterKey;
 use crate::keyring::file::KeyringFile;
 use crate::keyring::{KeyStatus, Keyring};
-use crate::sealing::SealingRoot;
 use crate::secret_bytes::SecretBytes;
 use crate::unlock_key::UnlockKey;
 
@@ -60,8 +60,8 @@ impl SharedKeyring {
         self.current().dek_of(epoch)
     }
 
-    pub fn sealing_root(&self) -> Arc<SealingRoot> {
-        self.current().sealing_root()
+    pub fn master_key(&self) -> Arc<MasterKey> {
+        self.current().master_key()
     }
 
     pub fn unlock_key(&self) -> Arc<UnlockKey> {
@@ -124,7 +124,7 @@ mod tests {
 
     fn shared() -> (SharedKeyring, Arc<MemKeyStore>) {
         let random = SeededRandom::new(1);
-        let keyring = Keyring::create(&random, "c", "n", &SealingRoot::generate(&random), 0);
+        let keyring = Keyring::create(&random, "c", "n", &MasterKey::generate(&random), 0);
         let store = Arc::new(MemKeyStore::default());
         store.save_keyring(&keyring.encode()).expect("memory");
         (SharedKeyring::new(keyring, Arc::clone(&store) as _), store)

@@ -6,8 +6,8 @@
 
 use std::path::{Path, PathBuf};
 
+use crate::encryption::ValueContext;
 use crate::keyring::file::KeyringFile;
-use crate::sealing::SealContext;
 use crate::*;
 
 mod tampering;
@@ -58,8 +58,8 @@ fn text(secret: &SecretBytes) -> &str {
     std::str::from_utf8(secret.expose()).expect("ascii")
 }
 
-fn root(case: &Case) -> SealingRoot {
-    SealingRoot::from_bytes(&SecretBytes::new(bytes(case, "sealing-root"))).expect("32 bytes")
+fn root(case: &Case) -> MasterKey {
+    MasterKey::from_bytes(&SecretBytes::new(bytes(case, "sealing-root"))).expect("32 bytes")
 }
 
 /// `epoch order created-at-ms key`
@@ -97,7 +97,7 @@ fn check_keyring(case: &Case) -> Keyring {
     assert_eq!(keyring.created_at_ms(), number::<i64>(case, "created-at-ms"), "{name}");
     assert_eq!(keyring.unlock_key().bytes(), bytes(case, "kek").as_slice(), "{name}");
     assert_eq!(text(&keyring.unlock_key().text()), field(case, "unlock-key"), "{name}");
-    assert_eq!(keyring.sealing_root().bytes(), bytes(case, "sealing-root").as_slice(), "{name}");
+    assert_eq!(keyring.master_key().bytes(), bytes(case, "sealing-root").as_slice(), "{name}");
     let held = [Some(status.dek_epoch), status.pending_dek_epoch];
     let held: Vec<String> = held
         .into_iter()
@@ -125,7 +125,7 @@ fn malformed_files_are_refused_with_the_expected_error() {
         let error = match field(&case, "kind") {
             "keyring" => open_keyring(&case).err().map(|error| format!("{error:?}")),
             "node-key" => {
-                let opened = dek(field(&case, "dek")).open_node_key(
+                let opened = dek(field(&case, "dek")).decrypt_node_key(
                     field(&case, "cluster"),
                     field(&case, "node"),
                     &bytes(&case, "file"),
@@ -141,11 +141,11 @@ fn malformed_files_are_refused_with_the_expected_error() {
 }
 
 #[test]
-fn sealed_bytes_of_the_state_can_be_decrypted() {
+fn encrypted_bytes_of_the_state_can_be_decrypted() {
     for case in cases("sealed.txt") {
         let root = root(&case);
         let cluster = field(&case, "cluster");
-        let context = SealContext { cluster, secret: field(&case, "secret"), version: field(&case, "version") };
+        let context = ValueContext { cluster, secret: field(&case, "secret"), version: field(&case, "version") };
         let value = SecretBytes::new(bytes(&case, "value"));
         let opened = root.open(&context, &bytes(&case, "wrapped-key"), &bytes(&case, "ciphertext"));
         let opened = opened.unwrap_or_else(|error| panic!("{error}"));
@@ -154,13 +154,13 @@ fn sealed_bytes_of_the_state_can_be_decrypted() {
         assert_eq!(hex(&digest), field(&case, "receipt-digest"));
         let fingerprint = root.fingerprint(cluster, context.secret, &value);
         assert_eq!(hex(&fingerprint), field(&case, "fingerprint"));
-        let root_key = root.open_root_key(cluster, &bytes(&case, "sealed-root-key"));
+        let root_key = root.decrypt_root_key(cluster, &bytes(&case, "sealed-root-key"));
         assert!(root_key.is_ok_and(|key| key.equals(&bytes(&case, "root-key"))));
         let role = field(&case, "role");
-        let join_secret = root.open_join_secret(cluster, role, &bytes(&case, "sealed-join-secret"));
+        let join_secret = root.decrypt_join_secret(cluster, role, &bytes(&case, "sealed-join-secret"));
         assert!(join_secret.is_ok_and(|secret| secret.equals(&bytes(&case, "join-secret"))));
         let epoch = number(&case, "kek-epoch");
-        let key = root.open_unlock_key(cluster, epoch, &bytes(&case, "sealed-unlock-key"));
+        let key = root.decrypt_unlock_key(cluster, epoch, &bytes(&case, "sealed-unlock-key"));
         assert!(key.is_ok_and(|key| text(&key.text()) == field(&case, "unlock-key")));
     }
 }
@@ -171,7 +171,7 @@ fn node_keys_can_be_decrypted() {
         let dek = dek(field(&case, "dek"));
         let file = bytes(&case, "file");
         assert_eq!(node_key_epoch(&file), Some(dek.epoch()));
-        let opened = dek.open_node_key(field(&case, "cluster"), field(&case, "node"), &file);
+        let opened = dek.decrypt_node_key(field(&case, "cluster"), field(&case, "node"), &file);
         assert!(opened.is_ok_and(|der| der.equals(&bytes(&case, "der"))));
     }
 }
@@ -192,7 +192,7 @@ fn keys_of_segments_and_snapshots_are_derived_as_before() {
         let snapshot = dek.snapshot_cipher(cluster, node, id("snapshot-id"));
         assert_eq!(hex(snapshot.key()), field(&case, "snapshot-key"));
         for (name, counter, last) in [("first-chunk", 0, false), ("last-chunk", 258, true)] {
-            let opened = snapshot.open_chunk(counter, last, b"head", &bytes(&case, name));
+            let opened = snapshot.decrypt_chunk(counter, last, b"head", &bytes(&case, name));
             assert_eq!(opened, Ok(bytes(&case, "chunk")));
         }
     }

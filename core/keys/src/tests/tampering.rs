@@ -114,7 +114,7 @@ fn every_flipped_bit_and_other_length_of_a_node_key_is_detected() {
     for case in cases("node-key.txt") {
         let dek = dek(field(&case, "dek"));
         let good = bytes(&case, "file");
-        let open = |file: &[u8]| dek.open_node_key(field(&case, "cluster"), field(&case, "node"), file);
+        let open = |file: &[u8]| dek.decrypt_node_key(field(&case, "cluster"), field(&case, "node"), file);
         assert!(open(&good).is_ok(), "the control must succeed");
         for (at, damaged_copy) in each_bit(&good) {
             let error = open(&damaged_copy).err().unwrap_or_else(|| panic!("a bit of byte {at} was not detected"));
@@ -135,26 +135,26 @@ fn every_flipped_bit_and_other_length_of_a_node_key_is_detected() {
 }
 
 #[test]
-fn every_flipped_bit_of_a_sealed_unlock_key_is_detected() {
+fn every_flipped_bit_of_a_encrypted_unlock_key_is_detected() {
     for case in cases("sealed.txt") {
         let root = root(&case);
         let cluster = field(&case, "cluster");
         let epoch = number::<u32>(&case, "kek-epoch");
         let good = bytes(&case, "sealed-unlock-key");
-        assert!(root.open_unlock_key(cluster, epoch, &good).is_ok(), "the control must succeed");
-        assert!(root.open_unlock_key(cluster, epoch + 1, &good).is_err());
-        assert!(root.open_unlock_key("cluster2", epoch, &good).is_err());
+        assert!(root.decrypt_unlock_key(cluster, epoch, &good).is_ok(), "the control must succeed");
+        assert!(root.decrypt_unlock_key(cluster, epoch + 1, &good).is_err());
+        assert!(root.decrypt_unlock_key("cluster2", epoch, &good).is_err());
         for (at, damaged_copy) in each_bit(&good) {
-            assert!(root.open_unlock_key(cluster, epoch, &damaged_copy).is_err(), "byte {at}");
+            assert!(root.decrypt_unlock_key(cluster, epoch, &damaged_copy).is_err(), "byte {at}");
         }
         for len in 0..good.len() {
-            assert!(root.open_unlock_key(cluster, epoch, &good[..len]).is_err(), "{len} bytes");
+            assert!(root.decrypt_unlock_key(cluster, epoch, &good[..len]).is_err(), "{len} bytes");
         }
         // One kind of encrypted bytes is never accepted as another.
         for other in ["wrapped-key", "sealed-root-key", "sealed-join-secret"] {
-            assert!(root.open_unlock_key(cluster, epoch, &bytes(&case, other)).is_err(), "{other}");
+            assert!(root.decrypt_unlock_key(cluster, epoch, &bytes(&case, other)).is_err(), "{other}");
         }
-        assert!(root.open_root_key(cluster, &good).is_err());
+        assert!(root.decrypt_root_key(cluster, &good).is_err());
     }
 }
 

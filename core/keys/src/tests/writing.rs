@@ -36,7 +36,7 @@ impl Writer {
             .line("created-at-ms", keyring.created_at_ms())
             .line("unlock-key", text(&keyring.unlock_key().text()))
             .line("kek", hex(keyring.unlock_key().bytes()))
-            .line("sealing-root", hex(keyring.sealing_root().bytes()));
+            .line("sealing-root", hex(keyring.master_key().bytes()));
         for epoch in [Some(status.dek_epoch), status.pending_dek_epoch].into_iter().flatten() {
             self.line("dek", dek_text(&keyring.dek_of(epoch).expect("the keyring has this DEK")));
         }
@@ -49,7 +49,7 @@ impl Writer {
 }
 
 fn first(random: &SeededRandom) -> Keyring {
-    let root = SealingRoot::generate(random);
+    let root = MasterKey::generate(random);
     Keyring::create(random, "cluster1", "node1", &root, NOW_MS)
 }
 
@@ -57,7 +57,7 @@ fn first(random: &SeededRandom) -> Keyring {
 #[ignore = "writes the vectors of the newest formats again"]
 fn write_the_vectors() {
     keyrings(&SeededRandom::new(11));
-    sealed(&SeededRandom::new(12));
+    encrypted(&SeededRandom::new(12));
     node_keys(&SeededRandom::new(13));
     shares(&SeededRandom::new(14));
     malformed(&SeededRandom::new(15));
@@ -77,7 +77,7 @@ fn keyrings(random: &SeededRandom) {
     keyring.begin_dek_rotation(random, u64::MAX, -1);
     keyring.set_autolock(false);
     to.keyring("autolock off, another rotation under way", &keyring);
-    let root = keyring.sealing_root();
+    let root = keyring.master_key();
     let kek = keyring.unlock_key();
     let cluster = "c".repeat(255);
     let node = "ä".repeat(127);
@@ -106,20 +106,20 @@ fn disk_keys(keyring: &Keyring) {
         .line("snapshot-id", hex(&[2; 16]))
         .line("snapshot-key", hex(snapshot.key()))
         .line("chunk", hex(b"chunk"))
-        .line("first-chunk", hex(&snapshot.seal_chunk(0, false, b"head", b"chunk")))
-        .line("last-chunk", hex(&snapshot.seal_chunk(258, true, b"head", b"chunk")));
+        .line("first-chunk", hex(&snapshot.encrypt_chunk(0, false, b"head", b"chunk")))
+        .line("last-chunk", hex(&snapshot.encrypt_chunk(258, true, b"head", b"chunk")));
     to.save("disk-keys.txt");
 }
 
-fn sealed(random: &SeededRandom) {
+fn encrypted(random: &SeededRandom) {
     let mut to = Writer::new("Sealed bytes of the replicated state.");
     let values = [("a password", b"hunter2".to_vec()), ("an empty value", Vec::new()), ("bytes", (0..=255).collect())];
     for (name, value) in values {
-        let root = SealingRoot::generate(random);
+        let root = MasterKey::generate(random);
         let key = UnlockKey::generate(random);
-        let context = SealContext { cluster: "cluster1", secret: "secret1", version: "version1" };
+        let context = ValueContext { cluster: "cluster1", secret: "secret1", version: "version1" };
         let value = SecretBytes::new(value);
-        let sealed = root.seal(random, &context, &value);
+        let encrypted = root.encrypt(random, &context, &value);
         let root_key = SecretBytes::new(vec![0x30; 138]);
         let join_secret = SecretBytes::new((0..16).collect());
         to.case(name)
@@ -128,25 +128,25 @@ fn sealed(random: &SeededRandom) {
             .line("secret", context.secret)
             .line("version", context.version)
             .line("value", hex(value.expose()))
-            .line("wrapped-key", hex(&sealed.wrapped_key))
-            .line("ciphertext", hex(&sealed.ciphertext))
-            .line("key-check", hex(&sealed.key_check))
-            .line("receipt-digest", hex(&sealed.receipt_digest))
-            .line("fingerprint", hex(&sealed.fingerprint))
+            .line("wrapped-key", hex(&encrypted.wrapped_key))
+            .line("ciphertext", hex(&encrypted.ciphertext))
+            .line("key-check", hex(&encrypted.key_check))
+            .line("receipt-digest", hex(&encrypted.receipt_digest))
+            .line("fingerprint", hex(&encrypted.fingerprint))
             .line("root-key", hex(root_key.expose()))
-            .line("sealed-root-key", hex(&root.seal_root_key(random, "cluster1", &root_key)))
+            .line("sealed-root-key", hex(&root.encrypt_root_key(random, "cluster1", &root_key)))
             .line("role", "worker")
             .line("join-secret", hex(join_secret.expose()))
-            .line("sealed-join-secret", hex(&root.seal_join_secret(random, "cluster1", "worker", &join_secret)))
+            .line("sealed-join-secret", hex(&root.encrypt_join_secret(random, "cluster1", "worker", &join_secret)))
             .line("kek-epoch", 3)
             .line("unlock-key", text(&key.text()))
-            .line("sealed-unlock-key", hex(&root.seal_unlock_key(random, "cluster1", 3, &key)));
+            .line("sealed-unlock-key", hex(&root.encrypt_unlock_key(random, "cluster1", 3, &key)));
     }
     to.save("sealed.txt");
 }
 
 fn node_key(to: &mut Writer, random: &SeededRandom, dek: &Dek, der: &SecretBytes) -> Vec<u8> {
-    let file = dek.seal_node_key(random, "cluster1", "node1", der);
+    let file = dek.encrypt_node_key(random, "cluster1", "node1", der);
     to.line("cluster", "cluster1")
         .line("node", "node1")
         .line("dek", dek_text(dek))
@@ -238,8 +238,8 @@ fn malformed(random: &SeededRandom) {
 
 fn malformed_node_keys(to: &mut Writer, random: &SeededRandom) {
     let dek = Dek::generate(random, 1, 0, NOW_MS);
-    let good = dek.seal_node_key(random, "cluster1", "node1", &SecretBytes::new(vec![0x30; 138]));
-    let of_another = dek.seal_node_key(random, "cluster1", "node2", &SecretBytes::new(vec![0x30; 138]));
+    let good = dek.encrypt_node_key(random, "cluster1", "node1", &SecretBytes::new(vec![0x30; 138]));
+    let of_another = dek.encrypt_node_key(random, "cluster1", "node2", &SecretBytes::new(vec![0x30; 138]));
     let with = |at: usize, byte: u8| {
         let mut damaged_copy = good.clone();
         damaged_copy[at] = byte;

@@ -1,10 +1,10 @@
 //! Tests keyrings and their files: round trips, damage, wrong owners, locking and DEK rotation.
 
-use wardroom_keys::{KEYRING_FORMAT, Keyring, KeyringError, KeyringFile, SealingRoot, SeededRandom, UnlockKey};
+use wardroom_keys::{KEYRING_FORMAT, Keyring, KeyringError, KeyringFile, MasterKey, SeededRandom, UnlockKey};
 
 fn keyring() -> Keyring {
     let random = SeededRandom::new(5);
-    Keyring::create(&random, "cluster1", "node1", &SealingRoot::generate(&random), 1_700_000_000_000)
+    Keyring::create(&random, "cluster1", "node1", &MasterKey::generate(&random), 1_700_000_000_000)
 }
 
 fn bytes_of(keyring: &Keyring) -> Vec<u8> {
@@ -25,7 +25,7 @@ fn a_stored_keyring_opens_with_the_same_keys() {
     let read = open(&bytes_of(&made)).expect("opens");
     assert_eq!(read.status(), made.status());
     assert_eq!(read.dek().check(), made.dek().check());
-    assert_eq!(read.sealing_root().check(), made.sealing_root().check());
+    assert_eq!(read.master_key().check(), made.master_key().check());
     assert!(read.unlock_key().equals(&made.unlock_key()));
     assert_eq!((read.cluster(), read.node(), read.created_at_ms()), ("cluster1", "node1", 1_700_000_000_000));
     assert_eq!(bytes_of(&read), bytes_of(&made));
@@ -35,10 +35,10 @@ fn a_stored_keyring_opens_with_the_same_keys() {
 fn a_new_manager_has_the_clusters_keys_and_its_own_dek() {
     let first = keyring();
     let random = SeededRandom::new(6);
-    let root = first.sealing_root();
+    let root = first.master_key();
     let kek = first.unlock_key();
     let joined = Keyring::join(&random, "cluster1", "node2", &root, &kek, 3, 9);
-    assert_eq!(joined.sealing_root().check(), root.check());
+    assert_eq!(joined.master_key().check(), root.check());
     assert!(joined.unlock_key().equals(&kek));
     assert_eq!((joined.status().kek_epoch, joined.created_at_ms()), (3, 9));
     assert_ne!(joined.dek().check(), first.dek().check());
@@ -93,7 +93,7 @@ fn only_the_new_unlock_key_opens_the_keyring() {
     let old = keyring.unlock_key();
     let new = UnlockKey::generate(&random);
     let deks = [1, 2].map(|epoch| keyring.dek_of(epoch).unwrap().check());
-    let root = keyring.sealing_root();
+    let root = keyring.master_key();
     keyring.rewrap(&random, &new, 2, true);
     let locked = bytes_of(&keyring);
     let unlock = |key| Keyring::unlock(KeyringFile::decode(&locked).unwrap(), key, "cluster1", "node1");
@@ -102,7 +102,7 @@ fn only_the_new_unlock_key_opens_the_keyring() {
     assert_eq!(read.status(), keyring.status());
     assert_eq!((read.status().kek_epoch, read.status().autolock), (2, true));
     assert_eq!([1, 2].map(|epoch| read.dek_of(epoch).unwrap().check()), deks);
-    assert_eq!(read.sealing_root().check(), root.check());
+    assert_eq!(read.master_key().check(), root.check());
     keyring.rewrap(&random, &new, 2, false);
     assert!(open(&bytes_of(&keyring)).is_ok());
 }
@@ -130,11 +130,11 @@ fn a_dek_rotation_keeps_both_keys_until_it_ends() {
 }
 
 #[test]
-fn two_keyrings_of_one_cluster_share_only_the_sealing_root() {
+fn two_keyrings_of_one_cluster_share_only_the_master_key() {
     let random = SeededRandom::new(7);
-    let root = SealingRoot::generate(&random);
+    let root = MasterKey::generate(&random);
     let a = Keyring::create(&random, "cluster1", "node1", &root, 0);
     let b = Keyring::create(&random, "cluster1", "node2", &root, 0);
-    assert_eq!(a.sealing_root().check(), b.sealing_root().check());
+    assert_eq!(a.master_key().check(), b.master_key().check());
     assert_ne!(a.dek().check(), b.dek().check());
 }

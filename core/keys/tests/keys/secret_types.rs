@@ -24,7 +24,7 @@ macro_rules! secret_types {
 
 secret_types!(
     wardroom_keys::SecretBytes,
-    wardroom_keys::SealingRoot,
+    wardroom_keys::MasterKey,
     wardroom_keys::Opened,
     wardroom_keys::UnlockKey,
     wardroom_keys::Dek,
@@ -40,7 +40,7 @@ secret_types!(
 #[test]
 fn secret_types_are_wiped_on_drop() {
     assert!(std::mem::needs_drop::<wardroom_keys::SecretBytes>());
-    assert!(std::mem::needs_drop::<wardroom_keys::SealingRoot>());
+    assert!(std::mem::needs_drop::<wardroom_keys::MasterKey>());
     assert!(std::mem::needs_drop::<wardroom_keys::UnlockKey>());
     assert!(std::mem::needs_drop::<wardroom_keys::Dek>());
     assert!(std::mem::needs_drop::<wardroom_keys::Keyring>());

@@ -6,7 +6,7 @@ use std::io;
 use std::sync::{Arc, Mutex};
 
 use crate::support::{purge, save, sized_entry, vote};
-use wardroom_keys::{Dek, KeyStore, Keyring, KeyringFile, SealingRoot, SecretBytes, SeededRandom, SharedKeyring};
+use wardroom_keys::{Dek, KeyStore, Keyring, KeyringFile, MasterKey, SecretBytes, SeededRandom, SharedKeyring};
 use wardroom_log::{Disk, DiskKeyring, Identity, Log, LogOptions, Record, RecoverError, Snapshots};
 use wardroom_log_testing::{Fault, MemDisk};
 
@@ -66,7 +66,7 @@ impl Machine {
         let disk = MemDisk::new();
         disk.keep_freed();
         let random = Arc::new(SeededRandom::new(11));
-        let root = SealingRoot::generate(&*random);
+        let root = MasterKey::generate(&*random);
         let keyring = Keyring::create(&*random, "cluster1", "node1", &root, 1);
         let mut machine = Self { disk, random, wraps: Arc::default(), acknowledged: BTreeMap::new(), vote: 0 };
         machine.store().save_keyring(&keyring.encode()).unwrap();

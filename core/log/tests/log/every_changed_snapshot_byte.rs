@@ -9,7 +9,7 @@ use wardroom_log::{SnapshotError, Snapshots};
 use wardroom_log_testing::MemDisk;
 
 const CHUNK: usize = 4 << 10;
-const SEALED: usize = CHUNK + 16;
+const ENCRYPTED: usize = CHUNK + 16;
 const HEADER: usize = 38 + 9 + 6;
 /// The size of the data.
 const TRAILER: usize = 8;
@@ -80,7 +80,7 @@ fn every_flipped_bit_and_every_truncation_is_refused() {
     for end in 0..good.len() {
         assert_eq!(refused(&machine, good[..end].to_vec(), end), (1, 0));
     }
-    for more in [1, 16, 17, CHUNK, SEALED] {
+    for more in [1, 16, 17, CHUNK, ENCRYPTED] {
         refused(&machine, [good.clone(), vec![0; more]].concat(), more);
     }
 }
@@ -88,15 +88,16 @@ fn every_flipped_bit_and_every_truncation_is_refused() {
 #[test]
 fn a_flipped_bit_is_refused_with_the_number_of_its_chunk() {
     let (machine, [good]) = saved([2 * CHUNK + 9]);
-    let chunk_of = |byte: usize| u32::try_from(byte.saturating_sub(HEADER) / SEALED).unwrap();
-    let near_a_seam = |byte: usize| byte < HEADER + 40 || (byte - HEADER + 20) % SEALED < 40 || byte + 70 > good.len();
+    let chunk_of = |byte: usize| u32::try_from(byte.saturating_sub(HEADER) / ENCRYPTED).unwrap();
+    let near_a_seam =
+        |byte: usize| byte < HEADER + 40 || (byte - HEADER + 20) % ENCRYPTED < 40 || byte + 70 > good.len();
     let bits = (0..good.len() * 8).filter(|bit| near_a_seam(bit / 8) || bit % 311 == 0);
     each(bits, |bit| {
         assert_eq!(refused(&machine, flipped(&good, bit), bit), (1, chunk_of(bit / 8)));
     });
     for end in (0..good.len()).filter(|end| near_a_seam(*end) || end % 61 == 0) {
         // The nonce marks the last chunk, so an earlier chunk is not accepted as the last one.
-        let chunk = chunk_of(end.max(1) - usize::from((end.max(HEADER) - HEADER).is_multiple_of(SEALED)));
+        let chunk = chunk_of(end.max(1) - usize::from((end.max(HEADER) - HEADER).is_multiple_of(ENCRYPTED)));
         assert_eq!(refused(&machine, good[..end].to_vec(), end), (1, chunk));
     }
 }
@@ -105,8 +106,8 @@ fn a_flipped_bit_is_refused_with_the_number_of_its_chunk() {
 fn moved_repeated_and_missing_chunks_are_refused() {
     let (machine, [good]) = saved([4 * CHUNK - 24 - TRAILER]); // four full chunks, so that they can be exchanged
     let (header, body) = good.split_at(HEADER);
-    let chunks: Vec<&[u8]> = body.chunks(SEALED).collect();
-    assert!(chunks.len() == 4 && chunks.iter().all(|chunk| chunk.len() == SEALED));
+    let chunks: Vec<&[u8]> = body.chunks(ENCRYPTED).collect();
+    assert!(chunks.len() == 4 && chunks.iter().all(|chunk| chunk.len() == ENCRYPTED));
     let with = |order: &[usize]| {
         let body = order.iter().flat_map(|at| chunks[*at].iter().copied());
         header.iter().copied().chain(body).collect::<Vec<u8>>()

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::support::{entries, entry, purge, save, sized_entry, vote};
-use wardroom_keys::{Keyring, KeyringFile, MemKeyStore, SealingRoot, SeededRandom, SharedKeyring};
+use wardroom_keys::{Keyring, KeyringFile, MasterKey, MemKeyStore, SeededRandom, SharedKeyring};
 use wardroom_log::{Disk, Identity, Log, LogOptions, RealDisk, Record, Snapshots};
 use wardroom_log_testing::MemDisk;
 
@@ -97,7 +97,7 @@ fn write_newest() {
     let _ = fs::remove_dir_all(&root); // the folder may not exist yet
     let disk: Arc<dyn Disk> = Arc::new(RealDisk::new(&root).unwrap());
     let random = Arc::new(SeededRandom::new(2));
-    let keyring = Keyring::create(&*random, "cluster1", "node1", &SealingRoot::generate(&*random), 1);
+    let keyring = Keyring::create(&*random, "cluster1", "node1", &MasterKey::generate(&*random), 1);
     let store = Arc::new(MemKeyStore::default());
     let keyring = Arc::new(SharedKeyring::new(keyring, Arc::clone(&store) as _));
     let mut log = open(&disk, &keyring, &random);

@@ -65,10 +65,10 @@ fn check_names(member: Member<'_>, request: RequestRef<'_>) -> Result<(), Stop> 
             secret(member, "steer the rotation of", reference)?;
         }
         RequestRef::ConfirmErasure(request) => {
-            for id in &request.holdings {
+            for id in &request.file_records {
                 // The id is `node/task/secret/version/target`, and the secret may have been removed.
                 let secret = id.split('/').nth(2).unwrap_or_default();
-                let copy = member.state.open_copies().find(|(key, _)| key.secret.as_str() == secret);
+                let copy = member.state.unconfirmed_copies().find(|(key, _)| key.secret.as_str() == secret);
                 member.check_secret("confirm the erasure of", copy.map_or(secret, |(_, copy)| &copy.secret_name))?;
             }
         }

@@ -21,7 +21,7 @@
 mod encryption;
 
 use wardroom_ca::{JoinToken, Root};
-use wardroom_keys::{SealContext, SealingRoot, SecretBytes, pem};
+use wardroom_keys::{MasterKey, SecretBytes, ValueContext, pem};
 use wardroom_state::model::cluster::Cluster;
 use wardroom_state::model::node::Role;
 use wardroom_state::model::secret::{Secret, Version};
@@ -33,7 +33,7 @@ pub struct Content<'a> {
     pub cluster_id: &'a str,
     pub created_at_ms: i64,
     pub state: &'a State,
-    pub sealing_root: &'a SecretBytes,
+    pub master_key: &'a SecretBytes,
 }
 
 pub struct Opened {
@@ -41,20 +41,21 @@ pub struct Opened {
     pub index: u64,
     pub created_at_ms: i64,
     pub state: State,
-    pub sealing_root: SecretBytes,
+    pub master_key: SecretBytes,
 }
 
 impl Opened {
     /// Decrypts the current value of each secret, one at a time. Configs and the logins of sources have their prefix.
     pub fn current_values(&self) -> impl Iterator<Item = Result<(&str, SecretBytes), BackupError>> {
-        let root = SealingRoot::from_bytes(&self.sealing_root);
+        let root = MasterKey::from_bytes(&self.master_key);
         self.state.secrets().values().filter_map(move |secret| {
             let version = secret.versions.get(&secret.current?)?;
-            let sealed = version.sealed.as_ref()?;
+            let encrypted = version.encrypted.as_ref()?;
             let context =
-                SealContext { cluster: &self.cluster_id, secret: secret.id.as_str(), version: version.id.as_str() };
-            let opened =
-                root.as_ref().and_then(|root| root.open(&context, sealed.wrapped_key(), sealed.ciphertext()).ok());
+                ValueContext { cluster: &self.cluster_id, secret: secret.id.as_str(), version: version.id.as_str() };
+            let opened = root
+                .as_ref()
+                .and_then(|root| root.open(&context, encrypted.wrapped_key(), encrypted.ciphertext()).ok());
             Some(opened.map(|opened| (secret.name.as_str(), opened.value)).ok_or(BackupError::Damaged))
         })
     }
@@ -122,7 +123,7 @@ pub fn write(content: &Content<'_>, lock: BackupEncryption, out: impl std::io::W
 mod tests;
 
 const MAGIC: &[u8; 8] = b"WARDBKUP";
-pub(super) const SEALING_ROOT_BYTES: usize = 32;
+pub(super) const MASTER_KEY_BYTES: usize = 32;
 
 fn format_for(state: &State) -> u8 {
     if state.format() < 5 { 1 } else { 2 }
@@ -131,11 +132,11 @@ fn format_for(state: &State) -> u8 {
 pub(super) fn encode(content: &Content<'_>) -> SecretBytes {
     let state = content.state.encode();
     // Allocate the full size at once, so that no partial copy of the key stays in memory.
-    let frame = MAGIC.len() + 1 + SEALING_ROOT_BYTES + 8 + 8 + 2 + content.cluster_id.len() + 8 + 32;
+    let frame = MAGIC.len() + 1 + MASTER_KEY_BYTES + 8 + 8 + 2 + content.cluster_id.len() + 8 + 32;
     let mut bytes = Vec::with_capacity(frame + state.len());
     bytes.extend_from_slice(MAGIC);
     bytes.push(format_for(content.state));
-    bytes.extend_from_slice(content.sealing_root.expose());
+    bytes.extend_from_slice(content.master_key.expose());
     bytes.extend_from_slice(&content.state.index().to_le_bytes());
     bytes.extend_from_slice(&content.created_at_ms.to_le_bytes());
     let length = u16::try_from(content.cluster_id.len()).expect("cluster ids have 25 characters");
@@ -156,7 +157,7 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Opened, BackupError> {
     if !matches!(format, 1 | 2) {
         return Err(BackupError::Format(format));
     }
-    let sealing_root = SecretBytes::new(rest.take(SEALING_ROOT_BYTES)?.to_vec());
+    let master_key = SecretBytes::new(rest.take(MASTER_KEY_BYTES)?.to_vec());
     let index = u64::from_le_bytes(rest.array()?);
     let created_at_ms = i64::from_le_bytes(rest.array()?);
     let length = u16::from_le_bytes(rest.array()?);
@@ -169,7 +170,7 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Opened, BackupError> {
     if !is_same || !rest.0.is_empty() || state.index() != index {
         return Err(BackupError::Damaged);
     }
-    Ok(Opened { cluster_id, index, created_at_ms, state, sealing_root })
+    Ok(Opened { cluster_id, index, created_at_ms, state, master_key })
 }
 
 struct Reader<'a>(&'a [u8]);
@@ -191,12 +192,12 @@ const NAMED: usize = 5;
 
 pub(super) fn check(opened: &Opened) -> Result<(), BackupError> {
     let broken = |text: &str| BackupError::Broken(text.to_owned());
-    let root = SealingRoot::from_bytes(&opened.sealing_root).ok_or(BackupError::Damaged)?;
+    let root = MasterKey::from_bytes(&opened.master_key).ok_or(BackupError::Damaged)?;
     let cluster = opened.state.cluster().ok_or_else(|| broken("it contains no cluster"))?;
     if cluster.id.as_str() != opened.cluster_id {
         return Err(broken("its state belongs to another cluster"));
     }
-    if root.check() != cluster.sealing_root_check {
+    if root.check() != cluster.master_key_check {
         return Err(broken("its key does not belong to its state"));
     }
     let mut problems = opened.state.check();
@@ -213,8 +214,8 @@ pub(super) fn check(opened: &Opened) -> Result<(), BackupError> {
     Err(BackupError::Broken(problems.join("; ") + &rest))
 }
 
-fn root_problem(root: &SealingRoot, cluster: &Cluster) -> Option<String> {
-    let key = match root.open_root_key(cluster.id.as_str(), &cluster.sealed_root_key) {
+fn root_problem(root: &MasterKey, cluster: &Cluster) -> Option<String> {
+    let key = match root.decrypt_root_key(cluster.id.as_str(), &cluster.encrypted_root_key) {
         Ok(key) => key,
         Err(error) => return Some(error.to_string()),
     };
@@ -222,12 +223,12 @@ fn root_problem(root: &SealingRoot, cluster: &Cluster) -> Option<String> {
 }
 
 /// Checks a join token. A token that was never created is not a problem.
-fn token_problem(root: &SealingRoot, cluster: &Cluster, role: Role) -> Option<String> {
+fn token_problem(root: &MasterKey, cluster: &Cluster, role: Role) -> Option<String> {
     let kept = cluster.token(role);
-    if kept.sealed_secret.is_empty() {
+    if kept.encrypted_secret.is_empty() {
         return None;
     }
-    let secret = match root.open_join_secret(cluster.id.as_str(), role.as_str(), &kept.sealed_secret) {
+    let secret = match root.decrypt_join_secret(cluster.id.as_str(), role.as_str(), &kept.encrypted_secret) {
         Ok(secret) => secret,
         Err(error) => return Some(error.to_string()),
     };
@@ -242,11 +243,11 @@ fn values(state: &State) -> impl Iterator<Item = (&Secret, &Version)> {
     secrets.flat_map(|secret| secret.versions.values().map(move |version| (secret, version)))
 }
 
-fn value_problem(root: &SealingRoot, cluster: &Cluster, secret: &Secret, version: &Version) -> Option<String> {
-    let sealed = version.sealed.as_ref()?;
+fn value_problem(root: &MasterKey, cluster: &Cluster, secret: &Secret, version: &Version) -> Option<String> {
+    let encrypted = version.encrypted.as_ref()?;
     let context =
-        SealContext { cluster: cluster.id.as_str(), secret: secret.id.as_str(), version: version.id.as_str() };
+        ValueContext { cluster: cluster.id.as_str(), secret: secret.id.as_str(), version: version.id.as_str() };
     // The decrypted value is wiped at once.
-    let opened = root.open(&context, sealed.wrapped_key(), sealed.ciphertext());
+    let opened = root.open(&context, encrypted.wrapped_key(), encrypted.ciphertext());
     opened.is_err().then(|| format!("the value of {} cannot be decrypted", version.name))
 }

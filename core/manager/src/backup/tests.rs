@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 
 use age::secrecy::ExposeSecret;
 use wardroom_ca::{JoinToken, Root, SystemClock};
-use wardroom_keys::{Random, SealContext, SealingRoot, SeededRandom};
+use wardroom_keys::{MasterKey, Random, SeededRandom, ValueContext};
 use wardroom_state::command::{Actor, Command, CreateSecret, NewVersion, Proposal};
 use wardroom_state::model::cluster::{Cluster, JoinToken as Kept};
 use wardroom_state::model::ids::{ClusterId, NodeId, SecretId, VersionId};
 use wardroom_state::model::node::{Availability, Certificate, Node, NodeState, Role};
-use wardroom_state::model::secret::{SealedValue, Template};
+use wardroom_state::model::secret::{EncryptedValue, Template};
 
 use super::*;
 
@@ -30,12 +30,12 @@ fn apply(state: &mut State, command: Command) {
 }
 
 /// A cluster with one secret, encrypted with `root`.
-fn state(root: &SealingRoot) -> State {
+fn state(root: &MasterKey) -> State {
     let authority = Root::create(CLUSTER, &SystemClock, &random()).unwrap();
     let token = |role: &str, random: &dyn Random| {
         let token = JoinToken::create(authority.certificate_der(), random);
         Kept {
-            sealed_secret: root.seal_join_secret(random, CLUSTER, role, token.secret()),
+            encrypted_secret: root.encrypt_join_secret(random, CLUSTER, role, token.secret()),
             digest: token.digest(),
             ..Kept::default()
         }
@@ -48,12 +48,12 @@ fn state(root: &SealingRoot) -> State {
         root_fingerprint: authority.fingerprint().to_owned(),
         root_key_id: authority.key_id().to_owned(),
         root_not_after_ms: i64::MAX,
-        sealed_root_key: root.seal_root_key(&random(), CLUSTER, authority.key_der()),
+        encrypted_root_key: root.encrypt_root_key(&random(), CLUSTER, authority.key_der()),
         retiring: Vec::new(),
-        certificate_life_ms: 90 * 24 * 3_600_000,
+        certificate_lifetime_ms: 90 * 24 * 3_600_000,
         worker_token: token("worker", &random().derive("worker")),
         manager_token: token("manager", &random().derive("manager")),
-        sealing_root_check: root.check(),
+        master_key_check: root.check(),
         autolock: false,
         heartbeat_ms: 5_000,
         task_history: 5,
@@ -89,9 +89,9 @@ fn manager() -> Node {
     }
 }
 
-fn secret(root: &SealingRoot) -> Command {
-    let context = SealContext { cluster: CLUSTER, secret: "s1", version: "v1" };
-    let sealed = root.seal(&random(), &context, &SecretBytes::new(CANARY.to_vec()));
+fn secret(root: &MasterKey) -> Command {
+    let context = ValueContext { cluster: CLUSTER, secret: "s1", version: "v1" };
+    let encrypted = root.encrypt(&random(), &context, &SecretBytes::new(CANARY.to_vec()));
     Command::CreateSecret(CreateSecret {
         id: SecretId::new("s1"),
         name: "db".into(),
@@ -102,15 +102,15 @@ fn secret(root: &SealingRoot) -> Command {
         version: NewVersion {
             id: VersionId::new("v1"),
             size: 13,
-            sealed: SealedValue::new(&sealed.wrapped_key, &sealed.ciphertext, sealed.key_check),
-            receipt_digest: sealed.receipt_digest,
-            fingerprint: sealed.fingerprint,
+            encrypted: EncryptedValue::new(&encrypted.wrapped_key, &encrypted.ciphertext, encrypted.key_check),
+            receipt_digest: encrypted.receipt_digest,
+            fingerprint: encrypted.fingerprint,
         },
     })
 }
 
-fn made(state: &State, root: &SealingRoot, lock: BackupEncryption) -> Vec<u8> {
-    let content = Content { cluster_id: CLUSTER, created_at_ms: 5, state, sealing_root: &root.danger_expose() };
+fn made(state: &State, root: &MasterKey, lock: BackupEncryption) -> Vec<u8> {
+    let content = Content { cluster_id: CLUSTER, created_at_ms: 5, state, master_key: &root.danger_expose() };
     let mut file = Vec::new();
     write(&content, lock, &mut file).unwrap();
     file
@@ -138,7 +138,7 @@ fn refusal(file: &[u8], key: &BackupKey) -> BackupError {
 
 #[test]
 fn each_recipient_can_read_the_whole_backup_alone() {
-    let root = SealingRoot::generate(&random());
+    let root = MasterKey::generate(&random());
     let state = state(&root);
     let (one, mut recipients) = identity();
     let (two, more) = identity();
@@ -148,7 +148,7 @@ fn each_recipient_can_read_the_whole_backup_alone() {
         let opened = open(&file, &key_of(holder)).unwrap();
         assert_eq!(opened.state, state);
         assert_eq!((opened.cluster_id.as_str(), opened.index, opened.created_at_ms), (CLUSTER, 2, 5));
-        assert!(opened.sealing_root.equals(root.danger_expose().expose()));
+        assert!(opened.master_key.equals(root.danger_expose().expose()));
     }
     assert!(matches!(refusal(&file, &key_of(&identity().0)), BackupError::WrongKey));
     assert!(matches!(refusal(&file, &passphrase(PASSPHRASE)), BackupError::WantsIdentity));
@@ -159,7 +159,7 @@ fn each_recipient_can_read_the_whole_backup_alone() {
 
 #[test]
 fn a_backup_with_a_passphrase_opens_with_that_passphrase_only() {
-    let root = SealingRoot::generate(&random());
+    let root = MasterKey::generate(&random());
     let state = state(&root);
     let began = std::time::Instant::now();
     let lock = BackupEncryption::to_passphrase(&SecretBytes::new(PASSPHRASE.to_vec())).unwrap();
@@ -172,7 +172,7 @@ fn a_backup_with_a_passphrase_opens_with_that_passphrase_only() {
 
 #[test]
 fn a_passphrase_that_was_stored_with_a_byte_order_mark_works_without_it() {
-    let root = SealingRoot::generate(&random());
+    let root = MasterKey::generate(&random());
     let state = state(&root);
     let marked = SecretBytes::new([b"\xef\xbb\xbf", PASSPHRASE].concat());
     let file = made(&state, &root, BackupEncryption::to_passphrase(&marked).unwrap());
@@ -193,7 +193,7 @@ fn invalid_keys_are_refused_with_a_clear_error() {
     assert!(matches!(short, Some(BackupError::PassphraseShort)));
     let binary = BackupEncryption::to_passphrase(&SecretBytes::new(vec![0xff; 20])).err();
     assert!(matches!(binary, Some(BackupError::PassphraseText)));
-    let root = SealingRoot::generate(&random());
+    let root = MasterKey::generate(&random());
     let file = made(&state(&root), &root, BackupEncryption::to_recipients(&identity().1).unwrap());
     for text in ["", "# nothing\n", "age1abc", "AGE-SECRET-KEY-1QQQQ"] {
         let key = BackupKey::Identity(SecretBytes::new(text.as_bytes().to_vec()));
@@ -203,9 +203,9 @@ fn invalid_keys_are_refused_with_a_clear_error() {
 
 #[test]
 fn a_key_of_another_state_is_detected() {
-    let root = SealingRoot::generate(&random());
+    let root = MasterKey::generate(&random());
     let (holder, recipients) = identity();
-    let other = SealingRoot::generate(&SeededRandom::new(8));
+    let other = MasterKey::generate(&SeededRandom::new(8));
     let mixed = made(&state(&root), &other, BackupEncryption::to_recipients(&recipients).unwrap());
     let text = refusal(&mixed, &key_of(&holder)).to_string();
     assert!(text.contains("its key does not belong to its state"), "{text}");
@@ -215,9 +215,9 @@ fn a_key_of_another_state_is_detected() {
 
 #[test]
 fn a_value_that_cannot_be_decrypted_is_named() {
-    let root = SealingRoot::generate(&random());
+    let root = MasterKey::generate(&random());
     let mut state = state(&root);
-    let other = SealingRoot::generate(&SeededRandom::new(8));
+    let other = MasterKey::generate(&SeededRandom::new(8));
     let Command::CreateSecret(CreateSecret { mut version, labels, .. }) = secret(&other) else {
         unreachable!("a creation")
     };
@@ -243,7 +243,7 @@ fn a_value_that_cannot_be_decrypted_is_named() {
 
 #[test]
 fn every_truncation_is_detected() {
-    let root = SealingRoot::generate(&random());
+    let root = MasterKey::generate(&random());
     let (holder, recipients) = identity();
     let file = made(&state(&root), &root, BackupEncryption::to_recipients(&recipients).unwrap());
     let key = key_of(&holder);
@@ -275,10 +275,10 @@ fn any_content_is_read_or_refused() {
 
 #[test]
 fn the_digest_is_checked_unless_it_is_of_another_kind() {
-    let root = SealingRoot::generate(&random());
+    let root = MasterKey::generate(&random());
     let mut state = state(&root);
     let opens_with_another_digest = |state: &State, format: u8| {
-        let content = Content { cluster_id: CLUSTER, created_at_ms: 5, state, sealing_root: &root.danger_expose() };
+        let content = Content { cluster_id: CLUSTER, created_at_ms: 5, state, master_key: &root.danger_expose() };
         let mut bytes = encode(&content).expose().to_vec();
         assert_eq!((bytes[MAGIC.len()], &decode(&bytes).unwrap().state), (format_for(state), state));
         bytes[MAGIC.len()] = format;
@@ -292,7 +292,7 @@ fn the_digest_is_checked_unless_it_is_of_another_kind() {
 
 #[test]
 fn any_damage_is_detected() {
-    let root = SealingRoot::generate(&random());
+    let root = MasterKey::generate(&random());
     let (holder, recipients) = identity();
     let file = made(&state(&root), &root, BackupEncryption::to_recipients(&recipients).unwrap());
     let random = random();

@@ -32,7 +32,7 @@ impl SourceStatuses {
     pub(crate) fn note_check(&self, source: &str, check: SourceCheck) {
         self.edit(source, |status| {
             if check.error.is_empty() {
-                status.login_error.clear();
+                status.credentials_error.clear();
             }
             if let Some(last) = status.checks.last_mut() {
                 if last.error.is_empty() == check.error.is_empty() && check.at_ms - last.at_ms < SAME_CHECK_MS {
@@ -50,8 +50,8 @@ impl SourceStatuses {
     /// Records when the login ends, or why it could not be renewed.
     pub(crate) fn note_login(&self, source: &str, ends_at_ms: i64, error: String) {
         self.edit(source, |status| {
-            status.login_ends_at_ms = ends_at_ms;
-            status.login_error = error;
+            status.credentials_expire_at_ms = ends_at_ms;
+            status.credentials_error = error;
         });
     }
 
@@ -101,9 +101,9 @@ mod tests {
         let statuses = SourceStatuses::default();
         statuses.note_login("vault", 0, "refused".to_owned());
         check(&statuses, 0, "refused");
-        assert_eq!(statuses.all()[0].login_error, "refused");
+        assert_eq!(statuses.all()[0].credentials_error, "refused");
         check(&statuses, 1, "");
-        assert_eq!(statuses.all()[0].login_error, "");
+        assert_eq!(statuses.all()[0].credentials_error, "");
         statuses.keep(&[]);
         assert_eq!(statuses.all(), []);
     }

@@ -220,18 +220,18 @@ where
 /// cluster's sealing root in addition to TLS, because TLS and gRPC buffers on both ends may keep plain text for a long
 /// time.
 fn encrypt_plaintext(context: &Context, message: &mut impl Plaintext) {
-    let root = context.keyring.sealing_root();
+    let root = context.keyring.master_key();
     for secret in message.plaintext() {
         let plain = SecretBytes::new(std::mem::take(secret));
-        *secret = root.seal_forwarded(&*context.random, &context.config.cluster_id, &plain);
+        *secret = root.encrypt_forwarded(&*context.random, &context.config.cluster_id, &plain);
     }
 }
 
 /// Decrypts what another manager has encrypted with [`encrypt_plaintext`].
 pub(super) fn decrypt_plaintext(context: &Context, message: &mut impl Plaintext) -> Result<(), Failure> {
-    let root = context.keyring.sealing_root();
+    let root = context.keyring.master_key();
     for secret in message.plaintext() {
-        let opened = root.open_forwarded(&context.config.cluster_id, secret);
+        let opened = root.decrypt_forwarded(&context.config.cluster_id, secret);
         let opened = opened.map_err(|error| Failure::invalid(error.to_string()))?;
         *secret = opened.expose().to_vec();
     }

@@ -6,7 +6,7 @@ use wardroom_ca::{IssueError, IssueRequest, Role, Root};
 use wardroom_state::State;
 use wardroom_state::model::cluster::Cluster;
 use wardroom_state::model::node::{Certificate, Node, Role as NodeRole};
-use wardroom_state::validate::CERTIFICATE_LIFE_MIN_MS;
+use wardroom_state::validate::CERTIFICATE_LIFETIME_MIN_MS;
 
 use crate::context::Context;
 use crate::net::trust;
@@ -24,8 +24,8 @@ pub(super) struct Issuer {
 impl Issuer {
     pub(super) fn of(context: &Context) -> Result<Self, Failure> {
         let cluster = cluster(context)?;
-        let root = root_ca::open(&context.keyring.sealing_root(), &cluster).map_err(|error| match error {
-            RootError::Sealed(_) => Failure::precondition(error.to_string()),
+        let root = root_ca::open(&context.keyring.master_key(), &cluster).map_err(|error| match error {
+            RootError::Encrypted(_) => Failure::precondition(error.to_string()),
             RootError::Parts(error) => refused(&error),
         })?;
         Ok(Self { cluster, root, now_ms: context.clock.now_ms(), state_index: context.replica.index() })
@@ -40,9 +40,9 @@ impl Issuer {
         role: Role,
         life: Option<Duration>,
     ) -> Result<(String, Certificate), Failure> {
-        let life = life.unwrap_or(Duration::from_millis(self.cluster.certificate_life_ms));
+        let life = life.unwrap_or(Duration::from_millis(self.cluster.certificate_lifetime_ms));
         // Certificates last at least an hour, so a shorter one begins earlier.
-        let lifetime = life.max(Duration::from_millis(CERTIFICATE_LIFE_MIN_MS));
+        let lifetime = life.max(Duration::from_millis(CERTIFICATE_LIFETIME_MIN_MS));
         let earlier_ms = u64::try_from(lifetime.saturating_sub(life).as_millis()).unwrap_or(0);
         let now_ms = self.now_ms.saturating_sub_unsigned(earlier_ms);
         let request = IssueRequest { node_id: id, role, lifetime, now_ms };

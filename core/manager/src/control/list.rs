@@ -8,7 +8,7 @@ use std::ops::Bound;
 
 use v1::object::Kind as Body;
 use wardroom_api::{EncodedList, v1};
-use wardroom_state::model::holding::HoldingKey;
+use wardroom_state::model::file_record::FileRecordKey;
 use wardroom_state::model::ids::{NodeId, RotationId, SecretId, TaskId};
 use wardroom_state::refusal::{Noun, Refusal};
 use wardroom_state::{Objects, State};
@@ -106,9 +106,9 @@ fn page(
         v1::Kind::Rotation => {
             Box::new(later(state.rotations(), &RotationId::new(after)).map(|(_, found)| wire::rotation(state, found)))
         }
-        v1::Kind::Holding => {
-            let after = holding_key(after).ok_or_else(|| Failure::invalid("invalid page cursor for holdings"))?;
-            Box::new(later(state.holdings(), &after).map(|(key, found)| wire::holding(state, key, found)))
+        v1::Kind::FileRecord => {
+            let after = file_record_key(after).ok_or_else(|| Failure::invalid("invalid page cursor for holdings"))?;
+            Box::new(later(state.file_records(), &after).map(|(key, found)| wire::file_record(state, key, found)))
         }
         v1::Kind::Cluster | v1::Kind::Monitoring | v1::Kind::Teams | v1::Kind::Audit | v1::Kind::Unspecified => {
             wire::objects(state, kind, 0)
@@ -141,12 +141,12 @@ fn place(object: &v1::Object) -> String {
 }
 
 /// The key of the holding with this id, `node/task/secret/version/target`. An empty text is before all holdings.
-pub(super) fn holding_key(id: &str) -> Option<HoldingKey> {
+pub(super) fn file_record_key(id: &str) -> Option<FileRecordKey> {
     let mut parts = if id.is_empty() { "///0/" } else { id }.splitn(5, '/');
     let node = NodeId::new(parts.next()?);
     let task = TaskId::new(parts.next()?);
     let secret = SecretId::new(parts.next()?);
-    Some(HoldingKey { node, task, secret, version: parts.next()?.parse().ok()?, target: parts.next()?.to_owned() })
+    Some(FileRecordKey { node, task, secret, version: parts.next()?.parse().ok()?, target: parts.next()?.to_owned() })
 }
 
 /// Resolves each reference to one object. Lists each object once, in the order of the references.
@@ -168,7 +168,7 @@ fn referenced(state: &State, kind: v1::Kind, references: &[String]) -> Result<Ve
             v1::Kind::Cluster
             | v1::Kind::Monitoring
             | v1::Kind::Teams
-            | v1::Kind::Holding
+            | v1::Kind::FileRecord
             | v1::Kind::Audit
             | v1::Kind::Unspecified => {
                 return Err(Failure::invalid("objects of this kind have no names; list them all"));
@@ -210,7 +210,9 @@ impl ListFilter {
                     && is(&self.node, &task.node_id)
                     && self.secret.as_ref().is_none_or(uses)
             }
-            Some(Body::Holding(holding)) => is(&self.secret, &holding.secret_id) && is(&self.node, &holding.node_id),
+            Some(Body::FileRecord(file_record)) => {
+                is(&self.secret, &file_record.secret_id) && is(&self.node, &file_record.node_id)
+            }
             Some(Body::Audit(record)) => {
                 self.audit.takes(record, |id| Some(state.nodes().get(&NodeId::new(id))?.hostname.as_str()))
             }
@@ -255,7 +257,7 @@ mod tests {
             Body::Service(service) => service.spec.unwrap().name,
             Body::Node(node) => node.hostname,
             Body::Task(task) => task.name,
-            Body::Holding(holding) => format!("{} {}", holding.secret_name, holding.task_name),
+            Body::FileRecord(file_record) => format!("{} {}", file_record.secret_name, file_record.task_name),
             other => panic!("{other:?}"),
         }
     }
@@ -283,12 +285,12 @@ mod tests {
     }
 
     #[test]
-    fn tasks_and_holdings_can_be_filtered() {
+    fn tasks_and_file_records_can_be_filtered() {
         let cluster = cluster();
         let tasks = names(&cluster, &v1::ListRequest { service: "web".into(), ..of(v1::Kind::Task) });
         assert_eq!(tasks, Ok(vec!["web.1".into(), "web.2".into()]));
-        let holdings = names(&cluster, &v1::ListRequest { secret: "beta".into(), ..of(v1::Kind::Holding) });
-        assert_eq!(holdings, Ok(vec!["beta db.1".into()]));
+        let file_records = names(&cluster, &v1::ListRequest { secret: "beta".into(), ..of(v1::Kind::FileRecord) });
+        assert_eq!(file_records, Ok(vec!["beta db.1".into()]));
         let on_node =
             names(&cluster, &v1::ListRequest { node: "w1".into(), service: "web".into(), ..of(v1::Kind::Task) });
         assert_eq!(on_node.unwrap().len(), 1);
@@ -303,7 +305,7 @@ mod tests {
 
     #[test]
     fn pages_have_every_object_once_while_others_change() {
-        for kind in [v1::Kind::Secret, v1::Kind::Service, v1::Kind::Node, v1::Kind::Task, v1::Kind::Holding] {
+        for kind in [v1::Kind::Secret, v1::Kind::Service, v1::Kind::Node, v1::Kind::Task, v1::Kind::FileRecord] {
             let mut cluster = cluster();
             let mut all = names(&cluster, &of(kind)).unwrap();
             let mut after = String::new();
@@ -351,7 +353,7 @@ mod tests {
         use wardroom_api::v1::watch_message::Body::Snapshot;
 
         let mut snapshot = v1::Snapshot::default();
-        let facts = [v1::Kind::Rotation, v1::Kind::Holding];
+        let facts = [v1::Kind::Rotation, v1::Kind::FileRecord];
         for kind in [v1::Kind::Node, v1::Kind::Secret, v1::Kind::Service, v1::Kind::Task].into_iter().chain(facts) {
             let answer = list(&cluster.state, &v1::ListRequest { summary, ..of(kind) }, now_ms).unwrap();
             snapshot.objects.extend(answer.objects);

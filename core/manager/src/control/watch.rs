@@ -166,7 +166,7 @@ impl Kinds {
             v1::Kind::Service,
             v1::Kind::Task,
             v1::Kind::Rotation,
-            v1::Kind::Holding,
+            v1::Kind::FileRecord,
             v1::Kind::Monitoring,
             v1::Kind::Teams,
             v1::Kind::Audit,

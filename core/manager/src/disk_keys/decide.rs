@@ -2,7 +2,7 @@
 
 use wardroom_keys::KeyStatus;
 use wardroom_state::State;
-use wardroom_state::model::keys::SealedUnlockKey;
+use wardroom_state::model::keys::EncryptedUnlockKey;
 
 /// Age at which a DEK is replaced, in milliseconds: 90 days.
 const DEK_AGE_MS: i64 = 90 * 86_400_000;
@@ -41,7 +41,7 @@ pub(super) struct KeyringTarget {
     /// Whether autolock is on, so that the unlock key must not be on the disk.
     pub(super) locks: bool,
     /// The new unlock key, encrypted. `None` keeps the current one.
-    pub(super) sealed: Option<SealedUnlockKey>,
+    pub(super) encrypted: Option<EncryptedUnlockKey>,
 }
 
 /// `records` is the number of records written with the current DEK.
@@ -75,10 +75,10 @@ pub(crate) fn due_ms(keys: &KeyStatus) -> i64 {
 /// leader with a newer state. A new unlock key that no operator has confirmed is not used, because otherwise nobody
 /// might be able to open the disk.
 fn rewrap(state: &State, keys: &KeyStatus) -> Option<KeyringTarget> {
-    let (epoch, sealed) = state.keys().kept_unlock_key();
+    let (epoch, encrypted) = state.keys().kept_unlock_key();
     let locks = state.disks_need_unlock_key();
     if keys.kek_epoch > epoch || (keys.kek_epoch == epoch && keys.autolock == locks) {
         return None;
     }
-    Some(KeyringTarget { epoch, locks, sealed: sealed.filter(|_| keys.kek_epoch < epoch).cloned() })
+    Some(KeyringTarget { epoch, locks, encrypted: encrypted.filter(|_| keys.kek_epoch < epoch).cloned() })
 }

@@ -25,7 +25,8 @@ fn keys() -> KeyStatus {
 }
 
 fn lock(epoch: u32) -> Command {
-    let key = NewUnlockKey { epoch, check: [7; 4], sealed: vec![u8::try_from(epoch).expect("few epochs"); 60].into() };
+    let key =
+        NewUnlockKey { epoch, check: [7; 4], encrypted: vec![u8::try_from(epoch).expect("few epochs"); 60].into() };
     Command::SetLock { autolock: true, unlock_key: Some(key), expected: None }
 }
 
@@ -54,8 +55,8 @@ struct Rewrap {
 
 fn rewraps(cluster: &TestCluster, keys: &KeyStatus) -> Option<Rewrap> {
     match decide(&cluster.state, keys, 0, 0) {
-        KeyStep::Rewrap(KeyringTarget { epoch, locks, sealed }) => {
-            Some(Rewrap { epoch, locks, has_key: sealed.is_some() })
+        KeyStep::Rewrap(KeyringTarget { epoch, locks, encrypted }) => {
+            Some(Rewrap { epoch, locks, has_key: encrypted.is_some() })
         }
         _ => None,
     }

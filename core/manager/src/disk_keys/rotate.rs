@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::timeout;
 use wardroom_keys::failpoint::reach;
-use wardroom_keys::{Keyring, UnlockKey, UnsealError};
+use wardroom_keys::{DecryptError, Keyring, UnlockKey};
 
 use super::decide::KeyringTarget;
 use super::{KeyProgress, update_progress};
@@ -27,7 +27,7 @@ pub(super) enum KeyStepError {
     #[error("cannot write the node's key: {0}; free up space on this manager's disk")]
     WriteNodeKey(#[source] io::Error),
     #[error("cannot decrypt the unlock key of epoch {epoch}: {source}")]
-    OpenUnlockKey { epoch: u32, source: UnsealError },
+    OpenUnlockKey { epoch: u32, source: DecryptError },
     #[error("data was written with the old DEK in the meantime")]
     OldDekInUse,
     #[error("a snapshot was not taken within {} s; check the free space on this manager's \
@@ -43,7 +43,7 @@ pub(super) enum KeyStepError {
 /// Stores the keyring with the required unlock key and autolock setting. The change is durable when this function
 /// returns. The node key is changed right after it. If a crash comes in between, the next start finishes the change.
 pub(super) fn rewrap(context: &Context, wanted: &KeyringTarget) -> Result<(), KeyStepError> {
-    let key = wanted.sealed.as_ref().map(|sealed| open(context, wanted.epoch, sealed));
+    let key = wanted.encrypted.as_ref().map(|encrypted| open(context, wanted.epoch, encrypted));
     let key = key.transpose()?;
     reach("kek.saving");
     let saved = context.consensus.run_blocking(|| {
@@ -69,9 +69,9 @@ fn change(context: &Context, keyring: &mut Keyring, wanted: &KeyringTarget, key:
     }
 }
 
-fn open(context: &Context, epoch: u32, sealed: &[u8]) -> Result<UnlockKey, KeyStepError> {
-    let root = context.keyring.sealing_root();
-    let opened = root.open_unlock_key(&context.config.cluster_id, epoch, sealed);
+fn open(context: &Context, epoch: u32, encrypted: &[u8]) -> Result<UnlockKey, KeyStepError> {
+    let root = context.keyring.master_key();
+    let opened = root.decrypt_unlock_key(&context.config.cluster_id, epoch, encrypted);
     opened.map_err(|source| KeyStepError::OpenUnlockKey { epoch, source })
 }
 

@@ -8,7 +8,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use wardroom_api::v1;
-use wardroom_keys::{TransitError, TransitOffer, TransitSealer};
+use wardroom_keys::{TransitEncryptor, TransitError, TransitOffer};
 use wardroom_state::command::{Command, Receipt};
 use wardroom_state::model::ids::NodeId;
 
@@ -34,7 +34,7 @@ pub(crate) struct AssignmentStream {
     /// Whether an erasure still has to be recorded with the next change.
     is_unsettled: bool,
     sent: Sent,
-    transit: TransitSealer,
+    transit: TransitEncryptor,
     /// This manager's public key for the first message. The worker needs it to decrypt the values.
     transit_key: Vec<u8>,
 }
@@ -59,7 +59,7 @@ impl AssignmentStream {
             changes,
             is_unsettled: false,
             sent: Sent::default(),
-            transit: offer.sealer(transit_key)?,
+            transit: offer.encryptor(transit_key)?,
             transit_key: offered,
         };
         Ok(stream::unfold(Some(feed), |feed| async {
@@ -103,7 +103,7 @@ impl AssignmentStream {
             };
             self.is_unsettled = !self.settle(unseen).await;
             let Some(step) = step else { continue };
-            let root = self.context.keyring.sealing_root();
+            let root = self.context.keyring.master_key();
             let message = delivery::message(&root, &self.context.config.cluster_id, step, &mut self.transit);
             return Some(match message {
                 Ok(message) => {

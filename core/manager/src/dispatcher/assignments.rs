@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use wardroom_api::v1;
 use wardroom_state::State;
 use wardroom_state::command::Receipt;
-use wardroom_state::model::holding::{HoldingKey, HoldingState};
+use wardroom_state::model::file_record::{FileRecordKey, FileRecordState};
 use wardroom_state::model::ids::{NodeId, SecretId, TaskId, VersionId};
-use wardroom_state::model::secret::SealedValue;
+use wardroom_state::model::secret::EncryptedValue;
 use wardroom_state::model::task::{SecretFile, Task, TaskState};
 
 use crate::context::wakeups::ChangedTasks;
@@ -16,7 +16,7 @@ use crate::stale_values::may_use_old_value;
 use crate::wire::{self, SameNames};
 
 /// A version for a worker without its value, and the value as stored in the state.
-pub(crate) type UnsentVersion = (v1::SecretAssignment, SealedValue);
+pub(crate) type UnsentVersion = (v1::SecretAssignment, EncryptedValue);
 
 /// What this session's worker has been sent so far.
 #[derive(Debug, Default)]
@@ -53,7 +53,7 @@ struct SentFile {
 }
 
 impl SentFile {
-    fn of(key: &HoldingKey) -> Self {
+    fn of(key: &FileRecordKey) -> Self {
         Self { secret: key.secret.clone(), version: key.version, target: key.target.clone() }
     }
 }
@@ -75,7 +75,7 @@ pub(crate) struct AssignmentUpdate {
 
 /// Whether the worker still needs the task. An ended task stays assigned until its last file is erased.
 fn concerns_the_worker(state: &State, task: &Task) -> bool {
-    !task.status.state.is_final() || state.holdings_of_task(&task.id).any(|(_, holding)| holding.is_live())
+    !task.status.state.is_final() || state.file_records_of_task(&task.id).any(|(_, file_record)| file_record.is_live())
 }
 
 fn assignment(state: &State, task: &Task) -> v1::TaskAssignment {
@@ -90,7 +90,7 @@ fn assignment(state: &State, task: &Task) -> v1::TaskAssignment {
         desired: desired.wire().into(),
         files: task.files.iter().map(|file| wire::secret_file(state, file)).collect(),
         run: service.and_then(|service| service.run_of(task.generation)).map(wire::run),
-        registry_login: Vec::new(),
+        registry_credentials: Vec::new(),
         service_name: spec.map(|spec| spec.name.clone()).unwrap_or_default(),
         service_labels: spec.map(|spec| spec.labels.clone()).unwrap_or_default(),
         slot: task.slot,
@@ -104,8 +104,8 @@ fn assignment(state: &State, task: &Task) -> v1::TaskAssignment {
 
 /// Replaced files of the task that the worker erases even if a program has them open.
 fn withdrawn(state: &State, task: &Task) -> Vec<v1::ReplacedFile> {
-    let owed = state.holdings_of_task(&task.id).filter(|(_, holding)| holding.owed);
-    let withdrawn = owed.filter(|(key, _)| {
+    let erasure_pending = state.file_records_of_task(&task.id).filter(|(_, file_record)| file_record.erasure_pending);
+    let withdrawn = erasure_pending.filter(|(key, _)| {
         let mut files = task.files.iter();
         files.find(|file| file.target == key.target).is_some_and(|file| !may_stay_open(state, task, file, key))
     });
@@ -120,7 +120,7 @@ fn withdrawn(state: &State, task: &Task) -> Vec<v1::ReplacedFile> {
 
 /// Whether the task's program may keep the file that `file` has replaced open. It may until its rotation has ended, or
 /// until the task itself is replaced, but not if the value was revoked or destroyed.
-fn may_stay_open(state: &State, task: &Task, file: &SecretFile, replaced: &HoldingKey) -> bool {
+fn may_stay_open(state: &State, task: &Task, file: &SecretFile, replaced: &FileRecordKey) -> bool {
     let version = state.version_with_value(&replaced.secret, replaced.version);
     let rotation = state.running_rotation(&replaced.secret);
     // A rotation that is rolled back ends once no worker has the failed version.
@@ -137,31 +137,32 @@ fn lease_ms(state: &State, node: &NodeId, secret: &SecretId) -> u64 {
 /// The version of a file without its value, and the value. Every file of a live task has one.
 fn unsent_version(state: &State, node: &NodeId, file: &SecretFile) -> Option<UnsentVersion> {
     let secret = state.secrets().get(&file.secret)?;
-    let sealed = state.version_with_value(&file.secret, file.version)?.sealed.clone()?;
+    let encrypted = state.version_with_value(&file.secret, file.version)?.encrypted.clone()?;
     let assignment = v1::SecretAssignment {
         version_id: file.version_id.to_string(),
         secret_id: file.secret.to_string(),
         number: file.version,
-        sealed: Vec::new(),
+        encrypted: Vec::new(),
         lease_ms: lease_ms(state, node, &file.secret),
         template_driver: wire::template_driver(secret.template).to_owned(),
     };
-    Some((assignment, sealed))
+    Some((assignment, encrypted))
 }
 
 /// Erasures that only the leader can confirm: files that were assigned and withdrawn before the worker learned of them,
 /// so the worker will never send a receipt. Only valid after the worker's inventory of this session.
 pub(crate) fn receipts_for_unsent_files(state: &State, tasks: &BTreeSet<TaskId>, sent: &Sent) -> Vec<Receipt> {
-    let holdings = tasks.iter().flat_map(|task| state.holdings_of_task(task));
-    let unseen =
-        holdings.filter(|(key, holding)| holding.owed && holding.state == HoldingState::Pending && !sent.has_sent(key));
+    let file_records = tasks.iter().flat_map(|task| state.file_records_of_task(task));
+    let unseen = file_records.filter(|(key, file_record)| {
+        file_record.erasure_pending && file_record.state == FileRecordState::Pending && !sent.has_sent(key)
+    });
     unseen
         .map(|(key, _)| Receipt {
             task: key.task.clone(),
             secret: key.secret.clone(),
             version: key.version,
             target: key.target.clone(),
-            state: HoldingState::Erased,
+            state: FileRecordState::Erased,
             digest: None,
             message: String::new(),
         })
@@ -239,7 +240,7 @@ impl Sent {
             update.started.insert(task.id.clone());
         }
         if sent.assignment.as_ref() != Some(&assignment) {
-            let live = state.holdings_of_task(&task.id).filter(|(_, holding)| holding.is_live());
+            let live = state.file_records_of_task(&task.id).filter(|(_, file_record)| file_record.is_live());
             let live: BTreeSet<SentFile> = live.map(|(key, _)| SentFile::of(key)).collect();
             sent.files.retain(|file| live.contains(file));
             let files = task.files.iter();
@@ -253,7 +254,7 @@ impl Sent {
         }
     }
 
-    fn has_sent(&self, key: &HoldingKey) -> bool {
+    fn has_sent(&self, key: &FileRecordKey) -> bool {
         self.tasks.get(&key.task).is_some_and(|task| task.files.contains(&SentFile::of(key)))
     }
 

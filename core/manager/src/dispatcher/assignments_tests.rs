@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use wardroom_state::command::{Command, Receipt, TaskChange, UpdateSecret};
-use wardroom_state::model::holding::HoldingState;
+use wardroom_state::model::file_record::FileRecordState;
 use wardroom_state::model::ids::{NodeId, SecretId, VersionId};
 use wardroom_state::model::rotation::RotationPhase;
 use wardroom_state::model::service::{Mode, OnChange};
@@ -250,7 +250,7 @@ fn a_worker_learns_when_an_ended_task_is_no_longer_listed() {
     session.step(&cluster).unwrap();
     let task = cluster.task_on("w1");
     cluster.report(&task, TaskState::Failed);
-    cluster.receipt(&task, "db", 1, HoldingState::Erased);
+    cluster.receipt(&task, "db", 1, FileRecordState::Erased);
     let step = session.step(&cluster).unwrap();
     assert_eq!((step.tasks_removed, step.tasks_forgotten), (vec![task.clone()], Vec::new()), "its output is kept");
     let changes = vec![TaskChange::Reap { task: task.clone() }];

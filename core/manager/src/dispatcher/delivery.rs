@@ -5,34 +5,34 @@
 
 use wardroom_api::v1;
 use wardroom_api::v1::assignment_change::Change;
-use wardroom_keys::{Opened, SealContext, SealingRoot, SecretBytes, TransitSealer, UnsealError};
+use wardroom_keys::{DecryptError, MasterKey, Opened, SecretBytes, TransitEncryptor, ValueContext};
 
 use crate::dispatcher::assignments::AssignmentUpdate;
 
 /// Builds a message: secrets before the tasks that use them, removals last. The message must then be sent or the stream
 /// ended, because `transit` counts it.
 pub(crate) fn message(
-    root: &SealingRoot,
+    root: &MasterKey,
     cluster: &str,
     step: AssignmentUpdate,
-    transit: &mut TransitSealer,
-) -> Result<v1::AssignmentsMessage, UnsealError> {
+    transit: &mut TransitEncryptor,
+) -> Result<v1::AssignmentsMessage, DecryptError> {
     let mut changes = Vec::with_capacity(step.versions.len() + step.tasks.len());
     for (mut secret, stored) in step.versions {
-        let context = SealContext { cluster, secret: &secret.secret_id, version: &secret.version_id };
+        let context = ValueContext { cluster, secret: &secret.secret_id, version: &secret.version_id };
         let opened = root.open(&context, stored.wrapped_key(), stored.ciphertext())?;
-        secret.sealed = transit.seal(&secret.version_id, &opened);
+        secret.encrypted = transit.encrypt(&secret.version_id, &opened);
         changes.push(Change::Secret(secret));
     }
     for mut task in step.tasks {
         let options = task.run.as_mut().and_then(|run| run.options.as_mut());
-        if let Some(options) = options.filter(|options| !options.login.is_empty()) {
+        if let Some(options) = options.filter(|options| !options.credentials.is_empty()) {
             let opened = Opened {
-                value: root.open_forwarded(cluster, &std::mem::take(&mut options.login))?,
+                value: root.decrypt_forwarded(cluster, &std::mem::take(&mut options.credentials))?,
                 // A placeholder, because workers send no digest of a registry login.
                 digest_key: SecretBytes::new(vec![0; 32]),
             };
-            task.registry_login = transit.seal(&task.id, &opened);
+            task.registry_credentials = transit.encrypt(&task.id, &opened);
         }
         changes.push(Change::Task(task));
     }
@@ -53,22 +53,22 @@ pub(crate) fn message(
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
 
-    use wardroom_keys::{SecretBytes, SeededRandom, TransitOffer, TransitOpener};
+    use wardroom_keys::{SecretBytes, SeededRandom, TransitDecryptor, TransitOffer};
     use wardroom_state::model::ids::{TaskId, VersionId};
-    use wardroom_state::model::secret::SealedValue;
+    use wardroom_state::model::secret::EncryptedValue;
 
     use super::*;
 
-    fn step(root: &SealingRoot, cluster: &str) -> AssignmentUpdate {
-        let context = SealContext { cluster, secret: "s1", version: "v1" };
-        let sealed = root.seal(&SeededRandom::new(2), &context, &SecretBytes::new(b"hunter2".to_vec()));
+    fn step(root: &MasterKey, cluster: &str) -> AssignmentUpdate {
+        let context = ValueContext { cluster, secret: "s1", version: "v1" };
+        let encrypted = root.encrypt(&SeededRandom::new(2), &context, &SecretBytes::new(b"hunter2".to_vec()));
         AssignmentUpdate {
             complete: false,
             applies_to: 1,
             results_in: 2,
             versions: vec![(
                 v1::SecretAssignment { version_id: "v1".into(), secret_id: "s1".into(), ..Default::default() },
-                SealedValue::new(&sealed.wrapped_key, &sealed.ciphertext, sealed.key_check),
+                EncryptedValue::new(&encrypted.wrapped_key, &encrypted.ciphertext, encrypted.key_check),
             )],
             tasks: vec![v1::TaskAssignment { id: "t1".into(), ..Default::default() }],
             tasks_removed: vec![TaskId::new("t0")],
@@ -78,16 +78,16 @@ mod tests {
         }
     }
 
-    fn transit() -> (TransitSealer, TransitOpener) {
+    fn transit() -> (TransitEncryptor, TransitDecryptor) {
         let offers = [3, 4].map(|seed| TransitOffer::new(&SeededRandom::new(seed)));
         let [leader, worker] = offers.each_ref().map(|offer| *offer.public());
         let [to_send, to_receive] = offers;
-        (to_send.sealer(&worker).unwrap(), to_receive.opener(&leader).unwrap())
+        (to_send.encryptor(&worker).unwrap(), to_receive.decryptor(&leader).unwrap())
     }
 
     #[test]
     fn secrets_come_before_tasks_and_removals_last() {
-        let root = SealingRoot::generate(&SeededRandom::new(1));
+        let root = MasterKey::generate(&SeededRandom::new(1));
         let (mut to, mut from) = transit();
         let message = message(&root, "c1", step(&root, "c1"), &mut to).unwrap();
         let kinds: Vec<_> = message
@@ -95,7 +95,7 @@ mod tests {
             .iter()
             .map(|change| match change.change.as_ref().unwrap() {
                 Change::Secret(secret) => {
-                    let opened = from.open(&secret.version_id, &secret.sealed).unwrap();
+                    let opened = from.open(&secret.version_id, &secret.encrypted).unwrap();
                     format!("secret {} {}", secret.version_id, opened.value.equals(b"hunter2"))
                 }
                 Change::Task(task) => format!("task {}", task.id),
@@ -110,7 +110,7 @@ mod tests {
 
     #[test]
     fn a_value_can_be_decrypted_in_its_own_cluster_only() {
-        let root = SealingRoot::generate(&SeededRandom::new(1));
+        let root = MasterKey::generate(&SeededRandom::new(1));
         assert!(message(&root, "c2", step(&root, "c1"), &mut transit().0).is_err());
     }
 }

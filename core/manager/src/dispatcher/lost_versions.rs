@@ -3,7 +3,7 @@
 
 use wardroom_state::State;
 use wardroom_state::command::Receipt;
-use wardroom_state::model::holding::{HoldingKey, HoldingState};
+use wardroom_state::model::file_record::{FileRecordKey, FileRecordState};
 use wardroom_state::model::ids::NodeId;
 
 use crate::wire::Reported;
@@ -15,7 +15,7 @@ pub(super) fn leave_out(state: &State, node: &NodeId, inventory: &mut Reported) 
     if !state.suspect_machines().contains_key(node) {
         return;
     }
-    let key_of = |it: &Receipt| HoldingKey {
+    let key_of = |it: &Receipt| FileRecordKey {
         secret: it.secret.clone(),
         version: it.version,
         node: node.clone(),
@@ -26,14 +26,14 @@ pub(super) fn leave_out(state: &State, node: &NodeId, inventory: &mut Reported) 
         let version = state.version(&receipt.secret, receipt.version);
         let has_other_value = version.is_some_and(|version| receipt.digest != Some(version.receipt_digest));
         let key = key_of(receipt);
-        let is_undelivered = match state.holdings().get(&key) {
-            Some(holding) => holding.state == HoldingState::Pending && !holding.owed,
+        let is_undelivered = match state.file_records().get(&key) {
+            Some(file_record) => file_record.state == FileRecordState::Pending && !file_record.erasure_pending,
             // The receipt would create the holding of an inserted value.
             None => key.insertion().is_some(),
         };
-        receipt.state == HoldingState::Present && has_other_value && is_undelivered
+        receipt.state == FileRecordState::Present && has_other_value && is_undelivered
     };
-    let lost: Vec<HoldingKey> = inventory.receipts.extract_if(.., |it| is_lost(it)).map(|it| key_of(&it)).collect();
+    let lost: Vec<FileRecordKey> = inventory.receipts.extract_if(.., |it| is_lost(it)).map(|it| key_of(&it)).collect();
     inventory.reads.retain(|read| {
         let file = (&read.task, &read.secret, read.version, &read.target);
         lost.iter().all(|key| (&key.task, &key.secret, key.version, &key.target) != file)

@@ -86,7 +86,7 @@ impl KnownNodes {
                     concerned.add(node.as_ref(), id);
                 }
                 ObjectKey::Service(id) => concerned.add_tasks(state.tasks_of(id)),
-                ObjectKey::Holding(key) => concerned.add(Some(&key.node), &key.task),
+                ObjectKey::FileRecord(key) => concerned.add(Some(&key.node), &key.task),
                 // A revocation or the end of a rotation ends the time for which programs may keep replaced files open.
                 ObjectKey::Secret(id) => concerned.add_holders(state, id),
                 ObjectKey::Rotation(id) => {
@@ -131,7 +131,7 @@ impl AffectedNodes {
     /// Adds the tasks that have or had a version of the secret.
     fn add_holders(&mut self, state: &State, secret: &SecretId) {
         self.add_tasks(state.tasks_with(secret));
-        state.holdings_of_secret(secret).for_each(|(key, _)| self.add(Some(&key.node), &key.task));
+        state.file_records_of_secret(secret).for_each(|(key, _)| self.add(Some(&key.node), &key.task));
     }
 }
 

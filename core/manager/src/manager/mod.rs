@@ -26,7 +26,7 @@ use wardroom_state::model::ids::NodeId;
 
 use self::background_tasks::BackgroundTasks;
 use crate::cluster_time::ClusterTime;
-use crate::config::{ManagerConfig, Seams};
+use crate::config::{Dependencies, ManagerConfig};
 use crate::context::{Context, SharedTables, denied_calls};
 use crate::failure::ManagerFailure;
 use crate::maintenance::{clock_check, disk_space, upgrade};
@@ -37,7 +37,9 @@ use crate::net::{Peer, server};
 use crate::peer::lock_audit::{self, LockEvent};
 use crate::propose::forwarding::Proposer;
 use crate::propose::local::{Committed, LocalProposer};
-use crate::raft::{self, InitializeError, Leadership, NewClusterMarker, OpenError, Opening, ProposeError, StopReason};
+use crate::raft::{
+    self, CipherError, InitializeError, Leadership, NewClusterMarker, Opening, ProposeError, StopReason,
+};
 use crate::replica::{Replica, next_change};
 use crate::root_ca::{self, RootError};
 use crate::status_table::ManagerStatuses;
@@ -55,7 +57,7 @@ pub enum StartError {
     #[error("cannot read the manager's directory; check its disk and its permissions")]
     Disk(#[source] io::Error),
     #[error(transparent)]
-    Open(#[from] OpenError),
+    Open(#[from] CipherError),
 }
 
 /// A running manager. Cheap to clone; all clones are the same manager.
@@ -77,7 +79,7 @@ impl Manager {
         mut config: ManagerConfig,
         keyring: Arc<SharedKeyring>,
         tls: NodeTls,
-        seams: Seams,
+        dependencies: Dependencies,
     ) -> BoxFuture<'static, Result<Self, StartError>> {
         Box::pin(async move {
             if keyring.cluster() != config.cluster_id || keyring.node() != config.node_id {
@@ -85,7 +87,7 @@ impl Manager {
                 let found_node = keyring.node().to_owned();
                 return Err(StartError::OtherKeyring { found_cluster, found_node });
             }
-            let bound = seams.net.bind(&config.listen).await;
+            let bound = dependencies.net.bind(&config.listen).await;
             let listener = bound.map_err(|source| StartError::Bind { address: config.listen.clone(), source })?;
             let address = listener.address();
             if config.advertise.is_empty() {
@@ -95,7 +97,7 @@ impl Manager {
             let config = Arc::new(config);
             let replica = Replica::new();
             let managers = ManagerStatuses::new();
-            let channels = ChannelPool::new(Arc::clone(&seams.net), tls.clone());
+            let channels = ChannelPool::new(Arc::clone(&dependencies.net), tls.clone());
             let failure = ManagerFailure::default();
             let opening = Opening {
                 config: Arc::clone(&config),
@@ -104,14 +106,15 @@ impl Manager {
                 replica: replica.clone(),
                 managers: managers.clone(),
                 failure: failure.clone(),
-                seams: seams.clone(),
+                dependencies: dependencies.clone(),
             };
-            let new_cluster_marker = NewClusterMarker::read(Arc::clone(&seams.disk)).map_err(StartError::Disk)?;
+            let new_cluster_marker =
+                NewClusterMarker::read(Arc::clone(&dependencies.disk)).map_err(StartError::Disk)?;
             let consensus = raft::open(opening).await?;
             let (progress, key_progress) = channel::channel(disk_keys::KeyProgress::default());
             let (problems, problem_receiver) = channel::channel(Vec::new());
             let (clock_problem_sender, clock_problem) = channel::channel(None);
-            let time = ClusterTime::new(Arc::clone(&seams.clock), managers.clone());
+            let time = ClusterTime::new(Arc::clone(&dependencies.clock), managers.clone());
             let (leadership_sender, leadership) = channel::channel(Leadership::default());
             let local = LocalProposer::new(
                 consensus.clone(),
@@ -127,10 +130,10 @@ impl Manager {
                 consensus,
                 new_cluster_marker,
                 tls,
-                clock: seams.clock,
+                clock: dependencies.clock,
                 time,
-                random: seams.random,
-                hooks: seams.hooks,
+                random: dependencies.random,
+                hooks: dependencies.hooks,
                 tables: SharedTables::open(),
                 replica,
                 leadership,
@@ -261,14 +264,14 @@ impl Manager {
     /// Decrypts the root CA of `cluster`. Before the cluster's first change is applied, `cluster` comes from that
     /// change.
     pub fn root(&self, cluster: &Cluster) -> Result<Root, RootError> {
-        root_ca::open(&self.0.context.keyring.sealing_root(), cluster)
+        root_ca::open(&self.0.context.keyring.master_key(), cluster)
     }
 
     /// Decrypts the unlock key of an epoch. `None` if the state does not have it.
     pub fn stored_unlock_key(&self, epoch: u32) -> Option<UnlockKey> {
         let context = &self.0.context;
-        let sealed = context.replica.read(|state| state.keys().sealed_unlock_key(epoch).cloned())?;
-        context.keyring.sealing_root().open_unlock_key(&context.config.cluster_id, epoch, &sealed).ok()
+        let encrypted = context.replica.read(|state| state.keys().encrypted_unlock_key(epoch).cloned())?;
+        context.keyring.master_key().decrypt_unlock_key(&context.config.cluster_id, epoch, &encrypted).ok()
     }
 
     /// For a demo: makes this manager take seconds to deliver a change to a worker, and to replace a lost leader. All

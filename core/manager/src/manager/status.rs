@@ -304,7 +304,7 @@ impl Reporter {
             certificate_not_after_ms: certificate.not_after_ms,
             memory_locked: keys.memory != KeyMemory::Plain,
             memory: memory_name(keys.memory).to_owned(),
-            sealing_root_check: hex(&self.context.keyring.sealing_root().check()),
+            master_key_check: hex(&self.context.keyring.master_key().check()),
             dek_order: keys.dek_order,
             pending_dek_epoch: keys.pending_dek_epoch.unwrap_or_default(),
             pending_dek_order: keys.pending_dek_order.unwrap_or_default(),
@@ -411,7 +411,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_full_disk_is_named_with_a_remedy() {
+    fn a_full_disk_is_named_with_a_fix() {
         let problems = |is_full, log: v1::LogStatus| disk_problems("ada", is_full, &log).join("\n");
         assert_eq!(problems(false, v1::LogStatus { fsync_p50_us: 100_900, ..v1::LogStatus::default() }), "");
         let full = problems(true, v1::LogStatus { unsaved_snapshot_bytes: 1_200_000, ..v1::LogStatus::default() });

@@ -81,14 +81,14 @@ async fn write(context: &Context, schedule: &BackupSchedule) -> io::Result<Backu
     let copy = if state.outside_held_since_ms().is_some() { "-restored" } else { "" };
     let path = Path::new(&schedule.folder).join(format!("wardroom-{time}-{cluster_id:.6}-{index}{copy}.age"));
     let file = BackupFile { hostname: context.config.hostname.clone(), path: path.display().to_string() };
-    let sealing_root = context.keyring.sealing_root().danger_expose();
+    let master_key = context.keyring.master_key().danger_expose();
     let hooks = Arc::clone(&context.hooks);
     let bytes = spawn_blocking(move || {
         let mut encrypted = Vec::new();
-        let whole = Content { cluster_id: &cluster_id, created_at_ms, state: &state, sealing_root: &sealing_root };
+        let whole = Content { cluster_id: &cluster_id, created_at_ms, state: &state, master_key: &master_key };
         backup::write(&whole, lock, &mut encrypted)?;
         // A folder that hangs must neither keep the key in memory nor block an admin's backup.
-        drop((permit, sealing_root, state));
+        drop((permit, master_key, state));
         hooks.write_backup(&path, &encrypted).map(|()| encrypted.len() as u64)
     });
     let bytes = bytes.await??;

@@ -236,10 +236,11 @@ async fn send(context: &Context, destination: &Destination, news: &Content<'_>) 
     if destination.kind == ReceiverKind::Hook {
         return Ok(context.hooks.tell(&destination.target, &body).await?);
     }
-    let open =
-        |sealed: &[u8]| context.keyring.sealing_root().open_forwarded(cluster_id, sealed).map_err(io::Error::other);
-    let address = open(&destination.sealed_address)?;
-    let key = destination.sealed_key.as_deref().map(open).transpose()?;
+    let open = |encrypted: &[u8]| {
+        context.keyring.master_key().decrypt_forwarded(cluster_id, encrypted).map_err(io::Error::other)
+    };
+    let address = open(&destination.encrypted_address)?;
+    let key = destination.encrypted_key.as_deref().map(open).transpose()?;
     let id = sender.id(news);
     let request =
         AlertRequest { address: &address, key: key.as_ref(), ca_pem: &destination.ca_pem, id: &id, body: &body };

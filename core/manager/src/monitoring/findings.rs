@@ -53,7 +53,7 @@ pub(super) async fn record(
             )
         });
         add_statuses(&mut view, &statuses.borrow_and_update());
-        objects = u32::try_from(view.nodes.len() + view.secrets.len() + view.tasks.len() + view.holdings.len())
+        objects = u32::try_from(view.nodes.len() + view.secrets.len() + view.tasks.len() + view.file_records.len())
             .unwrap_or(u32::MAX);
         let is_recent = !found.is_empty();
         let is_of_values = |finding: &&Finding| Check::of(&finding.name).is_some_and(|it| values::CHECKS.contains(&it));

@@ -164,7 +164,7 @@ impl Inventory {
             digests.marks.extend(pieces.iter().map(|piece| ((team, mark(piece.window, key, u32::BITS)), &secret.id)));
             // A value without a password in it, such as a port, may well be the same everywhere.
             if is_variable && !pieces.is_empty() {
-                let root = context.keyring.sealing_root();
+                let root = context.keyring.master_key();
                 let fingerprint = root.fingerprint(&context.config.cluster_id, "environments", &value);
                 digests.variables.entry((team, fingerprint)).or_default().push(secret);
             }
@@ -209,7 +209,7 @@ impl Inventory {
 
 fn current_value(context: &Context, secret: &Secret) -> Option<SecretBytes> {
     let version = secret.versions.get(&secret.current?)?;
-    secret_values::open(context, &secret.id, &version.id, version.sealed.as_ref()?).ok()
+    secret_values::open(context, &secret.id, &version.id, version.encrypted.as_ref()?).ok()
 }
 
 /// The passwords and keys in a value. The placeholders of a template are none, and other templates have them too.

@@ -11,13 +11,13 @@ use tonic::{Code, Request, Status};
 use wardroom_api::channel;
 use wardroom_api::v1;
 use wardroom_ca::{ExpectPeer, HandshakeError, NodeTls};
-use wardroom_keys::{Keyring, SealingRoot, SecretBytes, UnlockKey};
+use wardroom_keys::{Keyring, MasterKey, SecretBytes, UnlockKey};
 use wardroom_state::State;
 use wardroom_state::model::ids::NodeId;
 use wardroom_state::model::node::Role;
 
 use crate::auth::caller::{Caller, Identity};
-use crate::config::Seams;
+use crate::config::Dependencies;
 use crate::context::Context;
 use crate::wire::error::{Failure, LEADER};
 
@@ -89,7 +89,7 @@ pub(crate) async fn answer(context: &Context, request: &Request<v1::KeysRequest>
     let confidential = |secret: SecretBytes| Some(v1::Confidential::new(secret.expose().to_vec()));
     tracing::info!(to = %caller.identity.actor_name(), "sending the cluster's keys to a manager");
     Ok(v1::KeysResponse {
-        sealing_root: confidential(keyring.sealing_root().danger_expose()),
+        master_key: confidential(keyring.master_key().danger_expose()),
         unlock_key: confidential(keyring.unlock_key().text()),
         kek_epoch: status.kek_epoch,
         autolock: status.autolock,
@@ -118,7 +118,7 @@ fn check_may_have_keys(state: &State, caller: &Identity, votes: impl Fn(u64) -> 
 /// Asks the managers at these addresses (`host:port`) for the keys of `cluster`. Returns a keyring for `node` with the
 /// cluster's sealing root and unlock key, and a new key for the node's own disk.
 pub fn fetch_keys<'a>(
-    seams: &'a Seams,
+    dependencies: &'a Dependencies,
     tls: &'a NodeTls,
     cluster: &'a str,
     node: &'a str,
@@ -132,9 +132,9 @@ pub fn fetch_keys<'a>(
             let mut place = 0;
             while let Some(address) = addresses.get(place).cloned() {
                 place += 1;
-                match tokio::time::timeout(CALL_TIMEOUT, ask(seams, tls, &address)).await {
+                match tokio::time::timeout(CALL_TIMEOUT, ask(dependencies, tls, &address)).await {
                     Err(_elapsed) => last = unanswered(format!("no response from {address}")),
-                    Ok(Ok(keys)) => return keyring(seams, cluster, node, keys),
+                    Ok(Ok(keys)) => return keyring(dependencies, cluster, node, keys),
                     Ok(Err(status)) if status.code() == Code::PermissionDenied => {
                         return Err(FetchError::Denied(status.message().to_owned()));
                     }
@@ -159,8 +159,8 @@ fn unanswered(reason: String) -> FetchError {
     FetchError::Unanswered { reason }
 }
 
-async fn ask(seams: &Seams, tls: &NodeTls, address: &str) -> Result<v1::KeysResponse, Status> {
-    let net = Arc::clone(&seams.net);
+async fn ask(dependencies: &Dependencies, tls: &NodeTls, address: &str) -> Result<v1::KeysResponse, Status> {
+    let net = Arc::clone(&dependencies.net);
     let tls = tls.clone();
     let to = address.to_owned();
     let connection = channel::lazy(move || {
@@ -176,17 +176,22 @@ async fn ask(seams: &Seams, tls: &NodeTls, address: &str) -> Result<v1::KeysResp
     answer.map(tonic::Response::into_inner)
 }
 
-fn keyring(seams: &Seams, cluster: &str, node: &str, keys: v1::KeysResponse) -> Result<Keyring, FetchError> {
+fn keyring(
+    dependencies: &Dependencies,
+    cluster: &str,
+    node: &str,
+    keys: v1::KeysResponse,
+) -> Result<Keyring, FetchError> {
     let secret = |part: Option<v1::Confidential>| {
         let mut part = part.ok_or(FetchError::Malformed)?;
         Ok(SecretBytes::new(part.take()))
     };
-    let root = SealingRoot::from_bytes(&secret(keys.sealing_root)?).ok_or(FetchError::Malformed)?;
+    let root = MasterKey::from_bytes(&secret(keys.master_key)?).ok_or(FetchError::Malformed)?;
     let unlock = secret(keys.unlock_key)?;
     let unlock = std::str::from_utf8(unlock.expose()).map_err(|_| FetchError::Malformed)?;
     let unlock = UnlockKey::parse(unlock).map_err(|_| FetchError::Malformed)?;
-    let now_ms = seams.clock.now_ms();
-    let mut keyring = Keyring::join(&*seams.random, cluster, node, &root, &unlock, keys.kek_epoch, now_ms);
+    let now_ms = dependencies.clock.now_ms();
+    let mut keyring = Keyring::join(&*dependencies.random, cluster, node, &root, &unlock, keys.kek_epoch, now_ms);
     keyring.set_autolock(keys.autolock);
     Ok(keyring)
 }

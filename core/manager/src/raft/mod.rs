@@ -53,7 +53,7 @@ pub use self::members::InitializeError;
 pub(crate) use self::members::{ChangeMembersError, Members};
 pub use self::metrics::Leadership;
 pub(crate) use self::metrics::{Changes, RaftStatus};
-pub use self::open::{OpenError, SnapshotGone};
+pub use self::open::{CipherError, SnapshotGone};
 pub(crate) use self::open::{Opening, open};
 pub(crate) use self::pending::CommitResult;
 pub(crate) use self::propose_error::DEADLINE;

@@ -7,7 +7,7 @@ use openraft::{Config, SnapshotPolicy};
 use wardroom_keys::SharedKeyring;
 use wardroom_log::{Cut, Identity, Log, LogOptions, RecoverError, SnapshotError, Snapshots};
 
-use crate::config::{ManagerConfig, Seams};
+use crate::config::{Dependencies, ManagerConfig};
 use crate::failure::ManagerFailure;
 use crate::net::channel_pool::ChannelPool;
 use crate::opaque::Opaque;
@@ -40,12 +40,12 @@ pub(crate) struct Opening {
     pub(crate) replica: Replica,
     pub(crate) managers: ManagerStatuses,
     pub(crate) failure: ManagerFailure,
-    pub(crate) seams: Seams,
+    pub(crate) dependencies: Dependencies,
 }
 
 /// Why Raft could not start.
 #[derive(Debug, thiserror::Error)]
-pub enum OpenError {
+pub enum CipherError {
     #[error(transparent)]
     Log(#[from] RecoverError),
     #[error(transparent)]
@@ -85,9 +85,9 @@ pub(crate) fn snapshot_reaches(purged: Option<LogId>, covered: Option<LogId>) ->
 }
 
 /// Opens the stores and starts Raft on them.
-pub(crate) async fn open(opening: Opening) -> Result<Consensus, OpenError> {
+pub(crate) async fn open(opening: Opening) -> Result<Consensus, CipherError> {
     let config = settings(&opening.config)?;
-    lost_entries::check_none_lost(&*opening.seams.disk)?;
+    lost_entries::check_none_lost(&*opening.dependencies.disk)?;
     let timing = AdaptiveTiming::new(opening.config.timing);
     let (log, snapshots) = stores(&opening, timing.clone())?;
     let machine = StateMachine::recover(opening.replica, Arc::clone(&snapshots), log.clone()).map_err(storage)?;
@@ -109,7 +109,7 @@ pub(crate) async fn open(opening: Opening) -> Result<Consensus, OpenError> {
     };
     let end_at_start = log.head().last;
     let raft = Raft::new(me, Arc::new(config), network, log.clone(), machine).await;
-    let raft = raft.map_err(|fatal| OpenError::Storage(fatal.into()))?;
+    let raft = raft.map_err(|fatal| CipherError::Storage(fatal.into()))?;
     let consensus = Consensus {
         raft: Opaque::new(raft),
         log,
@@ -123,10 +123,10 @@ pub(crate) async fn open(opening: Opening) -> Result<Consensus, OpenError> {
         acknowledgements,
         silence,
         failure: opening.failure,
-        disk: opening.seams.disk,
+        disk: opening.dependencies.disk,
     };
     // From now on the membership is known, by which the messages of other managers are judged.
-    consensus.contact().await.map_err(OpenError::Storage)?;
+    consensus.contact().await.map_err(CipherError::Storage)?;
     Ok(consensus)
 }
 
@@ -134,36 +134,36 @@ pub(crate) async fn open(opening: Opening) -> Result<Consensus, OpenError> {
 pub(super) fn open_disk(
     config: &ManagerConfig,
     keyring: &Arc<SharedKeyring>,
-    seams: &Seams,
-) -> Result<(Log, Snapshots), OpenError> {
+    dependencies: &Dependencies,
+) -> Result<(Log, Snapshots), CipherError> {
     let identity = Identity { cluster: config.cluster_id.clone(), node: config.node_id.clone() };
-    let disk = || Arc::clone(&seams.disk);
-    let random = || Arc::clone(&seams.random);
-    lost_entries::check_log_exists(&*seams.disk)?;
+    let disk = || Arc::clone(&dependencies.disk);
+    let random = || Arc::clone(&dependencies.random);
+    lost_entries::check_log_exists(&*dependencies.disk)?;
     let (log, cut) = Log::open(disk(), identity.clone(), Arc::clone(keyring), random(), LogOptions::default())?;
     if let Some(Cut { segment, offset, bytes }) = cut {
         tracing::warn!(segment, offset, bytes, "removed an unfinished write from the end of the log");
     }
-    lost_entries::note_log_begun(&*seams.disk)?;
+    lost_entries::note_log_begun(&*dependencies.disk)?;
     Ok((log, Snapshots::open(disk(), identity, Arc::clone(keyring), random())?))
 }
 
-fn stores(opening: &Opening, timing: AdaptiveTiming) -> Result<(LogStore, Arc<SnapshotStore>), OpenError> {
-    let Opening { config, keyring, seams, .. } = opening;
-    let (log, files) = open_disk(config, keyring, seams)?;
-    let reserve = |path| DiskReserve::new(&seams.disk, seams.spawn, path);
+fn stores(opening: &Opening, timing: AdaptiveTiming) -> Result<(LogStore, Arc<SnapshotStore>), CipherError> {
+    let Opening { config, keyring, dependencies, .. } = opening;
+    let (log, files) = open_disk(config, keyring, dependencies)?;
+    let reserve = |path| DiskReserve::new(&dependencies.disk, dependencies.spawn, path);
     let reserves = [reserve("log/reserve"), reserve("log/reserve-for-snapshot")];
-    let clock = Arc::clone(&seams.clock);
-    let snapshots = Arc::new(SnapshotStore::new(files, clock, seams.spawn, Arc::clone(&reserves[1])));
-    let log = LogStore::new(log, config.raft_id, snapshots.coverage(), seams.spawn, timing, reserves);
+    let clock = Arc::clone(&dependencies.clock);
+    let snapshots = Arc::new(SnapshotStore::new(files, clock, dependencies.spawn, Arc::clone(&reserves[1])));
+    let log = LogStore::new(log, config.raft_id, snapshots.coverage(), dependencies.spawn, timing, reserves);
     Ok((log.map_err(storage)?, snapshots))
 }
 
-fn storage(error: StorageError) -> OpenError {
-    OpenError::Storage(openraft::error::Fatal::StorageError(error).into())
+fn storage(error: StorageError) -> CipherError {
+    CipherError::Storage(openraft::error::Fatal::StorageError(error).into())
 }
 
-fn settings(config: &ManagerConfig) -> Result<Config, OpenError> {
+fn settings(config: &ManagerConfig) -> Result<Config, CipherError> {
     let settings = Config {
         cluster_name: config.cluster_id.clone(),
         heartbeat_interval: config.timing.heartbeat_ms,
@@ -176,5 +176,5 @@ fn settings(config: &ManagerConfig) -> Result<Config, OpenError> {
         enable_elect: false, // `election::timer` starts elections
         ..Config::default()
     };
-    settings.validate().map_err(OpenError::Timing)
+    settings.validate().map_err(CipherError::Timing)
 }

@@ -12,7 +12,7 @@ use wardroom_state::model::cluster::{Cluster, JoinToken};
 use wardroom_state::model::ids::{ClusterId, NodeId, RotationId, SecretId, ServiceId, TaskId, VersionId};
 use wardroom_state::model::node::{Availability, Certificate, Node, NodeState, Role};
 use wardroom_state::model::rotation::{RotationCause, RotationPhase};
-use wardroom_state::model::secret::{Schedule, SealedValue, Template};
+use wardroom_state::model::secret::{EncryptedValue, Schedule, Template};
 use wardroom_state::model::service::{Grant, HealthCheck, Mode, OnChange, RollSettings, RunSpec, ServiceSpec};
 use wardroom_state::model::task::Task;
 use wardroom_state::{FORMAT, State};
@@ -146,12 +146,12 @@ impl TestCluster {
             root_fingerprint: String::new(),
             root_key_id: "k1".into(),
             root_not_after_ms: 0,
-            sealed_root_key: Vec::new(),
+            encrypted_root_key: Vec::new(),
             retiring: Vec::new(),
-            certificate_life_ms: 90 * 24 * 3_600_000,
+            certificate_lifetime_ms: 90 * 24 * 3_600_000,
             worker_token: JoinToken::default(),
             manager_token: JoinToken::default(),
-            sealing_root_check: [0; 4],
+            master_key_check: [0; 4],
             autolock: false,
             heartbeat_ms: 5_000,
             task_history: 5,
@@ -211,7 +211,7 @@ impl TestCluster {
         NewVersion {
             id: VersionId::new(format!("{name}-version-{number}")),
             size: 8,
-            sealed: SealedValue::new(&[1], &[2], [3; 4]),
+            encrypted: EncryptedValue::new(&[1], &[2], [3; 4]),
             receipt_digest: digest(name, number),
             fingerprint: digest(name, number),
         }

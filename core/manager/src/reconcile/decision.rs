@@ -8,7 +8,7 @@ use wardroom_state::model::ids::{NodeId, ServiceId, TaskId};
 use wardroom_state::model::task::{SecretFile, Task, TaskState};
 
 use crate::placement::{Placement, Usage};
-use crate::reconcile::change_order::ChangeOrder;
+use crate::reconcile::rollout_queue::RolloutQueue;
 
 /// Most bytes of items in one command. This is far below the limit of a proposal, and more than one task with all
 /// possible grants needs.
@@ -107,14 +107,14 @@ impl<'a, 'f> TaskChanges<'a, 'f> {
         }
     }
 
-    pub(crate) fn create(&mut self, change_order: &ChangeOrder<'_>, slot: u32, node: Option<NodeId>) {
+    pub(crate) fn create(&mut self, rollout_queue: &RolloutQueue<'_>, slot: u32, node: Option<NodeId>) {
         self.created.push(NewTask {
             id: (self.new_id)(),
-            service: change_order.service.id.clone(),
+            service: rollout_queue.service.id.clone(),
             slot,
-            generation: change_order.service.generation,
+            generation: rollout_queue.service.generation,
             node,
-            files: change_order.files_for_new(),
+            files: rollout_queue.files_for_new(),
         });
     }
 

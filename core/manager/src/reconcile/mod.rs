@@ -5,7 +5,6 @@
 //! nothing is proposed twice.
 
 mod agenda;
-pub(crate) mod change_order;
 #[cfg(test)]
 pub(crate) mod cluster_fixture;
 mod decision;
@@ -14,6 +13,7 @@ mod reaper;
 mod restart;
 mod retention;
 mod rollout;
+pub(crate) mod rollout_queue;
 mod roots;
 mod rotation;
 mod runners;

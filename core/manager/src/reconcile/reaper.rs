@@ -57,7 +57,7 @@ fn attempts(state: &State, service: &ServiceId) -> usize {
 
 /// Removes the task unless its worker may still have a file of it.
 fn reap(state: &State, task: &Task) -> Option<TaskChange> {
-    let open = state.holdings_of_task(&task.id).any(|(_, holding)| holding.is_live());
+    let open = state.file_records_of_task(&task.id).any(|(_, file_record)| file_record.is_live());
     (!open).then(|| TaskChange::Reap { task: task.id.clone() })
 }
 
@@ -75,7 +75,7 @@ fn is_over(state: &State, service: &Service) -> bool {
     service.spec.one_off
         && began
         && tasks.all(|task| {
-            let mut holdings = state.holdings_of_task(&task.id);
-            task.status.state.is_final() && !holdings.any(|(_, holding)| holding.is_live())
+            let mut file_records = state.file_records_of_task(&task.id);
+            task.status.state.is_final() && !file_records.any(|(_, file_record)| file_record.is_live())
         })
 }

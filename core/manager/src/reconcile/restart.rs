@@ -6,7 +6,7 @@ use wardroom_api::Backoff;
 use wardroom_state::model::service::{RestartCondition, RestartPolicy};
 use wardroom_state::model::task::{Task, TaskState};
 
-use crate::reconcile::change_order::ChangeOrder;
+use crate::reconcile::rollout_queue::RolloutQueue;
 use crate::reconcile::slots::{ServiceSlot, has_failed, has_failed_version};
 
 /// Longest delay that doubling can reach. A task that ran for this long resets the delay.
@@ -22,7 +22,7 @@ pub(crate) enum Restart {
     Never,
 }
 
-impl ChangeOrder<'_> {
+impl RolloutQueue<'_> {
     /// When the next task of a slot without one may start.
     pub(crate) fn restart(&self, place: &ServiceSlot<'_>) -> Restart {
         let service = self.service;

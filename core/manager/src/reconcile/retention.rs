@@ -15,15 +15,15 @@ use crate::worklist::Scope;
 /// the values that this rotation and earlier ones with the order to erase have replaced, in all their versions.
 fn replaced(state: &State, secret: &Secret) -> Option<Command> {
     let erasing = || state.rotations_of(&secret.id).filter(|rotation| state.erases_old(&rotation.id));
-    let proven =
+    let verified =
         erasing().filter(|rotation| rotation.phase == RotationPhase::Done).map(|rotation| rotation.to).max()?;
-    let replaced = erasing().filter(|rotation| rotation.to <= proven).filter_map(|rotation| rotation.from);
+    let replaced = erasing().filter(|rotation| rotation.to <= verified).filter_map(|rotation| rotation.from);
     let values: BTreeSet<_> =
         replaced.filter_map(|from| Some(state.value_identity(&secret.id, secret.versions.get(&from)?))).collect();
     let old = secret
         .versions
         .values()
-        .filter(|it| it.number < proven && it.is_old() && values.contains(&state.value_identity(&secret.id, it)));
+        .filter(|it| it.number < verified && it.is_old() && values.contains(&state.value_identity(&secret.id, it)));
     let is_free = |number: &u32| state.reason_to_keep(&secret.id, *number).is_none();
     let versions: Vec<u32> = old.map(|version| version.number).filter(is_free).collect();
     if versions.is_empty() {
@@ -32,7 +32,7 @@ fn replaced(state: &State, secret: &Secret) -> Option<Command> {
     Some(Command::DestroyVersions {
         secret: secret.id.clone(),
         versions,
-        why: format!("every task has proved v{proven}"),
+        why: format!("every task has proved v{verified}"),
     })
 }
 
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replaced_version_is_destroyed_once_every_task_has_proven_the_new_one() {
+    fn a_replaced_version_is_destroyed_once_every_task_has_verified_the_new_one() {
         let mut cluster = TestCluster::with_workers(1);
         cluster.secret("db");
         cluster.rotate("db");

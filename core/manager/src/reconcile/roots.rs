@@ -55,13 +55,13 @@ mod tests {
     fn rotated() -> TestCluster {
         let mut cluster =
             TestCluster::with_workers_that(1, |node| node.certificate = certificate("k1", node.id.as_str()));
-        let token = |byte| JoinToken { digest: [byte; 32], sealed_secret: vec![byte], ..JoinToken::default() };
+        let token = |byte| JoinToken { digest: [byte; 32], encrypted_secret: vec![byte], ..JoinToken::default() };
         cluster.apply(Command::RotateRoot(RotateRoot {
             root_certificate: "second".into(),
             root_fingerprint: "f2".into(),
             root_key_id: "k2".into(),
             root_not_after_ms: i64::MAX,
-            sealed_root_key: vec![1],
+            encrypted_root_key: vec![1],
             cross_signed: "cross".into(),
             worker_token: token(1),
             manager_token: token(2),

@@ -6,12 +6,12 @@
 use wardroom_api::host_files::RELOADED;
 use wardroom_state::State;
 use wardroom_state::command::Command;
-use wardroom_state::model::holding::HoldingKey;
+use wardroom_state::model::file_record::FileRecordKey;
 use wardroom_state::model::ids::NodeId;
 use wardroom_state::model::node::{Node, NodeState};
-use wardroom_state::model::open_copy::{Closure, Holder};
 use wardroom_state::model::service::Service;
 use wardroom_state::model::task::Task;
+use wardroom_state::model::unconfirmed_copy::{Closure, Holder};
 
 use crate::reconcile::decision::Decision;
 use crate::reconcile::settled::is_well;
@@ -25,7 +25,8 @@ const HEARTBEATS_ERASING_MAX: u64 = 60;
 pub(crate) fn decide(state: &State, now_ms: i64) -> Decision {
     let mut decision = Decision::default();
     for node in state.runner_nodes() {
-        let copies: Vec<HoldingKey> = state.tasks_on(&node.id).flat_map(|task| replaced_copies(state, task)).collect();
+        let copies: Vec<FileRecordKey> =
+            state.tasks_on(&node.id).flat_map(|task| replaced_copies(state, task)).collect();
         if !copies.is_empty() {
             decision.commands.push(Command::CloseCopies { copies, closure: Closure::Erased });
         }
@@ -37,7 +38,8 @@ pub(crate) fn decide(state: &State, now_ms: i64) -> Decision {
             decision.again_at(lost_at_ms.min(ends_at_ms));
         } else if let Some(service) = service(state, &node.id) {
             decision.commands.push(Command::RemoveService { id: service.id.clone() });
-        } else if lost_at_ms <= now_ms || !state.holdings_on(&node.id).any(|(_, holding)| holding.is_live()) {
+        } else if lost_at_ms <= now_ms || !state.file_records_on(&node.id).any(|(_, file_record)| file_record.is_live())
+        {
             decision.commands.push(Command::RemoveNode { node: node.id.clone(), force: true });
         } else {
             decision.again_at(lost_at_ms);
@@ -48,17 +50,19 @@ pub(crate) fn decide(state: &State, now_ms: i64) -> Decision {
 
 /// The copies of versions that the task no longer has, once `render --watch` has rewritten its files and their commands
 /// have succeeded.
-fn replaced_copies(state: &State, task: &Task) -> Vec<HoldingKey> {
+fn replaced_copies(state: &State, task: &Task) -> Vec<FileRecordKey> {
     if task.status.message != RELOADED || !task.status.error.is_empty() || !is_well(state, task) {
         return Vec::new();
     }
-    let holdings = || state.holdings_of_task(&task.id);
-    let is_rendered =
-        |key: &HoldingKey| state.open_copy(key).is_some_and(|copy| matches!(copy.holder, Holder::RenderedFiles { .. }));
-    let is_held = |copy: &HoldingKey| {
-        holdings().any(|(key, holding)| key.secret == copy.secret && key.version == copy.version && holding.is_live())
+    let file_records = || state.file_records_of_task(&task.id);
+    let is_rendered = |key: &FileRecordKey| {
+        state.unconfirmed_copy(key).is_some_and(|copy| matches!(copy.holder, Holder::RenderedFiles { .. }))
     };
-    holdings().map(|(key, _)| key).filter(|key| is_rendered(key) && !is_held(key)).cloned().collect()
+    let is_held = |copy: &FileRecordKey| {
+        file_records()
+            .any(|(key, file_record)| key.secret == copy.secret && key.version == copy.version && file_record.is_live())
+    };
+    file_records().map(|(key, _)| key).filter(|key| is_rendered(key) && !is_held(key)).cloned().collect()
 }
 
 /// When a node that is down counts as lost.
@@ -75,7 +79,7 @@ fn service<'a>(state: &'a State, node: &NodeId) -> Option<&'a Service> {
 #[cfg(test)]
 mod tests {
     use wardroom_state::model::constraint::Constraint;
-    use wardroom_state::model::holding::HoldingState;
+    use wardroom_state::model::file_record::FileRecordState;
     use wardroom_state::model::ids::OperatorId;
     use wardroom_state::model::node::{Certificate, LEFT};
     use wardroom_state::model::operator::{Operator, OperatorRole};
@@ -121,8 +125,8 @@ mod tests {
     }
 
     fn held(cluster: &TestCluster) -> usize {
-        let holdings = cluster.state.holdings_on(&node_id("r1"));
-        holdings.filter(|(_, holding)| holding.state == HoldingState::Present).count()
+        let file_records = cluster.state.file_records_on(&node_id("r1"));
+        file_records.filter(|(_, file_record)| file_record.state == FileRecordState::Present).count()
     }
 
     #[test]

@@ -2,22 +2,22 @@
 
 use wardroom_api::host_files::{RELOADING, SYNCING};
 use wardroom_state::State;
-use wardroom_state::model::holding::{Holding, HoldingKey, HoldingState, Reading};
+use wardroom_state::model::file_record::{FileRecord, FileRecordKey, FileRecordState, Reading};
 use wardroom_state::model::ids::SecretId;
-use wardroom_state::model::open_copy::Syncing;
 use wardroom_state::model::rotation::Rotation;
 use wardroom_state::model::service::{Executor, OnChange, Service};
 use wardroom_state::model::task::{SecretFile, Task, TaskState};
+use wardroom_state::model::unconfirmed_copy::Syncing;
 
-use crate::reconcile::change_order::ChangeOrder;
-use crate::stale_values::{may_use_old_value, proven_since_ms};
+use crate::reconcile::rollout_queue::RolloutQueue;
+use crate::stale_values::{may_use_old_value, verified_since_ms};
 
 /// Whether the task runs, its reload hook does not, and every file of it has a receipt that matches its version. A
 /// template that has lost one of its values does not count, and neither does a file that a Docker Swarm has refused,
 /// because they would hold up every other change of the task.
 pub(crate) fn is_well(state: &State, task: &Task) -> bool {
     let is_accounted_for = |file: &SecretFile| {
-        proven_since_ms(state, task, file).is_some()
+        verified_since_ms(state, task, file).is_some()
             || state.is_failed_template(task, file)
             || is_refused_by_swarm(state, task, file)
     };
@@ -28,8 +28,9 @@ pub(crate) fn is_well(state: &State, task: &Task) -> bool {
 }
 
 fn is_refused_by_swarm(state: &State, task: &Task, file: &SecretFile) -> bool {
-    let mut holdings = state.holdings_of_task(&task.id);
-    state.syncs_swarm(task) && holdings.any(|(key, holding)| key.is_of(file) && holding.state == HoldingState::Failed)
+    let mut file_records = state.file_records_of_task(&task.id);
+    state.syncs_swarm(task)
+        && file_records.any(|(key, file_record)| key.is_of(file) && file_record.state == FileRecordState::Failed)
 }
 
 /// Like [`is_at_rest`], but only for changes of this secret, if the task has said which ones it is syncing.
@@ -68,7 +69,7 @@ pub(crate) fn is_watched(state: &State, service: &Service, task: &Task, file: &S
     has_health_check(service) || state.with_insertions(task, file).iter().any(affects_at_once)
 }
 
-impl ChangeOrder<'_> {
+impl RolloutQueue<'_> {
     /// When a healthy task counts as settled: the monitor time after the last change to it since `began_ms`. Returns 0
     /// if nothing changed, and `None` while the task is not healthy.
     pub(crate) fn settled_at_ms(&self, task: &Task, began_ms: i64, monitor_ms: u64) -> Option<i64> {
@@ -76,7 +77,7 @@ impl ChangeOrder<'_> {
             return None;
         }
         let watched = task.files.iter().filter(|file| is_watched(self.state, self.service, task, file));
-        let changed = watched.filter_map(|file| proven_since_ms(self.state, task, file));
+        let changed = watched.filter_map(|file| verified_since_ms(self.state, task, file));
         let last = changed.chain([task.status.since_ms]).filter(|at_ms| *at_ms >= began_ms).max();
         Some(last.map_or(0, |at_ms| at_ms.saturating_add_unsigned(monitor_ms)))
     }
@@ -88,8 +89,8 @@ impl ChangeOrder<'_> {
         if self.runs_nothing() {
             return 0;
         }
-        let holdings = self.state.holdings_of_task(&task.id);
-        let changes = holdings.map(|(key, holding)| self.last_affected_ms(key, holding));
+        let file_records = self.state.file_records_of_task(&task.id);
+        let changes = file_records.map(|(key, file_record)| self.last_affected_ms(key, file_record));
         let last = changes.filter(|at_ms| *at_ms >= began_ms).max();
         last.map_or(0, |at_ms| at_ms.saturating_add_unsigned(monitor_ms))
     }
@@ -100,7 +101,7 @@ impl ChangeOrder<'_> {
     pub(crate) fn rotation_settled_at_ms(&self, task: &Task, rotation: &Rotation) -> Option<i64> {
         let state = self.state;
         let service = self.service;
-        if task.status.state != TaskState::Running || !state.has_proven_rotation(service, task, rotation) {
+        if task.status.state != TaskState::Running || !state.has_verified_rotation(service, task, rotation) {
             return None;
         }
         if self.runs_nothing() || state.syncs_swarm(task) {
@@ -114,17 +115,17 @@ impl ChangeOrder<'_> {
             return None;
         }
         let copies: Vec<SecretFile> = files().flat_map(|file| state.with_insertions(task, file)).collect();
-        let changed = state.holdings_of_task(&task.id).filter(|(key, _)| copies.iter().any(|copy| key.is_of(copy)));
-        let last = changed.map(|(key, holding)| self.last_affected_ms(key, holding)).max();
+        let changed = state.file_records_of_task(&task.id).filter(|(key, _)| copies.iter().any(|copy| key.is_of(copy)));
+        let last = changed.map(|(key, file_record)| self.last_affected_ms(key, file_record)).max();
         Some(last.map_or(settled, |at_ms| settled.max(at_ms.saturating_add_unsigned(monitor_ms))))
     }
 
     /// When a change of the file last affected the program: when the file was written or erased, or when the program
     /// read it.
-    fn last_affected_ms(&self, key: &HoldingKey, holding: &Holding) -> i64 {
+    fn last_affected_ms(&self, key: &FileRecordKey, file_record: &FileRecord) -> i64 {
         match self.state.reading(key) {
-            Some(Reading::Read(at_ms)) => at_ms.max(holding.since_ms),
-            _ => holding.since_ms,
+            Some(Reading::Read(at_ms)) => at_ms.max(file_record.since_ms),
+            _ => file_record.since_ms,
         }
     }
 

@@ -10,7 +10,7 @@ use wardroom_state::model::service::{Mode, RestartCondition, Service};
 use wardroom_state::model::task::{SecretFile, Task, TaskState};
 
 use crate::placement::keeps_tasks;
-use crate::reconcile::change_order::ChangeOrder;
+use crate::reconcile::rollout_queue::RolloutQueue;
 
 #[derive(Default)]
 pub(crate) struct ServiceSlot<'a> {
@@ -36,7 +36,7 @@ impl<'a> ServiceSlot<'a> {
     }
 }
 
-impl<'a> ChangeOrder<'a> {
+impl<'a> RolloutQueue<'a> {
     /// Every slot that the service should have, except those that wait for a node that is down. For a global service,
     /// the nodes that it has run on and that accept its tasks.
     pub(crate) fn slots(&self) -> Vec<ServiceSlot<'a>> {

@@ -10,9 +10,9 @@ use wardroom_state::model::service::Mode;
 use wardroom_state::model::task::{Task, TaskState};
 
 use crate::placement::{Usage, awaits_stack_until_ms, is_displaced, keeps_tasks, suitable_nodes};
-use crate::reconcile::change_order::ChangeOrder;
 use crate::reconcile::decision::{Decision, TaskChanges};
 use crate::reconcile::restart::Restart;
+use crate::reconcile::rollout_queue::RolloutQueue;
 use crate::reconcile::settled::is_well;
 use crate::reconcile::slots::ServiceSlot;
 use crate::worklist::Scope;
@@ -36,12 +36,12 @@ pub(crate) fn decide(
             state.tasks_of(id).for_each(|task| round.end(task, TaskState::Remove));
             continue;
         };
-        let change_order = ChangeOrder::of(state, service, now_ms);
+        let rollout_queue = RolloutQueue::of(state, service, now_ms);
         match service.spec.mode {
-            Mode::Replicated(replicas) => round.fill_slots(&change_order, replicas),
-            Mode::Global => round.cover_nodes(&change_order),
+            Mode::Replicated(replicas) => round.fill_slots(&rollout_queue, replicas),
+            Mode::Global => round.cover_nodes(&rollout_queue),
         }
-        round.update_unreachable(&change_order);
+        round.update_unreachable(&rollout_queue);
         round.decision.finish(id);
     }
     round.decide()
@@ -77,32 +77,32 @@ impl<'a> TaskChanges<'a, '_> {
         Slot { stopping: !stopping.is_empty(), live, unreachable, place: ServiceSlot { tasks } }
     }
 
-    fn fill_slots(&mut self, change_order: &ChangeOrder<'a>, replicas: u32) {
+    fn fill_slots(&mut self, rollout_queue: &RolloutQueue<'a>, replicas: u32) {
         let mut by_slot: BTreeMap<u32, Vec<&Task>> = (1..=replicas).map(|slot| (slot, Vec::new())).collect();
-        for task in change_order.tasks() {
+        for task in rollout_queue.tasks() {
             by_slot.entry(task.slot).or_default().push(task);
         }
-        let awaits_stack = awaits_stack_until_ms(self.state, change_order.service, self.now_ms);
+        let awaits_stack = awaits_stack_until_ms(self.state, rollout_queue.service, self.now_ms);
         for (number, tasks) in by_slot {
             let slot = self.slot(tasks);
             if number == 0 || number > replicas {
                 slot.live.iter().for_each(|task| self.end(task, TaskState::Remove));
                 continue;
             }
-            if let Some(kept) = self.keep_one(change_order, &slot) {
+            if let Some(kept) = self.keep_one(rollout_queue, &slot) {
                 if kept.node.is_none() {
-                    self.place_pending(change_order, kept);
+                    self.place_pending(rollout_queue, kept);
                 }
             } else if let Some(until_ms) = awaits_stack.filter(|_| number > 1) {
                 self.decision.again_at(until_ms);
-            } else if self.may_start(change_order, &slot) {
+            } else if self.may_start(rollout_queue, &slot) {
                 match slot.unreachable {
                     // A task that runs once is never replaced.
-                    Some(_) if change_order.service.spec.one_off => {}
-                    Some(task) => self.replace_unreachable(change_order, task),
+                    Some(_) if rollout_queue.service.spec.one_off => {}
+                    Some(task) => self.replace_unreachable(rollout_queue, task),
                     None => {
-                        let node = self.place(change_order);
-                        self.start(change_order, number, node, &slot);
+                        let node = self.place(rollout_queue);
+                        self.start(rollout_queue, number, node, &slot);
                     }
                 }
             }
@@ -111,11 +111,11 @@ impl<'a> TaskChanges<'a, '_> {
 
     /// Returns the slot's task if it may stay on its node, and shuts down all others. An outdated task runs beside its
     /// successor only until that one is healthy.
-    fn keep_one(&mut self, change_order: &ChangeOrder<'_>, slot: &Slot<'a>) -> Option<&'a Task> {
+    fn keep_one(&mut self, rollout_queue: &RolloutQueue<'_>, slot: &Slot<'a>) -> Option<&'a Task> {
         let state = self.state;
         let stays = |task: &Task| {
-            let keeps = |id| keeps_tasks(state, id, change_order.service);
-            task.node.as_ref().is_none_or(keeps) || is_displaced(state, change_order.service, task)
+            let keeps = |id| keeps_tasks(state, id, rollout_queue.service);
+            task.node.as_ref().is_none_or(keeps) || is_displaced(state, rollout_queue.service, task)
         };
         let best = |tasks: Vec<&'a Task>| {
             let key = |task: &&Task| (task.status.state, task.created_at_ms, task.id.clone());
@@ -124,7 +124,7 @@ impl<'a> TaskChanges<'a, '_> {
         let staying = slot.live.iter().copied().filter(|task| stays(task));
         let (old, current): (Vec<&Task>, Vec<&Task>) = match slot.live.len() {
             0 | 1 => (Vec::new(), staying.collect()),
-            _ => staying.partition(|task| change_order.is_outdated(task)),
+            _ => staying.partition(|task| rollout_queue.is_outdated(task)),
         };
         let old = best(old);
         let current = best(current);
@@ -142,11 +142,11 @@ impl<'a> TaskChanges<'a, '_> {
 
     /// Whether the slot may get a new task: the previous one must have ended, and the restart policy must allow
     /// another.
-    fn may_start(&mut self, change_order: &ChangeOrder<'_>, slot: &Slot<'_>) -> bool {
+    fn may_start(&mut self, rollout_queue: &RolloutQueue<'_>, slot: &Slot<'_>) -> bool {
         if slot.stopping {
             return false;
         }
-        let restart = change_order.restart(&slot.place);
+        let restart = rollout_queue.restart(&slot.place);
         if let Restart::At(due_ms) = restart {
             self.decision.again_at(due_ms);
         }
@@ -154,29 +154,29 @@ impl<'a> TaskChanges<'a, '_> {
     }
 
     /// Chooses a node. A task that lacks some of its files waits without a node.
-    pub(super) fn place(&mut self, change_order: &ChangeOrder<'a>) -> Option<NodeId> {
-        if change_order.is_complete() { self.placement.pick(change_order.service) } else { None }
+    pub(super) fn place(&mut self, rollout_queue: &RolloutQueue<'a>) -> Option<NodeId> {
+        if rollout_queue.is_complete() { self.placement.pick(rollout_queue.service) } else { None }
     }
 
-    fn place_pending(&mut self, change_order: &ChangeOrder<'a>, task: &Task) {
+    fn place_pending(&mut self, rollout_queue: &RolloutQueue<'a>, task: &Task) {
         // A task of an earlier generation is replaced, not placed.
-        if change_order.is_outdated(task) {
+        if rollout_queue.is_outdated(task) {
             return;
         }
-        let Some(node) = self.place(change_order) else {
-            return self.explain(change_order, task);
+        let Some(node) = self.place(rollout_queue) else {
+            return self.explain(rollout_queue, task);
         };
-        self.give(task, change_order.files_for_new());
+        self.give(task, rollout_queue.files_for_new());
         self.changes.push(TaskChange::Place { task: task.id.clone(), node });
     }
 
     /// Sets the task's message to the reason why it has no node, if that changed.
-    fn explain(&mut self, change_order: &ChangeOrder<'_>, task: &Task) {
-        let message = match change_order.without_value() {
+    fn explain(&mut self, rollout_queue: &RolloutQueue<'_>, task: &Task) {
+        let message = match rollout_queue.without_value() {
             Some(secret) => format!(
                 "secret {secret} has no version to deliver; rotate it, or remove it from the service with --secret-rm"
             ),
-            None => self.placement.reason(change_order.service),
+            None => self.placement.reason(rollout_queue.service),
         };
         if task.status.message != message {
             self.changes.push(TaskChange::Wait { task: task.id.clone(), message });
@@ -184,28 +184,28 @@ impl<'a> TaskChanges<'a, '_> {
     }
 
     /// Creates the slot's next task.
-    fn start(&mut self, change_order: &ChangeOrder<'_>, number: u32, node: Option<NodeId>, slot: &Slot<'_>) {
+    fn start(&mut self, rollout_queue: &RolloutQueue<'_>, number: u32, node: Option<NodeId>, slot: &Slot<'_>) {
         if let Some(ended) = slot.place.ended().first().filter(|ended| !ended.desired.is_final()) {
             self.desire(ended, TaskState::Shutdown);
         }
-        self.create(change_order, number, node);
+        self.create(rollout_queue, number, node);
     }
 
     /// Runs one task on every node that accepts tasks, and shuts down tasks on nodes that may not keep them.
-    fn cover_nodes(&mut self, change_order: &ChangeOrder<'a>) {
-        let service = change_order.service;
+    fn cover_nodes(&mut self, rollout_queue: &RolloutQueue<'a>) {
+        let service = rollout_queue.service;
         let mut by_node: BTreeMap<&NodeId, Vec<&Task>> = BTreeMap::new();
-        for task in change_order.tasks() {
+        for task in rollout_queue.tasks() {
             match &task.node {
                 Some(node) => by_node.entry(node).or_default().push(task),
                 None => self.end(task, TaskState::Remove),
             }
         }
-        let complete = change_order.is_complete();
+        let complete = rollout_queue.is_complete();
         for node in suitable_nodes(self.state, service) {
             let slot = self.slot(by_node.get(node).cloned().unwrap_or_default());
-            if self.keep_one(change_order, &slot).is_none() && self.may_start(change_order, &slot) && complete {
-                self.start(change_order, 0, Some(node.clone()), &slot);
+            if self.keep_one(rollout_queue, &slot).is_none() && self.may_start(rollout_queue, &slot) && complete {
+                self.start(rollout_queue, 0, Some(node.clone()), &slot);
             }
         }
         for (node, tasks) in by_node {

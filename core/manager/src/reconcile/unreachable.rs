@@ -10,8 +10,8 @@ use wardroom_state::model::service::Mode;
 use wardroom_state::model::task::{Task, TaskState};
 
 use crate::placement::keeps_tasks;
-use crate::reconcile::change_order::ChangeOrder;
 use crate::reconcile::decision::TaskChanges;
+use crate::reconcile::rollout_queue::RolloutQueue;
 
 /// After a cut that has hit several nodes, they come back one by one, because each waits up to 8 s between its
 /// attempts. The first one must not take over the tasks of the others.
@@ -33,28 +33,28 @@ impl<'a> TaskChanges<'a, '_> {
     }
 
     /// Creates a task in place of an unreachable one, if another node takes it.
-    pub(super) fn replace_unreachable(&mut self, change_order: &ChangeOrder<'a>, task: &Task) {
+    pub(super) fn replace_unreachable(&mut self, rollout_queue: &RolloutQueue<'a>, task: &Task) {
         let state = self.state;
-        let Some(node) = self.place(change_order).and_then(|id| state.nodes().get(&id)) else { return };
+        let Some(node) = self.place(rollout_queue).and_then(|id| state.nodes().get(&id)) else { return };
         let has_returned = node_of(state, task).is_some_and(|own| own.state_since_ms < node.state_since_ms);
         let due_ms = node.state_since_ms.saturating_add(RETURN_MS);
         if has_returned && self.now_ms < due_ms {
             self.decision.again_at(due_ms);
         } else {
-            self.create(change_order, task.slot, Some(node.id.clone()));
+            self.create(rollout_queue, task.slot, Some(node.id.clone()));
         }
     }
 
     /// Gives unreachable tasks the results of ended rotations, so that a worker that is back changes its files in one
     /// step. Not those of running ones: a rollback would have to wait for the worker.
-    pub(super) fn update_unreachable(&mut self, change_order: &ChangeOrder<'a>) {
+    pub(super) fn update_unreachable(&mut self, rollout_queue: &RolloutQueue<'a>) {
         let state = self.state;
-        let mut grants = change_order.service.spec.grants.iter();
+        let mut grants = rollout_queue.service.spec.grants.iter();
         if grants.any(|grant| state.running_rotation(&grant.secret).is_some()) {
             return;
         }
-        for task in change_order.tasks().filter(|task| task.is_live() && state.is_unreachable(task)) {
-            self.give(task, change_order.in_place(task));
+        for task in rollout_queue.tasks().filter(|task| task.is_live() && state.is_unreachable(task)) {
+            self.give(task, rollout_queue.in_place(task));
         }
     }
 }

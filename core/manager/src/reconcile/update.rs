@@ -2,13 +2,13 @@
 
 use wardroom_state::State;
 use wardroom_state::command::Command;
-use wardroom_state::model::holding::HoldingState;
+use wardroom_state::model::file_record::FileRecordState;
 use wardroom_state::model::service::{FailureAction, Grant, RollSettings, ServiceSpec, UpdateState, UpdateStatus};
 use wardroom_state::model::task::{SecretFile, Task};
 
-use crate::reconcile::change_order::ChangeOrder;
 use crate::reconcile::decision::Decision;
 use crate::reconcile::rollout::{RolloutSettings, SlotProgress, slot_progress};
+use crate::reconcile::rollout_queue::RolloutQueue;
 use crate::reconcile::slots::{ServiceSlot, has_ended_early, has_failed, has_failed_version};
 use crate::worklist::Scope;
 
@@ -19,8 +19,8 @@ pub(crate) fn decide(state: &State, scope: &Scope, now_ms: i64) -> Decision {
         if !matches!(status.state, UpdateState::Updating | UpdateState::RollbackStarted) {
             continue;
         }
-        let change_order = ChangeOrder::of(state, service, now_ms);
-        if let Some((state, message)) = next(&change_order, status, &mut decision) {
+        let rollout_queue = RolloutQueue::of(state, service, now_ms);
+        if let Some((state, message)) = next(&rollout_queue, status, &mut decision) {
             decision.commands.push(Command::AdvanceUpdate { service: service.id.clone(), state, message });
         }
         decision.finish(&service.id);
@@ -30,20 +30,20 @@ pub(crate) fn decide(state: &State, scope: &Scope, now_ms: i64) -> Decision {
 
 /// How an update or a rollback ends, if it does so now.
 fn next(
-    change_order: &ChangeOrder<'_>,
+    rollout_queue: &RolloutQueue<'_>,
     status: &UpdateStatus,
     decision: &mut Decision,
 ) -> Option<(UpdateState, String)> {
     let is_rollback = status.state == UpdateState::RollbackStarted;
-    let settings = if is_rollback { &change_order.service.spec.rollback } else { &change_order.service.spec.update };
+    let settings = if is_rollback { &rollout_queue.service.spec.rollback } else { &rollout_queue.service.spec.update };
     let why = |what: &str, task: &Task| format!("{what} due to failure or early termination of task {}", task.id);
-    if let Some(task) = too_many_failures(change_order, status, settings) {
+    if let Some(task) = too_many_failures(rollout_queue, status, settings) {
         match settings.on_failure {
             FailureAction::Continue => {}
             _ if is_rollback => return Some((UpdateState::RollbackPaused, why("rollback paused", task))),
             FailureAction::Pause => return Some((UpdateState::Paused, why("update paused", task))),
             FailureAction::Rollback => {
-                return Some(match obstacle_to_rollback(change_order) {
+                return Some(match obstacle_to_rollback(rollout_queue) {
                     None => (UpdateState::RollbackStarted, why("update rolled back", task)),
                     Some(obstacle) => (UpdateState::Paused, format!("{}; {obstacle}", why("update paused", task))),
                 });
@@ -55,18 +55,19 @@ fn next(
     };
     // A slot whose successor failed beside the previous task is not finished, because the update tries it again.
     let still_changes =
-        |task: &Task| change_order.needs_step(task) || change_order.files_to_change_now(task) != task.files;
-    if !slot_progress(change_order, &RolloutSettings::of(change_order), decision).iter().all(is_over)
-        || change_order.live().any(still_changes)
+        |task: &Task| rollout_queue.needs_step(task) || rollout_queue.files_to_change_now(task) != task.files;
+    if !slot_progress(rollout_queue, &RolloutSettings::of(rollout_queue), decision).iter().all(is_over)
+        || rollout_queue.live().any(still_changes)
     {
         return None;
     }
     // Tasks whose files changed in place are watched like replaced tasks, because they may still have to be replaced.
     let watched_until_ms = |task: &Task| {
-        let watched = change_order.files_watched_until_ms(task, status.started_at_ms, settings.monitor_ms);
-        change_order.replace_at_ms(task).map_or(watched, |at_ms| at_ms.max(watched))
+        let watched = rollout_queue.files_watched_until_ms(task, status.started_at_ms, settings.monitor_ms);
+        rollout_queue.replace_at_ms(task).map_or(watched, |at_ms| at_ms.max(watched))
     };
-    if let Some(until_ms) = change_order.live().map(watched_until_ms).max().filter(|at_ms| *at_ms > change_order.now_ms)
+    if let Some(until_ms) =
+        rollout_queue.live().map(watched_until_ms).max().filter(|at_ms| *at_ms > rollout_queue.now_ms)
     {
         decision.again_at(until_ms);
         return None;
@@ -79,8 +80,8 @@ fn next(
 }
 
 /// A member can make an update fail, so no rollback by itself shares a secret again.
-fn obstacle_to_rollback(change_order: &ChangeOrder<'_>) -> Option<String> {
-    let ChangeOrder { state, service, .. } = change_order;
+fn obstacle_to_rollback(rollout_queue: &RolloutQueue<'_>) -> Option<String> {
+    let RolloutQueue { state, service, .. } = rollout_queue;
     match state.rollback_spec(service) {
         Ok(previous) => {
             let secret = state.shares_only_in(previous, &service.spec).next()?;
@@ -92,14 +93,14 @@ fn obstacle_to_rollback(change_order: &ChangeOrder<'_>) -> Option<String> {
 
 /// Returns the newest failure if more slots failed than the settings allow.
 fn too_many_failures<'a>(
-    change_order: &ChangeOrder<'a>,
+    rollout_queue: &RolloutQueue<'a>,
     status: &UpdateStatus,
     settings: &RollSettings,
 ) -> Option<&'a Task> {
-    let places = change_order.slots();
+    let places = rollout_queue.slots();
     let age = |task: &&'a Task| (task.status.since_ms, task.id.clone());
     let failed = |place: &ServiceSlot<'a>| {
-        let failures = place.tasks.iter().copied().filter(|task| counts(change_order, status, settings, task));
+        let failures = place.tasks.iter().copied().filter(|task| counts(rollout_queue, status, settings, task));
         failures.max_by_key(age)
     };
     let failures: Vec<&Task> = places.iter().filter_map(failed).collect();
@@ -110,9 +111,9 @@ fn too_many_failures<'a>(
 
 /// Whether a task counts as a failure of the update: it was created or changed by the update, and then failed while it
 /// was watched or never started.
-fn counts(change_order: &ChangeOrder<'_>, status: &UpdateStatus, settings: &RollSettings, task: &Task) -> bool {
-    let state = change_order.state;
-    let service = change_order.service;
+fn counts(rollout_queue: &RolloutQueue<'_>, status: &UpdateStatus, settings: &RollSettings, task: &Task) -> bool {
+    let state = rollout_queue.state;
+    let service = rollout_queue.service;
     if has_failed_version(state, task) {
         return false;
     }
@@ -123,8 +124,8 @@ fn counts(change_order: &ChangeOrder<'_>, status: &UpdateStatus, settings: &Roll
             let was_granted = service.previous.as_ref().is_some_and(|previous| is_granted(previous, file));
             !(was_granted && (state.is_failed_template(task, file) || state.syncs_swarm(task)))
         };
-        return state.holdings_of_task(&task.id).any(|(key, holding)| {
-            let failed = holding.state == HoldingState::Failed && holding.since_ms >= status.started_at_ms;
+        return state.file_records_of_task(&task.id).any(|(key, file_record)| {
+            let failed = file_record.state == FileRecordState::Failed && file_record.since_ms >= status.started_at_ms;
             failed && task.files.iter().any(|file| key.is_of(file) && is_added(file))
         });
     }
@@ -137,7 +138,7 @@ fn counts(change_order: &ChangeOrder<'_>, status: &UpdateStatus, settings: &Roll
         // Only new files in place can have caused the failure. A program may exit successfully to be restarted with
         // them.
         let was_changed = service.previous.as_ref().is_some_and(|previous| has_other_files(task, previous));
-        return has_failed(task) && was_changed && !change_order.was_failing(task, status.started_at_ms);
+        return has_failed(task) && was_changed && !rollout_queue.was_failing(task, status.started_at_ms);
     }
     let monitor_ms = i64::try_from(settings.monitor_ms).unwrap_or(i64::MAX);
     has_ended_early(service, task) && (began_ms == 0 || ended_ms.saturating_sub(began_ms) <= monitor_ms)

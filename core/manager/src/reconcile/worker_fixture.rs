@@ -2,7 +2,7 @@
 
 use wardroom_api::Insertion;
 use wardroom_state::command::{Command, ReadReceipt, Receipt, TaskReport};
-use wardroom_state::model::holding::{HoldingKey, HoldingState, Reading};
+use wardroom_state::model::file_record::{FileRecordKey, FileRecordState, Reading};
 use wardroom_state::model::ids::{NodeId, SecretId, TaskId};
 use wardroom_state::model::node::NodeState;
 use wardroom_state::model::task::{SecretFile, Task, TaskState};
@@ -48,11 +48,18 @@ impl TestCluster {
         self.apply(Command::Report { node, tasks: vec![report], receipts: Vec::new(), inventory: false });
     }
 
-    pub(crate) fn receipt(&mut self, task: &TaskId, secret: &str, version: u32, state: HoldingState) {
+    pub(crate) fn receipt(&mut self, task: &TaskId, secret: &str, version: u32, state: FileRecordState) {
         self.receipt_at(task, secret, secret, version, state);
     }
 
-    pub(crate) fn receipt_at(&mut self, task: &TaskId, secret: &str, target: &str, version: u32, state: HoldingState) {
+    pub(crate) fn receipt_at(
+        &mut self,
+        task: &TaskId,
+        secret: &str,
+        target: &str,
+        version: u32,
+        state: FileRecordState,
+    ) {
         let node = self.state.tasks()[task].node.clone().expect("only placed tasks report");
         let receipt = Receipt {
             task: task.clone(),
@@ -60,8 +67,8 @@ impl TestCluster {
             version,
             target: target.into(),
             state,
-            digest: (state == HoldingState::Present).then(|| digest(secret, version)),
-            message: if state == HoldingState::Failed { "disk full".into() } else { String::new() },
+            digest: (state == FileRecordState::Present).then(|| digest(secret, version)),
+            message: if state == FileRecordState::Failed { "disk full".into() } else { String::new() },
         };
         self.apply(Command::Report { node, tasks: Vec::new(), receipts: vec![receipt], inventory: false });
     }
@@ -78,24 +85,32 @@ impl TestCluster {
                 let starts = task.status.state < TaskState::Running;
                 self.report(&task.id, TaskState::Running);
                 for file in &written(&task) {
-                    self.receipt_at(&task.id, file.secret.as_str(), &file.target, file.version, HoldingState::Present);
+                    self.receipt_at(
+                        &task.id,
+                        file.secret.as_str(),
+                        &file.target,
+                        file.version,
+                        FileRecordState::Present,
+                    );
                 }
                 if let (Some(template), None) = (task.file_at(TEMPLATE), task.file_at(INPUT)) {
-                    self.receipt(&task.id, TEMPLATE, template.version, HoldingState::Failed);
+                    self.receipt(&task.id, TEMPLATE, template.version, FileRecordState::Failed);
                 }
                 self.read_files(&task, starts);
             } else if !ended {
                 self.report(&task.id, TaskState::Shutdown);
             }
             let kept: Vec<_> = if task.is_live() { task.files.clone() } else { Vec::new() };
-            let owed = self.state.holdings_of_task(&task.id).filter(|(_, holding)| holding.owed);
-            let is_kept = |key: &HoldingKey| {
+            let erasure_pending =
+                self.state.file_records_of_task(&task.id).filter(|(_, file_record)| file_record.erasure_pending);
+            let is_kept = |key: &FileRecordKey| {
                 let mut files = kept.iter().filter(|file| file.target == key.target);
                 files.any(|file| file.secret == key.secret && file.version == key.version)
             };
-            let owed: Vec<HoldingKey> = owed.map(|(key, _)| key.clone()).filter(|key| !is_kept(key)).collect();
-            for key in owed {
-                self.receipt_at(&task.id, key.secret.as_str(), &key.target, key.version, HoldingState::Erased);
+            let erasure_pending: Vec<FileRecordKey> =
+                erasure_pending.map(|(key, _)| key.clone()).filter(|key| !is_kept(key)).collect();
+            for key in erasure_pending {
+                self.receipt_at(&task.id, key.secret.as_str(), &key.target, key.version, FileRecordState::Erased);
             }
         }
     }
@@ -130,10 +145,10 @@ impl TestCluster {
 
     pub(crate) fn fail(&mut self, task: &TaskId) {
         self.report(task, TaskState::Failed);
-        let held = self.state.holdings_of_task(task).filter(|(_, holding)| holding.is_live());
-        let held: Vec<HoldingKey> = held.map(|(key, _)| key.clone()).collect();
+        let held = self.state.file_records_of_task(task).filter(|(_, file_record)| file_record.is_live());
+        let held: Vec<FileRecordKey> = held.map(|(key, _)| key.clone()).collect();
         for key in held {
-            self.receipt_at(task, key.secret.as_str(), &key.target, key.version, HoldingState::Erased);
+            self.receipt_at(task, key.secret.as_str(), &key.target, key.version, FileRecordState::Erased);
         }
     }
 }

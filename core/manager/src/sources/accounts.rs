@@ -132,7 +132,7 @@ fn check_previous_is_unused(state: &State, secret: &Secret, now_ms: i64) -> Resu
     for version in secret.versions.values().rev().filter(|version| Some(version.number) != secret.current) {
         let may_work = match state.credential_of(&secret.id, version.number, Kind::Account) {
             Some(credential) => credential.works() && !credential.is_revoked && !credential.is_running,
-            None => version.sealed.is_some() || !identities::has_records(state),
+            None => version.encrypted.is_some() || !identities::has_records(state),
         };
         if !may_work {
             continue;
@@ -240,7 +240,7 @@ fn fresh(context: &Context, secret: Option<&SecretId>, current: Option<&SecretBy
             at_ms => format!("{subject}, restored at {at_ms}"),
         }
     });
-    let drawn = context.keyring.sealing_root().fingerprint(&context.config.cluster_id, &subject, current);
+    let drawn = context.keyring.master_key().fingerprint(&context.config.cluster_id, &subject, current);
     fresh.copy_from_slice(&drawn[..20]);
     fresh
 }

@@ -173,9 +173,9 @@ mod tests {
     const HOUR_MS: i64 = AGE_MS / 24;
 
     /// Lets the current value expire so long after its creation.
-    fn expire_after(cluster: &mut TestCluster, life_ms: i64) -> i64 {
+    fn expire_after(cluster: &mut TestCluster, lifetime_ms: i64) -> i64 {
         let version = cluster.state.secrets()[&id()].versions[&1].id.clone();
-        let at_ms = created(cluster) + life_ms;
+        let at_ms = created(cluster) + lifetime_ms;
         cluster.apply(Command::SetValueEnd { secret: id(), version, end: Some(ValueEnd { at_ms, names: Vec::new() }) });
         at_ms
     }

@@ -56,7 +56,7 @@ pub(crate) fn with_rotation(context: &Context, new: &NewValue<'_>, rotation: Com
 /// The fingerprints of the value itself, and of the same with other line ends. Of a destroyed version, nothing else is
 /// left to compare.
 pub(crate) fn variants_of(context: &Context, id: &SecretId, value: &SecretBytes) -> [[u8; 32]; 4] {
-    let root = context.keyring.sealing_root();
+    let root = context.keyring.master_key();
     let fingerprint = |value: &SecretBytes| root.fingerprint(&context.config.cluster_id, id.as_str(), value);
     let line = trimmed(value);
     let ending_in = |end: &[u8]| fingerprint(&SecretBytes::new([line.expose(), end].concat()));
@@ -89,9 +89,9 @@ pub(super) fn untracked_keys<'a>(state: &'a State, secret: &'a Secret) -> impl I
     let hook = state.retire_hooks().get(&secret.id);
     secret.versions.values().filter(move |version| {
         let Some(hook) = hook else { return false };
-        let is_owed = secret.current == Some(version.number) || version.is_old();
+        let is_erasure_pending = secret.current == Some(version.number) || version.is_old();
         let is_tracked = || state.credential_of(&secret.id, version.number, Kind::Key).is_some();
-        is_owed && !hook.exempt.contains(&version.number) && !is_tracked()
+        is_erasure_pending && !hook.exempt.contains(&version.number) && !is_tracked()
     })
 }
 
@@ -129,7 +129,7 @@ pub(crate) fn track_stored(context: &Context, id: &SecretId) -> Vec<Command> {
     if let (Some(previous), Identity::Account { from, names, others }) = (&previous, identity) {
         let other = Identity::Account { from, names: others, others: names };
         // The accounts take turns, which is all that is known of a destroyed version.
-        if previous.sealed.is_none() || account_in(previous).as_ref() == Some(&other) {
+        if previous.encrypted.is_none() || account_in(previous).as_ref() == Some(&other) {
             commands.push(track(id, &previous.id, other));
         }
     }
@@ -160,12 +160,12 @@ fn track(secret: &SecretId, version: &VersionId, identity: Identity) -> Command 
 }
 
 fn value_of(context: &Context, id: &SecretId, version: &Version) -> Option<SecretBytes> {
-    secret_values::open(context, id, &version.id, version.sealed.as_ref()?).ok()
+    secret_values::open(context, id, &version.id, version.encrypted.as_ref()?).ok()
 }
 
 /// Equal for values that differ only in what `--trim` removes.
 pub(crate) fn key_of(context: &Context, id: &SecretId, value: &SecretBytes) -> [u8; 32] {
-    context.keyring.sealing_root().fingerprint(&context.config.cluster_id, id.as_str(), &trimmed(value))
+    context.keyring.master_key().fingerprint(&context.config.cluster_id, id.as_str(), &trimmed(value))
 }
 
 fn trimmed(value: &SecretBytes) -> SecretBytes {

@@ -101,18 +101,18 @@ pub(crate) fn check_may_change(context: &Context, from: &str) -> Result<(), Fail
 }
 
 pub(crate) fn current(context: &Context, id: &SecretId) -> Result<Option<SecretBytes>, Failure> {
-    let sealed = context.replica.read(|state| {
+    let encrypted = context.replica.read(|state| {
         let secret = state.secrets().get(id)?;
         let version = secret.versions.get(&secret.current?)?;
-        Some((version.id.clone(), version.sealed.clone()?))
+        Some((version.id.clone(), version.encrypted.clone()?))
     });
-    let opened = sealed.map(|(version, sealed)| secret_values::open(context, id, &version, &sealed));
+    let opened = encrypted.map(|(version, encrypted)| secret_values::open(context, id, &version, &encrypted));
     opened.transpose()
 }
 
 pub(super) fn issues_certificates(state: &State, source: &str) -> bool {
-    let login = state.find_secret(&format!("{SOURCE}{source}"));
-    login.is_ok_and(|login| login.labels.get(KIND_LABEL).is_some_and(|kind| kind == "certificate"))
+    let credentials = state.find_secret(&format!("{SOURCE}{source}"));
+    credentials.is_ok_and(|credentials| credentials.labels.get(KIND_LABEL).is_some_and(|kind| kind == "certificate"))
 }
 
 /// Renews the logins of all sources. A login could expire before the next value is read, or while no secret follows its
@@ -128,7 +128,7 @@ pub(crate) async fn renew_logins(context: &Context) -> Option<Duration> {
         let renewed = async { SourcePath::of(context, source)?.ask(context, SourceOperation::Renew).await };
         match renewed.await {
             Ok(answer) => {
-                statuses.note_login(source, answer.login_ends_at_ms, String::new());
+                statuses.note_login(source, answer.credentials_expire_at_ms, String::new());
                 answer.renew_after
             }
             Err(error) => {

@@ -335,7 +335,7 @@ async fn new_value(context: &Context, secret: &Secret) -> Result<Option<SourceRe
     {
         return Err(NewValueError::Placeholder { refusal });
     }
-    let root = context.keyring.sealing_root();
+    let root = context.keyring.master_key();
     let fingerprint = root.fingerprint(&context.config.cluster_id, secret.id.as_str(), &reply.value);
     let has_value = |version: &&Version| version.fingerprint == fingerprint;
     if !copies_source(secret) {
@@ -395,7 +395,7 @@ async fn propose(context: &Context, secret: &Secret, command: Command) -> bool {
 pub(crate) fn rotation(context: &Context, secret: &Secret, new: &SourceReply, cause: RotationCause) -> Vec<Command> {
     let is_generated = matches!(secret.schedule.as_deref(), Some(Schedule::Generate(_)));
     let origin = if is_generated { ValueOrigin::Generated } else { ValueOrigin::Given };
-    let version = secret_values::seal(context, &secret.id, &new.value, origin);
+    let version = secret_values::encrypt(context, &secret.id, &new.value, origin);
     let end =
         secret_values::end_of(context, &secret.id, &version, &new.value, new.value_ends_at_ms).unwrap_or_default();
     let version_id = version.id.clone();

@@ -9,14 +9,14 @@ use wardroom_api::host_files::RESTART;
 use wardroom_api::{LostSwarmNode, RESTARTS_LABEL};
 use wardroom_state::State;
 use wardroom_state::model::credential::{CredentialKey, Kind, Program, Stage, Use};
-use wardroom_state::model::holding::{Holding, HoldingKey, Reading};
+use wardroom_state::model::file_record::{FileRecord, FileRecordKey, Reading};
 use wardroom_state::model::ids::SecretId;
 use wardroom_state::model::node::NodeState;
-use wardroom_state::model::open_copy::{Holder, OpenCopy};
 use wardroom_state::model::rotation::RotationPhase;
 use wardroom_state::model::secret::{Secret, Version};
 use wardroom_state::model::service::{Executor, Reload, ServiceSpec};
 use wardroom_state::model::task::{Task, TaskState};
+use wardroom_state::model::unconfirmed_copy::{Holder, UnconfirmedCopy};
 
 /// Extra time after a rotation, for a program that has just read the old value and is about to use it.
 const GRACE_MS: i64 = 1_000;
@@ -43,7 +43,7 @@ pub(crate) fn of_credential(state: &State, key: &CredentialKey, now_ms: i64) -> 
     }
     for version in unmanaged_with_value_of(state, secret, key) {
         // A revoke waits only for versions that the operator has left, and can still revoke.
-        if !credential.is_revoked || version.sealed.is_some() {
+        if !credential.is_revoked || version.encrypted.is_some() {
             uses.extend(of_version(state, secret, version.number, key.kind, now_ms));
         }
     }
@@ -127,17 +127,17 @@ pub(crate) fn apart_from_rotations(
             uses.insert(Use::Task { service: service_name(state, task) });
         }
     }
-    for (key, holding) in state.holdings_of_version(id, version) {
-        match (state.open_copy(key), state.tasks().get(&key.task)) {
+    for (key, file_record) in state.file_records_of_version(id, version) {
+        match (state.unconfirmed_copy(key), state.tasks().get(&key.task)) {
             (Some(copy), _) => uses.extend(of_copy(copy)),
-            (None, Some(task)) => uses.extend(of_file(&File { state, task, key, holding }, kind, now_ms)),
+            (None, Some(task)) => uses.extend(of_file(&File { state, task, key, file_record }, kind, now_ms)),
             (None, None) => {}
         }
     }
     uses
 }
 
-fn of_copy(copy: &OpenCopy) -> Vec<Use> {
+fn of_copy(copy: &UnconfirmedCopy) -> Vec<Use> {
     match &copy.holder {
         // The copies past the limit may be rendered files, too.
         Holder::RenderedFiles { .. } | Holder::Others { .. } => vec![Use::RenderedFile { place: copy.place() }],
@@ -156,13 +156,13 @@ fn of_copy(copy: &OpenCopy) -> Vec<Use> {
 struct File<'a> {
     state: &'a State,
     task: &'a Task,
-    key: &'a HoldingKey,
-    holding: &'a Holding,
+    key: &'a FileRecordKey,
+    file_record: &'a FileRecord,
 }
 
 fn of_file(file: &File<'_>, kind: Kind, now_ms: i64) -> Option<Use> {
-    let File { state, task, key, holding } = *file;
-    let reason = if holding.is_live() {
+    let File { state, task, key, file_record } = *file;
+    let reason = if file_record.is_live() {
         Use::Task { service: service_name(state, task) }
     } else {
         in_program(file, kind, now_ms)?
@@ -170,13 +170,13 @@ fn of_file(file: &File<'_>, kind: Kind, now_ms: i64) -> Option<Use> {
     match state.nodes().get(&key.node) {
         Some(node) if node.state == NodeState::Down => Some(Use::NodeDown { hostname: node.hostname.clone() }),
         Some(_) => Some(reason),
-        None => holding.is_live().then_some(reason),
+        None => file_record.is_live().then_some(reason),
     }
 }
 
 /// Whether a program may have the value in its memory, although the file is gone.
 fn in_program(file: &File<'_>, kind: Kind, now_ms: i64) -> Option<Use> {
-    let File { state, task, key, holding } = *file;
+    let File { state, task, key, file_record } = *file;
     let spec = state.services().get(&task.service).map(|service| &service.spec);
     if state.syncs_swarm(task) || spec.is_some_and(restarts_unit) {
         return None;
@@ -196,11 +196,11 @@ fn in_program(file: &File<'_>, kind: Kind, now_ms: i64) -> Option<Use> {
     let last = last_read(state, &tasks, &key.target);
     let reason = match state.reading(key) {
         Some(Reading::Read(_)) if last.as_ref().is_some_and(|last| last.key == key) => Use::Read(program),
-        None if !last.as_ref().is_some_and(|last| last.came_after(key, holding)) => Use::MaybeRead(program),
+        None if !last.as_ref().is_some_and(|last| last.came_after(key, file_record)) => Use::MaybeRead(program),
         Some(Reading::Watched) if !is_on_host => return None,
         _ if kind == Kind::Key || spec.is_some_and(|spec| spec.labels.contains_key(RESTARTS_LABEL)) => return None,
         _ => {
-            let switched_ms = last.map_or(holding.since_ms, |last| last.at_ms.max(holding.since_ms));
+            let switched_ms = last.map_or(file_record.since_ms, |last| last.at_ms.max(file_record.since_ms));
             let until_ms = switched_ms.saturating_add(CONNECTIONS_MS);
             if until_ms <= now_ms {
                 return None;
@@ -214,7 +214,7 @@ fn in_program(file: &File<'_>, kind: Kind, now_ms: i64) -> Option<Use> {
 /// An orphaned task has not been seen to end. It runs on for as long as its node is cut off.
 fn may_run(state: &State, task: &Task) -> bool {
     match task.status.state {
-        TaskState::Orphaned => state.holdings_of_task(&task.id).any(|(_, holding)| holding.is_live()),
+        TaskState::Orphaned => state.file_records_of_task(&task.id).any(|(_, file_record)| file_record.is_live()),
         other => !other.is_final(),
     }
 }
@@ -229,25 +229,26 @@ fn restarts_unit(spec: &ServiceSpec) -> bool {
 struct LastRead<'a> {
     at_ms: i64,
     is_present: bool,
-    key: &'a HoldingKey,
+    key: &'a FileRecordKey,
 }
 
 impl LastRead<'_> {
     /// Whether this read has replaced whatever the program may have read from the erased file. The erasure is recorded
     /// only when its receipt arrives, which can be after the program has read the next version.
-    fn came_after(&self, erased: &HoldingKey, holding: &Holding) -> bool {
+    fn came_after(&self, erased: &FileRecordKey, file_record: &FileRecord) -> bool {
         let is_next = self.is_present && self.key.secret == erased.secret && self.key.version > erased.version;
-        is_next || self.at_ms >= holding.since_ms
+        is_next || self.at_ms >= file_record.since_ms
     }
 }
 
 fn last_read<'a>(state: &'a State, tasks: &[&Task], target: &str) -> Option<LastRead<'a>> {
-    let holdings = tasks.iter().flat_map(|task| state.holdings_of_task(&task.id));
-    let reads =
-        holdings.filter(|(key, _)| key.target == target).filter_map(|(key, holding)| match state.reading(key)? {
-            Reading::Read(at_ms) => Some(LastRead { at_ms, is_present: holding.is_live(), key }),
+    let file_records = tasks.iter().flat_map(|task| state.file_records_of_task(&task.id));
+    let reads = file_records.filter(|(key, _)| key.target == target).filter_map(|(key, file_record)| {
+        match state.reading(key)? {
+            Reading::Read(at_ms) => Some(LastRead { at_ms, is_present: file_record.is_live(), key }),
             Reading::Watched => None,
-        });
+        }
+    });
     reads.max()
 }
 

@@ -103,13 +103,15 @@ async fn retire(context: &Context, key: &CredentialKey, credential: &Credential)
     let found = context.replica.read(|state| {
         let hook = state.retire_hooks().get(&key.secret)?.name.clone();
         if let Some(kept) = &credential.kept {
-            return Some((hook, kept.version.clone(), kept.sealed.clone()));
+            return Some((hook, kept.version.clone(), kept.encrypted.clone()));
         }
         let version = state.version(&key.secret, key.version)?;
-        Some((hook, version.id.clone(), version.sealed.clone()?))
+        Some((hook, version.id.clone(), version.encrypted.clone()?))
     });
-    let (hook, version_id, sealed) = found.ok_or("the value no longer exists; revoke it at the provider yourself")?;
-    let bytes = secret_values::open(context, &key.secret, &version_id, &sealed).map_err(|error| error.to_string())?;
+    let (hook, version_id, encrypted) =
+        found.ok_or("the value no longer exists; revoke it at the provider yourself")?;
+    let bytes =
+        secret_values::open(context, &key.secret, &version_id, &encrypted).map_err(|error| error.to_string())?;
     let value = OldValue { secret: &credential.secret_name, version: key.version, bytes: &bytes };
     context.hooks.retire(&hook, value).await.map_err(|error| error.to_string())
 }

@@ -5,9 +5,9 @@ use wardroom_state::command::{Command, CredentialChange, ReadReceipt, RetireChan
 use wardroom_state::model::credential::{CredentialKey, Identity, Kind, Program, Stage, Use};
 use wardroom_state::model::ids::{RotationId, SecretId};
 use wardroom_state::model::node::NodeState;
-use wardroom_state::model::open_copy::RENDERED_FILES_LABEL;
 use wardroom_state::model::rotation::RotationSteer;
 use wardroom_state::model::service::{Executor, Mode, OnChange, Reload};
+use wardroom_state::model::unconfirmed_copy::RENDERED_FILES_LABEL;
 
 use super::uses::{self, CONNECTIONS_MS};
 use super::withdrawals::{self, Next};

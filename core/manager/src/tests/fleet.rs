@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 use wardroom_ca::{Root, SystemClock};
-use wardroom_keys::{OsRandom, SealingRoot};
+use wardroom_keys::{MasterKey, OsRandom};
 use wardroom_log_testing::MemDisk;
 use wardroom_state::command::{Actor, Command, CreateSecret, NewVersion};
 use wardroom_state::model::cluster::{Cluster, JoinToken};
 use wardroom_state::model::ids::{ClusterId, SecretId, VersionId};
-use wardroom_state::model::secret::{SealedValue, Template};
+use wardroom_state::model::secret::{EncryptedValue, Template};
 
 use super::manager_fixture::{CLUSTER, ManagerFixture, Running, Safe};
 use crate::Manager;
@@ -28,24 +28,24 @@ pub(super) struct Fleet {
     /// Number of managers that are members from the start.
     founders: usize,
     root: Root,
-    pub(super) sealing_root: SealingRoot,
+    pub(super) master_key: MasterKey,
 }
 
 impl Fleet {
     /// Creates the managers without starting them.
     pub(super) fn create_stopped(size: u64, snapshot_every: u64) -> Self {
         let root = Root::create(CLUSTER, &SystemClock, &OsRandom).unwrap();
-        let sealing_root = SealingRoot::generate(&OsRandom);
+        let master_key = MasterKey::generate(&OsRandom);
         let mut fixtures = Vec::new();
         for raft_id in 1..=size {
-            fixtures.push(ManagerFixture::new(raft_id, &root, &sealing_root, snapshot_every));
+            fixtures.push(ManagerFixture::new(raft_id, &root, &master_key, snapshot_every));
         }
         let safe = Safe::default();
         for member in &mut fixtures {
             member.safe = Safe::clone(&safe);
         }
         let running = fixtures.iter().map(|_| None).collect();
-        Self { founders: fixtures.len(), fixtures, running, root, sealing_root }
+        Self { founders: fixtures.len(), fixtures, running, root, master_key }
     }
 
     /// Starts a cluster that has its first change.
@@ -174,12 +174,12 @@ impl Fleet {
             root_fingerprint: self.root.fingerprint().to_owned(),
             root_key_id: self.root.key_id().to_owned(),
             root_not_after_ms: i64::MAX,
-            sealed_root_key: self.sealing_root.seal_root_key(&OsRandom, CLUSTER, self.root.key_der()),
-            sealing_root_check: self.sealing_root.check(),
+            encrypted_root_key: self.master_key.encrypt_root_key(&OsRandom, CLUSTER, self.root.key_der()),
+            master_key_check: self.master_key.check(),
             retiring: Vec::new(),
-            certificate_life_ms: 90 * 24 * 3_600_000,
+            certificate_lifetime_ms: 90 * 24 * 3_600_000,
             worker_token: JoinToken::default(),
-            manager_token: JoinToken { sealed_secret: vec![1], digest: TOKEN, ..JoinToken::default() },
+            manager_token: JoinToken { encrypted_secret: vec![1], digest: TOKEN, ..JoinToken::default() },
             autolock: false,
             heartbeat_ms: 5_000,
             task_history: 5,
@@ -277,7 +277,7 @@ pub(super) fn secret(number: u64) -> Command {
     let version = NewVersion {
         id: VersionId::new(format!("version{number}")),
         size: 3,
-        sealed: SealedValue::new(&[1], &[2; 100], [0; 4]),
+        encrypted: EncryptedValue::new(&[1], &[2; 100], [0; 4]),
         receipt_digest: [0; 32],
         fingerprint: [0; 32],
     };

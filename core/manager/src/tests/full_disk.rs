@@ -42,7 +42,7 @@ async fn create(manager: &Manager, number: u64) -> Result<Committed, ProposeErro
 async fn create_with(manager: &Manager, number: u64, bytes: usize) -> Result<Committed, ProposeError> {
     let mut command = secret(number);
     if let Command::CreateSecret(CreateSecret { version, .. }) = &mut command {
-        version.sealed = wardroom_state::model::secret::SealedValue::new(&[1], &vec![7; bytes], [0; 4]);
+        version.encrypted = wardroom_state::model::secret::EncryptedValue::new(&[1], &vec![7; bytes], [0; 4]);
     }
     manager.proposer().propose(actor(), command).await
 }

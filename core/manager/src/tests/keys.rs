@@ -28,8 +28,8 @@ const POINTS: [&str; 8] = [
 /// Turns autolock on with a new unlock key, or rotates that key, and confirms it.
 async fn lock(fleet: &Fleet, epoch: u32) {
     let key = UnlockKey::generate(&OsRandom);
-    let sealed = fleet.sealing_root.seal_unlock_key(&OsRandom, CLUSTER, epoch, &key);
-    let made = NewUnlockKey { epoch, check: key.check(), sealed: sealed.into() };
+    let encrypted = fleet.master_key.encrypt_unlock_key(&OsRandom, CLUSTER, epoch, &key);
+    let made = NewUnlockKey { epoch, check: key.check(), encrypted: encrypted.into() };
     fleet.fixtures[0].safe.lock().unwrap().insert(epoch, key);
     let lock = Command::SetLock { autolock: true, unlock_key: Some(made), expected: None };
     fleet.propose(lock).await;

@@ -12,9 +12,7 @@ use tempfile::TempDir;
 use tokio::runtime::Runtime;
 use wardroom_api::{BoxStream, Listener, Net, TcpNet};
 use wardroom_ca::{Clock, IssueRequest, NODE_LIFETIME, NodeTls, Role, Root, SystemClock};
-use wardroom_keys::{
-    Dek, KeyStore, Keyring, KeyringFile, OsRandom, SealingRoot, SecretBytes, SharedKeyring, UnlockKey,
-};
+use wardroom_keys::{Dek, KeyStore, Keyring, KeyringFile, MasterKey, OsRandom, SecretBytes, SharedKeyring, UnlockKey};
 use wardroom_log::{DiskKeyring, RealDisk, Spawn};
 use wardroom_log_testing::MemDisk;
 use wardroom_state::model::ids::NodeId;
@@ -24,7 +22,7 @@ use wardroom_workbench::ports::reserved_address;
 use super::fleet::TEST_TIMEOUT;
 use super::slow_disk::SlowDisk;
 use crate::Manager;
-use crate::config::{ManagerConfig, Seams, Timing};
+use crate::config::{Dependencies, ManagerConfig, Timing};
 
 pub(super) const CLUSTER: &str = "testcluster";
 const KEYRING: &str = "keyring";
@@ -124,7 +122,7 @@ impl Drop for Running {
 }
 
 impl ManagerFixture {
-    pub(super) fn new(raft_id: u64, root: &Root, sealing_root: &SealingRoot, snapshot_every: u64) -> Self {
+    pub(super) fn new(raft_id: u64, root: &Root, master_key: &MasterKey, snapshot_every: u64) -> Self {
         let node_id = format!("node{raft_id}");
         let request = IssueRequest {
             node_id: &node_id,
@@ -133,7 +131,7 @@ impl ManagerFixture {
             now_ms: SystemClock.now_ms(),
         };
         let issued = root.issue(&request, &OsRandom).unwrap();
-        let keyring = Keyring::create(&OsRandom, CLUSTER, &node_id, sealing_root, SystemClock.now_ms());
+        let keyring = Keyring::create(&OsRandom, CLUSTER, &node_id, master_key, SystemClock.now_ms());
         Self {
             dir: TempDir::new().unwrap(),
             raft_id,
@@ -192,8 +190,8 @@ impl ManagerFixture {
         let config = self.config();
         let keyring = self.keyring();
         let tls = self.tls();
-        let seams = self.seams();
-        let manager = runtime.spawn(Manager::start(config, keyring, tls, seams)).await.unwrap().unwrap();
+        let dependencies = self.dependencies();
+        let manager = runtime.spawn(Manager::start(config, keyring, tls, dependencies)).await.unwrap().unwrap();
         Running { manager, runtime: Some(runtime) }
     }
 
@@ -219,13 +217,13 @@ impl ManagerFixture {
         } else {
             Keyring::open(file, CLUSTER, &self.node_id)
         };
-        let rest = Rest(DiskKeyring::new(self.seams().disk, KEYRING));
+        let rest = Rest(DiskKeyring::new(self.dependencies().disk, KEYRING));
         Arc::new(SharedKeyring::new(opened.unwrap(), Arc::new(rest)))
     }
 
     /// The keyring file as stored on the disk.
     pub(super) fn keyring_file(&self) -> KeyringFile {
-        let rest = DiskKeyring::new(self.seams().disk, KEYRING);
+        let rest = DiskKeyring::new(self.dependencies().disk, KEYRING);
         let bytes = rest.load().unwrap().unwrap_or_else(|| {
             rest.save(&self.made).unwrap();
             rest.load().unwrap().unwrap()
@@ -233,14 +231,14 @@ impl ManagerFixture {
         KeyringFile::decode(bytes.expose()).unwrap()
     }
 
-    pub(super) fn seams(&self) -> Seams {
-        let mut seams = seams(self.dir.path());
+    pub(super) fn dependencies(&self) -> Dependencies {
+        let mut dependencies = dependencies(self.dir.path());
         if let Some(memory) = &self.memory {
-            seams.disk = Arc::new(memory.clone());
+            dependencies.disk = Arc::new(memory.clone());
         }
-        seams.disk = Arc::new(SlowDisk { disk: seams.disk, sync_ms: Arc::clone(&self.sync_ms) });
-        seams.net = Arc::clone(&self.net) as _;
-        seams
+        dependencies.disk = Arc::new(SlowDisk { disk: dependencies.disk, sync_ms: Arc::clone(&self.sync_ms) });
+        dependencies.net = Arc::clone(&self.net) as _;
+        dependencies
     }
 
     pub(super) fn tls(&self) -> NodeTls {
@@ -249,8 +247,8 @@ impl ManagerFixture {
     }
 }
 
-pub(super) fn seams(dir: &Path) -> Seams {
-    Seams {
+pub(super) fn dependencies(dir: &Path) -> Dependencies {
+    Dependencies {
         clock: Arc::new(SystemClock),
         random: Arc::new(OsRandom),
         net: Arc::new(TcpNet),

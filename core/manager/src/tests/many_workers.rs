@@ -83,12 +83,12 @@ async fn manager() -> Manager {
     let mut fleet = Fleet::create_stopped(1, u64::MAX);
     fleet.fixtures[0].memory = Some(MemDisk::new());
     let member = &fleet.fixtures[0];
-    let manager = Manager::start(member.config(), member.keyring(), member.tls(), member.seams()).await.unwrap();
+    let manager = Manager::start(member.config(), member.keyring(), member.tls(), member.dependencies()).await.unwrap();
     let mut bootstrap = fleet.bootstrap();
     if let Command::Bootstrap { cluster, .. } = &mut bootstrap {
         // These workers send no heartbeats.
         cluster.heartbeat_ms = 24 * 3_600_000;
-        cluster.worker_token = JoinToken { sealed_secret: vec![1], digest: TOKEN, ..JoinToken::default() };
+        cluster.worker_token = JoinToken { encrypted_secret: vec![1], digest: TOKEN, ..JoinToken::default() };
     }
     manager.initialize(fleet.members(), actor(), bootstrap).await.unwrap();
     let node = |number| Node {

@@ -99,15 +99,15 @@ async fn only_nodes_that_the_state_lists_as_managers_get_the_keys() {
     // Ask a follower, which names the leader.
     let addresses = [fleet.manager(1 - leader).address().to_owned()];
     let joiner = &fleet.fixtures[2];
-    let seams = joiner.seams();
+    let dependencies = joiner.dependencies();
     let tls = joiner.tls();
-    let fetch = || fetch_keys(&seams, &tls, CLUSTER, &joiner.node_id, &addresses);
+    let fetch = || fetch_keys(&dependencies, &tls, CLUSTER, &joiner.node_id, &addresses);
     let denied = fetch().await.err().unwrap();
     assert!(matches!(&denied, FetchError::Denied(reason) if reason.contains("not a node of this cluster")), "{denied}");
 
     fleet.admit(2).await;
     let keyring = fetch().await.unwrap();
-    assert_eq!(keyring.sealing_root().check(), fleet.sealing_root.check());
+    assert_eq!(keyring.master_key().check(), fleet.master_key.check());
     let given = fleet.fixtures[leader].keyring();
     assert!(keyring.unlock_key().equals(&given.unlock_key()), "the leader's unlock key is the cluster's");
     assert_ne!(keyring.dek().check(), given.dek().check());
@@ -118,6 +118,6 @@ async fn only_nodes_that_the_state_lists_as_managers_get_the_keys() {
     // Ask only an address that does not answer. The paused time skips the waits between the attempts.
     tokio::time::pause();
     let unreachable = ["127.0.0.1:1".to_owned()];
-    let unanswered = fetch_keys(&seams, &tls, CLUSTER, &joiner.node_id, &unreachable).await.err().unwrap();
+    let unanswered = fetch_keys(&dependencies, &tls, CLUSTER, &joiner.node_id, &unreachable).await.err().unwrap();
     assert!(matches!(unanswered, FetchError::Unanswered { .. }), "{unanswered}");
 }

@@ -22,17 +22,17 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 use wardroom_ca::{Root, SystemClock};
-use wardroom_keys::{Keyring, MemKeyStore, OsRandom, SealingRoot, SharedKeyring};
+use wardroom_keys::{Keyring, MasterKey, MemKeyStore, OsRandom, SharedKeyring};
 use wardroom_log_testing::Fault;
 use wardroom_state::State;
 use wardroom_state::command::{Command, CreateSecret, UpdateCluster};
 
 use self::fleet::{Fleet, TEST_TIMEOUT, actor, secret};
-use self::manager_fixture::{CLUSTER, ManagerFixture, seams};
+use self::manager_fixture::{CLUSTER, ManagerFixture, dependencies};
 use crate::auth::caller::{Caller, Identity};
 use crate::raft::{ProposeError, run_snapshots};
 use crate::status_table::StatusEntry;
-use crate::{InitializeError, Manager, OpenError, StartError};
+use crate::{CipherError, InitializeError, Manager, StartError};
 
 #[tokio::test]
 async fn three_managers_elect_a_leader_and_agree() {
@@ -207,7 +207,7 @@ async fn a_change_that_is_too_large_is_refused_and_does_not_block_others() {
     let leader = fleet.wait_leader().await;
     let mut large = secret(1);
     if let Command::CreateSecret(CreateSecret { version, .. }) = &mut large {
-        version.sealed = wardroom_state::model::secret::SealedValue::new(&[1], &vec![7; 9 << 20], [0; 4]);
+        version.encrypted = wardroom_state::model::secret::EncryptedValue::new(&[1], &vec![7; 9 << 20], [0; 4]);
     }
     let refused = fleet.manager(leader).proposer().propose(actor(), large).await;
     assert!(matches!(refused, Err(ProposeError::TooLarge { .. })), "{refused:?}");
@@ -335,18 +335,18 @@ async fn a_manager_without_its_snapshot_does_not_start() {
     fleet.kill(0).await;
     let member = &fleet.fixtures[0];
     std::fs::remove_dir_all(member.dir.path().join("snapshots")).unwrap();
-    let started = Manager::start(member.config(), member.keyring(), member.tls(), member.seams()).await;
+    let started = Manager::start(member.config(), member.keyring(), member.tls(), member.dependencies()).await;
     let error = started.err().expect("the start must fail, or the manager would have an empty state");
-    assert!(matches!(error, StartError::Open(OpenError::SnapshotGone(_))), "{error}");
+    assert!(matches!(error, StartError::Open(CipherError::SnapshotGone(_))), "{error}");
 }
 
 #[tokio::test]
 async fn a_keyring_of_another_node_is_refused() {
     let root = Root::create(CLUSTER, &SystemClock, &OsRandom).unwrap();
-    let sealing_root = SealingRoot::generate(&OsRandom);
-    let member = ManagerFixture::new(1, &root, &sealing_root, 100);
-    let other = Keyring::create(&OsRandom, CLUSTER, "node2", &sealing_root, 1);
+    let master_key = MasterKey::generate(&OsRandom);
+    let member = ManagerFixture::new(1, &root, &master_key, 100);
+    let other = Keyring::create(&OsRandom, CLUSTER, "node2", &master_key, 1);
     let other = Arc::new(SharedKeyring::new(other, Arc::new(MemKeyStore::default())));
-    let started = Manager::start(member.config(), other, member.tls(), seams(member.dir.path())).await;
+    let started = Manager::start(member.config(), other, member.tls(), dependencies(member.dir.path())).await;
     assert!(matches!(started, Err(StartError::OtherKeyring { .. })));
 }

@@ -14,7 +14,7 @@ use crate::status_table::StatusEntry;
 use crate::{ForceNewClusterError, NewClusterSource, force_new_cluster};
 
 async fn refounded(member: &ManagerFixture, from: NewClusterSource) -> Result<u64, ForceNewClusterError> {
-    let done = force_new_cluster(&member.config(), member.keyring(), &member.seams(), from).await?;
+    let done = force_new_cluster(&member.config(), member.keyring(), &member.dependencies(), from).await?;
     Ok(done.term)
 }
 

@@ -101,7 +101,7 @@ fn a_member_may_name_only_what_the_team_owns() {
         services: Vec::new(),
     });
     all.add(|name| v1::CheckDeploymentRequest { secrets: Vec::new(), services: vec![spec(name)] });
-    all.add(|name| v1::ConfirmErasureRequest { holdings: vec![format!("node/task/{name}/1/file")] });
+    all.add(|name| v1::ConfirmErasureRequest { file_records: vec![format!("node/task/{name}/1/file")] });
     all.add(|name| v1::CreateSecretRequest { name, ..Default::default() });
     all.add(|name| {
         let mut value = v1::Value::generated(1);

@@ -90,7 +90,7 @@ mod tests {
             secret_id: "s1".into(),
             version: 1,
             target: target.into(),
-            state: v1::HoldingState::Present.into(),
+            state: v1::FileRecordState::Present.into(),
             message: "x".repeat(5_000),
             ..Default::default()
         }

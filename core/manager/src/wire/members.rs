@@ -7,10 +7,10 @@ use wardroom_state::model::access::{Access, AccessHistory};
 use wardroom_state::model::audit::AUDIT_KEPT;
 use wardroom_state::model::cluster::{Cluster, JoinToken, RetiringRoot};
 use wardroom_state::model::ids::NodeId;
-use wardroom_state::model::keys::{ManagerKeys, Order, OrderReason};
+use wardroom_state::model::keys::{DekOrder, DekOrderReason, ManagerKeys};
 use wardroom_state::model::node::{Certificate, Node, Role};
-use wardroom_state::model::open_copy::{SecretValues, SuspectMachine};
 use wardroom_state::model::operator::Operator;
+use wardroom_state::model::unconfirmed_copy::{SecretValues, SuspectMachine};
 
 use super::enums::SameNames;
 use super::networks::network;
@@ -19,12 +19,12 @@ pub(super) fn cluster(state: &State) -> Option<v1::Object> {
     let cluster: &Cluster = state.cluster()?;
     let shown = copied!(cluster => v1::Cluster [
         name created_at_ms root_fingerprint root_not_after_ms autolock heartbeat_ms version_index root_certificate
-        certificate_life_ms task_history snapshot_every refuse_env
+        certificate_lifetime_ms task_history snapshot_every refuse_env
     ] {
         id: cluster.id.to_string(),
         audit_length: state.audit_length(),
         audit_head: hex(&state.audit_head()),
-        sealing_root_check: hex(&cluster.sealing_root_check),
+        master_key_check: hex(&cluster.master_key_check),
         retiring: cluster.retiring.iter().map(|root| retiring(state, root)).collect(),
         join_tokens: [Role::Worker, Role::Manager].map(|role| token_facts(role, cluster.token(role))).into(),
         keys: Some(keys(state)),
@@ -75,8 +75,8 @@ fn retiring(state: &State, root: &RetiringRoot) -> v1::RetiringRoot {
 }
 
 /// When a token was created, and its remaining uses and time.
-pub(crate) fn token_facts(of: Role, token: &JoinToken) -> v1::JoinTokenFacts {
-    copied!(token => v1::JoinTokenFacts [created_at_ms expires_at_ms max_uses uses] {
+pub(crate) fn token_facts(of: Role, token: &JoinToken) -> v1::JoinTokenInfo {
+    copied!(token => v1::JoinTokenInfo [created_at_ms expires_at_ms max_uses uses] {
         role: of.wire().into(),
     })
 }
@@ -189,7 +189,7 @@ fn manager(node: &NodeId, keys: &ManagerKeys) -> v1::ManagerKeys {
     })
 }
 
-fn order(state: &State, order: &Order) -> v1::DekOrder {
+fn order(state: &State, order: &DekOrder) -> v1::DekOrder {
     let mut wire = v1::DekOrder {
         number: order.number,
         at_ms: order.at_ms,
@@ -200,15 +200,15 @@ fn order(state: &State, order: &Order) -> v1::DekOrder {
         ..Default::default()
     };
     let reason = match &order.reason {
-        OrderReason::Autolock => v1::DekReason::Autolock,
-        OrderReason::UnlockKey => v1::DekReason::UnlockKey,
-        OrderReason::Shred { secret, name, versions } => {
+        DekOrderReason::Autolock => v1::DekReason::Autolock,
+        DekOrderReason::UnlockKey => v1::DekReason::UnlockKey,
+        DekOrderReason::Shred { secret, name, versions } => {
             wire.secret_id = secret.to_string();
             wire.secret_name.clone_from(name);
             wire.versions.clone_from(versions);
             v1::DekReason::Shred
         }
-        OrderReason::Demand => v1::DekReason::Demand,
+        DekOrderReason::Demand => v1::DekReason::Demand,
     };
     wire.set_reason(reason);
     wire
@@ -234,7 +234,7 @@ mod tests {
         for (epoch, byte) in [(2, 0xaa), (3, 0xbb)] {
             cluster.apply(Command::SetLock {
                 autolock: true,
-                unlock_key: Some(NewUnlockKey { epoch, check: [byte; 4], sealed: vec![byte; 40].into() }),
+                unlock_key: Some(NewUnlockKey { epoch, check: [byte; 4], encrypted: vec![byte; 40].into() }),
                 expected: None,
             });
             cluster.apply(Command::KeepUnlockKey { epoch });

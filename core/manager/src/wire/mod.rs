@@ -33,7 +33,7 @@ pub(crate) use objects::{audit, changes, objects, secret_summary};
 pub(crate) use requests::{
     Reported, check_on_change, checked, grant, granted_reference, report, schedule, service_spec, template,
 };
-pub(crate) use run_spec::{controls_machine, own_networks, registry_login, run, way_out_of_container};
-pub(crate) use secrets::{holding, rotation, secret, secret_without_ends, template_driver, version_named};
+pub(crate) use run_spec::{controls_machine, own_networks, registry_credentials, run, way_out_of_container};
+pub(crate) use secrets::{file_record, rotation, secret, secret_without_ends, template_driver, version_named};
 pub(crate) use services::{secret_file, service, task};
 pub(crate) use swarm_copies::assigned_swarm_values;

@@ -44,7 +44,7 @@ fn receiver(state: &State, name: &str, receiver: &Receiver) -> v1::Receiver {
         kind: destination.kind.wire().into(),
         waiting: u32::try_from(receiver.waiting.len()).unwrap_or(u32::MAX),
         dropped: receiver.dropped,
-        signs: destination.sealed_key.is_some(),
+        signs: destination.encrypted_key.is_some(),
         delivered_at_ms,
         delivered,
         failing_since_ms,

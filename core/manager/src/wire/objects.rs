@@ -10,7 +10,7 @@ use wardroom_state::model::audit::AuditRecord;
 
 use super::members::{cluster, node, operator, teams};
 use super::monitoring::monitoring;
-use super::secrets::{holding, rotation, secret};
+use super::secrets::{file_record, rotation, secret};
 use super::services::{service, task};
 
 /// The changes for a client that has the state of the previous index: the current versions of all objects that the
@@ -57,7 +57,7 @@ fn object(state: &State, key: &ObjectKey) -> Option<v1::Object> {
         ObjectKey::Service(id) => state.services().get(id).map(|found| service(state, found)),
         ObjectKey::Task(id) => state.tasks().get(id).map(|found| task(state, found)),
         ObjectKey::Rotation(id) => state.rotations().get(id).map(|found| rotation(state, found)),
-        ObjectKey::Holding(key) => state.holdings().get(key).map(|found| holding(state, key, found)),
+        ObjectKey::FileRecord(key) => state.file_records().get(key).map(|found| file_record(state, key, found)),
         ObjectKey::Audit(sequence) => state.audit_record(*sequence).map(audit),
     }
 }
@@ -74,8 +74,8 @@ fn object_key(key: &ObjectKey) -> v1::ObjectKey {
         ObjectKey::Service(id) => (v1::Kind::Service, id.to_string()),
         ObjectKey::Task(id) => (v1::Kind::Task, id.to_string()),
         ObjectKey::Rotation(id) => (v1::Kind::Rotation, id.to_string()),
-        ObjectKey::Holding(key) => {
-            (v1::Kind::Holding, format!("{}/{}/{}/{}/{}", key.node, key.task, key.secret, key.version, key.target))
+        ObjectKey::FileRecord(key) => {
+            (v1::Kind::FileRecord, format!("{}/{}/{}/{}/{}", key.node, key.task, key.secret, key.version, key.target))
         }
         ObjectKey::Audit(sequence) => (v1::Kind::Audit, sequence.to_string()),
     };
@@ -96,7 +96,9 @@ pub(crate) fn objects(state: &State, kind: v1::Kind, after_sequence: u64) -> Box
         v1::Kind::Service => Box::new(state.services().values().map(|found| service(state, found))),
         v1::Kind::Task => Box::new(state.tasks().values().map(|found| task(state, found))),
         v1::Kind::Rotation => Box::new(state.rotations().values().map(|found| rotation(state, found))),
-        v1::Kind::Holding => Box::new(state.holdings().iter().map(|(key, found)| holding(state, key, found))),
+        v1::Kind::FileRecord => {
+            Box::new(state.file_records().iter().map(|(key, found)| file_record(state, key, found)))
+        }
         v1::Kind::Audit => {
             // Newest first, because each record has to be decoded.
             let newer = state.audit().rev().take_while(|record| record.sequence > after_sequence);

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use wardroom_api::v1;
 use wardroom_state::command::{ReadReceipt, Receipt, SwarmReport, TaskReport};
 use wardroom_state::model::constraint::Constraint;
-use wardroom_state::model::holding::{HoldingState, Reading};
+use wardroom_state::model::file_record::{FileRecordState, Reading};
 use wardroom_state::model::ids::{SecretId, TaskId};
-use wardroom_state::model::open_copy::Syncing;
 use wardroom_state::model::secret::{Schedule, Secret, Template};
 use wardroom_state::model::service::{Grant, Mode, OnChange, ServiceSpec};
 use wardroom_state::model::task::TaskState;
+use wardroom_state::model::unconfirmed_copy::Syncing;
 use wardroom_state::refusal::Refusal;
 use wardroom_state::{State, validate};
 
@@ -230,10 +230,10 @@ fn receipt(receipt: v1::Receipt) -> Result<Receipt, Failure> {
     limits::id("secret", &receipt.secret_id)?;
     limits::target(&receipt.target)?;
     let state = match receipt.state() {
-        v1::HoldingState::Present => HoldingState::Present,
-        v1::HoldingState::Erased => HoldingState::Erased,
-        v1::HoldingState::Failed => HoldingState::Failed,
-        v1::HoldingState::Pending | v1::HoldingState::Unspecified => {
+        v1::FileRecordState::Present => FileRecordState::Present,
+        v1::FileRecordState::Erased => FileRecordState::Erased,
+        v1::FileRecordState::Failed => FileRecordState::Failed,
+        v1::FileRecordState::Pending | v1::FileRecordState::Unspecified => {
             return Err(Failure::invalid("a receipt's state must be present, erased or failed"));
         }
     };

@@ -90,7 +90,7 @@ fn set_options(rest: &v1::RunSpec) -> String {
     let options = rest.options.as_deref().cloned().unwrap_or_default();
     let options = set!(&options, networks nano_cpus memory_bytes memory_reserved_bytes pids log_driver log_options hosts
         dns dns_search dns_options cap_add cap_drop sysctls ulimits tty stdin shm_bytes privileged security devices
-        platform pid_mode ipc_mode userns_mode cgroup_parent runtime domainname no_entrypoint job login tuning);
+        platform pid_mode ipc_mode userns_mode cgroup_parent runtime domainname no_entrypoint job credentials tuning);
     let others = [
         ("mount options", is_set(&rest.mounts)),
         ("port addresses", is_set(&rest.ports)),
@@ -186,8 +186,8 @@ fn first_given<const N: usize>(settings: [(&'static str, bool); N]) -> Option<&'
 }
 
 /// The encrypted login to the registry of the service's image, or nothing.
-pub(crate) fn registry_login(run: &RunSpec) -> Vec<u8> {
-    decode_other_options(run).options.unwrap_or_default().login
+pub(crate) fn registry_credentials(run: &RunSpec) -> Vec<u8> {
+    decode_other_options(run).options.unwrap_or_default().credentials
 }
 
 /// Normalizes `TERM` and `sigterm` to `SIGTERM`, as Docker does.
@@ -247,7 +247,7 @@ pub(crate) fn requested_roll(settings: Option<v1::RollSettings>) -> RollSettings
 pub(crate) fn shown_run(run: &RunSpec) -> v1::RunSpec {
     let mut shown = self::run(run);
     if let Some(options) = &mut shown.options {
-        options.login.clear();
+        options.credentials.clear();
         options.networks.retain_mut(|used| {
             if !std::mem::take(&mut used.external) {
                 return true;

@@ -6,11 +6,11 @@ use wardroom_api::v1;
 use wardroom_keys::hex;
 use wardroom_state::State;
 use wardroom_state::model::credential::Kind;
-use wardroom_state::model::holding::{Holding, HoldingKey, HoldingState, Reading};
+use wardroom_state::model::file_record::{FileRecord, FileRecordKey, FileRecordState, Reading};
 use wardroom_state::model::ids::SecretId;
-use wardroom_state::model::open_copy::{Holder, OpenCopy};
 use wardroom_state::model::rotation::Rotation;
 use wardroom_state::model::secret::{Schedule, Secret, Template, Version};
+use wardroom_state::model::unconfirmed_copy::{Holder, UnconfirmedCopy};
 
 use super::enums::SameNames;
 use super::{credentials, hours};
@@ -113,7 +113,7 @@ fn version(version: &Version, same_as: u32) -> v1::Version {
         created_by: version.created_by.as_str().to_owned(),
         state: version.state.wire().into(),
         generated: ValueOrigin::of_version(&version.id) == ValueOrigin::Generated,
-        key_check: version.sealed.as_ref().map(|sealed| hex(&sealed.key_check)).unwrap_or_default(),
+        key_check: version.encrypted.as_ref().map(|encrypted| hex(&encrypted.key_check)).unwrap_or_default(),
     })
 }
 
@@ -135,7 +135,7 @@ pub(crate) fn rotation(state: &State, rotation: &Rotation) -> v1::Object {
                 service_id: progress.service.to_string(),
                 service_name: service_name(&progress.service),
                 tasks: progress.tasks,
-                proven: progress.proven,
+                verified: progress.verified,
                 settled: progress.settled,
             })
             .collect(),
@@ -144,21 +144,21 @@ pub(crate) fn rotation(state: &State, rotation: &Rotation) -> v1::Object {
     .into()
 }
 
-pub(crate) fn holding(state: &State, key: &HoldingKey, holding: &Holding) -> v1::Object {
-    let held = match holding.state {
-        HoldingState::Pending => v1::HoldingState::Pending,
-        HoldingState::Present => v1::HoldingState::Present,
-        HoldingState::Erased => v1::HoldingState::Erased,
+pub(crate) fn file_record(state: &State, key: &FileRecordKey, file_record: &FileRecord) -> v1::Object {
+    let held = match file_record.state {
+        FileRecordState::Pending => v1::FileRecordState::Pending,
+        FileRecordState::Present => v1::FileRecordState::Present,
+        FileRecordState::Erased => v1::FileRecordState::Erased,
         // The erasure will never be confirmed, so the file may still exist.
-        HoldingState::Failed | HoldingState::Unconfirmed => v1::HoldingState::Failed,
+        FileRecordState::Failed | FileRecordState::Unconfirmed => v1::FileRecordState::Failed,
     };
     let (reading, read_at_ms) = match state.reading(key) {
         None => (v1::Reading::Unknown, 0),
         Some(Reading::Watched) => (v1::Reading::Watched, 0),
         Some(Reading::Read(at_ms)) => (v1::Reading::Read, at_ms),
     };
-    let copy = (holding.state == HoldingState::Unconfirmed).then(|| open_copy(state, key));
-    copied!(holding => v1::Holding [since_ms proven message owed] {
+    let copy = (file_record.state == FileRecordState::Unconfirmed).then(|| unconfirmed_copy(state, key));
+    copied!(file_record => v1::FileRecord [since_ms verified message erasure_pending] {
         node_id: key.node.to_string(),
         task_id: key.task.to_string(),
         secret_id: key.secret.to_string(),
@@ -176,27 +176,27 @@ pub(crate) fn holding(state: &State, key: &HoldingKey, holding: &Holding) -> v1:
     .into()
 }
 
-fn task_name(state: &State, key: &HoldingKey) -> String {
-    let recorded = || state.open_copy(key).map(|copy| &copy.task_name);
+fn task_name(state: &State, key: &FileRecordKey) -> String {
+    let recorded = || state.unconfirmed_copy(key).map(|copy| &copy.task_name);
     state.tasks().get(&key.task).map(|task| &task.name).or_else(recorded).cloned().unwrap_or_default()
 }
 
-fn open_copy(state: &State, key: &HoldingKey) -> v1::OpenCopy {
+fn unconfirmed_copy(state: &State, key: &FileRecordKey) -> v1::UnconfirmedCopy {
     // Before format 6, and past the limit of records, a lost file is known only as long as its task.
-    let of_task = || OpenCopy {
+    let of_task = || UnconfirmedCopy {
         secret_name: String::new(),
         hostname: state.removed().get(key.node.as_str()).map_or_else(|| key.node.to_string(), |it| it.name.clone()),
         task_name: task_name(state, key),
         holder: Holder::RemovedNode,
     };
-    let copy = state.open_copy(key).cloned().unwrap_or_else(of_task);
+    let copy = state.unconfirmed_copy(key).cloned().unwrap_or_else(of_task);
     let place = copy.place();
     let swarm = copy.swarm().map(super::swarm_copies::swarm_copy);
     let rendered_files = match copy.holder {
         Holder::RenderedFiles { paths } => paths,
         _ => String::new(),
     };
-    v1::OpenCopy { hostname: copy.hostname, place, rendered_files, swarm }
+    v1::UnconfirmedCopy { hostname: copy.hostname, place, rendered_files, swarm }
 }
 
 pub(super) fn secret_name(state: &State, id: &SecretId) -> String {

@@ -6,7 +6,7 @@ use wardroom_api::v1;
 use wardroom_state::State;
 use wardroom_state::command::SwarmReport;
 use wardroom_state::model::ids::{SecretId, TaskId};
-use wardroom_state::model::open_copy::{SwarmCopy, SwarmProgress, SwarmService, Syncing};
+use wardroom_state::model::unconfirmed_copy::{SwarmCopy, SwarmProgress, SwarmService, Syncing};
 
 use super::error::Failure;
 use super::limits;

@@ -54,7 +54,7 @@ impl Scope {
                 self.services.extend(state.tasks().get(id).map(|task| task.service.clone()));
                 self.add_files(state, id);
             }
-            ObjectKey::Holding(key) => {
+            ObjectKey::FileRecord(key) => {
                 self.services.extend(state.tasks().get(&key.task).map(|task| task.service.clone()));
                 self.secrets.insert(key.secret.clone());
             }

@@ -11,7 +11,7 @@ use wardroom_api::v1::assignment_change::Change;
 use wardroom_api::v1::dispatcher_client::DispatcherClient;
 use wardroom_api::{channel, v1};
 use wardroom_ca::{ExpectPeer, NodeTls};
-use wardroom_keys::{OsRandom, TransitOffer, TransitOpener, receipt_digest};
+use wardroom_keys::{OsRandom, TransitDecryptor, TransitOffer, receipt_digest};
 
 use crate::fixture::{Fleet, in_time};
 
@@ -123,7 +123,7 @@ async fn serve(
                 assert_eq!(message.complete, sequence == 0);
                 sequence = message.results_in;
                 if let Some(offer) = offer.take() {
-                    transit = Some(offer.opener(&message.transit_key).expect("the first message has a key"));
+                    transit = Some(offer.decryptor(&message.transit_key).expect("the first message has a key"));
                 }
                 let report = take_in(&mut held, message, transit.as_mut().expect("there was a first message"));
                 shared.send_replace(held.clone());
@@ -136,14 +136,15 @@ async fn serve(
     }
 }
 
-fn take_in(held: &mut Held, message: v1::AssignmentsMessage, transit: &mut TransitOpener) -> v1::ReportRequest {
+fn take_in(held: &mut Held, message: v1::AssignmentsMessage, transit: &mut TransitDecryptor) -> v1::ReportRequest {
     let mut report = v1::ReportRequest::default();
     for change in message.changes {
         match change.change.unwrap() {
             Change::Secret(secret) => {
                 let id = secret.version_id;
-                let opened =
-                    transit.open(&id, &secret.sealed).expect("the value belongs to this stream and arrives in order");
+                let opened = transit
+                    .open(&id, &secret.encrypted)
+                    .expect("the value belongs to this stream and arrives in order");
                 held.ever.insert(id.clone());
                 held.values.insert(id.clone(), opened.value.expose().to_vec());
                 held.keys.insert(id, opened.digest_key.expose().to_vec());
@@ -157,7 +158,7 @@ fn take_in(held: &mut Held, message: v1::AssignmentsMessage, transit: &mut Trans
                 let task = held.tasks.remove(&id).expect("a withdrawn task was assigned before");
                 report
                     .receipts
-                    .extend(task.files.iter().map(|file| receipt(&id, file, v1::HoldingState::Erased, None)));
+                    .extend(task.files.iter().map(|file| receipt(&id, file, v1::FileRecordState::Erased, None)));
             }
         }
     }
@@ -173,15 +174,15 @@ fn apply_assignment(held: &mut Held, task: v1::TaskAssignment, report: &mut v1::
     for file in &files {
         let value = held.values.get(&file.version_id).expect("values come before the tasks that use them");
         let digest = receipt_digest(&held.keys[&file.version_id], value);
-        report.receipts.push(receipt(&task.id, file, v1::HoldingState::Present, Some(digest)));
+        report.receipts.push(receipt(&task.id, file, v1::FileRecordState::Present, Some(digest)));
     }
     for gone in before.iter().filter(|old| !files.iter().any(|new| new.version_id == old.version_id)) {
-        report.receipts.push(receipt(&task.id, gone, v1::HoldingState::Erased, None));
+        report.receipts.push(receipt(&task.id, gone, v1::FileRecordState::Erased, None));
     }
     held.tasks.insert(task.id.clone(), v1::TaskAssignment { files, ..task });
 }
 
-fn receipt(task: &str, file: &v1::SecretFile, state: v1::HoldingState, digest: Option<[u8; 32]>) -> v1::Receipt {
+fn receipt(task: &str, file: &v1::SecretFile, state: v1::FileRecordState, digest: Option<[u8; 32]>) -> v1::Receipt {
     v1::Receipt {
         task_id: task.to_owned(),
         secret_id: file.secret_id.clone(),

@@ -4,7 +4,7 @@ use age::secrecy::ExposeSecret;
 use tonic::{Code, Status};
 use wardroom_api::v1;
 use wardroom_api::v1::control_client::ControlClient;
-use wardroom_keys::{SealContext, SealingRoot, SecretBytes};
+use wardroom_keys::{MasterKey, SecretBytes, ValueContext};
 use wardroom_manager::backup::{self, BackupError, BackupKey};
 
 use crate::fixture::{Fleet, in_time};
@@ -67,10 +67,11 @@ async fn a_backup_through_a_follower_contains_every_acknowledged_write() {
     );
     let secret = opened.state.find_secret("canary").unwrap();
     let version = &secret.versions[&1];
-    let root = SealingRoot::from_bytes(&opened.sealing_root).unwrap();
-    let context = SealContext { cluster: &opened.cluster_id, secret: secret.id.as_str(), version: version.id.as_str() };
-    let sealed = version.sealed.as_ref().unwrap();
-    let value = root.open(&context, sealed.wrapped_key(), sealed.ciphertext()).unwrap().value;
+    let root = MasterKey::from_bytes(&opened.master_key).unwrap();
+    let context =
+        ValueContext { cluster: &opened.cluster_id, secret: secret.id.as_str(), version: version.id.as_str() };
+    let encrypted = version.encrypted.as_ref().unwrap();
+    let value = root.open(&context, encrypted.wrapped_key(), encrypted.ciphertext()).unwrap().value;
     assert!(value.equals(CANARY), "the file alone is enough to restore the values");
     let other = age::x25519::Identity::generate().to_string();
     let wrong = BackupKey::Identity(SecretBytes::new(other.expose_secret().as_bytes().to_vec()));

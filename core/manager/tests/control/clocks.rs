@@ -46,8 +46,8 @@ impl Clock for WrongClock {
 /// Three managers that begin with these errors, and their clocks.
 async fn start(ahead_ms: [i64; 3]) -> (Fleet, [Arc<WrongClock>; 3]) {
     let clocks = ahead_ms.map(|ms| Arc::new(WrongClock::new(ms)));
-    let seams = clocks.each_ref().map(|clock| Arc::<WrongClock>::clone(clock) as Arc<dyn Clock>);
-    (Fleet::start_with_clocks(0, seams).await, clocks)
+    let dependencies = clocks.each_ref().map(|clock| Arc::<WrongClock>::clone(clock) as Arc<dyn Clock>);
+    (Fleet::start_with_clocks(0, dependencies).await, clocks)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -15,11 +15,11 @@ use wardroom_api::net::TcpNet;
 use wardroom_api::v1::control_client::ControlClient;
 use wardroom_api::{channel, v1};
 use wardroom_ca::{Clock, IssueRequest, NODE_LIFETIME, NodeTls, Role, Root, SystemClock};
-use wardroom_keys::{Keyring, MemKeyStore, OsRandom, SealingRoot, SecretBytes, SharedKeyring};
+use wardroom_keys::{Keyring, MasterKey, MemKeyStore, OsRandom, SecretBytes, SharedKeyring};
 use wardroom_log::Spawn;
 use wardroom_log_testing::MemDisk;
 use wardroom_manager::{
-    Hooks, LocalConnection, LocalUser, Manager, ManagerConfig, Peer, Seams, SourceOperation, SourceReply, Timing,
+    Dependencies, Hooks, LocalConnection, LocalUser, Manager, ManagerConfig, Peer, SourceOperation, SourceReply, Timing,
 };
 use wardroom_state::State;
 use wardroom_state::command::{Actor, Command};
@@ -54,19 +54,21 @@ impl Fleet {
     /// Does the same, with a clock for each manager.
     pub(crate) async fn start_with_clocks(workers: u32, clocks: [Arc<dyn Clock>; 3]) -> Self {
         let root = Root::create(CLUSTER, &SystemClock, &OsRandom).unwrap();
-        let sealing_root = SealingRoot::generate(&OsRandom);
+        let master_key = MasterKey::generate(&OsRandom);
         let mut managers = Vec::new();
         let mut locals = Vec::new();
         let mut disks = Vec::new();
         let renewals = watch::Sender::new(0);
         for (raft_id, clock) in (1..).zip(clocks) {
             let node_id = format!("m{raft_id}");
-            let keyring = Keyring::create(&OsRandom, CLUSTER, &node_id, &sealing_root, 1);
+            let keyring = Keyring::create(&OsRandom, CLUSTER, &node_id, &master_key, 1);
             let keyring = Arc::new(SharedKeyring::new(keyring, Arc::new(MemKeyStore::default())));
             let disk = MemDisk::new();
             let tls = certificate(&root, &node_id, Role::Manager, SystemClock.now_ms());
             let manager =
-                Manager::start(config(raft_id, &node_id), keyring, tls, seams(&disk, clock, &renewals)).await.unwrap();
+                Manager::start(config(raft_id, &node_id), keyring, tls, dependencies(&disk, clock, &renewals))
+                    .await
+                    .unwrap();
             let (local, incoming) = local_channel();
             let incoming = ReceiverStream::new(incoming);
             manager.serve_local(incoming.map(|stream| LocalConnection::trusted(Box::new(stream), "test")));
@@ -75,11 +77,11 @@ impl Fleet {
             disks.push(disk);
         }
         let fleet = Self { managers, locals, disks, root, renewals };
-        fleet.bootstrap(&sealing_root, workers).await;
+        fleet.bootstrap(&master_key, workers).await;
         fleet
     }
 
-    async fn bootstrap(&self, sealing_root: &SealingRoot, workers: u32) {
+    async fn bootstrap(&self, master_key: &MasterKey, workers: u32) {
         let peer = |(place, manager): (usize, &Manager)| {
             let raft_id = place as u64 + 1;
             (raft_id, Peer { address: manager.address().to_owned(), node_id: format!("m{raft_id}") })
@@ -100,10 +102,10 @@ impl Fleet {
             root_fingerprint: self.root.fingerprint().to_owned(),
             root_key_id: self.root.key_id().to_owned(),
             root_not_after_ms: i64::MAX,
-            sealed_root_key: sealing_root.seal_root_key(&OsRandom, CLUSTER, self.root.key_der()),
-            sealing_root_check: sealing_root.check(),
+            encrypted_root_key: master_key.encrypt_root_key(&OsRandom, CLUSTER, self.root.key_der()),
+            master_key_check: master_key.check(),
             retiring: Vec::new(),
-            certificate_life_ms: 90 * 24 * 3_600_000,
+            certificate_lifetime_ms: 90 * 24 * 3_600_000,
             worker_token: JoinToken::default(),
             manager_token: JoinToken::default(),
             autolock: false,
@@ -220,8 +222,8 @@ fn config(raft_id: u64, node_id: &str) -> ManagerConfig {
     }
 }
 
-fn seams(disk: &MemDisk, clock: Arc<dyn Clock>, renewals: &watch::Sender<usize>) -> Seams {
-    Seams {
+fn dependencies(disk: &MemDisk, clock: Arc<dyn Clock>, renewals: &watch::Sender<usize>) -> Dependencies {
+    Dependencies {
         clock,
         random: Arc::new(OsRandom),
         net: Arc::new(TcpNet),

@@ -151,7 +151,7 @@ async fn deks_are_rotated_on_request_and_by_a_shred() {
     assert_eq!(shredded.order, 2);
     until(&fleet.managers[place], "the value is gone", |state| {
         let db = state.find_secret("db").unwrap();
-        db.versions[&1].sealed.is_none()
+        db.versions[&1].encrypted.is_none()
     })
     .await;
     let records = audited(&fleet, place, "secret.shred");

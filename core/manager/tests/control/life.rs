@@ -6,7 +6,7 @@ use aho_corasick::AhoCorasick;
 use tonic::Code;
 use wardroom_api::v1;
 use wardroom_state::State;
-use wardroom_state::model::holding::HoldingState;
+use wardroom_state::model::file_record::FileRecordState;
 use wardroom_state::model::rotation::RotationPhase;
 use wardroom_state::model::secret::VersionState;
 
@@ -34,12 +34,12 @@ fn service(name: &str, replicas: u32, secrets: &[&str]) -> v1::CreateServiceRequ
         update: Some(v1::RollSettings { parallelism: 1, ..Default::default() }),
         ..Default::default()
     };
-    v1::CreateServiceRequest { exposes_env: false, registry_login: None, spec: Some(spec) }
+    v1::CreateServiceRequest { exposes_env: false, registry_credentials: None, spec: Some(spec) }
 }
 
-fn proven(state: &State, version: u32) -> usize {
-    let held = state.holdings().iter().filter(|(key, _)| key.version == version);
-    held.filter(|(_, holding)| holding.state == HoldingState::Present && holding.proven).count()
+fn verified(state: &State, version: u32) -> usize {
+    let held = state.file_records().iter().filter(|(key, _)| key.version == version);
+    held.filter(|(_, file_record)| file_record.state == FileRecordState::Present && file_record.verified).count()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -60,11 +60,11 @@ async fn a_secret_can_be_managed_entirely_through_a_follower() {
     control.create_service(service("web", 4, &["db_password"])).await.unwrap();
 
     // Each worker has confirmed the value that its tasks need, and has no others.
-    until(manager, "four proven files", |state| proven(state, 1) == 4).await;
+    until(manager, "four proven files", |state| verified(state, 1) == 4).await;
     assert_eq!(one.values(), BTreeSet::from([FIRST.to_vec()]));
     assert_eq!(other.held.borrow().tasks.len(), 2);
     let request =
-        v1::ListRequest { kind: v1::Kind::Holding.into(), secret: "db_password".into(), ..Default::default() };
+        v1::ListRequest { kind: v1::Kind::FileRecord.into(), secret: "db_password".into(), ..Default::default() };
     assert_eq!(list(&mut control, request).await.len(), 4);
 
     // A secret in use cannot be removed. The error has Docker's text.
@@ -82,7 +82,7 @@ async fn a_secret_can_be_managed_entirely_through_a_follower() {
     assert_eq!(revoked.plan.unwrap().leaves, ["host-w1", "host-w2"]);
     until(manager, "every receipt has arrived", |state| {
         let secret = state.find_secret("db_password").unwrap();
-        secret.versions.values().all(|version| version.state == VersionState::Destroyed && version.sealed.is_none())
+        secret.versions.values().all(|version| version.state == VersionState::Destroyed && version.encrypted.is_none())
     })
     .await;
     other.until("nothing is left", |held| held.values.is_empty()).await;
@@ -130,7 +130,7 @@ async fn rotate(fleet: &Fleet, follower: usize) {
         rotation.is_some_and(|rotation| rotation.phase == RotationPhase::Done)
     })
     .await;
-    assert_eq!(fleet.managers[follower].replica().read(|state| proven(state, 2)), 4);
+    assert_eq!(fleet.managers[follower].replica().read(|state| verified(state, 2)), 4);
 
     let stale = control.rotate_secret(ask(false, &plan.basis, b"third")).await.unwrap_err();
     assert_eq!(stale.code(), Code::Aborted);
@@ -150,7 +150,7 @@ async fn a_worker_gets_its_own_assignments_only() {
     control.create_secret(create("beta", b"beta-value")).await.unwrap();
     other.until("a session", |held| held.sessions == 1).await;
     control.create_service(service("second", 1, &["beta"])).await.unwrap();
-    until(&fleet.managers[0], "both are proven", |state| proven(state, 1) == 2).await;
+    until(&fleet.managers[0], "both are proven", |state| verified(state, 1) == 2).await;
     assert_eq!(one.values(), BTreeSet::from([b"alpha-value".to_vec()]));
     assert_eq!(other.values(), BTreeSet::from([b"beta-value".to_vec()]));
     assert_eq!((one.held.borrow().ever.len(), other.held.borrow().ever.len()), (1, 1));

@@ -68,7 +68,7 @@ async fn serve(fleet: &Fleet, replicas: u32) {
         run: Some(v1::RunSpec { command: vec!["serve".into()], ..Default::default() }),
         ..Default::default()
     };
-    let request = v1::CreateServiceRequest { spec: Some(spec), exposes_env: false, registry_login: None };
+    let request = v1::CreateServiceRequest { spec: Some(spec), exposes_env: false, registry_credentials: None };
     fleet.control(fleet.leader()).create_service(request).await.unwrap();
 }
 

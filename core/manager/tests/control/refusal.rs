@@ -179,7 +179,11 @@ async fn bad_input_is_refused_with_a_reason_and_changes_nothing() {
             ..Default::default()
         };
         let refused = control
-            .create_service(v1::CreateServiceRequest { exposes_env: false, registry_login: None, spec: Some(spec) })
+            .create_service(v1::CreateServiceRequest {
+                exposes_env: false,
+                registry_credentials: None,
+                spec: Some(spec),
+            })
             .await
             .unwrap_err();
         assert_eq!(refused.code(), Code::InvalidArgument, "{target}");

@@ -77,8 +77,11 @@ async fn a_root_rotation_does_not_disconnect_nodes_or_operators() {
     let plan_only = v1::RotateRootRequest { plan_only: true, ..Default::default() };
     let plan = control.rotate_root(plan_only).await.unwrap().into_inner().plan.unwrap();
     assert!(plan.runnable, "{:?}", plan.checks);
-    let confirmed =
-        v1::RotateRootRequest { plan_basis: plan.basis, certificate_life_ms: Some(7_200_000), ..Default::default() };
+    let confirmed = v1::RotateRootRequest {
+        plan_basis: plan.basis,
+        certificate_lifetime_ms: Some(7_200_000),
+        ..Default::default()
+    };
     let rotated = control.rotate_root(confirmed.clone()).await.unwrap().into_inner();
     assert_ne!(rotated.fingerprint, fleet.root.fingerprint());
     let again = control.rotate_root(confirmed).await.unwrap_err();
@@ -89,7 +92,7 @@ async fn a_root_rotation_does_not_disconnect_nodes_or_operators() {
     let now = cluster(&fleet).await;
     assert_eq!((now.root_fingerprint.as_str(), now.retiring.len()), (rotated.fingerprint.as_str(), 1));
     assert_eq!(now.retiring[0].fingerprint, fleet.root.fingerprint());
-    assert_eq!(now.certificate_life_ms, 7_200_000);
+    assert_eq!(now.certificate_lifetime_ms, 7_200_000);
 
     // Old certificates stay valid: the worker's session continues, and the operator can connect.
     let mut viewer = channel::control(with(&fleet, 0, &ada.tls));

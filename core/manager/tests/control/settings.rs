@@ -57,11 +57,14 @@ async fn one_request_with_several_settings_is_one_change() {
 async fn settings_and_policies_are_checked_before_they_are_proposed() {
     let fleet = Fleet::start(0).await;
     let mut control = fleet.control(fleet.follower());
-    let short = v1::UpdateClusterRequest { certificate_life_ms: Some(60_000), ..Default::default() };
+    let short = v1::UpdateClusterRequest { certificate_lifetime_ms: Some(60_000), ..Default::default() };
     let short = control.update_cluster(short).await.unwrap_err();
     assert_eq!((short.code(), short.message()), (Code::InvalidArgument, "minimum certificate expiry time is: 1h0m0s"));
-    let update =
-        v1::UpdateClusterRequest { certificate_life_ms: Some(7_200_000), task_history: Some(2), ..Default::default() };
+    let update = v1::UpdateClusterRequest {
+        certificate_lifetime_ms: Some(7_200_000),
+        task_history: Some(2),
+        ..Default::default()
+    };
     control.update_cluster(update).await.unwrap();
     let create = v1::CreateSecretRequest {
         name: "db".into(),
@@ -80,7 +83,7 @@ async fn settings_and_policies_are_checked_before_they_are_proposed() {
     let found = fleet.read(|state| {
         let cluster = state.cluster().unwrap();
         let secret = state.find_secret("db").unwrap();
-        (cluster.certificate_life_ms, cluster.task_history, secret.lease_ms, secret.labels.len())
+        (cluster.certificate_lifetime_ms, cluster.task_history, secret.lease_ms, secret.labels.len())
     });
     assert_eq!(found, (7_200_000, 2, 3_600_000, 1));
     fleet.stop().await;

@@ -47,7 +47,7 @@ fn container(name: &str) -> v1::ServiceSpec {
 }
 
 async fn create(control: &mut Control, spec: v1::ServiceSpec) -> Result<(), Status> {
-    let request = v1::CreateServiceRequest { spec: Some(spec), exposes_env: false, registry_login: None };
+    let request = v1::CreateServiceRequest { spec: Some(spec), exposes_env: false, registry_credentials: None };
     control.create_service(request).await.map(|_| ())
 }
 
@@ -290,8 +290,11 @@ async fn a_cluster_can_forbid_secrets_in_environment_variables() {
     let fleet = Fleet::start(0).await;
     let mut control = fleet.control(fleet.follower());
     secret(&mut control, "db").await;
-    let exposing =
-        |name: &str| v1::CreateServiceRequest { exposes_env: true, registry_login: None, spec: Some(container(name)) };
+    let exposing = |name: &str| v1::CreateServiceRequest {
+        exposes_env: true,
+        registry_credentials: None,
+        spec: Some(container(name)),
+    };
     control.create_service(exposing("before")).await.unwrap();
     let refuse = v1::UpdateClusterRequest { refuse_env: Some(true), ..Default::default() };
     let changed = control.update_cluster(refuse).await.unwrap().into_inner();

@@ -7,7 +7,7 @@ pub(super) use wardroom_text::plural::counted;
 use super::transaction::Transaction;
 use crate::event::ObjectKey;
 use crate::model::audit::{AUDIT_KEPT, AuditRecord};
-use crate::model::holding::HoldingKey;
+use crate::model::file_record::FileRecordKey;
 use crate::model::ids::NodeId;
 
 impl Transaction<'_> {
@@ -90,7 +90,7 @@ impl Transaction<'_> {
     }
 
     /// Records what has happened to one file of a task.
-    pub(super) fn audit_receipt(&mut self, kind: ReceiptKind, key: &HoldingKey, outcome: Outcome, note: &str) {
+    pub(super) fn audit_receipt(&mut self, kind: ReceiptKind, key: &FileRecordKey, outcome: Outcome, note: &str) {
         let receipt = Receipt {
             kind,
             has_failed: outcome == Outcome::Failed,

@@ -71,11 +71,11 @@ fn check_members(nodes: &[Node]) -> Result<(), Refusal> {
 
 pub(super) fn update(transaction: &mut Transaction<'_>, new: &UpdateCluster) -> Result<(), Refusal> {
     let cluster = transaction.state.cluster().ok_or(Refusal::NotBootstrapped)?;
-    new.certificate_life_ms.map_or(Ok(()), validate::certificate_life)?;
+    new.certificate_lifetime_ms.map_or(Ok(()), validate::certificate_lifetime)?;
     new.heartbeat_ms.map_or(Ok(()), validate::heartbeat)?;
     new.snapshot_every.map_or(Ok(()), validate::snapshot_every)?;
     let changes = [
-        changed_setting("certificate life", cluster.certificate_life_ms, new.certificate_life_ms, duration),
+        changed_setting("certificate life", cluster.certificate_lifetime_ms, new.certificate_lifetime_ms, duration),
         changed_setting("heartbeat", cluster.heartbeat_ms, new.heartbeat_ms, duration),
         changed_setting("task history", cluster.task_history, new.task_history, |tasks| tasks.to_string()),
         changed_setting("snapshot every", cluster.snapshot_every, new.snapshot_every, |entries| entries.to_string()),
@@ -83,7 +83,7 @@ pub(super) fn update(transaction: &mut Transaction<'_>, new: &UpdateCluster) -> 
     let details: Vec<String> = changes.into_iter().flatten().collect();
     if !details.is_empty() {
         transaction.edit_cluster(|cluster| {
-            cluster.certificate_life_ms = new.certificate_life_ms.unwrap_or(cluster.certificate_life_ms);
+            cluster.certificate_lifetime_ms = new.certificate_lifetime_ms.unwrap_or(cluster.certificate_lifetime_ms);
             cluster.heartbeat_ms = new.heartbeat_ms.unwrap_or(cluster.heartbeat_ms);
             cluster.task_history = new.task_history.unwrap_or(cluster.task_history);
             cluster.snapshot_every = new.snapshot_every.unwrap_or(cluster.snapshot_every);
@@ -111,7 +111,7 @@ fn unused(token: &JoinToken) -> JoinToken {
 
 /// Checks that a token can admit a node, and has its sealed secret.
 fn check_token(token: &JoinToken) -> Result<(), Refusal> {
-    if token.digest == [0; 32] || token.sealed_secret.is_empty() { Err(Refusal::TokenInvalid) } else { Ok(()) }
+    if token.digest == [0; 32] || token.encrypted_secret.is_empty() { Err(Refusal::TokenInvalid) } else { Ok(()) }
 }
 
 fn describe_lifetime(token: &JoinToken) -> String {
@@ -174,7 +174,7 @@ pub(super) fn raise_format(transaction: &mut Transaction<'_>, format: u8) {
         transaction.put(ObjectKey::Teams);
     }
     if before < 6 {
-        super::open_copy::open_earlier_lost(transaction);
+        super::unconfirmed_copy::open_earlier_lost(transaction);
     }
     if before < 7 {
         super::suspect_machine::add_earlier(transaction);
@@ -244,7 +244,7 @@ pub(super) fn rotate_root(transaction: &mut Transaction<'_>, new: &RotateRoot) -
             since_ms,
         });
         cluster.root_not_after_ms = new.root_not_after_ms;
-        cluster.sealed_root_key.clone_from(&new.sealed_root_key);
+        cluster.encrypted_root_key.clone_from(&new.encrypted_root_key);
         cluster.worker_token = unused(&new.worker_token);
         cluster.manager_token = unused(&new.manager_token);
     });
@@ -273,7 +273,11 @@ pub(super) fn retire_root(transaction: &mut Transaction<'_>, fingerprint: &str) 
         return Err(Refusal::RootInUse { names });
     }
     transaction.edit_cluster(|cluster| cluster.retiring.retain(|root| root.fingerprint != fingerprint));
-    transaction.audit("root.retire", transaction.cluster_name(), format!("sha256 {fingerprint}, no certificate hangs on it"));
+    transaction.audit(
+        "root.retire",
+        transaction.cluster_name(),
+        format!("sha256 {fingerprint}, no certificate hangs on it"),
+    );
     Ok(())
 }
 

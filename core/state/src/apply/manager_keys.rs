@@ -12,7 +12,7 @@ use super::transaction::Transaction;
 use crate::command::NewUnlockKey;
 use crate::model::ids::NodeId;
 use crate::model::keys::{
-    FINISHED_ORDERS_KEPT, KeyFacts, ManagerKeys, Order, OrderReason, UNFINISHED_ORDERS_MAX, UnlockKeyRecord,
+    DekOrder, DekOrderReason, FINISHED_ORDERS_KEPT, KeyFacts, ManagerKeys, UNFINISHED_ORDERS_MAX, UnlockKeyRecord,
 };
 use crate::refusal::Refusal;
 use crate::store::State;
@@ -55,7 +55,8 @@ fn rotate(transaction: &mut Transaction<'_>, name: String, new: &NewUnlockKey) -
     // Changes the cluster's `version_index`, so that plans made with the previous key are refused.
     transaction.edit_cluster(|_| ());
     // If autolock was turned on with a key that was never confirmed, the new key turns it on instead.
-    let turns_on = transaction.state.keys().unlock_key.as_ref().is_some_and(|record| record.turns_on && !record.is_kept());
+    let turns_on =
+        transaction.state.keys().unlock_key.as_ref().is_some_and(|record| record.turns_on && !record.is_kept());
     take(transaction, new, turns_on);
     let detail = format!("epoch {before} -> {}", new.epoch);
     transaction.audit("unlock-key.rotate", name, detail);
@@ -73,7 +74,7 @@ pub(super) fn keep(transaction: &mut Transaction<'_>, epoch: u32) -> Result<(), 
     if !transaction.state.cluster().is_some_and(|cluster| cluster.autolock) {
         return Err(Refusal::AutolockOff);
     }
-    let reason = if record.turns_on { OrderReason::Autolock } else { OrderReason::UnlockKey };
+    let reason = if record.turns_on { DekOrderReason::Autolock } else { DekOrderReason::UnlockKey };
     check_room(transaction.state)?;
     let now_ms = transaction.now_ms;
     transaction.edit_keys(|keys| {
@@ -87,7 +88,7 @@ pub(super) fn keep(transaction: &mut Transaction<'_>, epoch: u32) -> Result<(), 
 }
 
 fn check_new_key(state: &State, new: &NewUnlockKey) -> Result<(), Refusal> {
-    if new.sealed.is_empty() {
+    if new.encrypted.is_empty() {
         return Err(Refusal::UnlockKeyMissing);
     }
     let current = state.keys().unlock_epoch();
@@ -104,7 +105,7 @@ fn take(transaction: &mut Transaction<'_>, new: &NewUnlockKey, turns_on: bool) {
     let record = UnlockKeyRecord {
         epoch: new.epoch,
         check: new.check,
-        sealed: new.sealed.clone(),
+        encrypted: new.encrypted.clone(),
         since_ms: transaction.now_ms,
         by: transaction.actor.name.clone(),
         turns_on,
@@ -113,7 +114,7 @@ fn take(transaction: &mut Transaction<'_>, new: &NewUnlockKey, turns_on: bool) {
     transaction.edit_keys(|keys| {
         // A key that was not confirmed was never on a disk.
         if let Some(before) = keys.unlock_key.replace(record).filter(UnlockKeyRecord::is_kept) {
-            keys.earlier.insert(before.epoch, before.sealed);
+            keys.earlier.insert(before.epoch, before.encrypted);
         }
     });
 }
@@ -121,8 +122,8 @@ fn take(transaction: &mut Transaction<'_>, new: &NewUnlockKey, turns_on: bool) {
 /// Gives an order on an operator's request.
 pub(super) fn demand(transaction: &mut Transaction<'_>) -> Result<(), Refusal> {
     check_room(transaction.state)?;
-    let order = give(transaction, OrderReason::Demand);
-    let detail = format!("on demand, {}", owed(transaction.state, order));
+    let order = give(transaction, DekOrderReason::Demand);
+    let detail = format!("on demand, {}", pending(transaction.state, order));
     transaction.audit("dek.rotate", format!("order {order}"), detail);
     Ok(())
 }
@@ -142,9 +143,9 @@ pub(super) fn check_room(state: &State) -> Result<(), Refusal> {
 }
 
 /// Gives an order and returns its number. The caller has checked the limit, and writes the audit record.
-pub(super) fn give(transaction: &mut Transaction<'_>, reason: OrderReason) -> u64 {
+pub(super) fn give(transaction: &mut Transaction<'_>, reason: DekOrderReason) -> u64 {
     let number = transaction.state.keys().last_order.saturating_add(1);
-    let order = Order {
+    let order = DekOrder {
         number,
         reason,
         at_ms: transaction.now_ms,
@@ -161,7 +162,7 @@ pub(super) fn give(transaction: &mut Transaction<'_>, reason: OrderReason) -> u6
 }
 
 /// The number of managers that have not fulfilled the order, as `2 managers owe it`.
-pub(super) fn owed(state: &State, order: u64) -> String {
+pub(super) fn pending(state: &State, order: u64) -> String {
     let owing = state.owing(order).len();
     let verb = if owing == 1 { "owes" } else { "owe" };
     format!("{} {verb} it", counted(owing, "manager"))
@@ -222,7 +223,7 @@ pub(super) fn forget(transaction: &mut Transaction<'_>, id: &NodeId) {
     }
 }
 
-fn unfinished(facts: &mut KeyFacts) -> impl Iterator<Item = &mut Order> {
+fn unfinished(facts: &mut KeyFacts) -> impl Iterator<Item = &mut DekOrder> {
     facts.orders.iter_mut().filter(|order| !order.is_finished())
 }
 
@@ -251,7 +252,7 @@ fn finish_orders(transaction: &mut Transaction<'_>) {
 }
 
 /// The finished order and its managers, as `db v1 shredded: harbour, opal`.
-fn describe_done(state: &State, order: &Order) -> String {
+fn describe_done(state: &State, order: &DekOrder) -> String {
     let hosts = order.done.keys().filter_map(|id| state.nodes().get(id));
     let hosts: Vec<&str> = hosts.map(|node| node.hostname.as_str()).collect();
     shorten(&format!("{}: {}", order.reason, hosts.join(", ")), 500)

@@ -4,11 +4,10 @@
 mod admit;
 mod audit;
 mod cluster;
-mod holding;
+mod file_record;
 mod manager_keys;
 mod monitoring;
 mod node;
-mod open_copy;
 mod operator;
 mod report;
 mod revoke;
@@ -21,6 +20,7 @@ mod suspect_machine;
 mod task;
 mod time;
 mod transaction;
+mod unconfirmed_copy;
 mod version;
 
 #[cfg(test)]
@@ -159,12 +159,12 @@ fn dispatch(transaction: &mut Transaction<'_>, command: &Command) -> Result<(), 
         Command::ReportWithSwarms { node, tasks, receipts, reads, inventory, swarms } => {
             report::apply(transaction, node, tasks, receipts, *inventory, &BTreeMap::new())?;
             report::take_reads(transaction, node, reads);
-            open_copy::swarm::take_reports(transaction, node, swarms);
+            unconfirmed_copy::swarm::take_reports(transaction, node, swarms);
         }
         Command::ReportWithSyncing { node, tasks, receipts, reads, inventory, swarms, syncing } => {
             report::apply(transaction, node, tasks, receipts, *inventory, syncing)?;
             report::take_reads(transaction, node, reads);
-            open_copy::swarm::take_reports(transaction, node, swarms);
+            unconfirmed_copy::swarm::take_reports(transaction, node, swarms);
         }
         Command::All(commands) => all(transaction, commands)?,
         Command::EraseOld { rotation } => transaction.set_erase_old(rotation, true),
@@ -179,7 +179,7 @@ fn dispatch(transaction: &mut Transaction<'_>, command: &Command) -> Result<(), 
         Command::ConfirmOldClusterGone => cluster::confirm_old_cluster_gone(transaction),
         Command::AddRunner { operator, runner } => operator::add(transaction, operator, Some(runner))?,
         Command::AllowRunners { allowed } => runner::allow(transaction, *allowed),
-        Command::CloseCopies { copies, closure } => open_copy::close(transaction, copies, closure),
+        Command::CloseCopies { copies, closure } => unconfirmed_copy::close(transaction, copies, closure),
         Command::SetIssuerCa { operator, pem } => runner::set_issuer_ca(transaction, operator, pem)?,
         Command::SetValueEnd { secret, version, end } => version::set_end(transaction, secret, version, end.as_ref())?,
         Command::Monitoring(change) => monitoring::apply(transaction, change)?,

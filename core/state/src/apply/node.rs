@@ -10,15 +10,20 @@ use super::admit::{VERSION_SHOWN, check_raft_id};
 use super::audit::{counted, shorten};
 use super::task::orphan;
 use super::transaction::Transaction;
-use super::{cluster, holding, manager_keys, suspect_machine};
-use crate::model::holding::HoldingKey;
+use super::{cluster, file_record, manager_keys, suspect_machine};
+use crate::model::file_record::FileRecordKey;
 use crate::model::ids::{NodeId, TaskId};
 use crate::model::node::{Availability, Certificate, Node, NodeState, Role};
 use crate::refusal::{Noun, Refusal};
 use crate::store::State;
 use crate::validate;
 
-pub(super) fn set_state(transaction: &mut Transaction<'_>, id: &NodeId, to: NodeState, message: &str) -> Result<(), Refusal> {
+pub(super) fn set_state(
+    transaction: &mut Transaction<'_>,
+    id: &NodeId,
+    to: NodeState,
+    message: &str,
+) -> Result<(), Refusal> {
     let node = transaction.state.known(id)?;
     let message = shorten(message, 500);
     let hostname = node.hostname.clone();
@@ -39,13 +44,17 @@ pub(super) fn set_state(transaction: &mut Transaction<'_>, id: &NodeId, to: Node
         transaction.audit_event(&Event::NodeState { hostname: &hostname, from: &from, to: &to, reason: &message });
     }
     if transaction.state.nodes().get(id).is_some_and(Node::has_left) {
-        holding::waive_receipts(transaction, id);
+        file_record::waive_receipts(transaction, id);
         suspect_machine::note_departure(transaction, id);
     }
     Ok(())
 }
 
-pub(super) fn set_availability(transaction: &mut Transaction<'_>, id: &NodeId, to: Availability) -> Result<(), Refusal> {
+pub(super) fn set_availability(
+    transaction: &mut Transaction<'_>,
+    id: &NodeId,
+    to: Availability,
+) -> Result<(), Refusal> {
     let from = transaction.state.known(id)?.availability;
     if from != to {
         let detail = format!("{} -> {}", lowercase_name(from), lowercase_name(to));
@@ -111,7 +120,12 @@ pub(super) fn set_address(transaction: &mut Transaction<'_>, id: &NodeId, addres
     Ok(())
 }
 
-pub(super) fn describe(transaction: &mut Transaction<'_>, id: &NodeId, hostname: &str, version: &str) -> Result<(), Refusal> {
+pub(super) fn describe(
+    transaction: &mut Transaction<'_>,
+    id: &NodeId,
+    hostname: &str,
+    version: &str,
+) -> Result<(), Refusal> {
     let node = transaction.state.known(id)?;
     validate::hostname(hostname)?;
     let version = shorten(version, VERSION_SHOWN);
@@ -162,7 +176,12 @@ fn lowercase_name(value: impl fmt::Debug) -> String {
     format!("{value:?}").to_lowercase()
 }
 
-pub(super) fn set_desired_role(transaction: &mut Transaction<'_>, id: &NodeId, to: Role, raft_id: u64) -> Result<(), Refusal> {
+pub(super) fn set_desired_role(
+    transaction: &mut Transaction<'_>,
+    id: &NodeId,
+    to: Role,
+    raft_id: u64,
+) -> Result<(), Refusal> {
     let node = transaction.state.known(id)?;
     if node.desired_role == to {
         return Ok(());
@@ -335,14 +354,14 @@ fn add_tombstone(transaction: &mut Transaction<'_>, id: &NodeId) -> String {
     for task in &tasks {
         orphan(transaction, task, &reason);
     }
-    let owed = transaction.state.holdings_on(id).filter(|(_, holding)| holding.is_live());
-    let owed: Vec<HoldingKey> = owed.map(|(key, _)| key.clone()).collect();
-    for key in &owed {
-        holding::mark_unconfirmed(transaction, key);
+    let erasure_pending = transaction.state.file_records_on(id).filter(|(_, file_record)| file_record.is_live());
+    let erasure_pending: Vec<FileRecordKey> = erasure_pending.map(|(key, _)| key.clone()).collect();
+    for key in &erasure_pending {
+        file_record::mark_unconfirmed(transaction, key);
     }
     transaction.remove_node(id);
     manager_keys::forget(transaction, id);
-    let receipts = counted(owed.len(), "erasure receipt");
+    let receipts = counted(erasure_pending.len(), "erasure receipt");
     format!("{} left, {receipts} never came", counted(tasks.len(), "task"))
 }
 

@@ -6,14 +6,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use wardroom_records::audit::ReceiptKind;
 
 use super::audit::{Outcome, shorten};
-use super::holding::{add_insertion, cut_task, erase, erase_unconfirmed, is_needed};
+use super::file_record::{add_insertion, cut_task, erase, erase_unconfirmed, is_needed};
 use super::transaction::Transaction;
-use super::{open_copy, suspect_machine, version};
+use super::{suspect_machine, unconfirmed_copy, version};
 use crate::command::{ReadReceipt, Receipt, TaskReport};
-use crate::model::holding::{Holding, HoldingKey, HoldingState, Reading};
+use crate::model::file_record::{FileRecord, FileRecordKey, FileRecordState, Reading};
 use crate::model::ids::{NodeId, TaskId};
-use crate::model::open_copy::Syncing;
 use crate::model::task::{Task, TaskState, TaskStatus};
+use crate::model::unconfirmed_copy::Syncing;
 use crate::refusal::Refusal;
 
 const MISMATCH: &str = "the bytes read back are not this version's";
@@ -29,7 +29,7 @@ pub(super) fn apply(
     transaction.state.known(node)?;
     let (stuck, others): (Vec<&Receipt>, Vec<&Receipt>) =
         receipts.iter().partition(|receipt| may_be_failed_erasure(receipt, tasks));
-    for receipt in others.iter().filter(|receipt| receipt.state == HoldingState::Present) {
+    for receipt in others.iter().filter(|receipt| receipt.state == FileRecordState::Present) {
         add_insertion(transaction, &key_in(node, receipt));
     }
     for receipt in others {
@@ -46,7 +46,7 @@ pub(super) fn apply(
     for receipt in stuck {
         take_receipt(transaction, node, receipt);
     }
-    let erased = receipts.iter().filter(|receipt| receipt.state == HoldingState::Erased);
+    let erased = receipts.iter().filter(|receipt| receipt.state == FileRecordState::Erased);
     let erased = erased.map(|receipt| key_in(node, receipt));
     for key in erased.clone() {
         expect_again(transaction, &key);
@@ -57,125 +57,137 @@ pub(super) fn apply(
 
 /// A worker that reaches no manager for a whole lease erases its files, even those that it should still have. They will
 /// be delivered again, so the holding is pending from now on, and a revoke waits for another receipt.
-fn expect_again(transaction: &mut Transaction<'_>, key: &HoldingKey) {
-    let is_erased = |holding: &Holding| holding.state == HoldingState::Erased;
-    if transaction.state.holdings().get(key).is_some_and(is_erased) && is_claimed(transaction, key) {
-        transaction.edit_holding(key, |holding| holding.state = HoldingState::Pending);
+fn expect_again(transaction: &mut Transaction<'_>, key: &FileRecordKey) {
+    let is_erased = |file_record: &FileRecord| file_record.state == FileRecordState::Erased;
+    if transaction.state.file_records().get(key).is_some_and(is_erased) && is_claimed(transaction, key) {
+        transaction.edit_file_record(key, |file_record| file_record.state = FileRecordState::Pending);
     }
 }
 
 /// Whether the file is still to be delivered. Reports that it is missing are ignored until then.
-fn awaits_delivery(transaction: &Transaction<'_>, key: &HoldingKey) -> bool {
-    let pending = |holding: &Holding| holding.state == HoldingState::Pending && !holding.owed;
-    transaction.state.holdings().get(key).is_some_and(pending) && is_claimed(transaction, key)
+fn awaits_delivery(transaction: &Transaction<'_>, key: &FileRecordKey) -> bool {
+    let pending =
+        |file_record: &FileRecord| file_record.state == FileRecordState::Pending && !file_record.erasure_pending;
+    transaction.state.file_records().get(key).is_some_and(pending) && is_claimed(transaction, key)
 }
 
 /// Whether the receipt may report a failed erasure. A rejected task failed to get its files, so it has none to erase.
 fn may_be_failed_erasure(receipt: &Receipt, tasks: &[TaskReport]) -> bool {
     let rejected = |report: &TaskReport| report.task == receipt.task && report.state == TaskState::Rejected;
-    receipt.state == HoldingState::Failed && !tasks.iter().any(rejected)
+    receipt.state == FileRecordState::Failed && !tasks.iter().any(rejected)
 }
 
 fn take_receipt(transaction: &mut Transaction<'_>, node: &NodeId, receipt: &Receipt) {
     let key = key_in(node, receipt);
-    if !transaction.state.holdings().contains_key(&key) || transaction.state.open_copy(&key).is_some() {
+    if !transaction.state.file_records().contains_key(&key) || transaction.state.unconfirmed_copy(&key).is_some() {
         return;
     }
     let known = transaction.state.secrets().contains_key(&key.secret);
     match receipt.state {
-        HoldingState::Pending | HoldingState::Unconfirmed => {}
-        HoldingState::Present | HoldingState::Failed if !known => note_unverified(transaction, &key, receipt.state),
-        HoldingState::Erased if awaits_delivery(transaction, &key) => {}
-        HoldingState::Erased => erase(transaction, &key, &describe_erasure(&key, &receipt.message)),
-        HoldingState::Failed => failed(transaction, &key, &shorten(&receipt.message, 500)),
-        HoldingState::Present if proves(transaction, &key, receipt) => present(transaction, &key),
-        HoldingState::Present => failed(transaction, &key, MISMATCH),
+        FileRecordState::Pending | FileRecordState::Unconfirmed => {}
+        FileRecordState::Present | FileRecordState::Failed if !known => {
+            note_unverified(transaction, &key, receipt.state)
+        }
+        FileRecordState::Erased if awaits_delivery(transaction, &key) => {}
+        FileRecordState::Erased => erase(transaction, &key, &describe_erasure(&key, &receipt.message)),
+        FileRecordState::Failed => failed(transaction, &key, &shorten(&receipt.message, 500)),
+        FileRecordState::Present if proves(transaction, &key, receipt) => present(transaction, &key),
+        FileRecordState::Present => failed(transaction, &key, MISMATCH),
     }
 }
 
 /// Records that a file of a removed secret has arrived, although its value can no longer be verified. As long as it was
 /// pending, it would count as erased without a receipt. Since format 6.
-fn note_unverified(transaction: &mut Transaction<'_>, key: &HoldingKey, state: HoldingState) {
-    let is_pending = transaction.state.holdings().get(key).is_some_and(|holding| holding.state == HoldingState::Pending);
+fn note_unverified(transaction: &mut Transaction<'_>, key: &FileRecordKey, state: FileRecordState) {
+    let is_pending = transaction
+        .state
+        .file_records()
+        .get(key)
+        .is_some_and(|file_record| file_record.state == FileRecordState::Pending);
     if is_pending && transaction.state.format() >= 6 {
-        transaction.edit_holding(key, |holding| holding.state = state);
+        transaction.edit_file_record(key, |file_record| file_record.state = state);
     }
 }
 
-fn key_in(node: &NodeId, receipt: &Receipt) -> HoldingKey {
-    HoldingKey::new(&receipt.secret, receipt.version, node, &receipt.task, &receipt.target)
+fn key_in(node: &NodeId, receipt: &Receipt) -> FileRecordKey {
+    FileRecordKey::new(&receipt.secret, receipt.version, node, &receipt.task, &receipt.target)
 }
 
-fn proves(transaction: &Transaction<'_>, key: &HoldingKey, receipt: &Receipt) -> bool {
+fn proves(transaction: &Transaction<'_>, key: &FileRecordKey, receipt: &Receipt) -> bool {
     let version = transaction.state.version(&key.secret, key.version);
     version.is_some_and(|version| receipt.digest == Some(version.receipt_digest))
 }
 
-fn present(transaction: &mut Transaction<'_>, key: &HoldingKey) {
-    let Some(holding) = transaction.state.holdings().get(key) else {
+fn present(transaction: &mut Transaction<'_>, key: &FileRecordKey) {
+    let Some(file_record) = transaction.state.file_records().get(key) else {
         return;
     };
-    if holding.state == HoldingState::Present && holding.proven {
+    if file_record.state == FileRecordState::Present && file_record.verified {
         return;
     }
     // A worker that cannot watch files says nothing, so what was known while there was no file no longer holds.
-    let is_expanded_at_last = holding.state == HoldingState::Failed && transaction.state.is_template(&key.secret);
-    if is_expanded_at_last && transaction.state.format() >= 8 && transaction.state.reading(key) == Some(Reading::Watched) {
+    let is_expanded_at_last =
+        file_record.state == FileRecordState::Failed && transaction.state.is_template(&key.secret);
+    if is_expanded_at_last
+        && transaction.state.format() >= 8
+        && transaction.state.reading(key) == Some(Reading::Watched)
+    {
         transaction.set_reading(key, None);
     }
-    change(transaction, key, HoldingState::Present, "");
+    change(transaction, key, FileRecordState::Present, "");
     transaction.audit_receipt(ReceiptKind::Delivery, key, Outcome::Ok, &format!("{}, proven", describe_target(key)));
     erase_undelivered(transaction, key);
 }
 
-fn failed(transaction: &mut Transaction<'_>, key: &HoldingKey, message: &str) {
-    let Some(holding) = transaction.state.holdings().get(key) else {
+fn failed(transaction: &mut Transaction<'_>, key: &FileRecordKey, message: &str) {
+    let Some(file_record) = transaction.state.file_records().get(key) else {
         return;
     };
     let task = transaction.state.tasks().get(&key.task);
-    let ended_without = !holding.is_live() && task.is_none_or(|task| task.status.state.is_final());
-    let is_known = holding.state == HoldingState::Failed && holding.message == message;
+    let ended_without = !file_record.is_live() && task.is_none_or(|task| task.status.state.is_final());
+    let is_known = file_record.state == FileRecordState::Failed && file_record.message == message;
     if is_known || ended_without {
         return;
     }
     // A template that was never expanded has no file, so its worker will report no reads of it.
-    let was_never_written = holding.state == HoldingState::Pending && transaction.state.is_template(&key.secret);
+    let was_never_written = file_record.state == FileRecordState::Pending && transaction.state.is_template(&key.secret);
     if was_never_written && transaction.state.format() >= 8 && transaction.state.reading(key).is_none() {
         transaction.set_reading(key, Some(Reading::Watched));
     }
-    change(transaction, key, HoldingState::Failed, message);
+    change(transaction, key, FileRecordState::Failed, message);
     let detail = format!("{}: {message}", describe_target(key));
     transaction.audit_receipt(ReceiptKind::Delivery, key, Outcome::Failed, &detail);
 }
 
 /// Records that the file is there, or may be. If its task does not need it, it has to be erased, so a version that was
 /// destroyed because all its files were erased is not destroyed any more.
-fn change(transaction: &mut Transaction<'_>, key: &HoldingKey, state: HoldingState, message: &str) {
+fn change(transaction: &mut Transaction<'_>, key: &FileRecordKey, state: FileRecordState, message: &str) {
     let is_needed = is_needed(transaction, key);
-    transaction.edit_holding(key, |holding| {
-        holding.state = state;
-        holding.proven = state == HoldingState::Present;
-        holding.owed |= !is_needed;
-        message.clone_into(&mut holding.message);
+    transaction.edit_file_record(key, |file_record| {
+        file_record.state = state;
+        file_record.verified = state == FileRecordState::Present;
+        file_record.erasure_pending |= !is_needed;
+        message.clone_into(&mut file_record.message);
     });
-    if transaction.state.holdings().get(key).is_some_and(|holding| holding.owed) {
+    if transaction.state.file_records().get(key).is_some_and(|file_record| file_record.erasure_pending) {
         version::reopen(transaction, &key.secret, key.version);
     }
 }
 
 /// Marks versions as erased that were assigned and removed before the worker received them, so that it sends no receipt
 /// for them. A receipt for the version that has replaced them at the same target proves that they are not there.
-fn erase_undelivered(transaction: &mut Transaction<'_>, now_there: &HoldingKey) {
+fn erase_undelivered(transaction: &mut Transaction<'_>, now_there: &FileRecordKey) {
     // A receipt may be late, and whatever was assigned after its file may still be on the way to the worker.
     let is_current = is_needed(transaction, now_there);
-    let was_replaced = |key: &HoldingKey| {
-        transaction.state.format() < 8 || is_current && key.secret == now_there.secret && key.version < now_there.version
+    let was_replaced = |key: &FileRecordKey| {
+        transaction.state.format() < 8
+            || is_current && key.secret == now_there.secret && key.version < now_there.version
     };
-    let unseen = transaction.state.holdings_of_task(&now_there.task).filter(|(key, holding)| {
+    let unseen = transaction.state.file_records_of_task(&now_there.task).filter(|(key, file_record)| {
         let other = key.target == now_there.target && *key != now_there;
-        other && holding.state == HoldingState::Pending && holding.owed && was_replaced(key)
+        other && file_record.state == FileRecordState::Pending && file_record.erasure_pending && was_replaced(key)
     });
-    let keys: Vec<HoldingKey> = unseen.map(|(key, _)| key.clone()).collect();
+    let keys: Vec<FileRecordKey> = unseen.map(|(key, _)| key.clone()).collect();
     for key in keys {
         erase(transaction, &key, &format!("{}, replaced before it arrived", describe_target(&key)));
     }
@@ -184,18 +196,21 @@ fn erase_undelivered(transaction: &mut Transaction<'_>, now_there: &HoldingKey) 
 /// Marks files as erased that are missing in the worker's inventory. Files that the worker could not erase count as
 /// present.
 fn apply_inventory(transaction: &mut Transaction<'_>, node: &NodeId, receipts: &[Receipt]) {
-    let there = |state| matches!(state, HoldingState::Present | HoldingState::Failed);
+    let there = |state| matches!(state, FileRecordState::Present | FileRecordState::Failed);
     let present = receipts.iter().filter(|receipt| there(receipt.state));
-    let named: BTreeSet<HoldingKey> = present.map(|receipt| key_in(node, receipt)).collect();
+    let named: BTreeSet<FileRecordKey> = present.map(|receipt| key_in(node, receipt)).collect();
     suspect_machine::note_inventory(transaction, node, &named);
-    let missing = transaction.state.holdings_on(node).filter(|(key, holding)| holding.is_live() && !named.contains(key));
-    let missing: Vec<HoldingKey> = missing.map(|(key, _)| key.clone()).collect();
+    let missing = transaction
+        .state
+        .file_records_on(node)
+        .filter(|(key, file_record)| file_record.is_live() && !named.contains(key));
+    let missing: Vec<FileRecordKey> = missing.map(|(key, _)| key.clone()).collect();
     for key in missing {
         let claimed = is_claimed(transaction, &key);
-        let state = transaction.state.holdings().get(&key).map(|holding| holding.state);
-        let unseen = state == Some(HoldingState::Pending);
+        let state = transaction.state.file_records().get(&key).map(|file_record| file_record.state);
+        let unseen = state == Some(FileRecordState::Pending);
         // An inventory does not repeat why a file is missing, so the reason has to stay.
-        if claimed && state == Some(HoldingState::Failed) && transaction.state.format() >= 7 {
+        if claimed && state == Some(FileRecordState::Failed) && transaction.state.format() >= 7 {
             continue;
         }
         // The leader may have sent the file after the worker had listed its files. If it is withdrawn meanwhile, the
@@ -206,13 +221,13 @@ fn apply_inventory(transaction: &mut Transaction<'_>, node: &NodeId, receipts: &
         erase(transaction, &key, &format!("{}, not in the worker's inventory", describe_target(&key)));
         if claimed {
             // The task still needs the file, so it will be delivered again.
-            transaction.edit_holding(&key, |holding| holding.state = HoldingState::Pending);
+            transaction.edit_file_record(&key, |file_record| file_record.state = FileRecordState::Pending);
         }
     }
 }
 
 /// Whether the file is assigned to a live task. What a template inserts is not assigned.
-fn is_claimed(transaction: &Transaction<'_>, key: &HoldingKey) -> bool {
+fn is_claimed(transaction: &Transaction<'_>, key: &FileRecordKey) -> bool {
     key.insertion().is_none() && is_needed(transaction, key)
 }
 
@@ -261,18 +276,18 @@ fn is_change(task: &Task, state: TaskState) -> bool {
 fn ended(transaction: &mut Transaction<'_>, task: &TaskId) {
     erase_unconfirmed(transaction, task, "the task ended without it");
     cut_task(transaction, task);
-    open_copy::swarm::forget_if_rejected(transaction, task);
+    unconfirmed_copy::swarm::forget_if_rejected(transaction, task);
 }
 
 /// The text for the audit chain, with the worker's reason if it gave one.
-fn describe_erasure(key: &HoldingKey, reason: &str) -> String {
+fn describe_erasure(key: &FileRecordKey, reason: &str) -> String {
     match reason {
         "" => describe_target(key),
         reason => format!("{}: {}", describe_target(key), shorten(reason, 500)),
     }
 }
 
-fn describe_target(key: &HoldingKey) -> String {
+fn describe_target(key: &FileRecordKey) -> String {
     match key.insertion() {
         Some(insertion) => format!("inserted into target {}", insertion.template),
         None => format!("target {}", key.target),
@@ -283,9 +298,9 @@ fn describe_target(key: &HoldingKey) -> String {
 /// version counts, until the program has read another version at the same target.
 pub(super) fn take_reads(transaction: &mut Transaction<'_>, node: &NodeId, reads: &[ReadReceipt]) {
     for read in reads {
-        let key = HoldingKey::new(&read.secret, read.version, node, &read.task, &read.target);
+        let key = FileRecordKey::new(&read.secret, read.version, node, &read.task, &read.target);
         let before = transaction.state.reading(&key);
-        let known = transaction.state.holdings().contains_key(&key);
+        let known = transaction.state.file_records().contains_key(&key);
         let is_change = match (before, read.reading) {
             (Some(Reading::Read(first_ms)), Some(Reading::Read(at_ms))) => {
                 has_read_another(transaction, &key, first_ms, at_ms)
@@ -305,8 +320,8 @@ pub(super) fn take_reads(transaction: &mut Transaction<'_>, node: &NodeId, reads
 
 /// Whether the program has read another version at the target after `from_ms` and not after `to_ms`. A version that
 /// returns then counts as read again.
-fn has_read_another(transaction: &Transaction<'_>, key: &HoldingKey, from_ms: i64, to_ms: i64) -> bool {
-    let mut others = transaction.state.holdings_of_task(&key.task).filter(|(other, _)| other.target == key.target);
+fn has_read_another(transaction: &Transaction<'_>, key: &FileRecordKey, from_ms: i64, to_ms: i64) -> bool {
+    let mut others = transaction.state.file_records_of_task(&key.task).filter(|(other, _)| other.target == key.target);
     others.any(|(other, _)| match transaction.state.reading(other) {
         Some(Reading::Read(at_ms)) => other != key && from_ms < at_ms && at_ms <= to_ms,
         _ => false,

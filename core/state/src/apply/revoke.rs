@@ -7,10 +7,10 @@ use super::audit::counted;
 use super::rotation::end;
 use super::secret::{credential, retire};
 use super::transaction::Transaction;
-use super::{check_unchanged, holding, manager_keys, open_copy, version};
-use crate::model::holding::HoldingKey;
+use super::{check_unchanged, file_record, manager_keys, unconfirmed_copy, version};
+use crate::model::file_record::FileRecordKey;
 use crate::model::ids::{SecretId, ServiceId, TaskId};
-use crate::model::keys::{OrderReason, version_list};
+use crate::model::keys::{DekOrderReason, version_list};
 use crate::model::rotation::RotationPhase;
 use crate::model::secret::{Secret, VersionState};
 use crate::model::task::Task;
@@ -48,8 +48,9 @@ pub(super) fn shred(
     let versions = version.map_or_else(|| secret.versions.keys().copied().collect(), |number| vec![number]);
     let description = version_list(&versions);
     credential::mark_shredded(transaction, id, &versions);
-    let order = manager_keys::give(transaction, OrderReason::Shred { secret: id.clone(), name: name.clone(), versions });
-    let detail = format!("{description}: DEK order {order}, {}", manager_keys::owed(transaction.state, order));
+    let order =
+        manager_keys::give(transaction, DekOrderReason::Shred { secret: id.clone(), name: name.clone(), versions });
+    let detail = format!("{description}: DEK order {order}, {}", manager_keys::pending(transaction.state, order));
     transaction.audit("secret.shred", name, detail);
     Ok(())
 }
@@ -74,8 +75,8 @@ fn revoke_all(transaction: &mut Transaction<'_>, id: &SecretId) -> Result<(), Re
         });
     }
     credential::include_other_account(transaction, id);
-    let owed = withdraw(transaction, id, &live, |_| true);
-    let note = format!("every version, cut from {}, {owed}", counted(services.len(), "service"));
+    let erasure_pending = withdraw(transaction, id, &live, |_| true);
+    let note = format!("every version, cut from {}, {erasure_pending}", counted(services.len(), "service"));
     transaction.audit_event(&Event::Revoked { versions: Versions::all(&name), note: &note });
     for number in live {
         version::finish_revoked(transaction, id, number);
@@ -97,8 +98,8 @@ fn revoke_version(transaction: &mut Transaction<'_>, id: &SecretId, number: u32)
     if transaction.state.running_rotation(id).is_some_and(|rotation| rotation.to == number) {
         end(transaction, id, RotationPhase::Failed, &format!("v{number} was revoked"));
     }
-    let owed = withdraw(transaction, id, &[number], |version| version == number);
-    transaction.audit_event(&Event::Revoked { versions: Versions::one(&name, number), note: &owed });
+    let erasure_pending = withdraw(transaction, id, &[number], |version| version == number);
+    transaction.audit_event(&Event::Revoked { versions: Versions::one(&name, number), note: &erasure_pending });
     version::finish_revoked(transaction, id, number);
     Ok(())
 }
@@ -110,19 +111,24 @@ fn live_versions(secret: &Secret) -> Vec<u32> {
 
 /// Deletes the values of the `live` versions, and orders the erasure of all files whose version `is_affected`. Returns
 /// how many workers have to confirm it, as `2 erasure receipts owed`.
-fn withdraw(transaction: &mut Transaction<'_>, id: &SecretId, live: &[u32], is_affected: impl Fn(u32) -> bool) -> String {
+fn withdraw(
+    transaction: &mut Transaction<'_>,
+    id: &SecretId,
+    live: &[u32],
+    is_affected: impl Fn(u32) -> bool,
+) -> String {
     let has_one = |task: &&Task| task.files.iter().any(|file| file.secret == *id && is_affected(file.version));
     let tasks: Vec<TaskId> = transaction.state.tasks_with(id).filter(has_one).map(|task| task.id.clone()).collect();
     for task in &tasks {
         transaction.edit(task, |task| task.files.retain(|file| file.secret != *id || !is_affected(file.version)));
-        holding::follow_files(transaction, task);
+        file_record::follow_files(transaction, task);
     }
-    let keys = transaction.state.holdings_of_secret(id).map(|(key, _)| key).filter(|key| is_affected(key.version));
-    let keys: Vec<HoldingKey> = keys.cloned().collect();
+    let keys = transaction.state.file_records_of_secret(id).map(|(key, _)| key).filter(|key| is_affected(key.version));
+    let keys: Vec<FileRecordKey> = keys.cloned().collect();
     let mut owing = 0;
     for key in &keys {
-        owing += usize::from(holding::cut(transaction, key));
-        open_copy::swarm::revoke(transaction, key);
+        owing += usize::from(file_record::cut(transaction, key));
+        unconfirmed_copy::swarm::revoke(transaction, key);
     }
     retire::note_lost(transaction, id, |number| live.contains(&number), "revoked");
     credential::revoke(transaction, id, &is_affected);
@@ -133,7 +139,7 @@ fn withdraw(transaction: &mut Transaction<'_>, id: &SecretId, live: &[u32], is_a
         }
         secret.current = secret.current.filter(|current| !live.contains(current));
     });
-    let open = keys.iter().filter(|key| transaction.state.open_copy(key).is_some()).count();
+    let open = keys.iter().filter(|key| transaction.state.unconfirmed_copy(key).is_some()).count();
     match (owing, open) {
         (0, 0) => "no worker holds it".to_owned(),
         (owing, 0) => format!("{} owed", counted(owing, "erasure receipt")),
@@ -144,7 +150,7 @@ fn withdraw(transaction: &mut Transaction<'_>, id: &SecretId, live: &[u32], is_a
 #[cfg(test)]
 mod tests {
     use crate::command::{Command, TaskChange};
-    use crate::model::holding::HoldingState::{Erased, Present};
+    use crate::model::file_record::FileRecordState::{Erased, Present};
     use crate::model::ids::TaskId;
     use crate::model::secret::VersionState;
     use crate::testing::{self, Script, change, expect, inventory, receipt, receipts, revoke, rotate, spec, update};
@@ -167,7 +173,7 @@ mod tests {
              secret.revoke db [ok] every version, cut from 1 service, 2 erasure receipts owed",
         );
         let revoked = script.state.find_secret("db").unwrap();
-        assert_eq!((revoked.current, revoked.versions[&1].sealed.is_none()), (None, true));
+        assert_eq!((revoked.current, revoked.versions[&1].encrypted.is_none()), (None, true));
         script.play(receipts("n1", vec![receipt("t1", "db", 1, Erased)]));
         assert_eq!(script.version("db", 1), VersionState::Revoked);
         expect(

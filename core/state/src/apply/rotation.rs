@@ -56,7 +56,14 @@ pub(super) fn rotate(transaction: &mut Transaction<'_>, command: &RotateSecret) 
     start(transaction, command, from, number);
     prune(transaction, id);
     super::version::forget_oldest(transaction, id);
-    transaction.audit_event(&Event::Rotated { secret: &secret_name, from, to: number, name: &name, size: new.size, same_as });
+    transaction.audit_event(&Event::Rotated {
+        secret: &secret_name,
+        from,
+        to: number,
+        name: &name,
+        size: new.size,
+        same_as,
+    });
     Ok(())
 }
 
@@ -163,20 +170,20 @@ fn check_step(state: &State, rotation: &Rotation, to: RotationPhase) -> Result<(
     }
     match (rotation.phase, to) {
         (Rolling | Verifying, Rolling | Verifying) | (RollingBack, RollingBack | RolledBack) | (_, Failed) => Ok(()),
-        (Rolling | Verifying, Done) => check_proven(state, rotation),
+        (Rolling | Verifying, Done) => check_verified(state, rotation),
         (Rolling | Verifying, RollingBack) => check_previous_version(state, rotation),
         _ => Err(Refusal::RotationStep { rotation: rotation.id.to_string() }),
     }
 }
 
 /// Checks that every task has proven the new version, whatever the leader proposes.
-fn check_proven(state: &State, rotation: &Rotation) -> Result<(), Refusal> {
+fn check_verified(state: &State, rotation: &Rotation) -> Result<(), Refusal> {
     let progress = state.rotation_progress(rotation);
     let tasks = progress.iter().map(|service| service.tasks).sum();
-    let proven = progress.iter().map(|service| service.proven).sum();
-    if proven < tasks {
+    let verified = progress.iter().map(|service| service.verified).sum();
+    if verified < tasks {
         let secret = state.secret_name(&rotation.secret).to_owned();
-        return Err(Refusal::RotationUnproven { secret, proven, tasks });
+        return Err(Refusal::RotationUnproven { secret, verified, tasks });
     }
     Ok(())
 }

@@ -20,7 +20,11 @@ pub(super) fn put(transaction: &mut Transaction<'_>, operator: &OperatorId, runn
     }
 }
 
-pub(super) fn set_issuer_ca(transaction: &mut Transaction<'_>, operator: &OperatorId, pem: &str) -> Result<(), Refusal> {
+pub(super) fn set_issuer_ca(
+    transaction: &mut Transaction<'_>,
+    operator: &OperatorId,
+    pem: &str,
+) -> Result<(), Refusal> {
     transaction.state.known(operator)?;
     if transaction.state.format() >= 6 {
         transaction.set_entry(ISSUER_CAS, |state| &mut state.format6.issuer_cas, operator, Some(pem.to_owned()));
@@ -54,7 +58,8 @@ pub(super) fn admit(transaction: &mut Transaction<'_>, node: &Node, operator: &O
 
 fn forget_removed(transaction: &mut Transaction<'_>) {
     let nodes = transaction.state.format5.runner_nodes.keys();
-    let over: Vec<NodeId> = nodes.filter(|id| transaction.state.is_forgotten(id, transaction.now_ms)).cloned().collect();
+    let over: Vec<NodeId> =
+        nodes.filter(|id| transaction.state.is_forgotten(id, transaction.now_ms)).cloned().collect();
     for id in over {
         transaction.set_entry(RUNNER_NODES, |state| &mut state.format5.runner_nodes, &id, None);
         transaction.set_entry(REMOVED, |state| &mut state.facts.removed, &id.to_string(), None);
@@ -64,7 +69,8 @@ fn forget_removed(transaction: &mut Transaction<'_>) {
 pub(super) fn allow(transaction: &mut Transaction<'_>, allowed: bool) {
     if transaction.state.format() >= 5 && transaction.state.refuses_runners() == allowed {
         let refused_since_ms = (!allowed).then_some(transaction.now_ms);
-        transaction.edit_part(|state| &mut state.format5.runners_refused_since_ms, |since_ms| *since_ms = refused_since_ms);
+        transaction
+            .edit_part(|state| &mut state.format5.runners_refused_since_ms, |since_ms| *since_ms = refused_since_ms);
         audit_policy(transaction, "runners", allowed);
     }
 }

@@ -9,7 +9,7 @@ use wardroom_records::audit::{Event, ServiceChange};
 
 use super::audit::{Outcome, counted, shorten};
 use super::transaction::Transaction;
-use super::{check_unchanged, holding, run_spec_diff};
+use super::{check_unchanged, file_record, run_spec_diff};
 use crate::model::constraint::Constraint;
 use crate::model::ids::{SecretId, ServiceId, TaskId};
 use crate::model::service::{Grant, Mode, OnChange, Service, ServiceSpec, UpdateState, UpdateStatus};
@@ -57,7 +57,7 @@ pub(super) fn remove(transaction: &mut Transaction<'_>, id: &ServiceId) -> Resul
     for (task, placed) in &tasks {
         if *placed {
             transaction.edit(task, |task| task.desired = TaskState::Remove);
-            holding::cut_task(transaction, task);
+            file_record::cut_task(transaction, task);
         } else {
             transaction.remove_task(task);
         }
@@ -223,7 +223,8 @@ fn begin(transaction: &mut Transaction<'_>, id: &ServiceId, spec: ServiceSpec) {
     // Since format 4, a change of constraints moves the tasks one after the other.
     let moves = transaction.state.has_format_4() && old.constraints != spec.constraints;
     let rolls = old.run != spec.run || old.grants != spec.grants || moves || paused;
-    let changes = if same { vec![ServiceChange::Other("resumed".to_owned())] } else { difference(transaction, old, &spec) };
+    let changes =
+        if same { vec![ServiceChange::Other("resumed".to_owned())] } else { difference(transaction, old, &spec) };
     let name = spec.name.clone();
     let previous = if same { service.previous.clone() } else { Some(old.clone()) };
     let status = if rolls {
@@ -309,7 +310,11 @@ impl State {
 }
 
 /// Rolls back on an operator's request. Two rollbacks in a row restore the original spec.
-pub(super) fn roll_back(transaction: &mut Transaction<'_>, id: &ServiceId, expected: Option<u64>) -> Result<(), Refusal> {
+pub(super) fn roll_back(
+    transaction: &mut Transaction<'_>,
+    id: &ServiceId,
+    expected: Option<u64>,
+) -> Result<(), Refusal> {
     let service = transaction.state.known(id)?;
     check_unchanged(service.version_index, expected)?;
     let spec = transaction.state.rollback_spec(service)?.clone();

@@ -8,9 +8,9 @@ use wardroom_records::audit::{Event, Versions};
 use super::audit::shorten;
 use super::transaction::Transaction;
 use crate::event::ObjectKey;
-use crate::model::holding::HoldingKey;
+use crate::model::file_record::FileRecordKey;
 use crate::model::ids::NodeId;
-use crate::model::open_copy::{SecretValues, SuspectMachine, Suspicion};
+use crate::model::unconfirmed_copy::{SecretValues, SuspectMachine, Suspicion};
 use crate::store::indexes::SUSPECT_MACHINES;
 
 /// Records that a manager loses its role. It has its copy of the state until it learns of that, unless it has left.
@@ -68,14 +68,19 @@ pub(super) fn note_departure(transaction: &mut Transaction<'_>, id: &NodeId) {
 }
 
 /// Records all files that a worker has. It erases those that the state does not know, but their programs stop first.
-pub(super) fn note_inventory(transaction: &mut Transaction<'_>, id: &NodeId, files: &BTreeSet<HoldingKey>) {
+pub(super) fn note_inventory(transaction: &mut Transaction<'_>, id: &NodeId, files: &BTreeSet<FileRecordKey>) {
     if matches!(suspicion(transaction, id), Some(Suspicion::NotReported | Suspicion::UnknownFiles(_))) {
-        let unknown = files.iter().filter(|key| !transaction.state.holdings().contains_key(*key)).cloned().collect();
+        let unknown =
+            files.iter().filter(|key| !transaction.state.file_records().contains_key(*key)).cloned().collect();
         await_files(transaction, id, unknown);
     }
 }
 
-pub(super) fn note_erasures(transaction: &mut Transaction<'_>, id: &NodeId, erased: impl Iterator<Item = HoldingKey>) {
+pub(super) fn note_erasures(
+    transaction: &mut Transaction<'_>,
+    id: &NodeId,
+    erased: impl Iterator<Item = FileRecordKey>,
+) {
     if let Some(Suspicion::UnknownFiles(files)) = suspicion(transaction, id) {
         let left = files - &erased.collect();
         if left.len() < files.len() {
@@ -84,7 +89,7 @@ pub(super) fn note_erasures(transaction: &mut Transaction<'_>, id: &NodeId, eras
     }
 }
 
-fn await_files(transaction: &mut Transaction<'_>, id: &NodeId, files: BTreeSet<HoldingKey>) {
+fn await_files(transaction: &mut Transaction<'_>, id: &NodeId, files: BTreeSet<FileRecordKey>) {
     if files.is_empty() {
         set(transaction, id, None);
     } else if let Some(machine) = transaction.state.suspect_machines().get(id).cloned() {
@@ -93,7 +98,12 @@ fn await_files(transaction: &mut Transaction<'_>, id: &NodeId, files: BTreeSet<H
 }
 
 /// Without `values`, closes the records. Leaves out those that are closed already.
-pub(super) fn write_off(transaction: &mut Transaction<'_>, nodes: &[NodeId], values: Option<&SecretValues>, reason: &str) {
+pub(super) fn write_off(
+    transaction: &mut Transaction<'_>,
+    nodes: &[NodeId],
+    values: Option<&SecretValues>,
+    reason: &str,
+) {
     for id in nodes {
         let Some(mut machine) = transaction.state.suspect_machines().get(id).cloned() else { continue };
         let place = machine.place();

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use super::audit::shorten;
-use super::holding::{assign, cut, cut_task, follow_files, key_of};
+use super::file_record::{assign, cut, cut_task, follow_files, key_of};
 use super::transaction::Transaction;
 use crate::command::{NewTask, TaskChange};
 use crate::model::ids::{NodeId, TaskId};
@@ -94,7 +94,7 @@ fn checked_files(
         }
         let secret = state.secrets().get(&file.secret).ok_or_else(refusal)?;
         let version = secret.versions.get(&file.version).filter(|version| version.id == file.version_id);
-        if version.ok_or_else(refusal)?.sealed.is_none() {
+        if version.ok_or_else(refusal)?.encrypted.is_none() {
             return Err(Refusal::VersionGone { secret: secret.name.to_string(), version: file.version });
         }
     }
@@ -160,8 +160,8 @@ fn check_reap(state: &State, task: &Task) -> Result<(), Refusal> {
     if !task.status.state.is_final() {
         return Err(Refusal::TaskNotFinished { task: task.name.clone() });
     }
-    let mut holdings = state.holdings_of_task(&task.id);
-    if holdings.any(|(_, holding)| holding.is_live()) {
+    let mut file_records = state.file_records_of_task(&task.id);
+    if file_records.any(|(_, file_record)| file_record.is_live()) {
         return Err(Refusal::TaskOwesReceipt { task: task.name.clone() });
     }
     Ok(())

@@ -7,7 +7,7 @@ use super::audit::duration;
 use super::cluster::put_network;
 use super::transaction::Transaction;
 use crate::event::ObjectKey;
-use crate::model::holding::{HoldingKey, Reading};
+use crate::model::file_record::{FileRecordKey, Reading};
 use crate::model::ids::{NodeId, RotationId, SecretId, ServiceId, TaskId};
 use crate::model::network::Network;
 use crate::store::indexes::Id;
@@ -43,7 +43,7 @@ pub(super) fn set_back(transaction: &mut Transaction<'_>) {
     edit_changed::<RotationId>(transaction, |rotation| {
         limit(&mut [&mut rotation.started_at_ms, &mut rotation.finished_at_ms]);
     });
-    edit_changed::<HoldingKey>(transaction, |holding| limit(&mut [&mut holding.since_ms]));
+    edit_changed::<FileRecordKey>(transaction, |file_record| limit(&mut [&mut file_record.since_ms]));
     let reads = transaction.state.format4.reads.iter();
     let later = reads.filter(|(_, reading)| matches!(reading, Reading::Read(at_ms) if *at_ms > now_ms));
     for key in later.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
@@ -89,7 +89,7 @@ fn edit_changed<I: Id<Object: PartialEq>>(transaction: &mut Transaction<'_>, edi
 #[cfg(test)]
 mod tests {
     use crate::command::{Actor, Command, Proposal};
-    use crate::model::holding::{HoldingState, Reading};
+    use crate::model::file_record::{FileRecordState, Reading};
     use crate::store::State;
     use crate::testing::{Script, create, receipt, receipts, rotate, secret};
 
@@ -107,8 +107,8 @@ mod tests {
         let state = &mut script.state;
         let created_ms = state.secrets()[&secret("db")].created_at_ms;
         apply_at(state, HOUR_MS, rotate("db", 2));
-        apply_at(state, HOUR_MS, receipts("n1", vec![receipt("t1", "db", 1, HoldingState::Present)]));
-        let key = state.holdings().keys().next().unwrap().clone();
+        apply_at(state, HOUR_MS, receipts("n1", vec![receipt("t1", "db", 1, FileRecordState::Present)]));
+        let key = state.file_records().keys().next().unwrap().clone();
         state.format4.reads.insert(key.clone(), Reading::Read(HOUR_MS));
         apply_at(state, 2_000, create("key"));
         assert_eq!(state.at_ms(), HOUR_MS, "no other command moves the time back");
@@ -120,7 +120,7 @@ mod tests {
         assert_eq!((db.versions[&1].state_since_ms, db.versions[&2].created_at_ms), (2_000, 2_000));
         assert_eq!(state.reading(&key), Some(Reading::Read(2_000)));
         assert!(state.rotations().values().all(|rotation| rotation.started_at_ms == 2_000));
-        assert!(state.holdings().values().all(|holding| holding.since_ms <= 2_000));
+        assert!(state.file_records().values().all(|file_record| file_record.since_ms <= 2_000));
         assert!(state.tasks().values().all(|task| task.status.since_ms <= 2_000));
         let last = state.audit().next_back().unwrap();
         assert_eq!((last.at_ms, last.detail.as_str()), (2_000, "3598s back, because a clock was wrong"));

@@ -9,11 +9,11 @@ use serde::Serialize;
 use crate::command::{Actor, Command, Proposal};
 use crate::event::{Event, ObjectKey};
 use crate::model::cluster::Cluster;
-use crate::model::holding::{Holding, HoldingKey, Reading};
+use crate::model::file_record::{FileRecord, FileRecordKey, Reading};
 use crate::model::ids::{NodeId, OperatorId, RotationId, ServiceId, TaskId};
 use crate::model::keys::KeyFacts;
 use crate::model::node::Tombstone;
-use crate::model::open_copy::Syncing;
+use crate::model::unconfirmed_copy::Syncing;
 use crate::store::State;
 use crate::store::indexes::{ERASE_OLD, Id, NODE_FACTS, READS, REMOVED, SYNCING, hash_part};
 
@@ -240,8 +240,8 @@ impl<'a> Transaction<'a> {
     /// Removes a task with its holdings.
     pub(super) fn remove_task(&mut self, id: &TaskId) {
         self.set_syncing(id, None);
-        for key in self.holding_keys_of(id) {
-            self.remove_holding(&key);
+        for key in self.file_record_keys_of(id) {
+            self.remove_file_record(&key);
         }
         if let Some(task) = self.remove(id) {
             self.forget_runs(&task.service);
@@ -259,35 +259,35 @@ impl<'a> Transaction<'a> {
         self.state.edit(id, |service| service.earlier.retain(|generation, _| used.contains(generation)));
     }
 
-    pub(super) fn edit_holding(&mut self, key: &HoldingKey, edit: impl FnOnce(&mut Holding)) {
+    pub(super) fn edit_file_record(&mut self, key: &FileRecordKey, edit: impl FnOnce(&mut FileRecord)) {
         let now_ms = self.now_ms;
-        self.edit(key, |holding| {
-            let state = holding.state;
-            edit(holding);
-            if holding.state != state {
-                holding.since_ms = now_ms;
+        self.edit(key, |file_record| {
+            let state = file_record.state;
+            edit(file_record);
+            if file_record.state != state {
+                file_record.since_ms = now_ms;
             }
         });
     }
 
     /// Records whether a program has read a file for which a holding exists.
-    pub(super) fn set_reading(&mut self, key: &HoldingKey, reading: Option<Reading>) {
+    pub(super) fn set_reading(&mut self, key: &FileRecordKey, reading: Option<Reading>) {
         if self.state.has_format_4() && self.state.reading(key) != reading {
             self.set_entry(READS, |state| &mut state.format4.reads, key, reading);
-            self.put(ObjectKey::Holding(key.clone()));
+            self.put(ObjectKey::FileRecord(key.clone()));
         }
     }
 
     /// Removes a holding, unless it is an open copy: whatever else is removed, that record stays until it is closed.
-    pub(super) fn remove_holding(&mut self, key: &HoldingKey) {
-        if self.state.open_copy(key).is_none() {
+    pub(super) fn remove_file_record(&mut self, key: &FileRecordKey) {
+        if self.state.unconfirmed_copy(key).is_none() {
             self.set_reading(key, None);
             self.remove(key);
         }
     }
 
-    pub(super) fn holding_keys_of(&self, task: &TaskId) -> Vec<HoldingKey> {
-        self.state.holdings_of_task(task).map(|(key, _)| key.clone()).collect()
+    pub(super) fn file_record_keys_of(&self, task: &TaskId) -> Vec<FileRecordKey> {
+        self.state.file_records_of_task(task).map(|(key, _)| key.clone()).collect()
     }
 
     /// Does nothing if the rotation does not exist.

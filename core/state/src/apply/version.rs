@@ -9,7 +9,7 @@ use super::audit::counted;
 use super::secret::credential;
 use super::transaction::Transaction;
 use crate::model::credential::{Credential, Kind};
-use crate::model::holding::{HoldingKey, HoldingState, Reading};
+use crate::model::file_record::{FileRecordKey, FileRecordState, Reading};
 use crate::model::ids::{NodeId, SecretId, VersionId};
 use crate::model::secret::{Secret, ValueEnd, VersionState};
 use crate::model::service::ServiceSpec;
@@ -26,7 +26,7 @@ impl Secret {
     pub(super) fn turn(&mut self, number: u32, state: VersionState, now_ms: i64) {
         if let Some(version) = self.versions.get_mut(number) {
             if matches!(state, VersionState::Revoked | VersionState::Destroyed) {
-                version.sealed = None;
+                version.encrypted = None;
             }
             version.state = state;
             version.state_since_ms = now_ms;
@@ -51,7 +51,7 @@ pub(super) fn set_end(
     let is_new = secret.version_index == transaction.index && version.created_at_ms == transaction.now_ms;
     let name = secret.name.to_string();
     let mut ends = transaction.state.format6.value_ends.get(id).cloned().unwrap_or_default();
-    ends.retain(|kept, _| *kept != number && secret.versions.get(kept).is_some_and(|kept| kept.sealed.is_some()));
+    ends.retain(|kept, _| *kept != number && secret.versions.get(kept).is_some_and(|kept| kept.encrypted.is_some()));
     ends.extend(end.map(|end| (number, end.clone())));
     transaction.set_entry(VALUE_ENDS, |state| &mut state.format6.value_ends, id, (!ends.is_empty()).then_some(ends));
     transaction.edit(id, |_| {});
@@ -97,11 +97,13 @@ pub(super) fn destroy_if_unneeded(transaction: &mut Transaction<'_>, secret: &Se
 
 /// Destroys a revoked version once every erasure is confirmed, and its retire hook no longer needs the value.
 pub(super) fn finish_revoked(transaction: &mut Transaction<'_>, secret: &SecretId, number: u32) {
-    let holdings = || transaction.state.holdings_of_version(secret, number);
-    if holdings().any(|(_, holding)| holding.owed) || transaction.state.keeps_revoked_value(secret, number) {
+    let file_records = || transaction.state.file_records_of_version(secret, number);
+    if file_records().any(|(_, file_record)| file_record.erasure_pending)
+        || transaction.state.keeps_revoked_value(secret, number)
+    {
         return;
     }
-    let unconfirmed = holdings().filter(|(_, holding)| holding.state == HoldingState::Unconfirmed);
+    let unconfirmed = file_records().filter(|(_, file_record)| file_record.state == FileRecordState::Unconfirmed);
     let why = match unconfirmed.count() {
         0 => "revoked, and no worker holds it".to_owned(),
         count if transaction.state.format() >= 6 => format!("revoked; {} not confirmed", counted(count, "erasure")),
@@ -182,7 +184,7 @@ impl State {
     fn is_referred_to(&self, id: &SecretId, number: u32) -> bool {
         let has_file = |task: &Task| task.files.iter().any(|file| file.secret == *id && file.version == number);
         self.pins(id, number).is_some()
-            || self.holdings_of_version(id, number).next().is_some()
+            || self.file_records_of_version(id, number).next().is_some()
             || self.tasks_with(id).any(has_file)
             || self.rotations_of(id).any(|rotation| rotation.from == Some(number) || rotation.to == number)
     }
@@ -214,9 +216,9 @@ impl State {
     }
 
     fn holders(&self, id: &SecretId, number: u32) -> Option<String> {
-        let held = self.holdings_of_version(id, number);
+        let held = self.file_records_of_version(id, number);
         let workers: BTreeSet<&NodeId> =
-            held.filter(|(_, holding)| holding.is_live()).map(|(key, _)| &key.node).collect();
+            held.filter(|(_, file_record)| file_record.is_live()).map(|(key, _)| &key.node).collect();
         (!workers.is_empty()).then(|| format!("still held by {}", counted(workers.len(), "worker")))
     }
 }
@@ -226,18 +228,18 @@ impl State {
 /// because the program still has that value in memory.
 pub(super) fn discard(transaction: &mut Transaction<'_>, id: &SecretId, number: u32, why: &str) {
     destroy(transaction, id, number, why);
-    let holdings = transaction.state.holdings_of_version(id, number).map(|(key, _)| key);
-    for key in holdings.filter(|key| !is_last_read(transaction.state, key)).cloned().collect::<Vec<_>>() {
-        transaction.remove_holding(&key);
+    let file_records = transaction.state.file_records_of_version(id, number).map(|(key, _)| key);
+    for key in file_records.filter(|key| !is_last_read(transaction.state, key)).cloned().collect::<Vec<_>>() {
+        transaction.remove_file_record(&key);
     }
 }
 
-fn is_last_read(state: &State, key: &HoldingKey) -> bool {
+fn is_last_read(state: &State, key: &FileRecordKey) -> bool {
     let Some(Reading::Read(at_ms)) = state.reading(key) else {
         return false;
     };
     let is_later =
-        |other: &HoldingKey| matches!(state.reading(other), Some(Reading::Read(other_ms)) if other_ms > at_ms);
-    let mut others = state.holdings_of_task(&key.task).filter(|(other, _)| other.target == key.target);
+        |other: &FileRecordKey| matches!(state.reading(other), Some(Reading::Read(other_ms)) if other_ms > at_ms);
+    let mut others = state.file_records_of_task(&key.task).filter(|(other, _)| other.target == key.target);
     state.tasks().get(&key.task).is_some_and(Task::is_live) && !others.any(|(other, _)| is_later(other))
 }

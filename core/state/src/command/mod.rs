@@ -15,17 +15,17 @@ pub use self::encoding::{decode_proposal, encode_proposal};
 pub use self::monitoring::{FindingChanges, MonitoringChange};
 pub use self::team::TeamChange;
 use crate::model::cluster::{Cluster, JoinToken};
-use crate::model::holding::{HoldingKey, HoldingState, Reading};
+use crate::model::file_record::{FileRecordKey, FileRecordState, Reading};
 use crate::model::ids::{NodeId, OperatorId, RotationId, SecretId, ServiceId, TaskId, VersionId};
-use crate::model::keys::{ManagerKeys, SealedUnlockKey};
+use crate::model::keys::{EncryptedUnlockKey, ManagerKeys};
 use crate::model::node::{Availability, Certificate, Node, NodeState, Role};
-use crate::model::open_copy::{Closure, SecretValues, SwarmCopy, Syncing};
 use crate::model::operator::Operator;
 use crate::model::rotation::{RotationCause, RotationPhase, RotationProgress, RotationSteer};
 use crate::model::runner::Runner;
-use crate::model::secret::{Schedule, SealedValue, Template, ValueEnd};
+use crate::model::secret::{EncryptedValue, Schedule, Template, ValueEnd};
 use crate::model::service::{ServiceSpec, UpdateState};
 use crate::model::task::{SecretFile, TaskState};
+use crate::model::unconfirmed_copy::{Closure, SecretValues, SwarmCopy, Syncing};
 
 /// One proposed change as stored in the log. Raft assigns its index when it is applied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -207,7 +207,7 @@ pub enum Command {
     /// The commands from here on belong to format 6. They are proposed only once every manager supports it.
     ///
     /// Closes the records of copies whose erasure no worker will confirm.
-    CloseCopies { copies: Vec<HoldingKey>, closure: Closure },
+    CloseCopies { copies: Vec<FileRecordKey>, closure: Closure },
     /// Sets the certificates, in PEM, that managers also trust when they read the keys of a runner's issuer.
     SetIssuerCa { operator: OperatorId, pem: String },
     /// Sets when the value of a version stops working, or that this is not known.
@@ -293,7 +293,7 @@ pub struct RotateSecret {
 /// `None` leaves a setting unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UpdateCluster {
-    pub certificate_life_ms: Option<u64>,
+    pub certificate_lifetime_ms: Option<u64>,
     pub heartbeat_ms: Option<u64>,
     pub task_history: Option<u32>,
     pub snapshot_every: Option<u64>,
@@ -306,7 +306,7 @@ pub struct RotateRoot {
     pub root_fingerprint: String,
     pub root_key_id: String,
     pub root_not_after_ms: i64,
-    pub sealed_root_key: Vec<u8>,
+    pub encrypted_root_key: Vec<u8>,
     /// PEM: the new root's key, signed by the old root.
     pub cross_signed: String,
     pub worker_token: JoinToken,
@@ -354,7 +354,7 @@ pub struct NewUnlockKey {
     pub epoch: u32,
     /// First bytes of a check value of the key.
     pub check: [u8; 4],
-    pub sealed: SealedUnlockKey,
+    pub encrypted: EncryptedUnlockKey,
 }
 
 /// A new version, already sealed and with all its random values.
@@ -362,7 +362,7 @@ pub struct NewUnlockKey {
 pub struct NewVersion {
     pub id: VersionId,
     pub size: u32,
-    pub sealed: SealedValue,
+    pub encrypted: EncryptedValue,
     pub receipt_digest: [u8; 32],
     pub fingerprint: [u8; 32],
 }
@@ -411,7 +411,7 @@ pub struct Receipt {
     pub secret: SecretId,
     pub version: u32,
     pub target: String,
-    pub state: HoldingState,
+    pub state: FileRecordState,
     /// HMAC-SHA256 of the bytes read back from the file, with `Present`.
     pub digest: Option<[u8; 32]>,
     pub message: String,

@@ -30,13 +30,13 @@ pub(crate) fn deserialize<'de, T: From<Vec<u8>>, D: Deserializer<'de>>(deseriali
 
 #[cfg(test)]
 mod tests {
-    use crate::model::secret::SealedValue;
+    use crate::model::secret::EncryptedValue;
 
     #[test]
     fn the_encoding_is_the_same_as_byte_by_byte() {
-        let value = SealedValue::new(&[1, 2], &[3; 200], [4; 4]);
+        let value = EncryptedValue::new(&[1, 2], &[3; 200], [4; 4]);
         let plain = postcard::to_allocvec(&(value.wrapped_key(), value.ciphertext(), value.key_check)).unwrap();
         assert_eq!(postcard::to_allocvec(&value).unwrap(), plain);
-        assert_eq!(postcard::from_bytes::<SealedValue>(&plain).unwrap(), value);
+        assert_eq!(postcard::from_bytes::<EncryptedValue>(&plain).unwrap(), value);
     }
 }

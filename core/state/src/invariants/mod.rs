@@ -9,8 +9,8 @@ use std::collections::BTreeSet;
 
 use crate::model::audit::{AUDIT_KEPT, AuditRecord, EarlierChanges, hash_after};
 use crate::model::cluster::{Cluster, JoinToken};
-use crate::model::holding::{Holding, HoldingKey, HoldingState};
-use crate::model::keys::{FINISHED_ORDERS_KEPT, FIRST_UNLOCK_KEY, KeyFacts, Order, UNFINISHED_ORDERS_MAX};
+use crate::model::file_record::{FileRecord, FileRecordKey, FileRecordState};
+use crate::model::keys::{DekOrder, FINISHED_ORDERS_KEPT, FIRST_UNLOCK_KEY, KeyFacts, UNFINISHED_ORDERS_MAX};
 use crate::model::node::{Node, Role};
 use crate::model::secret::{Secret, VersionState};
 use crate::model::service::{Service, ServiceSpec, UpdateState};
@@ -40,13 +40,16 @@ impl State {
         check_names(self, &mut broken);
         self.facts.services.values().for_each(|service| check_service(self, service, &mut broken));
         self.facts.tasks.values().for_each(|task| check_task(self, task, &mut broken));
-        self.facts.holdings.iter().for_each(|(key, holding)| check_holding(self, key, holding, &mut broken));
+        self.facts
+            .file_records
+            .iter()
+            .for_each(|(key, file_record)| check_file_record(self, key, file_record, &mut broken));
         for key in self.format4.reads.keys() {
-            let is_known = self.holdings().contains_key(key);
+            let is_known = self.file_records().contains_key(key);
             unless!(broken, is_known, "a reading of {} v{} belongs to no holding", key.secret, key.version);
         }
-        for (key, _) in self.open_copies() {
-            let is_known = self.holdings().contains_key(key);
+        for (key, _) in self.unconfirmed_copies() {
+            let is_known = self.file_records().contains_key(key);
             unless!(broken, is_known, "an open copy of {} v{} belongs to no holding", key.secret, key.version);
         }
         check_rotations(self, &mut broken);
@@ -68,13 +71,14 @@ fn check_secret(state: &State, secret: &Secret, broken: &mut Vec<String>) {
         let fits = (state_now == VersionState::Current) == (current == Some(number));
         unless!(broken, fits, "{name} v{number} is {state_now:?} and the current version is {current:?}");
         let has_value = !matches!(state_now, VersionState::Revoked | VersionState::Destroyed);
-        let fits = has_value == version.sealed.is_some();
+        let fits = has_value == version.encrypted.is_some();
         unless!(broken, fits, "{name} v{number} is {state_now:?} but its sealed value does not match");
         // Without an unconfirmed erasure, nothing would ever mark a revoked version as destroyed.
-        let mut holdings = state.holdings_of_version(&secret.id, number);
-        let is_awaited = holdings.any(|(_, holding)| holding.owed) || state.keeps_revoked_value(&secret.id, number);
-        let owed = version.state != VersionState::Revoked || is_awaited;
-        unless!(broken, owed, "{name} v{number} is revoked but no erasure is unconfirmed");
+        let mut file_records = state.file_records_of_version(&secret.id, number);
+        let is_awaited = file_records.any(|(_, file_record)| file_record.erasure_pending)
+            || state.keeps_revoked_value(&secret.id, number);
+        let erasure_pending = version.state != VersionState::Revoked || is_awaited;
+        unless!(broken, erasure_pending, "{name} v{number} is revoked but no erasure is unconfirmed");
     }
     for (key, credential) in state.credentials_of(&secret.id) {
         let number = key.version;
@@ -152,20 +156,21 @@ fn check_task(state: &State, task: &Task, broken: &mut Vec<String>) {
         let exact = version.is_some_and(|version| version.id == file.version_id);
         unless!(broken, exact, "task {name} has a file of a missing version {} v{}", file.secret, file.version);
         if task.is_live() {
-            let sealed = version.is_some_and(|version| version.sealed.is_some());
-            unless!(broken, sealed, "live task {name} should hold {} whose value is gone", file.target);
-            let mut holdings = state.holdings_of_task(&task.id);
-            let tracked = task.node.is_none() || holdings.any(|(key, holding)| key.is_of(file) && !holding.owed);
+            let encrypted = version.is_some_and(|version| version.encrypted.is_some());
+            unless!(broken, encrypted, "live task {name} should hold {} whose value is gone", file.target);
+            let mut file_records = state.file_records_of_task(&task.id);
+            let tracked = task.node.is_none()
+                || file_records.any(|(key, file_record)| key.is_of(file) && !file_record.erasure_pending);
             unless!(broken, tracked, "file {} of task {name} has no holding, or an owed one", file.target);
         }
     }
 }
 
-fn check_holding(state: &State, key: &HoldingKey, holding: &Holding, broken: &mut Vec<String>) {
+fn check_file_record(state: &State, key: &FileRecordKey, file_record: &FileRecord, broken: &mut Vec<String>) {
     let place = || format!("holding of {} v{} at {} on task {}", key.secret, key.version, key.target, key.task);
     // An open copy outlives everything that it refers to.
-    if state.open_copy(key).is_some() {
-        let is_unconfirmed = holding.state == HoldingState::Unconfirmed && !holding.owed;
+    if state.unconfirmed_copy(key).is_some() {
+        let is_unconfirmed = file_record.state == FileRecordState::Unconfirmed && !file_record.erasure_pending;
         unless!(broken, is_unconfirmed, "{}: an open copy, but a worker is asked about it", place());
         return;
     }
@@ -174,21 +179,26 @@ fn check_holding(state: &State, key: &HoldingKey, holding: &Holding, broken: &mu
     let same_node = task.is_none_or(|task| task.node.as_ref() == Some(&key.node));
     unless!(broken, same_node, "{}: the task is on another node", place());
     let removed = !state.nodes().contains_key(&key.node);
-    unless!(broken, !removed || !holding.is_live(), "{}: the node is gone and cannot answer", place());
-    let can_confirm = removed || holding.state != HoldingState::Unconfirmed;
+    unless!(broken, !removed || !file_record.is_live(), "{}: the node is gone and cannot answer", place());
+    let can_confirm = removed || file_record.state != FileRecordState::Unconfirmed;
     unless!(broken, can_confirm, "{}: unconfirmed, but its node still exists", place());
     // A removed secret keeps its holdings until their erasure is confirmed.
     let secret = state.secrets().get(&key.secret);
-    unless!(broken, secret.is_some() || holding.owed, "{}: the secret is missing", place());
+    unless!(broken, secret.is_some() || file_record.erasure_pending, "{}: the secret is missing", place());
     let version = secret.is_none_or(|secret| secret.versions.contains_key(&key.version));
     unless!(broken, version, "{}: the version is missing", place());
-    unless!(broken, !holding.owed || holding.is_live(), "{}: erased and owed", place());
-    unless!(broken, !holding.proven || holding.state == HoldingState::Present, "{}: proven, not there", place());
+    unless!(broken, !file_record.erasure_pending || file_record.is_live(), "{}: erased and owed", place());
+    unless!(
+        broken,
+        !file_record.verified || file_record.state == FileRecordState::Present,
+        "{}: proven, not there",
+        place()
+    );
     let wanted = task.is_some_and(|task| key.is_needed_by(task));
-    let is_accounted_for = wanted || holding.owed || !holding.is_live();
+    let is_accounted_for = wanted || file_record.erasure_pending || !file_record.is_live();
     unless!(broken, is_accounted_for, "{}: not needed by its task, but no erasure is ordered", place());
     if let Some(version) = secret.and_then(|secret| secret.versions.get(&key.version)) {
-        let is_settled = version.state != VersionState::Destroyed || !holding.is_live();
+        let is_settled = version.state != VersionState::Destroyed || !file_record.is_live();
         unless!(broken, is_settled, "{}: its version is destroyed, but the file may still exist", place());
     }
 }
@@ -318,7 +328,7 @@ fn check_keys(state: &State, broken: &mut Vec<String>) {
 
 fn check_unlock_keys(state: &State, keys: &KeyFacts, broken: &mut Vec<String>) {
     if let Some(record) = &keys.unlock_key {
-        let made = record.epoch > FIRST_UNLOCK_KEY && !record.sealed.is_empty();
+        let made = record.epoch > FIRST_UNLOCK_KEY && !record.encrypted.is_empty();
         unless!(broken, made, "the unlock key of epoch {} was never made", record.epoch);
     }
     let epochs = state.managers().map(|node| keys.managers.get(&node.id).map(|keys| keys.kek_epoch));
@@ -342,10 +352,10 @@ fn check_orders(keys: &KeyFacts, broken: &mut Vec<String>) {
     unless!(broken, few, "{finished} finished and {unfinished} unfinished orders are too many");
 }
 
-fn check_unfinished(state: &State, keys: &KeyFacts, order: &Order, broken: &mut Vec<String>) {
+fn check_unfinished(state: &State, keys: &KeyFacts, order: &DekOrder, broken: &mut Vec<String>) {
     let number = order.number;
-    let is_owed = !state.owing(number).is_empty();
-    unless!(broken, is_owed, "every manager has fulfilled order {number}, but it is not finished");
+    let is_erasure_pending = !state.owing(number).is_empty();
+    unless!(broken, is_erasure_pending, "every manager has fulfilled order {number}, but it is not finished");
     let fulfilled = keys.managers.iter().filter(|(_, manager)| manager.order >= number);
     let is_complete = order.done.keys().eq(fulfilled.map(|(id, _)| id));
     unless!(broken, is_complete, "order {number} lists other managers than those that have fulfilled it");

@@ -40,7 +40,7 @@ fn every_broken_invariant_is_reported() {
         "its sealed value does not match",
     );
     check(|facts| db(facts).versions.get_mut(1).unwrap().state = VersionState::Revoked, "no erasure is unconfirmed");
-    check(|facts| db(facts).versions.get_mut(1).unwrap().sealed = None, "its sealed value does not match");
+    check(|facts| db(facts).versions.get_mut(1).unwrap().encrypted = None, "its sealed value does not match");
     check(|facts| facts.secrets = Objects::default(), "a grant to a missing secret");
     check(
         |facts| {
@@ -53,8 +53,8 @@ fn every_broken_invariant_is_reported() {
     check(|facts| task(facts).node = Some(NodeId::new("n9")), "missing node");
     check(|facts| task(facts).files.clear(), "not needed by its task, but no erasure is ordered");
     check(|facts| task(facts).files[0].version = 3, "missing version");
-    check(|facts| facts.holdings = Objects::default(), "has no holding");
-    check(|facts| facts.holdings.change_all(|holding| holding.proven = true), "proven, not there");
+    check(|facts| facts.file_records = Objects::default(), "has no holding");
+    check(|facts| facts.file_records.change_all(|file_record| file_record.verified = true), "proven, not there");
     check(|facts| facts.tasks = Objects::default(), "the task is missing");
     check(|facts| task(facts).generation = 2, "has no run spec of generation 2");
     check(|facts| drop(web(facts).earlier.insert(0, RunSpec::default())), "generations without tasks: {0}");
@@ -126,7 +126,7 @@ fn inconsistent_nodes_are_reported() {
     check(|facts| drop(facts.nodes.remove(&NodeId::new("n1"))), "on a missing node");
     check(|facts| drop(facts.nodes.remove(&NodeId::new("n1"))), "cannot answer");
     check(
-        |facts| facts.holdings.change_all(|holding| holding.state = HoldingState::Unconfirmed),
+        |facts| facts.file_records.change_all(|file_record| file_record.state = FileRecordState::Unconfirmed),
         "unconfirmed, but its node still exists",
     );
 }
@@ -215,7 +215,7 @@ fn reported_keys(facts: &mut Facts) -> &mut ManagerKeys {
 fn inconsistent_keys_are_reported() {
     check_keys(|facts| facts.keys.unlock_key = None, "no unlock key is known");
     check_keys(
-        |facts| facts.keys.unlock_key.as_mut().unwrap().sealed = Vec::new().into(),
+        |facts| facts.keys.unlock_key.as_mut().unwrap().encrypted = Vec::new().into(),
         "the unlock key of epoch 3 was never made",
     );
     for epoch in [1, 3] {

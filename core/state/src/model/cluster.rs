@@ -20,15 +20,15 @@ pub struct Cluster {
     pub root_key_id: String,
     pub root_not_after_ms: i64,
     /// The root's signing key, sealed under the cluster's sealing root.
-    pub sealed_root_key: Vec<u8>,
+    pub encrypted_root_key: Vec<u8>,
     /// Earlier roots that may have issued certificates still in use, oldest first.
     pub retiring: Vec<RetiringRoot>,
     /// How long a new certificate of a node or an operator is valid.
-    pub certificate_life_ms: u64,
+    pub certificate_lifetime_ms: u64,
     pub worker_token: JoinToken,
     pub manager_token: JoinToken,
     /// Check value of the sealing root, to detect a manager with a wrong one.
-    pub sealing_root_check: [u8; 4],
+    pub master_key_check: [u8; 4],
     pub autolock: bool,
     /// Period of the workers' heartbeats.
     pub heartbeat_ms: u64,
@@ -78,7 +78,7 @@ pub struct RetiringRoot {
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinToken {
     /// The token's secret, sealed under the cluster's sealing root.
-    pub sealed_secret: Vec<u8>,
+    pub encrypted_secret: Vec<u8>,
     /// Digest of the secret, to compare a joining node's token. All zeros match no token.
     pub digest: [u8; 32],
     pub created_at_ms: i64,

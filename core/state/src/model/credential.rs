@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use crate::model::ids::{SecretId, VersionId};
-use crate::model::secret::SealedValue;
+use crate::model::secret::EncryptedValue;
 
 const FIRST_WAIT_MS: i64 = 5_000;
 const MINUTE_MS: i64 = 60_000;
@@ -143,7 +143,7 @@ pub struct StepFailure {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeptValue {
     pub version: VersionId,
-    pub sealed: SealedValue,
+    pub encrypted: EncryptedValue,
     /// The version was shredded. The managers need new DEKs again once this copy is deleted.
     pub is_shredded: bool,
 }

@@ -24,11 +24,11 @@ pub struct KeyFacts {
     pub unlock_key: Option<UnlockKeyRecord>,
     /// Confirmed unlock keys of earlier epochs that a manager's disk may still need. A key that was replaced before its
     /// confirmation was never used on a disk.
-    pub earlier: BTreeMap<u32, SealedUnlockKey>,
+    pub earlier: BTreeMap<u32, EncryptedUnlockKey>,
     /// Number of the newest order; 0 before the first.
     pub last_order: u64,
     /// Oldest first. Has all unfinished orders, and the newest [`FINISHED_ORDERS_KEPT`] finished ones.
-    pub orders: VecDeque<Order>,
+    pub orders: VecDeque<DekOrder>,
     /// The keys that each manager last reported. A manager that has just joined has no entry.
     pub managers: BTreeMap<NodeId, ManagerKeys>,
 }
@@ -39,7 +39,7 @@ pub struct UnlockKeyRecord {
     pub epoch: u32,
     /// First bytes of a check value of the key.
     pub check: [u8; 4],
-    pub sealed: SealedUnlockKey,
+    pub encrypted: EncryptedUnlockKey,
     pub since_ms: i64,
     /// The actor who created it.
     pub by: String,
@@ -58,15 +58,15 @@ impl UnlockKeyRecord {
 
 /// An unlock key, sealed under the cluster's sealing root. `wardroom-keys` seals and opens it.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SealedUnlockKey(#[serde(with = "crate::encoding::bytes")] Vec<u8>);
+pub struct EncryptedUnlockKey(#[serde(with = "crate::encoding::bytes")] Vec<u8>);
 
-impl From<Vec<u8>> for SealedUnlockKey {
+impl From<Vec<u8>> for EncryptedUnlockKey {
     fn from(bytes: Vec<u8>) -> Self {
         Self(bytes)
     }
 }
 
-impl Deref for SealedUnlockKey {
+impl Deref for EncryptedUnlockKey {
     type Target = [u8];
 
     fn deref(&self) -> &[u8] {
@@ -75,7 +75,7 @@ impl Deref for SealedUnlockKey {
 }
 
 /// Hides the bytes from logs, although they are sealed.
-impl fmt::Debug for SealedUnlockKey {
+impl fmt::Debug for EncryptedUnlockKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "SealedUnlockKey({} bytes)", self.0.len())
     }
@@ -83,10 +83,10 @@ impl fmt::Debug for SealedUnlockKey {
 
 /// An order to every manager to write under a new DEK and to destroy the old one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Order {
+pub struct DekOrder {
     /// From 1. A manager that has fulfilled an order has also fulfilled all earlier ones.
     pub number: u64,
-    pub reason: OrderReason,
+    pub reason: DekOrderReason,
     pub at_ms: i64,
     /// Raft index of the order. The records that should become unreadable come before it.
     pub index: u64,
@@ -98,7 +98,7 @@ pub struct Order {
     pub finished_at_ms: i64,
 }
 
-impl Order {
+impl DekOrder {
     pub fn is_finished(&self) -> bool {
         self.finished_at_ms != 0
     }
@@ -106,7 +106,7 @@ impl Order {
 
 /// The reason for an order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum OrderReason {
+pub enum DekOrderReason {
     /// Autolock was turned on. The old DEK could be opened with a key that was on the disk in clear.
     Autolock,
     /// The unlock key was rotated. An old copy of the keyring and the old unlock key would open the old DEK.
@@ -123,7 +123,7 @@ pub enum OrderReason {
     Demand,
 }
 
-impl fmt::Display for OrderReason {
+impl fmt::Display for DekOrderReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Autolock => f.write_str("autolock was turned on"),
@@ -164,26 +164,26 @@ impl KeyFacts {
 
     /// The newest confirmed unlock key and its epoch, which should open the managers' disks. `None` is the first unlock
     /// key.
-    pub fn kept_unlock_key(&self) -> (u32, Option<&SealedUnlockKey>) {
+    pub fn kept_unlock_key(&self) -> (u32, Option<&EncryptedUnlockKey>) {
         let newest = self.unlock_key.as_ref().filter(|record| record.is_kept());
-        let newest = newest.map(|record| (record.epoch, &record.sealed));
-        let before = || self.earlier.last_key_value().map(|(epoch, sealed)| (*epoch, sealed));
-        newest.or_else(before).map_or((FIRST_UNLOCK_KEY, None), |(epoch, sealed)| (epoch, Some(sealed)))
+        let newest = newest.map(|record| (record.epoch, &record.encrypted));
+        let before = || self.earlier.last_key_value().map(|(epoch, encrypted)| (*epoch, encrypted));
+        newest.or_else(before).map_or((FIRST_UNLOCK_KEY, None), |(epoch, encrypted)| (epoch, Some(encrypted)))
     }
 
     /// The unlock key of that epoch, if it is the current one or an earlier one that may still be needed.
-    pub fn sealed_unlock_key(&self, epoch: u32) -> Option<&SealedUnlockKey> {
+    pub fn encrypted_unlock_key(&self, epoch: u32) -> Option<&EncryptedUnlockKey> {
         let current = self.unlock_key.as_ref().filter(|record| record.epoch == epoch);
-        current.map(|record| &record.sealed).or_else(|| self.earlier.get(&epoch))
+        current.map(|record| &record.encrypted).or_else(|| self.earlier.get(&epoch))
     }
 
     /// The order with that number, while it is kept.
-    pub fn order(&self, number: u64) -> Option<&Order> {
+    pub fn order(&self, number: u64) -> Option<&DekOrder> {
         let place = self.orders.binary_search_by_key(&number, |order| order.number).ok()?;
         self.orders.get(place)
     }
 
-    pub fn unfinished_orders(&self) -> impl Iterator<Item = &Order> {
+    pub fn unfinished_orders(&self) -> impl Iterator<Item = &DekOrder> {
         self.orders.iter().filter(|order| !order.is_finished())
     }
 }
@@ -193,26 +193,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn debug_output_hides_a_sealed_key() {
-        let sealed = SealedUnlockKey::from(vec![77; 60]);
+    fn debug_output_hides_a_encrypted_key() {
+        let encrypted = EncryptedUnlockKey::from(vec![77; 60]);
         let record = UnlockKeyRecord {
             epoch: 2,
             check: [1; 4],
-            sealed: sealed.clone(),
+            encrypted: encrypted.clone(),
             since_ms: 1,
             by: "admin:root".into(),
             turns_on: true,
             kept_at_ms: 0,
         };
-        let facts = KeyFacts { unlock_key: Some(record), earlier: [(1, sealed)].into(), ..KeyFacts::default() };
+        let facts = KeyFacts { unlock_key: Some(record), earlier: [(1, encrypted)].into(), ..KeyFacts::default() };
         let text = format!("{facts:?}");
         assert!(text.contains("60 bytes") && !text.contains("77"), "{text}");
     }
 
     #[test]
     fn the_reason_of_an_order_has_a_readable_text() {
-        let shred = OrderReason::Shred { secret: SecretId::new("s"), name: "db".into(), versions: vec![1, 3] };
+        let shred = DekOrderReason::Shred { secret: SecretId::new("s"), name: "db".into(), versions: vec![1, 3] };
         assert_eq!(shred.to_string(), "db v1, v3 shredded");
-        assert_eq!(OrderReason::UnlockKey.to_string(), "the unlock key was rotated");
+        assert_eq!(DekOrderReason::UnlockKey.to_string(), "the unlock key was rotated");
     }
 }

@@ -31,7 +31,7 @@ pub struct RotationProgress {
     pub service: ServiceId,
     pub tasks: u32,
     /// Tasks whose receipt proves the new bytes.
-    pub proven: u32,
+    pub verified: u32,
     /// Proven tasks that have run without failure for their service's monitor time.
     pub settled: u32,
 }

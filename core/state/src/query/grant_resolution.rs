@@ -1,6 +1,6 @@
 //! Resolves a service's grants to exact versions, and counts the tasks that have proven them.
 
-use crate::model::holding::HoldingState;
+use crate::model::file_record::FileRecordState;
 use crate::model::ids::SecretId;
 use crate::model::node::NodeState;
 use crate::model::rotation::{Rotation, RotationProgress};
@@ -29,7 +29,7 @@ impl State {
 
     /// That version of the secret, if its value exists.
     pub fn version_with_value(&self, secret: &SecretId, number: u32) -> Option<&Version> {
-        self.version(secret, number).filter(|version| version.sealed.is_some())
+        self.version(secret, number).filter(|version| version.encrypted.is_some())
     }
 
     /// Whether the rotation can be rolled back: the previous version still has its value, and no newer one is current.
@@ -62,32 +62,32 @@ impl State {
     pub fn rotation_progress(&self, rotation: &Rotation) -> Vec<RotationProgress> {
         let progress = |service: &Service| {
             let mut tasks = 0_u32;
-            let mut proven = 0_u32;
+            let mut verified = 0_u32;
             for task in self.tasks_of(&service.id).filter(|task| task.is_placed_and_live()) {
                 if self.keeps_unreachable_tasks() && self.is_unreachable(task) {
                     continue;
                 }
                 tasks = tasks.saturating_add(1);
-                proven = proven.saturating_add(self.has_proven_rotation(service, task, rotation).into());
+                verified = verified.saturating_add(self.has_verified_rotation(service, task, rotation).into());
             }
-            RotationProgress { service: service.id.clone(), tasks, proven, settled: 0 }
+            RotationProgress { service: service.id.clone(), tasks, verified, settled: 0 }
         };
         self.followers(rotation).map(progress).collect()
     }
 
     /// Whether the worker has proven, by receipts with the right digest, that all files of the task that follow the
     /// secret have the rotation's new version.
-    pub fn has_proven_rotation(&self, service: &Service, task: &Task, rotation: &Rotation) -> bool {
-        service.followed_by(task, rotation).all(|target| self.has_proven_file(task, rotation, target))
+    pub fn has_verified_rotation(&self, service: &Service, task: &Task, rotation: &Rotation) -> bool {
+        service.followed_by(task, rotation).all(|target| self.has_verified_file(task, rotation, target))
     }
 
-    fn has_proven_file(&self, task: &Task, rotation: &Rotation, target: &str) -> bool {
-        self.holdings_of_task(&task.id).any(|(key, holding)| {
+    fn has_verified_file(&self, task: &Task, rotation: &Rotation, target: &str) -> bool {
+        self.file_records_of_task(&task.id).any(|(key, file_record)| {
             key.secret == rotation.secret
                 && key.version == rotation.to
                 && key.target == target
-                && holding.state == HoldingState::Present
-                && holding.proven
+                && file_record.state == FileRecordState::Present
+                && file_record.verified
         })
     }
 }

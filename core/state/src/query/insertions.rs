@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::model::holding::{Holding, HoldingState, Insertion};
+use crate::model::file_record::{FileRecord, FileRecordState, Insertion};
 use crate::model::ids::SecretId;
 use crate::model::secret::Template;
 use crate::model::service::{Grant, Service};
@@ -14,11 +14,11 @@ impl State {
     /// holding and the `on-change` of its template, so that the rules for files apply to it.
     pub fn insertions(&self, task: &Task, file: &SecretFile) -> Vec<SecretFile> {
         let mut by_target = BTreeMap::new();
-        for (key, holding) in self.holdings_of_task(&task.id) {
+        for (key, file_record) in self.file_records_of_task(&task.id) {
             let Some(insertion) = key.insertion().filter(|insertion| insertion.input == file.target) else { continue };
             let Some(template) = task.file_at(insertion.template) else { continue };
             // Otherwise the template has a new version, which does not insert this value.
-            if holding.is_live() || self.is_failed_template(task, template) {
+            if file_record.is_live() || self.is_failed_template(task, template) {
                 let copy =
                     SecretFile { target: key.target.clone(), on_change: template.on_change.clone(), ..file.clone() };
                 by_target.insert(&key.target, copy);
@@ -39,8 +39,8 @@ impl State {
         let inserts = |template: &Grant| {
             let insertion = Insertion { template: &template.target, input: &input.target };
             let tasks = self.tasks_of(&service.id).filter(|task| task.is_live());
-            let mut holdings = tasks.flat_map(|task| self.holdings_of_task(&task.id));
-            holdings.any(|(key, holding)| holding.is_live() && key.insertion() == Some(insertion))
+            let mut file_records = tasks.flat_map(|task| self.file_records_of_task(&task.id));
+            file_records.any(|(key, file_record)| file_record.is_live() && key.insertion() == Some(insertion))
         };
         service.spec.grants.iter().filter(|grant| self.is_template(&grant.secret) && inserts(grant)).collect()
     }
@@ -51,8 +51,8 @@ impl State {
 
     /// Whether the file is a template that the worker cannot expand, as after it has lost a value that it inserts.
     pub fn is_failed_template(&self, task: &Task, file: &SecretFile) -> bool {
-        let has_failed = |holding: &Holding| holding.state == HoldingState::Failed;
+        let has_failed = |file_record: &FileRecord| file_record.state == FileRecordState::Failed;
         self.is_template(&file.secret)
-            && self.holdings_of_task(&task.id).any(|(key, holding)| key.is_of(file) && has_failed(holding))
+            && self.file_records_of_task(&task.id).any(|(key, file_record)| key.is_of(file) && has_failed(file_record))
     }
 }

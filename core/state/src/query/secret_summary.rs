@@ -32,7 +32,7 @@ impl State {
     pub fn secret_summary(&self, now_ms: i64) -> SecretSummary<'_> {
         let secrets = &self.facts.secrets;
         let indexes = &self.indexes;
-        let logins: BTreeSet<&SecretId> = self.secrets_by_name(SOURCE, "").map(|login| &login.id).collect();
+        let logins: BTreeSet<&SecretId> = self.secrets_by_name(SOURCE, "").map(|credentials| &credentials.id).collect();
         let mut included: BTreeSet<&SecretId> =
             self.secrets_with_problems().chain(self.ending_secrets(now_ms)).collect();
         included.retain(|id| secrets.contains_key(*id) && !logins.contains(id));
@@ -86,8 +86,13 @@ impl State {
     /// Secrets that may need attention for more than their age, or because no service uses them.
     fn secrets_with_problems(&self) -> impl Iterator<Item = &SecretId> {
         let rotations = self.running_rotations().chain(self.rotations_that_erase()).map(|rotation| &rotation.secret);
-        let owed = self.facts.holdings.iter().filter(|(_, holding)| holding.owed).map(|(key, _)| &key.secret);
-        let copied = self.open_copies().map(|(key, _)| &key.secret);
+        let erasure_pending = self
+            .facts
+            .file_records
+            .iter()
+            .filter(|(_, file_record)| file_record.erasure_pending)
+            .map(|(key, _)| &key.secret);
+        let copied = self.unconfirmed_copies().map(|(key, _)| &key.secret);
         // A service has them only in its previous spec.
         let dropped = self.facts.services.values().flat_map(|service| {
             let previous = service.previous.iter().flat_map(|spec| &spec.grants).map(|grant| &grant.secret);
@@ -98,7 +103,7 @@ impl State {
             |key: &CredentialKey| self.secrets().get(&key.secret).is_some_and(|it| it.current == Some(key.version));
         let withdrawn = self.credentials().filter(move |(key, credential)| credential.is_open() && !is_current(key));
         let withdrawn = withdrawn.map(|(key, _)| &key.secret);
-        let others = rotations.chain(owed).chain(copied).chain(dropped).chain(unretired).chain(withdrawn);
+        let others = rotations.chain(erasure_pending).chain(copied).chain(dropped).chain(unretired).chain(withdrawn);
         self.indexes.secrets.with_problems.iter().chain(others)
     }
 }

@@ -116,7 +116,7 @@ refusals! {
         #[error("'{address}' is not a valid node address; specify host:port, such as 10.0.0.5:2377")]
         AddressInvalid { address: String },
         #[error("minimum certificate expiry time is: 1h0m0s")]
-        CertificateLifeTooShort,
+        CertificateLifetimeTooShort,
         #[error("{setting} must be {limits}")]
         SettingInvalid { setting: String, limits: String },
         #[error("an admin can access everything and cannot be in a team; choose the operator role, or omit the team")]
@@ -252,9 +252,9 @@ refusals! {
         #[error("secret '{secret}' cannot be rolled back: the value of its previous version is no longer stored; \
                  rotate it again")]
         NothingToReturnTo { secret: String },
-        #[error("the rotation of '{secret}' is verified for only {proven} of {tasks} tasks; wait for the remaining \
+        #[error("the rotation of '{secret}' is verified for only {verified} of {tasks} tasks; wait for the remaining \
                  receipts")]
-        RotationUnproven { secret: String, proven: u32, tasks: u32 },
+        RotationUnproven { secret: String, verified: u32, tasks: u32 },
         #[error(
             "this {role} join token has expired; ask a manager for a new one with `wardroom swarm join-token --rotate \
              {role}`"
@@ -354,7 +354,7 @@ pub enum Noun {
     Rotation,
     Operator,
     Network,
-    Holding,
+    FileRecord,
     Receiver,
     Mute,
     Forwarder,

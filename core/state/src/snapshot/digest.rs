@@ -30,7 +30,7 @@ impl State {
             services: _,
             tasks: _,
             rotations: _,
-            holdings: _,
+            file_records: _,
             audit: _,
             audit_length,
             audit_head,
@@ -45,7 +45,8 @@ impl State {
             runner_nodes: _,
             runners_refused_since_ms,
         } = &self.format5;
-        let Format6 { open_copies: _, issuer_cas: _, value_ends: _, monitoring: _, teams: _, refusals } = &self.format6;
+        let Format6 { unconfirmed_copies: _, issuer_cas: _, value_ends: _, monitoring: _, teams: _, refusals } =
+            &self.format6;
         let Format7 { suspect_machines: _, access: _, retire_hooks: _ } = &self.format7;
         let Format8 {
             credentials: _,
@@ -106,7 +107,7 @@ mod tests {
             &|state| state.facts.keys.last_order += 1,
             &|state| state.facts.nodes.change_all(|object| object.raft_id += 1),
             &|state| state.facts.secrets.change_all(|object| object.keep_ms += 1),
-            &|state| state.facts.holdings.change_all(|object| object.proven = true),
+            &|state| state.facts.file_records.change_all(|object| object.verified = true),
             &|state| state.facts.audit_head[0] ^= 1,
             &|state| state.format5.operators_on_managers = !state.format5.operators_on_managers,
             &|state| state.format5.runners_refused_since_ms = Some(1),

@@ -65,14 +65,14 @@ impl State {
             services,
             tasks,
             rotations,
-            holdings,
+            file_records,
             audit,
             audit_length,
             audit_head,
             keys,
         } = &self.facts;
         (at_ms, cluster, nodes, operators, removed, retired_raft_ids, secrets).serialize(&mut *out)?;
-        (services, tasks, rotations, holdings, audit, audit_length, audit_head, keys).serialize(&mut *out)?;
+        (services, tasks, rotations, file_records, audit, audit_length, audit_head, keys).serialize(&mut *out)?;
         if self.format() >= 4 {
             self.format4.serialize(&mut *out)?;
         }

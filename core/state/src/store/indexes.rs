@@ -8,7 +8,7 @@ use std::sync::Arc;
 use serde::Serialize;
 
 use crate::event::ObjectKey;
-use crate::model::holding::{Holding, HoldingKey};
+use crate::model::file_record::{FileRecord, FileRecordKey};
 use crate::model::ids::{NodeId, OperatorId, RotationId, SecretId, ServiceId, TaskId};
 use crate::model::node::Node;
 use crate::model::operator::Operator;
@@ -41,7 +41,7 @@ pub(crate) struct Indexes {
     pub(crate) tasks_by_node: Groups<NodeId, TaskId>,
     /// Tasks with a file of the secret.
     pub(crate) tasks_by_secret: Groups<SecretId, TaskId>,
-    pub(crate) holdings_by_task: Groups<TaskId, HoldingKey>,
+    pub(crate) file_records_by_task: Groups<TaskId, FileRecordKey>,
     pub(crate) rotations_by_secret: Groups<SecretId, RotationId>,
     pub(crate) running_rotations: BTreeSet<RotationId>,
     /// Tasks that should run and have no node yet.
@@ -76,7 +76,7 @@ impl Indexes {
         indexes.add_all::<ServiceId>(facts);
         indexes.add_all::<TaskId>(facts);
         indexes.add_all::<RotationId>(facts);
-        indexes.add_all::<HoldingKey>(facts);
+        indexes.add_all::<FileRecordKey>(facts);
         indexes
     }
 
@@ -87,16 +87,16 @@ impl Indexes {
     }
 
     /// Adds an object, or removes it.
-    pub(crate) fn set<I: Id>(&mut self, id: &I, object: &Arc<I::Object>, is_there: bool) {
+    pub(crate) fn set<I: Id>(&mut self, id: &I, object: &Arc<I::Object>, exists: bool) {
         #[cfg(test)]
         INDEXED.set(INDEXED.get() + 1);
-        self.hash_entry(I::MAP, id, &**object, is_there);
-        id.index(object, self, is_there);
+        self.hash_entry(I::MAP, id, &**object, exists);
+        id.index(object, self, exists);
     }
 
     /// Adds an entry of a map to the hash, or removes it.
-    pub(crate) fn hash_entry(&mut self, map: &str, key: &impl Serialize, value: &impl Serialize, is_there: bool) {
-        self.hash.set(&(map, key, value), is_there);
+    pub(crate) fn hash_entry(&mut self, map: &str, key: &impl Serialize, value: &impl Serialize, exists: bool) {
+        self.hash.set(&(map, key, value), exists);
     }
 }
 
@@ -110,14 +110,14 @@ pub(crate) fn hash_of(state: &State) -> SetHash {
     hash_all(&mut hash, ServiceId::MAP, &facts.services);
     hash_all(&mut hash, TaskId::MAP, &facts.tasks);
     hash_all(&mut hash, RotationId::MAP, &facts.rotations);
-    hash_all(&mut hash, HoldingKey::MAP, &facts.holdings);
+    hash_all(&mut hash, FileRecordKey::MAP, &facts.file_records);
     hash_all(&mut hash, REMOVED, &facts.removed);
     hash_all(&mut hash, READS, &format4.reads);
     hash_all(&mut hash, NODE_FACTS, &format4.facts);
     hash_all(&mut hash, NETWORKS, &format5.networks);
     hash_all(&mut hash, RUNNERS, &format5.runners);
     hash_all(&mut hash, RUNNER_NODES, &format5.runner_nodes);
-    hash_all(&mut hash, OPEN_COPIES, &format6.open_copies);
+    hash_all(&mut hash, UNCONFIRMED_COPIES, &format6.unconfirmed_copies);
     hash_all(&mut hash, ISSUER_CAS, &format6.issuer_cas);
     hash_all(&mut hash, VALUE_ENDS, &format6.value_ends);
     hash_part(&mut hash, MONITORING, &format6.monitoring, true);
@@ -139,9 +139,9 @@ pub(crate) fn hash_of(state: &State) -> SetHash {
 
 /// Adds a part of the state to the hash, or removes it. A part that has its default does not count, so that the hash of
 /// an earlier format stays as it was.
-pub(crate) fn hash_part<T: Default + PartialEq + Serialize>(hash: &mut SetHash, name: &str, part: &T, is_there: bool) {
+pub(crate) fn hash_part<T: Default + PartialEq + Serialize>(hash: &mut SetHash, name: &str, part: &T, exists: bool) {
     if *part != T::default() {
-        hash.set(&(name, part), is_there);
+        hash.set(&(name, part), exists);
     }
 }
 
@@ -157,7 +157,7 @@ pub(crate) const NETWORKS: &str = "networks";
 pub(crate) const RUNNERS: &str = "runners";
 pub(crate) const RUNNER_NODES: &str = "runner_nodes";
 pub(crate) const SUSPECT_MACHINES: &str = "suspect machines";
-pub(crate) const OPEN_COPIES: &str = "open_copies";
+pub(crate) const UNCONFIRMED_COPIES: &str = "open_copies";
 pub(crate) const ISSUER_CAS: &str = "issuer_cas";
 pub(crate) const VALUE_ENDS: &str = "value_ends";
 pub(crate) const RETIRE_HOOKS: &str = "retire_hooks";
@@ -182,8 +182,8 @@ thread_local! {
 }
 
 /// Adds a value to a group, or removes it.
-fn group<K: Ord + Clone, V: Ord + Clone>(groups: &mut Groups<K, V>, key: &K, value: &V, is_there: bool) {
-    if is_there {
+fn group<K: Ord + Clone, V: Ord + Clone>(groups: &mut Groups<K, V>, key: &K, value: &V, exists: bool) {
+    if exists {
         groups.entry(key.clone()).or_default().insert(value.clone());
     } else if let Some(values) = groups.get_mut(key) {
         values.remove(value);
@@ -194,8 +194,8 @@ fn group<K: Ord + Clone, V: Ord + Clone>(groups: &mut Groups<K, V>, key: &K, val
 }
 
 /// Adds an entry, or removes it.
-fn entry<V: Ord>(entries: &mut BTreeSet<V>, entry: V, is_there: bool) {
-    if is_there {
+fn entry<V: Ord>(entries: &mut BTreeSet<V>, entry: V, exists: bool) {
+    if exists {
         entries.insert(entry);
     } else {
         entries.remove(&entry);
@@ -216,7 +216,7 @@ pub(crate) trait Id: Ord + Clone + Serialize + 'static {
     /// Records in the object that it was changed.
     fn mark_changed(_object: &mut Self::Object, _index: u64, _now_ms: i64) {}
     /// Adds the object to the indexes, or removes it from them. Called by [`Indexes::set`].
-    fn index(&self, object: &Arc<Self::Object>, indexes: &mut Indexes, is_there: bool);
+    fn index(&self, object: &Arc<Self::Object>, indexes: &mut Indexes, exists: bool);
 }
 
 macro_rules! stored_in {
@@ -246,13 +246,13 @@ impl Id for NodeId {
         node.version_index = index;
     }
 
-    fn index(&self, node: &Arc<Node>, indexes: &mut Indexes, is_there: bool) {
+    fn index(&self, node: &Arc<Node>, indexes: &mut Indexes, exists: bool) {
         let key = &node.certificate.key_fingerprint;
         if !key.is_empty() {
-            indexes.nodes_by_key.set(key, node, is_there);
+            indexes.nodes_by_key.set(key, node, exists);
         }
         if node.is_in_raft() {
-            entry(&mut indexes.managers, self.clone(), is_there);
+            entry(&mut indexes.managers, self.clone(), exists);
         }
     }
 }
@@ -265,8 +265,8 @@ impl Id for OperatorId {
         operator.version_index = index;
     }
 
-    fn index(&self, operator: &Arc<Operator>, indexes: &mut Indexes, is_there: bool) {
-        indexes.operator_names.set(&operator.name.to_lowercase(), operator, is_there);
+    fn index(&self, operator: &Arc<Operator>, indexes: &mut Indexes, exists: bool) {
+        indexes.operator_names.set(&operator.name.to_lowercase(), operator, exists);
     }
 }
 
@@ -279,25 +279,21 @@ impl Id for SecretId {
         secret.updated_at_ms = now_ms;
     }
 
-    fn index(&self, secret: &Arc<Secret>, indexes: &mut Indexes, is_there: bool) {
-        indexes.secret_names.set(&secret.name.to_lowercase(), secret, is_there);
+    fn index(&self, secret: &Arc<Secret>, indexes: &mut Indexes, exists: bool) {
+        indexes.secret_names.set(&secret.name.to_lowercase(), secret, exists);
         if secret.schedule.is_some() {
-            entry(&mut indexes.secrets.scheduled, self.clone(), is_there);
+            entry(&mut indexes.secrets.scheduled, self.clone(), exists);
         }
         match secret.current.and_then(|number| secret.versions.get(&number)) {
-            None => entry(&mut indexes.secrets.without_value, self.clone(), is_there),
+            None => entry(&mut indexes.secrets.without_value, self.clone(), exists),
             Some(current) if secret.max_age_ms > 0 => {
                 let age_ms = i64::try_from(secret.max_age_ms).unwrap_or(i64::MAX);
-                entry(
-                    &mut indexes.secrets.aging,
-                    (current.created_at_ms.saturating_add(age_ms), self.clone()),
-                    is_there,
-                );
+                entry(&mut indexes.secrets.aging, (current.created_at_ms.saturating_add(age_ms), self.clone()), exists);
             }
             Some(_) => {}
         }
         if secret.has_problem() {
-            entry(&mut indexes.secrets.with_problems, self.clone(), is_there);
+            entry(&mut indexes.secrets.with_problems, self.clone(), exists);
         }
         if secret.keep_ms > 0 {
             let keep_ms = i64::try_from(secret.keep_ms).unwrap_or(i64::MAX);
@@ -306,7 +302,7 @@ impl Id for SecretId {
                 entry(
                     &mut indexes.secrets.expiring,
                     ExpiringVersion { end_ms, secret: self.clone(), version: version.number },
-                    is_there,
+                    exists,
                 );
             }
         }
@@ -322,11 +318,11 @@ impl Id for ServiceId {
         service.updated_at_ms = now_ms;
     }
 
-    fn index(&self, service: &Arc<Service>, indexes: &mut Indexes, is_there: bool) {
-        indexes.service_names.set(&service.spec.name.to_lowercase(), service, is_there);
+    fn index(&self, service: &Arc<Service>, indexes: &mut Indexes, exists: bool) {
+        indexes.service_names.set(&service.spec.name.to_lowercase(), service, exists);
         let previous = service.previous.iter().flat_map(|spec| &spec.grants);
         for grant in service.spec.grants.iter().chain(previous) {
-            group(&mut indexes.services_by_secret, &grant.secret, self, is_there);
+            group(&mut indexes.services_by_secret, &grant.secret, self, exists);
         }
     }
 }
@@ -339,15 +335,15 @@ impl Id for TaskId {
         task.version_index = index;
     }
 
-    fn index(&self, task: &Arc<Task>, indexes: &mut Indexes, is_there: bool) {
-        group(&mut indexes.tasks_by_service, &task.service, self, is_there);
+    fn index(&self, task: &Arc<Task>, indexes: &mut Indexes, exists: bool) {
+        group(&mut indexes.tasks_by_service, &task.service, self, exists);
         match &task.node {
-            Some(node) => group(&mut indexes.tasks_by_node, node, self, is_there),
-            None if task.is_live() => entry(&mut indexes.tasks_without_node, self.clone(), is_there),
+            Some(node) => group(&mut indexes.tasks_by_node, node, self, exists),
+            None if task.is_live() => entry(&mut indexes.tasks_without_node, self.clone(), exists),
             None => {}
         }
         for file in &task.files {
-            group(&mut indexes.tasks_by_secret, &file.secret, self, is_there);
+            group(&mut indexes.tasks_by_secret, &file.secret, self, exists);
         }
     }
 }
@@ -360,20 +356,20 @@ impl Id for RotationId {
         rotation.version_index = index;
     }
 
-    fn index(&self, rotation: &Arc<Rotation>, indexes: &mut Indexes, is_there: bool) {
-        group(&mut indexes.rotations_by_secret, &rotation.secret, self, is_there);
+    fn index(&self, rotation: &Arc<Rotation>, indexes: &mut Indexes, exists: bool) {
+        group(&mut indexes.rotations_by_secret, &rotation.secret, self, exists);
         if !rotation.phase.is_final() {
-            entry(&mut indexes.running_rotations, self.clone(), is_there);
+            entry(&mut indexes.running_rotations, self.clone(), exists);
         }
     }
 }
 
-impl Id for HoldingKey {
-    type Object = Holding;
-    stored_in!(holdings, Holding);
+impl Id for FileRecordKey {
+    type Object = FileRecord;
+    stored_in!(file_records, FileRecord);
 
-    fn index(&self, _holding: &Arc<Holding>, indexes: &mut Indexes, is_there: bool) {
-        group(&mut indexes.holdings_by_task, &self.task, self, is_there);
+    fn index(&self, _file_record: &Arc<FileRecord>, indexes: &mut Indexes, exists: bool) {
+        group(&mut indexes.file_records_by_task, &self.task, self, exists);
     }
 }
 

@@ -18,13 +18,12 @@ use crate::model::access::AccessHistory;
 use crate::model::audit::{AuditRecord, AuditRecords, EarlierChanges};
 use crate::model::cluster::{Cluster, JoinToken};
 use crate::model::credential::{Credential, CredentialKey};
-use crate::model::holding::{Holding, HoldingKey, Reading};
+use crate::model::file_record::{FileRecord, FileRecordKey, Reading};
 use crate::model::ids::{NodeId, OperatorId, RotationId, SecretId, ServiceId, TaskId};
 use crate::model::keys::KeyFacts;
 use crate::model::monitoring::Monitoring;
 use crate::model::network::Network;
 use crate::model::node::{Certificate, Node, Role, Tombstone};
-use crate::model::open_copy::{OpenCopy, SuspectMachine, Syncing};
 use crate::model::operator::Operator;
 use crate::model::rotation::Rotation;
 use crate::model::runner::Runner;
@@ -32,6 +31,7 @@ use crate::model::secret::{ExpiringVersion, RetireHook, Secret, ValueEnd, Versio
 use crate::model::service::Service;
 use crate::model::task::Task;
 use crate::model::team::{GROUP_ADMIN, Teams};
+use crate::model::unconfirmed_copy::{SuspectMachine, Syncing, UnconfirmedCopy};
 use crate::store::indexes::{Groups, Id, Indexes};
 use crate::store::objects::Objects;
 
@@ -67,7 +67,7 @@ pub(crate) struct Facts {
     pub(crate) services: Objects<ServiceId, Service>,
     pub(crate) tasks: Objects<TaskId, Task>,
     pub(crate) rotations: Objects<RotationId, Rotation>,
-    pub(crate) holdings: Objects<HoldingKey, Holding>,
+    pub(crate) file_records: Objects<FileRecordKey, FileRecord>,
     /// The newest audit records, oldest first.
     pub(crate) audit: AuditRecords,
     /// The number of audit records ever written.
@@ -81,7 +81,7 @@ pub(crate) struct Facts {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Format4 {
     /// Whether programs have read their files. Has only files that the worker can watch; each belongs to a holding.
-    pub(crate) reads: BTreeMap<HoldingKey, Reading>,
+    pub(crate) reads: BTreeMap<FileRecordKey, Reading>,
     /// Rotations that destroy the previous version once they are done.
     pub(crate) erase_old: BTreeSet<RotationId>,
     /// Data that nodes report about themselves, for constraints: `platform.os`, `engine.labels.disk`.
@@ -110,7 +110,7 @@ pub(crate) struct Format5 {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Format6 {
     /// Each belongs to an unconfirmed holding, which it keeps from being removed.
-    pub(crate) open_copies: BTreeMap<HoldingKey, OpenCopy>,
+    pub(crate) unconfirmed_copies: BTreeMap<FileRecordKey, UnconfirmedCopy>,
     /// See [`crate::command::Command::SetIssuerCa`].
     pub(crate) issuer_cas: BTreeMap<OperatorId, String>,
     /// By the number of the version. Has no secret without an entry.
@@ -163,7 +163,7 @@ impl State {
     }
 
     /// Whether the program has read a file; `None` if that cannot be determined.
-    pub fn reading(&self, key: &HoldingKey) -> Option<Reading> {
+    pub fn reading(&self, key: &FileRecordKey) -> Option<Reading> {
         self.format4.reads.get(key).copied()
     }
 
@@ -274,8 +274,8 @@ impl State {
         &self.facts.rotations
     }
 
-    pub fn holdings(&self) -> &Objects<HoldingKey, Holding> {
-        &self.facts.holdings
+    pub fn file_records(&self) -> &Objects<FileRecordKey, FileRecord> {
+        &self.facts.file_records
     }
 
     /// The newest records, oldest first; at most [`crate::model::audit::AUDIT_KEPT`].
@@ -351,43 +351,47 @@ impl State {
     }
 
     /// The holdings of the secret, oldest version first.
-    pub fn holdings_of_secret<'a>(
+    pub fn file_records_of_secret<'a>(
         &'a self,
         secret: &'a SecretId,
-    ) -> impl Iterator<Item = (&'a HoldingKey, &'a Holding)> + use<'a> {
-        self.holdings_from(secret, 0).take_while(move |(key, _)| key.secret == *secret)
+    ) -> impl Iterator<Item = (&'a FileRecordKey, &'a FileRecord)> + use<'a> {
+        self.file_records_from(secret, 0).take_while(move |(key, _)| key.secret == *secret)
     }
 
-    pub fn holdings_of_version<'a>(
+    pub fn file_records_of_version<'a>(
         &'a self,
         secret: &'a SecretId,
         version: u32,
-    ) -> impl Iterator<Item = (&'a HoldingKey, &'a Holding)> + use<'a> {
-        self.holdings_from(secret, version).take_while(move |(key, _)| key.secret == *secret && key.version == version)
+    ) -> impl Iterator<Item = (&'a FileRecordKey, &'a FileRecord)> + use<'a> {
+        self.file_records_from(secret, version)
+            .take_while(move |(key, _)| key.secret == *secret && key.version == version)
     }
 
-    pub fn holdings_of_task<'a>(
+    pub fn file_records_of_task<'a>(
         &'a self,
         task: &TaskId,
-    ) -> impl Iterator<Item = (&'a HoldingKey, &'a Holding)> + use<'a> {
-        let keys = self.indexes.holdings_by_task.get(task).into_iter().flatten();
-        keys.filter_map(|key| self.facts.holdings.get_key_value(key))
+    ) -> impl Iterator<Item = (&'a FileRecordKey, &'a FileRecord)> + use<'a> {
+        let keys = self.indexes.file_records_by_task.get(task).into_iter().flatten();
+        keys.filter_map(|key| self.facts.file_records.get_key_value(key))
     }
 
-    pub fn holdings_on<'a>(&'a self, node: &NodeId) -> impl Iterator<Item = (&'a HoldingKey, &'a Holding)> + use<'a> {
-        self.tasks_on(node).flat_map(|task| self.holdings_of_task(&task.id))
+    pub fn file_records_on<'a>(
+        &'a self,
+        node: &NodeId,
+    ) -> impl Iterator<Item = (&'a FileRecordKey, &'a FileRecord)> + use<'a> {
+        self.tasks_on(node).flat_map(|task| self.file_records_of_task(&task.id))
     }
 
-    fn holdings_from<'a>(
+    fn file_records_from<'a>(
         &'a self,
         secret: &SecretId,
         version: u32,
-    ) -> impl Iterator<Item = (&'a HoldingKey, &'a Holding)> + use<'a> {
+    ) -> impl Iterator<Item = (&'a FileRecordKey, &'a FileRecord)> + use<'a> {
         // Empty ids sort first.
         let node = NodeId::new("");
         let task = TaskId::new("");
-        let first = HoldingKey { secret: secret.clone(), version, node, task, target: String::new() };
-        self.facts.holdings.starting_at(Bound::Included(&first))
+        let first = FileRecordKey { secret: secret.clone(), version, node, task, target: String::new() };
+        self.facts.file_records.starting_at(Bound::Included(&first))
     }
 
     pub fn running_rotations(&self) -> impl Iterator<Item = &Rotation> {

@@ -20,8 +20,8 @@ impl<V> Default for Names<V> {
 
 impl<V> Names<V> {
     /// Adds a name, which only one object has, or removes it.
-    pub(crate) fn set(&mut self, name: &str, object: &Arc<V>, is_there: bool) {
-        if is_there {
+    pub(crate) fn set(&mut self, name: &str, object: &Arc<V>, exists: bool) {
+        if exists {
             self.0.insert(name.into(), Arc::clone(object));
         } else {
             self.0.remove(name);

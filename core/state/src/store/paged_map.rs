@@ -187,11 +187,11 @@ mod tests {
             let mut map = PagedMap::default();
             let mut expected = BTreeMap::new();
             let mut copy = (map.clone(), expected.clone());
-            for (number, (key, is_there)) in changes.into_iter().enumerate() {
+            for (number, (key, exists)) in changes.into_iter().enumerate() {
                 if number == 1_000 {
                     copy = (map.clone(), expected.clone());
                 }
-                if is_there || number % 3 == 0 {
+                if exists || number % 3 == 0 {
                     map.insert(key, number);
                     expected.insert(key, number);
                 } else {

@@ -37,12 +37,12 @@ impl SetHash {
     }
 
     /// Adds an object to the set, or removes it.
-    pub(crate) fn set(&mut self, object: &impl Serialize, is_there: bool) {
+    pub(crate) fn set(&mut self, object: &impl Serialize, exists: bool) {
         let mut numbers = [[0; 8]; WORDS];
         let encoded = encode(object, Vec::with_capacity(USUAL));
         blake3::Hasher::new().update(&encoded).finalize_xof().fill(numbers.as_flattened_mut());
         for (word, number) in self.0.iter_mut().zip(numbers.map(u64::from_le_bytes)) {
-            *word = if is_there { plus(*word, number) } else { minus(*word, number) };
+            *word = if exists { plus(*word, number) } else { minus(*word, number) };
         }
     }
 }

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use crate::command::{Command, CreateSecret, NewVersion, Receipt, RotateSecret, ServiceUpdate, TaskChange, TaskReport};
 use crate::model::cluster::{Cluster, JoinToken};
-use crate::model::holding::HoldingState;
+use crate::model::file_record::FileRecordState;
 use crate::model::ids::{ClusterId, NodeId, RotationId, SecretId, ServiceId, TaskId, VersionId};
 use crate::model::node::{Availability, Certificate, Node, NodeState, Role};
 use crate::model::rotation::{RotationCause, RotationPhase};
-use crate::model::secret::{SealedValue, Template};
+use crate::model::secret::{EncryptedValue, Template};
 use crate::model::service::{Executor, Grant, OnChange, RollSettings, RunSpec, ServiceSpec, UpdateState};
 use crate::model::task::TaskState;
 
@@ -21,12 +21,12 @@ pub(crate) fn cluster() -> Cluster {
         root_fingerprint: "00".into(),
         root_key_id: "k0".into(),
         root_not_after_ms: 9,
-        sealed_root_key: vec![1],
+        encrypted_root_key: vec![1],
         retiring: Vec::new(),
-        certificate_life_ms: 90 * 86_400_000,
+        certificate_lifetime_ms: 90 * 86_400_000,
         worker_token: token(1),
         manager_token: token(2),
-        sealing_root_check: [1; 4],
+        master_key_check: [1; 4],
         autolock: false,
         heartbeat_ms: 5_000,
         task_history: 5,
@@ -39,7 +39,7 @@ pub(crate) fn cluster() -> Cluster {
 /// A token whose digest repeats that byte.
 pub(crate) fn token(byte: u8) -> JoinToken {
     JoinToken {
-        sealed_secret: vec![byte; 40],
+        encrypted_secret: vec![byte; 40],
         digest: [byte; 32],
         created_at_ms: 1,
         expires_at_ms: 0,
@@ -119,7 +119,7 @@ pub(crate) fn new_version(secret: &str, number: u8) -> NewVersion {
     NewVersion {
         id: VersionId::new(format!("v-{secret}-{number}")),
         size: 12,
-        sealed: SealedValue::new(&[number], &[number; 28], [number; 4]),
+        encrypted: EncryptedValue::new(&[number], &[number; 28], [number; 4]),
         receipt_digest: [number; 32],
         fingerprint: [number; 32],
     }
@@ -218,8 +218,8 @@ pub(crate) fn change(change: TaskChange) -> Command {
     Command::ChangeTasks { changes: vec![change] }
 }
 
-pub(crate) fn receipt(task: &str, name: &str, version: u8, state: HoldingState) -> Receipt {
-    let digest = (state == HoldingState::Present).then_some([version; 32]);
+pub(crate) fn receipt(task: &str, name: &str, version: u8, state: FileRecordState) -> Receipt {
+    let digest = (state == FileRecordState::Present).then_some([version; 32]);
     Receipt {
         task: TaskId::new(task),
         secret: secret(name),

@@ -8,7 +8,7 @@ use crate::model::keys::ManagerKeys;
 /// An unlock key whose check value repeats the epoch.
 pub(crate) fn unlock_key(epoch: u32) -> NewUnlockKey {
     let byte = u8::try_from(epoch).expect("tests use small epochs");
-    NewUnlockKey { epoch, check: [byte; 4], sealed: vec![byte; 40].into() }
+    NewUnlockKey { epoch, check: [byte; 4], encrypted: vec![byte; 40].into() }
 }
 
 /// Turns autolock on with the unlock key of that epoch, or replaces the key.

@@ -3,7 +3,7 @@
 
 use crate::command::{Actor, Command, NewTask, Proposal, TaskChange};
 use crate::event::{Event, ObjectKey};
-use crate::model::holding::HoldingKey;
+use crate::model::file_record::FileRecordKey;
 use crate::model::ids::{NodeId, TaskId};
 use crate::model::secret::VersionState;
 use crate::model::service::Service;
@@ -116,7 +116,7 @@ impl Script {
                 let record = self.state.audit_record(*sequence).expect("a record just written");
                 format!("{} {} [{}] {}", record.action, record.object, record.outcome, record.detail)
             }
-            ObjectKey::Holding(key) => format!("holding {}", self.describe_holding(key)),
+            ObjectKey::FileRecord(key) => format!("holding {}", self.describe_file_record(key)),
             ObjectKey::Cluster => "cluster".to_owned(),
             ObjectKey::Monitoring => "monitoring".to_owned(),
             ObjectKey::Teams => "teams".to_owned(),
@@ -130,14 +130,14 @@ impl Script {
         format!("{sign}{describe}")
     }
 
-    fn describe_holding(&self, key: &HoldingKey) -> String {
+    fn describe_file_record(&self, key: &FileRecordKey) -> String {
         let place = format!("{} v{} {}", key.secret, key.version, key.task);
-        let Some(holding) = self.state.holdings().get(key) else {
+        let Some(file_record) = self.state.file_records().get(key) else {
             return place;
         };
-        let proven = if holding.proven { ", proven" } else { "" };
-        let owed = if holding.owed { ", owed" } else { "" };
-        format!("{place}: {:?}{proven}{owed}", holding.state)
+        let verified = if file_record.verified { ", proven" } else { "" };
+        let erasure_pending = if file_record.erasure_pending { ", owed" } else { "" };
+        format!("{place}: {:?}{verified}{erasure_pending}", file_record.state)
     }
 
     pub(crate) fn version(&self, secret: &str, number: u32) -> VersionState {

@@ -10,11 +10,11 @@ const SECRET_PATTERNS_MAX: usize = 100;
 const TEAMS_MAX: usize = 1_000;
 const TEAM_PATTERNS_MAX: usize = 32;
 /// The longest time for which a runner's token may be valid: 90 days, as for the certificates of nodes.
-pub const RUNNER_LIFE_MAX_MS: u64 = 90 * 86_400_000;
+pub const RUNNER_LIFETIME_MAX_MS: u64 = 90 * 86_400_000;
 
-pub const CERTIFICATE_LIFE_MIN_MS: u64 = 3_600_000;
+pub const CERTIFICATE_LIFETIME_MIN_MS: u64 = 3_600_000;
 /// Ten years, which is less than the lifetime of a root.
-pub const CERTIFICATE_LIFE_MAX_MS: u64 = 3_650 * 86_400_000;
+pub const CERTIFICATE_LIFETIME_MAX_MS: u64 = 3_650 * 86_400_000;
 pub const HEARTBEAT_MIN_MS: u64 = 1_000;
 pub const HEARTBEAT_MAX_MS: u64 = 60_000;
 pub const SNAPSHOT_EVERY_MIN: u64 = 100;
@@ -92,11 +92,11 @@ pub fn unix_user(name: &str) -> Result<(), Refusal> {
 }
 
 /// Checks the lifetime of certificates, which is at least one hour.
-pub fn certificate_life(ms: u64) -> Result<(), Refusal> {
-    if ms < CERTIFICATE_LIFE_MIN_MS {
-        return Err(Refusal::CertificateLifeTooShort);
+pub fn certificate_lifetime(ms: u64) -> Result<(), Refusal> {
+    if ms < CERTIFICATE_LIFETIME_MIN_MS {
+        return Err(Refusal::CertificateLifetimeTooShort);
     }
-    setting("certificate life", ms <= CERTIFICATE_LIFE_MAX_MS, "at most 10 years")
+    setting("certificate life", ms <= CERTIFICATE_LIFETIME_MAX_MS, "at most 10 years")
 }
 
 pub fn heartbeat(ms: u64) -> Result<(), Refusal> {
@@ -144,7 +144,7 @@ mod tests {
     fn limits_are_inclusive() {
         assert_eq!(heartbeat(1_000).and(heartbeat(60_000)), Ok(()));
         assert_eq!(lease(LEASE_MIN_MS).and(lease(LEASE_MAX_MS)), Ok(()));
-        assert_eq!(certificate_life(3_600_000).and(certificate_life(CERTIFICATE_LIFE_MAX_MS)), Ok(()));
+        assert_eq!(certificate_lifetime(3_600_000).and(certificate_lifetime(CERTIFICATE_LIFETIME_MAX_MS)), Ok(()));
         assert_eq!(snapshot_every(100), Ok(()));
         assert_eq!(operator_name(&"a".repeat(64)), Ok(()));
         assert!(operator_name(&"a".repeat(65)).is_err());

@@ -14,9 +14,10 @@ use crate::model::service::{Mode, SIGNALS, ServiceSpec};
 use crate::refusal::Refusal;
 pub use container::{OF_EVERY_ENGINE, TEMPLATE, new_network};
 pub use members::{
-    CERTIFICATE_LIFE_MAX_MS, CERTIFICATE_LIFE_MIN_MS, HEARTBEAT_MAX_MS, HEARTBEAT_MIN_MS, HOSTNAME_MAX, LEASE_MAX_MS,
-    LEASE_MIN_MS, OPERATOR_NAME_MAX, RUNNER_LIFE_MAX_MS, SNAPSHOT_EVERY_MIN, address, certificate_life, heartbeat,
-    hostname, lease, new_team, operator_name, secret_patterns, snapshot_every, team_patterns, unix_user,
+    CERTIFICATE_LIFETIME_MAX_MS, CERTIFICATE_LIFETIME_MIN_MS, HEARTBEAT_MAX_MS, HEARTBEAT_MIN_MS, HOSTNAME_MAX,
+    LEASE_MAX_MS, LEASE_MIN_MS, OPERATOR_NAME_MAX, RUNNER_LIFETIME_MAX_MS, SNAPSHOT_EVERY_MIN, address,
+    certificate_lifetime, heartbeat, hostname, lease, new_team, operator_name, secret_patterns, snapshot_every,
+    team_patterns, unix_user,
 };
 pub use run_spec::{STOP_SIGNALS, stop_signal};
 pub use schedule::{FOLLOW_MAX_MS, FOLLOW_MIN_MS, HOOK_NAME_MAX, hook, schedule};

@@ -13,7 +13,7 @@ pub(super) enum Action {
     Lock,
     Unlock,
     Keep,
-    Order,
+    DekOrder,
     Shred,
     /// A manager reports that it has fulfilled all orders.
     Settle,
@@ -26,7 +26,7 @@ pub(super) fn action() -> impl Strategy<Value = Action> {
     use Action::*;
     prop_oneof![
         6 => Just(Settle),
-        3 => prop_oneof![Just(Lock), Just(Keep), Just(Order)],
+        3 => prop_oneof![Just(Lock), Just(Keep), Just(DekOrder)],
         2 => Just(Claim),
         1 => prop_oneof![Just(Unlock), Just(Shred), Just(Read)],
     ]
@@ -43,13 +43,13 @@ pub(super) fn command(picks: Picks<'_>, action: Action) -> Command {
             unlock_key: (other != 2).then(|| NewUnlockKey {
                 epoch: keys.unlock_epoch().wrapping_add(u32::from(other != 3)),
                 check: [7; 4],
-                sealed: vec![7; usize::from(other != 4) * 40].into(),
+                encrypted: vec![7; usize::from(other != 4) * 40].into(),
             }),
             expected: (other == 5).then_some(0),
         },
         Action::Unlock => Command::SetLock { autolock: false, unlock_key: None, expected: None },
         Action::Keep => Command::KeepUnlockKey { epoch: keys.unlock_epoch().wrapping_add(u32::from(other == 3)) },
-        Action::Order => Command::OrderDek,
+        Action::DekOrder => Command::OrderDek,
         Action::Shred => {
             let secret = nth(state.secrets().values(), pick);
             let version = secret.as_ref().and_then(|secret| nth(secret.versions.keys(), other));

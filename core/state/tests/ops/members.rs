@@ -183,7 +183,7 @@ impl Picks<'_> {
     fn update_cluster(self) -> Command {
         let wide = self.pick.is_multiple_of(2);
         Command::UpdateCluster(UpdateCluster {
-            certificate_life_ms: wide.then_some(3_600_000 * (self.other as u64 + 1)),
+            certificate_lifetime_ms: wide.then_some(3_600_000 * (self.other as u64 + 1)),
             heartbeat_ms: Some(500 * self.other as u64),
             task_history: wide.then_some(3),
             snapshot_every: None,
@@ -197,7 +197,7 @@ impl Picks<'_> {
             root_fingerprint: format!("f{number}"),
             root_key_id: format!("k{number}"),
             root_not_after_ms: 9_999,
-            sealed_root_key: vec![1],
+            encrypted_root_key: vec![1],
             cross_signed: format!("cross {number}"),
             worker_token: self.fresh_token(10),
             manager_token: self.fresh_token(150),

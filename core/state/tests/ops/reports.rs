@@ -1,10 +1,10 @@
 //! Generates workers' reports: valid and invalid receipts, inventories, states of tasks, and Docker Swarms.
 
 use wardroom_state::command::{Command, ReadReceipt, SwarmReport};
-use wardroom_state::model::holding::{HoldingState, Reading};
+use wardroom_state::model::file_record::{FileRecordState, Reading};
 use wardroom_state::model::ids::NodeId;
-use wardroom_state::model::open_copy::{SwarmCopy, SwarmProgress, SwarmService};
 use wardroom_state::model::task::TaskState;
+use wardroom_state::model::unconfirmed_copy::{SwarmCopy, SwarmProgress, SwarmService};
 use wardroom_state::{FORMAT, State};
 
 use super::world::{receipt, task_report};
@@ -16,26 +16,35 @@ impl Op {
         let mut node = self.node(state);
         match self.action {
             Action::Receipt => {
-                let holding = nth(state.holdings().keys(), self.pick);
-                report.1.extend(holding.map(|key| {
+                let file_record = nth(state.file_records().keys(), self.pick);
+                report.1.extend(file_record.map(|key| {
                     node = key.node.clone();
-                    let states =
-                        [HoldingState::Erased, HoldingState::Failed, HoldingState::Present, HoldingState::Pending];
+                    let states = [
+                        FileRecordState::Erased,
+                        FileRecordState::Failed,
+                        FileRecordState::Present,
+                        FileRecordState::Pending,
+                    ];
                     receipt(state, &key, states[self.other % 4], self.other < 60)
                 }));
             }
             // A correct report: assigned files are present, and files to erase are erased.
             Action::GoodReceipts => {
-                report.1.extend(state.holdings_on(&node).filter(|(_, holding)| holding.is_live()).map(
-                    |(key, holding)| {
-                        let reported = if holding.owed { HoldingState::Erased } else { HoldingState::Present };
+                report.1.extend(state.file_records_on(&node).filter(|(_, file_record)| file_record.is_live()).map(
+                    |(key, file_record)| {
+                        let reported = if file_record.erasure_pending {
+                            FileRecordState::Erased
+                        } else {
+                            FileRecordState::Present
+                        };
                         receipt(state, key, reported, true)
                     },
                 ));
             }
             Action::Inventory => {
-                let kept = state.holdings_on(&node).enumerate().filter(|(place, _)| self.other >> (place % 6) & 1 == 1);
-                report.1.extend(kept.map(|(_, (key, _))| receipt(state, key, HoldingState::Present, true)));
+                let kept =
+                    state.file_records_on(&node).enumerate().filter(|(place, _)| self.other >> (place % 6) & 1 == 1);
+                report.1.extend(kept.map(|(_, (key, _))| receipt(state, key, FileRecordState::Present, true)));
             }
             _ => report.0.extend(nth(state.tasks().values(), self.pick).map(|task| {
                 node = task.node.unwrap_or_else(|| self.node(state));
@@ -48,7 +57,7 @@ impl Op {
         if state.format() < FORMAT {
             return Command::Report { node, tasks, receipts, inventory };
         }
-        let reads = nth(state.holdings().keys(), self.other).map(|key| ReadReceipt {
+        let reads = nth(state.file_records().keys(), self.other).map(|key| ReadReceipt {
             task: key.task,
             secret: key.secret,
             version: key.version,

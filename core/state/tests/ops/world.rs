@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use wardroom_state::State;
 use wardroom_state::command::{Actor, Command, NewVersion, Receipt, TaskReport};
 use wardroom_state::model::cluster::{Cluster, JoinToken};
-use wardroom_state::model::holding::{HoldingKey, HoldingState};
+use wardroom_state::model::file_record::{FileRecordKey, FileRecordState};
 use wardroom_state::model::ids::{ClusterId, NodeId, TaskId, VersionId};
 use wardroom_state::model::node::{Availability, Certificate, Node, NodeState, Role};
-use wardroom_state::model::secret::SealedValue;
+use wardroom_state::model::secret::EncryptedValue;
 use wardroom_state::model::task::TaskState;
 
 pub(super) fn version(index: u64) -> NewVersion {
@@ -16,13 +16,13 @@ pub(super) fn version(index: u64) -> NewVersion {
     NewVersion {
         id: VersionId::new(format!("v{index}")),
         size: 5,
-        sealed: SealedValue::new(&[byte], &[byte; 21], [byte; 4]),
+        encrypted: EncryptedValue::new(&[byte], &[byte; 21], [byte; 4]),
         receipt_digest: [byte; 32],
         fingerprint: [byte; 32],
     }
 }
 
-pub(super) fn receipt(state: &State, key: &HoldingKey, reported: HoldingState, honest: bool) -> Receipt {
+pub(super) fn receipt(state: &State, key: &FileRecordKey, reported: FileRecordState, honest: bool) -> Receipt {
     let version = state.secrets().get(&key.secret).and_then(|secret| secret.versions.get(&key.version));
     let digest = if honest { version.map(|version| version.receipt_digest) } else { Some([0; 32]) };
     Receipt {
@@ -54,7 +54,7 @@ pub(crate) fn actor() -> Actor {
 }
 
 pub(super) fn token(byte: u8) -> JoinToken {
-    JoinToken { sealed_secret: vec![byte; 40], digest: [byte; 32], ..JoinToken::default() }
+    JoinToken { encrypted_secret: vec![byte; 40], digest: [byte; 32], ..JoinToken::default() }
 }
 
 /// A node. It is a manager if it has a Raft id.
@@ -89,12 +89,12 @@ pub(crate) fn bootstrap() -> Command {
         root_fingerprint: String::new(),
         root_key_id: String::new(),
         root_not_after_ms: 1,
-        sealed_root_key: Vec::new(),
+        encrypted_root_key: Vec::new(),
         retiring: Vec::new(),
-        certificate_life_ms: 90 * 86_400_000,
+        certificate_lifetime_ms: 90 * 86_400_000,
         worker_token: token(1),
         manager_token: token(2),
-        sealing_root_check: [0; 4],
+        master_key_check: [0; 4],
         autolock: false,
         heartbeat_ms: 5_000,
         task_history: 5,

@@ -32,9 +32,9 @@ pub fn is_expiring(now_ms: i64, not_before_ms: i64, not_after_ms: i64) -> bool {
 
 /// Reports certificates that were issued while a clock was ahead. They work only until their connections end.
 fn future_certificates(view: &ClusterView, now_ms: i64, findings: &mut Findings) {
-    let mut report = |name: &str, whose: String, remedy: &str, command: &str, about| {
+    let mut report = |name: &str, whose: String, fix: &str, command: &str, about| {
         let what = format!("the certificate of {whose} is not valid yet");
-        let why = format!("either the issuer's clock was ahead or this machine's clock is behind; {remedy}");
+        let why = format!("either the issuer's clock was ahead or this machine's clock is behind; {fix}");
         findings.add(Severity::Warning, Check::FutureCertificate.about(name), what, about).why(why).command(command);
     };
     let nodes = view.nodes.values().filter(|node| !node.has_left() && !node.runner);
@@ -44,17 +44,17 @@ fn future_certificates(view: &ClusterView, now_ms: i64, findings: &mut Findings)
         keys.map_or(node.certificate_not_before_ms, |keys| keys.certificate_not_before_ms)
     };
     for node in nodes.filter(|node| not_before_ms(node) > now_ms) {
-        let remedy = if node.role() == Role::Manager {
+        let fix = if node.role() == Role::Manager {
             "the manager replaces the certificate once its clock is correct"
         } else {
             "if the clocks are correct, run `wardroom swarm join` on that node"
         };
-        report(&node.hostname, node.hostname.clone(), remedy, "wardroom node ls", About::Keys);
+        report(&node.hostname, node.hostname.clone(), fix, "wardroom node ls", About::Keys);
     }
     for operator in view.operators.values().filter(|operator| operator.certificate_not_before_ms > now_ms) {
         let whose = format!("{} {}", members::operator_role(operator), operator.name);
-        let remedy = "if the clocks are correct, remove the operator and add them again";
-        report(&operator.name, whose, remedy, "wardroom operator ls", About::Operators);
+        let fix = "if the clocks are correct, remove the operator and add them again";
+        report(&operator.name, whose, fix, "wardroom operator ls", About::Operators);
     }
 }
 
@@ -184,9 +184,9 @@ fn about_keys(view: &ClusterView, now_ms: i64, manager: &ManagerKeyInfo<'_>, fin
     if let Some(error) = manager.trouble() {
         add(Severity::Failure, Check::ManagerKeys, format!("{name} has a problem with its keys"), error);
     } else if let Some(epoch) = manager.outdated_unlock_key(view) {
-        let down = if manager.silent { ", and is down" } else { "" };
+        let down = if manager.unreachable { ", and is down" } else { "" };
         add(Severity::Warning, Check::UnlockKey, format!("{name} still uses unlock key {epoch}{down}"), "");
-    } else if manager.locks() && !keys::autolock(view) && manager.silent {
+    } else if manager.locks() && !keys::autolock(view) && manager.unreachable {
         let epoch = manager.unlock_epoch();
         let what = format!("{name} is down and still needs unlock key {epoch} to start");
         add(Severity::Warning, Check::UnlockKey, what, "");

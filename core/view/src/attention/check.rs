@@ -122,7 +122,7 @@ checks! {
     Erasure "erasure" Every "the workers have confirmed every erasure" {
         Failure "secrets have unconfirmed erasures" "secret ls" About::Secrets("state=erased");
     };
-    OpenCopies "open-copies" Own "every copy of a value is accounted for";
+    UnconfirmedCopies "open-copies" Own "every copy of a value is accounted for";
     StoredByDocker "stored-by-docker" DockerSwarm "Docker stores no value that should have been removed";
     SwarmReverted "swarm-reverted" Syncing "no deployment has reverted a Swarm service to an earlier secret version";
     SwarmWaiting "swarm-waiting" AnySwarm "no rotation has been waiting long for a Docker Swarm";

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::Holding;
+use wardroom_api::v1::FileRecord;
 
 use super::{About, Check, Findings, Severity};
 use crate::copies::{self, Copies};
@@ -21,13 +21,13 @@ pub(super) fn add_findings(view: &ClusterView, findings: &mut Findings) {
             time::day_and_minute(machine.since_ms)
         );
         findings
-            .add(Severity::Warning, Check::OpenCopies.about(format!("node/{hostname}")), what, About::Nodes(""))
+            .add(Severity::Warning, Check::UnconfirmedCopies.about(format!("node/{hostname}")), what, About::Nodes(""))
             .why(format!("no erasure was confirmed for {}; erase that data, or rotate the secrets", machine.place))
             .command(format!("wardroom secret write-off --node {hostname}"));
     }
     about_old_templates(view, findings);
-    let mut by_secret: BTreeMap<(&str, &str), Vec<&Holding>> = BTreeMap::new();
-    for copy in view.open_copies.values().filter(|copy| needs_attention(view, copy)) {
+    let mut by_secret: BTreeMap<(&str, &str), Vec<&FileRecord>> = BTreeMap::new();
+    for copy in view.unconfirmed_copies.values().filter(|copy| needs_attention(view, copy)) {
         by_secret.entry((&copy.secret_name, &copy.secret_id)).or_default().push(copy);
     }
     let mut secrets = by_secret.into_iter();
@@ -46,14 +46,14 @@ pub(super) fn add_findings(view: &ClusterView, findings: &mut Findings) {
         let about = if secret.is_some() { About::Secret(id.to_owned()) } else { About::Secrets("") };
         let what = format!("the erasure of {name} was never confirmed");
         let why = copies::list(&copies::places(view, copies));
-        findings.add(Severity::Warning, Check::OpenCopies.about(name), what, about).why(why).command(command);
+        findings.add(Severity::Warning, Check::UnconfirmedCopies.about(name), what, about).why(why).command(command);
     }
     let others: Vec<String> = secrets.map(|((name, _), _)| name.to_owned()).collect();
     if let Some(first) = others.first() {
         let what = format!("the erasure of {} was never confirmed", format::count(others.len(), "more secret"));
         let command = format!("wardroom secret holders {first}");
         findings
-            .add(Severity::Warning, Check::OpenCopies, what, About::Secrets(""))
+            .add(Severity::Warning, Check::UnconfirmedCopies, what, About::Secrets(""))
             .why(copies::list(&others))
             .command(command);
     }
@@ -70,15 +70,15 @@ fn about_old_templates(view: &ClusterView, findings: &mut Findings) {
     if !places.is_empty() {
         let what = "templates on workers that run an older release may contain revoked secrets".to_owned();
         findings
-            .add(Severity::Warning, Check::OpenCopies.about("upgrade/templates"), what, About::Nodes(""))
+            .add(Severity::Warning, Check::UnconfirmedCopies.about("upgrade/templates"), what, About::Nodes(""))
             .why(copies::list(&places))
             .command("wardroom help upgrade");
     }
 }
 
 /// A rendered file or a copy in a Docker Swarm is meant to stay, so it is a problem only once its value is destroyed.
-fn needs_attention(view: &ClusterView, copy: &Holding) -> bool {
-    let is_wanted = copies::is_intended(copy) && secrets::is_sealed(view, &copy.secret_id, copy.version);
+fn needs_attention(view: &ClusterView, copy: &FileRecord) -> bool {
+    let is_wanted = copies::is_intended(copy) && secrets::is_encrypted(view, &copy.secret_id, copy.version);
     !is_wanted && !copies::is_watched(view, copy)
 }
 
@@ -88,7 +88,7 @@ mod tests {
 
     use super::*;
     use crate::attention::attention;
-    use crate::copies::tests::open_copy;
+    use crate::copies::tests::unconfirmed_copy;
 
     #[test]
     fn a_lost_copy_is_always_reported_and_a_rendered_one_once_its_value_is_destroyed() {
@@ -96,17 +96,18 @@ mod tests {
         let versions = vec![version(1, VersionState::Destroyed), version(2, VersionState::Current)];
         let secret = Secret { id: "s".into(), name: "db".into(), current: 2, versions, ..Secret::default() };
         for (copy, is_removed, command) in [
-            (open_copy(2, ""), false, Some("wardroom secret rotate --erase-old db")),
-            (open_copy(1, ""), false, Some("wardroom secret write-off db@1")),
-            (open_copy(2, "/dev/shm/a"), false, None),
-            (open_copy(1, "/dev/shm/a"), false, Some("wardroom secret write-off db@1")),
-            (open_copy(2, "/dev/shm/a"), true, Some("wardroom secret write-off db")),
+            (unconfirmed_copy(2, ""), false, Some("wardroom secret rotate --erase-old db")),
+            (unconfirmed_copy(1, ""), false, Some("wardroom secret write-off db@1")),
+            (unconfirmed_copy(2, "/dev/shm/a"), false, None),
+            (unconfirmed_copy(1, "/dev/shm/a"), false, Some("wardroom secret write-off db@1")),
+            (unconfirmed_copy(2, "/dev/shm/a"), true, Some("wardroom secret write-off db")),
         ] {
-            let mut view = ClusterView { open_copies: [("c".to_owned(), copy)].into(), ..ClusterView::default() };
+            let mut view =
+                ClusterView { unconfirmed_copies: [("c".to_owned(), copy)].into(), ..ClusterView::default() };
             if !is_removed {
                 view.secrets.insert("s".to_owned(), secret.clone());
             }
-            let finding = attention(&view, 0).into_iter().find(|finding| finding.check == Check::OpenCopies);
+            let finding = attention(&view, 0).into_iter().find(|finding| finding.check == Check::UnconfirmedCopies);
             assert_eq!(finding.as_ref().map(|finding| finding.command.as_str()), command, "{view:?}");
         }
     }

@@ -133,9 +133,9 @@ mod tests {
     }
 
     #[test]
-    fn a_revoked_value_is_stored_and_nothing_is_proved() {
+    fn a_revoked_value_is_stored_and_nothing_is_verified() {
         let view = view(Revoked, &[]);
-        assert!(secrets::is_sealed(&view, "x", 1));
-        assert_eq!(secrets::proved(&view), "present");
+        assert!(secrets::is_encrypted(&view, "x", 1));
+        assert_eq!(secrets::verified(&view), "present");
     }
 }

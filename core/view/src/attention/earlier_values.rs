@@ -42,7 +42,7 @@ pub(super) fn add_findings(
                 old.entry((&read.secret_id, change)).or_default().insert(&task.name);
                 continue;
             };
-            let present = secrets::holding(view, task, file).filter(|present| secrets::is_proof(present));
+            let present = secrets::file_record(view, task, file).filter(|present| secrets::is_proof(present));
             let had_time =
                 present.is_some_and(|present| now_ms >= present.since_ms.saturating_add(monitor_ms.max(POLL_MS)));
             if had_time && (&read.secret_id, read.version) != (&file.secret_id, file.version) {
@@ -56,7 +56,7 @@ pub(super) fn add_findings(
             continue;
         }
         // A summary may not have the secret itself.
-        let held = || view.holdings_of_secret(secret_id).next().map(|holding| &holding.secret_name);
+        let held = || view.file_records_of_secret(secret_id).next().map(|file_record| &file_record.secret_name);
         let secret = view.secrets.get(secret_id).map(|secret| &secret.name).or_else(held);
         let secret = secret.map_or(secret_id, String::as_str);
         let name = format::service_name(service);

@@ -27,7 +27,8 @@ pub(super) fn add_findings(view: &ClusterView, states: &States, now_ms: i64, fin
         finding.why(why).command(format!("wardroom secret rotate {name}"));
     }
     for source in Source::all(view) {
-        let Some(at_ms) = source.login_ends_at_ms().filter(|at_ms| at_ms.saturating_sub(now_ms) < SOON_MS) else {
+        let Some(at_ms) = source.credentials_expire_at_ms().filter(|at_ms| at_ms.saturating_sub(now_ms) < SOON_MS)
+        else {
             continue;
         };
         let name = source.name();
@@ -41,10 +42,10 @@ pub(super) fn add_findings(view: &ClusterView, states: &States, now_ms: i64, fin
 /// Reports sources whose login the leader cannot renew. No secret has to follow such a source for it to matter.
 pub(super) fn about_renewals(view: &ClusterView, findings: &mut Findings) {
     let statuses = view.leader().into_iter().flat_map(|leader| &leader.sources);
-    for status in statuses.filter(|status| !status.login_error.is_empty()) {
+    for status in statuses.filter(|status| !status.credentials_error.is_empty()) {
         let name = &status.name;
         let what = format!("the credentials of source {name} cannot be renewed");
-        let why = cause_at_source(&status.login_error).unwrap_or(&status.login_error);
+        let why = cause_at_source(&status.credentials_error).unwrap_or(&status.credentials_error);
         let finding = findings.add(Severity::Warning, Check::Source.about(name), what, About::Sources);
         finding.why(why).command(format!("wardroom source test {name}"));
     }

@@ -44,7 +44,7 @@ pub const KINDS: [Kind; 9] = [
     Kind::Service,
     Kind::Task,
     Kind::Rotation,
-    Kind::Holding,
+    Kind::FileRecord,
     Kind::Operator,
     Kind::Monitoring,
 ];
@@ -127,7 +127,7 @@ pub fn findings(view: &ClusterView, states: &States, now_ms: i64) -> Vec<Attenti
 #[cfg(test)]
 mod tests {
     use wardroom_api::v1::{
-        Holding, LogStatus, ManagerStatus, Node, NodeState, Role, Secret, Service, ServiceSpec, Task,
+        FileRecord, LogStatus, ManagerStatus, Node, NodeState, Role, Secret, Service, ServiceSpec, Task,
     };
 
     use super::*;
@@ -144,13 +144,18 @@ mod tests {
                 (id.to_owned(), Task { created_at_ms: i64::from(node.is_empty()), ..task })
             };
             let secret = Secret { id: "db".into(), name: "db".into(), ..Secret::default() };
-            let holding = Holding { secret_id: "db".into(), node_id: "r".into(), owed: true, ..Holding::default() };
+            let file_record = FileRecord {
+                secret_id: "db".into(),
+                node_id: "r".into(),
+                erasure_pending: true,
+                ..FileRecord::default()
+            };
             let view = ClusterView {
                 nodes: [("r".to_owned(), node)].into(),
                 services: [("s".to_owned(), service)].into(),
                 tasks: [task("old", "r"), task("new", "")].into(),
                 secrets: [("db".to_owned(), secret)].into(),
-                holdings: [(holding.id(), holding)].into(),
+                file_records: [(file_record.id(), file_record)].into(),
                 ..ClusterView::default()
             };
             let found = attention(&view, 60_000).into_iter().filter(|entry| entry.severity == Severity::Failure);

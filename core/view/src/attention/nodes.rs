@@ -9,17 +9,17 @@ use crate::{format, keys, members, secrets, time};
 
 pub(super) fn add_findings(view: &ClusterView, now_ms: i64, findings: &mut Findings) {
     for node in view.nodes.values().filter(|node| members::is_down(node) && !members::is_lost_runner(node)) {
-        let holdings = || secrets::holdings_on(view, &node.id);
-        let owed = holdings().filter(|holding| holding.owed).count();
+        let file_records = || secrets::file_records_on(view, &node.id);
+        let erasure_pending = file_records().filter(|file_record| file_record.erasure_pending).count();
         // The node has left the cluster. Only unconfirmed erasures are reported.
-        if node.has_left() && owed == 0 {
+        if node.has_left() && erasure_pending == 0 {
             continue;
         }
-        let held = holdings().filter(|holding| secrets::is_in_memory(holding));
-        let held: BTreeSet<&str> = held.map(|holding| holding.secret_id.as_str()).collect();
+        let held = file_records().filter(|file_record| secrets::is_in_memory(file_record));
+        let held: BTreeSet<&str> = held.map(|file_record| file_record.secret_id.as_str()).collect();
         let mut why = format!("last known holder of {}", format::count(held.len(), "secret"));
-        if owed > 0 {
-            why = format!("{why}, {} not confirmed", format::count(owed, "erasure"));
+        if erasure_pending > 0 {
+            why = format!("{why}, {} not confirmed", format::count(erasure_pending, "erasure"));
         }
         let kept = view.tasks.values().filter(|task| task.node_id == node.id && format::is_active(task)).count();
         if kept > 0 {

@@ -49,10 +49,10 @@ fn about_unread(view: &ClusterView, service: &Service, now_ms: i64, findings: &m
         return;
     }
     let is_unread = |secret_id: &str| {
-        let all = || view.holdings_of_secret(secret_id).chain(view.insertions.of(secret_id));
-        let own = || all().filter(|holding| tasks.contains_key(holding.task_id.as_str()));
-        own().any(|holding| holding.reading() == Reading::Watched && is_old(holding.since_ms))
-            && own().all(|holding| holding.reading() == Reading::Watched)
+        let all = || view.file_records_of_secret(secret_id).chain(view.insertions.of(secret_id));
+        let own = || all().filter(|file_record| tasks.contains_key(file_record.task_id.as_str()));
+        own().any(|file_record| file_record.reading() == Reading::Watched && is_old(file_record.since_ms))
+            && own().all(|file_record| file_record.reading() == Reading::Watched)
     };
     let grants = service.spec.iter().flat_map(|spec| &spec.grants).filter(|grant| is_unread(&grant.secret_id));
     let unread: BTreeSet<&String> = grants.map(|grant| &grant.secret_name).collect();

@@ -50,7 +50,7 @@ pub(super) fn about_paused(view: &ClusterView, findings: &mut Findings) {
     for rotation in paused {
         let count = rotations::count(rotation);
         let have = format::count(count.tasks, "task");
-        let why = format!("{} of {have} have v{}", count.proven, rotation.to);
+        let why = format!("{} of {have} have v{}", count.verified, rotation.to);
         let is_paused = if keys::is_docker_swarm(view) {
             // Docker does not show whether another program runs the rotation.
             "is unfinished, and this process is not running it"

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{Holding, Node, NodeState, RotationPhase, Secret, TaskState, VersionState, schedule};
+use wardroom_api::v1::{FileRecord, Node, NodeState, RotationPhase, Secret, TaskState, VersionState, schedule};
 
 use super::{About, Check, Findings, Severity};
 use crate::copies::swarm;
@@ -96,8 +96,8 @@ pub(super) fn add_findings(view: &ClusterView, states: &States, now_ms: i64, fin
 /// Reports secrets that only services of a Docker Swarm have, so that they do not count as unused. Returns their ids.
 fn about_unsynced<'a>(view: &'a ClusterView, states: &States, findings: &mut Findings) -> BTreeSet<&'a str> {
     let mut secrets = BTreeSet::new();
-    for user in swarm::users(view.open_copies.values()) {
-        let (id, name) = (&user.holding.secret_id, &user.holding.secret_name);
+    for user in swarm::users(view.unconfirmed_copies.values()) {
+        let (id, name) = (&user.file_record.secret_id, &user.file_record.secret_name);
         if states.in_state(SecretState::Unused).contains(id) && secrets.insert(id.as_str()) {
             let what = format!("{name} is no longer synced, but Swarm service {} still uses it", user.service.name);
             findings
@@ -149,26 +149,26 @@ fn about_old_values<'a>(
 
 fn about_erasure(view: &ClusterView, states: &States, secret: &Secret, now_ms: i64, findings: &mut Findings) {
     let name = &secret.name;
-    let owed = states.pending_erasures(view, &secret.id).filter_map(|it| view.nodes.get(&it.node_id));
-    let owed: Vec<&Node> = owed.collect();
+    let erasure_pending = states.pending_erasures(view, &secret.id).filter_map(|it| view.nodes.get(&it.node_id));
+    let erasure_pending: Vec<&Node> = erasure_pending.collect();
     let is_revoked = secret.versions.iter().any(|version| version.state() == VersionState::Revoked);
     // A value that is kept only for its retire hook has the finding of its credential.
-    if owed.is_empty() && secret.credentials.iter().any(|credential| credential.value_kept) {
+    if erasure_pending.is_empty() && secret.credentials.iter().any(|credential| credential.value_kept) {
         return;
     }
     // The finding of a node that is down counts its erasures.
     if !is_revoked
-        && !owed.is_empty()
-        && owed.iter().all(|node| members::is_lost_runner(node) || members::is_down(node))
+        && !erasure_pending.is_empty()
+        && erasure_pending.iter().all(|node| members::is_lost_runner(node) || members::is_down(node))
     {
         return;
     }
-    let is_under_way = |holding: &Holding| now_ms < erasure_due_ms(view, holding);
-    let all_answer = owed.iter().all(|node| node.state() == NodeState::Ready);
+    let is_under_way = |file_record: &FileRecord| now_ms < erasure_due_ms(view, file_record);
+    let all_answer = erasure_pending.iter().all(|node| node.state() == NodeState::Ready);
     if !is_revoked && all_answer && states.pending_erasures(view, &secret.id).all(is_under_way) {
         return;
     }
-    let nodes: BTreeSet<String> = owed.into_iter().map(|node| format::node_name(view, node)).collect();
+    let nodes: BTreeSet<String> = erasure_pending.into_iter().map(|node| format::node_name(view, node)).collect();
     let nodes = nodes.into_iter().collect::<Vec<_>>().join(", ");
     let what = format!("the erasure of {name} is not confirmed on {nodes}");
     let command = format!("wardroom secret holders {name}");
@@ -179,18 +179,18 @@ fn about_erasure(view: &ClusterView, states: &States, secret: &Secret, now_ms: i
 
 /// When a node that answers should have erased the file. The managers do not record when they ordered that, so this
 /// counts from the last event that can have caused it.
-fn erasure_due_ms(view: &ClusterView, holding: &Holding) -> i64 {
-    let task = view.tasks.get(&holding.task_id);
+fn erasure_due_ms(view: &ClusterView, file_record: &FileRecord) -> i64 {
+    let task = view.tasks.get(&file_record.task_id);
     // A task keeps its files until it has ended, and its worker kills it after the grace period.
     if task.is_some_and(|task| {
         task.desired() > TaskState::Running && task.state() <= TaskState::Running && task.error.is_empty()
     }) {
         return i64::MAX;
     }
-    let rotated_ms = view.rotation_of_secret(&holding.secret_id).map(|rotation| rotation.finished_at_ms);
+    let rotated_ms = view.rotation_of_secret(&file_record.secret_id).map(|rotation| rotation.finished_at_ms);
     let updated_ms = task.and_then(|task| view.services.get(&task.service_id)).map(|service| service.updated_at_ms);
     let events = [rotated_ms, updated_ms, task.map(|task| task.state_since_ms)];
-    events.into_iter().flatten().fold(holding.since_ms, i64::max).saturating_add(ERASURE_MS)
+    events.into_iter().flatten().fold(file_record.since_ms, i64::max).saturating_add(ERASURE_MS)
 }
 
 fn about_failure(view: &ClusterView, secret: &Secret, findings: &mut Findings) {
@@ -234,7 +234,7 @@ fn about_schedules(view: &ClusterView, states: &States, now_ms: i64, findings: &
 
 #[cfg(test)]
 mod tests {
-    use wardroom_api::v1::{HoldingState, Rotation, Schedule, Task, Version};
+    use wardroom_api::v1::{FileRecordState, Rotation, Schedule, Task, Version};
 
     use super::*;
     use crate::attention::{Attention, attention};
@@ -257,13 +257,13 @@ mod tests {
             let node = Node { id: "n".into(), state: NodeState::Ready.into(), ..Node::default() };
             let state = TaskState::Running.into();
             let task = Task { id: "t".into(), node_id: "n".into(), desired: desired.into(), state, ..Task::default() };
-            let holding = Holding {
+            let file_record = FileRecord {
                 secret_id: "s0".into(),
                 node_id: "n".into(),
                 task_id: "t".into(),
-                state: HoldingState::Present.into(),
-                owed: true,
-                ..Holding::default()
+                state: FileRecordState::Present.into(),
+                erasure_pending: true,
+                ..FileRecord::default()
             };
             let phase = RotationPhase::Done.into();
             let rotation = Rotation {
@@ -276,7 +276,7 @@ mod tests {
             let view = ClusterView {
                 nodes: [("n".to_owned(), node)].into(),
                 tasks: [("t".to_owned(), task)].into(),
-                holdings: [(holding.id(), holding)].into(),
+                file_records: [(file_record.id(), file_record)].into(),
                 rotations: [("r".to_owned(), rotation)].into(),
                 ..view(1)
             };

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use wardroom_api::v1::{Holding, Rotation, Service, UpdateState};
+use wardroom_api::v1::{FileRecord, Rotation, Service, UpdateState};
 use wardroom_api::{ClusterView, RotationMessage};
 
 use super::{About, Check, Findings, Severity};
@@ -23,14 +23,14 @@ pub(super) fn add_findings(view: &ClusterView, now_ms: i64, findings: &mut Findi
     for rotation in view.rotations.values().filter(|rotation| rotations::is_running(rotation)) {
         about_rotation(view, rotation, now_ms, findings);
     }
-    for holding in view.open_copies.values() {
-        let Some(copy) = swarm::copy_of(holding) else { continue };
+    for file_record in view.unconfirmed_copies.values() {
+        let Some(copy) = swarm::copy_of(file_record) else { continue };
         let Some(service) = swarm::service_of(view, copy) else { continue };
         if copy.revoked {
-            about_revoked(view, holding, now_ms, findings);
+            about_revoked(view, file_record, now_ms, findings);
             continue;
         }
-        for user in swarm::users([holding]) {
+        for user in swarm::users([file_record]) {
             about_user(view, service, &user, now_ms, findings);
         }
     }
@@ -54,7 +54,7 @@ fn about_rotation(view: &ClusterView, rotation: &Rotation, now_ms: i64, findings
         _ => return,
     };
     // The message names only the first service.
-    let earlier = view.open_copies.of(&rotation.secret_id).filter(|copy| copy.version != rotation.to);
+    let earlier = view.unconfirmed_copies.of(&rotation.secret_id).filter(|copy| copy.version != rotation.to);
     let behind: BTreeSet<String> = swarm::users(earlier).map(|user| user.service.name.clone()).collect();
     let mut why = cause.to_owned();
     if behind.len() > 1 {
@@ -66,16 +66,16 @@ fn about_rotation(view: &ClusterView, rotation: &Rotation, now_ms: i64, findings
         .command(format!("wardroom rotation inspect {}", rotation.id));
 }
 
-fn about_revoked(view: &ClusterView, holding: &Holding, now_ms: i64, findings: &mut Findings) {
-    let secret = view.secrets.get(&holding.secret_id);
-    let since_ms = secret.and_then(|secret| secret.version(holding.version)).map_or(0, |it| it.state_since_ms);
+fn about_revoked(view: &ClusterView, file_record: &FileRecord, now_ms: i64, findings: &mut Findings) {
+    let secret = view.secrets.get(&file_record.secret_id);
+    let since_ms = secret.and_then(|secret| secret.version(file_record.version)).map_or(0, |it| it.state_since_ms);
     // Copies that are out of reach have a finding of their own.
-    if now_ms.saturating_sub(since_ms) < REVOKE_GRACE_MS || !copies::is_watched(view, holding) {
+    if now_ms.saturating_sub(since_ms) < REVOKE_GRACE_MS || !copies::is_watched(view, file_record) {
         return;
     }
-    let Holding { secret_name: name, version, .. } = holding;
-    let what = format!("{name} v{version} is revoked, but still in {}", copies::place(view, holding));
-    let problem = swarm::users([holding]).map(|user| &user.service.problem).find(|problem| !problem.is_empty());
+    let FileRecord { secret_name: name, version, .. } = file_record;
+    let what = format!("{name} v{version} is revoked, but still in {}", copies::place(view, file_record));
+    let problem = swarm::users([file_record]).map(|user| &user.service.problem).find(|problem| !problem.is_empty());
     let about = secret.map_or(About::Secrets(""), |secret| About::Secret(secret.id.clone()));
     findings
         .add(Severity::Failure, Check::Erasure.about(format!("{name}/swarm/v{version}")), what, about)
@@ -84,8 +84,8 @@ fn about_revoked(view: &ClusterView, holding: &Holding, now_ms: i64, findings: &
 }
 
 fn about_user(view: &ClusterView, synced_by: &Service, user: &SwarmUser<'_>, now_ms: i64, findings: &mut Findings) {
-    let Some(secret) = view.secrets.get(&user.holding.secret_id) else { return };
-    let (name, service, version) = (&secret.name, &user.service.name, user.holding.version);
+    let Some(secret) = view.secrets.get(&user.file_record.secret_id) else { return };
+    let (name, service, version) = (&secret.name, &user.service.name, user.file_record.version);
     let about = || About::Secret(secret.id.clone());
     let reverted_at_ms = user.service.reverted_at_ms;
     if reverted_at_ms > 0 && now_ms.saturating_sub(reverted_at_ms) < REVERTED_MS {
@@ -103,7 +103,7 @@ fn about_user(view: &ClusterView, synced_by: &Service, user: &SwarmUser<'_>, now
     let wanted: Vec<u32> = granted.map(|grant| grants::version(secret, grant)).collect();
     // A service that also has the wanted version is being moved, or means to have both.
     let others = swarm::users_of(view, &secret.id, format::service_name(synced_by));
-    let has_wanted = others.iter().any(|it| it.service.name == *service && wanted.contains(&it.holding.version));
+    let has_wanted = others.iter().any(|it| it.service.name == *service && wanted.contains(&it.file_record.version));
     let is_rotated = view.rotation_of_secret(&secret.id).is_some_and(rotations::is_running);
     let is_updated = synced_by.update_status.as_ref().is_some_and(|status| status.state() == UpdateState::Updating);
     let is_stuck = !has_wanted || !user.service.problem.is_empty();

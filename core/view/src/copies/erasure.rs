@@ -81,7 +81,7 @@ impl Erasure {
     }
 
     fn add_version(&mut self, view: &ClusterView, secret_id: &str, number: u32, named: u32) {
-        if !secrets::is_sealed(view, secret_id, number) {
+        if !secrets::is_encrypted(view, secret_id, number) {
             return self.add_copies(view, &Copies::of(view, secret_id, number), number, named);
         }
         self.stored.insert(number);
@@ -107,8 +107,8 @@ impl Erasure {
 /// The copies of a version without those that stay for as long as it is stored: granted, rendered and synced files.
 fn unwanted<'a>(view: &'a ClusterView, secret_id: &str, number: u32) -> Copies<'a> {
     let mut copies = Copies::of(view, secret_id, number);
-    if secrets::is_sealed(view, secret_id, number) {
-        copies.awaited.retain(|file| file.owed);
+    if secrets::is_encrypted(view, secret_id, number) {
+        copies.awaited.retain(|file| file.erasure_pending);
         copies.lost.retain(|copy| !super::is_intended(copy));
     }
     copies

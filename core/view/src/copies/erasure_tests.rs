@@ -2,7 +2,7 @@
 
 use wardroom_api::v1::{Cluster, Rotation, Secret, SecretValues, Task, VersionState};
 
-use super::tests::open_copy;
+use super::tests::unconfirmed_copy;
 use super::*;
 use crate::attention::attention;
 
@@ -26,13 +26,19 @@ fn view(versions: &[(VersionState, u32)]) -> ClusterView {
     }
 }
 
-fn file(version: u32, state: HoldingState, owed: bool) -> Holding {
-    let file = Holding { version, state: state.into(), owed, target: "db".into(), ..open_copy(version, "") };
-    Holding { task_name: "web.1".into(), never_confirmed: false, copy: None, ..file }
+fn file(version: u32, state: FileRecordState, erasure_pending: bool) -> FileRecord {
+    let file = FileRecord {
+        version,
+        state: state.into(),
+        erasure_pending,
+        target: "db".into(),
+        ..unconfirmed_copy(version, "")
+    };
+    FileRecord { task_name: "web.1".into(), never_confirmed: false, copy: None, ..file }
 }
 
-fn add(view: &mut ClusterView, holding: Holding) {
-    view.holdings.insert(holding.id(), holding);
+fn add(view: &mut ClusterView, file_record: FileRecord) {
+    view.file_records.insert(file_record.id(), file_record);
 }
 
 fn erasing(from: u32) -> Rotation {
@@ -47,7 +53,7 @@ const CURRENT: (VersionState, u32) = (VersionState::Current, 0);
 #[test]
 fn a_value_is_left_while_another_version_has_it() {
     let mut view = view(&[KEPT, KEPT, (VersionState::Destroyed, 1), CURRENT]);
-    add(&mut view, file(1, HoldingState::Present, false));
+    add(&mut view, file(1, FileRecordState::Present, false));
     for left in [Erasure::after_revoke(&view, "s", 3), Erasure::after_rotation(&view, &erasing(3))] {
         let expected = Erasure { versions: [1].into(), stored: [1].into(), ..Erasure::default() };
         assert_eq!(left, expected, "no receipt will come for a pinned file");
@@ -58,9 +64,9 @@ fn a_value_is_left_while_another_version_has_it() {
 fn a_rotation_answers_for_what_earlier_ones_have_left() {
     let mut view = view(&[KEPT, DESTROYED, CURRENT]);
     assert!(Erasure::after_rotation(&view, &erasing(2)).is_complete(), "v1 is kept for a rollback");
-    add(&mut view, file(1, HoldingState::Present, true));
+    add(&mut view, file(1, FileRecordState::Present, true));
     assert_eq!(Erasure::after_rotation(&view, &erasing(2)).pending, ["web.1 on w1 (v1)".to_owned()].into());
-    add(&mut view, file(1, HoldingState::Erased, false));
+    add(&mut view, file(1, FileRecordState::Erased, false));
     view.rotations.insert("r1".into(), erasing(1));
     assert_eq!(Erasure::after_rotation(&view, &erasing(2)).stored, [1].into());
 }
@@ -95,8 +101,11 @@ fn a_worker_of_an_earlier_release_may_keep_the_value_in_a_template() {
     let mut view = view(&[DESTROYED]);
     view.secrets.insert("u".into(), Secret { template_driver: "golang".into(), ..Secret::default() });
     view.tasks.insert("t".into(), Task { id: "t".into(), node_id: "n".into(), ..Task::default() });
-    add(&mut view, file(1, HoldingState::Erased, false));
-    add(&mut view, Holding { secret_id: "u".into(), target: "url".into(), ..file(1, HoldingState::Present, false) });
+    add(&mut view, file(1, FileRecordState::Erased, false));
+    add(
+        &mut view,
+        FileRecord { secret_id: "u".into(), target: "url".into(), ..file(1, FileRecordState::Present, false) },
+    );
     assert!(Erasure::after_revoke(&view, "s", 0).is_complete());
     view.nodes.values_mut().for_each(|node| node.version = "0.4.0".into());
     let place = "the template url of web.1 on w1, until that node is upgraded".to_owned();

@@ -8,14 +8,14 @@ pub mod swarm;
 use std::collections::BTreeSet;
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{Holding, HoldingState, Kind, Node, Secret, SuspectMachine, Version};
+use wardroom_api::v1::{FileRecord, FileRecordState, Kind, Node, Secret, SuspectMachine, Version};
 
 pub use self::erasure::Erasure;
 use crate::{format, members, secrets};
 
 /// The objects that [`Copies::of`] and [`Erasure`] need.
 pub const KINDS: &[Kind] =
-    &[Kind::Cluster, Kind::Secret, Kind::Holding, Kind::Node, Kind::Task, Kind::Service, Kind::Rotation];
+    &[Kind::Cluster, Kind::Secret, Kind::FileRecord, Kind::Node, Kind::Task, Kind::Service, Kind::Rotation];
 /// More places than this are counted.
 const NAMED: usize = 5;
 
@@ -23,11 +23,11 @@ const NAMED: usize = 5;
 #[derive(Debug, Default)]
 pub struct Copies<'a> {
     /// Their holder can still confirm the erasure.
-    pub awaited: Vec<&'a Holding>,
+    pub awaited: Vec<&'a FileRecord>,
     /// Nobody will confirm the erasure. They stay until an admin writes them off.
-    pub lost: Vec<&'a Holding>,
+    pub lost: Vec<&'a FileRecord>,
     /// The templates on workers of earlier releases that may have inserted it.
-    pub old_templates: Vec<&'a Holding>,
+    pub old_templates: Vec<&'a FileRecord>,
     /// The machines that may have it, although no holding says so.
     pub machines: Vec<&'a SuspectMachine>,
 }
@@ -49,12 +49,12 @@ impl<'a> Copies<'a> {
     }
 
     fn with_versions(view: &'a ClusterView, secret_id: &str, versions: &[Version], version: u32) -> Self {
-        let is_meant = |holding: &&Holding| version == 0 || holding.version == version;
-        let open = view.open_copies.of(secret_id).filter(is_meant);
+        let is_meant = |file_record: &&FileRecord| version == 0 || file_record.version == version;
+        let open = view.unconfirmed_copies.of(secret_id).filter(is_meant);
         let (mut awaited, lost): (Vec<_>, Vec<_>) = open.partition(|copy| is_watched(view, copy));
         let mut old_templates = Vec::new();
-        for file in view.holdings_of_secret(secret_id).chain(view.insertions.of(secret_id)).filter(is_meant) {
-            if file.owed || file.state() != HoldingState::Erased {
+        for file in view.file_records_of_secret(secret_id).chain(view.insertions.of(secret_id)).filter(is_meant) {
+            if file.erasure_pending || file.state() != FileRecordState::Erased {
                 awaited.push(file);
             } else {
                 old_templates.extend(templates_left_behind(view, file));
@@ -112,19 +112,19 @@ pub fn keeps_templates(node: &Node) -> bool {
 
 /// The templates that a worker of an earlier release may have kept when it erased this file. It expands them again for
 /// another version, but keeps the replaced file while a program has it open.
-fn templates_left_behind<'a>(view: &'a ClusterView, erased: &Holding) -> Vec<&'a Holding> {
+fn templates_left_behind<'a>(view: &'a ClusterView, erased: &FileRecord) -> Vec<&'a FileRecord> {
     let Some(task) = view.tasks.get(&erased.task_id) else { return Vec::new() };
     if !view.nodes.get(&erased.node_id).is_some_and(keeps_templates) {
         return Vec::new();
     }
     let is_template =
-        |file: &Holding| view.secrets.get(&file.secret_id).is_some_and(|it| !it.template_driver.is_empty());
-    secrets::holdings_of(view, task).filter(|file| secrets::is_in_memory(file) && is_template(file)).collect()
+        |file: &FileRecord| view.secrets.get(&file.secret_id).is_some_and(|it| !it.template_driver.is_empty());
+    secrets::file_records_of(view, task).filter(|file| secrets::is_in_memory(file) && is_template(file)).collect()
 }
 
 /// Whether somebody will report the end of the copy: the `wardroom render` of a rendered file, if it still runs and can
 /// reach the managers, or the service that syncs a Docker Swarm.
-pub fn is_watched(view: &ClusterView, copy: &Holding) -> bool {
+pub fn is_watched(view: &ClusterView, copy: &FileRecord) -> bool {
     if let Some(copy) = swarm::copy_of(copy) {
         return swarm::service_of(view, copy).is_some() && !swarm::is_out_of_reach(copy);
     }
@@ -133,32 +133,32 @@ pub fn is_watched(view: &ClusterView, copy: &Holding) -> bool {
     is_rendered(copy) && is_running && can_report
 }
 
-pub fn is_rendered(holding: &Holding) -> bool {
-    holding.copy.as_ref().is_some_and(|copy| !copy.rendered_files.is_empty())
+pub fn is_rendered(file_record: &FileRecord) -> bool {
+    file_record.copy.as_ref().is_some_and(|copy| !copy.rendered_files.is_empty())
 }
 
 /// Whether somebody has asked for the copy, so that it is no problem as long as its value is stored.
-pub fn is_intended(holding: &Holding) -> bool {
-    is_rendered(holding) || swarm::copy_of(holding).is_some()
+pub fn is_intended(file_record: &FileRecord) -> bool {
+    is_rendered(file_record) || swarm::copy_of(file_record).is_some()
 }
 
 /// The name of the machine that has the copy, also after its node was removed.
-pub fn hostname<'a>(view: &'a ClusterView, holding: &'a Holding) -> &'a str {
-    holding.copy.as_ref().map_or_else(|| view.hostname(&holding.node_id), |copy| &copy.hostname)
+pub fn hostname<'a>(view: &'a ClusterView, file_record: &'a FileRecord) -> &'a str {
+    file_record.copy.as_ref().map_or_else(|| view.hostname(&file_record.node_id), |copy| &copy.hostname)
 }
 
 /// Where a copy is, such as `web.1 on worker-1`.
-pub fn place(view: &ClusterView, holding: &Holding) -> String {
-    if let Some(copy) = &holding.copy {
+pub fn place(view: &ClusterView, file_record: &FileRecord) -> String {
+    if let Some(copy) = &file_record.copy {
         return copy.place.clone();
     }
-    let task = if holding.task_name.is_empty() { &holding.task_id } else { &holding.task_name };
-    format!("{task} on {}", view.hostname(&holding.node_id))
+    let task = if file_record.task_name.is_empty() { &file_record.task_id } else { &file_record.task_name };
+    format!("{task} on {}", view.hostname(&file_record.node_id))
 }
 
 /// The places of the copies, sorted and without duplicates.
-pub fn places<'a>(view: &ClusterView, holdings: impl IntoIterator<Item = &'a Holding>) -> Vec<String> {
-    let places: BTreeSet<String> = holdings.into_iter().map(|holding| place(view, holding)).collect();
+pub fn places<'a>(view: &ClusterView, file_records: impl IntoIterator<Item = &'a FileRecord>) -> Vec<String> {
+    let places: BTreeSet<String> = file_records.into_iter().map(|file_record| place(view, file_record)).collect();
     places.into_iter().collect()
 }
 
@@ -173,16 +173,20 @@ pub fn list(places: &[String]) -> String {
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use wardroom_api::v1::{NodeState, OpenCopy, Task, TaskState};
+    use wardroom_api::v1::{NodeState, Task, TaskState, UnconfirmedCopy};
 
     use super::*;
 
     /// An open copy of `db`, in the task `t` on the node `n`.
-    pub(crate) fn open_copy(version: u32, rendered_files: &str) -> Holding {
+    pub(crate) fn unconfirmed_copy(version: u32, rendered_files: &str) -> FileRecord {
         let place = if rendered_files.is_empty() { "web.1 on the removed node w2" } else { rendered_files };
-        let copy =
-            OpenCopy { hostname: "w2".into(), place: place.into(), rendered_files: rendered_files.into(), swarm: None };
-        Holding {
+        let copy = UnconfirmedCopy {
+            hostname: "w2".into(),
+            place: place.into(),
+            rendered_files: rendered_files.into(),
+            swarm: None,
+        };
+        FileRecord {
             node_id: "n".into(),
             task_id: "t".into(),
             secret_id: "s".into(),
@@ -190,7 +194,7 @@ pub(crate) mod tests {
             version,
             never_confirmed: true,
             copy: Some(copy),
-            ..Holding::default()
+            ..FileRecord::default()
         }
     }
 
@@ -208,7 +212,7 @@ pub(crate) mod tests {
             let view = ClusterView {
                 nodes: [("n".to_owned(), Node { state: node_state.into(), runner, ..Node::default() })].into(),
                 tasks: [("t".to_owned(), task)].into(),
-                open_copies: [("c".to_owned(), open_copy(1, files))].into(),
+                unconfirmed_copies: [("c".to_owned(), unconfirmed_copy(1, files))].into(),
                 ..ClusterView::default()
             };
             let copies = Copies::of(&view, "s", 0);

@@ -2,7 +2,7 @@
 //! them. All of this is as Docker reports it: nothing is verified.
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{Executor, Holding, Service, SwarmCopy, SwarmService};
+use wardroom_api::v1::{Executor, FileRecord, Service, SwarmCopy, SwarmService};
 
 use crate::format;
 
@@ -10,7 +10,7 @@ use crate::format;
 #[derive(Clone, Copy, Debug)]
 pub struct SwarmUser<'a> {
     /// Has the secret and the version.
-    pub holding: &'a Holding,
+    pub file_record: &'a FileRecord,
     pub copy: &'a SwarmCopy,
     pub service: &'a SwarmService,
 }
@@ -25,8 +25,8 @@ impl SwarmUser<'_> {
     }
 }
 
-pub fn copy_of(holding: &Holding) -> Option<&SwarmCopy> {
-    holding.copy.as_ref()?.swarm.as_ref()
+pub fn copy_of(file_record: &FileRecord) -> Option<&SwarmCopy> {
+    file_record.copy.as_ref()?.swarm.as_ref()
 }
 
 /// Whether the service has the swarm executor.
@@ -45,12 +45,14 @@ pub fn is_out_of_reach(copy: &SwarmCopy) -> bool {
 }
 
 /// The Swarms' services that have one of these copies.
-pub fn users<'a>(copies: impl IntoIterator<Item = &'a Holding>) -> impl Iterator<Item = SwarmUser<'a>> {
-    let copies = copies.into_iter().filter_map(|holding| Some((holding, copy_of(holding)?)));
-    copies.flat_map(|(holding, copy)| copy.services.iter().map(move |service| SwarmUser { holding, copy, service }))
+pub fn users<'a>(copies: impl IntoIterator<Item = &'a FileRecord>) -> impl Iterator<Item = SwarmUser<'a>> {
+    let copies = copies.into_iter().filter_map(|file_record| Some((file_record, copy_of(file_record)?)));
+    copies.flat_map(|(file_record, copy)| {
+        copy.services.iter().map(move |service| SwarmUser { file_record, copy, service })
+    })
 }
 
 /// Those that have a version of the secret from the service with this name.
 pub fn users_of<'a>(view: &'a ClusterView, secret_id: &str, synced_by: &str) -> Vec<SwarmUser<'a>> {
-    users(view.open_copies.of(secret_id)).filter(|user| user.copy.service == synced_by).collect()
+    users(view.unconfirmed_copies.of(secret_id)).filter(|user| user.copy.service == synced_by).collect()
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use wardroom_api::audit::{DOCKER_SWARM, Receipt, ReceiptKind};
-use wardroom_api::v1::{AuditRecord, Holding, Secret};
+use wardroom_api::v1::{AuditRecord, FileRecord, Secret};
 use wardroom_api::{ClusterView, service_of};
 
 use crate::copies::{self, Copies};
@@ -130,7 +130,7 @@ pub(super) fn all(
 }
 
 /// The task that has the file, or what the audit records name in place of a task for a copy in a Docker Swarm.
-fn names(file: &Holding) -> Vec<&str> {
+fn names(file: &FileRecord) -> Vec<&str> {
     let Some(copy) = copies::swarm::copy_of(file) else {
         return vec![if file.task_name.is_empty() { &file.task_id } else { &file.task_name }];
     };

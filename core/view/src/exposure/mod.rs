@@ -26,7 +26,7 @@ use crate::{copies, credentials, format, history, keys, secrets, time};
 pub const KINDS: &[Kind] = &[
     Kind::Cluster,
     Kind::Secret,
-    Kind::Holding,
+    Kind::FileRecord,
     Kind::Node,
     Kind::Task,
     Kind::Service,
@@ -72,7 +72,7 @@ impl Exposure {
         } else {
             secret.versions_with_value_of(&leaked.version).collect()
         };
-        let is_destroyed = same.iter().all(|version| !secrets::is_sealed(view, &secret.id, version.number));
+        let is_destroyed = same.iter().all(|version| !secrets::is_encrypted(view, &secret.id, version.number));
         let mut exposure = Self {
             secret: secret.name.clone(),
             is_whole: leaked.is_whole,

@@ -41,7 +41,8 @@ impl<'a> Leaked<'a> {
         recorded.into_iter().rev().find_map(|Recorded { mut secret, removed_at_ms }| {
             let version = if number == 0 { secret.versions.last() } else { secret.version(number) }?.clone();
             // Only the copies that are left still have the id.
-            let mut copies = view.holdings.values().chain(view.insertions.values()).chain(view.open_copies.values());
+            let mut copies =
+                view.file_records.values().chain(view.insertions.values()).chain(view.unconfirmed_copies.values());
             let left = copies.find(|it| it.secret_name == secret.name && !view.secrets.contains_key(&it.secret_id));
             secret.id = left.map(|copy| copy.secret_id.clone()).unwrap_or_default();
             let open: Vec<_> =

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use wardroom_api::v1::{AuditRecord, Holding, Secret, TaskState};
+use wardroom_api::v1::{AuditRecord, FileRecord, Secret, TaskState};
 use wardroom_api::{ClusterView, service_of};
 
 use crate::backups::{self, Containing};
@@ -48,8 +48,8 @@ pub(super) fn named_or_counted(names: BTreeSet<String>, noun: &str) -> String {
 }
 
 /// The files of running tasks whose programs have last read one of the versions.
-pub fn readers<'a>(view: &'a ClusterView, secret_id: &str, is_meant: impl Fn(u32) -> bool) -> Vec<&'a Holding> {
-    let files = view.holdings.of(secret_id).chain(view.insertions.of(secret_id));
+pub fn readers<'a>(view: &'a ClusterView, secret_id: &str, is_meant: impl Fn(u32) -> bool) -> Vec<&'a FileRecord> {
+    let files = view.file_records.of(secret_id).chain(view.insertions.of(secret_id));
     let task_ids: BTreeSet<&String> = files.map(|file| &file.task_id).collect();
     let tasks = task_ids.into_iter().filter_map(|id| view.tasks.get(id));
     let used = tasks.filter(|task| task.state() == TaskState::Running).flat_map(|task| reads::used(view, task));

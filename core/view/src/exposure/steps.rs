@@ -144,20 +144,20 @@ fn delivered(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Step {
     let files = running(view).flat_map(|task| task.files.iter().map(move |file| (task, file)));
     let files: Vec<_> = files.filter(|(_, file)| file.secret_id == secret.id).collect();
     let others = files.iter().filter(|(_, file)| !leak.versions.contains(&file.version));
-    let proved = others.filter(|(task, file)| secrets::is_proved(view, task, file)).count();
+    let verified = others.filter(|(task, file)| secrets::is_verified(view, task, file)).count();
     let proof = match files.len() {
         0 => "no running task holds the secret".to_owned(),
-        all => format!("{proved} of {} {}", format::count(all, "file"), secrets::proved(view)),
+        all => format!("{verified} of {} {}", format::count(all, "file"), secrets::verified(view)),
     };
     if let Some(proof) = use_in_swarm(view, secret, leak) {
         return Step::open(goal, proof, String::new());
     }
-    if proved == files.len() { Step::done(goal, proof) } else { Step::open(goal, proof, String::new()) }
+    if verified == files.len() { Step::done(goal, proof) } else { Step::open(goal, proof, String::new()) }
 }
 
 /// Names the services of a synced Docker Swarm whose containers have the value, if there are any.
 fn use_in_swarm(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Option<String> {
-    let leaked = view.open_copies.of(&secret.id).filter(|copy| leak.versions.contains(&copy.version));
+    let leaked = view.unconfirmed_copies.of(&secret.id).filter(|copy| leak.versions.contains(&copy.version));
     let users = copies::swarm::users(leaked).filter(|user| user.service.tasks > 0);
     let names: Vec<String> = users.map(|user| user.service.name.clone()).collect();
     (!names.is_empty()).then(|| format!("still used by {} in the Docker Swarm", copies::list(&names)))
@@ -195,7 +195,7 @@ fn destroyed(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Step {
     if let Some(kept) = leak.credentials.iter().find(|credential| credential.value_kept) {
         return Step::open(goal, format!("v{} is kept until its retire hook has run", kept.version), String::new());
     }
-    let Some(stored) = leak.versions.iter().find(|number| secrets::is_sealed(view, &secret.id, **number)) else {
+    let Some(stored) = leak.versions.iter().find(|number| secrets::is_encrypted(view, &secret.id, **number)) else {
         return match leak.destroyed_at_ms {
             None | Some(0) => Step::done(goal, "it is no longer listed".to_owned()),
             Some(at_ms) => Step::done(goal, format!("{}, on {}", leak.version_names(), when(at_ms))),

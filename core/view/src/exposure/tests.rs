@@ -1,7 +1,7 @@
 //! Tests who had a leaked value, and the steps that close the leak.
 
 use wardroom_api::audit::ReceiptKind::{Delivery, Erasure, Read};
-use wardroom_api::v1::{Holding, HoldingState, VersionState};
+use wardroom_api::v1::{FileRecord, FileRecordState, VersionState};
 
 use super::*;
 use crate::history::index::tests::{change, receipt, records};
@@ -35,17 +35,17 @@ fn exposure(view: &ClusterView, number: u32, records: &[AuditRecord]) -> Exposur
 #[test]
 fn the_report_names_holders_backups_and_the_file_that_is_left() {
     let mut view = view(vec![version(1, VersionState::Revoked, 0), version(2, VersionState::Current, 0)]);
-    let left = Holding {
+    let left = FileRecord {
         node_id: "w2".into(),
         secret_id: "s".into(),
         version: 1,
         task_name: "api.1".into(),
-        state: HoldingState::Present.into(),
-        owed: true,
+        state: FileRecordState::Present.into(),
+        erasure_pending: true,
         since_ms: 720_000,
-        ..Holding::default()
+        ..FileRecord::default()
     };
-    view.holdings.insert(left.id(), left);
+    view.file_records.insert(left.id(), left);
     let records = records(&[
         (5, receipt(Delivery, "db", 1, "w9", "of_an_earlier_secret.1")),
         (11, receipt(Delivery, "db", 1, "w1", "web.1")),

@@ -9,7 +9,7 @@ use crate::managers::managers;
 
 const DAY_MS: i64 = 86_400_000;
 /// The age at which a DEK is replaced automatically. An older one waits for something.
-pub const DEK_LIFE_MS: i64 = 90 * DAY_MS;
+pub const DEK_LIFETIME_MS: i64 = 90 * DAY_MS;
 /// The steps of a DEK rotation on one manager, in order.
 pub const STEPS: [&str; 6] = ["begin", "roll", "snapshot", "purge", "node key", "finish"];
 
@@ -23,7 +23,7 @@ pub fn step_number(step: &str) -> u64 {
 pub struct ManagerKeyInfo<'a> {
     pub node: &'a Node,
     /// Whether the manager does not respond. Then its last report is used.
-    pub silent: bool,
+    pub unreachable: bool,
     live: Option<&'a KeyStatus>,
     reported: Option<&'a ManagerKeys>,
 }
@@ -31,7 +31,7 @@ pub struct ManagerKeyInfo<'a> {
 impl<'a> ManagerKeyInfo<'a> {
     /// The live status; `None` while the manager does not respond.
     pub fn live(&self) -> Option<&'a KeyStatus> {
-        self.live.filter(|_| !self.silent)
+        self.live.filter(|_| !self.unreachable)
     }
 
     pub fn is_known(&self) -> bool {
@@ -67,7 +67,7 @@ impl<'a> ManagerKeyInfo<'a> {
     pub fn dek_due_ms(&self) -> i64 {
         match (self.live().map_or(0, |live| live.dek_due_ms), self.dek_since_ms()) {
             (0, 0) => 0,
-            (0, since) => since.saturating_add(DEK_LIFE_MS),
+            (0, since) => since.saturating_add(DEK_LIFETIME_MS),
             (due, _) => due,
         }
     }
@@ -95,7 +95,7 @@ pub fn of_managers(view: &ClusterView) -> Vec<ManagerKeyInfo<'_>> {
     let reported = |id: &str| of_cluster(view)?.managers.iter().find(|reported| reported.node_id == id);
     let found = managers(view).into_iter().map(|manager| ManagerKeyInfo {
         node: manager.node,
-        silent: !manager.answers(),
+        unreachable: !manager.answers(),
         live: manager.status.and_then(|status| status.keys.as_ref()),
         reported: reported(&manager.node.id),
     });
@@ -160,10 +160,10 @@ pub fn data_keys(secret: &wardroom_api::v1::Secret) -> usize {
 }
 
 /// The managers that respond but have another sealing root than the cluster, which is an error.
-pub fn mismatched_sealing_roots<'a>(view: &'a ClusterView, cluster: &Cluster) -> Vec<&'a str> {
+pub fn mismatched_master_keys<'a>(view: &'a ClusterView, cluster: &Cluster) -> Vec<&'a str> {
     let differs = |live: &KeyStatus| {
-        let check = &live.sealing_root_check;
-        !check.is_empty() && *check != cluster.sealing_root_check
+        let check = &live.master_key_check;
+        !check.is_empty() && *check != cluster.master_key_check
     };
     let held = of_managers(view).into_iter();
     held.filter(|keys| keys.live().is_some_and(differs)).map(|keys| keys.node.hostname.as_str()).collect()

@@ -149,7 +149,7 @@ fn reach(added: &[&GrantEdit], view: &ClusterView) -> Vec<PlanLine> {
     for edit in added {
         let Some(secret) = secret_of(view, &edit.grant) else { continue };
         if let Some(service) = view.service_named(&edit.service) {
-            let held = view.holdings_of_secret(&secret.id).filter(|file| secrets::is_in_memory(file));
+            let held = view.file_records_of_secret(&secret.id).filter(|file| secrets::is_in_memory(file));
             let holders: BTreeSet<&str> = held.map(|file| view.hostname(&file.node_id)).collect();
             hostnames.extend(workers(view, service).into_iter().filter(|name| !holders.contains(name.as_str())));
         }

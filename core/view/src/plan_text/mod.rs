@@ -9,7 +9,7 @@ pub mod summary;
 use std::collections::{BTreeMap, BTreeSet};
 
 use wardroom_api::v1::{
-    CheckLevel, Executor, Grant, Holding, OnChange, Plan, Reading, RollSettings, Secret, Service, Task, TaskState,
+    CheckLevel, Executor, FileRecord, Grant, OnChange, Plan, Reading, RollSettings, Secret, Service, Task, TaskState,
 };
 use wardroom_api::{ClusterView, NEW_VALUE, USED_BEFORE};
 
@@ -209,7 +209,7 @@ fn pins(view: &ClusterView, secret: &Secret) -> Vec<PlanLine> {
 /// The targets of the templates that insert one of the `inputs` in any of the tasks.
 fn templates_with<'a>(view: &'a ClusterView, tasks: &[&Task], inputs: &BTreeSet<&str>) -> BTreeSet<&'a str> {
     let copies = tasks.iter().flat_map(|task| secrets::insertions_of(view, task));
-    let insertions = copies.filter(|copy| secrets::is_proof(copy)).filter_map(Holding::insertion);
+    let insertions = copies.filter(|copy| secrets::is_proof(copy)).filter_map(FileRecord::insertion);
     insertions.filter(|insertion| inputs.contains(insertion.input)).map(|insertion| insertion.template).collect()
 }
 
@@ -324,8 +324,8 @@ fn restarting<'a>(view: &ClusterView, tasks: &[&'a Task], grants: &[&Grant]) -> 
         grant.is_some_and(|grant| matches!(grant.on_change(), OnChange::Auto | OnChange::Unspecified))
     };
     let uses = |task: &&&Task| {
-        let mut holdings = secrets::holdings_of(view, task).filter(|holding| auto(&holding.target));
-        holdings.any(|holding| holding.reading() != Reading::Watched)
+        let mut file_records = secrets::file_records_of(view, task).filter(|file_record| auto(&file_record.target));
+        file_records.any(|file_record| file_record.reading() != Reading::Watched)
     };
     tasks.iter().filter(uses).map(|task| task.name.as_str()).collect()
 }

@@ -86,7 +86,7 @@ fn erases(plan: &mut Plan, found: &[(&Secret, &Revoked)], view: &ClusterView) ->
     }
     let mut files = 0;
     for (secret, revoked) in found {
-        let held = view.holdings_of_secret(&secret.id).filter(|file| secrets::is_in_memory(file));
+        let held = view.file_records_of_secret(&secret.id).filter(|file| secrets::is_in_memory(file));
         files += held
             .filter(|file| revoked.includes(file.version) && hostnames.contains(view.hostname(&file.node_id)))
             .count();

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{Service, ServiceSpec, Task, TaskState, UpdateState, UpdateStatus};
 
-use self::slot::{PLACING_MS, Remedy, STEP_MS, ServiceContext, SlotState, has_failed, later};
+use self::slot::{Fix, PLACING_MS, STEP_MS, ServiceContext, SlotState, has_failed, later};
 use crate::{format, keys, members, secrets};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -228,7 +228,7 @@ fn update_failure(case: &ServiceContext<'_>, what: &str, status: &UpdateStatus) 
     let named = with_problem.find(|task| status.message.contains(&task.id));
     let task = named.or_else(|| failed.max_by_key(|task| task.state_since_ms));
     let because = task.map_or_else(String::new, |task| format!(" ({})", case.describe_end(task)));
-    case.failure(format!("{what}{because}"), Remedy::Correct)
+    case.failure(format!("{what}{because}"), Fix::Correct)
 }
 
 /// Combines the states of all slots. Names the first one with a problem.
@@ -292,7 +292,7 @@ fn no_node(case: &ServiceContext<'_>) -> ServiceStatus {
         "no ready node meets the service's constraints"
     };
     match wait_for(case, Phase::Starting, what.to_owned(), PLACING_MS) {
-        ServiceStatus::Failed(_) => ServiceStatus::Failed(case.failure(what.to_owned(), Remedy::Nodes)),
+        ServiceStatus::Failed(_) => ServiceStatus::Failed(case.failure(what.to_owned(), Fix::Nodes)),
         waiting => waiting,
     }
 }
@@ -304,7 +304,7 @@ fn wait_for_cleanup(case: &ServiceContext<'_>, verdict: ServiceStatus) -> Servic
     let is_here = |task: &&Task| node(task).is_some_and(|node| !members::is_down(node));
     let here = || case.tasks.iter().copied().filter(is_here);
     let stops = |task: &Task| task.desired() > TaskState::Running || case.is_surplus(task);
-    let owes = |task: &Task| secrets::holdings_of(case.view, task).any(|holding| holding.owed);
+    let owes = |task: &Task| secrets::file_records_of(case.view, task).any(|file_record| file_record.erasure_pending);
     let (what, span_ms) = if here().any(|task| task.state() <= TaskState::Running && stops(task)) {
         ("old tasks are stopping", longest_step_ms(case.spec))
     } else if here().any(owes) {

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use wardroom_api::host_files::{RELOADING, SYNCING};
 use wardroom_api::patterns::glob;
 use wardroom_api::v1::{
-    Availability, Executor, HoldingState, NodeState, RestartCondition, SecretFile, Service, ServiceSpec, Task,
+    Availability, Executor, FileRecordState, NodeState, RestartCondition, SecretFile, Service, ServiceSpec, Task,
     TaskState, UpdateState, UpdateStatus,
 };
 use wardroom_api::{ClusterView, Word, v1};
@@ -36,7 +36,7 @@ pub(super) enum SlotState {
 }
 
 /// The kind of advice for a failure.
-pub(super) enum Remedy {
+pub(super) enum Fix {
     Logs,
     Tries,
     Nodes,
@@ -77,7 +77,7 @@ struct Delay {
     what: String,
     /// The time from which the delay counts as a failure.
     until_ms: i64,
-    remedy: Remedy,
+    fix: Fix,
 }
 
 /// Orders the tasks of a slot. The newest one counts.
@@ -144,18 +144,18 @@ impl ServiceContext<'_> {
     fn live(&self, task: &Task, place: &[&Task]) -> SlotState {
         let problem = format::task_problem(task).map(str::to_owned);
         let since_ms = task.state_since_ms;
-        let Delay { what, until_ms, remedy } = match task.state() {
+        let Delay { what, until_ms, fix } = match task.state() {
             _ if task.node_id.is_empty() => {
                 let from_ms = task.created_at_ms.max(self.service.updated_at_ms);
                 let why = problem.unwrap_or_else(|| "not assigned to a node yet".to_owned());
-                Delay { what: why, until_ms: later(from_ms, PLACING_MS), remedy: Remedy::Nodes }
+                Delay { what: why, until_ms: later(from_ms, PLACING_MS), fix: Fix::Nodes }
             }
             _ if members::is_unreachable(self.view, task) => {
                 let node = self.view.nodes.get(&task.node_id);
                 let down_since_ms = node.map_or(since_ms, |node| node.state_since_ms);
                 let what =
                     format!("{} is down; the task may still be running there", self.view.hostname(&task.node_id));
-                Delay { what, until_ms: later(down_since_ms, PLACING_MS), remedy: Remedy::Return }
+                Delay { what, until_ms: later(down_since_ms, PLACING_MS), fix: Fix::Return }
             }
             TaskState::Running => match self.running_problem(task) {
                 Some(delay) => delay,
@@ -165,12 +165,12 @@ impl ServiceContext<'_> {
                 let health = self.spec.run.as_ref().and_then(|run| run.health.clone()).unwrap_or_default();
                 let longest_ms = health.longest_start_ms().saturating_add(STEP_MS);
                 let why = problem.unwrap_or_else(|| "waiting for its health check".to_owned());
-                Delay { what: why, until_ms: later(since_ms, longest_ms), remedy: Remedy::Logs }
+                Delay { what: why, until_ms: later(since_ms, longest_ms), fix: Fix::Logs }
             }
             // The old program may take any time, up to its stop grace period and longer. Docker's client waits for it,
             // too.
             _ if self.is_stopping(place) => {
-                Delay { what: "stopping the old task".to_owned(), until_ms: i64::MAX, remedy: Remedy::Tries }
+                Delay { what: "stopping the old task".to_owned(), until_ms: i64::MAX, fix: Fix::Tries }
             }
             state => {
                 let what = format!("{} on {}", state.word(), self.view.hostname(&task.node_id));
@@ -179,7 +179,7 @@ impl ServiceContext<'_> {
                     (Executor::Container, TaskState::Starting) => CONTAINER_START_MS,
                     _ => STEP_MS,
                 };
-                Delay { what, until_ms: later(since_ms, limit_ms), remedy: Remedy::Tries }
+                Delay { what, until_ms: later(since_ms, limit_ms), fix: Fix::Tries }
             }
         };
         let what = format!("{}: {what}", self.name(task));
@@ -197,9 +197,9 @@ impl ServiceContext<'_> {
                 failed_before,
             });
         }
-        SlotState::Failed(match remedy {
-            Remedy::Tries => self.late(what),
-            remedy => self.failure(what, remedy),
+        SlotState::Failed(match fix {
+            Fix::Tries => self.late(what),
+            fix => self.failure(what, fix),
         })
     }
 
@@ -214,51 +214,53 @@ impl ServiceContext<'_> {
         let is_sync = self.spec.executor() == Executor::Swarm;
         // A container of a Docker Swarm also has the files that are revoked.
         let is_delivered =
-            |file| secrets::holding(self.view, task, file).is_some_and(|it| it.told || secrets::is_proof(it));
+            |file| secrets::file_record(self.view, task, file).is_some_and(|it| it.told || secrets::is_proof(it));
         // The error of a task that syncs a Docker Swarm has the reasons for all files that were refused.
         let has_own_reason = is_sync && !task.error.is_empty();
         if let Some(file) = task.files.iter().find(|file| !is_delivered(file) && !has_own_reason) {
-            let holding = secrets::holding(self.view, task, file);
+            let file_record = secrets::file_record(self.view, task, file);
             // A command reads the tasks before their files, so it may not know yet that this task is being stopped.
-            let dated = holding.filter(|holding| !(holding.owed && holding.state() == HoldingState::Present));
-            let since_ms = dated.map_or(self.now_ms, |holding| holding.since_ms);
-            let refused = holding.filter(|holding| holding.state() == HoldingState::Failed);
-            let why = refused.map_or_else(String::new, |holding| format!(": {}", holding.message));
+            let dated = file_record.filter(|file_record| {
+                !(file_record.erasure_pending && file_record.state() == FileRecordState::Present)
+            });
+            let since_ms = dated.map_or(self.now_ms, |file_record| file_record.since_ms);
+            let refused = file_record.filter(|file_record| file_record.state() == FileRecordState::Failed);
+            let why = refused.map_or_else(String::new, |file_record| format!(": {}", file_record.message));
             let what = format!("{} v{} is not delivered{why}", file.secret_name, file.version);
             let until_ms = later(since_ms.max(task.state_since_ms), STEP_MS);
-            return Some(Delay { what, until_ms, remedy: Remedy::Holders(file.secret_name.clone()) });
+            return Some(Delay { what, until_ms, fix: Fix::Holders(file.secret_name.clone()) });
         }
         // The worker limits the time of a hook, and reports its end.
         if task.message == RELOADING {
             return Some(Delay {
                 what: "its programs are being reloaded".to_owned(),
                 until_ms: i64::MAX,
-                remedy: Remedy::Tries,
+                fix: Fix::Tries,
             });
         }
         // A rotation may wait for a Docker Swarm for days, and says so itself.
         let is_rotated =
             |file: &SecretFile| self.view.rotation_of_secret(&file.secret_id).is_some_and(rotations::is_running);
         if task.message.starts_with(SYNCING) && task.error.is_empty() && !task.files.iter().any(is_rotated) {
-            return Some(Delay { what: task.message.clone(), until_ms: i64::MAX, remedy: Remedy::Tries });
+            return Some(Delay { what: task.message.clone(), until_ms: i64::MAX, fix: Fix::Tries });
         }
         // The files are there, but the programs of the host or the Docker Swarm could not be told.
         if matches!(self.spec.executor(), Executor::Files | Executor::Swarm) && !task.error.is_empty() {
             // An update may be about to correct that.
             let since_ms = task.state_since_ms.max(self.service.updated_at_ms);
             let until_ms = later(since_ms, self.spec.update_or_default().monitor_ms);
-            return Some(Delay { what: task.error.clone(), until_ms, remedy: Remedy::Correct });
+            return Some(Delay { what: task.error.clone(), until_ms, fix: Fix::Correct });
         }
         // The worker replaces the task after enough failed health checks.
         let problem = format::task_problem(task).filter(|_| !format::is_well(&task.health))?;
-        Some(Delay { what: problem.to_owned(), until_ms: later(task.state_since_ms, STEP_MS), remedy: Remedy::Logs })
+        Some(Delay { what: problem.to_owned(), until_ms: later(task.state_since_ms, STEP_MS), fix: Fix::Logs })
     }
 
     /// The task is healthy. It is monitored for some time after its start and after a new file, because both can cause
     /// a failure.
     fn watched(&self, task: &Task, place: &[&Task]) -> SlotState {
-        let holdings = task.files.iter().filter_map(|file| secrets::holding(self.view, task, file));
-        let changed_ms = holdings.map(|holding| holding.since_ms).max().unwrap_or(0);
+        let file_records = task.files.iter().filter_map(|file| secrets::file_record(self.view, task, file));
+        let changed_ms = file_records.map(|file_record| file_record.since_ms).max().unwrap_or(0);
         let until_ms = later(changed_ms.max(task.state_since_ms), self.spec.update_or_default().monitor_ms);
         if self.spec.is_job() {
             return SlotState::Waiting(Wait {
@@ -283,7 +285,7 @@ impl ServiceContext<'_> {
         let earlier =
             place.iter().copied().filter(|other| other.generation == task.generation && age(other) < age(task));
         let last = earlier.max_by_key(|other| age(other)).filter(|last| has_failed(last))?;
-        Some(self.failure(self.describe_end(last), Remedy::Logs))
+        Some(self.failure(self.describe_end(last), Fix::Logs))
     }
 
     /// The last task ended by itself. The restart policy decides whether that is a failure.
@@ -301,20 +303,20 @@ impl ServiceContext<'_> {
         }
         if !failed {
             let what = format!("{}: the program exits with code 0 and is restarted in a loop", self.name(last));
-            return SlotState::Failed(self.failure(what, Remedy::EndForGood));
+            return SlotState::Failed(self.failure(what, Fix::EndForGood));
         }
         let end = self.describe_end(last);
         // A rejected task never ran, so it has no logs.
-        let remedy = || match last.state() {
-            TaskState::Rejected => Remedy::Tries,
-            _ => Remedy::Logs,
+        let fix = || match last.state() {
+            TaskState::Rejected => Fix::Tries,
+            _ => Fix::Logs,
         };
         let ends = place.iter().filter(|task| task.generation == last.generation && ended_by_itself(task));
         let has_used_up = policy.max_attempts > 0 && ends.count() as u64 > policy.max_attempts;
         if !starts_again || has_used_up {
-            return SlotState::Failed(self.failure(format!("{end}; it will not be restarted"), remedy()));
+            return SlotState::Failed(self.failure(format!("{end}; it will not be restarted"), fix()));
         }
-        let failure = self.failure(end, remedy());
+        let failure = self.failure(end, fix());
         let again_ms = later(last.state_since_ms, policy.delay_ms);
         let until_ms = later(again_ms, STEP_MS);
         let may_miss_others = last.exit_code != 0 && again_ms < later(self.service.updated_at_ms, START_ORDER_MS);
@@ -341,33 +343,33 @@ impl ServiceContext<'_> {
     }
 
     pub(super) fn late(&self, reason: String) -> Failure {
-        Failure { is_late: true, ..self.failure(reason, Remedy::Tries) }
+        Failure { is_late: true, ..self.failure(reason, Fix::Tries) }
     }
 
-    pub(super) fn failure(&self, reason: String, remedy: Remedy) -> Failure {
+    pub(super) fn failure(&self, reason: String, fix: Fix) -> Failure {
         let name = &self.spec.name;
-        let next = match remedy {
-            Remedy::Logs => format!("`wardroom service logs {name}` shows its output"),
-            Remedy::Tries => {
+        let next = match fix {
+            Fix::Logs => format!("`wardroom service logs {name}` shows its output"),
+            Fix::Tries => {
                 format!(
                     "`wardroom service ps --no-trunc {name}` shows its tasks, and `wardroom node ls` shows \
                     the nodes"
                 )
             }
-            Remedy::Nodes => format!(
+            Fix::Nodes => format!(
                 "the task starts as soon as a suitable node is available; `wardroom node ls` shows the nodes, and \
                  `wardroom service inspect --pretty {name}` shows the service's requirements"
             ),
-            Remedy::Return => {
+            Fix::Return => {
                 "the task continues when the node is back, unless it is rescheduled first; `wardroom node ls` shows \
                  the nodes"
                     .to_owned()
             }
-            Remedy::EndForGood => {
+            Fix::EndForGood => {
                 format!("if it is a one-time job, run `wardroom service update --restart-condition on-failure {name}`")
             }
-            Remedy::Holders(secret) => format!("`wardroom secret holders {secret}` shows which tasks have it"),
-            Remedy::Correct => format!(
+            Fix::Holders(secret) => format!("`wardroom secret holders {secret}` shows which tasks have it"),
+            Fix::Correct => format!(
                 "see what failed with `wardroom service ps --no-trunc {name}` and `wardroom service logs {name}`, \
                  then update the service again"
             ),

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use wardroom_api::v1::{
-    Availability, ContainerOptions, Executor, HealthCheck, Holding, HoldingState, Node, NodeState, RestartCondition,
-    RestartPolicy, Role, RunSpec, SecretFile,
+    Availability, ContainerOptions, Executor, FileRecord, FileRecordState, HealthCheck, Node, NodeState,
+    RestartCondition, RestartPolicy, Role, RunSpec, SecretFile,
 };
 
 use super::*;
@@ -241,8 +241,8 @@ fn a_service_needs_its_files_and_waits_for_erasures() {
     };
     let mut cluster =
         Cluster::job(RestartCondition::Any).task(1, TaskState::Running, 0, |task| task.files = vec![file]);
-    let mut hold = |version, state: HoldingState, proven, owed| {
-        let holding = Holding {
+    let mut hold = |version, state: FileRecordState, verified, erasure_pending| {
+        let file_record = FileRecord {
             node_id: "n".into(),
             task_id: "t0".into(),
             secret_id: "x".into(),
@@ -250,22 +250,22 @@ fn a_service_needs_its_files_and_waits_for_erasures() {
             target: "db".into(),
             state: state.into(),
             since_ms: CHANGED,
-            proven,
-            owed,
+            verified,
+            erasure_pending,
             message: "no space left".into(),
-            ..Holding::default()
+            ..FileRecord::default()
         };
-        cluster.view.holdings.insert(holding.id(), holding);
+        cluster.view.file_records.insert(file_record.id(), file_record);
         (cluster.says(6_000), cluster.says(10_000))
     };
     let missing = "0 of 1 task running; web.1: db v2 is not delivered: no space left";
-    let (_, failed) = hold(2, HoldingState::Failed, false, false);
+    let (_, failed) = hold(2, FileRecordState::Failed, false, false);
     assert_eq!(failed, format!("failed: {missing}"));
-    assert_eq!(hold(2, HoldingState::Present, true, false).0, "running: ");
-    let (_, withdrawn) = hold(2, HoldingState::Present, true, true);
+    assert_eq!(hold(2, FileRecordState::Present, true, false).0, "running: ");
+    let (_, withdrawn) = hold(2, FileRecordState::Present, true, true);
     assert!(withdrawn.starts_with("running: "), "a file that is being taken back is not late: {withdrawn}");
-    hold(2, HoldingState::Present, true, false);
-    let (waits, settled) = hold(1, HoldingState::Present, true, true);
+    hold(2, FileRecordState::Present, true, false);
+    let (waits, settled) = hold(1, FileRecordState::Present, true, true);
     assert_eq!(waits, "running: files that are no longer granted are being erased");
     assert_eq!(settled, "running: ", "an unconfirmed erasure does not make the service fail");
 }

@@ -74,7 +74,7 @@ pub struct Link {
     pub text: String,
     /// Whether the step fails because the program has ended.
     has_ended: bool,
-    /// The result in a few words, such as `v2` or `proved`. Empty if the step failed or is waiting.
+    /// The result in a few words, such as `v2` or `verified`. Empty if the step failed or is waiting.
     pub short: String,
     /// What to do next. Empty if the step succeeded.
     pub next: String,
@@ -179,7 +179,8 @@ pub fn why(view: &ClusterView, service_id: &str, secret_id: &str, task_id: Optio
 /// Checks a service of a Docker Swarm, by name, with the service that syncs the secret. `None` if no Swarm's service of
 /// that name has any synced secret, because the others are not reported.
 pub fn why_in_swarm(view: &ClusterView, name: &str, secret_id: &str) -> Option<Why> {
-    let Some(user) = copies::swarm::users(view.open_copies.of(secret_id)).find(|user| user.service.name == name) else {
+    let Some(user) = copies::swarm::users(view.unconfirmed_copies.of(secret_id)).find(|user| user.service.name == name)
+    else {
         return swarm::without_secret(view, name, view.secrets.get(secret_id)?);
     };
     let mut why = why(view, &copies::swarm::service_of(view, user.copy)?.id, secret_id, None);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use wardroom_api::audit::DOCKER_SWARM;
 use wardroom_api::host_files::SYNCING;
-use wardroom_api::v1::{Grant, Holding, Secret, Task};
+use wardroom_api::v1::{FileRecord, Grant, Secret, Task};
 use wardroom_api::{CONFIG, ClusterView};
 
 use super::{Link, Step, StepResult, TaskChain, Why};
@@ -12,10 +12,11 @@ use crate::copies::swarm::{self, SwarmUser};
 use crate::rotations;
 
 /// Whether Docker's store has the value of the task's file.
-pub(super) fn stored(view: &ClusterView, task: &Task, file: &Holding) -> Link {
+pub(super) fn stored(view: &ClusterView, task: &Task, file: &FileRecord) -> Link {
     let version = file.version;
     let service = wardroom_api::service_of(&task.name);
-    let copies = view.open_copies.of(&file.secret_id).filter(|copy| copy.version == version).filter_map(swarm::copy_of);
+    let copies =
+        view.unconfirmed_copies.of(&file.secret_id).filter(|copy| copy.version == version).filter_map(swarm::copy_of);
     let names: Vec<String> = copies.filter(|copy| copy.service == service).flat_map(|it| it.names.clone()).collect();
     let command = format!("wardroom service ps --no-trunc {service}");
     if !task.error.is_empty() && task.message.starts_with(SYNCING) && names.is_empty() {
@@ -43,10 +44,10 @@ pub(super) fn chains(
     }
     let is_rotated = view.rotation_of_secret(&secret.id).is_some_and(rotations::is_running);
     let chain = |(name, users): (&str, Vec<SwarmUser<'_>>)| {
-        let has: Vec<String> = users.iter().map(|it| format!("v{} ({})", it.holding.version, it.tasks())).collect();
+        let has: Vec<String> = users.iter().map(|it| format!("v{} ({})", it.file_record.version, it.tasks())).collect();
         let text = format!("Swarm service {name} has {}", has.join(" and "));
-        let has_version = users.iter().any(|user| user.holding.version == version);
-        let mut behind = users.iter().filter(|user| user.holding.version != version);
+        let has_version = users.iter().any(|user| user.file_record.version == version);
+        let mut behind = users.iter().filter(|user| user.file_record.version != version);
         let problem = behind.find(|user| !user.service.problem.is_empty()).map(|user| user.service.problem.clone());
         let is_stuck = problem.is_some();
         let advice = problem.unwrap_or_else(|| format!("`docker service ps --no-trunc {name}` shows its tasks"));
@@ -71,7 +72,7 @@ pub(super) fn chains(
 
 /// The answer for a Swarm's service that has other synced secrets, but not this one.
 pub(super) fn without_secret(view: &ClusterView, name: &str, secret: &Secret) -> Option<Why> {
-    let users = swarm::users(view.open_copies.values()).filter(|user| user.service.name == name);
+    let users = swarm::users(view.unconfirmed_copies.values()).filter(|user| user.service.name == name);
     let sync = users.filter_map(|user| swarm::service_of(view, user.copy)).find_map(|sync| sync.spec.as_ref())?;
     let secret_name = &secret.name;
     let text = format!("Swarm service {name} does not have {secret_name}");

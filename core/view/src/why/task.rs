@@ -1,6 +1,6 @@
 //! Checks one task: its node, assignment, files, digests and reads.
 
-use wardroom_api::v1::{self, Executor, HoldingState, NodeState, Reading, TaskState};
+use wardroom_api::v1::{self, Executor, FileRecordState, NodeState, Reading, TaskState};
 use wardroom_api::{ClusterView, Word};
 
 use super::{Link, Step, StepResult, TaskChain};
@@ -121,39 +121,43 @@ fn problem_of_node(view: &ClusterView, task: &v1::Task) -> Option<Link> {
 /// Checks the worker's reports: whether it has the version, the file exists, and its bytes are correct.
 fn held(view: &ClusterView, spec: &v1::ServiceSpec, task: &v1::Task, grant: &v1::Grant, version: u32) -> Vec<Link> {
     let host = view.hostname(&task.node_id);
-    let holding = secrets::holdings_of(view, task).find(|holding| {
-        holding.secret_id == grant.secret_id && holding.version == version && holding.target == grant.target
+    let file_record = secrets::file_records_of(view, task).find(|file_record| {
+        file_record.secret_id == grant.secret_id && file_record.version == version && file_record.target == grant.target
     });
-    let Some(holding) = holding else {
+    let Some(file_record) = file_record else {
         return vec![
             Link::new(Step::Delivery, StepResult::NotYet, format!("v{version} not yet sent to {host}"))
                 .next(format!("the leader sends it once the worker is connected: {NODES}"))
                 .command(NODES),
         ];
     };
-    let since = holding.since_ms;
+    let since = file_record.since_ms;
     let delivery = |holds, text: String| Link::new(Step::Delivery, holds, text).since(since);
-    match holding.state() {
-        HoldingState::Present if spec.executor() == Executor::Swarm && holding.proven => {
-            vec![delivery(StepResult::Yes, format!("{host} has v{version}")), super::swarm::stored(view, task, holding)]
+    match file_record.state() {
+        FileRecordState::Present if spec.executor() == Executor::Swarm && file_record.verified => {
+            vec![
+                delivery(StepResult::Yes, format!("{host} has v{version}")),
+                super::swarm::stored(view, task, file_record),
+            ]
         }
-        HoldingState::Failed if spec.executor() == Executor::Swarm => {
-            let text = format!("the Docker Swarm did not get v{version}: {}", holding.message);
+        FileRecordState::Failed if spec.executor() == Executor::Swarm => {
+            let text = format!("the Docker Swarm did not get v{version}: {}", file_record.message);
             let retry = format!("wardroom service update --force {}", spec.name);
             vec![delivery(StepResult::No, text).next(format!("fix the cause, then try again: {retry}")).command(retry)]
         }
-        HoldingState::Present => {
+        FileRecordState::Present => {
             let delivered = delivery(StepResult::Yes, format!("{host} has v{version}"));
-            let mut links = vec![delivered, file(view, spec, task, grant).since(since), digest(task, holding, host)];
-            if holding.proven {
-                links.push(read(view, task, spec, holding));
+            let mut links =
+                vec![delivered, file(view, spec, task, grant).since(since), digest(task, file_record, host)];
+            if file_record.verified {
+                links.push(read(view, task, spec, file_record));
             }
             links
         }
-        HoldingState::Failed if has_lost_input(view, task, &grant.target) => {
+        FileRecordState::Failed if has_lost_input(view, task, &grant.target) => {
             let command = format!("wardroom service inspect --pretty {}", spec.name);
             vec![
-                delivery(StepResult::No, format!("{host} has erased the file: {}", holding.message))
+                delivery(StepResult::No, format!("{host} has erased the file: {}", file_record.message))
                     .next(
                         "no new task starts until the missing secret has a value and is granted; the file is then \
                         rewritten",
@@ -161,21 +165,21 @@ fn held(view: &ClusterView, spec: &v1::ServiceSpec, task: &v1::Task, grant: &v1:
                     .command(command),
             ]
         }
-        HoldingState::Failed => {
-            let text = format!("{host} could not write the file: {}", holding.message);
+        FileRecordState::Failed => {
+            let text = format!("{host} could not write the file: {}", file_record.message);
             vec![
                 delivery(StepResult::No, text)
                     .next(format!("fix the cause on {host}; the worker retries with the next task")),
             ]
         }
-        HoldingState::Erased => {
-            let text = format!("{host} has erased v{version}{}", remark(holding));
+        FileRecordState::Erased => {
+            let text = format!("{host} has erased v{version}{}", remark(file_record));
             vec![delivery(StepResult::No, text).next(
                 "the lease has expired or the task has stopped; the secret is delivered again when a task \
                  starts on a connected worker",
             )]
         }
-        HoldingState::Pending | HoldingState::Unspecified => vec![
+        FileRecordState::Pending | FileRecordState::Unspecified => vec![
             delivery(StepResult::NotYet, format!("v{version} was sent to {host}, which has not confirmed it yet"))
                 .command(format!("wardroom node inspect {} --pretty", task.node_id)),
         ],
@@ -184,7 +188,7 @@ fn held(view: &ClusterView, spec: &v1::ServiceSpec, task: &v1::Task, grant: &v1:
 
 /// Whether the template at the target has inserted a value that the task no longer has.
 fn has_lost_input(view: &ClusterView, task: &v1::Task, target: &str) -> bool {
-    let mut insertions = secrets::insertions_of(view, task).filter_map(v1::Holding::insertion);
+    let mut insertions = secrets::insertions_of(view, task).filter_map(v1::FileRecord::insertion);
     insertions.any(|it| it.template == target && task.files.iter().all(|file| file.target != it.input))
 }
 
@@ -203,16 +207,16 @@ fn file(view: &ClusterView, spec: &v1::ServiceSpec, task: &v1::Task, grant: &v1:
     Link::yes(Step::File, place)
 }
 
-fn digest(task: &v1::Task, holding: &v1::Holding, host: &str) -> Link {
-    let since = holding.since_ms;
-    if holding.proven {
+fn digest(task: &v1::Task, file_record: &v1::FileRecord, host: &str) -> Link {
+    let since = file_record.since_ms;
+    if file_record.verified {
         return Link::yes(Step::Digest, "the file matches the stored value").short("verified").since(since);
     }
-    if holding.told {
+    if file_record.told {
         let text = "a Docker Swarm does not send receipts; the container is running, so it has the file";
         return Link::new(Step::Digest, StepResult::Open, text).short("present").since(since);
     }
-    let text = format!("the file on {host} does not match the stored value{}", remark(holding));
+    let text = format!("the file on {host} does not match the stored value{}", remark(file_record));
     let drain = format!("wardroom node update --availability drain {}", task.node_id);
     Link::new(Step::Digest, StepResult::No, text)
         .next(format!("do not trust {host}: drain it ({drain}) and investigate"))
@@ -221,22 +225,22 @@ fn digest(task: &v1::Task, holding: &v1::Holding, host: &str) -> Link {
 }
 
 /// Checks whether the program has read the file, which delivery alone does not show.
-fn read(view: &ClusterView, task: &v1::Task, spec: &v1::ServiceSpec, holding: &v1::Holding) -> Link {
-    let version = holding.version;
+fn read(view: &ClusterView, task: &v1::Task, spec: &v1::ServiceSpec, file_record: &v1::FileRecord) -> Link {
+    let version = file_record.version;
     let reader = match spec.executor() {
         Executor::Files => "a program on the host",
         _ => "its program",
     };
     let open = |text: String| Link::new(Step::Read, StepResult::Open, text);
-    match holding.reading() {
+    match file_record.reading() {
         Reading::Read => {
-            let short = format!("read {}", time::clock(holding.read_at_ms));
-            Link::yes(Step::Read, format!("{reader} has read v{version}")).short(short).since(holding.read_at_ms)
+            let short = format!("read {}", time::clock(file_record.read_at_ms));
+            Link::yes(Step::Read, format!("{reader} has read v{version}")).short(short).since(file_record.read_at_ms)
         }
         Reading::Watched => {
-            let is_copy = |read: &&v1::Holding| {
-                let is_inserted = read.insertion().is_some_and(|insertion| insertion.input == holding.target);
-                is_inserted && read.secret_id == holding.secret_id && read.version == version
+            let is_copy = |read: &&v1::FileRecord| {
+                let is_inserted = read.insertion().is_some_and(|insertion| insertion.input == file_record.target);
+                is_inserted && read.secret_id == file_record.secret_id && read.version == version
             };
             if let Some(read) = reads::used(view, task).into_iter().find(is_copy) {
                 let text = format!("{reader} has read v{version} in the template {}", read.file_target());
@@ -244,10 +248,10 @@ fn read(view: &ClusterView, task: &v1::Task, spec: &v1::ServiceSpec, holding: &v
                 return Link::yes(Step::Read, text).short(short).since(read.read_at_ms);
             }
             let text = format!("{reader} has not read v{version}");
-            let last = reads::version_in_use(view, task, &holding.target);
-            match last.filter(|last| last.secret_id == holding.secret_id) {
+            let last = reads::version_in_use(view, task, &file_record.target);
+            match last.filter(|last| last.secret_id == file_record.secret_id) {
                 Some(last) => {
-                    let command = reads::renewal(spec, &holding.secret_name);
+                    let command = reads::renewal(spec, &file_record.secret_name);
                     let next = format!("restart the program to load v{version}: {command}");
                     open(format!("{text} and still uses v{}", last.version)).next(next).command(command)
                 }
@@ -258,8 +262,8 @@ fn read(view: &ClusterView, task: &v1::Task, spec: &v1::ServiceSpec, holding: &v
     }
 }
 
-fn remark(holding: &v1::Holding) -> String {
-    if holding.message.is_empty() { String::new() } else { format!(" ({})", holding.message) }
+fn remark(file_record: &v1::FileRecord) -> String {
+    if file_record.message.is_empty() { String::new() } else { format!(" ({})", file_record.message) }
 }
 
 /// `running`

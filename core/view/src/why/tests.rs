@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{self, HoldingState, NodeState, Reading, RotationPhase, TaskState, VersionState};
+use wardroom_api::v1::{self, FileRecordState, NodeState, Reading, RotationPhase, TaskState, VersionState};
 
 use super::*;
 
@@ -50,18 +50,18 @@ fn whole() -> ClusterView {
         ..v1::Task::default()
     };
     view.tasks.insert("t".into(), task);
-    let holding = v1::Holding {
+    let file_record = v1::FileRecord {
         node_id: "n".into(),
         task_id: "t".into(),
         secret_id: "s".into(),
         version: 1,
         target: "pw".into(),
-        state: HoldingState::Present.into(),
+        state: FileRecordState::Present.into(),
         since_ms: 42,
-        proven: true,
-        ..v1::Holding::default()
+        verified: true,
+        ..v1::FileRecord::default()
     };
-    view.holdings.insert(holding.id(), holding);
+    view.file_records.insert(file_record.id(), file_record);
     view
 }
 
@@ -89,8 +89,8 @@ fn task(view: &mut ClusterView) -> &mut v1::Task {
     view.tasks.get_mut("t").unwrap()
 }
 
-fn holding(view: &mut ClusterView) -> &mut v1::Holding {
-    view.holdings.get_mut("n/t/s/1/pw").unwrap()
+fn file_record(view: &mut ClusterView) -> &mut v1::FileRecord {
+    view.file_records.get_mut("n/t/s/1/pw").unwrap()
 }
 
 #[test]
@@ -124,14 +124,14 @@ fn a_delivered_file_may_be_unread() {
         (link.holds, link.text, link.since_ms)
     };
     let mut view = whole();
-    holding(&mut view).set_reading(Reading::Watched);
+    file_record(&mut view).set_reading(Reading::Watched);
     let unread = (StepResult::Open, "its program has not read v1".to_owned(), 0);
     assert_eq!(last(&view), unread);
-    let before = v1::Holding { version: 9, reading: Reading::Read.into(), ..holding(&mut view).clone() };
-    view.holdings.insert(before.id(), before);
+    let before = v1::FileRecord { version: 9, reading: Reading::Read.into(), ..file_record(&mut view).clone() };
+    view.file_records.insert(before.id(), before);
     assert_eq!(last(&view).1, "its program has not read v1 and still uses v9");
-    holding(&mut view).set_reading(Reading::Read);
-    holding(&mut view).read_at_ms = 77;
+    file_record(&mut view).set_reading(Reading::Read);
+    file_record(&mut view).read_at_ms = 77;
     assert_eq!(last(&view), (StepResult::Yes, "its program has read v1".to_owned(), 77));
 }
 
@@ -225,18 +225,18 @@ fn a_single_task_can_be_checked() {
 
 #[test]
 fn the_check_stops_at_the_workers_report() {
-    let (step, holds, text, _) = broken(|view| view.holdings.clear());
+    let (step, holds, text, _) = broken(|view| view.file_records.clear());
     assert_eq!((step, holds), (Step::Delivery, StepResult::NotYet));
     assert_eq!(text, "v1 not yet sent to host");
-    let (_, holds, _, _) = broken(|view| holding(view).set_state(HoldingState::Pending));
+    let (_, holds, _, _) = broken(|view| file_record(view).set_state(FileRecordState::Pending));
     assert_eq!(holds, StepResult::NotYet);
     let (step, holds, text, _) = broken(|view| {
-        holding(view).set_state(HoldingState::Failed);
-        holding(view).message = "no space left".into();
+        file_record(view).set_state(FileRecordState::Failed);
+        file_record(view).message = "no space left".into();
     });
     assert_eq!((step, holds), (Step::Delivery, StepResult::No));
     assert_eq!(text, "host could not write the file: no space left");
-    let (step, _, text, next) = broken(|view| holding(view).proven = false);
+    let (step, _, text, next) = broken(|view| file_record(view).verified = false);
     assert_eq!(step, Step::Digest);
     assert_eq!(text, "the file on host does not match the stored value");
     assert!(next.contains("node update --availability drain n)"), "{next}");
@@ -255,7 +255,7 @@ fn failed_steps_come_before_waiting_ones() {
         ..view.tasks["t"].clone()
     };
     view.tasks.insert("a".into(), waiting);
-    holding(&mut view).proven = false;
+    file_record(&mut view).verified = false;
     let why = why(&view, "w", "s", None);
     assert_eq!(why.tasks.len(), 2);
     let (chain, link) = why.first_problem().unwrap();
@@ -281,9 +281,9 @@ fn a_service_of_a_synced_swarm_that_lacks_the_secret_is_told_how_to_get_it() {
         Some(v1::RunSpec { executor: v1::Executor::Swarm.into(), ..v1::RunSpec::default() });
     let services = vec![v1::SwarmService { name: "shop_app".into(), ..v1::SwarmService::default() }];
     let swarm = Some(v1::SwarmCopy { service: "web".into(), services, ..v1::SwarmCopy::default() });
-    let mut copy = v1::Holding { secret_id: "third".into(), ..v1::Holding::default() };
+    let mut copy = v1::FileRecord { secret_id: "third".into(), ..v1::FileRecord::default() };
     copy.copy.get_or_insert_default().swarm = swarm;
-    view.open_copies.insert(copy.id(), copy);
+    view.unconfirmed_copies.insert(copy.id(), copy);
 
     let command = |secret| why_in_swarm(&view, "shop_app", secret).unwrap().first_problem().unwrap().1.command.clone();
     assert_eq!(command("s"), "docker service update --secret-add pw shop_app");

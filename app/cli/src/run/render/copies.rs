@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
-use wardroom_api::v1::{self, HoldingState, Kind, VersionState};
+use wardroom_api::v1::{self, FileRecordState, Kind, VersionState};
 use wardroom_api::{Backoff, Client, ClusterView};
 use wardroom_commands::arguments::RenderedFile;
 use wardroom_view::secrets;
@@ -75,9 +75,9 @@ enum Stage {
 /// Secrets are only needed to tell which copies wait for a command.
 fn live_view(client: &Client, with_command: &[PathBuf]) -> LiveView {
     if with_command.is_empty() {
-        LiveView::new(client, &[Kind::Task, Kind::Holding])
+        LiveView::new(client, &[Kind::Task, Kind::FileRecord])
     } else {
-        LiveView::new(client, &[Kind::Task, Kind::Holding, Kind::Secret])
+        LiveView::new(client, &[Kind::Task, Kind::FileRecord, Kind::Secret])
     }
 }
 
@@ -146,9 +146,9 @@ impl<'a> RenderedCopies<'a> {
         // After the contents, because a file is pending from the moment at which it has new ones.
         let waits = self.with_command.iter().any(|file| is_pending(file) || stage == Stage::Running && !file.exists());
         let erased = self.outdated.iter().filter(|copy| copy.is_revoked || !waits);
-        let holdings: Vec<String> = erased.map(|copy| copy.id.clone()).collect();
-        if !holdings.is_empty()
-            && let Ok(answer) = self.client.call(v1::ConfirmErasureRequest { holdings }).await
+        let file_records: Vec<String> = erased.map(|copy| copy.id.clone()).collect();
+        if !file_records.is_empty()
+            && let Ok(answer) = self.client.call(v1::ConfirmErasureRequest { file_records }).await
         {
             self.index = answer.index;
         }
@@ -157,20 +157,20 @@ impl<'a> RenderedCopies<'a> {
 
 /// The copies in these files whose task no longer has their version. That includes earlier runs.
 fn outdated(view: &ClusterView, node_id: &str, paths: &str) -> Vec<OutdatedCopy> {
-    let is_revoked = |copy: &v1::Holding| {
+    let is_revoked = |copy: &v1::FileRecord| {
         let mut versions = view.secrets.get(&copy.secret_id).into_iter().flat_map(|secret| &secret.versions);
         let version = versions.find(|version| version.number == copy.version);
         version.is_none_or(|version| matches!(version.state(), VersionState::Revoked | VersionState::Destroyed))
     };
-    let is_here = |copy: &v1::Holding| {
+    let is_here = |copy: &v1::FileRecord| {
         copy.node_id == node_id && copy.copy.as_ref().is_some_and(|copy| copy.rendered_files == paths)
     };
-    let is_in_task = |copy: &v1::Holding| {
-        let mut files = view.tasks.get(&copy.task_id).into_iter().flat_map(|task| secrets::holdings_of(view, task));
+    let is_in_task = |copy: &v1::FileRecord| {
+        let mut files = view.tasks.get(&copy.task_id).into_iter().flat_map(|task| secrets::file_records_of(view, task));
         files.any(|file| {
-            file.secret_id == copy.secret_id && file.version == copy.version && file.state() != HoldingState::Erased
+            file.secret_id == copy.secret_id && file.version == copy.version && file.state() != FileRecordState::Erased
         })
     };
-    let copies = view.open_copies.iter().filter(|(_, copy)| is_here(copy) && !is_in_task(copy));
+    let copies = view.unconfirmed_copies.iter().filter(|(_, copy)| is_here(copy) && !is_in_task(copy));
     copies.map(|(id, copy)| OutdatedCopy { id: id.clone(), is_revoked: is_revoked(copy) }).collect()
 }

@@ -80,15 +80,15 @@ impl Records {
         let kept = self.cluster.audit_kept;
         let first = self.newest.first().filter(|_| kept > 0)?;
         let limit = format!("the cluster keeps the newest {kept} records, plus {kept} earlier changes by operators");
-        let remedy = "to keep all records, use `wardroom audit forward`";
+        let fix = "to keep all records, use `wardroom audit forward`";
         if first.sequence == 1 {
-            return Some(format!("records: complete since the cluster was created; {limit}; {remedy}"));
+            return Some(format!("records: complete since the cluster was created; {limit}; {fix}"));
         }
         let earlier = self.earlier.first().map_or_else(String::new, |oldest| {
             format!(", plus {} since {}", count(self.earlier.len(), "earlier change"), time::rfc3339(oldest.at_ms))
         });
         let since = time::rfc3339(first.at_ms);
-        Some(format!("records: complete since {since}{earlier}; older records were deleted, because {limit}; {remedy}"))
+        Some(format!("records: complete since {since}{earlier}; older records were deleted, because {limit}; {fix}"))
     }
 }
 

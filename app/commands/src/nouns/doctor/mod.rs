@@ -40,7 +40,7 @@ const WRITES: usize = 15;
 const SELF_TEST_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// What the daemon of this machine and the selected cluster answer.
-struct MachineFacts {
+struct MachineInfo {
     target: ClusterEndpoint,
     socket: PathBuf,
     daemon: Result<v1::InfoResponse, CallError>,
@@ -59,7 +59,7 @@ enum StatusError {
 }
 
 pub async fn run(selection: &Selection, output: &Output) -> Result<(), Report> {
-    let facts = MachineFacts::get(selection).await?;
+    let facts = MachineInfo::get(selection).await?;
     let folder = facts.state_dir();
     let engine = LocalEngine::from_environment().info().await;
     let engine = engine.map(|info| info.as_ref().map(EngineInfo::from_json));
@@ -94,7 +94,7 @@ pub async fn run(selection: &Selection, output: &Output) -> Result<(), Report> {
     Ok(())
 }
 
-impl MachineFacts {
+impl MachineInfo {
     async fn get(selection: &Selection) -> Result<Self, Report> {
         // Without a home folder there is no local cluster to choose, as in a unit or under cron.
         let target = ClusterEndpoint::choose(selection, &endpoint::environment)

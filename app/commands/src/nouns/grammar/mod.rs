@@ -1,6 +1,6 @@
 //! Builds the command line parser from the argument types and the command tables of all nouns.
 
-mod habits;
+mod foreign_syntax;
 mod overview;
 mod refusal;
 mod suggest;
@@ -310,7 +310,7 @@ pub fn change(matches: &ArgMatches) -> Option<&'static Command> {
 }
 
 #[cfg(test)]
-mod habits_tests;
+mod foreign_syntax_tests;
 #[cfg(test)]
 pub mod mentioned_tests;
 #[cfg(test)]

@@ -12,7 +12,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use wardroom_report::{Report, sanitize};
 use wardroom_spec::did_you_mean;
 
-use super::habits::{ANOTHER_ARGUMENT, HABITS};
+use super::foreign_syntax::{ANOTHER_ARGUMENT, FOREIGN_SYNTAX};
 use super::suggest::{self, find_command};
 use super::table::COMMANDS;
 use super::translate::{Shape, shape};
@@ -154,7 +154,7 @@ fn surplus_argument(node: &clap::Command, shape: &Shape, word: &str) -> Report {
     if let Some(long) = node.get_opts().find(accepts).and_then(Arg::get_long) {
         return report.hint(format!("use --{long} {word}"));
     }
-    let mut rows = HABITS.iter().filter(|habit| habit.typed == ANOTHER_ARGUMENT && habit.place.includes(path));
+    let mut rows = FOREIGN_SYNTAX.iter().filter(|habit| habit.typed == ANOTHER_ARGUMENT && habit.place.includes(path));
     if let Some(hint) = rows.find_map(|habit| suggest::hint(path, habit.meaning)) {
         return report.hint(hint);
     }

@@ -5,7 +5,7 @@ use std::ffi::OsString;
 
 use wardroom_spec::did_you_mean::is_asked_for;
 
-use super::habits::{HABITS, Meaning};
+use super::foreign_syntax::{FOREIGN_SYNTAX, Meaning};
 use super::mentioned_tests::check;
 use super::suggest::find_command;
 use super::{COMMANDS, parser, translate, with_next_step, without_wrong_tips};
@@ -97,7 +97,7 @@ fn the_rule_for_suggestions_knows_every_command_that_destroys() {
 
 #[test]
 fn only_a_habit_that_destroys_points_to_a_command_that_does() {
-    for habit in HABITS {
+    for habit in FOREIGN_SYNTAX {
         let Meaning::See(targets) = habit.meaning else { continue };
         let destroys = |target: &&str| match find_command(target) {
             Some(command) => command.destroys,

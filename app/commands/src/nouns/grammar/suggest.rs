@@ -3,7 +3,7 @@
 use wardroom_report::{Report, sanitize};
 use wardroom_spec::did_you_mean;
 
-use super::habits::{HABITS, Habit, Meaning, Place};
+use super::foreign_syntax::{FOREIGN_SYNTAX, ForeignSyntax, Meaning, Place};
 use super::table::{COMMANDS, NOUNS};
 use crate::command::Command;
 
@@ -25,14 +25,15 @@ pub(super) fn noun_of(word: &str) -> Option<&'static str> {
 
 /// Whether the word is a verb of any noun, or a habit of every noun.
 pub(super) fn is_verb(word: &str) -> bool {
-    let is_listed = |habit: &Habit| matches!(habit.place, Place::AnyNoun) && habit.spellings().any(|it| it == word);
-    !word.is_empty() && (!with_verb(word).is_empty() || HABITS.iter().any(is_listed))
+    let is_listed =
+        |habit: &ForeignSyntax| matches!(habit.place, Place::AnyNoun) && habit.spellings().any(|it| it == word);
+    !word.is_empty() && (!with_verb(word).is_empty() || FOREIGN_SYNTAX.iter().any(is_listed))
 }
 
 /// The commands with this verb, or with the one that it stands for. Those of secrets and services come first.
 pub fn with_verb(verb: &str) -> Vec<&'static Command> {
     let mut verbs = vec![verb];
-    for habit in HABITS.iter().filter(|habit| habit.spellings().any(|typed| typed == verb)) {
+    for habit in FOREIGN_SYNTAX.iter().filter(|habit| habit.spellings().any(|typed| typed == verb)) {
         if let (Place::AnyNoun, Meaning::Same(own)) = (habit.place, habit.meaning) {
             verbs.push(own);
         }
@@ -143,10 +144,11 @@ fn mistyped(node: &clap::Command, path: &str, word: &str) -> Option<String> {
     if !similar.is_empty() {
         return question(&similar);
     }
-    let habits = || HABITS.iter().filter(|habit| habit.place.includes(path));
-    let spellings = habits().flat_map(Habit::spellings).filter(|typed| typed.starts_with(char::is_lowercase));
+    let foreign_syntax = || FOREIGN_SYNTAX.iter().filter(|habit| habit.place.includes(path));
+    let spellings =
+        foreign_syntax().flat_map(ForeignSyntax::spellings).filter(|typed| typed.starts_with(char::is_lowercase));
     let typed = did_you_mean::typo(word, spellings)?;
-    habits().filter(|habit| habit.spellings().any(|it| it == typed)).find_map(|habit| match habit.meaning {
+    foreign_syntax().filter(|habit| habit.spellings().any(|it| it == typed)).find_map(|habit| match habit.meaning {
         Meaning::Same(own) => node.find_subcommand(own).and_then(|_| question(&[own])),
         meaning => hint(path, meaning),
     })

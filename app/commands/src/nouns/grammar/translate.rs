@@ -9,7 +9,7 @@ use std::ffi::OsString;
 use clap::{Arg, ArgAction};
 use wardroom_report::Report;
 
-use super::habits::{HABITS, Habit, Meaning, Place, VALUE_FROM_INPUT, WITH_VALUE};
+use super::foreign_syntax::{FOREIGN_SYNTAX, ForeignSyntax, Meaning, Place, VALUE_FROM_INPUT, WITH_VALUE};
 use super::suggest::{self, NEXT_LINE, does_not_have, find_command, is_verb, missing_noun, noun_of, uses};
 use crate::command::{Changes, Command, Review};
 
@@ -166,7 +166,7 @@ impl<'a> Line<'a> {
             }
         }
         let two_words = format!("{word} {next}");
-        for habit in self.habits() {
+        for habit in self.foreign_syntax() {
             let Some(typed) = habit.spellings().find(|typed| *typed == word || *typed == two_words) else { continue };
             if let Meaning::Like(noun) = habit.meaning {
                 self.foreign.get_or_insert(typed);
@@ -276,12 +276,14 @@ impl<'a> Line<'a> {
         Flow::Continue
     }
 
-    fn habits(&self) -> Vec<&'static Habit> {
-        HABITS.iter().filter(|habit| habit.place.includes(&self.path)).collect()
+    fn foreign_syntax(&self) -> Vec<&'static ForeignSyntax> {
+        FOREIGN_SYNTAX.iter().filter(|habit| habit.place.includes(&self.path)).collect()
     }
 
     fn option_habit(&self, name: &str) -> Option<(&'static str, Meaning)> {
-        self.habits().iter().find_map(|habit| Some((habit.spellings().find(|typed| *typed == name)?, habit.meaning)))
+        self.foreign_syntax()
+            .iter()
+            .find_map(|habit| Some((habit.spellings().find(|typed| *typed == name)?, habit.meaning)))
     }
 
     /// Applies the habit of an option. `value` is the value that was attached to the option.
@@ -382,7 +384,9 @@ fn is_object(word: &str) -> bool {
 }
 
 fn starts_a_habit(word: &str) -> bool {
-    HABITS.iter().any(|habit| matches!(habit.place, Place::Start) && habit.spellings().any(|typed| typed == word))
+    FOREIGN_SYNTAX
+        .iter()
+        .any(|habit| matches!(habit.place, Place::Start) && habit.spellings().any(|typed| typed == word))
 }
 
 fn only_reads(command: &Command) -> bool {

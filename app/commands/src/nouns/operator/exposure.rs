@@ -44,7 +44,7 @@ impl KnownValue {
         }
     }
 
-    fn remedy(&self) -> String {
+    fn fix(&self) -> String {
         match (self.next(), wardroom_view::sources::followed(&self.secret)) {
             (Some(_), Some(follow)) => format!("gets a new value from {}", follow.from),
             (Some(_), None) => "gets a generated value".to_owned(),
@@ -82,7 +82,7 @@ fn table(name: &str, known: &[KnownValue]) -> Table {
     let mut table = Table::new(&["SECRET", "VERSION", "WHY", "ROTATION"]);
     for value in known {
         let why = format!("{name} {}", value.knowledge.words());
-        table.row([&value.secret.name, &format!("v{}", value.secret.current), &why, &value.remedy()]);
+        table.row([&value.secret.name, &format!("v{}", value.secret.current), &why, &value.fix()]);
     }
     table
 }
@@ -124,7 +124,7 @@ async fn rotate(name: &str, known: &[KnownValue], automatic: &[String], session:
     let mut plan = Plan::new(format!("Rotate the values that {name} could read"), "rotate them", name);
     for value in known {
         let action = if value.next().is_some() { PlanAction::Swap } else { PlanAction::Keep };
-        plan.step(action, &value.secret.name, value.remedy());
+        plan.step(action, &value.secret.name, value.fix());
     }
     plan.warn(format!("the values that {name} knows are kept for rollback until you prune them"));
     plan.listing = Some(table(name, known).into());

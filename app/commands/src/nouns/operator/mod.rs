@@ -248,7 +248,7 @@ async fn add_with_certificate(add: &OperatorAdd, occasion: Occasion<'_>, session
         role: add.role.into(),
         csr_pem: request.csr_pem.clone(),
         team: add.team.clone().unwrap_or_default(),
-        life_ms: add.expiry.map_or(0, duration::millis),
+        lifetime_ms: add.expiry.map_or(0, duration::millis),
         renews: occasion.is_renewal(),
         ..Default::default()
     };

@@ -126,11 +126,11 @@ pub fn renew(known: &v1::Operator, renew: &OperatorRenew, now_ms: i64) -> Plan {
     let mut plan = Plan::new(format!("New {what} for {name}"), "renew it", &renew.reference);
     let jobs = if is_runner { ", and running jobs lose their secrets" } else { "" };
     plan.step(PlanAction::Cut, format!("the current {what}"), format!("stops working immediately{jobs}"));
-    let (_, before_ms) = members::operator_life(known);
+    let (_, before_ms) = members::operator_lifetime(known);
     let mut expiry = "to be sent to the operator".to_owned();
     if before_ms > 0 {
-        let life_ms = renew.expiry.map_or(before_ms.abs_diff(known.created_at_ms), duration::millis);
-        let after_ms = now_ms.saturating_add_unsigned(life_ms);
+        let lifetime_ms = renew.expiry.map_or(before_ms.abs_diff(known.created_at_ms), duration::millis);
+        let after_ms = now_ms.saturating_add_unsigned(lifetime_ms);
         expiry = format!("expires {} UTC (was {})", time::date(after_ms), time::date(before_ms));
         if renew.expiry.is_none() && after_ms < now_ms + SOON_MS {
             plan.warn(format!("it will expire again {}; specify a longer validity", time::relative(now_ms, after_ms)));

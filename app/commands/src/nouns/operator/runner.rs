@@ -31,7 +31,7 @@ pub(super) async fn add_runner(add: &OperatorAdd, occasion: Occasion<'_>, sessio
     let message = v1::AddOperatorRequest {
         name: add.name.clone(),
         role: add.role.into(),
-        life_ms: add.ttl.map_or(0, duration::millis),
+        lifetime_ms: add.ttl.map_or(0, duration::millis),
         renews: occasion.is_renewal(),
         secrets: secrets.clone(),
         team: add.team.clone().unwrap_or_default(),

@@ -125,13 +125,13 @@ fn table(rotations: &[v1::Rotation], now_ms: i64, is_swarm: bool) -> Table {
             0 => "-".to_owned(),
             from => format!("v{from}"),
         };
-        let Count { tasks, proven, .. } = rotations::count(rotation);
+        let Count { tasks, verified, .. } = rotations::count(rotation);
         table.row([
             crate::tasks::short(&rotation.id),
             &rotation.secret_name,
             &format!("{from} -> v{}", rotation.to),
             &verdict::rotation::phase(rotation),
-            &format!("{proven}/{tasks}"),
+            &format!("{verified}/{tasks}"),
             &time::ago(rotation.started_at_ms, now_ms),
             rotation.cause().word(),
             &rotation.actor,
@@ -185,7 +185,7 @@ fn plan(rotation: &v1::Rotation, action: RotationAction) -> Plan {
     }
     for service in &rotation.services {
         let all = count(service.tasks, "task");
-        let done = service.proven;
+        let done = service.verified;
         let (effect, detail) = match action {
             RotationAction::Cancel => (PlanAction::Swap, format!("{done} of {all} will return to v{from}")),
             RotationAction::Pause => (PlanAction::Keep, format!("{done} of {all} have v{to}; the others will wait")),
@@ -232,7 +232,7 @@ mod tests {
             cause: v1::RotationCause::Age.into(),
             actor: "leader".into(),
             started_at_ms: 1_000,
-            services: vec![v1::RotationProgress { tasks: 4, proven: 1, ..v1::RotationProgress::default() }],
+            services: vec![v1::RotationProgress { tasks: 4, verified: 1, ..v1::RotationProgress::default() }],
             ..v1::Rotation::default()
         };
         assert_eq!(

@@ -11,64 +11,64 @@ use crate::output::{Table, natural_order};
 use crate::{object, time};
 
 /// Sorts the rows of one secret by node, task, version and target.
-pub fn sorted(mut holdings: Vec<v1::Holding>, view: &ClusterView) -> Vec<v1::Holding> {
-    holdings.sort_by(|a, b| {
+pub fn sorted(mut file_records: Vec<v1::FileRecord>, view: &ClusterView) -> Vec<v1::FileRecord> {
+    file_records.sort_by(|a, b| {
         natural_order(copies::hostname(view, a), copies::hostname(view, b))
             .then_with(|| natural_order(&a.task_name, &b.task_name))
             .then_with(|| a.task_id.cmp(&b.task_id))
             .then_with(|| a.version.cmp(&b.version))
             .then_with(|| a.target.cmp(&b.target))
     });
-    holdings
+    file_records
 }
 
 /// The rows as a list of objects: `node` is a hostname, `since` and `read_at` are RFC 3339, `state` is present, erased,
 /// failed or pending. `read` is null if the worker cannot detect reads.
-pub fn json(secret: &v1::Secret, holdings: &[v1::Holding], view: &ClusterView) -> Value {
-    holdings
+pub fn json(secret: &v1::Secret, file_records: &[v1::FileRecord], view: &ClusterView) -> Value {
+    file_records
         .iter()
-        .map(|holding| {
-            object!(holding =>
-                node: copies::hostname(view, holding),
+        .map(|file_record| {
+            object!(file_record =>
+                node: copies::hostname(view, file_record),
                 node_id,
-                task: task(holding),
+                task: task(file_record),
                 task_id,
                 secret: secret.name,
                 secret_id: secret.id,
                 version,
-                version_name: version_name(secret, holding.version),
-                target: target(holding),
-                state: holding.state().word(),
-                since: time::rfc3339(holding.since_ms),
-                proven, owed, message, never_confirmed,
-                place: copies::place(view, holding),
-                swarm: swarm::copy_of(holding).map(swarm_json),
-                read: is_read(holding),
-                read_at: is_read(holding).filter(|read| *read).map(|_| time::rfc3339(holding.read_at_ms)),
+                version_name: version_name(secret, file_record.version),
+                target: target(file_record),
+                state: file_record.state().word(),
+                since: time::rfc3339(file_record.since_ms),
+                verified, erasure_pending, message, never_confirmed,
+                place: copies::place(view, file_record),
+                swarm: swarm::copy_of(file_record).map(swarm_json),
+                read: is_read(file_record),
+                read_at: is_read(file_record).filter(|read| *read).map(|_| time::rfc3339(file_record.read_at_ms)),
             )
         })
         .collect()
 }
 
-pub fn table(holdings: &[v1::Holding], view: &ClusterView, now_ms: i64) -> Table {
+pub fn table(file_records: &[v1::FileRecord], view: &ClusterView, now_ms: i64) -> Table {
     let mut table = Table::new(&["NODE", "TASK", "VERSION", "TARGET", "STATE", "SINCE", "RECEIPT", "READ"]);
-    for holding in holdings {
-        if let Some(copy) = swarm::copy_of(holding) {
-            let (version, since) = (format!("v{}", holding.version), time::ago(holding.since_ms, now_ms));
-            for SwarmRow { holder, state, note } in swarm_rows(holding, copy) {
+    for file_record in file_records {
+        if let Some(copy) = swarm::copy_of(file_record) {
+            let (version, since) = (format!("v{}", file_record.version), time::ago(file_record.since_ms, now_ms));
+            for SwarmRow { holder, state, note } in swarm_rows(file_record, copy) {
                 table.row([DOCKER_SWARM, &holder, &version, &copy.names.join(", "), state, &since, &note, ""]);
             }
             continue;
         }
         table.row([
-            copies::hostname(view, holding),
-            task(holding),
-            &format!("v{}", holding.version),
-            target(holding),
-            state(holding),
-            &time::ago(holding.since_ms, now_ms),
-            &receipt(holding),
-            &read(holding, now_ms),
+            copies::hostname(view, file_record),
+            task(file_record),
+            &format!("v{}", file_record.version),
+            target(file_record),
+            state(file_record),
+            &time::ago(file_record.since_ms, now_ms),
+            &receipt(file_record),
+            &read(file_record, now_ms),
         ]);
     }
     table
@@ -87,7 +87,7 @@ struct SwarmRow {
     note: String,
 }
 
-fn swarm_rows(holding: &v1::Holding, copy: &v1::SwarmCopy) -> Vec<SwarmRow> {
+fn swarm_rows(file_record: &v1::FileRecord, copy: &v1::SwarmCopy) -> Vec<SwarmRow> {
     let row = |holder: &str, state, note: String| SwarmRow { holder: holder.to_owned(), state, note };
     let state = if copy.revoked { "revoked" } else { "synced" };
     let mut rows = Vec::new();
@@ -96,7 +96,7 @@ fn swarm_rows(holding: &v1::Holding, copy: &v1::SwarmCopy) -> Vec<SwarmRow> {
     } else if !copy.names.is_empty() {
         rows.push(row(Receipt::SWARM_STORE, state, "not verified".to_owned()));
     }
-    for user in swarm::users([holding]) {
+    for user in swarm::users([file_record]) {
         let problem = if user.service.problem.is_empty() { "not verified" } else { &user.service.problem };
         rows.push(row(&user.service.name, state, format!("{}; {problem}", user.tasks())));
     }
@@ -108,51 +108,51 @@ fn swarm_rows(holding: &v1::Holding, copy: &v1::SwarmCopy) -> Vec<SwarmRow> {
 }
 
 /// The file's name in its task, or the paths into which it was rendered.
-fn target(holding: &v1::Holding) -> &str {
-    match &holding.copy {
-        Some(copy) if copies::is_rendered(holding) => &copy.rendered_files,
-        _ => holding.file_target(),
+fn target(file_record: &v1::FileRecord) -> &str {
+    match &file_record.copy {
+        Some(copy) if copies::is_rendered(file_record) => &copy.rendered_files,
+        _ => file_record.file_target(),
     }
 }
 
-fn state(holding: &v1::Holding) -> &'static str {
-    if copies::is_rendered(holding) {
+fn state(file_record: &v1::FileRecord) -> &'static str {
+    if copies::is_rendered(file_record) {
         "rendered"
-    } else if holding.never_confirmed {
+    } else if file_record.never_confirmed {
         "lost"
     } else {
-        holding.state().word()
+        file_record.state().word()
     }
 }
 
 /// The receipt of the worker. Only a confirmed digest counts as proof.
-fn receipt(holding: &v1::Holding) -> String {
-    if let Some(copy) = holding.copy.as_ref().filter(|_| !copies::is_rendered(holding)) {
+fn receipt(file_record: &v1::FileRecord) -> String {
+    if let Some(copy) = file_record.copy.as_ref().filter(|_| !copies::is_rendered(file_record)) {
         return format!("erasure never confirmed ({})", copy.place);
     }
-    if holding.insertion().is_some() && wardroom_view::secrets::is_proof(holding) {
+    if file_record.insertion().is_some() && wardroom_view::secrets::is_proof(file_record) {
         return "inserted by its template".to_owned();
     }
-    let word = match v1::HoldingState::try_from(holding.state) {
-        _ if holding.owed => "erasure not confirmed",
-        _ if holding.never_confirmed => "none: no worker has this copy",
-        Ok(v1::HoldingState::Present) if holding.proven => "digest matches",
-        Ok(v1::HoldingState::Present) if holding.told => "none: the container is running",
-        Ok(v1::HoldingState::Present) => "digest does not match",
-        Ok(v1::HoldingState::Erased) => "erasure confirmed",
-        Ok(v1::HoldingState::Pending) => "none yet",
+    let word = match v1::FileRecordState::try_from(file_record.state) {
+        _ if file_record.erasure_pending => "erasure not confirmed",
+        _ if file_record.never_confirmed => "none: no worker has this copy",
+        Ok(v1::FileRecordState::Present) if file_record.verified => "digest matches",
+        Ok(v1::FileRecordState::Present) if file_record.told => "none: the container is running",
+        Ok(v1::FileRecordState::Present) => "digest does not match",
+        Ok(v1::FileRecordState::Erased) => "erasure confirmed",
+        Ok(v1::FileRecordState::Pending) => "none yet",
         _ => "",
     };
-    match (word.is_empty(), holding.message.is_empty()) {
+    match (word.is_empty(), file_record.message.is_empty()) {
         (_, true) => word.to_owned(),
-        (true, false) => holding.message.clone(),
-        (false, false) => format!("{word} ({})", holding.message),
+        (true, false) => file_record.message.clone(),
+        (false, false) => format!("{word} ({})", file_record.message),
     }
 }
 
 /// Whether the task's own program has read the file; `None` if the worker cannot detect reads.
-fn is_read(holding: &v1::Holding) -> Option<bool> {
-    match holding.reading() {
+fn is_read(file_record: &v1::FileRecord) -> Option<bool> {
+    match file_record.reading() {
         v1::Reading::Unknown => None,
         v1::Reading::Watched => Some(false),
         v1::Reading::Read => Some(true),
@@ -160,17 +160,17 @@ fn is_read(holding: &v1::Holding) -> Option<bool> {
 }
 
 /// When the file was read. "Not read" applies only to existing files, because erased ones can no longer be read.
-fn read(holding: &v1::Holding, now_ms: i64) -> String {
-    match is_read(holding) {
-        Some(true) => time::ago(holding.read_at_ms, now_ms),
-        _ if holding.state() != v1::HoldingState::Present => String::new(),
+fn read(file_record: &v1::FileRecord, now_ms: i64) -> String {
+    match is_read(file_record) {
+        Some(true) => time::ago(file_record.read_at_ms, now_ms),
+        _ if file_record.state() != v1::FileRecordState::Present => String::new(),
         Some(false) => "not read".to_owned(),
         None => "unknown".to_owned(),
     }
 }
 
-pub fn task(holding: &v1::Holding) -> &str {
-    if holding.task_name.is_empty() { &holding.task_id } else { &holding.task_name }
+pub fn task(file_record: &v1::FileRecord) -> &str {
+    if file_record.task_name.is_empty() { &file_record.task_id } else { &file_record.task_name }
 }
 
 fn version_name(secret: &v1::Secret, number: u32) -> &str {
@@ -178,8 +178,8 @@ fn version_name(secret: &v1::Secret, number: u32) -> &str {
 }
 
 /// `web.1 on worker-1` for each holding, sorted and without duplicates.
-pub fn places<'a>(holdings: impl Iterator<Item = &'a v1::Holding>, view: &ClusterView) -> Vec<String> {
-    copies::places(view, holdings)
+pub fn places<'a>(file_records: impl Iterator<Item = &'a v1::FileRecord>, view: &ClusterView) -> Vec<String> {
+    copies::places(view, file_records)
 }
 
 #[cfg(test)]
@@ -203,8 +203,8 @@ mod tests {
         }
     }
 
-    fn holding(node: &str, task: &str, version: u32, state: v1::HoldingState) -> v1::Holding {
-        v1::Holding {
+    fn file_record(node: &str, task: &str, version: u32, state: v1::FileRecordState) -> v1::FileRecord {
+        v1::FileRecord {
             node_id: node.into(),
             task_id: format!("id-{task}"),
             task_name: task.into(),
@@ -213,8 +213,8 @@ mod tests {
             target: "db_password".into(),
             state: state as i32,
             since_ms: 1_767_323_045_595,
-            proven: state == v1::HoldingState::Present,
-            ..v1::Holding::default()
+            verified: state == v1::FileRecordState::Present,
+            ..v1::FileRecord::default()
         }
     }
 
@@ -224,7 +224,7 @@ mod tests {
 
     #[test]
     fn the_json_contains_hostnames_and_rfc_3339_times() {
-        let list = json(&secret(), &[holding("n1", "web.1", 2, v1::HoldingState::Present)], &workers());
+        let list = json(&secret(), &[file_record("n1", "web.1", 2, v1::FileRecordState::Present)], &workers());
         let row = &list.as_array().unwrap()[0];
         assert_eq!(row["node"], "worker-1");
         assert_eq!(row["node_id"], "n1");
@@ -246,10 +246,10 @@ mod tests {
     fn rows_are_sorted_by_node_task_version_and_target() {
         let rows = sorted(
             vec![
-                holding("n2", "web.2", 1, v1::HoldingState::Present),
-                holding("n1", "web.10", 1, v1::HoldingState::Present),
-                holding("n1", "web.9", 2, v1::HoldingState::Present),
-                holding("n1", "web.9", 1, v1::HoldingState::Erased),
+                file_record("n2", "web.2", 1, v1::FileRecordState::Present),
+                file_record("n1", "web.10", 1, v1::FileRecordState::Present),
+                file_record("n1", "web.9", 2, v1::FileRecordState::Present),
+                file_record("n1", "web.9", 1, v1::FileRecordState::Erased),
             ],
             &workers(),
         );
@@ -259,68 +259,70 @@ mod tests {
 
     #[test]
     fn only_a_matching_digest_is_a_proof() {
-        let mut present = holding("n1", "web.1", 1, v1::HoldingState::Present);
+        let mut present = file_record("n1", "web.1", 1, v1::FileRecordState::Present);
         assert_eq!(receipt(&present), "digest matches");
-        present.proven = false;
+        present.verified = false;
         assert_eq!(receipt(&present), "digest does not match");
-        present.owed = true;
+        present.erasure_pending = true;
         assert_eq!(receipt(&present), "erasure not confirmed");
-        let failed =
-            v1::Holding { message: "no space left".into(), ..holding("n1", "web.1", 1, v1::HoldingState::Failed) };
+        let failed = v1::FileRecord {
+            message: "no space left".into(),
+            ..file_record("n1", "web.1", 1, v1::FileRecordState::Failed)
+        };
         assert_eq!(receipt(&failed), "no space left");
-        assert_eq!(receipt(&holding("n1", "web.1", 1, v1::HoldingState::Erased)), "erasure confirmed");
+        assert_eq!(receipt(&file_record("n1", "web.1", 1, v1::FileRecordState::Erased)), "erasure confirmed");
     }
 
     #[test]
     fn delivered_and_read_are_separate_states() {
-        let mut holding = holding("n1", "web.1", 2, v1::HoldingState::Present);
-        let printed = |holding: &v1::Holding| {
-            let json = json(&secret(), std::slice::from_ref(holding), &workers());
-            (read(holding, 1_767_323_050_595), json[0]["read"].clone(), json[0]["read_at"].clone())
+        let mut file_record = file_record("n1", "web.1", 2, v1::FileRecordState::Present);
+        let printed = |file_record: &v1::FileRecord| {
+            let json = json(&secret(), std::slice::from_ref(file_record), &workers());
+            (read(file_record, 1_767_323_050_595), json[0]["read"].clone(), json[0]["read_at"].clone())
         };
-        assert_eq!(printed(&holding), ("unknown".into(), Value::Null, Value::Null));
-        holding.reading = v1::Reading::Watched as i32;
-        assert_eq!(printed(&holding), ("not read".into(), json!(false), Value::Null));
-        holding.reading = v1::Reading::Read as i32;
-        holding.read_at_ms = 1_767_323_045_595;
-        assert_eq!(printed(&holding), ("5 seconds ago".into(), json!(true), json!("2026-01-02T03:04:05.595Z")));
-        assert_eq!(receipt(&holding), "digest matches");
+        assert_eq!(printed(&file_record), ("unknown".into(), Value::Null, Value::Null));
+        file_record.reading = v1::Reading::Watched as i32;
+        assert_eq!(printed(&file_record), ("not read".into(), json!(false), Value::Null));
+        file_record.reading = v1::Reading::Read as i32;
+        file_record.read_at_ms = 1_767_323_045_595;
+        assert_eq!(printed(&file_record), ("5 seconds ago".into(), json!(true), json!("2026-01-02T03:04:05.595Z")));
+        assert_eq!(receipt(&file_record), "digest matches");
     }
 
     #[test]
     fn a_removed_node_is_shown_by_its_id() {
-        let list = json(&secret(), &[holding("n9", "web.1", 1, v1::HoldingState::Erased)], &workers());
+        let list = json(&secret(), &[file_record("n9", "web.1", 1, v1::FileRecordState::Erased)], &workers());
         assert_eq!(list[0]["node"], "n9");
     }
 
     #[test]
-    fn only_tasks_with_a_matching_digest_have_proved_a_version() {
+    fn only_tasks_with_a_matching_digest_have_verified_a_version() {
         let mut view = workers();
-        for (node, task, state, proven) in [
-            ("n1", "web.1", v1::HoldingState::Present, true),
-            ("n2", "web.2", v1::HoldingState::Present, false),
-            ("n2", "web.3", v1::HoldingState::Pending, false),
-            ("n1", "web.0", v1::HoldingState::Erased, false),
+        for (node, task, state, verified) in [
+            ("n1", "web.1", v1::FileRecordState::Present, true),
+            ("n2", "web.2", v1::FileRecordState::Present, false),
+            ("n2", "web.3", v1::FileRecordState::Pending, false),
+            ("n1", "web.0", v1::FileRecordState::Erased, false),
         ] {
-            let holding = v1::Holding { proven, ..holding(node, task, 2, state) };
-            view.holdings.insert(holding.id(), holding);
+            let file_record = v1::FileRecord { verified, ..file_record(node, task, 2, state) };
+            view.file_records.insert(file_record.id(), file_record);
         }
         let proof = Proof::of_version(&view, "s1", 2);
-        assert_eq!(proof.proven, ["web.1 on worker-1"]);
+        assert_eq!(proof.verified, ["web.1 on worker-1"]);
         assert_eq!(proof.waiting, ["web.2 on worker-2", "web.3 on worker-2"]);
-        assert_eq!(proof.proven_text(), "verified in 1 task on worker-1");
+        assert_eq!(proof.verified_text(), "verified in 1 task on worker-1");
         assert_eq!(proof.waiting_text(), "waiting for web.2 on worker-2, web.3 on worker-2");
-        assert_eq!(Proof::of_version(&view, "other", 2).proven_text(), "no task uses it");
+        assert_eq!(Proof::of_version(&view, "other", 2).verified_text(), "no task uses it");
     }
 
     #[test]
     fn a_task_on_a_node_that_is_down_still_uses_its_secret() {
         let mut view = workers();
         view.nodes.get_mut("n1").unwrap().set_state(v1::NodeState::Down);
-        let holding = holding("n1", "web.1", 1, v1::HoldingState::Present);
-        view.holdings.insert(holding.id(), holding);
+        let file_record = file_record("n1", "web.1", 1, v1::FileRecordState::Present);
+        view.file_records.insert(file_record.id(), file_record);
         let proof = Proof::of_version(&view, "s1", 2);
         assert_eq!(proof.unreachable, ["web.1 on worker-1"]);
-        assert_eq!(proof.proven_text(), "no task has received it yet");
+        assert_eq!(proof.verified_text(), "no task has received it yet");
     }
 }

@@ -1,15 +1,15 @@
 //! `wardroom secret`: lists and shows secrets. The changes have their own files; `update` and `prune` are in
-//! `policy`, and `write-off` is in `open_copies`.
+//! `policy`, and `write-off` is in `unconfirmed_copies`.
 
 pub(crate) mod create;
 pub mod exposure;
 pub(crate) mod holders;
-pub mod open_copies;
 pub mod policy;
 pub mod remove;
 pub mod requests;
 pub mod revoke;
 pub mod rotate;
+pub mod unconfirmed_copies;
 
 use clap::Args;
 use clap::Subcommand;
@@ -30,12 +30,12 @@ use crate::command::{Command, command};
 use crate::filter::Filters;
 use crate::nouns::secret::create::SecretCreate;
 use crate::nouns::secret::exposure::SecretExposure;
-use crate::nouns::secret::open_copies::SecretWriteOff;
 use crate::nouns::secret::policy::SecretPrune;
 use crate::nouns::secret::policy::SecretUpdate;
 use crate::nouns::secret::revoke::SecretRevoke;
 use crate::nouns::secret::rotate::SecretRollback;
 use crate::nouns::secret::rotate::SecretRotate;
+use crate::nouns::secret::unconfirmed_copies::SecretWriteOff;
 use crate::output::{Output, PrintedPages, Table, natural_order};
 use crate::session::id_prefix::SelectedObject;
 use crate::session::{Pages, Session};
@@ -91,7 +91,7 @@ pub async fn dispatch(command: &Secret, session: &mut Session) -> Result<(), Rep
         Secret::Rollback(it) => rotate::roll_back(&it.name, it, session).await,
         Secret::Exposure(it) => exposure::run(it, session).await,
         Secret::Revoke(it) => revoke::run(it, session).await,
-        Secret::WriteOff(it) => open_copies::write_off(it, session).await,
+        Secret::WriteOff(it) => unconfirmed_copies::write_off(it, session).await,
         Secret::Prune(it) => policy::prune(it, session).await,
         Secret::Versions(it) => versions(&it.name, session).await,
         Secret::Holders(it) => holders(&it.name, session).await,
@@ -171,7 +171,7 @@ const FILTERS: &[&str] = &["id", "name", "label", "state"];
 pub async fn list(list: &List, session: &mut Session) -> Result<(), Report> {
     let filters = Filters::parse(&list.filters, FILTERS)?;
     let states = if filters.has("state") {
-        let kinds = [Kind::Secret, Kind::Service, Kind::Rotation, Kind::Holding];
+        let kinds = [Kind::Secret, Kind::Service, Kind::Rotation, Kind::FileRecord];
         States::of(&session.summary(&kinds).await?, time::now_ms())
     } else {
         States::default()
@@ -328,7 +328,7 @@ fn version_json(version: &v1::Version) -> Value {
 }
 
 pub async fn holders(reference: &str, session: &mut Session) -> Result<(), Report> {
-    let (secret, holdings) = match session.look_up::<v1::Secret>(reference).await {
+    let (secret, file_records) = match session.look_up::<v1::Secret>(reference).await {
         Ok(secret) => {
             let request = v1::ListRequest { secret: secret.id.clone(), ..Default::default() };
             (secret, session.list(request).await?.1)
@@ -343,7 +343,7 @@ pub async fn holders(reference: &str, session: &mut Session) -> Result<(), Repor
     for machine in Copies::of(&nodes, &secret.id, 0).machines {
         session.output.warn(&format!("the secret may also be in {}", machine.place));
     }
-    let rows = holders::sorted(holdings, &nodes);
+    let rows = holders::sorted(file_records, &nodes);
     let stored = secret.versions.iter().filter(|version| wardroom_view::secrets::is_stored_by_docker(version));
     let stored: Vec<String> = stored.map(|version| format!("v{}", version.number)).collect();
     if !secret.driver.is_empty() {
@@ -358,11 +358,14 @@ pub async fn holders(reference: &str, session: &mut Session) -> Result<(), Repor
 }
 
 /// The copies of a removed secret with this name whose erasure is not confirmed. `None` if there are none.
-async fn held_after_removal(name: &str, session: &Session) -> Result<Option<(v1::Secret, Vec<v1::Holding>)>, Report> {
-    let mut holdings: Vec<v1::Holding> = session.list(v1::ListRequest::default()).await?.1;
-    holdings.retain(|holding| holding.secret_name.eq_ignore_ascii_case(name));
-    let secret = holdings.first().map(|first| v1::Secret { name: first.secret_name.clone(), ..Default::default() });
-    Ok(secret.map(|secret| (secret, holdings)))
+async fn held_after_removal(
+    name: &str,
+    session: &Session,
+) -> Result<Option<(v1::Secret, Vec<v1::FileRecord>)>, Report> {
+    let mut file_records: Vec<v1::FileRecord> = session.list(v1::ListRequest::default()).await?.1;
+    file_records.retain(|file_record| file_record.secret_name.eq_ignore_ascii_case(name));
+    let secret = file_records.first().map(|first| v1::Secret { name: first.secret_name.clone(), ..Default::default() });
+    Ok(secret.map(|secret| (secret, file_records)))
 }
 
 #[cfg(test)]

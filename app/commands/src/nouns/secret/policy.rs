@@ -265,8 +265,8 @@ pub async fn update(update: &SecretUpdate, session: &mut Session) -> Result<(), 
 
 /// A worker that is down keeps its files under the lease that it knows.
 async fn warn_of_unreachable_holders(secret_id: &str, session: &mut Session) -> Result<(), Report> {
-    let view = session.view(&[Kind::Node, Kind::Holding]).await?;
-    let is_down = |file: &&v1::Holding| view.nodes.get(&file.node_id).is_some_and(wardroom_view::members::is_down);
+    let view = session.view(&[Kind::Node, Kind::FileRecord]).await?;
+    let is_down = |file: &&v1::FileRecord| view.nodes.get(&file.node_id).is_some_and(wardroom_view::members::is_down);
     let places = holders::places(Copies::of(&view, secret_id, 0).awaited.into_iter().filter(is_down), &view);
     if !places.is_empty() {
         let places = copies::list(&places);

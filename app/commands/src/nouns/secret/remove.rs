@@ -9,7 +9,7 @@ use wardroom_view::copies::{self, Copies};
 use wardroom_view::format::{count, service_name};
 use wardroom_view::{backups, credentials, time};
 
-use super::open_copies::{self, RemovedSecret};
+use super::unconfirmed_copies::{self, RemovedSecret};
 use super::whole_secret;
 use crate::batch;
 use crate::output::{Ask, Plan};
@@ -17,7 +17,7 @@ use crate::session::{Calls, Session};
 
 /// The objects that [`add_to_plan`] needs.
 pub const PLAN_KINDS: &[Kind] =
-    &[Kind::Cluster, Kind::Monitoring, Kind::Service, Kind::Task, Kind::Node, Kind::Holding];
+    &[Kind::Cluster, Kind::Monitoring, Kind::Service, Kind::Task, Kind::Node, Kind::FileRecord];
 
 pub async fn run(references: &[String], session: &mut Session) -> Result<(), Report> {
     let mut removed = Vec::new();
@@ -44,7 +44,7 @@ pub async fn run(references: &[String], session: &mut Session) -> Result<(), Rep
         Ok(Some(secret.id))
     })
     .await;
-    let left = open_copies::check_removed(removed, session).await;
+    let left = unconfirmed_copies::check_removed(removed, session).await;
     batch::combine_errors(outcome.err().into_iter().chain(left.err()).collect())
 }
 
@@ -65,7 +65,7 @@ pub async fn plan(secret: &v1::Secret, session: &Session) -> Result<Plan, Report
         if !left.is_empty() {
             plan.warn(format!("its erasure is not confirmed: {}", copies::list(&left)));
         }
-        let mut in_swarm = copies::swarm::users(view.open_copies.of(&secret.id));
+        let mut in_swarm = copies::swarm::users(view.unconfirmed_copies.of(&secret.id));
         if let Some(user) = in_swarm.find(|user| user.service.tasks > 0 && !user.copy.revoked) {
             let service = &user.service.name;
             let command = format!("wardroom secret write-off {}", secret.name);

@@ -10,10 +10,10 @@ pub use wardroom_view::sources::followed;
 
 use crate::nouns::secret::create::RotationSchedule;
 use crate::nouns::secret::create::SecretCreate;
-use crate::nouns::secret::open_copies::SecretWriteOff;
 use crate::nouns::secret::policy::SecretPrune;
 use crate::nouns::secret::policy::SecretUpdate;
 use crate::nouns::secret::rotate::SecretRotate;
+use crate::nouns::secret::unconfirmed_copies::SecretWriteOff;
 use crate::time::End;
 
 /// The request without the value.

@@ -12,7 +12,7 @@ use wardroom_view::plan_text::{self, Rotated};
 
 use super::exposure::report_erased;
 use super::note_past;
-use super::open_copies;
+use super::unconfirmed_copies;
 use crate::arguments::Source;
 use crate::follow;
 use crate::input::{config_data, secret_value};
@@ -102,7 +102,7 @@ pub async fn run(arguments: &SecretRotate, session: &mut Session) -> Result<(), 
         let text = format!("{name}: the value in {from} has not changed");
         session.output.done(&text);
         if arguments.erase_old {
-            open_copies::check_earlier_values(&secret.id, &text, session).await?;
+            unconfirmed_copies::check_earlier_values(&secret.id, &text, session).await?;
             session.output.note("nothing was erased; if the current value has leaked, change it at its source first");
         }
         return session.output.line_or_json(&text, &json!({ "version": 0, "index": answer.index }));
@@ -187,7 +187,7 @@ fn document(response: &v1::RotateSecretResponse, rotation: &v1::Rotation, proof:
     document["version_name"] = json!(response.version_name);
     document["rotation_id"] = json!(response.rotation_id);
     document["index"] = json!(response.index);
-    document["proven"] = json!(proof.proven);
+    document["proven"] = json!(proof.verified);
     document["waiting"] = json!(proof.waiting);
     document["unreachable"] = json!(proof.unreachable);
     document

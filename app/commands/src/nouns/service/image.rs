@@ -33,7 +33,7 @@ pub struct ImageOptions {
 }
 
 /// The login for the new image or the service's current one, if `--with-registry-auth` is set.
-pub async fn login(
+pub async fn credentials(
     options: &ImageOptions,
     service: &str,
     session: &Session,
@@ -47,17 +47,22 @@ pub async fn login(
         let spec = session.service(service).await?.spec.unwrap_or_default();
         spec.run.unwrap_or_default().image
     };
-    registry_login(&image, &endpoint::environment)
+    registry_credentials(&image, &endpoint::environment)
 }
 
 /// Adds the digest that the registry has for the image now. If the registry does not answer, the service keeps the
 /// digest of its `current` image, so that the failure replaces no tasks.
-pub async fn resolve(run: &mut v1::RunSpec, current: &str, login: Option<&v1::Confidential>, session: &mut Session) {
+pub async fn resolve(
+    run: &mut v1::RunSpec,
+    current: &str,
+    credentials: Option<&v1::Confidential>,
+    session: &mut Session,
+) {
     if run.executor() != Executor::Container || run.image.is_empty() {
         return;
     }
     let engine = LocalEngine::from_environment();
-    match registry::resolve(&engine, &run.image, login.map(|login| login.bytes.as_slice())).await {
+    match registry::resolve(&engine, &run.image, credentials.map(|credentials| credentials.bytes.as_slice())).await {
         Ok(Some(image)) => run.image = image,
         Ok(None) => {}
         Err(reason) => {
@@ -111,7 +116,7 @@ const HUB: &str = "https://index.docker.io/v1/";
 
 /// The login to the registry of `image`, in the engine's format. `None` if there is none, which is enough for public
 /// images.
-pub fn registry_login(image: &str, variable: Variable<'_>) -> Result<Option<Confidential>, Report> {
+pub fn registry_credentials(image: &str, variable: Variable<'_>) -> Result<Option<Confidential>, Report> {
     let Some(path) = file(variable) else {
         return Ok(None);
     };
@@ -130,11 +135,11 @@ pub fn registry_login(image: &str, variable: Variable<'_>) -> Result<Option<Conf
     let config = ClientConfig::deserialize(config).unwrap_or_default();
     let own_helper = config.cred_helpers.as_ref().and_then(|helpers| helpers.get(server));
     let helper = own_helper.or(config.creds_store.as_ref());
-    let login = match helper {
+    let credentials = match helper {
         Some(helper) => run_helper(helper, server)?,
         None => config.auths.and_then(|auths| stored_login(&auths, server)),
     };
-    Ok(login.map(|login| Confidential::new(login.to_string().into_bytes())))
+    Ok(credentials.map(|credentials| Confidential::new(credentials.to_string().into_bytes())))
 }
 
 fn file(variable: Variable<'_>) -> Option<PathBuf> {
@@ -201,12 +206,12 @@ fn run_helper(helper: &str, server: &str) -> Result<Option<Value>, Report> {
     }
     let HelperLogin { username, secret } =
         serde_json::from_slice(&output.stdout).map_err(|_| failed("its response is not valid JSON".to_owned()))?;
-    let login = if username.as_deref() == Some("<token>") {
+    let credentials = if username.as_deref() == Some("<token>") {
         json!({ "identitytoken": secret, "serveraddress": server })
     } else {
         json!({ "username": username, "password": secret, "serveraddress": server })
     };
-    Ok(Some(login))
+    Ok(Some(credentials))
 }
 
 #[cfg(test)]
@@ -271,14 +276,14 @@ mod registry_auth_tests {
         let here = folder.path().as_os_str().to_owned();
         let variable = |name: &str| (name == "DOCKER_CONFIG").then(|| here.clone());
         let found = |image: &str| {
-            let login = registry_login(image, &variable).unwrap()?;
-            Some(serde_json::from_slice::<Value>(&login.bytes).unwrap())
+            let credentials = registry_credentials(image, &variable).unwrap()?;
+            Some(serde_json::from_slice::<Value>(&credentials.bytes).unwrap())
         };
         let ada = found("127.0.0.1:5000/web").unwrap();
         assert_eq!((&ada["username"], &ada["password"]), (&json!("ada"), &json!("pw:x")));
         assert_eq!(found("r.example/web").unwrap()["identitytoken"], "t");
         assert!(found("other.example/web").is_none());
-        let missing = registry_login("h.example/web", &variable).err().unwrap();
+        let missing = registry_credentials("h.example/web", &variable).err().unwrap();
         assert!(missing.message.contains("docker-credential-mock"), "{missing}");
     }
 }

@@ -107,7 +107,7 @@ pub struct ReplicaStatus {
 pub type StatusByService = BTreeMap<String, ReplicaStatus>;
 
 async fn running(session: &Session) -> Result<StatusByService, Report> {
-    let kinds = [Kind::Service, Kind::Task, Kind::Holding, Kind::Node, Kind::Rotation];
+    let kinds = [Kind::Service, Kind::Task, Kind::FileRecord, Kind::Node, Kind::Rotation];
     let view = session.view(&kinds).await?;
     let tasks = service_status::tasks_by_service(&view);
     let status = |service: &v1::Service| {

@@ -184,18 +184,20 @@ pub async fn create(create: &ServiceCreate, session: &mut Session) -> Result<(),
     let warnings = problems.warnings();
     warnings.for_each(|warning| session.output.note(&warning));
     run.env = parse_options::last_of_each([in_files, std::mem::take(&mut run.env)].concat());
-    let login = options.with_registry_auth.then(|| image::registry_login(&run.image, &endpoint::environment));
-    let login = login.transpose()?.flatten();
+    let credentials =
+        options.with_registry_auth.then(|| image::registry_credentials(&run.image, &endpoint::environment));
+    let credentials = credentials.transpose()?.flatten();
     let calls = Calls::of(&v1::CreateServiceRequest { spec: Some(spec.clone()), ..Default::default() });
     if !session.approve(Ask::Never, calls, creation_plan(&spec, create.name.is_some(), session)).await? {
         return Ok(());
     }
     let run = spec.run.get_or_insert_default();
     if !options.no_resolve_image {
-        image::resolve(run, "", login.as_ref(), session).await;
+        image::resolve(run, "", credentials.as_ref(), session).await;
     }
     session.note_granted(&spec.grants).await;
-    let message = v1::CreateServiceRequest { registry_login: login, spec: Some(spec), ..Default::default() };
+    let message =
+        v1::CreateServiceRequest { registry_credentials: credentials, spec: Some(spec), ..Default::default() };
     let response = session.call(message).await?;
     session.output.line_before_end(&response.id)?;
     let change = ServiceChange { service_id: response.id.clone(), index: response.index, before: None };

@@ -25,7 +25,7 @@ pub async fn update_with_retry(
     session: &Session,
     reference: &str,
     plan: impl Fn(&v1::Service, &[GrantEdit]) -> Plan,
-    login: Option<v1::Confidential>,
+    credentials: Option<v1::Confidential>,
     change: impl Fn(&v1::ServiceSpec) -> Result<v1::ServiceSpec, Report>,
 ) -> Result<Option<ServiceChange>, Report> {
     let mut service = session.service(reference).await?;
@@ -36,7 +36,9 @@ pub async fn update_with_retry(
             reference: service.id.clone(),
             spec: Some(spec.clone()),
             expected: Some(service.version_index),
-            registry_login: login.as_ref().map(|login| v1::Confidential::new(login.bytes.clone())),
+            registry_credentials: credentials
+                .as_ref()
+                .map(|credentials| v1::Confidential::new(credentials.bytes.clone())),
             ..Default::default()
         };
         let grants = grant_edits(&service, &spec);

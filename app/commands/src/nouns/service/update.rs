@@ -90,14 +90,14 @@ pub async fn update(update: &ServiceUpdate, session: &mut Session) -> Result<(),
         removed.push(session.secret(reference).await?);
     }
     let options = &update.changes.image;
-    let login = image::login(options, &update.reference, session).await?;
+    let credentials = image::credentials(options, &update.reference, session).await?;
     let mut named = v1::RunSpec {
         executor: v1::Executor::Container.into(),
         image: options.image.clone().unwrap_or_default(),
         ..v1::RunSpec::default()
     };
     if !options.no_resolve_image {
-        image::resolve(&mut named, "", login.as_ref(), session).await;
+        image::resolve(&mut named, "", credentials.as_ref(), session).await;
     }
     let notes = RefCell::new(Vec::new());
     let change = |spec: &v1::ServiceSpec| {
@@ -111,7 +111,7 @@ pub async fn update(update: &ServiceUpdate, session: &mut Session) -> Result<(),
     };
     // Boxed, because a session and a spec would take too much of the stack.
     let plan = |service: &v1::Service, edits: &[GrantEdit]| update_plan(update, service_name(service), edits);
-    let change = Box::pin(update_with_retry(session, &update.reference, plan, login, change)).await?;
+    let change = Box::pin(update_with_retry(session, &update.reference, plan, credentials, change)).await?;
     notes.take().iter().for_each(|note| session.output.note(note));
     let Some(change) = change else { return Ok(()) };
     session.output.line_before_end(&update.reference)?;

@@ -107,25 +107,25 @@ pub async fn run(import: &SourceImport, session: &mut Session) -> Result<(), Rep
         }
     }
     let present: Vec<String> = secrets.into_iter().map(|secret| secret.name).collect();
-    let is_there = |name: &str| present.iter().any(|existing| existing.eq_ignore_ascii_case(name));
+    let exists = |name: &str| present.iter().any(|existing| existing.eq_ignore_ascii_case(name));
     let mut table = Table::new(&["SECRET", "FROM", "STATE"]);
     let mut plan = Plan::new(format!("Import from {}", import.from), "import it", &import.from);
     for (name, from) in &found {
         let (action, state) =
-            if is_there(name) { (PlanAction::Keep, "exists already") } else { (PlanAction::Create, "new") };
+            if exists(name) { (PlanAction::Keep, "exists already") } else { (PlanAction::Create, "new") };
         table.row([name.as_str(), from, state]);
-        plan.step(action, name, if is_there(name) { state.to_owned() } else { format!("synced from {from}") });
+        plan.step(action, name, if exists(name) { state.to_owned() } else { format!("synced from {from}") });
     }
     for (place, reason) in &unread {
         table.row(["-", place, reason]);
     }
     plan.listing = Some(table.into());
     if !session.approve_plan(Ask::Always, plan).await? {
-        let new = found.keys().map(String::as_str).filter(|name| !is_there(name));
+        let new = found.keys().map(String::as_str).filter(|name| !exists(name));
         missed.extend(session.check_new_secrets(new).await.err());
         return batch::combine_errors(missed);
     }
-    for (name, from) in found.iter().filter(|(name, _)| !is_there(name)) {
+    for (name, from) in found.iter().filter(|(name, _)| !exists(name)) {
         match create(name, from, import, session).await {
             Ok(index) => session.output.line_or_json(name, &json!({ "name": name, "from": from, "index": index }))?,
             Err(report) => missed.push(report),

@@ -1,8 +1,8 @@
 //! `wardroom source`: manages the external stores, databases and CAs that secrets take their values from. The login is
 //! stored as a secret whose name begins with [`SOURCE`]. It is tested before it is stored.
 
+mod credentials;
 pub mod import;
-mod login;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -265,7 +265,7 @@ pub async fn add(add: &SourceAdd, session: &mut Session) -> Result<(), Report> {
     if files.into_iter().flatten().any(|file| session.is_typed_later(file)) {
         return approve_addition(name, present.as_ref(), session).await.map(drop);
     }
-    let definition = login::definition(add, &session.input)?;
+    let definition = credentials::definition(add, &session.input)?;
     if !approve_addition(name, present.as_ref(), session).await? {
         return Ok(());
     }

@@ -53,8 +53,8 @@ pub async fn run(deploy: &StackDeploy, session: &mut Session) -> Result<(), Repo
                 run.image.clone_from(image);
                 continue;
             }
-            let login = login(&written, deploy.with_registry_auth)?;
-            image::resolve(run, current, login.as_ref(), session).await;
+            let credentials = credentials(&written, deploy.with_registry_auth)?;
+            image::resolve(run, current, credentials.as_ref(), session).await;
             known.insert(written, run.image.clone());
         }
     }
@@ -69,7 +69,7 @@ pub async fn run(deploy: &StackDeploy, session: &mut Session) -> Result<(), Repo
     }
     // The logins are read here, too, so that one that cannot be read stops the deployment before its first step.
     for run in stack.services.iter().filter_map(|service| service.value.run.as_ref()).filter(|_| !resolves) {
-        login(&run.image, deploy.with_registry_auth)?;
+        credentials(&run.image, deploy.with_registry_auth)?;
     }
     let Checked { comparisons, is_complete } = check(&stack, &steps, &values, &secrets, session).await?;
     let mut work = Deployment {
@@ -204,8 +204,8 @@ impl Deployment<'_> {
         Report { message, ..report }.hint("fix the cause and deploy again; completed steps are not repeated")
     }
 
-    fn login(&self, spec: &v1::ServiceSpec) -> Result<Option<v1::Confidential>, Report> {
-        login(spec.run.as_ref().map_or("", |run| &run.image), self.with_login)
+    fn credentials(&self, spec: &v1::ServiceSpec) -> Result<Option<v1::Confidential>, Report> {
+        credentials(spec.run.as_ref().map_or("", |run| &run.image), self.with_login)
     }
 
     /// Waits unless `detach` is set, and prints the JSON document.
@@ -322,7 +322,7 @@ impl Deployment<'_> {
             }
             Step::RemoveSecret(name) => {
                 let removed = remove::secret(session.secret(name).await?, session).await?;
-                let left = crate::nouns::secret::open_copies::check_removed(vec![removed], session).await;
+                let left = crate::nouns::secret::unconfirmed_copies::check_removed(vec![removed], session).await;
                 self.unfinished.extend(left.err());
                 self.done.push(CompletedStep::of("secret removed", name));
                 Ok(())
@@ -402,7 +402,7 @@ impl Deployment<'_> {
         session.output.line_before_end(&format!("Creating service {}", spec.name))?;
         let message = v1::CreateServiceRequest {
             spec: Some(spec.clone()),
-            registry_login: self.login(spec)?,
+            registry_credentials: self.credentials(spec)?,
             ..Default::default()
         };
         let response = session.call(message).await.map_err(failed("create service", &spec.name))?;
@@ -423,8 +423,10 @@ impl Deployment<'_> {
     ) -> Result<CompletedStep, Report> {
         let spec = &self.stack.services[index].value;
         session.output.line_before_end(&format!("Updating service {} (id: {id})", spec.name))?;
-        let message =
-            v1::UpdateServiceRequest { registry_login: self.login(spec)?, ..update_request(spec, id, expected) };
+        let message = v1::UpdateServiceRequest {
+            registry_credentials: self.credentials(spec)?,
+            ..update_request(spec, id, expected)
+        };
         let response = session.call(message).await.map_err(failed("update service", &spec.name))?;
         Ok(CompletedStep { id: response.id, index: response.index, ..CompletedStep::of("service updated", &spec.name) })
     }
@@ -455,11 +457,11 @@ fn failed<E: Into<Report>>(what: &str, name: &str) -> impl Fn(E) -> Report {
     move |error| error.into().after(format!("failed to {what} {name}"))
 }
 
-fn login(image: &str, is_wanted: bool) -> Result<Option<v1::Confidential>, Report> {
+fn credentials(image: &str, is_wanted: bool) -> Result<Option<v1::Confidential>, Report> {
     if !is_wanted || image.is_empty() {
         return Ok(None);
     }
-    image::registry_login(image, &endpoint::environment)
+    image::registry_credentials(image, &endpoint::environment)
 }
 
 impl LabelChange {

@@ -10,7 +10,7 @@ use wardroom_view::format::{count, service_name};
 
 use super::{check_name, is_of, members};
 use crate::batch;
-use crate::nouns::secret::open_copies::{self, RemovedSecret};
+use crate::nouns::secret::unconfirmed_copies::{self, RemovedSecret};
 use crate::nouns::{secret, service};
 use crate::output::Ask;
 use crate::output::Plan;
@@ -57,7 +57,7 @@ async fn one(stack: &str, removed: &mut Vec<Value>, session: &mut Session) -> Re
         Ok(networks) => removed.extend(networks),
         Err(report) => failed.push(report),
     }
-    let left = open_copies::check_removed(removed_secrets, session).await;
+    let left = unconfirmed_copies::check_removed(removed_secrets, session).await;
     if failed.is_empty() {
         session.output.done(format!("removed stack {stack}"));
         return left;

@@ -5,7 +5,7 @@ use std::fmt::{Display, Write as _};
 use std::time::Duration;
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{Holding, HoldingState, LogStatus, ManagerStatus, NodeState};
+use wardroom_api::v1::{FileRecord, FileRecordState, LogStatus, ManagerStatus, NodeState};
 use wardroom_report::sanitize;
 use wardroom_view::attention::{About, Severity, is_shown};
 use wardroom_view::due::{self, Due, Renewal};
@@ -50,15 +50,18 @@ pub fn page(read: &ClusterStatus) -> String {
     gauge(&mut page, "services", "Services.", &[("", view.services.len())]);
     let running = view.tasks.values().filter(|task| members::is_running(view, task)).count();
     gauge(&mut page, "tasks_running", "Running tasks.", &[("", running)]);
-    let present = view.holdings.values().filter(|file| file.state() == HoldingState::Present);
-    let owed = view.holdings.values().filter(|file| file.owed).count();
-    let is_lost = |copy: &&Holding| {
+    let present = view.file_records.values().filter(|file| file.state() == FileRecordState::Present);
+    let erasure_pending = view.file_records.values().filter(|file| file.erasure_pending).count();
+    let is_lost = |copy: &&FileRecord| {
         copies::swarm::copy_of(copy).is_some_and(copies::swarm::is_out_of_reach) || !copies::is_intended(copy)
     };
-    let lost = view.open_copies.values().filter(is_lost).count()
+    let lost = view.unconfirmed_copies.values().filter(is_lost).count()
         + copies::suspect_machines(view).filter(|machine| copies::is_removed(view, machine)).count();
-    let files =
-        [("{state=\"present\"}", present.count()), ("{state=\"erasure_unproved\"}", owed), ("{state=\"lost\"}", lost)];
+    let files = [
+        ("{state=\"present\"}", present.count()),
+        ("{state=\"erasure_unproved\"}", erasure_pending),
+        ("{state=\"lost\"}", lost),
+    ];
     gauge(&mut page, "files", "Secret files in workers' memory.", &files);
     let rotations = view.rotations.values().filter(|rotation| rotations::is_running(rotation)).count();
     gauge(&mut page, "rotations_running", "Unfinished rotations.", &[("", rotations)]);

@@ -11,7 +11,7 @@ use std::fmt::Write as _;
 use clap::Args;
 use clap::Subcommand;
 use serde_json::{Value, json};
-use wardroom_api::v1::{self, HoldingState, Kind, NodeState, VersionState};
+use wardroom_api::v1::{self, FileRecordState, Kind, NodeState, VersionState};
 use wardroom_api::{Client, ClusterView, NO_LEADER};
 use wardroom_report::{Exit, Report, sanitize};
 use wardroom_spec::enum_names;
@@ -123,8 +123,8 @@ fn counts(view: &ClusterView) -> Counts {
     }
 }
 
-fn present_files(view: &ClusterView) -> impl Iterator<Item = &v1::Holding> {
-    view.holdings.values().filter(|holding| holding.state() == HoldingState::Present)
+fn present_files(view: &ClusterView) -> impl Iterator<Item = &v1::FileRecord> {
+    view.file_records.values().filter(|file_record| file_record.state() == FileRecordState::Present)
 }
 
 /// `at` is the address of the cluster.
@@ -161,12 +161,13 @@ fn page(status: &v1::StatusResponse, view: &ClusterView, findings: &[(&str, Stri
     };
     line("Secrets:", &format!("{usable} of {} have a current version{owing}", view.secret_count()));
     line("Services:", &format!("{}, {} running", view.services.len(), enum_names::count(running_tasks, "task")));
-    let is_silent = |file: &&v1::Holding| view.nodes.get(&file.node_id).is_none_or(|it| it.state() != NodeState::Ready);
-    let silent = match present_files(view).filter(is_silent).count() {
+    let is_unreachable =
+        |file: &&v1::FileRecord| view.nodes.get(&file.node_id).is_none_or(|it| it.state() != NodeState::Ready);
+    let unreachable = match present_files(view).filter(is_unreachable).count() {
         0 => String::new(),
-        silent => format!(", {silent} of them on unreachable nodes"),
+        unreachable => format!(", {unreachable} of them on unreachable nodes"),
     };
-    line("Files:", &format!("{} in workers' memory{silent}", enum_names::count(files, "file")));
+    line("Files:", &format!("{} in workers' memory{unreachable}", enum_names::count(files, "file")));
     let running = view.rotations.values().filter(|rotation| rotations::is_running(rotation));
     let rotating: Vec<String> = running.map(|rotation| rotation.secret_name.clone()).collect();
     if !rotating.is_empty() {

@@ -42,7 +42,7 @@ pub async fn run(ca: &SwarmCa, session: &mut Session) -> Result<(), Report> {
         return show(session).await;
     }
     let mut request =
-        v1::RotateRootRequest { certificate_life_ms: ca.cert_expiry.map(duration::millis), ..Default::default() };
+        v1::RotateRootRequest { certificate_lifetime_ms: ca.cert_expiry.map(duration::millis), ..Default::default() };
     let plan = Plan::for_cluster("New root certificate", "rotate its root certificate")
         .caution("an offline node gets its new certificate when it reconnects");
     if !session.approve_request(Ask::OnTerminal, &mut request, plan).await? {
@@ -97,7 +97,7 @@ fn root_json(cluster: &v1::Cluster) -> Value {
         "fingerprint": cluster.root_fingerprint,
         "certificate": cluster.root_certificate,
         "not_after": time::rfc3339(cluster.root_not_after_ms),
-        "certificate_life_ms": cluster.certificate_life_ms,
+        "certificate_life_ms": cluster.certificate_lifetime_ms,
         "retiring": cluster.retiring.iter().map(retiring).collect::<Value>(),
     })
 }

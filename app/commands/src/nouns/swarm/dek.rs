@@ -46,8 +46,8 @@ async fn show(session: &mut Session) -> Result<(), Report> {
         return session.output.json(&deks.json());
     }
     session.output.table(&deks.table(time::now_ms()))?;
-    for owed in deks.owed() {
-        session.output.note(&owed);
+    for pending in deks.pending() {
+        session.output.note(&pending);
     }
     Ok(())
 }
@@ -146,10 +146,10 @@ impl Deks<'_> {
     }
 
     /// Describes the unfinished DEK rotations, each in a sentence.
-    pub fn owed(&self) -> Vec<String> {
+    pub fn pending(&self) -> Vec<String> {
         let keys = self.cluster.keys.as_ref();
         let orders = keys.map_or(&[][..], |keys| &keys.orders);
-        orders.iter().filter_map(|order| swarm::owed(order, self.view)).collect()
+        orders.iter().filter_map(|order| swarm::pending(order, self.view)).collect()
     }
 
     pub fn json(&self) -> Value {
@@ -200,8 +200,8 @@ impl Deks<'_> {
     fn owes(&self, node: &v1::Node) -> Vec<u64> {
         let keys = self.cluster.keys.as_ref();
         let orders = keys.map_or(&[][..], |keys| &keys.orders);
-        let owed = orders.iter().filter(|order| order.owing.contains(&node.id));
-        owed.map(|order| order.number).collect()
+        let pending = orders.iter().filter(|order| order.owing.contains(&node.id));
+        pending.map(|order| order.number).collect()
     }
 
     fn order_json(&self, order: &v1::DekOrder) -> Value {

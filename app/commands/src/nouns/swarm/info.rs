@@ -16,7 +16,7 @@ use crate::time;
 enum Lock {
     Unknown,
     /// The manager is locked.
-    Locked(v1::LockFacts),
+    Locked(v1::LockStatus),
     /// The manager is unlocked.
     Unlocked(Box<v1::Cluster>),
 }
@@ -132,14 +132,14 @@ mod tests {
             role: Role::Manager.into(),
             ..v1::InfoResponse::default()
         };
-        let waits = Lock::Locked(v1::LockFacts {
+        let waits = Lock::Locked(v1::LockStatus {
             locked: true,
             managers: vec![v1::LockedManager {
                 hostname: "m1".into(),
                 unlock_key_epoch: 2,
                 ..v1::LockedManager::default()
             }],
-            ..v1::LockFacts::default()
+            ..v1::LockStatus::default()
         });
         assert_eq!(
             page(&info, &waits, 0),

@@ -78,7 +78,7 @@ pub async fn init(init: &SwarmInit, session: &mut Session) -> Result<(), Report>
         advertise: init.addresses.advertise_addr.clone().unwrap_or_default(),
         availability: init.availability.into(),
         force_new_cluster: init.force_new_cluster,
-        certificate_life_ms: init.cert_expiry.map_or(0, duration::millis),
+        certificate_lifetime_ms: init.cert_expiry.map_or(0, duration::millis),
         heartbeat_ms: init.dispatcher_heartbeat.map_or(0, duration::millis),
         task_history: init.task_history_limit.unwrap_or_default(),
         snapshot_every: init.snapshot_interval.unwrap_or_default(),

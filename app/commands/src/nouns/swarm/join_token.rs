@@ -85,7 +85,7 @@ pub fn instruction(role: &str, token: &str, address: &str) -> String {
     )
 }
 
-fn document(role: &str, token: &str, facts: &v1::JoinTokenFacts, answer: &v1::JoinTokenResponse) -> Value {
+fn document(role: &str, token: &str, facts: &v1::JoinTokenInfo, answer: &v1::JoinTokenResponse) -> Value {
     json!({
         "role": role,
         "token": token,
@@ -99,7 +99,7 @@ fn document(role: &str, token: &str, facts: &v1::JoinTokenFacts, answer: &v1::Jo
 }
 
 /// The limits of a token; `None` without any, as in Docker.
-fn limits(facts: &v1::JoinTokenFacts, now_ms: i64) -> Option<String> {
+fn limits(facts: &v1::JoinTokenInfo, now_ms: i64) -> Option<String> {
     let until = (facts.expires_at_ms != 0).then(|| {
         if facts.expires_at_ms <= now_ms {
             "has expired".to_owned()
@@ -127,11 +127,11 @@ mod tests {
 
     #[test]
     fn the_limits_of_a_token_are_described() {
-        let facts = |expires_at_ms, max_uses, uses| v1::JoinTokenFacts {
+        let facts = |expires_at_ms, max_uses, uses| v1::JoinTokenInfo {
             expires_at_ms,
             max_uses,
             uses,
-            ..v1::JoinTokenFacts::default()
+            ..v1::JoinTokenInfo::default()
         };
         assert_eq!(limits(&facts(0, 0, 9), 5), None);
         assert_eq!(limits(&facts(3_600_005, 0, 0), 5).unwrap(), "expires in about an hour");

@@ -126,7 +126,7 @@ pub fn unseen_key(cluster: &v1::Cluster) -> Option<u32> {
 }
 
 /// Describes an unfinished DEK rotation; `None` if all managers have finished it.
-pub fn owed(order: &v1::DekOrder, view: &ClusterView) -> Option<String> {
+pub fn pending(order: &v1::DekOrder, view: &ClusterView) -> Option<String> {
     if order.owing.is_empty() {
         return None;
     }
@@ -196,9 +196,9 @@ mod lock_state_tests {
         let mut order = v1::DekOrder { number: 4, owing: vec!["b".into(), "x".into()], ..v1::DekOrder::default() };
         order.set_reason(v1::DekReason::Demand);
         let managers = nodes(&[("a", "m1"), ("b", "m2"), ("c", "m3")]);
-        assert_eq!(owed(&order, &managers).unwrap(), "DEK rotation 4 (on demand) is not finished on m2, x");
+        assert_eq!(pending(&order, &managers).unwrap(), "DEK rotation 4 (on demand) is not finished on m2, x");
         order.owing.clear();
-        assert_eq!(owed(&order, &managers), None);
+        assert_eq!(pending(&order, &managers), None);
     }
 
     #[test]

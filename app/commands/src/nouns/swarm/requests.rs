@@ -10,7 +10,7 @@ use crate::nouns::swarm::update::SwarmUpdate;
 /// The request for the given options. Omitted options change nothing.
 pub fn update_request(update: &SwarmUpdate) -> Result<v1::UpdateClusterRequest, Report> {
     let request = v1::UpdateClusterRequest {
-        certificate_life_ms: update.cert_expiry.map(duration::millis),
+        certificate_lifetime_ms: update.cert_expiry.map(duration::millis),
         heartbeat_ms: update.dispatcher_heartbeat.map(duration::millis),
         task_history: update.task_history_limit,
         snapshot_every: update.snapshot_interval,
@@ -66,7 +66,7 @@ mod tests {
             ..SwarmUpdate::default()
         })
         .unwrap();
-        assert_eq!(given.certificate_life_ms, Some(3_600_000));
+        assert_eq!(given.certificate_lifetime_ms, Some(3_600_000));
         assert_eq!((given.task_history, given.heartbeat_ms), (Some(0), None));
         assert_eq!(given.autolock, None);
         let off = SwarmUpdate { autolock: Some(false), ..SwarmUpdate::default() };

@@ -73,11 +73,11 @@ pub async fn run(unlock: &SwarmUnlock, session: &mut Session) -> Result<(), Repo
 }
 
 /// The state of the managers behind the socket.
-pub async fn facts(session: &Session) -> Result<v1::LockFacts, Report> {
+pub async fn facts(session: &Session) -> Result<v1::LockStatus, Report> {
     session.call_lock(v1::GetLockRequest {}).await
 }
 
-fn check_locked(facts: &v1::LockFacts) -> Result<(), Report> {
+fn check_locked(facts: &v1::LockStatus) -> Result<(), Report> {
     if facts.locked {
         return Ok(());
     }
@@ -89,7 +89,7 @@ fn check_locked(facts: &v1::LockFacts) -> Result<(), Report> {
 }
 
 /// `manager-1, manager-2 wait for the unlock key of epoch 2 (check 0a1b2c3d)`, with one part for each key.
-pub fn waits(facts: &v1::LockFacts) -> String {
+pub fn waits(facts: &v1::LockStatus) -> String {
     let mut by_key: BTreeMap<(u32, &str), Vec<&str>> = BTreeMap::new();
     for manager in &facts.managers {
         let key = (manager.unlock_key_epoch, manager.unlock_key_check.as_str());
@@ -105,19 +105,19 @@ pub fn waits(facts: &v1::LockFacts) -> String {
     by_key.into_iter().map(part).collect::<Vec<_>>().join("; ")
 }
 
-fn prompt(facts: &v1::LockFacts) -> String {
+fn prompt(facts: &v1::LockStatus) -> String {
     if facts.shares_have == 0 {
         return "Enter unlock key: ".to_owned();
     }
     format!("{}; Enter unlock key or share: ", accepted(facts))
 }
 
-fn accepted(facts: &v1::LockFacts) -> String {
+fn accepted(facts: &v1::LockStatus) -> String {
     format!("share {} of {} accepted", facts.shares_have, facts.shares_need)
 }
 
 /// Describes what an accepted key or share has changed.
-fn progress_note(before: &v1::LockFacts, now: &v1::LockFacts) -> Option<String> {
+fn progress_note(before: &v1::LockStatus, now: &v1::LockStatus) -> Option<String> {
     if !now.locked {
         return None;
     }
@@ -133,7 +133,7 @@ fn progress_note(before: &v1::LockFacts, now: &v1::LockFacts) -> Option<String> 
 }
 
 /// The error if the input ended before all managers were unlocked.
-fn ended(facts: &v1::LockFacts, is_begun: bool, is_interactive: bool) -> Report {
+fn ended(facts: &v1::LockStatus, is_begun: bool, is_interactive: bool) -> Report {
     if !is_begun && is_interactive {
         return Report::new(Exit::Locked, "cancelled, the swarm is still locked").hint(waits(facts));
     }
@@ -154,7 +154,7 @@ const EARLIER_KEY: &str =
     "to show the key of an earlier epoch, run `wardroom swarm unlock-key --epoch N` on an unlocked manager";
 
 /// Explains why a key was refused. `facts` is the state after the refusal.
-fn refusal(error: CallError, facts: &v1::LockFacts) -> Report {
+fn refusal(error: CallError, facts: &v1::LockStatus) -> Report {
     let text = clean_lines(&error.to_string());
     match error {
         CallError::Invalid(_) => {
@@ -173,14 +173,14 @@ fn refusal(error: CallError, facts: &v1::LockFacts) -> Report {
     }
 }
 
-fn too_many(facts: &v1::LockFacts) -> String {
+fn too_many(facts: &v1::LockStatus) -> String {
     // Rounded up, so that the next attempt after this time is accepted.
     let left_ms = facts.wait_ms.saturating_add(999);
     let left = time::duration(i64::try_from(left_ms).unwrap_or(i64::MAX)).to_lowercase();
     format!("swarm could not be unlocked: too many wrong keys; try again in {left}")
 }
 
-pub fn facts_json(facts: &v1::LockFacts) -> Value {
+pub fn facts_json(facts: &v1::LockStatus) -> Value {
     let manager = |manager: &v1::LockedManager| {
         object!(manager =>
             node_id, hostname, unlock_key_epoch, unlock_key_check,
@@ -208,7 +208,7 @@ pub async fn lock(session: &mut Session) -> Result<(), Report> {
     session.output.text(&closed(&facts))
 }
 
-fn closed(facts: &v1::LockFacts) -> String {
+fn closed(facts: &v1::LockStatus) -> String {
     let waits = waits(facts);
     if waits.is_empty() {
         return "Swarm locked.\n".to_owned();

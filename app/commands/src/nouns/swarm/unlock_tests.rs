@@ -15,12 +15,12 @@ fn manager(name: &str, epoch: u32, check: &str) -> v1::LockedManager {
     }
 }
 
-fn locked() -> v1::LockFacts {
-    v1::LockFacts {
+fn locked() -> v1::LockStatus {
+    v1::LockStatus {
         locked: true,
         cluster_id: "c".into(),
         managers: vec![manager("m10", 3, "0a1b2c3d"), manager("m2", 3, "0a1b2c3d"), manager("m1", 2, "ffee0011")],
-        ..v1::LockFacts::default()
+        ..v1::LockStatus::default()
     }
 }
 
@@ -36,23 +36,23 @@ fn each_missing_unlock_key_is_named() {
 #[test]
 fn unlocking_an_unlocked_swarm_is_an_error() {
     assert!(check_locked(&locked()).is_ok());
-    let open = v1::LockFacts { locked: false, ..locked() };
+    let open = v1::LockStatus { locked: false, ..locked() };
     let report = check_locked(&open).unwrap_err();
     assert_eq!((report.message.as_str(), report.exit), ("swarm is not locked", Exit::Conflict));
-    let report = check_locked(&v1::LockFacts::default()).unwrap_err();
+    let report = check_locked(&v1::LockStatus::default()).unwrap_err();
     assert_eq!(report.message, "this node is not part of a swarm");
 }
 
 #[test]
 fn the_prompt_counts_accepted_shares() {
     assert_eq!(prompt(&locked()), "Enter unlock key: ");
-    let shared = v1::LockFacts { shares_have: 2, shares_need: 3, ..locked() };
+    let shared = v1::LockStatus { shares_have: 2, shares_need: 3, ..locked() };
     assert_eq!(prompt(&shared), "share 2 of 3 accepted; Enter unlock key or share: ");
     assert_eq!(progress_note(&locked(), &shared).unwrap(), "share 2 of 3 accepted");
     assert_eq!(progress_note(&shared, &shared).unwrap(), "this share was already accepted");
-    let left = v1::LockFacts { managers: vec![manager("m1", 2, "")], ..locked() };
+    let left = v1::LockStatus { managers: vec![manager("m1", 2, "")], ..locked() };
     assert_eq!(progress_note(&locked(), &left).unwrap(), "unlocked: m10, m2; m1 waits for the unlock key of epoch 2");
-    let open = v1::LockFacts { locked: false, ..locked() };
+    let open = v1::LockStatus { locked: false, ..locked() };
     assert_eq!(progress_note(&locked(), &open), None);
 }
 
@@ -61,7 +61,7 @@ fn the_error_for_incomplete_input_says_what_is_missing() {
     let report = ended(&locked(), false, false);
     assert_eq!((report.message.as_str(), report.exit), ("no unlock key was entered", Exit::Usage));
     assert_eq!(ended(&locked(), false, true).exit, Exit::Locked);
-    let shared = v1::LockFacts { shares_have: 1, shares_need: 3, ..locked() };
+    let shared = v1::LockStatus { shares_have: 1, shares_need: 3, ..locked() };
     let report = ended(&shared, true, true);
     assert_eq!(report.message, "the swarm is still locked: 1 of 3 shares were accepted");
     assert_eq!(report.exit, Exit::Locked);
@@ -71,7 +71,7 @@ fn the_error_for_incomplete_input_says_what_is_missing() {
 #[test]
 fn each_refusal_has_its_exit_code_and_message() {
     let report = |status: Status, wait_ms| {
-        let facts = v1::LockFacts { wait_ms, ..locked() };
+        let facts = v1::LockStatus { wait_ms, ..locked() };
         let report = refusal(status.into(), &facts);
         (report.exit, report.message, report.hint.unwrap_or_default())
     };
@@ -105,7 +105,7 @@ fn the_json_contains_the_epochs_and_no_key() {
 
 #[test]
 fn the_answer_names_the_key_that_unlocks() {
-    let facts = v1::LockFacts {
+    let facts = v1::LockStatus {
         locked: true,
         managers: vec![v1::LockedManager {
             hostname: "m1\u{1b}".into(),
@@ -113,8 +113,8 @@ fn the_answer_names_the_key_that_unlocks() {
             unlock_key_check: "0a0b0c0d".into(),
             ..v1::LockedManager::default()
         }],
-        ..v1::LockFacts::default()
+        ..v1::LockStatus::default()
     };
     assert_eq!(closed(&facts), "Swarm locked.\nm1\u{fffd} waits for the unlock key of epoch 4 (check 0a0b0c0d)\n");
-    assert_eq!(closed(&v1::LockFacts::default()), "Swarm locked.\n");
+    assert_eq!(closed(&v1::LockStatus::default()), "Swarm locked.\n");
 }

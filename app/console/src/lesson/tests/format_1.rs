@@ -20,7 +20,7 @@ fn with_keys(keys: &str) -> Play {
 }
 
 fn shown_keys(play: &Play) -> String {
-    play.model.coach.as_ref().unwrap().goal().unwrap().keys.clone()
+    play.model.lesson_state.as_ref().unwrap().goal().unwrap().keys.clone()
 }
 
 /// Presses the keys that the goal shows. A word after the key of the menu is chosen there.
@@ -35,9 +35,9 @@ fn by_learner(mut play: Play) -> Play {
     play
 }
 
-fn by_coach(mut play: Play) -> Play {
+fn by_lesson(mut play: Play) -> Play {
     press(&mut play, 2);
-    while let Some(at_ms) = play.model.next_coach_key_ms() {
+    while let Some(at_ms) = play.model.next_lesson_key_ms() {
         play.now_ms = at_ms;
         play.send(Msg::Tick).plan();
     }
@@ -69,12 +69,12 @@ fn former_ways_lead_to_the_screens_that_conditions_name() {
         ("1 tab", "cluster"),
         ("4 . 3", "leak db_password"),
     ] {
-        for do_it in [by_learner, by_coach] {
+        for do_it in [by_learner, by_lesson] {
             let mut play = with_goal(keys, &format!("console screen = {screen}"));
             play.model.history.visit(ScreenId::Raft);
             let mut play = do_it(play);
             let screen = play.screen();
-            assert_eq!(play.model.coach.unwrap().reached, 1, "{keys}\n{screen}");
+            assert_eq!(play.model.lesson_state.unwrap().reached, 1, "{keys}\n{screen}");
         }
     }
 }
@@ -96,7 +96,7 @@ fn former_keys_open_the_same_pages() {
         ("6 . 1", "node update --availability"),
         ("2 . 1", "swarm step-down"),
     ] {
-        for do_it in [by_learner, by_coach] {
+        for do_it in [by_learner, by_lesson] {
             let line = command(&do_it(with_keys(keys)));
             assert!(line.contains(expected), "{keys}: {line}");
         }
@@ -105,7 +105,7 @@ fn former_keys_open_the_same_pages() {
 
 #[test]
 fn tab_leads_to_the_same_part() {
-    for do_it in [by_learner, by_coach] {
+    for do_it in [by_learner, by_lesson] {
         assert_eq!(do_it(with_keys("3 tab")).model.focused(), ListId::Certificates);
         assert_eq!(do_it(with_keys("3 tab tab")).model.focused(), ListId::Tokens);
     }
@@ -113,7 +113,7 @@ fn tab_leads_to_the_same_part() {
 
 #[test]
 fn digits_in_a_field_stay() {
-    assert_eq!(command(&by_coach(with_keys(": scale space api enter 3 3"))), "wardroom service scale api=33");
+    assert_eq!(command(&by_lesson(with_keys(": scale space api enter 3 3"))), "wardroom service scale api=33");
 }
 
 #[test]
@@ -137,10 +137,10 @@ fn the_lessons_of_that_version_open_their_pages() {
         (include_str!("format_1/teams.toml"), 0, "team create"),
     ] {
         let mut play = learning(SIZE, text);
-        let coach = play.model.coach.as_mut().unwrap();
-        coach.reached = goal;
+        let lesson_state = play.model.lesson_state.as_mut().unwrap();
+        lesson_state.reached = goal;
         // The hand-made cluster must not reach the goal before its keys are pressed.
-        coach.lesson.goals[goal].until = with_keys("1").model.coach.unwrap().lesson.goals.remove(0).until;
+        lesson_state.lesson.goals[goal].until = with_keys("1").model.lesson_state.unwrap().lesson.goals.remove(0).until;
         let line = command(&by_learner(play));
         assert!(line.contains(expected), "{line}");
     }

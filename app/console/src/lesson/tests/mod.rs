@@ -10,7 +10,7 @@ use super::file::{Format, Line, Outcome, read};
 use super::prepare::Request;
 use super::{LESSONS, Opened, facts, numbered};
 use crate::effect::Effect;
-use crate::model::coach::LessonStage;
+use crate::model::lesson_state::LessonStage;
 use crate::msg::Msg;
 use crate::tests::play::{Play, sized};
 use crate::theme::Tone;
@@ -128,7 +128,7 @@ fn the_manual_lists_every_fact() {
 /// The last request of the coach.
 fn request(play: &Play) -> (u64, &Request) {
     let orders = play.effects.iter().rev().filter_map(|effect| match effect {
-        Effect::Lesson(ticket, request) => Some((*ticket, request)),
+        Effect::Lesson(request_id, request) => Some((*request_id, request)),
         _ => None,
     });
     orders.into_iter().next().unwrap()
@@ -138,7 +138,7 @@ fn lesson_beside(size: (u16, u16)) -> Play {
     let mut play = sized(size, "");
     play.model.is_demo = true;
     play.keys(":learn 2<enter>");
-    play.model.coach.as_mut().unwrap().lesson = read(SMALL).unwrap();
+    play.model.lesson_state.as_mut().unwrap().lesson = read(SMALL).unwrap();
     play
 }
 
@@ -154,28 +154,28 @@ fn a_lesson_asks_before_it_empties_a_demo_and_follows_the_screens() {
         let mut play = lesson_beside(size);
         play.shows("removes all secrets");
         press(&mut play, 4);
-        let (ticket, request) = request(&play);
+        let (request_id, request) = request(&play);
         let Request::Prepare { lines, .. } = request else { panic!("{request:?}") };
         let commands: Vec<String> = lines.iter().map(|line| line.words.join(" ")).collect();
         assert!(commands.iter().any(|line| line.starts_with("secret rm ")), "{commands:?}");
         assert_eq!(commands.last().unwrap(), "secret rm pin");
         // Another lesson has to wait until this one is prepared.
         press(&mut play, 3);
-        assert_eq!(play.model.coach.as_ref().unwrap().number, Some(2));
-        play.send(Msg::Lesson(ticket, Ok(play.model.cluster.index)));
+        assert_eq!(play.model.lesson_state.as_ref().unwrap().number, Some(2));
+        play.send(Msg::Lesson(request_id, Ok(play.model.cluster.index)));
         play.shows("look at the nodes");
         play.hides("Press 6.");
         press(&mut play, 1);
         play.shows("Press 6.");
         // The coach presses the key of the first goal.
         press(&mut play, 2);
-        let at = play.model.next_coach_key_ms().unwrap();
+        let at = play.model.next_lesson_key_ms().unwrap();
         play.now_ms = at;
         play.send(Msg::Tick);
         play.shows("There are 2 workers.");
-        assert_eq!(play.model.next_coach_key_ms(), None);
+        assert_eq!(play.model.next_lesson_key_ms(), None);
         play.keys("1");
-        assert_eq!(play.model.coach.as_ref().unwrap().reached, 2);
+        assert_eq!(play.model.lesson_state.as_ref().unwrap().reached, 2);
         press(&mut play, 5);
         play.hides("There are 2 workers.");
         assert_eq!(play.model.size, size.into());
@@ -188,7 +188,7 @@ fn learning(size: (u16, u16), text: &str) -> Play {
     play.model.is_demo = true;
     play.model.options.lesson = Some(Opened { lesson: read(text).unwrap(), number: None });
     crate::update::lesson::open(&mut play.model, BTreeSet::new());
-    play.model.coach.as_mut().unwrap().stage = LessonStage::Running;
+    play.model.lesson_state.as_mut().unwrap().stage = LessonStage::Running;
     play
 }
 
@@ -219,5 +219,5 @@ fn the_rows_to_look_at_are_marked_until_the_goal_is_reached() {
 fn a_lesson_needs_a_demo() {
     let mut play = sized((80, 24), ":learn<enter>");
     play.shows("`wardroom learn` in a shell");
-    assert!(play.model.coach.is_none());
+    assert!(play.model.lesson_state.is_none());
 }

@@ -22,9 +22,9 @@ fn every_lesson_has_minutes_and_an_answer_that_fits_a_small_terminal() {
         let mut play = learning((80, 24), SMALL);
         play.keys("61");
         let answer = crate::rows::lesson::prose_text(&play.model, &lesson.answer);
-        let coach = play.model.coach.as_mut().unwrap();
-        coach.lesson.question = lesson.question;
-        coach.lesson.answer = lesson.answer;
+        let lesson_state = play.model.lesson_state.as_mut().unwrap();
+        lesson_state.lesson.question = lesson.question;
+        lesson_state.lesson.answer = lesson.answer;
         press(&mut play, 1);
         play.shows(answer.rsplit(' ').next().unwrap());
         play.shows("F1 answer");
@@ -80,7 +80,7 @@ fn the_latest_changes_begin_with_the_lesson() {
     let latest = |play: &mut Play| play.keys("1").screen().split_once("Latest").unwrap().1.to_owned();
     assert!(latest(&mut play).contains("rotated"), "{}", play.screen());
     press(&mut play, 4);
-    let (ticket, _) = request(&play);
-    play.send(Msg::Lesson(ticket, Ok(play.model.cluster.index)));
+    let (request_id, _) = request(&play);
+    play.send(Msg::Lesson(request_id, Ok(play.model.cluster.index)));
     assert!(!latest(&mut play).contains("rotated"), "{}", play.screen());
 }

@@ -26,15 +26,15 @@ const START: Offer = ("start", "clears any fault (thaw, join, free-disk)");
 enum Condition {
     Manager,
     Worker,
-    Silent,
+    Unreachable,
 }
 
 impl Condition {
-    const ALL: [Self; 3] = [Self::Manager, Self::Worker, Self::Silent];
+    const ALL: [Self; 3] = [Self::Manager, Self::Worker, Self::Unreachable];
 
     fn of(view: &ClusterView, node: &Machine) -> Self {
         match node.role() {
-            _ if members::is_silent(view, node) => Self::Silent,
+            _ if members::is_node_unreachable(view, node) => Self::Unreachable,
             Role::Manager => Self::Manager,
             _ => Self::Worker,
         }
@@ -45,7 +45,7 @@ impl Condition {
         match self {
             Self::Manager => &[STOP, FREEZE, CUT, FILL_DISK, START],
             Self::Worker => &[STOP, FREEZE, CUT, START],
-            Self::Silent => &[START],
+            Self::Unreachable => &[START],
         }
     }
 }
@@ -71,7 +71,7 @@ pub fn page(view: &ClusterView, selected: Option<&Machine>) -> Page {
 /// The page with the fields and options that the keys of lessons in format 1 count on.
 pub fn former_page(view: &ClusterView, selected: Option<&Machine>) -> Page {
     let node = first_node(view, selected);
-    let (default, _) = if node.is_some_and(|node| members::is_silent(view, node)) { START } else { STOP };
+    let (default, _) = if node.is_some_and(|node| members::is_node_unreachable(view, node)) { START } else { STOP };
     let mut form = Form::default();
     let fault = form.add(choice(LABEL, FAULTS.map(|option| (option.word, option.effect))).choose(&default));
     let name = form.add(node_field(view, node));
@@ -82,9 +82,9 @@ pub fn former_page(view: &ClusterView, selected: Option<&Machine>) -> Page {
 
 /// Without a selected node, one that is down and can be brought back, or else the leader.
 fn first_node<'a>(view: &'a ClusterView, selected: Option<&'a Machine>) -> Option<&'a Machine> {
-    let silent = || view.nodes.values().find(|node| members::is_silent(view, node));
+    let unreachable = || view.nodes.values().find(|node| members::is_node_unreachable(view, node));
     let leader = || view.nodes.get(&view.leader()?.node_id);
-    selected.or_else(silent).or_else(leader)
+    selected.or_else(unreachable).or_else(leader)
 }
 
 fn node_field(view: &ClusterView, chosen: Option<&Machine>) -> NewField<Choice<String>> {

@@ -18,12 +18,12 @@ pub fn stack_page(name: &str) -> Page {
     let file = form.add(path("Stack file", "").required());
     let name = form.add(line("Name", name).hint("the stack's name; empty: from the file name"));
     let prune = form.add(switch("Prune", false, "remove services that are no longer in the file"));
-    let login = form.add(switch("Registry", false, "send this machine's registry credentials to the workers"));
+    let credentials = form.add(switch("Registry", false, "send this machine's registry credentials to the workers"));
     let page = Page::new(form, move |form| {
         let prune = if prune.is_on(form) { "--prune" } else { "" };
-        let login = if login.is_on(form) { "--with-registry-auth" } else { "" };
+        let credentials = if credentials.is_on(form) { "--with-registry-auth" } else { "" };
         let name = Some(name.text(form)).filter(|name| !name.is_empty()).unwrap_or(name_of_stack(file.text(form)));
-        words(["stack", "deploy", prune, login, "-c", file.text(form), name])
+        words(["stack", "deploy", prune, credentials, "-c", file.text(form), name])
     });
     page.titled("Deploy a stack").with_slow_plan()
 }

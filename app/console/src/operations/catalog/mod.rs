@@ -23,7 +23,6 @@ pub mod grant_secret;
 pub mod leak;
 pub mod monitoring;
 pub mod nodes;
-pub mod open_copies;
 pub mod operators;
 pub mod policy;
 pub mod revoke;
@@ -33,6 +32,7 @@ pub mod services;
 pub mod sources;
 pub mod steer_rotation;
 pub mod typed;
+pub mod unconfirmed_copies;
 
 /// An operation that a key opens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -232,7 +232,7 @@ impl OperationId {
             Self::RevokeSecret if selected.marked.is_some() => revoke::all_versions_page(view, &secret_names()?),
             Self::RevokeSecret => revoke::version_page(view, selected.secret()?, selected.version.unwrap_or(0)),
             Self::PruneSecret => revoke::prune_page(&secret_names()?),
-            Self::WriteOffCopies => open_copies::write_off_page(view, &secret_names()?)?,
+            Self::WriteOffCopies => unconfirmed_copies::write_off_page(view, &secret_names()?)?,
             Self::RemoveSecret => without_form(&["secret", "rm"], &secret_names()?),
             Self::PauseOrResumeRotation => steer_rotation::pause_or_resume_page(view, selected.secret()?)?,
             Self::CancelRotation => steer_rotation::cancel_page(view, selected.secret()?)?,

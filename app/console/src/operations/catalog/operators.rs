@@ -75,8 +75,8 @@ pub fn renew_page(operator: &Operator, now_ms: i64) -> Result<Page, PageError> {
     let file =
         is_person.then(|| form.add(new_path("Key file", &new_bundle(&name, now_ms)).required().hint("a new file")));
     // `y` works at once, unless the same length of time would soon end again.
-    let life_ms = members::operator_life(operator).1 - operator.created_at_ms;
-    form.focus = if (1..SOON_MS).contains(&life_ms) { 0 } else { form.fields.len() };
+    let lifetime_ms = members::operator_lifetime(operator).1 - operator.created_at_ms;
+    form.focus = if (1..SOON_MS).contains(&lifetime_ms) { 0 } else { form.fields.len() };
     let role_before = operator.role();
     let page = Page::new(form, move |form| {
         let mut line = words(["operator", "renew", &name]);

@@ -39,7 +39,7 @@ pub fn all_versions_page(view: &ClusterView, names: &Targets<'_, str>) -> Page {
 
 /// Whether a version is named whose value does not exist. It gets no form: the leader says why it cannot be revoked.
 pub fn is_gone(view: &ClusterView, secret: &Secret, version: u32) -> bool {
-    version > 0 && !secrets::is_sealed(view, &secret.id, version)
+    version > 0 && !secrets::is_encrypted(view, &secret.id, version)
 }
 
 /// `version` is the selected version; 0 for none.
@@ -60,8 +60,9 @@ fn scope_page(view: &ClusterView, secret: &Secret, first: &Scope) -> Page {
     let users = view.services_granted(&secret.id).count();
     let used = if users == 0 { String::new() } else { format!(", used by {} now", count(users, "service")) };
     let numbers = secret.versions.iter().rev().map(|version| version.number);
-    let old: Vec<u32> =
-        numbers.filter(|number| secrets::is_sealed(view, &secret.id, *number) && *number != secret.current).collect();
+    let old: Vec<u32> = numbers
+        .filter(|number| secrets::is_encrypted(view, &secret.id, *number) && *number != secret.current)
+        .collect();
     let mut options = Vec::new();
     if secret.current > 0 && !old.is_empty() {
         options.push((Scope::OldVersions, "only old versions".to_owned()));

@@ -42,8 +42,8 @@ pub fn add_page(view: &ClusterView, name: &str) -> Page {
     let region = form.add(line("Region", "").hint("empty: this machine's AWS region").only_with_any(&kind, &AWS));
     let user = form.add(line("User", "").hint("a user who may create other users").only_with_any(&kind, &DATABASES));
     let role = form.add(line("Role id", "").hint("for AppRole; empty: use a token").only_with(&kind, &"vault"));
-    let login = hidden("Credentials").hint("token, secret id or password; empty: local credentials");
-    let login = form.add(login.only_with_any(&kind, &WITH_PASSWORD));
+    let credentials = hidden("Credentials").hint("token, secret id or password; empty: local credentials");
+    let credentials = form.add(credentials.only_with_any(&kind, &WITH_PASSWORD));
     let ca = form.add(path("CA file", "").hint("empty: the managers' system CAs").only_with_any(&kind, &WITH_ADDRESS));
     let no_tls = form.add(switch("Without TLS", false, "for private networks only").only_with_any(&kind, &DATABASES));
     let more =
@@ -63,14 +63,14 @@ pub fn add_page(view: &ClusterView, name: &str) -> Page {
         line.extend(options.into_iter().flat_map(|(name, field)| option(name, field.text(form))));
         if !role.text(form).is_empty() {
             line.extend(words(["--secret-id-file", "-"]));
-        } else if !login.secret(form).is_empty() {
+        } else if !credentials.secret(form).is_empty() {
             line.extend(words([if kind == "vault" { "--token-file" } else { "--password-file" }, "-"]));
         }
         line.extend((no_tls.is_visible(form) && no_tls.is_on(form)).then(|| "--no-tls".to_owned()));
         line.extend(more.words(form).into_iter().filter(|_| more.is_visible(form)));
         line
     });
-    page.titled(if replaces { "New credentials for a source" } else { "New source" }).with_value(Some(login))
+    page.titled(if replaces { "New credentials for a source" } else { "New source" }).with_value(Some(credentials))
 }
 
 pub fn import_page(source: &str) -> Page {

@@ -7,8 +7,8 @@ use wardroom_api::v1::Role;
 use super::monitoring::{alerts, backups};
 use super::secrets::OldValue;
 use super::{
-    cluster, fault, from_files, grant_secret, leak, nodes, open_copies, operators, policy, revoke, rollback, secrets,
-    services, sources,
+    cluster, fault, from_files, grant_secret, leak, nodes, operators, policy, revoke, rollback, secrets, services,
+    sources, unconfirmed_copies,
 };
 use crate::operations::selected::Targets;
 use crate::operations::{Origin, Subject};
@@ -79,7 +79,7 @@ pub fn form(line: &[&str], selected: &Selected<'_>) -> Result<Option<Page>, Page
         ["alert", "update"] => alerts::settings_page(view),
         ["secret", "prune", name] => revoke::prune_page(&secret_name(name)?),
         ["secret", "write-off", name] if !name.contains('@') && !name.starts_with('-') => {
-            open_copies::write_off_page(view, &Targets::one(name))?
+            unconfirmed_copies::write_off_page(view, &Targets::one(name))?
         }
         ["service", "create"] => services::create_page(view),
         ["service", "scale", size] => match size.split_once('=') {

@@ -18,9 +18,9 @@ use crate::rows::{lists, selection};
 use crate::screens::Canvas;
 use crate::screens::parts::details;
 use crate::screens::parts::list;
-use crate::theme::{Tone, sign};
+use crate::theme::{Tone, symbol};
 use crate::widgets::text::{Dots, Track, dots};
-use crate::widgets::{Border, Column, Text, below, dim, extent, good, line, plain, table, toned, warning};
+use crate::widgets::{Border, Column, Text, below, dim, good, line, plain, styled, table, to_u16, warning};
 
 /// The most findings on the time line.
 const FINDINGS_MAX: usize = 6;
@@ -61,13 +61,14 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
 /// Draws the way of an alert from the checks to the receivers. Returns the area below.
 fn route(canvas: &mut Canvas<'_>, area: Rect, monitoring: &Monitoring, now_ms: i64) -> Rect {
     let findings = match sent_findings(monitoring, now_ms).count() {
-        0 => good(sign::GOOD) + plain(" nothing to send"),
-        count => warning(sign::WARNING) + plain(format!(" {}", format::count(count, "finding"))),
+        0 => good(symbol::GOOD) + plain(" nothing to send"),
+        count => warning(symbol::WARNING) + plain(format!(" {}", format::count(count, "finding"))),
     };
     let all = monitoring.receivers.len();
     let failing = monitoring.receivers.iter().filter(|receiver| !receiver.error.is_empty()).count();
     let broken = |text: String| {
-        Station::new("receivers", warning(format!("{} {text}", sign::WARNING))).bordered(Border::Broken(Tone::Warning))
+        Station::new("receivers", warning(format!("{} {text}", symbol::WARNING)))
+            .bordered(Border::Broken(Tone::Warning))
     };
     let receivers = match monitoring.receivers.as_slice() {
         [] => broken("none".to_owned()),
@@ -103,7 +104,7 @@ fn messages(canvas: &mut Canvas<'_>, area: Rect, model: &Model, monitoring: &Mon
     }
     let inner = canvas.section(area, "Messages sent", dim("those that this console has seen"), false);
     table::draw(canvas, inner, &vec![Column::untitled(); 3], &rows);
-    below(inner, extent(rows.len()) + 1)
+    below(inner, to_u16(rows.len()) + 1)
 }
 
 /// Returns the area below.
@@ -120,7 +121,7 @@ fn receiver_kinds(canvas: &mut Canvas<'_>, area: Rect) -> Rect {
     }
     let inner = canvas.section(area, "Where alerts can go", Text::default(), false);
     table::draw(canvas, inner, &[Column::untitled(), Column::untitled()], &rows);
-    below(inner, extent(rows.len()) + 1)
+    below(inner, to_u16(rows.len()) + 1)
 }
 
 /// Draws the goals of the checks, as far as they fit.
@@ -129,7 +130,7 @@ fn watched(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
         return;
     }
     let checks = Check::ALL.iter().filter(|check| check.applies_to(&model.cluster));
-    let goals: Vec<Text> = checks.map(|check| line(sign::NOTHING) + dim(format!(" {}", check.goal()))).collect();
+    let goals: Vec<Text> = checks.map(|check| line(symbol::NOTHING) + dim(format!(" {}", check.goal()))).collect();
     let across = usize::from(area.width / GOAL_WIDTH).max(1);
     let rows: Vec<Vec<Text>> = goals.chunks(across).take(usize::from(area.height - 1)).map(<[Text]>::to_vec).collect();
     let note = match goals.len() - rows.iter().map(Vec::len).sum::<usize>() {
@@ -141,7 +142,7 @@ fn watched(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
 }
 
 fn strips(canvas: &mut Canvas<'_>, area: Rect, model: &Model, monitoring: &Monitoring) {
-    let legend = good(sign::GOOD) + dim(" delivered   ") + warning(sign::FULL.to_string()) + dim(" open finding");
+    let legend = good(symbol::GOOD) + dim(" delivered   ") + warning(symbol::FULL.to_string()) + dim(" open finding");
     let inner = canvas.section(area, "Deliveries", legend, false);
     let period = period(model, monitoring);
     let mut receivers: Vec<&Receiver> = monitoring.receivers.iter().collect();
@@ -165,7 +166,7 @@ fn strips(canvas: &mut Canvas<'_>, area: Rect, model: &Model, monitoring: &Monit
     let columns = [Column::untitled(), Column::untitled().time_line(), Column::untitled().optional(1)];
     let layout = table::draw_with(canvas, inner, &columns, &rows, table::Options::default());
     if let Some(place) = layout.time_line {
-        axis::draw(canvas, place, inner.y + extent(rows.len()), &period);
+        axis::draw(canvas, place, inner.y + to_u16(rows.len()), &period);
     }
 }
 
@@ -185,21 +186,23 @@ fn period(model: &Model, monitoring: &Monitoring) -> Range<i64> {
 }
 
 fn receiver_strip(model: &Model, receiver: &Receiver, mut track: Track) -> Vec<Text> {
-    track.fill(i64::MIN..i64::MAX, sign::RULE, Tone::Line);
+    track.fill(i64::MIN..i64::MAX, symbol::RULE, Tone::Line);
     if !receiver.error.is_empty() {
-        track.fill(receiver.failing_since_ms..model.now_ms, sign::BROKEN_RULE, Tone::Warning);
-        track.mark(receiver.failing_since_ms, sign::BAD, Tone::Bad);
+        track.fill(receiver.failing_since_ms..model.now_ms, symbol::BROKEN_RULE, Tone::Warning);
+        track.mark(receiver.failing_since_ms, symbol::BAD, Tone::Bad);
     }
     let mut delivered = 0_usize;
     for (at_ms, _) in model.activity.deliveries(&receiver.name) {
-        track.mark(at_ms, sign::GOOD, Tone::Good);
+        track.mark(at_ms, symbol::GOOD, Tone::Good);
         delivered += 1;
     }
     let note = match receiver.waiting as usize {
-        0 if !receiver.error.is_empty() => warning(format!("{} failing", sign::WARNING)),
+        0 if !receiver.error.is_empty() => warning(format!("{} failing", symbol::WARNING)),
         0 if delivered == 0 => dim("nothing yet"),
         0 => good("none waiting"),
-        count => dots(&[Dots { count, sign: sign::WAITING, tone: Tone::Warning }], WAITING_DOTS) + warning(" waiting"),
+        count => {
+            dots(&[Dots { count, symbol: symbol::WAITING, tone: Tone::Warning }], WAITING_DOTS) + warning(" waiting")
+        }
     };
     vec![plain(&receiver.name), track.text(), note]
 }
@@ -207,5 +210,5 @@ fn receiver_strip(model: &Model, receiver: &Receiver, mut track: Track) -> Vec<T
 fn finding_strip(model: &Model, finding: &Finding, mut track: Track) -> Vec<Text> {
     let tone = if finding.severity() == Severity::Failure { Tone::Bad } else { Tone::Warning };
     track.span(finding.since_ms, None, tone);
-    vec![toned(&finding.name, tone), track.text(), dim(format!("for {}", time::age(model.now_ms, finding.since_ms)))]
+    vec![styled(&finding.name, tone), track.text(), dim(format!("for {}", time::age(model.now_ms, finding.since_ms)))]
 }

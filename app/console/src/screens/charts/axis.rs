@@ -7,7 +7,7 @@ use wardroom_view::time::{self, DAY};
 
 use crate::model::ListId;
 use crate::screens::Canvas;
-use crate::widgets::{Text, dim, extent};
+use crate::widgets::{Text, dim, to_u16};
 
 /// The least distance between two labels.
 const STEP: usize = 16;
@@ -17,7 +17,7 @@ const SECONDS_BELOW_MS: i64 = 15 * 60_000;
 
 /// Draws the axis into these columns of a line.
 pub fn draw(canvas: &mut Canvas<'_>, place: Range<u16>, y: u16, period: &Range<i64>) {
-    canvas.text((place.start, y), extent(place.len()), labels(period, place.len()));
+    canvas.text((place.start, y), to_u16(place.len()), labels(period, place.len()));
 }
 
 /// Draws the axis on a line, at the time line of a list that this frame has drawn.

@@ -13,9 +13,9 @@ use crate::rows::lists::monitoring::{audit, backups};
 use crate::rows::selection;
 use crate::screens::Canvas;
 use crate::screens::parts::list;
-use crate::theme::{Tone, sign};
+use crate::theme::{Tone, symbol};
 use crate::widgets::text::Track;
-use crate::widgets::{Border, Column, Text, accent, below, dim, extent, good, key, plain, spark, table, warning};
+use crate::widgets::{Border, Column, Text, accent, below, dim, good, key, plain, spark, table, to_u16, warning};
 
 /// The lines of the time line with its title, and an empty one above.
 const CHART_HEIGHT: u16 = 6;
@@ -54,7 +54,7 @@ fn without_backup(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let missing = Border::Broken(Tone::Warning);
     let stations = [
         Station::listing("this cluster", contents.map(plain).into()),
-        Station::listing("backup file", vec![warning(format!("{} none", sign::WARNING)), dim("no changes saved")])
+        Station::listing("backup file", vec![warning(format!("{} none", symbol::WARNING)), dim("no changes saved")])
             .bordered(missing),
         Station::listing("after a loss", vec![warning("nothing to restore")]).bordered(missing),
     ];
@@ -68,7 +68,7 @@ fn without_backup(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let rows = steps.map(|(key, step, effect)| vec![key + plain(format!(" {step}")), dim(effect)]);
     let inner = canvas.section(rest, "How to protect the cluster", Text::default(), false);
     table::draw(canvas, inner, &[Column::untitled(), Column::untitled()], &rows);
-    let rest = below(inner, extent(rows.len()) + 1);
+    let rest = below(inner, to_u16(rows.len()) + 1);
     uncovered_changes(canvas, Rect { height: rest.height.min(FIRST_CHANGES + 1), ..rest }, model, 0);
 }
 
@@ -94,18 +94,18 @@ fn time_line(canvas: &mut Canvas<'_>, area: Rect, model: &Model, newest_ms: i64)
     let period = period(model);
     let width = usize::from(inner.width.saturating_sub(2)).saturating_sub(LABEL_WIDTH);
     let mut track = Track::new(period.clone(), width);
-    track.fill(period.clone(), sign::UNCOMMITTED.chars().next().unwrap_or(' '), Tone::Warning);
-    track.fill(period.start..newest_ms, sign::FULL, Tone::Good);
+    track.fill(period.clone(), symbol::UNCOMMITTED.chars().next().unwrap_or(' '), Tone::Warning);
+    track.fill(period.start..newest_ms, symbol::FULL, Tone::Good);
     for backup in backups::all(model) {
-        track.mark(backup.at_ms, if backup.verified_at_ms > 0 { sign::GOOD } else { sign::WAITING }, Tone::Good);
+        track.mark(backup.at_ms, if backup.verified_at_ms > 0 { symbol::GOOD } else { symbol::WAITING }, Tone::Good);
     }
     if let Some(selected) = selection::of(model).backup {
-        track.mark(selected.at_ms, sign::DOWN, Tone::Accent);
+        track.mark(selected.at_ms, symbol::DOWN, Tone::Accent);
     }
-    let mut legend = warning(sign::UNCOMMITTED) + dim(" not backed up");
-    legend = legend + good(format!("   {}", sign::GOOD)) + dim(" verified");
-    legend = legend + good(format!("   {}", sign::WAITING)) + dim(" not verified");
-    legend = legend + accent(format!("   {}", sign::DOWN)) + dim(" selected");
+    let mut legend = warning(symbol::UNCOMMITTED) + dim(" not backed up");
+    legend = legend + good(format!("   {}", symbol::GOOD)) + dim(" verified");
+    legend = legend + good(format!("   {}", symbol::WAITING)) + dim(" not verified");
+    legend = legend + accent(format!("   {}", symbol::DOWN)) + dim(" selected");
     let rows = [
         ("changes", change_bars(model, &track, &period, width)),
         ("backups", track.text()),

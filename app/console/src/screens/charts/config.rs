@@ -5,11 +5,11 @@ use similar::ChangeTag;
 use wardroom_api::v1::Secret;
 
 use crate::model::Model;
-use crate::model::gathered::Difference;
+use crate::model::screen_cache::Difference;
 use crate::rows::lists::secrets::secret::config_lines;
 use crate::screens::{Canvas, secret};
-use crate::theme::{Tint, Tone, sign};
-use crate::widgets::{Text, bad, below, dim, extent, good, line, plain};
+use crate::theme::{Tint, Tone, symbol};
+use crate::widgets::{Text, bad, below, dim, good, line, plain, to_u16};
 
 /// The unchanged lines above the first change, if the text is too long to begin at its top.
 const CONTEXT: usize = 2;
@@ -36,7 +36,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, config: Option<&
         if text.is_some_and(|text| matches!(text.data, Some(Ok(_)))) {
             lines = (1..).zip(lines).map(|(number, text)| gutter(Some(number)) + text).collect();
         }
-        let used = extent(lines.len());
+        let used = to_u16(lines.len());
         canvas.lines(inner, lines);
         used
     };
@@ -50,7 +50,7 @@ fn counts(difference: &Difference) -> Text {
 
 fn gutter(number: Option<usize>) -> Text {
     let number = number.map(|number| number.to_string()).unwrap_or_default();
-    dim(format!("{number:>3} ")) + line(format!("{} ", sign::VERTICAL))
+    dim(format!("{number:>3} ")) + line(format!("{} ", symbol::VERTICAL))
 }
 
 /// Returns the number of lines that were drawn.
@@ -72,5 +72,5 @@ fn draw_difference(canvas: &mut Canvas<'_>, area: Rect, difference: &Difference)
             canvas.tint(Rect { x: row.x + 1, width: row.width.saturating_sub(2), ..row }, tint);
         }
     }
-    extent(lines.len() - skipped).min(area.height)
+    to_u16(lines.len() - skipped).min(area.height)
 }

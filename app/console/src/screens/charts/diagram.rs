@@ -4,8 +4,8 @@ use ratatui::layout::Rect;
 use wardroom_view::format;
 
 use crate::screens::Canvas;
-use crate::theme::{Tone, sign};
-use crate::widgets::{Border, Column, SafeText, Text, below, dim, extent, line, strong, table};
+use crate::theme::{Tone, symbol};
+use crate::widgets::{Border, Column, SafeText, Text, below, dim, line, strong, table, to_u16};
 
 /// The top and the bottom line of a box.
 const BORDER: u16 = 2;
@@ -37,9 +37,9 @@ impl Station {
 /// Draws boxes from left to right, with an arrow into each from the one before, if there is room. Returns the area
 /// below.
 pub fn chain<const N: usize>(canvas: &mut Canvas<'_>, area: Rect, stations: [Station; N]) -> Rect {
-    let count = extent(N).max(1);
+    let count = to_u16(N).max(1);
     let width = (area.width.saturating_sub(2 + ARROW_WIDTH * (count - 1)) / count).min(*BOX_WIDTH.end());
-    let height = extent(stations.iter().map(|station| station.lines.len()).max().unwrap_or(0)) + BORDER;
+    let height = to_u16(stations.iter().map(|station| station.lines.len()).max().unwrap_or(0)) + BORDER;
     if area.height < height || width < *BOX_WIDTH.start() {
         return area;
     }
@@ -59,7 +59,7 @@ pub fn chain<const N: usize>(canvas: &mut Canvas<'_>, area: Rect, stations: [Sta
 }
 
 fn arrow(width: usize) -> Text {
-    line(sign::RULE.to_string().repeat(width.saturating_sub(1)) + sign::RIGHT)
+    line(symbol::RULE.to_string().repeat(width.saturating_sub(1)) + symbol::RIGHT)
 }
 
 /// Draws `root`, and a branch to each row of cells. `count` is the number of all rows; those that do not fit, or that
@@ -82,13 +82,13 @@ pub fn fan(
         rows.push(vec![dim(format!("and {} more", format::number(count - rows.len())))]);
     }
     let x = canvas.text((area.x + 1, area.y), area.width / 3, root) + 1;
-    let [.., down, _, across] = sign::JOINTS;
+    let [.., down, _, across] = symbol::JOINTS;
     for (at, y) in (area.y..).take(rows.len()).enumerate() {
         let branch = match (at, at + 1 == rows.len()) {
             (0, true) => format!("{across}{across}{across}"),
             (0, false) => format!("{across}{down}{across}"),
-            (_, false) => format!(" {}", sign::BRANCH),
-            (_, true) => format!(" {}", sign::LAST_BRANCH),
+            (_, false) => format!(" {}", symbol::BRANCH),
+            (_, true) => format!(" {}", symbol::LAST_BRANCH),
         };
         canvas.text((x, y), 4, line(branch));
     }
@@ -97,5 +97,5 @@ pub fn fan(
         (0..u8::MAX).take(cells).map(|at| Column::untitled().optional(at.saturating_sub(1))).collect();
     let right = Rect { x: x + 3, width: area.right().saturating_sub(x + 3), ..area };
     table::draw(canvas, right, &columns, &rows);
-    below(area, extent(rows.len()))
+    below(area, to_u16(rows.len()))
 }

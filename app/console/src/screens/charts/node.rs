@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use ratatui::layout::{Rect, Size};
-use wardroom_api::v1::{AuditRecord, Holding, Node, Role, Service, Task};
+use wardroom_api::v1::{AuditRecord, FileRecord, Node, Role, Service, Task};
 use wardroom_spec::config_name::shown;
 use wardroom_view::history::index;
 use wardroom_view::managers::{Quorum, learns};
@@ -21,9 +21,9 @@ use crate::rows::selection;
 use crate::screens::parts::layout::columns;
 use crate::screens::parts::list;
 use crate::screens::{Canvas, tasks};
-use crate::theme::{Tone, sign};
+use crate::theme::{Tone, symbol};
 use crate::widgets::{
-    Border, Column, Text, bad, below, dim, extent, good, names, plain, strong, table, toned, warning,
+    Border, Column, Text, bad, below, dim, good, names, plain, strong, styled, table, to_u16, warning,
 };
 
 /// The lines that the selected node needs, with the empty one above it.
@@ -60,8 +60,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
 
 /// Draws the box of a node with its address and version on the last line. Returns the room above that line.
 fn draw_box(canvas: &mut Canvas<'_>, area: Rect, model: &Model, node: &Node) -> Rect {
-    let is_silent = members::is_silent(&model.cluster, node);
-    let (border, remark) = if is_silent {
+    let is_unreachable = members::is_node_unreachable(&model.cluster, node);
+    let (border, remark) = if is_unreachable {
         (Border::Broken(Tone::Line), dim("as last reported"))
     } else {
         (Border::Solid(Tone::Line), Text::default())
@@ -84,7 +84,7 @@ fn draw_box(canvas: &mut Canvas<'_>, area: Rect, model: &Model, node: &Node) -> 
 fn draw_manager(canvas: &mut Canvas<'_>, area: Rect, model: &Model, node: &Node) {
     let width = usize::from(area.width.saturating_sub(6));
     let lines = raft::manager_details(model, &selection::of(model)).map(|it| it.lines(width)).unwrap_or_default();
-    let height = extent(lines.len()).saturating_add(2).min(area.height);
+    let height = to_u16(lines.len()).saturating_add(2).min(area.height);
     let inner = draw_box(canvas, Rect { height, ..area }, model, node);
     canvas.lines(inner, lines);
     let rest = below(area, height + 1);
@@ -119,7 +119,7 @@ fn draw_worker(canvas: &mut Canvas<'_>, area: Rect, model: &Model, node: &Node) 
             rows.push(vec![name]);
             rows.extend(files.iter().map(file_cells));
         } else {
-            let targets: Vec<&str> = files.iter().map(|file| file.holding.target.as_str()).collect();
+            let targets: Vec<&str> = files.iter().map(|file| file.file_record.target.as_str()).collect();
             rows.push(vec![name, files::dots(&files, 6), dim(targets.join(", "))]);
         }
     }
@@ -132,14 +132,15 @@ fn draw_worker(canvas: &mut Canvas<'_>, area: Rect, model: &Model, node: &Node) 
 /// At most `room` rows for the files of ended tasks whose erasure the node has not confirmed.
 fn files_left_behind(model: &Model, node: &Node, room: usize) -> Vec<Vec<Text>> {
     let view = &model.cluster;
-    if model.states.files_of_node(&node.id).owed == 0 {
+    if model.states.files_of_node(&node.id).erasure_pending == 0 {
         return Vec::new();
     }
-    let has_ended = |holding: &&Holding| !view.tasks.get(&holding.task_id).is_some_and(format::is_active);
-    let owed = secrets::holdings_on(view, &node.id).filter(|holding| holding.owed && secrets::is_in_memory(holding));
-    let left: Vec<&Holding> = owed.filter(has_ended).collect();
+    let has_ended = |file_record: &&FileRecord| !view.tasks.get(&file_record.task_id).is_some_and(format::is_active);
+    let erasure_pending = secrets::file_records_on(view, &node.id)
+        .filter(|file_record| file_record.erasure_pending && secrets::is_in_memory(file_record));
+    let left: Vec<&FileRecord> = erasure_pending.filter(has_ended).collect();
     let listed = if left.len() > room { room.saturating_sub(1) } else { left.len() };
-    let files = left[..listed].iter().map(|holding| File { holding, state: FileState::MustBeErased });
+    let files = left[..listed].iter().map(|file_record| File { file_record, state: FileState::MustBeErased });
     let mut rows: Vec<Vec<Text>> = files.map(|file| file_cells(&file)).collect();
     if listed < left.len() {
         rows.push(vec![bad(format!("  {} to be erased", format::count(left.len() - listed, "more file")))]);
@@ -153,18 +154,18 @@ fn task_name(model: &Model, task: &Task, width: usize) -> Text {
     let name = names::shortened(name, width);
     match status(model, task).tone {
         Tone::Good => plain(name),
-        tone => toned(name, tone),
+        tone => styled(name, tone),
     }
 }
 
 fn file_cells(file: &File<'_>) -> Vec<Text> {
     let remark = match file.state {
         FileState::MustBeErased => bad("must be erased"),
-        FileState::Failed => bad(&file.holding.message),
+        FileState::Failed => bad(&file.file_record.message),
         _ => Text::default(),
     };
-    let name = plain("  ") + file.state.symbol() + plain(format!(" {}", shown(&file.holding.secret_name)));
-    vec![name, dim(format!("v{}", file.holding.version)), remark]
+    let name = plain("  ") + file.state.symbol() + plain(format!(" {}", shown(&file.file_record.secret_name)));
+    vec![name, dim(format!("v{}", file.file_record.version)), remark]
 }
 
 fn consequences(model: &Model, node: &Node) -> Vec<Text> {
@@ -177,22 +178,23 @@ fn consequences(model: &Model, node: &Node) -> Vec<Text> {
         return lines;
     }
     let files = model.states.files_of_node(&node.id);
-    let verb = if members::is_silent(&model.cluster, node) { "may have" } else { "has" };
+    let verb = if members::is_node_unreachable(&model.cluster, node) { "may have" } else { "has" };
     lines.push(match files.sum() {
-        0 => good(sign::GOOD) + plain(" it has no secrets in memory"),
+        0 => good(symbol::GOOD) + plain(" it has no secrets in memory"),
         count => {
-            warning(sign::WARNING) + plain(format!(" it {verb} {}: rotate those secrets", format::count(count, "file")))
+            warning(symbol::WARNING)
+                + plain(format!(" it {verb} {}: rotate those secrets", format::count(count, "file")))
         }
     });
-    if files.owed > 0 {
-        lines.push(bad(format!("{} {} still to be erased", sign::BAD, format::count(files.owed, "file"))));
+    if files.erasure_pending > 0 {
+        lines.push(bad(format!("{} {} still to be erased", symbol::BAD, format::count(files.erasure_pending, "file"))));
     }
     let (elsewhere, only_here) = nodes::services_by_redundancy(model, node);
     if !only_here.is_empty() {
-        lines.push(warning(sign::WARNING) + plain(format!(" no other node runs {}", listed(&only_here))));
+        lines.push(warning(symbol::WARNING) + plain(format!(" no other node runs {}", listed(&only_here))));
     }
     if !elsewhere.is_empty() {
-        lines.push(good(sign::GOOD) + plain(format!(" other nodes run {}", listed(&elsewhere))));
+        lines.push(good(symbol::GOOD) + plain(format!(" other nodes run {}", listed(&elsewhere))));
     }
     lines
 }
@@ -212,9 +214,9 @@ fn quorum_without(model: &Model, node: &Node) -> Text {
     let counts = answers && !is_stalled && !learns(view, node);
     let left = (answering - stalled).saturating_sub(counts.into());
     if left * 2 > members {
-        good(sign::GOOD) + plain(format!(" {left} of {members} managers keep the quorum"))
+        good(symbol::GOOD) + plain(format!(" {left} of {members} managers keep the quorum"))
     } else {
-        bad(sign::BAD) + plain(" no quorum: nothing can change")
+        bad(symbol::BAD) + plain(" no quorum: nothing can change")
     }
 }
 

@@ -15,9 +15,9 @@ use crate::rows::{lists, selection};
 use crate::screens::Canvas;
 use crate::screens::parts::layout::flow;
 use crate::screens::parts::list;
-use crate::theme::{Tone, sign};
+use crate::theme::{Tone, symbol};
 use crate::widgets::text::Track;
-use crate::widgets::{Text, below, dim, extent, key, line, strong, table, toned};
+use crate::widgets::{Text, below, dim, key, line, strong, styled, table, to_u16};
 
 /// The lines of the title and the headings.
 const HEAD: u16 = 2;
@@ -72,7 +72,7 @@ pub fn draw_fold(canvas: &mut Canvas<'_>, area: Rect, model: &Model, row: &str, 
 /// above.
 pub fn draw_time_lines(canvas: &mut Canvas<'_>, area: Rect, model: &Model) -> Rect {
     let Some(list) = model.list(ListId::Secrets) else { return area };
-    let height = extent(list.keys.len()).saturating_add(2);
+    let height = to_u16(list.keys.len()).saturating_add(2);
     if list.keys.len() < 2 || !list.prefixes.is_empty() || area.height < height.saturating_add(PREVIEW_HEIGHT) {
         return area;
     }
@@ -84,15 +84,15 @@ pub fn draw_time_lines(canvas: &mut Canvas<'_>, area: Rect, model: &Model) -> Re
 /// Draws the versions of each secret on a line. The current one has the colour of the secret's state. Returns the area
 /// below.
 pub fn time_lines(canvas: &mut Canvas<'_>, area: Rect, model: &Model, secrets: &[&Secret]) -> Rect {
-    let height = extent(secrets.len()).saturating_add(2);
+    let height = to_u16(secrets.len()).saturating_add(2);
     let period = secrets.iter().map(|secret| lifetime(model, secret)).min_by_key(|period| period.start);
     let Some(period) = period else { return area };
     if height > area.height {
         return area;
     }
-    let legend = line(format!("{0}{0}{1}", sign::FULL, sign::END)) + dim(" an earlier value");
+    let legend = line(format!("{0}{0}{1}", symbol::FULL, symbol::END)) + dim(" an earlier value");
     let inner = canvas.section(Rect { height, ..area }, "Values over time", legend, false);
-    let names_width = extent(secrets.iter().map(|secret| secret.name.len()).max().unwrap_or(0)).min(inner.width / 3);
+    let names_width = to_u16(secrets.iter().map(|secret| secret.name.len()).max().unwrap_or(0)).min(inner.width / 3);
     let place = inner.x + names_width + 3..inner.right().saturating_sub(1);
     for (row, secret) in inner.rows().zip(secrets) {
         let mut track = Track::new(period.clone(), place.len());
@@ -109,7 +109,7 @@ pub fn time_lines(canvas: &mut Canvas<'_>, area: Rect, model: &Model, secrets: &
             names_width,
             if is_selected { strong(&secret.name) } else { dim(&secret.name) },
         );
-        canvas.text((place.start, row.y), extent(place.len()), track.text());
+        canvas.text((place.start, row.y), to_u16(place.len()), track.text());
     }
     axis::draw(canvas, place, inner.bottom() - 1, &period);
     below(area, height + 1)
@@ -118,7 +118,7 @@ pub fn time_lines(canvas: &mut Canvas<'_>, area: Rect, model: &Model, secrets: &
 fn brackets(canvas: &mut Canvas<'_>, area: Rect, model: &Model, list: &List) {
     let prefix = |row: usize| shared_prefix(model, &model.cluster.secrets.get(list.keys.get(row)?)?.name);
     let Some(selected) = list.position() else { return };
-    let [top, .., bottom] = sign::CORNERS;
+    let [top, .., bottom] = symbol::CORNERS;
     let height = usize::from(area.height);
     // The selected row is always shown, so all others are near it.
     for row in selected.saturating_sub(height)..selected + height {
@@ -127,13 +127,13 @@ fn brackets(canvas: &mut Canvas<'_>, area: Rect, model: &Model, list: &List) {
         let continues = row > 0 && prefix(row - 1) == Some(own);
         let glyph = match (continues, prefix(row + 1) == Some(own)) {
             (false, true) => top,
-            (true, true) => sign::VERTICAL,
+            (true, true) => symbol::VERTICAL,
             (true, false) => bottom,
             (false, false) => continue,
         };
         // The mark of a row has the same place.
         if !list.marked.contains(&list.keys[row]) {
-            canvas.text((area.x, area.y + extent(line)), 1, toned(glyph, Tone::FirstTask));
+            canvas.text((area.x, area.y + to_u16(line)), 1, styled(glyph, Tone::FirstTask));
         }
     }
 }

@@ -16,9 +16,9 @@ use crate::rows::lists::secrets::sources::{cause, facts, first_followers, follow
 use crate::rows::lists::secrets::versions::history_table;
 use crate::screens::parts::{details, list};
 use crate::screens::{Canvas, map};
-use crate::theme::{Tone, sign};
+use crate::theme::{Tone, symbol};
 use crate::widgets::text::{Track, hint};
-use crate::widgets::{Border, Column, Text, accent, below, dim, extent, good, plain, table, warning};
+use crate::widgets::{Border, Column, Text, accent, below, dim, good, plain, table, to_u16, warning};
 
 const FILE_DOTS: usize = 8;
 /// With fewer lines below the diagram, the history gets them all.
@@ -67,11 +67,11 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, source: Option<&
 fn validity(canvas: &mut Canvas<'_>, area: Rect, model: &Model, shown: &[&Secret]) -> Rect {
     let width = usize::from(area.width / 3);
     let rows: Vec<Vec<Text>> = shown.iter().filter_map(|secret| validity_cells(model, secret, width)).collect();
-    let height = extent(rows.len()).saturating_add(2);
+    let height = to_u16(rows.len()).saturating_add(2);
     if height > area.height {
         return area;
     }
-    let legend = good(sign::NOW.to_string()) + dim(" now   ") + accent(sign::RENEWED) + dim(" renewal");
+    let legend = good(symbol::NOW.to_string()) + dim(" now   ") + accent(symbol::RENEWED) + dim(" renewal");
     let inner = canvas.section(area, "How long the values are valid", legend, false);
     let columns = [
         Column::new("SECRET"),
@@ -94,12 +94,12 @@ fn validity_cells(model: &Model, secret: &Secret, width: usize) -> Option<Vec<Te
         Tone::Warning
     };
     let mut track = Track::new(life.clone(), width);
-    track.fill(life.clone(), sign::EMPTY, Tone::Line);
-    track.fill(life.start..model.now_ms, sign::FULL, tone);
-    track.fill(model.now_ms..model.now_ms, sign::NOW, tone);
+    track.fill(life.clone(), symbol::EMPTY, Tone::Line);
+    track.fill(life.start..model.now_ms, symbol::FULL, tone);
+    track.fill(model.now_ms..model.now_ms, symbol::NOW, tone);
     let mut renewal = dim("not scheduled");
     if let Some((at_ms, Renewal::Automatic { .. })) = due::of_secret(secret) {
-        track.mark(at_ms, sign::RENEWED, Tone::Accent);
+        track.mark(at_ms, symbol::RENEWED, Tone::Accent);
         renewal = plain(time::relative(model.now_ms, at_ms));
     }
     Some(vec![
@@ -138,7 +138,7 @@ fn version(model: &Model, secret: &Secret) -> Text {
     } else if secret.schedule_error.is_empty() {
         plain(name) + dim(format!("  {}", time::clock_or_day(model.now_ms, secrets::created_at_ms(secret))))
     } else {
-        warning(format!("{} {name} keeps its last value", sign::WARNING))
+        warning(format!("{} {name} keeps its last value", symbol::WARNING))
     }
 }
 

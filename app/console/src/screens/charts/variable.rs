@@ -7,7 +7,7 @@ use wardroom_api::v1::Secret;
 use wardroom_view::{copies, format, history, time};
 
 use super::diagram::fan;
-use crate::model::gathered::{Environments, Presence};
+use crate::model::screen_cache::{Environments, Presence};
 use crate::model::size::{WIDEST, left_width};
 use crate::model::{List, ListId, Model};
 use crate::rows::lists::secrets::variables::{self, Comparison, USED_BY, symbol};
@@ -17,9 +17,9 @@ use crate::rows::{Selection, lists, selection};
 use crate::screens::parts::layout::{columns, flow};
 use crate::screens::parts::{list, tabs};
 use crate::screens::{Canvas, map};
-use crate::theme::{Tint, Tone, sign};
+use crate::theme::{Tint, Tone, symbol};
 use crate::widgets::table::Heading;
-use crate::widgets::{SafeText, Text, bad, below, dim, extent, good, heading, key, plain, strong, toned, warning};
+use crate::widgets::{SafeText, Text, bad, below, dim, good, heading, key, plain, strong, styled, to_u16, warning};
 
 /// The number of symbols for the longest value.
 const MASK_WIDTH: u32 = 16;
@@ -34,7 +34,7 @@ const COLUMN_MIN: u16 = 6;
 const MORE: u16 = 10;
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
-    let environments = &model.gathered.environments;
+    let environments = &model.screen_cache.environments;
     let Some(list) = model.list(ListId::Variables) else { return };
     if list.keys.is_empty() {
         list::draw(canvas, area, model, ListId::Variables, "", Text::default());
@@ -48,14 +48,14 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let inner = tabs::section(canvas, area, model, summary(model, list), true);
     if inner.width >= WIDEST && environments.variables.len() > usize::from(inner.height / 2) {
         let [left, right] = columns(inner, left_width(inner.width));
-        let height = extent(list.keys.len() + 1).min(left.height.saturating_sub(2));
+        let height = to_u16(list.keys.len() + 1).min(left.height.saturating_sub(2));
         grid(canvas, Rect { height, ..left }, model, list);
         flow(canvas, below(left, height + 1), legend());
         return draw_selected(canvas, below(right, 1), model, &selection::of(model));
     }
     let has_facts = inner.height >= FACTS_FROM;
     let room = if has_facts { inner.height - BELOW_GRID.max(inner.height / 3) } else { inner.height };
-    let height = extent(list.keys.len() + 1).min(room);
+    let height = to_u16(list.keys.len() + 1).min(room);
     let inner = below(inner, u16::from(has_facts && height < room));
     grid(canvas, Rect { height, ..inner }, model, list);
     if has_facts {
@@ -66,7 +66,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
 }
 
 fn summary(model: &Model, list: &List) -> Text {
-    let environments = &model.gathered.environments;
+    let environments = &model.screen_cache.environments;
     let condition = list::condition(list, &lists::table(model, ListId::Variables).columns);
     if model.problems_only {
         return warning("only problems: ! shows all  ") + condition;
@@ -84,7 +84,7 @@ fn summary(model: &Model, list: &List) -> Text {
     match (environments.missing, environments.shared.len()) {
         (0, 0) if others > 0 => dim(format!("{} not in {reference}", format::count(others, "variable"))),
         (0, 0) if environments.names.len() == 1 => Text::default(),
-        (0, 0) => good(format!("{} nothing is missing", sign::GOOD)),
+        (0, 0) => good(format!("{} nothing is missing", symbol::GOOD)),
         (_, 0) => missing,
         (0, _) => shared,
         _ => missing + dim(", ") + shared,
@@ -101,10 +101,10 @@ fn legend() -> [Text; 4] {
 }
 
 fn grid(canvas: &mut Canvas<'_>, area: Rect, model: &Model, list: &List) {
-    let environments = &model.gathered.environments;
+    let environments = &model.screen_cache.environments;
     let selected = variables::selected_column(model);
     let widest = environments.variables.keys().map(String::len).max().unwrap_or(0).max("VARIABLE".len());
-    let names_width = extent(widest).min(area.width / 2);
+    let names_width = to_u16(widest).min(area.width / 2);
     let left = area.x + 1 + names_width + GAP;
     let right = area.right().saturating_sub(1);
     let hidden = model.hidden_columns.get(&ListId::Variables).map_or(&[][..], Vec::as_slice);
@@ -119,8 +119,8 @@ fn grid(canvas: &mut Canvas<'_>, area: Rect, model: &Model, list: &List) {
         let at = column.column - 1;
         let name = &environments.names[at];
         let title = if at == 0 || at == selected { strong(name) } else { heading(name) };
-        let spare = extent(column.x.len().saturating_sub(title.width()));
-        canvas.text((column.x.start + spare / 2, area.y), extent(column.x.len()), title);
+        let spare = to_u16(column.x.len().saturating_sub(title.width()));
+        canvas.text((column.x.start + spare / 2, area.y), to_u16(column.x.len()), title);
     }
     if has_readers {
         canvas.text((end + GAP, area.y), right - end - GAP, heading(USED_BY));
@@ -144,7 +144,7 @@ fn grid(canvas: &mut Canvas<'_>, area: Rect, model: &Model, list: &List) {
         }
         for column in &columns {
             let symbol = symbol(environments.presence(variable, &environments.names[column.column - 1]));
-            let x = column.x.start + extent(column.x.len().saturating_sub(1)) / 2;
+            let x = column.x.start + to_u16(column.x.len().saturating_sub(1)) / 2;
             if is_selected && column.column - 1 == selected {
                 canvas.text((x - 1, row.y), 3, key("[") + symbol + key("]"));
                 canvas.tint(Rect::new(x - 1, row.y, 3, 1), Tint::Accent);
@@ -184,7 +184,7 @@ fn columns_within(environments: &Environments, shown: impl Iterator<Item = usize
     let mut columns = Vec::new();
     let mut x = room.start;
     for at in shown {
-        let width = extent(environments.names[at].len()).max(COLUMN_MIN - GAP).min(extent(room.len()));
+        let width = to_u16(environments.names[at].len()).max(COLUMN_MIN - GAP).min(to_u16(room.len()));
         if x + width > room.end {
             break;
         }
@@ -200,21 +200,21 @@ fn more(wanted: &[usize], columns: &[Heading]) -> Text {
     let after = wanted.iter().filter(|at| **at > last).count();
     match (wanted.len().saturating_sub(columns.len() + after), after) {
         (0, 0) => Text::default(),
-        (0, after) => dim(format!("{after} more {}", sign::RIGHT)),
-        (before, 0) => dim(format!("{} {before} more", sign::LEFT)),
-        (before, after) => dim(format!("{} {before}  {after} {}", sign::LEFT, sign::RIGHT)),
+        (0, after) => dim(format!("{after} more {}", symbol::RIGHT)),
+        (before, 0) => dim(format!("{} {before} more", symbol::LEFT)),
+        (before, after) => dim(format!("{} {before}  {after} {}", symbol::LEFT, symbol::RIGHT)),
     }
 }
 
 fn draw_selected(canvas: &mut Canvas<'_>, area: Rect, model: &Model, row: &Selection<'_>) {
-    let environments = &model.gathered.environments;
+    let environments = &model.screen_cache.environments;
     let environment = &environments.names[variables::selected_column(model)];
     let title = format!("{environment}.{}", row.key);
     let inner = canvas.section(area, title, row.secret.map(|it| value_facts(model, it)).unwrap_or_default(), false);
     let mut lines = vec![verdict(model, row, environment)];
     lines.extend(row.secret.into_iter().flat_map(|secret| access_lines(model, secret)));
     lines.retain(|line| line.width() > 0);
-    let rest = below(inner, extent(lines.len()) + 1);
+    let rest = below(inner, to_u16(lines.len()) + 1);
     canvas.lines(inner, lines);
     if usize::from(rest.height) <= environments.names.len() {
         return;
@@ -239,23 +239,23 @@ fn value_facts(model: &Model, secret: &Secret) -> Text {
 }
 
 fn verdict(model: &Model, row: &Selection<'_>, environment: &str) -> Text {
-    let environments = &model.gathered.environments;
+    let environments = &model.screen_cache.environments;
     let reference = environments.reference();
     let Some(secret) = row.secret else {
         return match environments.presence(row.key, environment) {
             Presence::Missing => {
-                bad(sign::BAD) + plain(format!(" {reference} has this variable, {environment} does not."))
+                bad(symbol::BAD) + plain(format!(" {reference} has this variable, {environment} does not."))
             }
             _ => dim(format!("{environment} does not have this variable.")),
         };
     };
     if secret.current == 0 {
-        return bad(sign::BAD) + plain(" Its value is revoked.");
+        return bad(symbol::BAD) + plain(" Its value is revoked.");
     }
     match Comparison::of(model, row.key, secret) {
         Comparison::Equal(others) => {
             let others = copies::list(&others.iter().map(|other| other.name.clone()).collect::<Vec<_>>());
-            warning(sign::WARNING) + plain(format!(" Whoever can read it also knows {others}."))
+            warning(symbol::WARNING) + plain(format!(" Whoever can read it also knows {others}."))
         }
         Comparison::Different => dim("No other environment has a value of this length."),
         Comparison::Unknown => Text::default(),
@@ -278,7 +278,7 @@ fn in_each_environment(
     variable: &str,
     secrets: &[Option<&Secret>],
 ) -> Rect {
-    let names = &model.gathered.environments.names;
+    let names = &model.screen_cache.environments.names;
     let longest = secrets.iter().flatten().filter_map(|secret| Some(secret.current_version()?.size)).max().unwrap_or(0);
     let branches =
         names.iter().zip(secrets).map(|(name, it)| [vec![plain(name)], value_cells(model, *it, longest)].concat());
@@ -289,13 +289,13 @@ fn in_each_environment(
 /// A mask in proportion to the length of the value, and who has set it.
 fn value_cells(model: &Model, secret: Option<&Secret>, longest: u32) -> Vec<Text> {
     let Some(secret) = secret else { return vec![dim("not set")] };
-    let Some(version) = secret.current_version() else { return vec![warning(format!("{} revoked", sign::WARNING))] };
+    let Some(version) = secret.current_version() else { return vec![warning(format!("{} revoked", symbol::WARNING))] };
     let value = match version.size {
         // Docker does not report the size.
         0 => dim("length unknown"),
         size => {
-            let mask = sign::HIDDEN.repeat(size.saturating_mul(MASK_WIDTH).div_ceil(longest) as usize);
-            toned(mask, Tone::FirstTask).padded(MASK_WIDTH as usize) + plain(format!(" {}", format::size(size.into())))
+            let mask = symbol::HIDDEN.repeat(size.saturating_mul(MASK_WIDTH).div_ceil(longest) as usize);
+            styled(mask, Tone::FirstTask).padded(MASK_WIDTH as usize) + plain(format!(" {}", format::size(size.into())))
         }
     };
     let when = time::clock_or_day(model.now_ms, version.created_at_ms);

@@ -7,7 +7,7 @@ use wardroom_view::{format, grants};
 use crate::model::Model;
 use crate::operations::{Edit, Pair};
 use crate::rows::lists::secrets::reader_summary::{Reads, is_revoked};
-use crate::theme::sign;
+use crate::theme::symbol;
 use crate::widgets::{Text, accent, bad, dim, good, line, plain, warning};
 
 /// In the order of the legend. A group of secrets shows the last one that applies to any of them.
@@ -50,16 +50,16 @@ impl CellState {
         }
     }
 
-    pub fn sign(self) -> Text {
+    pub fn symbol(self) -> Text {
         match self {
-            Self::Read => good(sign::GOOD),
-            Self::Unread => warning(sign::WAITING),
-            Self::Granted => plain(sign::ENTRY),
-            Self::Pending => accent(sign::UNDER_WAY),
-            Self::Revoked => bad(sign::BAD),
+            Self::Read => good(symbol::GOOD),
+            Self::Unread => warning(symbol::WAITING),
+            Self::Granted => plain(symbol::ENTRY),
+            Self::Pending => accent(symbol::UNDER_WAY),
+            Self::Revoked => bad(symbol::BAD),
             Self::ToAdd => accent("+"),
             Self::ToRemove => bad("-"),
-            Self::NotGranted => line(sign::NOTHING),
+            Self::NotGranted => line(symbol::NOTHING),
         }
     }
 
@@ -77,14 +77,14 @@ impl CellState {
     }
 
     pub fn short_legend(self) -> Text {
-        self.sign() + dim(format!(" {}", self.word()))
+        self.symbol() + dim(format!(" {}", self.word()))
     }
 
     pub fn legend(self) -> Text {
         match self {
-            Self::Read => self.sign() + dim(" granted and read"),
-            Self::Unread => self.sign() + dim(" granted, not read"),
-            Self::Pending => self.sign() + dim(" delivery pending"),
+            Self::Read => self.symbol() + dim(" granted and read"),
+            Self::Unread => self.symbol() + dim(" granted, not read"),
+            Self::Pending => self.symbol() + dim(" delivery pending"),
             _ => self.short_legend(),
         }
     }

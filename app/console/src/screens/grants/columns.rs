@@ -12,8 +12,8 @@ use super::labels::{self, CORNER, Label, Name};
 use crate::model::{List, ListId, Model};
 use crate::rows::lists::services::stacks;
 use crate::screens::Canvas;
-use crate::theme::{Tone, sign};
-use crate::widgets::{SafeText, Text, dim, extent, line, strong, toned};
+use crate::theme::{Tone, symbol};
+use crate::widgets::{SafeText, Text, dim, line, strong, styled, to_u16};
 
 /// The cells from one service to the next. A wider pitch needs fewer lines for the names.
 const NAMED_PITCHES: [u16; 4] = [4, 6, 8, 12];
@@ -50,14 +50,14 @@ impl<'a> Columns<'a> {
     }
 
     fn named(area: Rect, left: u16, pitch: u16, services: &[&'a Service], selected: Option<usize>) -> Option<Self> {
-        if extent(services.len()).saturating_mul(pitch) > area.right().saturating_sub(left) {
+        if to_u16(services.len()).saturating_mul(pitch) > area.right().saturating_sub(left) {
             return None;
         }
         let shown: Vec<_> = (0..).zip(services).map(|(at, service)| Column { service, x: left + at * pitch }).collect();
         let names = shown.iter().enumerate().map(|(column, Column { service, x })| Name {
             column,
             x: *x,
-            width: extent(SafeText::new(format::service_name(service)).width()),
+            width: to_u16(SafeText::new(format::service_name(service)).width()),
         });
         let all_labels = labels::place_all(names.collect(), &room(area), (area.height / 3).clamp(1, 8))?;
         if all_labels.iter().any(|label| label.is_left_of_stem) {
@@ -99,7 +99,7 @@ impl<'a> Columns<'a> {
         let start = viewport.scroll_to(selected.map(|at| offsets[at]), width, room);
         let [first, end] = [start, start + room].map(|cell| offsets.partition_point(|offset| *offset < cell));
         viewport.set_lines(Rect::default(), first..end);
-        let shown = (first..end).map(|at| Column { service: services[at], x: left + extent(offsets[at] - start) });
+        let shown = (first..end).map(|at| Column { service: services[at], x: left + to_u16(offsets[at] - start) });
         Self {
             shown: shown.collect(),
             hidden: [first, services.len() - end],
@@ -150,7 +150,7 @@ impl<'a> Columns<'a> {
         }
         let wanted = self.selected.into_iter().chain(granted.iter().copied().filter(|at| !self.is_selected(*at)));
         let names =
-            wanted.map(|column| Name { column, x: self.shown[column].x, width: extent(self.name(column).width()) });
+            wanted.map(|column| Name { column, x: self.shown[column].x, width: to_u16(self.name(column).width()) });
         let y = self.area.y + self.levels;
         self.draw_labels(canvas, &labels::place_most(names, &room(self.area), self.levels), y);
         if self.height() > self.levels {
@@ -179,17 +179,17 @@ impl<'a> Columns<'a> {
             let Name { column, x, width } = label.name;
             let (name_tone, tone) =
                 if self.is_selected(column) { (Tone::Strong, Tone::Accent) } else { (Tone::Plain, Tone::Line) };
-            let name = toned(self.name(column), name_tone);
-            let [to_right, to_left, ..] = sign::CORNERS;
+            let name = styled(self.name(column), name_tone);
+            let [to_right, to_left, ..] = symbol::CORNERS;
             let text = if label.is_left_of_stem {
-                name + " ".into() + toned(to_left, tone)
+                name + " ".into() + styled(to_left, tone)
             } else {
-                toned(to_right, tone) + " ".into() + name
+                styled(to_right, tone) + " ".into() + name
             };
             let top = self.area.y + highest - label.level;
             canvas.text((label.cells().start, top), width + CORNER, text);
             for y in top + 1..bottom {
-                canvas.text((x, y), 1, toned(sign::VERTICAL, tone));
+                canvas.text((x, y), 1, styled(symbol::VERTICAL, tone));
             }
         }
     }
@@ -201,18 +201,18 @@ impl<'a> Columns<'a> {
             first = columns.end;
             let width = stack.len() * STACKED_PITCH;
             let name = SafeText::new(stacks::of_service(stack[0].service).unwrap_or("no stack")).cut(width);
-            let rule = sign::RULE.to_string().repeat(width.saturating_sub(name.width() + 2));
+            let rule = symbol::RULE.to_string().repeat(width.saturating_sub(name.width() + 2));
             let name = if granted.range(columns).next().is_some() { strong(name) } else { dim(name) };
             let rule = if rule.is_empty() { Text::default() } else { line(format!(" {rule}")) };
-            canvas.text((stack[0].x, y), extent(width), name + rule);
+            canvas.text((stack[0].x, y), to_u16(width), name + rule);
         }
         let [before, after] = self.hidden;
         if before > 0 {
             let width = self.shown.first().map_or(0, |column| column.x.saturating_sub(self.area.x + 2));
-            canvas.right((self.area.x, y), width, dim(format!("{} {} more", sign::LEFT, format::number(before))));
+            canvas.right((self.area.x, y), width, dim(format!("{} {} more", symbol::LEFT, format::number(before))));
         }
         if after > 0 {
-            let more = dim(format!("{} more {}", format::number(after), sign::RIGHT));
+            let more = dim(format!("{} more {}", format::number(after), symbol::RIGHT));
             canvas.right((self.area.x, y), self.area.width.saturating_sub(1), more);
         }
     }

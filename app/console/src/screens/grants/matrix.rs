@@ -11,8 +11,8 @@ use super::columns::Columns;
 use crate::model::{FOLD, List, ListId, Model, group_name};
 use crate::rows::lists::services::grants::{is_complete, secrets_of_row};
 use crate::screens::Canvas;
-use crate::theme::{Tint, Tone, sign};
-use crate::widgets::{SafeText, Text, accent, dim, extent, names, plain, toned};
+use crate::theme::{Tint, Tone, symbol};
+use crate::widgets::{SafeText, Text, accent, dim, names, plain, styled, to_u16};
 
 /// The least width of the names of the secrets, and the most on a narrow screen.
 const NAME_MIN: u16 = 12;
@@ -47,14 +47,14 @@ impl<'a> Matrix<'a> {
         let reach = usize::from(area.height);
         let near = list.keys.iter().skip(list.position().unwrap_or(0).saturating_sub(reach)).take(2 * reach);
         let widest = near.map(|key| name(model, list, key, usize::MAX).width()).max().unwrap_or(0);
-        let name_width = extent(widest).max(NAME_MIN).min((area.width / 5).max(NAME_MAX_NARROW).min(area.width / 4));
+        let name_width = to_u16(widest).max(NAME_MIN).min((area.width / 5).max(NAME_MAX_NARROW).min(area.width / 4));
         let columns = Columns::new(canvas, area, area.x + name_width + AROUND_NAME, model, services);
 
         let height = usize::from(area.height.saturating_sub(columns.height() + 1));
         let viewport = canvas.geometry.viewport(ListId::MatrixSecrets, list);
         let first_row = viewport.scroll_to(list.position(), list.keys.len(), height);
         let keys = &list.keys[first_row..list.keys.len().min(first_row + height)];
-        let lines = Rect { y: area.y + columns.height(), height: extent(keys.len()), ..area };
+        let lines = Rect { y: area.y + columns.height(), height: to_u16(keys.len()), ..area };
         viewport.set_lines(lines, first_row..first_row + keys.len());
         let rows = rows(model, list, services, &columns, keys);
         Self { area, model, list, columns, name_width, first_row, rows }
@@ -66,7 +66,7 @@ impl<'a> Matrix<'a> {
 
     /// The last line says how many secrets are below.
     pub fn height(&self) -> u16 {
-        (self.columns.height() + extent(self.rows.len()) + 1).min(self.area.height)
+        (self.columns.height() + to_u16(self.rows.len()) + 1).min(self.area.height)
     }
 
     /// The states of the cells that are shown.
@@ -130,25 +130,25 @@ impl<'a> Matrix<'a> {
             return;
         }
         for (at, column) in self.columns.shown.iter().enumerate() {
-            let sign = row.cells.get(&at).unwrap_or(&CellState::NotGranted).sign();
+            let symbol = row.cells.get(&at).unwrap_or(&CellState::NotGranted).symbol();
             if is_selected && self.columns.is_selected(at) {
                 // The brackets show the cell where there are no tints.
-                canvas.text((column.x - 1, y), 3, accent("[") + sign + accent("]"));
+                canvas.text((column.x - 1, y), 3, accent("[") + symbol + accent("]"));
                 canvas.tint(Rect::new(column.x - 1, y, 3, 1), Tint::Accent);
             } else {
-                canvas.text((column.x, y), 1, sign);
+                canvas.text((column.x, y), 1, symbol);
             }
         }
         if row.hidden > 0 {
             let count = format!("+{}", format::number(row.hidden));
             let tone = if is_selected { Tone::Strong } else { Tone::Dim };
-            canvas.right((self.area.x, y), self.area.width.saturating_sub(3), toned(count, tone));
+            canvas.right((self.area.x, y), self.area.width.saturating_sub(3), styled(count, tone));
         }
     }
 
     fn rows_below(&self) -> Text {
         let rest = &self.list.keys[self.first_row + self.rows.len()..];
-        let index = &self.model.gathered.grants;
+        let index = &self.model.screen_cache.grants;
         let is_granted = |key: &String| group_name(key).is_some() || index.services.contains_key(key);
         if !is_complete(self.model, self.list) || rest.first().is_some_and(is_granted) {
             return if rest.is_empty() { Text::default() } else { dim(format::count(rest.len(), "more row")) };
@@ -177,7 +177,7 @@ fn rows<'a>(model: &Model, list: &List, services: &List, columns: &Columns<'_>, 
         let mut hidden = BTreeSet::new();
         let secrets = if list.open_folds.contains(key) { Vec::new() } else { secrets_of_row(model, key) };
         for secret in secrets {
-            let granted = model.gathered.grants.services.get(&secret.id).into_iter().flatten();
+            let granted = model.screen_cache.grants.services.get(&secret.id).into_iter().flatten();
             let marked = model.staged.keys().filter(|pair| pair.secret_id == secret.id).map(|pair| &pair.service_id);
             for id in granted.chain(marked).filter(|id| listed.contains(id)) {
                 let Some(&at) = places.get(id) else {
@@ -197,25 +197,25 @@ fn rows<'a>(model: &Model, list: &List, services: &List, columns: &Columns<'_>, 
 
 /// The name of a row in at most `width` cells. The secrets of a group do not repeat its prefix.
 fn name(model: &Model, list: &List, key: &str, width: usize) -> Text {
-    let index = &model.gathered.grants;
+    let index = &model.screen_cache.grants;
     let tone = match key {
         _ if list.selected.as_deref() == Some(key) => Tone::Strong,
         _ if group_name(key).is_some() || index.services.contains_key(key) => Tone::Plain,
         _ => Tone::Dim,
     };
-    let fold = |is_open| dim(format!("{} ", if is_open { sign::DOWN } else { sign::RIGHT }));
+    let fold = |is_open| dim(format!("{} ", if is_open { symbol::DOWN } else { symbol::RIGHT }));
     if let Some(folded) = list.folded.filter(|_| key == FOLD) {
-        return fold(list.unfolded) + toned(format!("{} not granted", format::number(folded.count)), tone);
+        return fold(list.unfolded) + styled(format!("{} not granted", format::number(folded.count)), tone);
     }
     if let Some((prefix, secrets)) = group_name(key).and_then(|prefix| index.groups.get_key_value(prefix)) {
         let count = dim(format!("* {}", format::number(secrets.len())));
         let prefix = SafeText::new(prefix).cut(width.saturating_sub(count.width() + 2));
-        return fold(list.open_folds.contains(key)) + toned(prefix, tone) + count;
+        return fold(list.open_folds.contains(key)) + styled(prefix, tone) + count;
     }
     let Some(secret) = model.cluster.secrets.get(key) else { return Text::default() };
     let prefix = index.prefixes.get(key).filter(|_| !list.folds.is_empty());
     match prefix.and_then(|prefix| secret.name.strip_prefix(prefix)) {
-        Some(rest) => plain("  ") + toned(names::shortened(rest, width.saturating_sub(2)), tone),
-        None => toned(names::shortened(&secret.name, width), tone),
+        Some(rest) => plain("  ") + styled(names::shortened(rest, width.saturating_sub(2)), tone),
+        None => styled(names::shortened(&secret.name, width), tone),
     }
 }

@@ -19,7 +19,7 @@ use crate::model::{FOLD, List, ListId, Model, group_name};
 use crate::rows::lists::secrets::versions::history_table;
 use crate::rows::lists::services::grants::{is_complete, secrets_of_row, selected_pair};
 use crate::rows::lists::services::service::grants_table;
-use crate::widgets::{Column, Text, below, dim, extent, plain, table, warning};
+use crate::widgets::{Column, Text, below, dim, plain, table, to_u16, warning};
 use matrix::Matrix;
 
 /// The width that the panel needs beside the matrix.
@@ -53,7 +53,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     } else {
         matrix.draw_short_legend(canvas);
         let rest = below(inner, matrix.height() + u16::from(is_roomy || matrix.height() < top.height));
-        let marks = extent(model.staged.len());
+        let marks = to_u16(model.staged.len());
         let height = if marks == 0 { 0 } else { marks.saturating_add(1).min(rest.height / 2) };
         panel::draw_marks(canvas, Rect { height, ..rest }, model);
         below(rest, height)
@@ -119,7 +119,7 @@ fn summary(model: &Model, services: &List, secrets: &List) -> Text {
 /// `9 grants: 6 of 11 secrets and 1 config, 6 services`
 fn granted_summary(model: &Model) -> String {
     let view = &model.cluster;
-    let index = &model.gathered.grants;
+    let index = &model.screen_cache.grants;
     let granted = format::number(index.services.len() - index.config_count);
     let all = format::count(view.secret_count().saturating_sub(model.secrets.config_count()), "secret");
     let configs = match index.config_count {

@@ -12,7 +12,7 @@ use crate::rows::lists::secrets::reader_summary::{Reads, is_revoked};
 use crate::rows::lists::services::grants::selected_pair;
 use crate::rows::lists::services::service;
 use crate::screens::Canvas;
-use crate::theme::sign;
+use crate::theme::symbol;
 use crate::widgets::{Text, bad, below, dim, key, plain, strong, warning};
 
 /// The lines that the panel needs, however small the matrix is.
@@ -30,7 +30,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, legend: &[CellSt
     if !model.staged.is_empty() {
         draw_marks(canvas, rest, model);
     } else if let Some((service, secret)) = selected_pair(model) {
-        let title = format!("{} {} {}", format::service_name(service), sign::INTO, secret.name);
+        let title = format!("{} {} {}", format::service_name(service), symbol::INTO, secret.name);
         let inner = canvas.section(rest, title, Text::default(), false);
         canvas.lines(inner, describe(model, service, secret));
     }
@@ -52,7 +52,7 @@ fn describe(model: &Model, service: &Service, secret: &Secret) -> Vec<Text> {
     };
     let tasks = active_tasks(view, &service.id);
     let version = grants::version(secret, grant);
-    let verified = grants::proven(view, &tasks, grant, version);
+    let verified = grants::verified(view, &tasks, grant, version);
     let delivery = format!("v{version} is in {verified} of {}", format::count(tasks.len(), "task"));
     let delivery = match version {
         _ if is_revoked(secret, version) => bad("the value is revoked"),
@@ -85,7 +85,8 @@ pub fn draw_marks(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
             Edit::Add(_) => (CellState::ToAdd, "gets"),
             Edit::Remove => (CellState::ToRemove, "loses"),
         };
-        let change = state.sign() + plain(format!(" {} {verb} ", format::service_name(service))) + strong(&secret.name);
+        let change =
+            state.symbol() + plain(format!(" {} {verb} ", format::service_name(service))) + strong(&secret.name);
         let effect = plain("  ") + effect(model, &active_tasks(view, service_id), secret, edit);
         if model.staged.len() * 2 <= room {
             lines.extend([change, effect]);

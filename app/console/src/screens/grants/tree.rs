@@ -13,8 +13,8 @@ use crate::rows::lists::secrets::readers::{self, Delivery, Reader};
 use crate::rows::lists::services::grants::people::{self, Kind, Person};
 use crate::rows::lists::services::service::files_heading;
 use crate::screens::Canvas;
-use crate::theme::{Tint, Tone, sign};
-use crate::widgets::{Column, Text, bad, below, dim, extent, line, names, plain, strong, table, toned, warning};
+use crate::theme::{Tint, Tone, symbol};
+use crate::widgets::{Column, Text, bad, below, dim, line, names, plain, strong, styled, table, to_u16, warning};
 
 /// The most columns for the name of the secret, and for aligning the names of people.
 const NAME_MAX: usize = 28;
@@ -73,7 +73,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, secret: &Secret,
     };
     table::draw(canvas, inner, &columns, &on_trunk(&root, branches));
     let tint = if secret.current == 0 { Tint::Bad } else { Tint::Good };
-    canvas.tint(Rect::new(inner.x + 1, inner.y + 1, extent(root.width()), 1), tint);
+    canvas.tint(Rect::new(inner.x + 1, inner.y + 1, to_u16(root.width()), 1), tint);
 }
 
 /// `4 services, 9 tasks, 5 people`
@@ -208,7 +208,7 @@ fn people_branches(people: &[Person]) -> Vec<Branch> {
 }
 
 fn rule(width: usize, tone: Tone) -> Text {
-    toned(sign::RULE.to_string().repeat(width), tone)
+    styled(symbol::RULE.to_string().repeat(width), tone)
 }
 
 /// `web ──── db_password ───`, up to the joint of the tasks.
@@ -216,7 +216,7 @@ fn service_and_file(reader: &Reader<'_>, widths: Widths, tone: Tone) -> Text {
     let linked = |name: &str, name_tone: Tone, width: usize| {
         let name = names::shortened(name, width);
         let rule = rule(width.saturating_sub(name.width()) + 2, tone);
-        toned(name, name_tone) + " ".into() + rule
+        styled(name, name_tone) + " ".into() + rule
     };
     let name_tone = if tone == Tone::Accent { Tone::Strong } else { Tone::Plain };
     linked(format::service_name(reader.service), name_tone, widths.service)
@@ -237,7 +237,7 @@ fn task_rows(model: &Model, file: &[Reader<'_>], widths: Widths, tone: Tone) -> 
             1 => permissions(),
             _ => under_file(Text::default()),
         };
-        let stem = before + toned(format!("{}{} ", joint(at, file.len()), sign::RULE), tone);
+        let stem = before + styled(format!("{}{} ", joint(at, file.len()), symbol::RULE), tone);
         if let Some(user) = &reader.in_swarm {
             let [name, place, has] = readers::swarm_cells(model, user);
             rows.push(vec![stem + name, place, has]);
@@ -269,17 +269,17 @@ fn short_row(model: &Model, secret: &Secret, file: &[Reader<'_>], tone: Tone) ->
 
 /// Where one of several branches leaves a line that comes from the left.
 fn joint(at: usize, count: usize) -> char {
-    let [.., down, _, across] = sign::JOINTS;
+    let [.., down, _, across] = symbol::JOINTS;
     match (at == 0, at + 1 == count) {
         (true, true) => across,
         (true, false) => down,
-        (false, false) => first_char(sign::BRANCH),
-        (false, true) => first_char(sign::LAST_BRANCH),
+        (false, false) => first_char(symbol::BRANCH),
+        (false, true) => first_char(symbol::LAST_BRANCH),
     }
 }
 
-fn first_char(sign: &str) -> char {
-    sign.chars().next().unwrap_or(' ')
+fn first_char(symbol: &str) -> char {
+    symbol.chars().next().unwrap_or(' ')
 }
 
 /// The column of the trunk, behind the root and a short line.
@@ -297,15 +297,15 @@ fn on_trunk(root: &Text, branches: Vec<Branch>) -> Vec<Vec<Text>> {
         // The path from the root to the selected service is lit.
         let tone_until = |end: usize| if selected.is_some_and(|it| end <= it) { Tone::Accent } else { Tone::Line };
         let before = if at == 0 { root.clone() + rule(x - root.width(), tone_until(0)) } else { Text::default() };
-        let across = if branch.is_broken { sign::BROKEN_RULE } else { sign::RULE };
-        let arm = toned(format!("{across}{across} "), branch.tone);
+        let across = if branch.is_broken { symbol::BROKEN_RULE } else { symbol::RULE };
+        let arm = styled(format!("{across}{across} "), branch.tone);
         let is_corner = at == 0 && count > 1 && x == 0;
-        let joint = if is_corner { sign::JOINTS[0] } else { joint(at, count) };
-        let mut trunk = before.padded(x) + toned(joint.to_string(), tone_until(at)) + arm;
+        let joint = if is_corner { symbol::JOINTS[0] } else { joint(at, count) };
+        let mut trunk = before.padded(x) + styled(joint.to_string(), tone_until(at)) + arm;
         for mut row in branch.rows {
             row[0] = trunk + std::mem::take(&mut row[0]);
             rows.push(row);
-            let down = if at + 1 == count { line(" ") } else { toned(sign::VERTICAL, tone_until(at + 1)) };
+            let down = if at + 1 == count { line(" ") } else { styled(symbol::VERTICAL, tone_until(at + 1)) };
             trunk = (Text::default().padded(x) + down).padded(x + JOINT);
         }
     }

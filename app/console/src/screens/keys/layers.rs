@@ -8,15 +8,15 @@ use wardroom_view::{format, keys};
 
 use super::gap_below_title;
 use crate::model::geometry::NO_ROW;
-use crate::model::key_facts::{Opens, Theft};
+use crate::model::key_cache::{Opens, Theft};
 use crate::model::{ListId, Model};
 use crate::rows::lists::access::keys::layers::{self, Alert, Layer};
 use crate::rows::lists::access::keys::{stolen, values};
 use crate::rows::selection;
 use crate::screens::Canvas;
 use crate::screens::parts::{details, list};
-use crate::theme::{Tint, Tone, sign};
-use crate::widgets::{Border, Text, bad, bar, below, dim, extent, key, line, plain, strong, toned, warning, wrap};
+use crate::theme::{Tint, Tone, symbol};
+use crate::widgets::{Border, Text, bad, bar, below, dim, key, line, plain, strong, styled, to_u16, warning, wrap};
 
 /// Taller boxes would only hold more air.
 const HEIGHT_PER_BOX: u16 = 6;
@@ -57,7 +57,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let note = choice(model, usize::from(area.width).saturating_sub(title.len() + 6));
     let inner = below(canvas.section(area, title, note, is_focused), gap_below_title(area));
     let picture = Picture::of(model);
-    let height = inner.height.min(HEIGHT_PER_BOX * extent(picture.nested.len()) + 2);
+    let height = inner.height.min(HEIGHT_PER_BOX * to_u16(picture.nested.len()) + 2);
     let boxes = Rect { height, ..inner }.inner(Margin::new(1, 0));
     picture.draw(canvas, boxes);
     let rest = below(inner, boxes.height + 1);
@@ -75,7 +75,7 @@ fn choice(model: &Model, width: usize) -> Text {
     let (Some(secret), Some(at)) = (values::chosen(model), list.position()) else { return Text::default() };
     let arrow = |symbol: &str, leads_on: bool| if leads_on { key(symbol) } else { line(symbol) };
     let between_arrows = |text: Text| {
-        arrow(sign::LEFT, at > 0) + " ".into() + text + " ".into() + arrow(sign::RIGHT, at + 1 < list.keys.len())
+        arrow(symbol::LEFT, at > 0) + " ".into() + text + " ".into() + arrow(symbol::RIGHT, at + 1 < list.keys.len())
     };
     let count = if list.filter.is_empty() { format::number(list.total) } else { list.count() };
     let place = format!("{} of {count}", format::number(at + 1));
@@ -100,15 +100,15 @@ impl<'a> Picture<'a> {
     fn spacing(&self, area: Rect) -> Spacing {
         let margin = if area.width >= BESIDE_FROM { 2 } else { 1 };
         // The borders, the value and the other versions.
-        let needed = 2 * extent(self.nested.len()) + 2;
+        let needed = 2 * to_u16(self.nested.len()) + 2;
         let are_others_beside =
-            !self.others.is_empty() && area.width >= BESIDE_FROM && area.height >= 2 * extent(self.others.len()) + 5;
+            !self.others.is_empty() && area.width >= BESIDE_FROM && area.height >= 2 * to_u16(self.others.len()) + 5;
         let needed = needed + u16::from(!self.others.is_empty() && !are_others_beside);
         let mut width = area.width;
         let mut captions = 0;
         for (depth, layer) in self.nested.iter().enumerate() {
             width = width.saturating_sub(2 + 2 * margin);
-            captions += extent(caption(layer, width).len());
+            captions += to_u16(caption(layer, width).len());
             if depth == 0 && are_others_beside {
                 width -= beside_width(width) + margin;
             }
@@ -159,7 +159,7 @@ impl<'a> Picture<'a> {
             on_bottom_border(canvas, area, short_caption(layer));
         } else if inner_boxes > 0 {
             let lines = caption(layer, inner.width);
-            let used = extent(lines.len());
+            let used = to_u16(lines.len());
             write(canvas, inner, lines);
             inner = below(inner, used);
         }
@@ -167,7 +167,7 @@ impl<'a> Picture<'a> {
             return inner;
         }
         // The value gets the first two lines of air, then each box from the inside out one above, then one below.
-        let rank = 2 + extent(inner_boxes);
+        let rank = 2 + to_u16(inner_boxes);
         inner = below(inner, u16::from(spacing.air >= rank));
         if inner_boxes == 1 && !keys::is_docker_swarm(&self.model.cluster) {
             let is_open = self.theft.is_some_and(|theft| theft.opens == Opens::Everything && layer.is_opened_by(theft));
@@ -192,7 +192,7 @@ impl<'a> Picture<'a> {
         let is_nested = self.nested.iter().any(|nested| nested.key == layer.key);
         let is_opened = is_nested && self.theft.is_some_and(|theft| self.is_opened(layer, theft));
         let (tone, title, note) = if is_opened {
-            (Tone::Bad, bad(format!("{} {name}", sign::BAD)), "open")
+            (Tone::Bad, bad(format!("{} {name}", symbol::BAD)), "open")
         } else {
             (if is_selected { Tone::Accent } else { layer.tone }, symbol(layer) + strong(format!(" {name}")), note)
         };
@@ -218,7 +218,7 @@ impl<'a> Picture<'a> {
             return last_line(canvas, area, other_disks(&self.others, area.width));
         }
         let width = beside_width(area.width);
-        let height = (area.height / extent(self.others.len())).min(BESIDE_HEIGHT_MAX);
+        let height = (area.height / to_u16(self.others.len())).min(BESIDE_HEIGHT_MAX);
         let mut place = Rect { x: area.right() - width, width, height, ..area };
         for disk in &self.others {
             let inner = self.frame(canvas, place, disk, disk.hostname.as_deref().unwrap_or_default(), "");
@@ -241,7 +241,7 @@ impl<'a> Picture<'a> {
         }
         let innermost = self.nested.last().filter(|_| spacing.are_captions_inside);
         let lines = innermost.map(|layer| caption(layer, area.width)).unwrap_or_default();
-        let spare = area.height.saturating_sub(1 + extent(lines.len()));
+        let spare = area.height.saturating_sub(1 + to_u16(lines.len()));
         let gap = u16::from(spare >= 3);
         let area = below(area, (spare - gap) / 2);
         match values::chosen(self.model) {
@@ -263,13 +263,13 @@ fn beside_width(inner_width: u16) -> u16 {
 
 fn symbol(layer: &Layer) -> Text {
     match &layer.alert {
-        Some(alert) => toned(alert.symbol(), alert.tone()),
-        None => toned(sign::KEY, layer.tone),
+        Some(alert) => styled(alert.symbol(), alert.tone()),
+        None => styled(symbol::KEY, layer.tone),
     }
 }
 
 fn wrapped(text: &str, width: u16, tone: Tone) -> Vec<Text> {
-    wrap(text, width.into()).into_iter().map(|part| toned(part, tone)).collect()
+    wrap(text, width.into()).into_iter().map(|part| styled(part, tone)).collect()
 }
 
 /// What the key encrypts, and what is wrong with it.
@@ -285,7 +285,7 @@ fn caption(layer: &Layer, width: u16) -> Vec<Text> {
 /// The more important part of the caption.
 fn short_caption(layer: &Layer) -> Text {
     match &layer.alert {
-        Some(alert) => toned(alert.text(), alert.tone()),
+        Some(alert) => styled(alert.text(), alert.tone()),
         None => dim(&layer.purpose),
     }
 }
@@ -295,12 +295,12 @@ fn closed_disk(disk: &Layer, width: u16) -> Vec<Text> {
     let mut lines = match &disk.alert {
         Some(Alert::Replacing(step)) => {
             let progress = bar(step - 1, keys::STEPS.len() as u64, width.into(), Tone::Accent);
-            vec![toned("changing key", Tone::Accent), progress]
+            vec![styled("changing key", Tone::Accent), progress]
         }
         Some(alert) => wrapped(&alert.text(), width, alert.tone()),
         None => vec![dim("its own disk key"), dim(&disk.note)],
     };
-    let inner_keys = toned(sign::KEY, Tone::SecondTask) + " ".into() + toned(sign::KEY, Tone::FourthTask);
+    let inner_keys = styled(symbol::KEY, Tone::SecondTask) + " ".into() + styled(symbol::KEY, Tone::FourthTask);
     lines.extend([Text::default(), inner_keys + dim(" same layers")]);
     lines
 }
@@ -325,17 +325,17 @@ fn other_versions(secret: &Secret, is_open: bool, width: u16) -> Text {
     for version in secret.versions.iter().rev().filter(|version| version.number != secret.current) {
         let name = format!(" v{}", version.number);
         let entry = if !version.key_check.is_empty() && is_open {
-            bad(format!("{}{name}", sign::BAD))
+            bad(format!("{}{name}", symbol::BAD))
         } else if !version.key_check.is_empty() {
-            toned(sign::KEY, Tone::FourthTask) + dim(name)
+            styled(symbol::KEY, Tone::FourthTask) + dim(name)
         } else if std::mem::replace(&mut is_explained, true) {
-            line(sign::DESTROYED_KEY) + dim(name)
+            line(symbol::DESTROYED_KEY) + dim(name)
         } else {
-            line(sign::DESTROYED_KEY) + dim(format!("{name}: key destroyed"))
+            line(symbol::DESTROYED_KEY) + dim(format!("{name}: key destroyed"))
         };
         let entry = if text.width() == 0 { entry } else { Text::from("  ") + entry };
         if text.width() + entry.width() > width.into() {
-            return text + dim(sign::MORE.to_string());
+            return text + dim(symbol::MORE.to_string());
         }
         text = text + entry;
     }
@@ -347,11 +347,11 @@ fn value(secret: &Secret, is_exposed: bool, width: u16) -> Text {
     let name = strong(shown(&secret.name)) + plain(format!(" v{}", secret.current));
     if is_exposed {
         let fits = name.width() + " readable".len() + 4 <= usize::from(width);
-        return bad(format!("{} ", sign::BAD)) + name + bad(if fits { " readable" } else { "" });
+        return bad(format!("{} ", symbol::BAD)) + name + bad(if fits { " readable" } else { "" });
     }
     match usize::from(width).saturating_sub(name.width() + 3).min(8) {
         0 => name,
-        dots => name + dim(format!(" {}", sign::HIDDEN.repeat(dots))),
+        dots => name + dim(format!(" {}", symbol::HIDDEN.repeat(dots))),
     }
 }
 
@@ -372,7 +372,7 @@ fn write(canvas: &mut Canvas<'_>, area: Rect, lines: Vec<Text>) {
 }
 
 fn write_centred(canvas: &mut Canvas<'_>, area: Rect, lines: Vec<Text>) {
-    let above = area.height.saturating_sub(extent(lines.len())) / 2;
+    let above = area.height.saturating_sub(to_u16(lines.len())) / 2;
     write(canvas, below(area, above), lines);
 }
 

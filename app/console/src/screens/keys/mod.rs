@@ -89,7 +89,7 @@ fn split(area: Rect) -> [Rect; 2] {
 }
 
 fn changes_height(model: &Model, area: Rect) -> u16 {
-    let changes = &model.gathered.keys.changes;
+    let changes = &model.screen_cache.keys.changes;
     let is_under_way = changes.iter().any(|change| !change.is_done());
     if model.focused() == ListId::KeyChanges || is_under_way {
         list::height(model, ListId::KeyChanges)

@@ -3,13 +3,13 @@
 use ratatui::layout::Rect;
 
 use super::gap_below_title;
-use crate::model::key_facts::Theft;
+use crate::model::key_cache::Theft;
 use crate::model::{ListId, Model};
 use crate::rows::lists::access::keys::stolen;
 use crate::screens::Canvas;
 use crate::screens::parts::list;
-use crate::theme::sign;
-use crate::widgets::{Text, below, dim, extent, key, plain, wrap};
+use crate::theme::symbol;
+use crate::widgets::{Text, below, dim, key, plain, to_u16, wrap};
 
 const TITLE: &str = "If this is stolen";
 /// The width of the list without its bars and nouns.
@@ -26,7 +26,7 @@ pub fn has_room_to_explain(area: Rect) -> bool {
 /// Draws the list, and the explanation below it.
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let lines = stolen::selected(model).map_or(0, |theft| explanation(model, theft, area.width).len());
-    let mut reserved = extent(lines).saturating_add(1);
+    let mut reserved = to_u16(lines).saturating_add(1);
     if has_room_to_explain(area) {
         reserved = reserved.max(EXPLANATION_HEIGHT) + 1;
     }
@@ -53,7 +53,7 @@ pub fn explain(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
         if surplus > 0 {
             lines.drain(gap - surplus..gap);
             let last = &mut lines[gap - surplus - 1];
-            *last = last.clone() + plain(format!(" {}", sign::MORE));
+            *last = last.clone() + plain(format!(" {}", symbol::MORE));
         }
     }
     canvas.lines(inner, lines);

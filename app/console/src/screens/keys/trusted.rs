@@ -5,13 +5,13 @@ use ratatui::layout::Rect;
 use wardroom_view::{keys, time};
 
 use crate::model::geometry::NO_ROW;
-use crate::model::key_facts::CertificateKind;
+use crate::model::key_cache::CertificateKind;
 use crate::model::{ListId, Model};
 use crate::rows::lists::access::keys::{certificates, tokens};
 use crate::screens::Canvas;
 use crate::screens::parts::list;
-use crate::theme::{Tone, sign};
-use crate::widgets::{Text, below, dim, extent, line, plain, strong, toned};
+use crate::theme::{Tone, symbol};
+use crate::widgets::{Text, below, dim, line, plain, strong, styled, to_u16};
 
 const HOUR: i64 = time::DAY / 24;
 /// The time at the end of the scale: the lifetime of a root.
@@ -79,7 +79,7 @@ fn row_count(model: &Model) -> usize {
 
 /// The height of the whole tree, with its title and axis.
 pub fn height(model: &Model) -> u16 {
-    extent(row_count(model)).saturating_add(2)
+    to_u16(row_count(model)).saturating_add(2)
 }
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
@@ -125,7 +125,7 @@ fn scale(area: Rect, model: &Model) -> Option<Scale> {
 fn axis(canvas: &mut Canvas<'_>, y: u16, scale: Scale) {
     canvas.text((scale.x - 1, y), 5, dim(" now "));
     for (label, x) in scale.ticks() {
-        let width = extent(label.len()) + 2;
+        let width = to_u16(label.len()) + 2;
         canvas.text((x - width / 2, y), width, dim(format!(" {label} ")));
     }
 }
@@ -149,7 +149,7 @@ fn tree(canvas: &mut Canvas<'_>, area: Rect, model: &Model, scale: Option<Scale>
     let token_lines = shown.clone().map(|at| at.checked_sub(first_token).unwrap_or(NO_ROW));
     canvas.geometry.viewport(ListId::Tokens, tokens).set_lines(area, token_lines);
     for (y, at) in (area.y..).zip(shown) {
-        let stem = if at + 1 == total { sign::LAST_BRANCH } else { sign::BRANCH };
+        let stem = if at + 1 == total { symbol::LAST_BRANCH } else { symbol::BRANCH };
         let branch = match at.checked_sub(first_token) {
             None => of_certificate(model, &certificates.keys[at], stem),
             Some(at) => of_token(model, &tokens.keys[at], stem),
@@ -167,7 +167,7 @@ fn tree(canvas: &mut Canvas<'_>, area: Rect, model: &Model, scale: Option<Scale>
 fn of_certificate(model: &Model, key: &str, stem: &str) -> Option<Branch> {
     let certificate = certificates::of_key(model, key)?;
     let name = if certificate.kind == CertificateKind::Root {
-        toned(sign::KEY, Tone::ThirdTask) + strong(format!(" {}", certificate.name))
+        styled(symbol::KEY, Tone::ThirdTask) + strong(format!(" {}", certificate.name))
     } else {
         line(stem) + plain(&certificate.name)
     };
@@ -197,7 +197,7 @@ fn draw_branch(canvas: &mut Canvas<'_>, row: Rect, model: &Model, branch: Branch
     let left = match branch.expires_ms {
         0 => dim("no expiry"),
         at_ms if branch.tone == Tone::Good => plain(time::long_left(model.now_ms, at_ms)),
-        at_ms => toned(time::long_left(model.now_ms, at_ms), branch.tone),
+        at_ms => styled(time::long_left(model.now_ms, at_ms), branch.tone),
     };
     let Some(scale) = scale else {
         canvas.text((x, row.y), room, left.padded(TIME_WIDTH.into()) + " ".into() + branch.remark);
@@ -206,10 +206,10 @@ fn draw_branch(canvas: &mut Canvas<'_>, row: Rect, model: &Model, branch: Branch
     canvas.text((x, row.y), REMARK_WIDTH, branch.remark);
     let text = match scale.cells(branch.expires_ms.saturating_sub(model.now_ms)) {
         0 => left,
-        cells => toned(sign::FULL.to_string().repeat(cells.into()), branch.tone) + " ".into() + left,
+        cells => styled(symbol::FULL.to_string().repeat(cells.into()), branch.tone) + " ".into() + left,
     };
     let end = canvas.text((scale.x, row.y), scale.width + TIME_WIDTH + 1, text);
     for (_, x) in scale.ticks().filter(|(_, x)| *x > end) {
-        canvas.text((x, row.y), 1, line(sign::NOTHING));
+        canvas.text((x, row.y), 1, line(symbol::NOTHING));
     }
 }

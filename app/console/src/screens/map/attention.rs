@@ -11,8 +11,8 @@ use crate::model::{Link, ListId, Model};
 use crate::rows::lists::cluster::overview::{first_fix, mark};
 use crate::screens::Canvas;
 use crate::screens::parts::list;
-use crate::theme::{Tone, sign};
-use crate::widgets::{Text, bad, below, dim, extent, good, key, plain, toned, warning, wrap};
+use crate::theme::{Tone, symbol};
+use crate::widgets::{Text, bad, below, dim, good, key, plain, styled, to_u16, warning, wrap};
 
 /// The column of the figures of the passed checks.
 const FIGURES_X: u16 = 42;
@@ -22,7 +22,7 @@ pub fn height(model: &Model, area: Rect) -> u16 {
     let width = if area.width < WIDE { area.width } else { area.width / 2 };
     let lines = |finding: &Attention| wrap(&text(finding), width.saturating_sub(5).into()).len();
     let findings: usize = model.problems.iter().take(area.height.into()).map(lines).sum();
-    extent(findings.max(1) + 1)
+    to_u16(findings.max(1) + 1)
 }
 
 fn text(finding: &Attention) -> String {
@@ -46,7 +46,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let inner = canvas.section(area, title, note(model, findings.len() - shown.len(), area.width), focused);
     let mut rows = Vec::new();
     for (row, lines) in shown {
-        let place = below(inner, extent(rows.len()));
+        let place = below(inner, to_u16(rows.len()));
         rows.extend(std::iter::repeat_n(row, lines.len()));
         // A lost quorum is why the other data is old.
         if model.link == Link::Live && findings[row].check == Check::Quorum {
@@ -55,12 +55,12 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
             draw_finding(canvas, place, findings[row], lines, Tone::Plain);
         }
     }
-    let rest = below(inner, extent(rows.len()));
+    let rest = below(inner, to_u16(rows.len()));
     canvas.geometry.viewport(ListId::Attention, list).set_lines(inner, rows);
     list::select(canvas, inner, ListId::Attention, list, focused);
     for (y, (text, figure)) in (rest.y..rest.bottom()).zip(checked(model)) {
         let end = canvas.text((rest.x + 1, y), rest.width - 2, text);
-        let x = (rest.x + FIGURES_X).min(rest.right().saturating_sub(extent(figure.len()) + 1));
+        let x = (rest.x + FIGURES_X).min(rest.right().saturating_sub(to_u16(figure.len()) + 1));
         if x > end {
             canvas.text((x, y), rest.right() - x, dim(figure));
         }
@@ -100,7 +100,7 @@ fn lay_out(
 fn draw_finding(canvas: &mut Canvas<'_>, area: Rect, finding: &Attention, lines: Vec<String>, tone: Tone) {
     canvas.text((area.x + 1, area.y), 1, mark(finding.severity));
     for (y, line) in (area.y..area.bottom()).zip(lines) {
-        canvas.text((area.x + 3, y), area.width.saturating_sub(4), toned(line, tone));
+        canvas.text((area.x + 3, y), area.width.saturating_sub(4), styled(line, tone));
     }
 }
 
@@ -116,31 +116,31 @@ fn note(model: &Model, hidden: usize, width: u16) -> Text {
     let select = key("tab") + dim(" selects");
     let can_fix = model.focused() == ListId::Memory && !model.read_only() && first_fix(model).is_some();
     let with_fix = more.clone() + key("f") + dim(" next step  ") + select.clone();
-    if can_fix && extent(with_fix.width()) + 20 <= width { with_fix } else { more + select }
+    if can_fix && to_u16(with_fix.width()) + 20 <= width { with_fix } else { more + select }
 }
 
 /// Lists the passed checks, each with its figure. A failed check is shown as failed.
 fn checked(model: &Model) -> Vec<(Text, String)> {
-    let passed = |text: &str| good(sign::GOOD) + plain(format!(" {text}"));
+    let passed = |text: &str| good(symbol::GOOD) + plain(format!(" {text}"));
     let mut facts = Vec::new();
-    let proved = model.states.all.proved;
+    let verified = model.states.all.verified;
     let all = model.states.all.sum();
-    let silent = model.states.silent(&model.cluster).sum();
-    if silent > 0 {
+    let unreachable = model.states.unreachable(&model.cluster).sum();
+    if unreachable > 0 {
         let text = " files are on unreachable workers";
         facts.push((
-            warning(sign::WAITING) + plain(text),
-            format!("{} of {}", format::number(silent), format::number(all)),
+            warning(symbol::WAITING) + plain(text),
+            format!("{} of {}", format::number(unreachable), format::number(all)),
         ));
     } else if all > 0 {
-        let word = secrets::proved(&model.cluster);
-        let has_swarm = model.cluster.open_copies.values().any(|copy| swarm::copy_of(copy).is_some());
-        let text = if proved == all {
+        let word = secrets::verified(&model.cluster);
+        let has_swarm = model.cluster.unconfirmed_copies.values().any(|copy| swarm::copy_of(copy).is_some());
+        let text = if verified == all {
             passed(&format!("every file {} is {word}", if has_swarm { "on a worker" } else { "in memory" }))
         } else {
-            warning(sign::WAITING) + plain(format!(" files in memory are {word}"))
+            warning(symbol::WAITING) + plain(format!(" files in memory are {word}"))
         };
-        facts.push((text, format!("{} of {}", format::number(proved), format::number(all))));
+        facts.push((text, format!("{} of {}", format::number(verified), format::number(all))));
     }
     let (count, expires_ms) = keys::certificates(&model.cluster);
     if count > 0 && expires_ms > model.now_ms && model.problems.iter().all(|it| it.check != Check::Certificate) {
@@ -148,7 +148,7 @@ fn checked(model: &Model) -> Vec<(Text, String)> {
     }
     let broken_earlier = if let OlderRecords::Read(read) = &model.older_records { read.broken } else { None };
     if let Some(record) = broken_earlier.or(model.broken_record) {
-        let text = bad(sign::BAD) + plain(format!(" the audit log's hash chain is broken at record {record}"));
+        let text = bad(symbol::BAD) + plain(format!(" the audit log's hash chain is broken at record {record}"));
         facts.insert(0, (text, String::new()));
     } else if let Some(records) = checked_records(model) {
         facts.push((passed("audit log is intact"), format::count(records, "record")));

@@ -6,15 +6,15 @@ use wardroom_api::v1::{Availability, Node, NodeState, Reading, Task, TaskState};
 use wardroom_spec::config_name::shown;
 use wardroom_view::{format, members, secrets, time};
 
-use super::Scene;
+use super::DrawContext;
 use crate::model::ListId;
 use crate::model::map::Machine;
 use crate::model::motion::{Motion, Progress};
-use crate::rows::lists::cluster::files::{self, File, FileState, Spread};
+use crate::rows::lists::cluster::files::{self, Distribution, File, FileState};
 use crate::rows::lists::cluster::machines::{ShownTask, tasks_on};
 use crate::screens::Canvas;
-use crate::theme::{Tint, Tone, sign};
-use crate::widgets::{Border, SafeText, Text, accent, bad, dim, extent, good, names, plain, strong, toned, warning};
+use crate::theme::{Tint, Tone, symbol};
+use crate::widgets::{Border, SafeText, Text, accent, bad, dim, good, names, plain, strong, styled, to_u16, warning};
 
 /// From this width on, a file has a line of its own, and from the next one also its path.
 const FOR_FILES: u16 = 24;
@@ -45,20 +45,20 @@ struct Line {
 }
 
 /// The height at which every file has a line.
-pub fn wanted_height(scene: &Scene<'_>, node: &Node) -> u16 {
-    let tasks = tasks_on(scene.model, &node.id, scene.spread.as_ref());
-    extent(lines_with_files(scene, &tasks)).saturating_add(FRAME_LINES).max(HEIGHT_MIN)
+pub fn wanted_height(draw_context: &DrawContext<'_>, node: &Node) -> u16 {
+    let tasks = tasks_on(draw_context.model, &node.id, draw_context.distribution.as_ref());
+    to_u16(lines_with_files(draw_context, &tasks)).saturating_add(FRAME_LINES).max(HEIGHT_MIN)
 }
 
 /// The most detail that fits into a card of this height.
-pub fn fitting_files(scene: &Scene<'_>, node: &Node, height: u16) -> FileLines {
-    let tasks = tasks_on(scene.model, &node.id, scene.spread.as_ref());
-    let lit = scene.spread.as_ref().map_or(0, |spread| spread.on(&node.id).len());
+pub fn fitting_files(draw_context: &DrawContext<'_>, node: &Node, height: u16) -> FileLines {
+    let tasks = tasks_on(draw_context.model, &node.id, draw_context.distribution.as_ref());
+    let lit = draw_context.distribution.as_ref().map_or(0, |distribution| distribution.on(&node.id).len());
     let holders = tasks.partition_point(|task| task.is_lit);
     let room = usize::from(height.saturating_sub(FRAME_LINES));
-    if lines_with_files(scene, &tasks) <= room {
+    if lines_with_files(draw_context, &tasks) <= room {
         FileLines::All
-    } else if lines_with_files(scene, &tasks[..holders]) + tasks.len() - holders <= room {
+    } else if lines_with_files(draw_context, &tasks[..holders]) + tasks.len() - holders <= room {
         FileLines::OfHolders
     } else if tasks.len() + lit <= room {
         FileLines::Lit
@@ -67,25 +67,25 @@ pub fn fitting_files(scene: &Scene<'_>, node: &Node, height: u16) -> FileLines {
     }
 }
 
-fn lines_with_files(scene: &Scene<'_>, tasks: &[ShownTask<'_>]) -> usize {
-    let files = |shown: &ShownTask<'_>| task_of(scene, shown).map_or(0, |task| task.files.len());
+fn lines_with_files(draw_context: &DrawContext<'_>, tasks: &[ShownTask<'_>]) -> usize {
+    let files = |shown: &ShownTask<'_>| task_of(draw_context, shown).map_or(0, |task| task.files.len());
     tasks.iter().map(|shown| 1 + files(shown).max(usize::from(shown.is_lit))).sum()
 }
 
-fn task_of<'a>(scene: &Scene<'a>, shown: &ShownTask<'_>) -> Option<&'a Task> {
-    scene.model.cluster.tasks.get(shown.id)
+fn task_of<'a>(draw_context: &DrawContext<'a>, shown: &ShownTask<'_>) -> Option<&'a Task> {
+    draw_context.model.cluster.tasks.get(shown.id)
 }
 
-pub fn draw(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>, node: &Node, files: FileLines) {
-    let is_cut = members::is_silent(&scene.model.cluster, node);
+pub fn draw(canvas: &mut Canvas<'_>, area: Rect, draw_context: &DrawContext<'_>, node: &Node, files: FileLines) {
+    let is_cut = members::is_node_unreachable(&draw_context.model.cluster, node);
     let border = if is_cut {
         Border::Broken(Tone::Bad)
     } else {
-        Border::Solid(if scene.is_lit(&node.id) { Tone::Accent } else { Tone::Line })
+        Border::Solid(if draw_context.is_lit(&node.id) { Tone::Accent } else { Tone::Line })
     };
     let (symbol, state) = status(node, is_cut);
     let inner = canvas.boxed(area, border, symbol + " ".into() + strong(&node.hostname), state);
-    if scene.is_selected(Machine::Worker(&node.id)) {
+    if draw_context.is_selected(Machine::Worker(&node.id)) {
         canvas.select(Rect { height: 1, ..area });
     }
     if inner.height == 0 {
@@ -93,32 +93,32 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>, node: &Node,
     }
     let width = inner.width - 2;
     let room = Rect { height: inner.height - 1, ..inner };
-    let mut tasks = tasks_on(scene.model, &node.id, scene.spread.as_ref());
-    let mut last_line = summary(scene, node, is_cut, width);
+    let mut tasks = tasks_on(draw_context.model, &node.id, draw_context.distribution.as_ref());
+    let mut last_line = summary(draw_context, node, is_cut, width);
     let mut instead_of_tasks = dim("no tasks");
     let mut files = files;
     // A small card leaves out the tasks that do not have the selected secret.
-    let is_small = !scene.is_roomy || tasks.len() > usize::from(room.height);
+    let is_small = !draw_context.is_roomy || tasks.len() > usize::from(room.height);
     // Whoever has entered the worker moves among all its tasks.
-    let is_entered = scene.entered_worker() == Some(&node.id);
-    if let Some(spread) = &scene.spread
+    let is_entered = draw_context.entered_worker() == Some(&node.id);
+    if let Some(distribution) = &draw_context.distribution
         && is_small
         && !(is_entered || is_cut || tasks.is_empty())
     {
-        tasks.retain(|task| task.is_lit || task_state(scene, task).is_some());
-        instead_of_tasks = std::mem::replace(&mut last_line, other_files_on(scene, spread, node));
+        tasks.retain(|task| task.is_lit || task_state(draw_context, task).is_some());
+        instead_of_tasks = std::mem::replace(&mut last_line, other_files_on(draw_context, distribution, node));
         files = FileLines::None;
     }
     canvas.text((inner.x + 1, inner.bottom() - 1), width, last_line);
     if tasks.is_empty() {
         return canvas.lines(room, [instead_of_tasks]);
     }
-    draw_tasks(canvas, room, scene, node, &tasks, files);
+    draw_tasks(canvas, room, draw_context, node, &tasks, files);
 }
 
-pub fn other_files_on(scene: &Scene<'_>, spread: &Spread<'_>, node: &Node) -> Text {
-    let states = &scene.model.states;
-    match states.files_of_node(&node.id).sum() - states.files_on(&spread.secret.id, &node.id).sum() {
+pub fn other_files_on(draw_context: &DrawContext<'_>, distribution: &Distribution<'_>, node: &Node) -> Text {
+    let states = &draw_context.model.states;
+    match states.files_of_node(&node.id).sum() - states.files_on(&distribution.secret.id, &node.id).sum() {
         0 => dim("no other files"),
         count => dim(format::count(count, "other file")),
     }
@@ -127,18 +127,18 @@ pub fn other_files_on(scene: &Scene<'_>, spread: &Spread<'_>, node: &Node) -> Te
 fn draw_tasks(
     canvas: &mut Canvas<'_>,
     room: Rect,
-    scene: &Scene<'_>,
+    draw_context: &DrawContext<'_>,
     node: &Node,
     tasks: &[ShownTask<'_>],
     files: FileLines,
 ) {
-    let model = scene.model;
-    let is_entered = scene.entered_worker() == Some(&node.id);
+    let model = draw_context.model;
+    let is_entered = draw_context.entered_worker() == Some(&node.id);
     let selected =
         model.selected(ListId::MachineTasks).filter(|_| is_entered && model.focused() == ListId::MachineTasks);
     let selected = selected.and_then(|id| tasks.iter().position(|task| task.id == id));
-    let lines = lines(scene, node, tasks, room, selected, files);
-    let is_cut = members::is_silent(&model.cluster, node);
+    let lines = lines(draw_context, node, tasks, room, selected, files);
+    let is_cut = members::is_node_unreachable(&model.cluster, node);
     let mut rows = Vec::new();
     for (y, line) in (room.y..room.bottom()).zip(lines) {
         let width = room.width - 2;
@@ -167,7 +167,7 @@ fn shortened(name: Text, width: u16) -> Text {
 
 /// As much as fits: a line for every file, only for those of the selected secret, or one line for each task.
 fn lines(
-    scene: &Scene<'_>,
+    draw_context: &DrawContext<'_>,
     node: &Node,
     tasks: &[ShownTask<'_>],
     room: Rect,
@@ -175,18 +175,18 @@ fn lines(
     files: FileLines,
 ) -> Vec<Line> {
     let height = usize::from(room.height);
-    let one_line = |(at, task)| task_in_one_line(scene, node, task, at, room.width);
+    let one_line = |(at, task)| task_in_one_line(draw_context, node, task, at, room.width);
     if files != FileLines::None && room.width >= FOR_FILES && tasks.len() < height {
         for files in [files, FileLines::Lit] {
             let mut lines = Vec::new();
             for (at, task) in tasks.iter().enumerate() {
-                let has_room = task_of(scene, task).is_none_or(|task| task.files.len() < height);
+                let has_room = task_of(draw_context, task).is_none_or(|task| task.files.len() < height);
                 let has_all_files = files == FileLines::All || (files == FileLines::OfHolders && task.is_lit);
                 if has_room && has_all_files {
-                    lines.extend(task_with_lit_files(scene, node, task, at, room.width));
-                    lines.extend(other_file_lines(scene, task, room.width));
+                    lines.extend(task_with_lit_files(draw_context, node, task, at, room.width));
+                    lines.extend(other_file_lines(draw_context, task, room.width));
                 } else if task.is_lit {
-                    lines.extend(task_with_lit_files(scene, node, task, at, room.width));
+                    lines.extend(task_with_lit_files(draw_context, node, task, at, room.width));
                 } else {
                     lines.push(one_line((at, task)));
                 }
@@ -208,36 +208,40 @@ fn lines(
 
 fn status(node: &Node, is_cut: bool) -> (Text, Text) {
     match (node.state(), node.availability()) {
-        _ if node.has_left() => (dim(sign::NOTHING), dim("has left")),
-        _ if is_cut => (bad(sign::BAD), Text::default()),
-        (NodeState::Ready, Availability::Drain) => (warning(sign::WAITING), warning("drained")),
-        (NodeState::Ready, Availability::Pause) => (warning(sign::WAITING), warning("paused")),
-        (NodeState::Ready, _) => (good(sign::GOOD), dim(if node.runner { "runner" } else { "" })),
-        _ => (dim(sign::WAITING), dim("no status yet")),
+        _ if node.has_left() => (dim(symbol::NOTHING), dim("has left")),
+        _ if is_cut => (bad(symbol::BAD), Text::default()),
+        (NodeState::Ready, Availability::Drain) => (warning(symbol::WAITING), warning("drained")),
+        (NodeState::Ready, Availability::Pause) => (warning(symbol::WAITING), warning("paused")),
+        (NodeState::Ready, _) => (good(symbol::GOOD), dim(if node.runner { "runner" } else { "" })),
+        _ => (dim(symbol::WAITING), dim("no status yet")),
     }
 }
 
 /// The last line: the longest sentence that fits.
-fn summary(scene: &Scene<'_>, node: &Node, is_cut: bool, width: u16) -> Text {
-    let held = scene.model.states.files_of_node(&node.id);
+fn summary(draw_context: &DrawContext<'_>, node: &Node, is_cut: bool, width: u16) -> Text {
+    let held = draw_context.model.states.files_of_node(&node.id);
     let files = format::count(held.sum(), "file");
-    let (tone, choices) = match &scene.spread {
+    let (tone, choices) = match &draw_context.distribution {
         _ if is_cut => {
             let since_ms = if node.state() == NodeState::Down { node.state_since_ms } else { 0 };
-            let long = (since_ms > 0).then(|| format!("unreachable for {}", time::age(scene.model.now_ms, since_ms)));
+            let long =
+                (since_ms > 0).then(|| format!("unreachable for {}", time::age(draw_context.model.now_ms, since_ms)));
             (Tone::Bad, long.into_iter().chain(["unreachable".to_owned()]).collect())
         }
-        Some(spread) if !spread.is_on(&node.id) => {
-            let name = shown(&spread.secret.name);
-            let verb =
-                if spread.was_erased_on(&scene.model.cluster, &node.id) { "has erased" } else { "does not have" };
+        Some(distribution) if !distribution.is_on(&node.id) => {
+            let name = shown(&distribution.secret.name);
+            let verb = if distribution.was_erased_on(&draw_context.model.cluster, &node.id) {
+                "has erased"
+            } else {
+                "does not have"
+            };
             (Tone::Dim, vec![format!("{verb} {name}"), format!("{verb} it"), "no copy".to_owned()])
         }
         _ if held.sum() == 0 => (Tone::Dim, vec!["no secrets in memory".to_owned(), "no secrets".to_owned()]),
         _ => (Tone::Dim, vec![format!("{files} in memory"), files]),
     };
     let fitting = choices.into_iter().find(|text| SafeText::new(text).width() <= usize::from(width));
-    toned(fitting.unwrap_or_default(), tone)
+    styled(fitting.unwrap_or_default(), tone)
 }
 
 /// The task of a global service is named after its node, which the map names already.
@@ -245,23 +249,23 @@ fn short_name<'a>(task: &'a str, node: &Node) -> &'a str {
     task.strip_suffix(&node.id).map_or(task, |service| service.trim_end_matches('.'))
 }
 
-fn task_name(scene: &Scene<'_>, node: &Node, task: &ShownTask<'_>) -> Text {
+fn task_name(draw_context: &DrawContext<'_>, node: &Node, task: &ShownTask<'_>) -> Text {
     let name = short_name(task.name, node);
-    if task.is_lit || scene.spread.is_none() { plain(name) } else { dim(name) }
+    if task.is_lit || draw_context.distribution.is_none() { plain(name) } else { dim(name) }
 }
 
 /// The files of the selected secret in this task.
-fn lit_files<'a>(scene: &Scene<'a>, node: &Node, task: &ShownTask<'_>) -> Vec<File<'a>> {
-    let on_node = scene.spread.iter().flat_map(|spread| spread.on(&node.id));
-    on_node.filter(|file| file.holding.task_id == task.id).copied().collect()
+fn lit_files<'a>(draw_context: &DrawContext<'a>, node: &Node, task: &ShownTask<'_>) -> Vec<File<'a>> {
+    let on_node = draw_context.distribution.iter().flat_map(|distribution| distribution.on(&node.id));
+    on_node.filter(|file| file.file_record.task_id == task.id).copied().collect()
 }
 
 /// What is unusual about a task. `None` while it simply runs.
-fn task_state(scene: &Scene<'_>, shown: &ShownTask<'_>) -> Option<Text> {
-    let Some(task) = task_of(scene, shown) else { return Some(dim("exited")) };
+fn task_state(draw_context: &DrawContext<'_>, shown: &ShownTask<'_>) -> Option<Text> {
+    let Some(task) = task_of(draw_context, shown) else { return Some(dim("exited")) };
     match task.state() {
         // Nobody knows what a task on an unreachable worker does.
-        _ if scene.model.cluster.nodes.get(&task.node_id).is_some_and(members::is_down) => None,
+        _ if draw_context.model.cluster.nodes.get(&task.node_id).is_some_and(members::is_down) => None,
         TaskState::Running if !format::is_well(&task.health) => Some(warning("unhealthy")),
         TaskState::Running => None,
         TaskState::Failed | TaskState::Rejected => Some(bad(task.state().word())),
@@ -271,15 +275,17 @@ fn task_state(scene: &Scene<'_>, shown: &ShownTask<'_>) -> Option<Text> {
 }
 
 /// What a task does with its file of the selected secret.
-fn file_word(scene: &Scene<'_>, file: &File<'_>) -> Text {
-    match (file.state, file.holding.reading()) {
+fn file_word(draw_context: &DrawContext<'_>, file: &File<'_>) -> Text {
+    match (file.state, file.file_record.reading()) {
         (FileState::MustBeErased, _) => bad("must erase it"),
         (FileState::Failed, _) => bad("failed"),
         (FileState::Unknown, _) => warning("unknown"),
         (FileState::Arriving, _) => accent("receiving"),
         (FileState::Monitored, _) => accent("monitored"),
-        (FileState::Stopping, _) => accent(files::stopping_word(&scene.model.cluster, &file.holding.secret_id)),
-        (FileState::Old, _) if files::is_pinned(&scene.model.cluster, file.holding) => warning("pinned"),
+        (FileState::Stopping, _) => {
+            accent(files::stopping_word(&draw_context.model.cluster, &file.file_record.secret_id))
+        }
+        (FileState::Old, _) if files::is_pinned(&draw_context.model.cluster, file.file_record) => warning("pinned"),
         (FileState::Old, _) => warning("old version"),
         (FileState::Erased, _) => good("erased"),
         (FileState::Verified, Reading::Read) => dim("has read it"),
@@ -288,20 +294,23 @@ fn file_word(scene: &Scene<'_>, file: &File<'_>) -> Text {
     }
 }
 
-fn erasing(scene: &Scene<'_>, file: &File<'_>) -> Option<Progress> {
-    let motion = Motion::Erased { secret_id: file.holding.secret_id.clone(), task_id: file.holding.task_id.clone() };
-    scene.model.motions.progress(&motion, scene.model.now_ms).filter(|_| !file.is_in_memory())
+fn erasing(draw_context: &DrawContext<'_>, file: &File<'_>) -> Option<Progress> {
+    let motion =
+        Motion::Erased { secret_id: file.file_record.secret_id.clone(), task_id: file.file_record.task_id.clone() };
+    draw_context.model.motions.progress(&motion, draw_context.model.now_ms).filter(|_| !file.is_in_memory())
 }
 
-fn has_just_arrived(scene: &Scene<'_>, file: &File<'_>) -> bool {
-    let motion = Motion::Delivered { secret_id: file.holding.secret_id.clone(), node_id: file.holding.node_id.clone() };
-    file.state == FileState::Verified && scene.model.motions.progress(&motion, scene.model.now_ms).is_some()
+fn has_just_arrived(draw_context: &DrawContext<'_>, file: &File<'_>) -> bool {
+    let motion =
+        Motion::Delivered { secret_id: file.file_record.secret_id.clone(), node_id: file.file_record.node_id.clone() };
+    file.state == FileState::Verified
+        && draw_context.model.motions.progress(&motion, draw_context.model.now_ms).is_some()
 }
 
-fn tint(scene: &Scene<'_>, file: &File<'_>, is_lit: bool) -> Option<Tint> {
-    if has_just_arrived(scene, file) {
+fn tint(draw_context: &DrawContext<'_>, file: &File<'_>, is_lit: bool) -> Option<Tint> {
+    if has_just_arrived(draw_context, file) {
         Some(Tint::Accent)
-    } else if erasing(scene, file).is_some_and(|progress| progress.of(2) == 0) {
+    } else if erasing(draw_context, file).is_some_and(|progress| progress.of(2) == 0) {
         Some(Tint::Bad)
     } else if is_lit || file.state <= FileState::Failed {
         file.state.tint()
@@ -313,38 +322,49 @@ fn tint(scene: &Scene<'_>, file: &File<'_>, is_lit: bool) -> Option<Tint> {
 /// The name of an erased file turns into dots, letter by letter.
 fn fading(name: &str, progress: Progress) -> String {
     let gone = progress.of(name.chars().count()) + 1;
-    sign::NOTHING.repeat(gone) + &name.chars().skip(gone).collect::<String>()
+    symbol::NOTHING.repeat(gone) + &name.chars().skip(gone).collect::<String>()
 }
 
-fn task_with_lit_files(scene: &Scene<'_>, node: &Node, task: &ShownTask<'_>, at: usize, width: u16) -> Vec<Line> {
-    let lit = lit_files(scene, node, task);
-    let right = task_state(scene, task).or_else(|| lit.first().map(|file| file_word(scene, file))).unwrap_or_default();
-    let mut lines = vec![Line { left: task_name(scene, node, task), right, tint: None, task: Some(at) }];
-    lines.extend(lit.iter().map(|file| file_line(scene, file, true, width)));
+fn task_with_lit_files(
+    draw_context: &DrawContext<'_>,
+    node: &Node,
+    task: &ShownTask<'_>,
+    at: usize,
+    width: u16,
+) -> Vec<Line> {
+    let lit = lit_files(draw_context, node, task);
+    let right = task_state(draw_context, task)
+        .or_else(|| lit.first().map(|file| file_word(draw_context, file)))
+        .unwrap_or_default();
+    let mut lines = vec![Line { left: task_name(draw_context, node, task), right, tint: None, task: Some(at) }];
+    lines.extend(lit.iter().map(|file| file_line(draw_context, file, true, width)));
     lines
 }
 
-fn other_file_lines(scene: &Scene<'_>, task: &ShownTask<'_>, width: u16) -> Vec<Line> {
-    let Some(task) = task_of(scene, task) else { return Vec::new() };
-    let is_lit = |file: &File<'_>| scene.spread.as_ref().is_some_and(|it| it.secret.id == file.holding.secret_id);
-    let mut files = files::of_task(&scene.model.cluster, task);
-    files.retain(|file| !is_lit(file) && (file.is_in_memory() || erasing(scene, file).is_some()));
-    files.iter().map(|file| file_line(scene, file, false, width)).collect()
+fn other_file_lines(draw_context: &DrawContext<'_>, task: &ShownTask<'_>, width: u16) -> Vec<Line> {
+    let Some(task) = task_of(draw_context, task) else { return Vec::new() };
+    let is_lit = |file: &File<'_>| {
+        draw_context.distribution.as_ref().is_some_and(|it| it.secret.id == file.file_record.secret_id)
+    };
+    let mut files = files::of_task(&draw_context.model.cluster, task);
+    files.retain(|file| !is_lit(file) && (file.is_in_memory() || erasing(draw_context, file).is_some()));
+    files.iter().map(|file| file_line(draw_context, file, false, width)).collect()
 }
 
-fn file_line(scene: &Scene<'_>, file: &File<'_>, is_lit: bool, width: u16) -> Line {
-    let name = shown(&file.holding.secret_name);
+fn file_line(draw_context: &DrawContext<'_>, file: &File<'_>, is_lit: bool, width: u16) -> Line {
+    let name = shown(&file.file_record.secret_name);
     let is_bright = is_lit && file.is_in_memory();
     let tone = if is_bright { Tone::Plain } else { Tone::Dim };
-    let symbol = if is_lit || file.state != FileState::Verified { file.state.symbol() } else { dim(sign::NOTHING) };
+    let symbol = if is_lit || file.state != FileState::Verified { file.state.symbol() } else { dim(symbol::NOTHING) };
     let mut left = Text::from(" ") + symbol + " ".into();
-    left = left + toned(erasing(scene, file).map_or_else(|| name.to_owned(), |progress| fading(name, progress)), tone);
-    if width >= FOR_PATHS && file.holding.target != name {
-        left = left + dim(format!("  as {}", file.holding.target));
+    left = left
+        + styled(erasing(draw_context, file).map_or_else(|| name.to_owned(), |progress| fading(name, progress)), tone);
+    if width >= FOR_PATHS && file.file_record.target != name {
+        left = left + dim(format!("  as {}", file.file_record.target));
     }
     let erased = if file.state == FileState::Erased { " erased" } else { "" };
-    let right = toned(format!("v{}{erased}", file.holding.version), tone);
-    Line { left, right, tint: tint(scene, file, is_lit), task: None }
+    let right = styled(format!("v{}{erased}", file.file_record.version), tone);
+    Line { left, right, tint: tint(draw_context, file, is_lit), task: None }
 }
 
 /// The names of a task's secrets, or their number.
@@ -354,34 +374,35 @@ fn other_files(task: &Task, room: usize) -> Text {
     dim(choices.into_iter().find(|text| text.len() <= room).unwrap_or_default())
 }
 
-fn task_in_one_line(scene: &Scene<'_>, node: &Node, task: &ShownTask<'_>, at: usize, width: u16) -> Line {
-    let left = task_name(scene, node, task);
-    let lit = lit_files(scene, node, task);
+fn task_in_one_line(draw_context: &DrawContext<'_>, node: &Node, task: &ShownTask<'_>, at: usize, width: u16) -> Line {
+    let left = task_name(draw_context, node, task);
+    let lit = lit_files(draw_context, node, task);
     let Some(file) = lit.iter().min_by_key(|file| file.state) else {
         let room = usize::from(width).saturating_sub(left.width() + 4);
-        let mut holdings =
-            task_of(scene, task).into_iter().flat_map(|it| secrets::holdings_of(&scene.model.cluster, it));
-        if members::is_down(node) && holdings.any(|holding| holding.owed) {
+        let mut file_records = task_of(draw_context, task)
+            .into_iter()
+            .flat_map(|it| secrets::file_records_of(&draw_context.model.cluster, it));
+        if members::is_down(node) && file_records.any(|file_record| file_record.erasure_pending) {
             let right = FileState::MustBeErased.symbol() + bad(" to erase");
             return Line { left, right, tint: None, task: Some(at) };
         }
-        let right = match (task_state(scene, task), task_of(scene, task)) {
+        let right = match (task_state(draw_context, task), task_of(draw_context, task)) {
             (Some(state), _) => state,
-            (None, Some(task)) if width >= FOR_OTHERS || scene.spread.is_none() => other_files(task, room),
+            (None, Some(task)) if width >= FOR_OTHERS || draw_context.distribution.is_none() => other_files(task, room),
             (None, _) => Text::default(),
         };
         return Line { left, right, tint: None, task: Some(at) };
     };
-    let version = format!("v{}", file.holding.version);
-    let right = match erasing(scene, file) {
+    let version = format!("v{}", file.file_record.version);
+    let right = match erasing(draw_context, file) {
         Some(progress) => dim(fading(&version, progress)),
         None if file.is_in_memory() => {
             let state = file.state.symbol() + plain(format!(" {version}"));
-            let word = task_state(scene, task).unwrap_or_else(|| file_word(scene, file));
+            let word = task_state(draw_context, task).unwrap_or_else(|| file_word(draw_context, file));
             let fits = left.width() + word.width() + state.width() + 5 <= usize::from(width);
             if fits { word + " ".into() + state } else { state }
         }
-        None => file_word(scene, file),
+        None => file_word(draw_context, file),
     };
-    Line { left, right, tint: tint(scene, file, true), task: Some(at) }
+    Line { left, right, tint: tint(draw_context, file, true), task: Some(at) }
 }

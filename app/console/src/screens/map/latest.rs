@@ -12,7 +12,7 @@ use crate::model::Model;
 use crate::model::activity::RepeatedFailure;
 use crate::rows::lists::monitoring::audit;
 use crate::screens::Canvas;
-use crate::theme::sign;
+use crate::theme::symbol;
 use crate::widgets::{Column, Text, accent, bad, dim, plain, strong, table};
 
 /// Changes that are further apart are not one line.
@@ -102,7 +102,7 @@ fn events(model: &Model, room: usize) -> Vec<Vec<Text>> {
     }
     for term in history::leader_terms(view) {
         let what = format!(" {} was elected for term {}", view.hostname(&term.leader), term.term);
-        events.push((term.from_ms, "cluster", accent(sign::LEADER) + plain(what)));
+        events.push((term.from_ms, "cluster", accent(symbol::LEADER) + plain(what)));
     }
     for RepeatedFailure { newest, times: count } in model.activity.repeated() {
         let task = format::with_hostnames(view, &newest.task);

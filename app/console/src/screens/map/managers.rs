@@ -6,13 +6,13 @@ use wardroom_api::v1::Secret;
 use wardroom_view::managers::{LAG_NOTED, Manager, Quorum, managers};
 use wardroom_view::{format, secrets};
 
-use super::{Scene, place};
+use super::{DrawContext, place};
 use crate::model::map::Machine;
 use crate::model::motion::{Motion, Progress};
 use crate::rows::lists::cluster::raft::{self, LogPosition, log_position};
 use crate::screens::Canvas;
-use crate::theme::{Tint, Tone, sign};
-use crate::widgets::{Border, Text, accent, bad, dim, extent, line, plain, strong, toned, warning};
+use crate::theme::{Tint, Tone, symbol};
+use crate::widgets::{Border, Text, accent, bad, dim, line, plain, strong, styled, to_u16, warning};
 
 const WIDTH_MIN: u16 = 15;
 const WIDTH_MAX: u16 = 40;
@@ -29,31 +29,31 @@ pub struct Row {
     pub is_moving: bool,
 }
 
-pub fn draw(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>) -> Row {
-    let last_leader = scene.model.leadership.last.as_ref().map(|leader| leader.node_id.as_str());
-    let by_name = managers(&scene.model.cluster);
+pub fn draw(canvas: &mut Canvas<'_>, area: Rect, draw_context: &DrawContext<'_>) -> Row {
+    let last_leader = draw_context.model.leadership.last.as_ref().map(|leader| leader.node_id.as_str());
+    let by_name = managers(&draw_context.model.cluster);
     let leader = by_name.iter().find(|manager| manager.leads()).map(|manager| manager.node.id.as_str());
     let found = around(&by_name, leader.or(last_leader));
-    let count = extent(found.len()).max(1);
+    let count = to_u16(found.len()).max(1);
     let width = ((area.width + GAP_MIN) / count).saturating_sub(GAP_MIN);
     if width < WIDTH_MIN {
-        return draw_together(canvas, area, scene, &found);
+        return draw_together(canvas, area, draw_context, &found);
     }
     let gap = if width > 20 { (area.width / 16).min(12) } else { GAP_MIN };
     let width = ((area.width + gap) / count).saturating_sub(gap).clamp(WIDTH_MIN, WIDTH_MAX);
     let left = area.x + area.width.saturating_sub(count * (width + gap) - gap) / 2;
     // A Docker Swarm does not report its log.
     let has_log = found.iter().any(|manager| manager.status.is_some_and(|status| status.last_index > 0));
-    let height = if scene.is_roomy && has_log { 4 } else { 3 };
+    let height = if draw_context.is_roomy && has_log { 4 } else { 3 };
     let boxes: Vec<Rect> = (0..count).map(|at| Rect::new(left + at * (width + gap), area.y, width, height)).collect();
     let leader = found.iter().position(Manager::leads);
     let row = Row { height, leader_x: leader.map(|at| boxes[at].x + width / 2), is_moving: false };
-    if let Some((replaced, progress)) = election(scene, &by_name) {
-        draw_sliding(canvas, scene, &around(&by_name, Some(replaced)), &found, &boxes, progress);
+    if let Some((replaced, progress)) = election(draw_context, &by_name) {
+        draw_sliding(canvas, draw_context, &around(&by_name, Some(replaced)), &found, &boxes, progress);
         return Row { is_moving: true, ..row };
     }
     for (manager, area) in found.iter().zip(&boxes) {
-        draw_one(canvas, *area, scene, manager);
+        draw_one(canvas, *area, draw_context, manager);
     }
     for (at, pair) in boxes.windows(2).enumerate() {
         let between = Rect::new(pair[0].right(), area.y + 1, gap, 1);
@@ -62,9 +62,9 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>) -> Row {
         if follower.lost.is_some() || (leader.is_none() && found[at].lost.is_some()) {
             canvas.text((between.x, between.y), gap, super::wires::broken(gap));
         } else if leader.is_some() {
-            draw_replication(canvas, between, scene, is_rightwards);
+            draw_replication(canvas, between, draw_context, is_rightwards);
         } else {
-            canvas.text((between.x, between.y), gap, line(sign::RULE.to_string().repeat(gap.into())));
+            canvas.text((between.x, between.y), gap, line(symbol::RULE.to_string().repeat(gap.into())));
         }
     }
     row
@@ -81,34 +81,34 @@ fn around<'a>(by_name: &[Manager<'a>], middle: Option<&str>) -> Vec<Manager<'a>>
 }
 
 /// The leader that has just been replaced.
-fn election<'a>(scene: &Scene<'_>, managers: &[Manager<'a>]) -> Option<(&'a str, Progress)> {
+fn election<'a>(draw_context: &DrawContext<'_>, managers: &[Manager<'a>]) -> Option<(&'a str, Progress)> {
     managers.iter().find_map(|manager| {
         let motion = Motion::Replaced { node_id: manager.node.id.clone() };
-        Some((manager.node.id.as_str(), scene.model.motions.progress(&motion, scene.model.now_ms)?))
+        Some((manager.node.id.as_str(), draw_context.model.motions.progress(&motion, draw_context.model.now_ms)?))
     })
 }
 
-fn storing(scene: &Scene<'_>) -> Option<Progress> {
-    let secret_id = scene.spread.as_ref()?.secret.id.clone();
-    scene.model.motions.progress(&Motion::Stored { secret_id }, scene.model.now_ms)
+fn storing(draw_context: &DrawContext<'_>) -> Option<Progress> {
+    let secret_id = draw_context.distribution.as_ref()?.secret.id.clone();
+    draw_context.model.motions.progress(&Motion::Stored { secret_id }, draw_context.model.now_ms)
 }
 
 /// An arrow away from the leader. A new version travels along it.
-fn draw_replication(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>, is_rightwards: bool) {
-    let shaft = sign::RULE.to_string().repeat(usize::from(area.width - 1));
-    let arrow = if is_rightwards { shaft + sign::RIGHT } else { format!("{}{shaft}", sign::LEFT) };
+fn draw_replication(canvas: &mut Canvas<'_>, area: Rect, draw_context: &DrawContext<'_>, is_rightwards: bool) {
+    let shaft = symbol::RULE.to_string().repeat(usize::from(area.width - 1));
+    let arrow = if is_rightwards { shaft + symbol::RIGHT } else { format!("{}{shaft}", symbol::LEFT) };
     canvas.text((area.x, area.y), area.width, accent(arrow));
-    if let Some(progress) = storing(scene) {
-        let step = extent(progress.of(area.width.into()));
+    if let Some(progress) = storing(draw_context) {
+        let step = to_u16(progress.of(area.width.into()));
         let x = if is_rightwards { area.x + step } else { area.right() - 1 - step };
-        canvas.text((x, area.y), 1, strong(sign::ENTRY));
+        canvas.text((x, area.y), 1, strong(symbol::ENTRY));
     }
 }
 
 /// Draws each manager on the way from its last place to its new one, the leader in front.
 fn draw_sliding(
     canvas: &mut Canvas<'_>,
-    scene: &Scene<'_>,
+    draw_context: &DrawContext<'_>,
     before: &[Manager<'_>],
     now: &[Manager<'_>],
     boxes: &[Rect],
@@ -118,10 +118,10 @@ fn draw_sliding(
     moves.sort_by_key(|(manager, _)| manager.leads());
     for (manager, to) in moves {
         let from = before.iter().position(|known| known.node.id == manager.node.id).map_or(to.x, |at| boxes[at].x);
-        let step = extent(progress.of(from.abs_diff(to.x).into()));
+        let step = to_u16(progress.of(from.abs_diff(to.x).into()));
         let area = Rect { x: if from < to.x { from + step } else { from - step }, ..*to };
         canvas.clear(area);
-        draw_one(canvas, area, scene, manager);
+        draw_one(canvas, area, draw_context, manager);
     }
 }
 
@@ -135,53 +135,57 @@ fn border(manager: &Manager<'_>) -> Border {
     }
 }
 
-fn state(scene: &Scene<'_>, manager: &Manager<'_>) -> Text {
-    if manager.leads() { accent("leader") } else { raft::state_text(scene.model, manager) }
+fn state(draw_context: &DrawContext<'_>, manager: &Manager<'_>) -> Text {
+    if manager.leads() { accent("leader") } else { raft::state_text(draw_context.model, manager) }
 }
 
-fn draw_one(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>, manager: &Manager<'_>) {
+fn draw_one(canvas: &mut Canvas<'_>, area: Rect, draw_context: &DrawContext<'_>, manager: &Manager<'_>) {
     let name = raft::name(manager);
-    let has_state_in_title = extent(name.width() + state(scene, manager).width()) + 9 <= area.width;
-    let inner = canvas.boxed(area, border(manager), name, state(scene, manager));
+    let has_state_in_title = to_u16(name.width() + state(draw_context, manager).width()) + 9 <= area.width;
+    let inner = canvas.boxed(area, border(manager), name, state(draw_context, manager));
     // The leader's connections leave from the middle of the last line.
-    let has_state_below = !has_state_in_title && extent(state(scene, manager).width()) + 4 < area.width / 2 + 1;
+    let has_state_below = !has_state_in_title && to_u16(state(draw_context, manager).width()) + 4 < area.width / 2 + 1;
     if has_state_below {
-        canvas.right((area.x, area.bottom() - 1), area.width - 2, Text::from(" ") + state(scene, manager) + " ".into());
+        canvas.right(
+            (area.x, area.bottom() - 1),
+            area.width - 2,
+            Text::from(" ") + state(draw_context, manager) + " ".into(),
+        );
     }
     let mut shows_state = has_state_in_title || has_state_below;
     let machine = Machine::Manager(&manager.node.id);
     place(canvas, machine, area, false);
-    if scene.is_selected(machine) {
+    if draw_context.is_selected(machine) {
         canvas.select(Rect { height: 1, ..area });
     }
     let (x, width) = (inner.x + 1, inner.width - 2);
     if inner.height > 1 {
-        let position = log_position(scene.model, manager);
+        let position = log_position(draw_context.model, manager);
         let text = match log_bar(&position, manager, width) {
             Some(bar) => bar,
             None if shows_state || manager.lost.is_some() => last_entry(&position),
             None => {
                 shows_state = true;
-                state(scene, manager)
+                state(draw_context, manager)
             }
         };
         canvas.text((x, inner.y), width, text);
     }
     let y = inner.bottom() - 1;
     let is_well = manager.answers() && manager.lag < LAG_NOTED && !manager.lacks_quorum() && !manager.learns;
-    match &scene.spread {
-        Some(spread) if is_well || shows_state => {
-            draw_versions(canvas, Rect::new(x, y, width, 1), scene, manager, spread.secret);
+    match &draw_context.distribution {
+        Some(distribution) if is_well || shows_state => {
+            draw_versions(canvas, Rect::new(x, y, width, 1), draw_context, manager, distribution.secret);
         }
         _ if shows_state => {
-            let count = scene.model.cluster.secret_count();
+            let count = draw_context.model.cluster.secret_count();
             canvas.text(
                 (x, y),
                 width,
                 dim(if count == 0 { "no secrets yet".to_owned() } else { format::count(count, "secret") }),
             );
         }
-        _ => _ = canvas.text((x, y), width, state(scene, manager)),
+        _ => _ = canvas.text((x, y), width, state(draw_context, manager)),
     }
 }
 
@@ -196,7 +200,7 @@ fn log_bar(position: &LogPosition, manager: &Manager<'_>, width: u16) -> Option<
     let missing = (last - stored).saturating_mul(cells as u64).div_ceil(last);
     let missing = usize::try_from(missing).unwrap_or(cells).min(cells);
     let tone = if manager.lost.is_some() { Tone::Dim } else { Tone::FirstTask };
-    let bar = toned(sign::ENTRY.repeat(cells - missing), tone) + line(sign::NOTHING.repeat(missing));
+    let bar = styled(symbol::ENTRY.repeat(cells - missing), tone) + line(symbol::NOTHING.repeat(missing));
     Some(dim("log ") + bar + dim(index))
 }
 
@@ -208,10 +212,17 @@ fn last_entry(position: &LogPosition) -> Text {
 }
 
 /// The versions of the selected secret whose values the manager stores. The current one is lit.
-fn draw_versions(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>, manager: &Manager<'_>, secret: &Secret) {
+fn draw_versions(
+    canvas: &mut Canvas<'_>,
+    area: Rect,
+    draw_context: &DrawContext<'_>,
+    manager: &Manager<'_>,
+    secret: &Secret,
+) {
     let Rect { x, y, width, .. } = area;
     let is_behind = manager.lost.is_some() || manager.lag >= LAG_NOTED;
-    if is_behind && log_position(scene.model, manager).stored.is_some_and(|stored| stored < secret.version_index) {
+    if is_behind && log_position(draw_context.model, manager).stored.is_some_and(|stored| stored < secret.version_index)
+    {
         canvas.text((x, y), width, warning(if width > 18 { "missing last change" } else { "outdated" }));
         return;
     }
@@ -222,7 +233,9 @@ fn draw_versions(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>, manager
         _ => canvas.chip((x, y), width, accent(current), Tint::Accent),
     };
     let mut others: Vec<u32> = secret.versions.iter().rev().map(|version| version.number).collect();
-    others.retain(|number| *number != secret.current && secrets::is_sealed(&scene.model.cluster, &secret.id, *number));
+    others.retain(|number| {
+        *number != secret.current && secrets::is_encrypted(&draw_context.model.cluster, &secret.id, *number)
+    });
     if secret.current == 0 && others.is_empty() {
         return;
     }
@@ -234,12 +247,12 @@ fn draw_versions(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>, manager
 }
 
 /// One box for all managers, if they do not fit side by side.
-fn draw_together(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>, found: &[Manager<'_>]) -> Row {
+fn draw_together(canvas: &mut Canvas<'_>, area: Rect, draw_context: &DrawContext<'_>, found: &[Manager<'_>]) -> Row {
     let widest = found.iter().map(|manager| raft::name(manager).width()).max().unwrap_or(0);
-    let width = extent(widest + 2).min(area.width - 4);
+    let width = to_u16(widest + 2).min(area.width - 4);
     let per_row = (area.width - 4) / width;
-    let height = (extent(found.len()).div_ceil(per_row) + 2).min(area.height / 2);
-    let quorum = Quorum::of(&scene.model.cluster);
+    let height = (to_u16(found.len()).div_ceil(per_row) + 2).min(area.height / 2);
+    let quorum = Quorum::of(&draw_context.model.cluster);
     let note = match quorum.tolerates() {
         _ if !quorum.holds() => bad("no quorum"),
         0 => warning("cannot lose any"),
@@ -252,7 +265,7 @@ fn draw_together(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>, found: 
         canvas.text((tile.x, tile.y), tile.width, raft::name(manager));
         let machine = Machine::Manager(&manager.node.id);
         place(canvas, machine, tile, false);
-        if scene.is_selected(machine) {
+        if draw_context.is_selected(machine) {
             canvas.select(tile);
         }
     }

@@ -5,19 +5,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use ratatui::layout::Rect;
 use wardroom_api::ClusterView;
 use wardroom_api::audit::DOCKER_SWARM;
-use wardroom_api::v1::{Holding, SwarmCopy, Task};
+use wardroom_api::v1::{FileRecord, SwarmCopy, Task};
 use wardroom_spec::config_name::shown;
 use wardroom_view::copies::swarm::{self, SwarmUser};
 use wardroom_view::format;
 use wardroom_view::order::Natural;
 
-use super::Scene;
+use super::DrawContext;
 use super::workers::Drawn;
 use crate::rows::lists::cluster::files::FileState;
 use crate::rows::lists::services::swarm::{caveat, running_task, task_state, version};
 use crate::screens::Canvas;
-use crate::theme::{Tint, Tone, sign};
-use crate::widgets::{Border, Text, accent, bad, dim, extent, line, plain, strong, warning, wrap};
+use crate::theme::{Tint, Tone, symbol};
+use crate::widgets::{Border, Text, accent, bad, dim, line, plain, strong, to_u16, warning, wrap};
 
 /// The border, one line of a service, and the line about the task.
 const HEIGHT_MIN: u16 = 4;
@@ -25,7 +25,7 @@ const HEIGHT_MIN: u16 = 4;
 const FOR_HOSTS: usize = 60;
 
 pub struct SyncedSwarm<'a> {
-    copies: Vec<(&'a Holding, &'a SwarmCopy)>,
+    copies: Vec<(&'a FileRecord, &'a SwarmCopy)>,
     /// The services that sync it, by name, each with its running task.
     synced_by: BTreeMap<&'a str, Option<&'a Task>>,
 }
@@ -38,16 +38,17 @@ struct Line {
 }
 
 pub fn all(view: &ClusterView) -> Vec<SyncedSwarm<'_>> {
-    let copies = || view.open_copies.values().filter_map(|holding| Some((holding, swarm::copy_of(holding)?)));
+    let copies =
+        || view.unconfirmed_copies.values().filter_map(|file_record| Some((file_record, swarm::copy_of(file_record)?)));
     // A copy that is not reported yet goes to the Swarm of its service's other copies.
     let reported = copies().filter(|(_, copy)| !copy.swarm_id.is_empty());
     let ids: BTreeMap<&String, &String> = reported.map(|(_, copy)| (&copy.service, &copy.swarm_id)).collect();
     let mut swarms = BTreeMap::new();
-    for (holding, copy) in copies() {
+    for (file_record, copy) in copies() {
         let id = if copy.swarm_id.is_empty() { ids.get(&copy.service).copied() } else { Some(&copy.swarm_id) };
         let new = || SyncedSwarm { copies: Vec::new(), synced_by: BTreeMap::new() };
         let found = swarms.entry(id.unwrap_or(&copy.service)).or_insert_with(new);
-        found.copies.push((holding, copy));
+        found.copies.push((file_record, copy));
         found.synced_by.entry(&copy.service).or_insert_with(|| running_task(view, swarm::service_of(view, copy)?));
     }
     swarms.into_values().collect()
@@ -60,18 +61,18 @@ impl SyncedSwarm<'_> {
 }
 
 /// Draws the boxes below each other. A single one is at least as high as the workers. Returns the height of all.
-pub fn draw(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>, beside: &Drawn) -> u16 {
-    let shown = extent(scene.swarms.len()).min((area.height / HEIGHT_MIN).max(1));
+pub fn draw(canvas: &mut Canvas<'_>, area: Rect, draw_context: &DrawContext<'_>, beside: &Drawn) -> u16 {
+    let shown = to_u16(draw_context.swarms.len()).min((area.height / HEIGHT_MIN).max(1));
     let mut used = 0;
-    for (at, swarm) in (0..shown).zip(&scene.swarms) {
+    for (at, swarm) in (0..shown).zip(&draw_context.swarms) {
         let room = (area.height - used) / (shown - at);
         let place = Rect { x: area.x + 2, y: area.y + used, width: area.width - 2, height: room };
-        let left_out = if at + 1 == shown { scene.swarms.len() - usize::from(shown) } else { 0 };
-        let height = draw_box(canvas, place, scene, swarm, if shown == 1 { beside.height } else { 0 }, left_out);
+        let left_out = if at + 1 == shown { draw_context.swarms.len() - usize::from(shown) } else { 0 };
+        let height = draw_box(canvas, place, draw_context, swarm, if shown == 1 { beside.height } else { 0 }, left_out);
         // The values come from a worker, not from the leader.
         let is_synced = swarm.synced_by.values().any(Option::is_some);
         if used + 1 < beside.height && beside.rightmost.as_ref().map_or(is_synced, |id| swarm.is_synced_on(id)) {
-            let arrow = if is_lit(scene, swarm) { accent(sign::TO) } else { line(sign::TO) };
+            let arrow = if is_lit(draw_context, swarm) { accent(symbol::TO) } else { line(symbol::TO) };
             canvas.text((area.x, place.y + 1), 2, arrow);
         }
         used += height;
@@ -79,39 +80,39 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>, beside: &Dra
     used
 }
 
-fn has_selected(scene: &Scene<'_>, copy: &Holding) -> bool {
-    scene.spread.as_ref().is_some_and(|spread| spread.secret.id == copy.secret_id)
+fn has_selected(draw_context: &DrawContext<'_>, copy: &FileRecord) -> bool {
+    draw_context.distribution.as_ref().is_some_and(|distribution| distribution.secret.id == copy.secret_id)
 }
 
-fn is_lit(scene: &Scene<'_>, swarm: &SyncedSwarm<'_>) -> bool {
-    swarm.copies.iter().any(|(holding, _)| has_selected(scene, holding))
+fn is_lit(draw_context: &DrawContext<'_>, swarm: &SyncedSwarm<'_>) -> bool {
+    swarm.copies.iter().any(|(file_record, _)| has_selected(draw_context, file_record))
 }
 
 fn draw_box(
     canvas: &mut Canvas<'_>,
     room: Rect,
-    scene: &Scene<'_>,
+    draw_context: &DrawContext<'_>,
     swarm: &SyncedSwarm<'_>,
     height_min: u16,
     swarms_left_out: usize,
 ) -> u16 {
     let width = room.width.saturating_sub(4);
     let space = usize::from(room.height.saturating_sub(3));
-    let services = services(scene, swarm);
-    let mut lines = problems(&scene.model.cluster, swarm, width.into());
+    let services = services(draw_context, swarm);
+    let mut lines = problems(&draw_context.model.cluster, swarm, width.into());
     let problem_count = lines.len();
     if lines.len() + services.iter().map(|users| 1 + users.len()).sum::<usize>() <= space {
-        lines.extend(services.iter().flat_map(|users| with_values(scene, users, width.into())));
+        lines.extend(services.iter().flat_map(|users| with_values(draw_context, users, width.into())));
     } else {
-        lines.extend(services.iter().map(|users| in_one_line(scene, users, width.into())));
+        lines.extend(services.iter().map(|users| in_one_line(draw_context, users, width.into())));
     }
     if services.is_empty() {
         lines.push(Line { left: dim("not used by any service"), ..Line::default() });
     }
-    let height = extent(lines.len()).saturating_add(3).max(height_min).min(room.height);
+    let height = to_u16(lines.len()).saturating_add(3).max(height_min).min(room.height);
     let area = Rect { height, ..room };
     let is_current = swarm.synced_by.values().all(Option::is_some);
-    let tone = if is_lit(scene, swarm) { Tone::Accent } else { Tone::Line };
+    let tone = if is_lit(draw_context, swarm) { Tone::Accent } else { Tone::Line };
     let border = if is_current { Border::Solid(tone) } else { Border::Broken(Tone::Warning) };
     let inner = canvas.boxed(area, border, strong(DOCKER_SWARM), dim(format::count(services.len(), "service")));
     if inner.height == 0 {
@@ -154,11 +155,12 @@ fn problems(view: &ClusterView, swarm: &SyncedSwarm<'_>, width: usize) -> Vec<Li
         Some(_) if hosts.len() > 1 => Some(format::count(hosts.len(), "node")),
         host => host.copied().cloned(),
     };
-    let unreachable = |name| Line { left: bad(format!("{} {name}", sign::BAD)), right: bad("unreachable"), tint: None };
+    let unreachable =
+        |name| Line { left: bad(format!("{} {name}", symbol::BAD)), right: bad("unreachable"), tint: None };
     let left = swarm.copies.iter().filter(|(copy, _)| FileState::in_swarm(view, copy) == FileState::MustBeErased);
-    let left = left.map(|(holding, copy)| Line {
-        left: bad(sign::BAD) + plain(format!(" {}", shown(&holding.secret_name))),
-        right: bad(format!("v{} {}", holding.version, if copy.revoked { "revoked" } else { "to erase" })),
+    let left = left.map(|(file_record, copy)| Line {
+        left: bad(symbol::BAD) + plain(format!(" {}", shown(&file_record.secret_name))),
+        right: bad(format!("v{} {}", file_record.version, if copy.revoked { "revoked" } else { "to erase" })),
         tint: Some(Tint::Bad),
     });
     hosts.map(unreachable).into_iter().chain(left).chain(waits(view, swarm, width)).collect()
@@ -167,8 +169,8 @@ fn problems(view: &ClusterView, swarm: &SyncedSwarm<'_>, width: usize) -> Vec<Li
 /// Why a service keeps an earlier version, without the advice that follows it. The others are only counted, because
 /// one paused node can hold up all of them.
 fn waits(view: &ClusterView, swarm: &SyncedSwarm<'_>, width: usize) -> Vec<Line> {
-    let users = swarm::users(swarm.copies.iter().map(|(holding, _)| *holding));
-    let behind = users.filter(|user| FileState::in_swarm(view, user.holding) == FileState::Old);
+    let users = swarm::users(swarm.copies.iter().map(|(file_record, _)| *file_record));
+    let behind = users.filter(|user| FileState::in_swarm(view, user.file_record) == FileState::Old);
     let mut problems: BTreeSet<&str> = behind.filter_map(|user| user.service.problem.split(';').next()).collect();
     problems.remove("");
     let Some(first) = problems.pop_first() else { return Vec::new() };
@@ -180,48 +182,56 @@ fn waits(view: &ClusterView, swarm: &SyncedSwarm<'_>, width: usize) -> Vec<Line>
 }
 
 /// What each of the Swarm's services has, by urgency. The values of the selected secret come first in each.
-fn services<'a>(scene: &Scene<'_>, swarm: &SyncedSwarm<'a>) -> Vec<Vec<SwarmUser<'a>>> {
-    let mut users: Vec<SwarmUser<'a>> = swarm::users(swarm.copies.iter().map(|(holding, _)| *holding)).collect();
-    users.sort_by_key(|SwarmUser { holding, service, .. }| {
-        (Natural(&service.name), !has_selected(scene, holding), &holding.secret_name, holding.version)
+fn services<'a>(draw_context: &DrawContext<'_>, swarm: &SyncedSwarm<'a>) -> Vec<Vec<SwarmUser<'a>>> {
+    let mut users: Vec<SwarmUser<'a>> =
+        swarm::users(swarm.copies.iter().map(|(file_record, _)| *file_record)).collect();
+    users.sort_by_key(|SwarmUser { file_record, service, .. }| {
+        (
+            Natural(&service.name),
+            !has_selected(draw_context, file_record),
+            &file_record.secret_name,
+            file_record.version,
+        )
     });
     let mut services: Vec<_> = users.chunk_by(|a, b| a.service.name == b.service.name).map(<[_]>::to_vec).collect();
     services.sort_by_cached_key(|users| {
-        let lacks = |state| users.iter().all(|user| FileState::in_swarm(&scene.model.cluster, user.holding) != state);
-        let lit = users.iter().filter(|user| has_selected(scene, user.holding)).count();
+        let lacks = |state| {
+            users.iter().all(|user| FileState::in_swarm(&draw_context.model.cluster, user.file_record) != state)
+        };
+        let lit = users.iter().filter(|user| has_selected(draw_context, user.file_record)).count();
         let is_idle = users.iter().all(|user| user.service.tasks == 0);
         (lacks(FileState::MustBeErased), std::cmp::Reverse(lit), lacks(FileState::Old), is_idle)
     });
     services
 }
 
-fn name(scene: &Scene<'_>, user: &SwarmUser<'_>) -> Text {
-    let is_bright = scene.spread.is_none() || has_selected(scene, user.holding);
+fn name(draw_context: &DrawContext<'_>, user: &SwarmUser<'_>) -> Text {
+    let is_bright = draw_context.distribution.is_none() || has_selected(draw_context, user.file_record);
     if is_bright { plain(&user.service.name) } else { dim(&user.service.name) }
 }
 
 /// The tasks that have a synced value. Each has one version of a secret.
 fn task_count(users: &[SwarmUser<'_>]) -> String {
-    let secrets = users.chunk_by(|a, b| a.holding.secret_id == b.holding.secret_id);
+    let secrets = users.chunk_by(|a, b| a.file_record.secret_id == b.file_record.secret_id);
     let tasks = secrets.map(|versions| versions.iter().map(|user| u64::from(user.service.tasks)).sum::<u64>());
     format::count(tasks.max().unwrap_or(0), "task")
 }
 
-fn with_values(scene: &Scene<'_>, users: &[SwarmUser<'_>], width: usize) -> Vec<Line> {
-    let view = &scene.model.cluster;
-    let mut lines = vec![Line { left: name(scene, &users[0]), right: dim(task_count(users)), tint: None }];
+fn with_values(draw_context: &DrawContext<'_>, users: &[SwarmUser<'_>], width: usize) -> Vec<Line> {
+    let view = &draw_context.model.cluster;
+    let mut lines = vec![Line { left: name(draw_context, &users[0]), right: dim(task_count(users)), tint: None }];
     for user in users {
-        let state = FileState::in_swarm(view, user.holding);
-        let left = Text::from(" ") + state.symbol() + plain(format!(" {}", shown(&user.holding.secret_name)));
-        let number = plain(format!("v{}", user.holding.version));
+        let state = FileState::in_swarm(view, user.file_record);
+        let left = Text::from(" ") + state.symbol() + plain(format!(" {}", shown(&user.file_record.secret_name)));
+        let number = plain(format!("v{}", user.file_record.version));
         let tasks = plain(format!("{}  ", user.tasks()));
         let right = if state == FileState::MustBeErased { caveat(view, user) + "  ".into() } else { tasks };
         let right = if left.width() + right.width() + number.width() < width {
             right + number
         } else {
-            number + plain(format!("{}{}", sign::TIMES, user.service.tasks))
+            number + plain(format!("{}{}", symbol::TIMES, user.service.tasks))
         };
-        lines.push(if has_selected(scene, user.holding) || state == FileState::MustBeErased {
+        lines.push(if has_selected(draw_context, user.file_record) || state == FileState::MustBeErased {
             Line { left, right, tint: state.tint() }
         } else {
             Line { left: left.dimmed(), right: right.dimmed(), tint: None }
@@ -231,21 +241,22 @@ fn with_values(scene: &Scene<'_>, users: &[SwarmUser<'_>], width: usize) -> Vec<
 }
 
 /// The versions of the selected secret, and those that must be erased.
-fn in_one_line(scene: &Scene<'_>, users: &[SwarmUser<'_>], width: usize) -> Line {
-    let view = &scene.model.cluster;
-    let state = |user: &SwarmUser<'_>| FileState::in_swarm(view, user.holding);
-    let left = name(scene, &users[0]);
-    let lit = || users.iter().filter(|user| has_selected(scene, user.holding));
-    if users.iter().any(|user| state(user) == FileState::MustBeErased && !has_selected(scene, user.holding)) {
+fn in_one_line(draw_context: &DrawContext<'_>, users: &[SwarmUser<'_>], width: usize) -> Line {
+    let view = &draw_context.model.cluster;
+    let state = |user: &SwarmUser<'_>| FileState::in_swarm(view, user.file_record);
+    let left = name(draw_context, &users[0]);
+    let lit = || users.iter().filter(|user| has_selected(draw_context, user.file_record));
+    if users.iter().any(|user| state(user) == FileState::MustBeErased && !has_selected(draw_context, user.file_record))
+    {
         return Line { left, right: FileState::MustBeErased.symbol() + bad(" to erase"), tint: Some(Tint::Bad) };
     }
     let versions = |tasks: fn(&SwarmUser<'_>) -> String| {
-        let texts = lit().map(|user| version(view, user.holding) + plain(tasks(user)));
+        let texts = lit().map(|user| version(view, user.file_record) + plain(tasks(user)));
         texts.reduce(|all, text| all + " ".into() + text)
     };
     let long = versions(|user| format!(" in {}", user.tasks()));
     let long = long.filter(|text| width >= FOR_HOSTS && left.width() + text.width() < width);
-    let right = long.or_else(|| versions(|user| format!("{}{}", sign::TIMES, user.service.tasks)));
+    let right = long.or_else(|| versions(|user| format!("{}{}", symbol::TIMES, user.service.tasks)));
     // Among many lines, only those stand out that are not done.
     let worst = lit().map(state).filter(|state| *state != FileState::Unverified).min();
     Line { left, right: right.unwrap_or_else(|| dim(task_count(users))), tint: worst.and_then(FileState::tint) }

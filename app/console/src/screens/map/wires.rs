@@ -2,11 +2,11 @@
 
 use ratatui::layout::{Position, Rect};
 
-use super::Scene;
+use super::DrawContext;
 use crate::model::motion::Progress;
 use crate::screens::Canvas;
-use crate::theme::{Tint, Tone, sign};
-use crate::widgets::{Text, accent, bad, dim, extent, line, toned};
+use crate::theme::{Tint, Tone, symbol};
+use crate::widgets::{Text, accent, bad, dim, line, styled, to_u16};
 
 /// The point above a worker, or above all of them, at which a connection ends.
 pub struct Inlet {
@@ -19,15 +19,15 @@ pub struct Inlet {
 }
 
 /// The lines between the managers and the workers: the leader's own, the one across, and the arrows.
-pub fn height(scene: &Scene<'_>) -> u16 {
-    if scene.is_roomy { 4 } else { 2 }
+pub fn height(draw_context: &DrawContext<'_>) -> u16 {
+    if draw_context.is_roomy { 4 } else { 2 }
 }
 
 /// A line of this width with a cut in its middle.
 pub fn broken(width: u16) -> Text {
-    let dashes = |count: u16| line(sign::BROKEN_RULE.to_string().repeat(count.into()));
+    let dashes = |count: u16| line(symbol::BROKEN_RULE.to_string().repeat(count.into()));
     let before = width.saturating_sub(1) / 2;
-    dashes(before) + bad(sign::BAD) + dashes(width.saturating_sub(before + 1))
+    dashes(before) + bad(symbol::BAD) + dashes(width.saturating_sub(before + 1))
 }
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, leader_x: Option<u16>, inlets: &[Inlet]) {
@@ -37,30 +37,30 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, leader_x: Option<u16>, inlets: 
     let across_y = area.bottom() - 2;
     let Some(trunk_x) = leader_x else {
         let text = "no leader: the workers keep their secrets";
-        let x = area.x + area.width.saturating_sub(extent(text.len())) / 2;
+        let x = area.x + area.width.saturating_sub(to_u16(text.len())) / 2;
         return canvas.unfaded(|canvas| _ = canvas.text((x, across_y), area.right() - x, bad(text)));
     };
     let tone = if inlets.iter().any(|inlet| inlet.is_lit && !inlet.is_cut) { Tone::Accent } else { Tone::Line };
     canvas.text((trunk_x, area.y - 1), 1, accent(joint(false, true, true, true)));
     for y in area.y..across_y {
-        canvas.text((trunk_x, y), 1, toned(sign::VERTICAL, tone));
+        canvas.text((trunk_x, y), 1, styled(symbol::VERTICAL, tone));
     }
     draw_caption(canvas, Rect { height: across_y - area.y, ..area }, trunk_x);
     draw_across(canvas, across_y, trunk_x, inlets);
     for inlet in inlets {
         let end = if inlet.is_cut {
-            bad(sign::BAD)
+            bad(symbol::BAD)
         } else if inlet.is_lit {
-            accent(sign::DOWN)
+            accent(symbol::DOWN)
         } else {
-            line(sign::VERTICAL)
+            line(symbol::VERTICAL)
         };
         canvas.text((inlet.x, across_y + 1), 1, end);
         if let Some((version, progress)) = inlet.delivery {
             let way = way(area, trunk_x, inlet.x);
             let at = way[progress.of(way.len())];
             let text = accent(format!("v{version}"));
-            let width = extent(text.width()) + 2;
+            let width = to_u16(text.width()) + 2;
             canvas.chip((at.x.saturating_sub(width / 2), at.y), width, text, Tint::Accent);
         }
     }
@@ -72,7 +72,7 @@ fn draw_caption(canvas: &mut Canvas<'_>, area: Rect, trunk_x: u16) {
     let left = trunk_x.saturating_sub(area.x + 1);
     let right = area.right().saturating_sub(trunk_x + 2);
     for (y, text) in (area.y..area.bottom()).zip(lines) {
-        if extent(text.len()) > left.max(right) {
+        if to_u16(text.len()) > left.max(right) {
             continue;
         }
         if right + 3 >= left {
@@ -92,12 +92,12 @@ fn draw_across(canvas: &mut Canvas<'_>, y: u16, trunk_x: u16, inlets: &[Inlet]) 
         let is_inlet = inlets.iter().any(|inlet| inlet.x == x);
         let is_cut = passing().all(|inlet| inlet.is_cut);
         let symbol = if is_cut && !is_inlet && x != trunk_x {
-            sign::BROKEN_RULE.to_string()
+            symbol::BROKEN_RULE.to_string()
         } else {
             joint(x == trunk_x, is_inlet, x > first, x < last).to_owned()
         };
         let is_lit = passing().any(|inlet| inlet.is_lit && !inlet.is_cut);
-        canvas.text((x, y), 1, toned(symbol, if is_lit { Tone::Accent } else { Tone::Line }));
+        canvas.text((x, y), 1, styled(symbol, if is_lit { Tone::Accent } else { Tone::Line }));
     }
 }
 

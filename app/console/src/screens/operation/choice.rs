@@ -1,7 +1,7 @@
 //! Lays out the options of a choice: side by side, one on each row, or only the chosen one with those behind it.
 
 use crate::operations::form::Field;
-use crate::theme::sign;
+use crate::theme::symbol;
 use crate::widgets::{Text, accent, dim, key, plain, warning};
 
 /// The most options that get a row each, or that are shown behind the chosen one.
@@ -48,7 +48,11 @@ impl Options<'_> {
 
     fn option(&self, at: usize) -> Text {
         let name = &self.names[at];
-        if at == self.chosen { accent(format!("({}) ", sign::GOOD)) + plain(name) } else { dim(format!("( ) {name}")) }
+        if at == self.chosen {
+            accent(format!("({}) ", symbol::GOOD)) + plain(name)
+        } else {
+            dim(format!("( ) {name}"))
+        }
     }
 
     /// The chosen row names the keys, because up and down lead to other fields.

@@ -11,13 +11,13 @@ use wardroom_commands::advice::Advice;
 
 use self::choice::{Options, Room};
 use super::{Canvas, map};
-use crate::effect::PathFacts;
+use crate::effect::PathInfo;
 use crate::keymap::{self, Action};
 use crate::model::{Model, OperationPage};
 use crate::operations::ShownPlan;
 use crate::operations::form::{Field, Input, PathUse};
-use crate::theme::{Tone, sign};
-use crate::widgets::{Text, accent, bad, below, dim, extent, good, key, plain, strong, toned, wrap};
+use crate::theme::{Tone, symbol};
+use crate::widgets::{Text, accent, bad, below, dim, good, key, plain, strong, styled, to_u16, wrap};
 
 /// The rows that the options of a choice leave to the plan, if it has the focus and if not.
 const PLAN_ROWS_WHILE_CHOOSING: u16 = 8;
@@ -41,7 +41,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, page: &Operation
     let mut note = if is_final { bad("cannot be undone") } else { Text::default() };
     if let Some(context) = &model.options.context {
         let gap = if is_final { "   " } else { "" };
-        note = note + toned(format!("{gap}on {context}"), model.options.colour.unwrap_or(Tone::Warning));
+        note = note + styled(format!("{gap}on {context}"), model.options.colour.unwrap_or(Tone::Warning));
     }
     let inner = canvas.section(area, title, note, true);
     let width = usize::from(inner.width.saturating_sub(2));
@@ -50,8 +50,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, page: &Operation
     let name = page.plan.as_ref().map(ShownPlan::name).filter(|name| asks_for_name && !name.is_empty());
     let prompt = name.map(|name| wrap(&format!("Type {name} to confirm"), width)).unwrap_or_default();
     let prompt_height =
-        if prompt.is_empty() { 0 } else { extent(prompt.len()) + 1 + u16::from(!fits_beside(&prompt, width)) };
-    let shell_height = extent(shell.len()) + 1 + prompt_height;
+        if prompt.is_empty() { 0 } else { to_u16(prompt.len()) + 1 + u16::from(!fits_beside(&prompt, width)) };
+    let shell_height = to_u16(shell.len()) + 1 + prompt_height;
     let plan_bottom = inner.bottom().saturating_sub(shell_height);
     let y = fields(canvas, inner, plan_bottom, model, page);
     // The plan gets the rows that the form leaves, and scrolls.
@@ -124,7 +124,7 @@ fn what_happens(canvas: &mut Canvas<'_>, area: Rect, page: &OperationPage) -> u1
     };
     let note = verdict + more;
     let frame = if has_title || note.width() > 0 { frame } else { 0 };
-    let area = Rect { height: (extent(shown) + frame).min(area.height), ..area };
+    let area = Rect { height: (to_u16(shown) + frame).min(area.height), ..area };
     let text = if has_title {
         canvas.section(area, plan::TITLE, note, false)
     } else {
@@ -172,7 +172,7 @@ fn fields(canvas: &mut Canvas<'_>, area: Rect, plan_bottom: u16, model: &Model, 
     let form = &page.page.form;
     let visible = form.visible();
     let labels = visible.iter().map(|at| form.fields[*at].label.len()).max().unwrap_or(0).max(8);
-    let x = area.x + 1 + extent(labels) + 3;
+    let x = area.x + 1 + to_u16(labels) + 3;
     let width = area.right().saturating_sub(x + 1);
     let mut y = area.y;
     for (place, at) in visible.iter().enumerate() {
@@ -183,7 +183,7 @@ fn fields(canvas: &mut Canvas<'_>, area: Rect, plan_bottom: u16, model: &Model, 
         let focused = form.focus == place;
         canvas.text((area.x + 1, y), width, if focused { strong(field.label) } else { plain(field.label) });
         let plan_rows = if focused { PLAN_ROWS_WHILE_CHOOSING } else { PLAN_ROWS };
-        let spare = plan_bottom.saturating_sub(y + extent(visible.len() - place - 1) + plan_rows);
+        let spare = plan_bottom.saturating_sub(y + to_u16(visible.len() - place - 1) + plan_rows);
         let rows = match &field.input {
             Input::Choice { options, chosen } => {
                 let options = Options { field, names: options, chosen: *chosen, is_focused: focused };
@@ -193,7 +193,7 @@ fn fields(canvas: &mut Canvas<'_>, area: Rect, plan_bottom: u16, model: &Model, 
         };
         if focused {
             let row = match field.input {
-                Input::Choice { chosen, .. } if rows.len() > 1 => extent(chosen),
+                Input::Choice { chosen, .. } if rows.len() > 1 => to_u16(chosen),
                 _ => 0,
             };
             canvas.select(Rect { y: y + row, height: 1, ..area });
@@ -223,9 +223,9 @@ fn confirmation(canvas: &mut Canvas<'_>, area: Rect, page: &OperationPage, promp
     canvas.lines(area, prompt.iter().map(strong));
     let is_beside = fits_beside(prompt, usize::from(area.width.saturating_sub(2)));
     let (x, y) = if is_beside {
-        (area.x + 3 + extent(plain(&prompt[0]).width()), area.y)
+        (area.x + 3 + to_u16(plain(&prompt[0]).width()), area.y)
     } else {
-        (area.x + 1, area.y + extent(prompt.len()))
+        (area.x + 1, area.y + to_u16(prompt.len()))
     };
     if y >= area.bottom() {
         return;
@@ -234,15 +234,15 @@ fn confirmation(canvas: &mut Canvas<'_>, area: Rect, page: &OperationPage, promp
     let width = area.right().saturating_sub(x + 1);
     if focused {
         let name = page.name_to_confirm().unwrap_or_default();
-        let wanted = extent(name.len().max(page.confirmation.text().len()) + 2).max(NAME_FIELD);
+        let wanted = to_u16(name.len().max(page.confirmation.text().len()) + 2).max(NAME_FIELD);
         canvas.select(Rect { x, y, width: wanted.min(width), height: 1 });
     }
     canvas.input((x, y), width, &page.confirmation, focused);
     let name = page.plan.as_ref().map_or("", ShownPlan::name);
     let typed = page.confirmation.text().trim();
     if !name.starts_with(typed) {
-        let behind = extent(name.len().max(page.confirmation.text().len()) + 2).max(NAME_FIELD) + 1;
-        canvas.text((x + behind.min(width), y), width.saturating_sub(behind), bad(format!("{} no match", sign::BAD)));
+        let behind = to_u16(name.len().max(page.confirmation.text().len()) + 2).max(NAME_FIELD) + 1;
+        canvas.text((x + behind.min(width), y), width.saturating_sub(behind), bad(format!("{} no match", symbol::BAD)));
     }
 }
 
@@ -270,11 +270,11 @@ fn hint(model: &Model, page: &OperationPage, field: &Field, focused: bool) -> Te
         _ => None,
     };
     match found {
-        Some(PathFacts { file: Ok(_), .. }) if field.path == Some(PathUse::New) => {
-            bad(sign::BAD) + plain(" already exists")
+        Some(PathInfo { file: Ok(_), .. }) if field.path == Some(PathUse::New) => {
+            bad(symbol::BAD) + plain(" already exists")
         }
-        Some(PathFacts { file: Ok(description), .. }) => good(sign::GOOD) + plain(format!(" {description}")),
-        Some(PathFacts { names, .. }) if !names.is_empty() => key("tab") + dim(format!(" {}", names.join("  "))),
+        Some(PathInfo { file: Ok(description), .. }) => good(symbol::GOOD) + plain(format!(" {description}")),
+        Some(PathInfo { names, .. }) if !names.is_empty() => key("tab") + dim(format!(" {}", names.join("  "))),
         // Beside what the user has typed, an example would look like a part of it.
         _ if field.is_edited && matches!(&field.input, Input::Line(line) if !line.text().is_empty()) => Text::default(),
         _ => dim(&field.hint),

@@ -10,8 +10,8 @@ use wardroom_view::plan_text::{PlanLine, Route, RouteChange, Verb, summary};
 use super::{routes, versions};
 use crate::model::operation::OperationPage;
 use crate::operations::ConsoleChange;
-use crate::theme::{Tone, sign};
-use crate::widgets::{Text, bad, dim, good, key, line, plain, strong, toned, warning, wrap};
+use crate::theme::{Tone, symbol};
+use crate::widgets::{Text, bad, dim, good, key, line, plain, strong, styled, warning, wrap};
 
 /// The widest column for the subject of a step, unless a third of the screen is more.
 const SUBJECT: usize = 26;
@@ -48,16 +48,16 @@ pub fn what_happens(page: &OperationPage, width: usize, height: usize) -> Layout
         let reason = error.to_string();
         // An edited text with a mistake is wrong. Any other form is only not complete yet.
         let edited = matches!(page.page.console_change, Some(ConsoleChange::Edited(_) | ConsoleChange::Config(_)));
-        let mark = if edited { bad(sign::BAD) } else { warning(sign::WAITING) };
+        let mark = if edited { bad(symbol::BAD) } else { warning(symbol::WAITING) };
         let lines = reason.lines().flat_map(|line| marked(&mark, line, width));
         let again = edited.then(|| key("e") + dim(" reopens the editor"));
         return lines.chain(again).collect::<Vec<_>>().into();
     }
     if let Some((_, mistake)) = page.taken_path().filter(|_| page.sent.is_none()) {
-        return marked(&bad(sign::BAD), &mistake, width).into();
+        return marked(&bad(symbol::BAD), &mistake, width).into();
     }
     if let Some(problem) = page.page.passphrase_problem().filter(|_| page.sent.is_none()) {
-        return marked(&warning(sign::WAITING), &problem, width).into();
+        return marked(&warning(symbol::WAITING), &problem, width).into();
     }
     let waits = page.is_plan_outdated && page.plan_waits();
     let (Some(shown), Some(overview), false) = (&page.plan, &page.overview, waits) else {
@@ -121,7 +121,7 @@ fn change(
     let fits = routes.len() <= room;
     parts.extend(if routes.len() <= ROUTES_FIRST && fits { [routes, steps] } else { [steps, routes] });
     let is_checked = page.plan.as_ref().is_some_and(|shown| shown.plan.is_checked);
-    let (sign, words) = match text.level {
+    let (symbol, words) = match text.level {
         CheckLevel::Ok if page.operation.as_ref().is_ok_and(|operation| !operation.changes) => {
             (mark(CheckLevel::Ok), "this changes nothing in the cluster")
         }
@@ -130,12 +130,12 @@ fn change(
         CheckLevel::Ok if page.needs_name() => (mark(CheckLevel::Unspecified), "nothing prevents it"),
         level => (mark(level), text.verdict.as_str()),
     };
-    let verdict = sign.clone() + plain(format!(" {words}"));
+    let verdict = symbol.clone() + plain(format!(" {words}"));
     let scrolls = parts.iter().map(Vec::len).sum::<usize>() > height;
     if verdict.width() + TITLE.len() + 8 + if scrolls { SCROLL_NOTE } else { 0 } <= width {
         return (verdict, parts);
     }
-    parts[0].splice(..0, marked(&sign, words, width));
+    parts[0].splice(..0, marked(&symbol, words, width));
     (Text::default(), parts)
 }
 
@@ -148,15 +148,15 @@ fn revocation(plan: &Plan, overview: &Overview, steps: Vec<&PlanLine>, width: us
         return vec![refusals.iter().flat_map(|check| marked(&mark(check.level), &check.text, width)).collect()];
     }
     let title = strong("What will remain ");
-    let mut remains = vec![title.clone() + line(sign::RULE.to_string().repeat(width.saturating_sub(title.width())))];
+    let mut remains = vec![title.clone() + line(symbol::RULE.to_string().repeat(width.saturating_sub(title.width())))];
     let indent = plan.remains.iter().map(|it| plain(&it.what).width() + 5).max().unwrap_or(0).min(width / 2);
     remains.extend(warnings.iter().flat_map(|check| marked(&mark(check.level), &check.text, width)));
     for remainder in &plan.remains {
-        let what = warning(sign::WARNING) + plain(format!(" {} ", remainder.what));
+        let what = warning(symbol::WARNING) + plain(format!(" {} ", remainder.what));
         remains.extend(beside(what, indent, wrap(&remainder.advice, width - indent).into_iter().map(dim).collect()));
     }
     if remains.len() == 1 {
-        remains.push(good(sign::GOOD) + dim(" no known backup or running program has the value"));
+        remains.push(good(symbol::GOOD) + dim(" no known backup or running program has the value"));
     }
     let takes_from_services = steps.iter().any(|step| step.verb == Verb::TakesFrom);
     let mut parts = vec![step_lines(steps, "STOPS", width), remains];
@@ -214,10 +214,10 @@ fn beside(mut head: Text, indent: usize, rest: Vec<Text>) -> Vec<Text> {
 
 fn mark(level: CheckLevel) -> Text {
     match level {
-        CheckLevel::Blocked => bad(sign::BAD),
-        CheckLevel::Warn => warning(sign::WARNING),
-        CheckLevel::Ok => good(sign::GOOD),
-        CheckLevel::Unspecified => dim(sign::WAITING),
+        CheckLevel::Blocked => bad(symbol::BAD),
+        CheckLevel::Warn => warning(symbol::WARNING),
+        CheckLevel::Ok => good(symbol::GOOD),
+        CheckLevel::Unspecified => dim(symbol::WAITING),
     }
 }
 
@@ -279,13 +279,13 @@ fn description(step: &PlanLine, width: usize) -> Vec<Text> {
         (CheckLevel::Ok, _) => Tone::Dim,
         (level, _) => return marked(&mark(level), &step.text, width),
     };
-    wrap(&step.text, width).into_iter().map(|line| toned(line, tone)).collect()
+    wrap(&step.text, width).into_iter().map(|line| styled(line, tone)).collect()
 }
 
 fn subject(step: &PlanLine) -> Text {
-    let name = toned(&step.subject, if step.verb == Verb::Keeps { Tone::Plain } else { Tone::Strong });
+    let name = styled(&step.subject, if step.verb == Verb::Keeps { Tone::Plain } else { Tone::Strong });
     match step.files {
-        files @ 1..=MARKS_MAX => bad(sign::BAD.repeat(files) + " ") + name,
+        files @ 1..=MARKS_MAX => bad(symbol::BAD.repeat(files) + " ") + name,
         _ => name,
     }
 }
@@ -307,5 +307,5 @@ fn heading(verb: Verb, loss_heading: &'static str) -> Text {
         Verb::Changes => ("CHANGES", Tone::Accent),
         Verb::Keeps => ("KEEPS", Tone::Heading),
     };
-    toned(word, tone)
+    styled(word, tone)
 }

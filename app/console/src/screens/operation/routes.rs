@@ -3,8 +3,8 @@
 use wardroom_view::format;
 use wardroom_view::plan_text::{Route, RouteChange};
 
-use crate::theme::{Tone, sign};
-use crate::widgets::{Text, accent, bad, dim, heading, names, plain, strong, toned};
+use crate::theme::{Tone, symbol};
+use crate::widgets::{Text, accent, bad, dim, heading, names, plain, strong, styled};
 
 /// The most grants that are drawn although they stay as they are.
 const STAYING_MAX: usize = 3;
@@ -64,7 +64,7 @@ pub fn lines(routes: &[Route], width: usize) -> Vec<Text> {
         for (at, route) in group.iter().enumerate() {
             lines.push(branch(route, at, group.len(), columns.secret) + leaf(route, &columns));
             if at == 0 && hidden > 0 {
-                let stem = plain("").padded(columns.secret - WIRE + 1) + toned(sign::BRANCH, Tone::Line);
+                let stem = plain("").padded(columns.secret - WIRE + 1) + styled(symbol::BRANCH, Tone::Line);
                 lines.push(stem.padded(columns.secret) + dim(format!("{} more", format::number(hidden))));
             }
         }
@@ -87,24 +87,24 @@ fn tone(route: &Route) -> Tone {
 
 /// The text, and a wire from it to the next column.
 fn wired(text: Text, width: usize, route: &Route) -> Text {
-    let glyph = if route.change == RouteChange::TakenAway { sign::BROKEN_RULE } else { sign::RULE };
+    let glyph = if route.change == RouteChange::TakenAway { symbol::BROKEN_RULE } else { symbol::RULE };
     let wire = glyph.to_string().repeat(width.saturating_sub(text.width() + 2));
-    text + toned(format!(" {wire} "), tone(route))
+    text + styled(format!(" {wire} "), tone(route))
 }
 
 /// The secret on its first line, and the branch to the service on each.
 fn branch(route: &Route, at: usize, count: usize, width: usize) -> Text {
-    let [.., down, _, across] = sign::JOINTS;
+    let [.., down, _, across] = symbol::JOINTS;
     let joint = match at {
         0 if count == 1 => return wired(secret(route), width, route),
         0 => {
             let wire = across.to_string().repeat(width - WIRE - secret(route).width());
-            return secret(route) + toned(format!(" {wire}{down}{across}{across} "), Tone::Line);
+            return secret(route) + styled(format!(" {wire}{down}{across}{across} "), Tone::Line);
         }
-        _ if at + 1 == count => sign::LAST_BRANCH,
-        _ => sign::BRANCH,
+        _ if at + 1 == count => symbol::LAST_BRANCH,
+        _ => symbol::BRANCH,
     };
-    plain("").padded(width - WIRE + 1) + toned(format!("{}{across} ", joint.trim_end()), tone(route))
+    plain("").padded(width - WIRE + 1) + styled(format!("{}{across} ", joint.trim_end()), tone(route))
 }
 
 fn leaf(route: &Route, columns: &Columns) -> Text {
@@ -116,21 +116,21 @@ fn leaf(route: &Route, columns: &Columns) -> Text {
     let workers = match route.workers.join(", ") {
         hosts if hosts.is_empty() => dim("none yet"),
         hosts if hosts.len() <= columns.workers - note.width() => {
-            toned(hosts, if route.change == RouteChange::Stays { Tone::Dim } else { Tone::Plain })
+            styled(hosts, if route.change == RouteChange::Stays { Tone::Dim } else { Tone::Plain })
         }
         _ => dim(format::count(route.workers.len(), "worker")),
     };
-    let service = toned(names::shortened(&route.service, columns.service - WIRE), name_tone);
+    let service = styled(names::shortened(&route.service, columns.service - WIRE), name_tone);
     let file = match columns.target {
         0 => Text::default(),
-        width => wired(toned(target(route), name_tone), width, route),
+        width => wired(styled(target(route), name_tone), width, route),
     };
     wired(service, columns.service, route) + file + workers + note
 }
 
 fn in_words(route: &Route) -> [Text; 2] {
     let verb = if route.change == RouteChange::Added { "to" } else { "from" };
-    let branch = toned(format!("  {}", sign::LAST_BRANCH), tone(route)) + toned(format!("{verb} "), tone(route));
+    let branch = styled(format!("  {}", symbol::LAST_BRANCH), tone(route)) + styled(format!("{verb} "), tone(route));
     let file = if target(route) == route.secret { String::new() } else { format!(", as {}", target(route)) };
     [secret(route) + dim(file), branch + strong(&route.service)]
 }

@@ -18,8 +18,8 @@ use crate::model::overlay::{Overlay, TextPage};
 use crate::model::size::WIDE;
 use crate::model::{Level, Link, Model, TABS};
 use crate::screens::{Canvas, lesson};
-use crate::theme::{Tone, sign};
-use crate::widgets::{Text, accent, bad, dim, extent, good, key, plain, strong, toned, warning, wrap};
+use crate::theme::{Tone, symbol};
+use crate::widgets::{Text, accent, bad, dim, good, key, plain, strong, styled, to_u16, warning, wrap};
 
 /// The most lines of the screen that a message may use.
 const NOTICE_LINES: usize = 4;
@@ -40,7 +40,7 @@ pub fn header(canvas: &mut Canvas<'_>, model: &Model) {
     let program = if identity.is_some() && !wide { Text::default() } else { strong("wardroom") + "  ".into() };
     let mut title = accent(anchor) + program + accent(name);
     if let Some(context) = &model.options.context {
-        title = title + toned(format!(" ({context})"), model.options.colour.unwrap_or(Tone::Dim));
+        title = title + styled(format!(" ({context})"), model.options.colour.unwrap_or(Tone::Dim));
     }
     if model.read_only() {
         title = title + warning("  read-only");
@@ -57,7 +57,7 @@ pub fn header(canvas: &mut Canvas<'_>, model: &Model) {
 /// Facts for the header, the least important first. The last one shows how current the view is.
 fn facts(model: &Model, wide: bool) -> Vec<Text> {
     if model.lock.is_some() {
-        return vec![bad(format!("{} locked", sign::BAD))];
+        return vec![bad(format!("{} locked", symbol::BAD))];
     }
     if matches!(model.link, Link::Connecting(_)) {
         return vec![warning("connecting")];
@@ -68,29 +68,29 @@ fn facts(model: &Model, wide: bool) -> Vec<Text> {
         if wide { format!(" {have} of {}", format::count(all, noun)) } else { format!(" {have}/{all} {noun}s") }
     };
     let managers = if view.has_lost_quorum() {
-        bad(format!("{} no quorum,{}", sign::BAD, count(quorum.answering, quorum.members, "manager")))
+        bad(format!("{} no quorum,{}", symbol::BAD, count(quorum.answering, quorum.members, "manager")))
     } else if !quorum.has_leader && quorum.unheard == 0 {
-        bad(format!("{} no leader,", sign::BAD)) + plain(count(quorum.answering, quorum.members, "manager"))
+        bad(format!("{} no leader,", symbol::BAD)) + plain(count(quorum.answering, quorum.members, "manager"))
     } else if quorum.answering + quorum.unheard < quorum.members {
-        warning(sign::WARNING) + plain(count(quorum.answering, quorum.members, "manager"))
+        warning(symbol::WARNING) + plain(count(quorum.answering, quorum.members, "manager"))
     } else {
-        good(sign::GOOD) + plain(count(quorum.members, quorum.members, "manager"))
+        good(symbol::GOOD) + plain(count(quorum.members, quorum.members, "manager"))
     };
     let workers = || members::workers(view);
     let ready = workers().filter(|node| node.state() == NodeState::Ready).count();
     let all = workers().count();
-    let mark = if ready == all { good(sign::GOOD) } else { bad(sign::BAD) };
+    let mark = if ready == all { good(symbol::GOOD) } else { bad(symbol::BAD) };
     let workers = mark + plain(count(ready, all, "worker"));
     // Only a leader hears from the workers.
     let workers = if model.old_since_ms().is_some() { workers.dimmed() } else { workers };
     // In a small cluster the managers run all tasks.
     let mut facts = if all == 0 { vec![managers] } else { vec![managers, workers] };
     for (severity, symbol, tone) in
-        [(Severity::Failure, sign::BAD, Tone::Bad), (Severity::Warning, sign::WARNING, Tone::Warning)]
+        [(Severity::Failure, symbol::BAD, Tone::Bad), (Severity::Warning, symbol::WARNING, Tone::Warning)]
     {
         let findings: usize = model.problems.iter().filter(|it| it.severity == severity).map(|it| it.findings).sum();
         if findings > 0 {
-            facts.push(toned(format!("{symbol} {}", format::number(findings)), tone));
+            facts.push(styled(format!("{symbol} {}", format::number(findings)), tone));
         }
     }
     // Without a connection, nobody knows whether the managers and workers are reachable.
@@ -121,7 +121,7 @@ fn tab_places(width: u16) -> Vec<Range<u16>> {
     let gap = if width >= WIDE { 2 } else { 1 };
     let mut x = 1;
     let places = TABS.iter().map(|tab| {
-        let place = x..x + extent(tab.name.len()) + 2;
+        let place = x..x + to_u16(tab.name.len()) + 2;
         x = place.end + gap;
         place
     });
@@ -143,17 +143,17 @@ fn tabs(canvas: &mut Canvas<'_>, model: &Model) {
         end = canvas.text((place.start, 1), place.end - place.start, text);
     }
     let keys = dim(": command  / filter  ? help");
-    if end + extent(keys.width()) + 3 <= width {
+    if end + to_u16(keys.width()) + 3 <= width {
         canvas.right((end, 1), width - end - 1, keys);
     }
 }
 
 fn mark(level: Level) -> Text {
     match level {
-        Level::Info => dim(sign::NOTHING),
-        Level::Good => good(sign::GOOD),
-        Level::Warn => warning(sign::WARNING),
-        Level::Bad => bad(sign::BAD),
+        Level::Info => dim(symbol::NOTHING),
+        Level::Good => good(symbol::GOOD),
+        Level::Warn => warning(symbol::WARNING),
+        Level::Bad => bad(symbol::BAD),
     }
 }
 
@@ -173,7 +173,7 @@ fn notice(model: &Model) -> Option<(Text, String)> {
     if let Some(last_change) = last_change
         && message.is_none_or(|message| message.level < Level::Warn && message.at_ms <= last_change.since_ms)
     {
-        return Some((last_change.level.map_or_else(|| accent(sign::UNDER_WAY), mark), last_change.text.clone()));
+        return Some((last_change.level.map_or_else(|| accent(symbol::UNDER_WAY), mark), last_change.text.clone()));
     }
     if let Some(message) = message {
         let times = if message.times > 1 { format!(" ({} times)", message.times) } else { String::new() };
@@ -181,18 +181,18 @@ fn notice(model: &Model) -> Option<(Text, String)> {
     }
     if let Link::Stale { since_ms, reason } = &model.link {
         let since = time::clock(*since_ms);
-        return Some((warning(sign::WARNING), format!("data as of {since}, reconnecting: {reason}")));
+        return Some((warning(symbol::WARNING), format!("data as of {since}, reconnecting: {reason}")));
     }
     let Some(since) = model.leadership.gone_since_ms else {
-        return tips::of_demo(model).map(|tip| (accent(sign::INTO), tip.to_owned()));
+        return tips::of_demo(model).map(|tip| (accent(symbol::INTO), tip.to_owned()));
     };
     let length = time::counted(model.now_ms.saturating_sub(since));
     if model.cluster.has_lost_quorum() {
         let text = format!("no quorum for {length}: a majority of the managers must be running");
-        return Some((bad(sign::BAD), text));
+        return Some((bad(symbol::BAD), text));
     }
     let text = format!("no leader for {length}: nothing can be changed until a manager is elected");
-    Some((warning(sign::WARNING), text))
+    Some((warning(symbol::WARNING), text))
 }
 
 /// Draws the lines below the screen. Returns the row where they begin.
@@ -204,10 +204,10 @@ pub fn footer(canvas: &mut Canvas<'_>, model: &Model) -> u16 {
     let Some((mark, text)) = notice(model) else { return last.saturating_sub(1) };
     let mut lines = wrap(&text, room);
     if lines.len() > NOTICE_LINES {
-        lines[NOTICE_LINES - 1] = format!("{} :messages shows the rest", sign::MORE);
+        lines[NOTICE_LINES - 1] = format!("{} :messages shows the rest", symbol::MORE);
     }
     let count = lines.len().min(NOTICE_LINES);
-    let top = last.saturating_sub(extent(count));
+    let top = last.saturating_sub(to_u16(count));
     canvas.text((1, top), 1, mark);
     for (y, line) in (top..last).zip(lines) {
         canvas.text((3, y), area.width - 4, line);
@@ -254,13 +254,13 @@ fn priority(action: Action, word: &str, width: u16) -> Priority {
 }
 
 fn key_labels(model: &Model, width: u16) -> Vec<KeyLabel> {
-    let taken = extent(dim(position(model)).width());
+    let taken = to_u16(dim(position(model)).width());
     let gap = if width >= WIDE { 3 } else { 2 };
     let text = |(pressed, _, word): &(Key, Action, &str)| key(pressed.name()) + plain(format!(" {word}"));
     let priority = |(_, action, word): &(Key, Action, &str)| priority(*action, word, width);
     let mut offers = keymap::bar(model);
     offers.sort_by_key(|offer| (priority(offer) == Priority::Always, offer.1 == Action::NextTab));
-    let needed = |offers: &[_]| offers.iter().map(|offer| extent(text(offer).width()) + gap).sum::<u16>();
+    let needed = |offers: &[_]| offers.iter().map(|offer| to_u16(text(offer).width()) + gap).sum::<u16>();
     while needed(&offers) > width.saturating_sub(taken.saturating_add(3)) {
         // Of equally important keys, this finds the last one.
         match offers.iter().map(priority).enumerate().max_by_key(|(_, priority)| *priority) {
@@ -272,7 +272,7 @@ fn key_labels(model: &Model, width: u16) -> Vec<KeyLabel> {
     let mut places = Vec::new();
     for offer in &offers {
         let text = text(offer);
-        let width = extent(text.width());
+        let width = to_u16(text.width());
         places.push(KeyLabel { key: offer.0, text, x, width });
         x += width + gap;
     }
@@ -319,7 +319,7 @@ pub fn line(canvas: &mut Canvas<'_>, bottom: u16, model: &Model) {
             canvas.input((2, y), area.width - 3, input, true);
         }
         Some(Overlay::Command(command)) => {
-            let count = extent(command.suggestions.len());
+            let count = to_u16(command.suggestions.len());
             let count = count.min(y.saturating_sub(3) * 3 / 4);
             let top = (y - count).min(bottom);
             canvas.clear(whole(top.saturating_sub(1), y + 2 - top));

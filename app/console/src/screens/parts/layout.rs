@@ -3,8 +3,8 @@
 use ratatui::layout::Rect;
 
 use crate::screens::Canvas;
-use crate::theme::sign;
-use crate::widgets::{Text, below, dim, extent, strong};
+use crate::theme::symbol;
+use crate::widgets::{Text, below, dim, strong, to_u16};
 
 /// From this height, empty lines separate the parts of a screen even if a list then shows fewer rows.
 const HIGH: u16 = 30;
@@ -28,7 +28,7 @@ impl Height {
 pub fn stack<const N: usize>(area: Rect, parts: [Height; N]) -> [Rect; N] {
     let whole: u16 = parts.iter().fold(0, |sum, part| sum.saturating_add(part.wanted));
     let shown = parts.iter().filter(|part| part.wanted > 0).count();
-    let gaps = extent(shown.saturating_sub(1));
+    let gaps = to_u16(shown.saturating_sub(1));
     let spacing = u16::from(whole.saturating_add(gaps) <= area.height || area.height >= HIGH);
     let room = area.height - spacing * gaps;
     let mut heights = parts.map(|part| part.required.min(part.wanted));
@@ -71,7 +71,7 @@ pub fn flow(canvas: &mut Canvas<'_>, area: Rect, items: impl IntoIterator<Item =
     let mut y = area.y;
     let right = area.right().saturating_sub(1);
     for item in items {
-        let width = extent(item.width());
+        let width = to_u16(item.width());
         if x > area.x + 1 && x.saturating_add(width) > right {
             x = area.x + 1;
             y += 1;
@@ -87,7 +87,7 @@ pub fn flow(canvas: &mut Canvas<'_>, area: Rect, items: impl IntoIterator<Item =
 /// Draws the name of an object, its most important facts and the way back. The last facts are left out if they do not
 /// fit.
 pub fn subject(canvas: &mut Canvas<'_>, area: Rect, tab: &str, name: &str, mut facts: Text) -> Rect {
-    let into = sign::INTO;
+    let into = symbol::INTO;
     let title = dim(format!("{tab} {into} ")) + strong(name) + "   ".into();
     let back = dim("esc back");
     let room = area.width.saturating_sub(12);

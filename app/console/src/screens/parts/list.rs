@@ -11,14 +11,14 @@ use crate::rows::lists;
 use crate::rows::lists::secrets::search;
 use crate::rows::{Fold, Table, Tree};
 use crate::screens::Canvas;
-use crate::theme::sign;
+use crate::theme::symbol;
 use crate::widgets::text::hint;
-use crate::widgets::{Column, Text, below, dim, extent, line, strong, table, warning};
+use crate::widgets::{Column, Text, below, dim, line, strong, table, to_u16, warning};
 
 /// The height that the whole list needs, with its title and headings.
 pub fn height(model: &Model, id: ListId) -> u16 {
     let rows = model.list(id).map_or(0, |list| list.keys.len().max(1));
-    extent(rows).saturating_add(2)
+    to_u16(rows).saturating_add(2)
 }
 
 /// The same with the headings of its groups and its wrapped lines, as far as they fit into the area.
@@ -26,7 +26,7 @@ pub fn height_within(model: &Model, id: ListId, area: Rect) -> u16 {
     let Some(list) = model.list(id) else { return 0 };
     let table = lists::table(model, id);
     let lines = lines_from(list, &table, 0, area.as_size()).len().max(1);
-    extent(lines).saturating_add(1 + u16::from(table.is_headed()))
+    to_u16(lines).saturating_add(1 + u16::from(table.is_headed()))
 }
 
 pub fn is_focused(model: &Model, id: ListId) -> bool {
@@ -50,7 +50,7 @@ pub fn condition(list: &List, columns: &[Column]) -> Text {
         text = text + warning(format!("{shown} of {all} match '{}'", list.filter.text()));
     }
     if let Some(SortOrder { by, is_reversed }) = list.sort {
-        let arrow = if is_reversed { sign::ASCENDING } else { sign::DESCENDING };
+        let arrow = if is_reversed { symbol::ASCENDING } else { symbol::DESCENDING };
         let by = match by {
             Sort::Name => "name".to_owned(),
             Sort::Age => "age".to_owned(),
@@ -150,7 +150,7 @@ pub fn draw_body(canvas: &mut Canvas<'_>, inner: Rect, model: &Model, id: ListId
             }
         };
         if list.marks_of(key).next().is_some() {
-            canvas.text((inner.x, y), 1, crate::widgets::accent(sign::MARK));
+            canvas.text((inner.x, y), 1, crate::widgets::accent(symbol::MARK));
         }
         if let Some(folded) = list.folded.filter(|_| key == FOLD) {
             let text = fold_text(model, list, table, folded);
@@ -250,7 +250,7 @@ fn cells(list: &List, table: &Table<'_>, tree: Option<&Tree<'_>>, line: &Line, w
 fn branch(list: &List, tree: &Tree<'_>, at: usize) -> Option<Text> {
     let parent_of = |at: usize| (tree.parent)(list.keys.get(at)?);
     let parent = parent_of(at)?;
-    Some(line(if parent_of(at + 1) == Some(parent) { sign::BRANCH } else { sign::LAST_BRANCH }))
+    Some(line(if parent_of(at + 1) == Some(parent) { symbol::BRANCH } else { symbol::LAST_BRANCH }))
 }
 
 /// Describes the folded rows: `12 ended tasks (latest 12:04:11): enter shows them`.
@@ -301,7 +301,7 @@ pub fn draw_rows(
     if area.height < 2 + headed {
         return 0;
     }
-    let height = extent(rows.len().max(1)).saturating_add(1 + headed).min(area.height);
+    let height = to_u16(rows.len().max(1)).saturating_add(1 + headed).min(area.height);
     let inner = canvas.section(Rect { height, ..area }, title, note, false);
     if rows.is_empty() {
         canvas.lines(inner, [hint(table.empty)]);
@@ -317,7 +317,7 @@ pub fn draw_rows(
 pub fn select(canvas: &mut Canvas<'_>, area: Rect, id: ListId, list: &List, focused: bool) {
     let viewport = canvas.geometry.viewport(id, list);
     let Some(line) = list.position().filter(|_| focused).and_then(|at| viewport.line_of(at)) else { return };
-    let y = area.y.saturating_add(extent(line));
+    let y = area.y.saturating_add(to_u16(line));
     canvas.select(Rect { y, height: 1, ..area });
 }
 
@@ -326,8 +326,8 @@ pub fn draw_alone(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let id = model.focused();
     let Some(remarks) = lists::of(id).remarks else { return draw(canvas, area, model, id, "", Text::default()) };
     let remarks = remarks(model, area.width.saturating_sub(2).into());
-    let height = height(model, id).saturating_add(3).min(area.height.saturating_sub(extent(remarks.len())));
+    let height = height(model, id).saturating_add(3).min(area.height.saturating_sub(to_u16(remarks.len())));
     draw(canvas, Rect { height, ..area }, model, id, "", Text::default());
     let rest = canvas.unused(area);
-    canvas.lines(below(rest, u16::from(rest.height > extent(remarks.len()))), remarks);
+    canvas.lines(below(rest, u16::from(rest.height > to_u16(remarks.len()))), remarks);
 }

@@ -8,7 +8,7 @@ use wardroom_view::format;
 
 use crate::model::{List, ListId};
 use crate::screens::Canvas;
-use crate::widgets::{SafeText, Text, below, dim, extent, heading};
+use crate::widgets::{SafeText, Text, below, dim, heading, to_u16};
 
 /// Room for a sentence beside the signs.
 const NOTE: u16 = 42;
@@ -36,7 +36,7 @@ pub struct Strips {
 pub struct StripStyle<'a> {
     pub title: &'a str,
     pub legend: Text,
-    pub sign: &'a dyn Fn(&str) -> Text,
+    pub symbol: &'a dyn Fn(&str) -> Text,
     /// How much a row needs attention: 0 for not at all, up to `worst`. Of several rows, the worst is shown.
     pub rank: &'a dyn Fn(&str) -> u8,
     pub worst: u8,
@@ -49,14 +49,14 @@ pub struct StripStyle<'a> {
 impl Strips {
     pub fn new(id: ListId, groups: &[Group], width: u16, scale: usize) -> Self {
         let widest = groups.iter().map(|(name, _)| SafeText::new(name).width()).max().unwrap_or(0).clamp(8, NAME_MAX);
-        let name = extent(widest);
+        let name = to_u16(widest);
         let left = width.saturating_sub(name + 5).max(1);
         let room = usize::from(if left > 2 * NOTE { left - NOTE } else { left });
         Self { id, lines: strips(groups, room * scale), name, scale }
     }
 
     pub fn height(&self) -> u16 {
-        extent(self.lines.len())
+        to_u16(self.lines.len())
     }
 
     pub fn draw(&self, canvas: &mut Canvas<'_>, area: Rect, list: &List, focused: bool, style: &StripStyle<'_>) {
@@ -83,8 +83,8 @@ impl Strips {
                 (1..=style.worst).rev().find_map(with)
             };
             let shown = keys.chunks(self.scale).map(|keys| &keys[worst(keys).unwrap_or(0)]);
-            let signs = shown.fold(Text::default(), |all, key| all + (style.sign)(key));
-            let end = canvas.text((x, y), room(x), signs);
+            let symbols = shown.fold(Text::default(), |all, key| all + (style.symbol)(key));
+            let end = canvas.text((x, y), room(x), symbols);
             let chosen = selected.filter(|row| strip.rows.contains(row));
             let annotated = chosen.map(|row| &list.keys[row]).or_else(|| worst(keys).map(|row| &keys[row]));
             let note = annotated.map(|key| (style.note)(key));
@@ -96,7 +96,7 @@ impl Strips {
             let note = note.or_else(|| (style.counts && ends).then(count));
             canvas.text((end + 2, y), room(end + 2), note.unwrap_or_default());
             if let Some(row) = chosen {
-                let column = extent((row - strip.rows.start) / self.scale);
+                let column = to_u16((row - strip.rows.start) / self.scale);
                 canvas.highlight(Rect::new(x.saturating_add(column), y, 1, 1));
             }
         }

@@ -5,10 +5,10 @@ use ratatui::layout::Rect;
 use super::layout::Height;
 use crate::rows::lists::services::swarm::columns;
 use crate::screens::Canvas;
-use crate::widgets::{Text, dim, extent, table};
+use crate::widgets::{Text, dim, table, to_u16};
 
 pub fn height(rows: &[Vec<Text>]) -> Height {
-    Height::new(3, if rows.is_empty() { 0 } else { extent(rows.len()).saturating_add(2) })
+    Height::new(3, if rows.is_empty() { 0 } else { to_u16(rows.len()).saturating_add(2) })
 }
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, rows: &[Vec<Text>]) {

@@ -4,7 +4,7 @@ use ratatui::layout::Rect;
 
 use crate::model::Model;
 use crate::screens::Canvas;
-use crate::widgets::{Text, dim, extent, strong};
+use crate::widgets::{Text, dim, strong, to_u16};
 
 const GAP: &str = "  ";
 
@@ -22,7 +22,7 @@ pub fn section(canvas: &mut Canvas<'_>, area: Rect, model: &Model, note: Text, f
         if title.width() > 0 {
             title = title + GAP.into();
         }
-        let place = Rect::new(area.x + 1 + extent(title.width()), area.y, extent(tab.name.len()), 1);
+        let place = Rect::new(area.x + 1 + to_u16(title.width()), area.y, to_u16(tab.name.len()), 1);
         canvas.geometry.tabs.push((place, tab.screen.clone()));
         title = title + if tab.screen == *screen { strong(tab.name) } else { dim(tab.name) };
     }

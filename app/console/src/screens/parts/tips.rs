@@ -10,7 +10,7 @@ use crate::widgets::{Text, below, key, plain};
 
 /// One line for the current screen of a demo.
 pub fn of_demo(model: &Model) -> Option<&'static str> {
-    let is_exploring = model.is_demo && model.coach.is_none() && !model.read_only();
+    let is_exploring = model.is_demo && model.lesson_state.is_none() && !model.read_only();
     // The tips name the default keys.
     let is_exploring = is_exploring && model.options.keys.is_empty();
     if !is_exploring || !matches!(keymap::context(model), Context::List(_)) || model.cluster.secret_count() == 0 {

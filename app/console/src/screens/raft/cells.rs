@@ -6,8 +6,8 @@ use wardroom_view::format;
 
 use super::term_tone;
 use crate::rows::lists::cluster::raft::logs::{Log, Logs, Slot};
-use crate::theme::{Tone, sign};
-use crate::widgets::{Text, extent, toned};
+use crate::theme::{Tone, symbol};
+use crate::widgets::{Text, styled, to_u16};
 
 /// From this width on, cells are two columns wide.
 const WIDE_CELLS_FROM: u16 = 48;
@@ -78,8 +78,8 @@ impl Window {
         let runs = indexes.chunk_by(|a, b| logs.term(*a) == logs.term(*b));
         let heading = |run: &[u64]| {
             let term = logs.term(run[0])?;
-            let width = extent(run.len()) * self.pitch - 1;
-            Some((self.x(run[0]), toned(term_heading(term, width.into()), term_tone(Some(term)))))
+            let width = to_u16(run.len()) * self.pitch - 1;
+            Some((self.x(run[0]), styled(term_heading(term, width.into()), term_tone(Some(term)))))
         };
         runs.filter_map(heading).collect()
     }
@@ -92,7 +92,7 @@ fn term_heading(term: u64, width: usize) -> String {
     let name = names.into_iter().find(|name| name.len() <= width).unwrap_or_default();
     match width - name.len() {
         0 => name,
-        rest => format!("{name} {}", sign::RULE.to_string().repeat(rest - 1)),
+        rest => format!("{name} {}", symbol::RULE.to_string().repeat(rest - 1)),
     }
 }
 
@@ -101,14 +101,14 @@ fn entry(logs: &Logs<'_>, log: &Log<'_>, index: u64, width: usize) -> Text {
 }
 
 pub fn cell(slot: Slot, term: Option<u64>, width: usize) -> Text {
-    let (sign, tone) = match slot {
-        Slot::Snapshot => (sign::SNAPSHOT, Tone::Line),
-        Slot::Committed => (sign::COMMITTED, term_tone(term)),
-        Slot::Uncommitted => (sign::UNCOMMITTED, term_tone(term)),
-        Slot::Abandoned => (sign::UNCOMMITTED, Tone::Bad),
-        Slot::Missing => (sign::NOTHING, Tone::Line),
+    let (symbol, tone) = match slot {
+        Slot::Snapshot => (symbol::SNAPSHOT, Tone::Line),
+        Slot::Committed => (symbol::COMMITTED, term_tone(term)),
+        Slot::Uncommitted => (symbol::UNCOMMITTED, term_tone(term)),
+        Slot::Abandoned => (symbol::UNCOMMITTED, Tone::Bad),
+        Slot::Missing => (symbol::NOTHING, Tone::Line),
     };
-    toned(sign.repeat(width), tone)
+    styled(symbol.repeat(width), tone)
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use crate::model::Model;
 use crate::rows::lists::cluster::raft::entries;
 use crate::rows::lists::cluster::raft::logs::Logs;
 use crate::screens::Canvas;
-use crate::widgets::{Text, dim, key, toned};
+use crate::widgets::{Text, dim, key, styled};
 
 /// More managers than this are counted instead of named.
 const NAMED_MAX: usize = 2;
@@ -17,7 +17,7 @@ const NAMED_MAX: usize = 2;
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, logs: &Logs<'_>, focused: bool) {
     let index = entries::selected(model).unwrap_or(logs.newest);
     let term = match logs.term(index) {
-        Some(term) => toned(format!("term {term}"), term_tone(Some(term))) + dim(", "),
+        Some(term) => styled(format!("term {term}"), term_tone(Some(term))) + dim(", "),
         None => Text::default(),
     };
     let title = format!("Entry {}", format::number(index));

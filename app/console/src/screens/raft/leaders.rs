@@ -9,8 +9,8 @@ use super::term_tone;
 use crate::model::Model;
 use crate::rows::lists::cluster::raft::logs::Logs;
 use crate::screens::Canvas;
-use crate::theme::{Tone, sign};
-use crate::widgets::{Text, bad, below, dim, extent, plain, strong, toned, warning};
+use crate::theme::{Tone, symbol};
+use crate::widgets::{Text, bad, below, dim, plain, strong, styled, to_u16, warning};
 
 /// A term gets at least these columns, so that a short one can be seen beside one of many days.
 const TERM_MIN: u16 = 3;
@@ -21,7 +21,7 @@ const NAME_MAX: u16 = 22;
 
 /// The lines that the section can use. Without room, they are the title, the managers and one cause.
 pub fn height(model: &Model, managers: u16, is_roomy: bool) -> u16 {
-    match extent(history::leader_terms(&model.cluster).len()) {
+    match to_u16(history::leader_terms(&model.cluster).len()) {
         0 => 2,
         terms if is_roomy => managers + 4 + terms.min(CAUSES_MAX),
         _ => managers + 2,
@@ -30,7 +30,7 @@ pub fn height(model: &Model, managers: u16, is_roomy: bool) -> u16 {
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, logs: &Logs<'_>) {
     let widest = logs.all.iter().map(|log| plain(&log.manager.node.hostname).width()).max().unwrap_or(0);
-    let names = extent(widest).clamp(NAME_MIN, NAME_MAX) + 2;
+    let names = to_u16(widest).clamp(NAME_MIN, NAME_MAX) + 2;
     let mut all = history::leader_terms(&model.cluster);
     // The last status of an idle leader may be much older than its failure.
     if let Some(until_ms) = all.last_mut().and_then(|last| last.until_ms.as_mut()) {
@@ -41,7 +41,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, logs: &Logs<'_>)
         let inner = canvas.section(area, "Leaders", Text::default(), false);
         return canvas.lines(inner, [dim("no known elections yet")]);
     };
-    let managers = extent(logs.all.len());
+    let managers = to_u16(logs.all.len());
     // The latest cause matters most, then the lines, a line for their times, and the air around them.
     let spare = area.height.saturating_sub(managers + 2);
     let are_times_in_title = area.height == managers + 2;
@@ -91,7 +91,7 @@ impl<'a> Timeline<'a> {
     fn new(all: &'a [LeaderTerm], x: u16, width: u16, now_ms: i64) -> Option<Self> {
         let terms = &all[all.len().saturating_sub(usize::from(width / TERM_MIN))..];
         let from_ms = terms.first()?.from_ms;
-        let shared = width - extent(terms.len()) * TERM_MIN;
+        let shared = width - to_u16(terms.len()) * TERM_MIN;
         let edge = |(term, before): (&LeaderTerm, u16)| {
             x + before * TERM_MIN + share(term.from_ms - from_ms, now_ms - from_ms, shared)
         };
@@ -124,13 +124,13 @@ impl<'a> Timeline<'a> {
     }
 
     fn draw_manager(&self, canvas: &mut Canvas<'_>, y: u16, manager: &Manager<'_>) {
-        let rule = |canvas: &mut Canvas<'_>, from: u16, to: u16, sign: char, tone| {
+        let rule = |canvas: &mut Canvas<'_>, from: u16, to: u16, symbol: char, tone| {
             let width = to.saturating_sub(from);
-            canvas.text((from, y), width, toned(sign.to_string().repeat(width.into()), tone));
+            canvas.text((from, y), width, styled(symbol.to_string().repeat(width.into()), tone));
         };
-        rule(canvas, self.edges[0], self.end(), sign::EMPTY, Tone::Line);
+        rule(canvas, self.edges[0], self.end(), symbol::EMPTY, Tone::Line);
         if manager.lost.is_some() {
-            rule(canvas, self.unreachable_from(manager), self.end(), sign::BROKEN_RULE, Tone::Line);
+            rule(canvas, self.unreachable_from(manager), self.end(), symbol::BROKEN_RULE, Tone::Line);
         }
         for (at, term) in self.terms.iter().enumerate().filter(|(_, term)| term.leader == manager.node.id) {
             let tone = term_tone(Some(term.term));
@@ -139,15 +139,15 @@ impl<'a> Timeline<'a> {
                 Some(until_ms) => self.x(until_ms).max(start + 1),
                 None => self.end() - 1,
             };
-            rule(canvas, start, last, sign::FULL, tone);
+            rule(canvas, start, last, symbol::FULL, tone);
             if !term.why.is_empty() {
-                canvas.text((start, y), 1, warning(sign::KEY));
+                canvas.text((start, y), 1, warning(symbol::KEY));
             }
             let end = match self.terms.get(at + 1) {
-                Some(next) if next.why == history::FELL_SILENT => bad(sign::BAD),
-                None if term.until_ms.is_some() => bad(sign::BAD),
-                Some(_) => toned(sign::END.to_string(), tone),
-                None => toned(sign::NOW.to_string(), tone),
+                Some(next) if next.why == history::FELL_SILENT => bad(symbol::BAD),
+                None if term.until_ms.is_some() => bad(symbol::BAD),
+                Some(_) => styled(symbol::END.to_string(), tone),
+                None => styled(symbol::NOW.to_string(), tone),
             };
             canvas.text((last, y), 1, end);
         }
@@ -158,7 +158,7 @@ impl<'a> Timeline<'a> {
         let mut taken = canvas.right((self.edges[0], y), self.end() - self.edges[0], dim(" now"));
         for (term, x) in self.terms.iter().zip(&self.edges).rev() {
             let time = time::clock_or_day(self.now_ms, term.from_ms);
-            let width = extent(time.len());
+            let width = to_u16(time.len());
             if x + width <= taken {
                 canvas.text((x - 1, y), width + 2, dim(format!(" {time} ")));
                 taken = x - 1;
@@ -183,6 +183,6 @@ fn cause(model: &Model, term: &LeaderTerm, before: Option<&LeaderTerm>) -> Text 
         }
         Some(before) => format!("took over when {} was asked to step down", view.hostname(&before.leader)),
     };
-    let number = toned(format!("term {:<3} ", term.term), term_tone(Some(term.term)));
+    let number = styled(format!("term {:<3} ", term.term), term_tone(Some(term.term)));
     number + strong(view.hostname(&term.leader)) + plain(format!(" {what}"))
 }

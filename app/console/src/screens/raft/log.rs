@@ -11,8 +11,8 @@ use crate::rows::lists::cluster::raft::logs::{Log, Logs, Slot};
 use crate::rows::lists::cluster::raft::{entries, fault_tolerance, name};
 use crate::screens::Canvas;
 use crate::screens::parts::list;
-use crate::theme::sign;
-use crate::widgets::{Text, accent, bad, below, dim, extent, good, strong, warning};
+use crate::theme::symbol;
+use crate::widgets::{Text, accent, bad, below, dim, good, strong, to_u16, warning};
 
 /// The width of the column of names. The shortest one fits every role.
 const NAME_MIN: u16 = 15;
@@ -61,13 +61,13 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, logs: &Logs<'_>,
     }
     let selected = entries::selected(model);
     // The ends of the logs leave the screen only if the user goes back.
-    let window = window(inner, logs, if selected == model.gathered.followed_entry { None } else { selected });
+    let window = window(inner, logs, if selected == model.screen_cache.followed_entry { None } else { selected });
     let rows = Rect { y: inner.y + 2, height: inner.height - 2 - footer, ..inner };
     draw_headings(canvas, inner.y, logs, &window);
     if let Some(selected) = selected {
         let x =
             if selected <= window.earlier() { window.earlier_x + window.earlier_width - 1 } else { window.x(selected) };
-        canvas.text((x, inner.y + 1), 1, strong(sign::DOWN));
+        canvas.text((x, inner.y + 1), 1, strong(symbol::DOWN));
     }
     // The remarks are drawn over the line, so that it never cuts a word.
     let label_x = draw_commit_line(canvas, rows, logs, &window);
@@ -91,8 +91,8 @@ fn commit_rule(model: &Model) -> Text {
 /// The cells get the room between the names and the last indexes.
 fn window(area: Rect, logs: &Logs<'_>, selected: Option<u64>) -> Window {
     let widest = logs.all.iter().map(|log| name(&log.manager).width() + 2).max().unwrap_or(0);
-    let names = extent(widest).clamp(NAME_MIN, NAME_MAX).min(area.width / 3);
-    let figures = extent(format::number(logs.newest).len()) + 1;
+    let names = to_u16(widest).clamp(NAME_MIN, NAME_MAX).min(area.width / 3);
+    let figures = to_u16(format::number(logs.newest).len()) + 1;
     let width = area.width.saturating_sub(names + figures + 2);
     Window::new(area.x + 1 + names, width, logs.newest, selected.unwrap_or(logs.newest))
 }
@@ -102,7 +102,7 @@ fn draw_headings(canvas: &mut Canvas<'_>, y: u16, logs: &Logs<'_>, window: &Wind
         // The text may be wider than its bar. There is room above the names.
         let earlier = dim(format!("{} earlier", format::number(window.earlier())));
         let end = window.earlier_x + window.earlier_width;
-        let width = extent(earlier.width()).max(window.earlier_width).min(NAME_MIN).min(end);
+        let width = to_u16(earlier.width()).max(window.earlier_width).min(NAME_MIN).min(end);
         canvas.text((window.earlier_x.min(end - width), y), width, earlier);
     }
     for (x, heading) in window.term_headings(logs) {
@@ -125,7 +125,7 @@ fn draw_managers(
     let from = canvas.geometry.viewport(ListId::Managers, list).scroll_to(selected, logs.all.len(), fitting);
     let mut rows_of_lines = Vec::new();
     for (at, log) in logs.all.iter().enumerate().skip(from).take(fitting) {
-        let place = Rect { y: area.y + extent(rows_of_lines.len()), height: lines, ..area };
+        let place = Rect { y: area.y + to_u16(rows_of_lines.len()), height: lines, ..area };
         draw_manager(canvas, place, logs, log, window);
         draw_remarks(canvas, below(place, 1), window, remarks(model, logs, log));
         if selected == Some(at) && list::is_focused(model, ListId::Managers) {
@@ -154,7 +154,7 @@ fn draw_manager(canvas: &mut Canvas<'_>, area: Rect, logs: &Logs<'_>, log: &Log<
     }
     let figure = format::number(last);
     let figure = if log.manager.lag >= LAG_NOTED { warning(figure) } else { dim(figure) };
-    canvas.right((window.right(), area.y), extent(format::number(logs.newest).len()) + 1, figure);
+    canvas.right((window.right(), area.y), to_u16(format::number(logs.newest).len()) + 1, figure);
 }
 
 fn role(manager: &Manager<'_>) -> Text {
@@ -206,7 +206,7 @@ fn draw_remarks(canvas: &mut Canvas<'_>, area: Rect, window: &Window, remarks: V
     let mut lines: Vec<Text> = Vec::new();
     for remark in remarks {
         match lines.last_mut() {
-            Some(line) if extent(line.width() + remark.width() + 2) <= room => {
+            Some(line) if to_u16(line.width() + remark.width() + 2) <= room => {
                 *line = std::mem::take(line) + dim("; ") + remark;
             }
             _ => lines.push(remark),
@@ -222,14 +222,14 @@ fn draw_commit_line(canvas: &mut Canvas<'_>, rows: Rect, logs: &Logs<'_>, window
     let x = window.x(logs.committed + 1) - 1;
     let is_later = logs.committed > *window.indexes.end();
     let end = if is_later {
-        sign::RIGHT
+        symbol::RIGHT
     } else if logs.committed < window.earlier() {
-        sign::LEFT
+        symbol::LEFT
     } else {
         for y in rows.y - 1..rows.bottom() {
-            canvas.text((x, y), 1, good(sign::VERTICAL));
+            canvas.text((x, y), 1, good(symbol::VERTICAL));
         }
-        sign::CORNERS[2]
+        symbol::CORNERS[2]
     };
     let label = good(format!("committed {} {end}", format::number(logs.committed)));
     canvas.right((rows.x + 1, rows.bottom()), x - rows.x, label)

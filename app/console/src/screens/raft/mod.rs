@@ -16,7 +16,7 @@ use crate::model::{Link, ListId, Model};
 use crate::rows::lists::cluster::raft::fault_tolerance;
 use crate::rows::lists::cluster::raft::logs::Logs;
 use crate::theme::Tone;
-use crate::widgets::{Text, below, dim, extent};
+use crate::widgets::{Text, below, dim, to_u16};
 use log::Density;
 
 /// The list of entries is left out if it would get fewer lines.
@@ -37,7 +37,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
 }
 
 fn draw_logs(canvas: &mut Canvas<'_>, area: Rect, model: &Model, logs: &Logs<'_>) {
-    let managers = extent(logs.all.len());
+    let managers = to_u16(logs.all.len());
     let density = density(area, managers);
     let is_roomy = area.height > SMALL_HEIGHT;
     let log_height = density.height(managers);

@@ -50,7 +50,7 @@ pub fn names(model: &Model) -> impl Iterator<Item = (&str, &'static str)> {
     let services = model.cluster.services.values().map(|service| (format::service_name(service), "service"));
     let nodes = model.cluster.nodes.values().map(|node| (node.hostname.as_str(), "node"));
     let operators = model.cluster.operators.values().map(|operator| (operator.name.as_str(), "operator"));
-    let sources = model.cluster.sources.values().map(|login| (sources::name(login), "source"));
+    let sources = model.cluster.sources.values().map(|credentials| (sources::name(credentials), "source"));
     let stacks = model.cluster.services.values().filter_map(|service| service.spec.as_ref()?.labels.get(NAMESPACE));
     let stacks: BTreeSet<&str> = stacks.map(String::as_str).collect();
     services.chain(nodes).chain(operators).chain(sources).chain(stacks.into_iter().map(|stack| (stack, "stack")))

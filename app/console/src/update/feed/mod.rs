@@ -10,7 +10,7 @@ use wardroom_api::{CallError, CallKind, FeedEvent};
 use super::config_text;
 use super::operation::{edit, grants};
 use super::{lock, logs, reveal};
-use crate::effect::Ticket;
+use crate::effect::RequestId;
 use crate::model::activity::HOUR_MS;
 use crate::model::motion::Motion;
 use crate::model::{Dirty, Level, Link, Model};
@@ -133,33 +133,33 @@ pub fn error_with_hint(error: &CallError) -> String {
     }
 }
 
-pub fn on_response(model: &mut Model, ticket: Ticket, response: Result<Response, CallError>) {
-    if lock::awaits(model, ticket) {
+pub fn on_response(model: &mut Model, request_id: RequestId, response: Result<Response, CallError>) {
+    if lock::awaits(model, request_id) {
         return lock::on_response(model, response);
     }
-    if model.demo_probe == Some(ticket) {
+    if model.demo_probe == Some(request_id) {
         model.is_demo = response.is_err_and(|error| error.kind() == CallKind::NotFound);
         return;
     }
-    if model.daemon_probe == Some(ticket) {
+    if model.daemon_probe == Some(request_id) {
         model.is_embedded = matches!(response, Err(CallError::UnknownCall(_)));
         return;
     }
-    if secret_pages::awaits(model, ticket) {
+    if secret_pages::awaits(model, request_id) {
         return secret_pages::on_response(model, response);
     }
     model.wants_frame(Dirty::Now);
 
-    if records::awaits(model, ticket) {
+    if records::awaits(model, request_id) {
         return records::on_response(model, response);
     }
-    if config_text::awaits(model, ticket) {
+    if config_text::awaits(model, request_id) {
         return config_text::on_response(model, response);
     }
-    if edit::awaits(model, ticket) {
+    if edit::awaits(model, request_id) {
         return edit::config_read(model, response);
     }
-    if reveal::awaits(model, ticket) {
+    if reveal::awaits(model, request_id) {
         return reveal::on_response(model, response);
     }
     match response {

@@ -4,7 +4,7 @@ use wardroom_api::v1::{AuditRecord, Kind, ListRequest};
 use wardroom_api::{CallError, ClusterObject};
 
 use super::error_with_hint;
-use crate::effect::Ticket;
+use crate::effect::RequestId;
 use crate::model::records::{OlderRecords, ReadRecords};
 use crate::model::{Link, Model, Rebuild};
 use crate::operations::{Call, Response};
@@ -37,8 +37,8 @@ pub fn sync(model: &mut Model) {
     }
 }
 
-pub fn awaits(model: &Model, ticket: Ticket) -> bool {
-    matches!(model.older_records, OlderRecords::Reading(awaited) if awaited == ticket)
+pub fn awaits(model: &Model, request_id: RequestId) -> bool {
+    matches!(model.older_records, OlderRecords::Reading(awaited) if awaited == request_id)
 }
 
 pub fn on_response(model: &mut Model, response: Result<Response, CallError>) {

@@ -6,7 +6,7 @@ use wardroom_api::v1::{
     Change, Changes, Kind, ListRequest, Object, Secret, SecretsLeftOut, WatchMessage, change, watch_message,
 };
 
-use crate::effect::Ticket;
+use crate::effect::RequestId;
 use crate::model::{Dirty, Model, UnreadSecrets};
 use crate::operations::{Call, Response};
 
@@ -49,8 +49,8 @@ pub fn tick(model: &mut Model) {
     }
 }
 
-pub fn awaits(model: &Model, ticket: Ticket) -> bool {
-    model.unread.as_ref().is_some_and(|unread| unread.call == Some(ticket))
+pub fn awaits(model: &Model, request_id: RequestId) -> bool {
+    model.unread.as_ref().is_some_and(|unread| unread.call == Some(request_id))
 }
 
 pub fn on_response(model: &mut Model, response: Result<Response, CallError>) {

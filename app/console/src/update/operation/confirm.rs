@@ -18,7 +18,7 @@ pub fn run(model: &mut Model) {
         return;
     }
     let is_read_only = model.read_only();
-    let ticket = model.ticket();
+    let request_id = model.request_id();
     let Some(page) = &mut model.operation else { return };
     if let Some(reason) = refusal(page, is_read_only, model.now_ms) {
         page.last_key = LastKey::RefusedRun;
@@ -37,17 +37,17 @@ pub fn run(model: &mut Model) {
     shown.left_out.clear();
     let stage = shown.confirmed.clone();
     let job = Job { requests: operation.requests.clone(), input: plan::input(&page.page), stage };
-    page.sent = Some(ticket);
+    page.sent = Some(request_id);
     page.note = Some((Level::Info, "the command is running; esc leaves it running".to_owned()));
-    model.effects.push(Effect::Run(ticket, job));
+    model.effects.push(Effect::Run(request_id, job));
 }
 
 /// Runs a command that changes nothing, or a change that the same key undoes.
 pub fn run_unconfirmed(model: &mut Model, operation: Operation) {
-    let ticket = model.ticket();
+    let request_id = model.request_id();
     let job = Job { requests: operation.requests.clone(), input: None, stage: Stage::Run(None) };
-    model.effects.push(Effect::Run(ticket, job));
-    model.detached_jobs.push(DetachedJob { ticket, operation });
+    model.effects.push(Effect::Run(request_id, job));
+    model.detached_jobs.push(DetachedJob { request_id, operation });
 }
 
 /// Why the change cannot be run now, if it cannot.

@@ -3,7 +3,7 @@
 use wardroom_api::CallError;
 use wardroom_api::v1::ReadConfigRequest;
 
-use crate::effect::{EditorError, Effect, Ticket};
+use crate::effect::{EditorError, Effect, RequestId};
 use crate::keymap::{self, Context};
 use crate::model::{Dirty, Editing, Level, Model};
 use crate::operations::catalog::{edit_config, edit_service};
@@ -24,12 +24,12 @@ pub fn config(model: &mut Model) {
         return model.show_message(Level::Info, "no config is selected");
     };
     let id = secret.id.clone();
-    let ticket = model.call(Call::ReadConfig(ReadConfigRequest { reference: id.clone(), version: 0 }));
-    model.editing = Some(Editing::Reading(ticket, id));
+    let request_id = model.call(Call::ReadConfig(ReadConfigRequest { reference: id.clone(), version: 0 }));
+    model.editing = Some(Editing::Reading(request_id, id));
 }
 
-pub fn awaits(model: &Model, ticket: Ticket) -> bool {
-    matches!(model.editing, Some(Editing::Reading(awaited, _)) if awaited == ticket)
+pub fn awaits(model: &Model, request_id: RequestId) -> bool {
+    matches!(model.editing, Some(Editing::Reading(awaited, _)) if awaited == request_id)
 }
 
 pub fn config_read(model: &mut Model, response: Result<Response, CallError>) {

@@ -13,7 +13,7 @@ pub use confirm::run_unconfirmed;
 pub use plan::follow_subjects;
 pub use result::ran;
 
-use crate::effect::{Effect, Ticket};
+use crate::effect::{Effect, RequestId};
 use crate::input::{Code, Key};
 use crate::keymap::{self, Action, Context};
 use crate::lesson::file::Format;
@@ -41,8 +41,8 @@ pub fn open_selected(model: &mut Model, id: OperationId) {
 
 /// Whether a lesson is about to press keys that may be meant for an earlier form of the page.
 fn presses_former_keys(model: &Model, id: OperationId) -> bool {
-    let Some(coach) = &model.coach else { return false };
-    !coach.typing.is_empty() && (coach.lesson.format == Format::First || id == OperationId::GrantSecret)
+    let Some(lesson_state) = &model.lesson_state else { return false };
+    !lesson_state.typing.is_empty() && (lesson_state.lesson.format == Format::First || id == OperationId::GrantSecret)
 }
 
 pub fn open(model: &mut Model, page: Page) {
@@ -149,8 +149,8 @@ fn copy(model: &mut Model) {
 fn leave(model: &mut Model) {
     let Some(mut page) = model.operation.take() else { return };
     page.wipe();
-    if let (Some(ticket), Ok(operation)) = (page.sent, page.operation) {
-        model.detached_jobs.push(DetachedJob { ticket, operation });
+    if let (Some(request_id), Ok(operation)) = (page.sent, page.operation) {
+        model.detached_jobs.push(DetachedJob { request_id, operation });
     }
 }
 
@@ -175,8 +175,8 @@ pub fn refuse(model: &mut Model, text: impl Into<String>) {
 }
 
 /// Shows how far a backup or the change of many objects is.
-pub fn progress(model: &mut Model, ticket: Ticket, text: String) {
-    if let Some(page) = model.operation.as_mut().filter(|page| page.sent == Some(ticket)) {
+pub fn progress(model: &mut Model, request_id: RequestId, text: String) {
+    if let Some(page) = model.operation.as_mut().filter(|page| page.sent == Some(request_id)) {
         page.note = Some((Level::Info, text));
         model.wants_frame(Dirty::Background);
     }

@@ -1,6 +1,6 @@
 //! Completes the path in a form, and describes its file without showing it.
 
-use crate::effect::{Effect, PathFacts, Ticket};
+use crate::effect::{Effect, PathInfo, RequestId};
 use crate::model::operation::PathLookup;
 use crate::model::{Dirty, Model, OperationPage};
 use crate::operations::form::PathUse;
@@ -10,16 +10,16 @@ pub fn look(model: &mut Model) {
     let Some(page) = &model.operation else { return };
     let is_new = |typed: &&str| !typed.is_empty() && page.path.as_ref().is_none_or(|known| known.typed != *typed);
     let Some(typed) = page.page.form.focused_path().filter(is_new).map(str::to_owned) else { return };
-    let ticket = model.ticket();
-    model.effects.push(Effect::LookAtPath(ticket, typed.clone()));
+    let request_id = model.request_id();
+    model.effects.push(Effect::LookAtPath(request_id, typed.clone()));
     if let Some(page) = &mut model.operation {
-        page.path = Some(PathLookup { typed, ticket, found: None });
+        page.path = Some(PathLookup { typed, request_id, found: None });
     }
 }
 
-pub fn seen(model: &mut Model, ticket: Ticket, facts: PathFacts) {
+pub fn seen(model: &mut Model, request_id: RequestId, facts: PathInfo) {
     let Some(page) = &mut model.operation else { return };
-    let Some(lookup) = page.path.as_mut().filter(|lookup| lookup.ticket == ticket) else { return };
+    let Some(lookup) = page.path.as_mut().filter(|lookup| lookup.request_id == request_id) else { return };
     let is_taken = facts.file.is_ok() && page.page.form.focused_path() == Some(&lookup.typed);
     let other_name = with_time(&lookup.typed, model.now_ms);
     lookup.found = Some(facts);
@@ -42,7 +42,7 @@ fn with_time(name: &str, now_ms: i64) -> String {
 /// Adds what all names have in common that begin like the typed one. Returns false if the focus should move on instead.
 pub fn complete(page: &mut OperationPage) -> bool {
     let Some(typed) = page.page.form.focused_path() else { return false };
-    let Some(PathFacts { file: Err(_), names }) = page.found_at(typed) else { return false };
+    let Some(PathInfo { file: Err(_), names }) = page.found_at(typed) else { return false };
     let (Some(first), Some(last)) = (names.first(), names.last()) else { return false };
     let common: String = first.chars().zip(last.chars()).take_while(|(a, b)| a == b).map(|(same, _)| same).collect();
     let folder = typed.rfind('/').map_or("", |end| &typed[..=end]);

@@ -74,7 +74,7 @@ pub fn renew(model: &mut Model) {
 
 /// Starts the job for a plan, if one is needed. Only one runs at a time, however fast the user types.
 fn request(model: &mut Model) {
-    let ticket = model.ticket();
+    let request_id = model.request_id();
     let Some(page) = &mut model.operation else { return };
     let Ok(operation) = &page.operation else { return };
     if !page.is_plan_outdated || page.planning.is_some() {
@@ -91,8 +91,8 @@ fn request(model: &mut Model) {
     let is_complete = page.page.has_slow_plan || page.page.console_change.is_some();
     let input = if is_complete { input(&page.page) } else { None };
     let job = Job { requests: operation.requests.clone(), input, stage: Stage::Plan };
-    page.planning = Some((ticket, false));
-    model.effects.push(Effect::Run(ticket, job));
+    page.planning = Some((request_id, false));
+    model.effects.push(Effect::Run(request_id, job));
 }
 
 pub fn arrived(model: &mut Model, mut transcripts: Vec<Transcript>) {

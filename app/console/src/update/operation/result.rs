@@ -6,7 +6,7 @@ use wardroom_report::Exit;
 use wardroom_view::keys;
 
 use super::{focus, known_values, plan, refuse};
-use crate::effect::Ticket;
+use crate::effect::RequestId;
 use crate::keymap::{self, Context};
 use crate::model::Overlay;
 use crate::model::RevealKind;
@@ -20,7 +20,7 @@ use crate::model::{Dirty, FollowedChanges, Level, Model};
 use crate::operations::{ConsoleChange, Operation, in_cluster, one_line};
 use crate::theme::Tone;
 use crate::update::{lock, navigation};
-use crate::widgets::{Text, dim, plain, toned, wrap};
+use crate::widgets::{Text, dim, plain, styled, wrap};
 
 /// More lines of output than this are left to a shell.
 const LINES_MAX: usize = 20_000;
@@ -28,16 +28,16 @@ const LINES_MAX: usize = 20_000;
 /// The token of a runner cannot be shown again, so there is more time to store it.
 const RUNNER_TOKEN_SHOWN_MS: i64 = 300_000;
 
-pub fn ran(model: &mut Model, ticket: Ticket, transcripts: Vec<Transcript>) {
+pub fn ran(model: &mut Model, request_id: RequestId, transcripts: Vec<Transcript>) {
     model.wants_frame(Dirty::Now);
     let is_locked = transcripts.iter().any(|it| it.error.as_ref().is_some_and(|error| error.exit == Exit::Locked));
     let page = model.operation.as_ref();
-    if let Some(at) = model.detached_jobs.iter().position(|job| job.ticket == ticket) {
+    if let Some(at) = model.detached_jobs.iter().position(|job| job.request_id == request_id) {
         let job = model.detached_jobs.remove(at);
         show(model, &job.operation, transcripts);
-    } else if page.is_some_and(|page| page.planning.is_some_and(|(planning, _)| planning == ticket)) {
+    } else if page.is_some_and(|page| page.planning.is_some_and(|(planning, _)| planning == request_id)) {
         plan::arrived(model, transcripts);
-    } else if page.is_some_and(|page| page.sent == Some(ticket)) {
+    } else if page.is_some_and(|page| page.sent == Some(request_id)) {
         page_ran(model, transcripts);
     }
     if is_locked {
@@ -229,7 +229,7 @@ fn show_text(model: &mut Model, title: String, mut lines: Vec<Text>, notes: &[No
     let width = usize::from(model.size.width.saturating_sub(2));
     for note in notes {
         let tone = if note.level == NoteLevel::Warning { Tone::Warning } else { Tone::Plain };
-        lines.extend(wrap(&note.text, width).into_iter().map(|line| toned(line, tone)));
+        lines.extend(wrap(&note.text, width).into_iter().map(|line| styled(line, tone)));
     }
     if matches!(keymap::context(model), Context::List(_) | Context::Text) {
         model.overlay = Some(Overlay::Page(TextPage::new(title, lines)));
@@ -252,7 +252,7 @@ fn progress_screen(model: &Model, change: &Change) -> Option<ScreenId> {
         // That screen shows the progress itself.
         _ if matches!(model.screen(), ScreenId::Leak { .. }) => return None,
         // A lesson goes on with the keys of the screen that it expects.
-        Change::Erasure { secret_name, version, .. } if model.coach.is_none() => {
+        Change::Erasure { secret_name, version, .. } if model.lesson_state.is_none() => {
             ScreenId::Leak { secret: secret_name.clone(), version: *version, is_result: true }
         }
         // The map shows these as they happen.

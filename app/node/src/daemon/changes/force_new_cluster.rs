@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use wardroom_api::v1;
 use wardroom_ca::{JoinToken, NodeTls};
-use wardroom_keys::{SealingRoot, SecretBytes};
+use wardroom_keys::{MasterKey, SecretBytes};
 use wardroom_manager::backup::{self, BackupKey, Opened};
 use wardroom_manager::issuer::Issuer;
 use wardroom_manager::state::State;
@@ -92,8 +92,8 @@ impl Supervisor {
     async fn restart_as_only_manager(&mut self, manifest: &Manifest, actor: &Actor) -> Result<(), Refusal> {
         let keys = self.keys()?;
         let config = self.environment.manager_config(manifest);
-        let seams = self.environment.seams(&self.home)?;
-        let refounded = force_new_cluster(&config, keys.ring(), &seams, NewClusterSource::Survivor).await;
+        let dependencies = self.environment.dependencies(&self.home)?;
+        let refounded = force_new_cluster(&config, keys.ring(), &dependencies, NewClusterSource::Survivor).await;
         refounded.map_err(|error| explain(&error))?;
         let tls = self.joined()?.tls.clone();
         let manager = self.environment.start_manager(&self.home, manifest, &keys, &tls).await?;
@@ -153,8 +153,8 @@ impl Supervisor {
         let cluster = cluster.ok_or_else(|| Report::failure("this manager has no cluster state"))?;
         let root = manager.root(&cluster).map_err(|error| explain(&error))?;
         let role = Role::Worker.as_str();
-        let sealed = &cluster.token(Role::Worker).sealed_secret;
-        let secret = self.keys()?.ring().sealing_root().open_join_secret(cluster.id.as_str(), role, sealed);
+        let encrypted = &cluster.token(Role::Worker).encrypted_secret;
+        let secret = self.keys()?.ring().master_key().decrypt_join_secret(cluster.id.as_str(), role, encrypted);
         let secret = secret.map_err(|error| explain(&error))?;
         JoinToken::from_parts(root.certificate_der(), secret).map_err(|error| Refusal::failure(error.to_string()))
     }
@@ -201,21 +201,22 @@ impl Supervisor {
         let manifest = addresses.only_manager(opened.cluster_id.clone(), id(random), raft_id);
         let broken = |what: &str| Report::failure(format!("{what}: use another backup"));
         let cluster = opened.state.cluster().cloned().ok_or_else(|| broken("the backup contains no cluster"))?;
-        let sealing_root = SealingRoot::from_bytes(&opened.sealing_root);
-        let sealing_root = sealing_root.ok_or_else(|| broken("the backup has no sealing root"))?;
+        let master_key = MasterKey::from_bytes(&opened.master_key);
+        let master_key = master_key.ok_or_else(|| broken("the backup has no sealing root"))?;
         let secrets = opened.state.secrets().len() as u64;
         let index = opened.index;
         let backup_at_ms = opened.created_at_ms;
         let operators = opened.state.operators().values().map(|operator| operator.name.clone()).collect();
         self.home.save(&manifest)?;
-        let keyring = restored_keyring(&manifest, &sealing_root, &opened.state, &environment)?;
+        let keyring = restored_keyring(&manifest, &master_key, &opened.state, &environment)?;
         let keys = environment.create_keys(&self.home, keyring)?;
         let config = environment.manager_config(&manifest);
-        let seams = environment.seams(&self.home)?;
+        let dependencies = environment.dependencies(&self.home)?;
         let refounded =
-            force_new_cluster(&config, keys.ring(), &seams, NewClusterSource::State(Box::new(opened.state))).await;
+            force_new_cluster(&config, keys.ring(), &dependencies, NewClusterSource::State(Box::new(opened.state)))
+                .await;
         refounded.map_err(|error| explain(&error))?;
-        let root = open_root(&sealing_root, &cluster).map_err(|error| explain(&error))?;
+        let root = open_root(&master_key, &cluster).map_err(|error| explain(&error))?;
         let manager = self.first_manager(&manifest, &keys, &Issuer::new(root, &cluster)).await?;
         self.become_only_manager(&manager, &manifest, actor).await?;
         let response = v1::RestoreResponse {

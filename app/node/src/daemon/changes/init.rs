@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 
 use wardroom_api::{PORT, v1};
 use wardroom_ca::{JoinToken, Root};
-use wardroom_keys::{Keyring, SealingRoot, UnlockKey};
+use wardroom_keys::{Keyring, MasterKey, UnlockKey};
 use wardroom_manager::issuer::{Issuer, recorded};
 use wardroom_manager::state::command::{Actor, Command, NewUnlockKey};
 use wardroom_manager::state::model::cluster::Cluster;
@@ -129,11 +129,11 @@ impl Supervisor {
         let manifest = addresses.only_manager(id(random), id(random), random.next_u64().max(1));
         self.home.save(&manifest)?;
         let root = Root::create(&manifest.cluster_id, &*environment.clock, random).map_err(|error| explain(&error))?;
-        let sealing_root = SealingRoot::generate(random);
+        let master_key = MasterKey::generate(random);
         let name = if request.name.is_empty() { NAME } else { &request.name };
-        let (mut cluster, token) = new_cluster(&root, &sealing_root, name, now_ms, random);
+        let (mut cluster, token) = new_cluster(&root, &master_key, name, now_ms, random);
         change_settings(&mut cluster, request)?;
-        let keyring = first_keyring(&manifest, &sealing_root, request.autolock, &environment);
+        let keyring = first_keyring(&manifest, &master_key, request.autolock, &environment);
         let keys = environment.create_keys(&self.home, keyring)?;
         let manager = self.first_manager(&manifest, &keys, &Issuer::new(root, &cluster)).await?;
         let mut node = self.own_node(&manifest)?;
@@ -212,9 +212,9 @@ impl Supervisor {
         let ring = keys.ring();
         let key = ring.unlock_key();
         let epoch = ring.kek_epoch();
-        let root = ring.sealing_root();
-        let sealed = root.seal_unlock_key(&*self.environment.random, ring.cluster(), epoch, &key);
-        let new = NewUnlockKey { epoch, check: key.check(), sealed: sealed.into() };
+        let root = ring.master_key();
+        let encrypted = root.encrypt_unlock_key(&*self.environment.random, ring.cluster(), epoch, &key);
+        let new = NewUnlockKey { epoch, check: key.check(), encrypted: encrypted.into() };
         let turn_on = Command::SetLock { autolock: true, unlock_key: Some(new), expected: None };
         for change in [turn_on, Command::KeepUnlockKey { epoch }] {
             let proposed = self.unless_stopped(manager.proposer().propose(actor.clone(), change)).await?;
@@ -232,7 +232,7 @@ impl Supervisor {
     }
 }
 
-fn first_keyring(manifest: &Manifest, root: &SealingRoot, autolock: bool, environment: &DaemonEnvironment) -> Keyring {
+fn first_keyring(manifest: &Manifest, root: &MasterKey, autolock: bool, environment: &DaemonEnvironment) -> Keyring {
     let random = &*environment.random;
     let now_ms = environment.clock.now_ms();
     let cluster = &manifest.cluster_id;
@@ -249,7 +249,7 @@ fn first_keyring(manifest: &Manifest, root: &SealingRoot, autolock: bool, enviro
 /// Uses the confirmed unlock key, and is locked if the state requires it.
 pub fn restored_keyring(
     manifest: &Manifest,
-    root: &SealingRoot,
+    root: &MasterKey,
     state: &State,
     environment: &DaemonEnvironment,
 ) -> Result<Keyring, Report> {
@@ -257,10 +257,10 @@ pub fn restored_keyring(
     let now_ms = environment.clock.now_ms();
     let cluster = &manifest.cluster_id;
     let node = &manifest.node_id;
-    let (epoch, Some(sealed)) = state.keys().kept_unlock_key() else {
+    let (epoch, Some(encrypted)) = state.keys().kept_unlock_key() else {
         return Ok(Keyring::create(random, cluster, node, root, now_ms));
     };
-    let key = root.open_unlock_key(cluster, epoch, sealed);
+    let key = root.decrypt_unlock_key(cluster, epoch, encrypted);
     let key = key.map_err(|error| explain(&error))?;
     let mut keyring = Keyring::join(random, cluster, node, root, &key, epoch, now_ms);
     keyring.set_autolock(state.disks_need_unlock_key());
@@ -280,7 +280,7 @@ pub fn response(manifest: &Manifest, worker_token: &JoinToken) -> v1::InitRespon
 fn change_settings(cluster: &mut Cluster, asked: &v1::InitRequest) -> Result<(), Refusal> {
     type Check = fn(u64) -> Result<(), StateRefusal>;
     let settings: [(&mut u64, u64, Check); 3] = [
-        (&mut cluster.certificate_life_ms, asked.certificate_life_ms, validate::certificate_life),
+        (&mut cluster.certificate_lifetime_ms, asked.certificate_lifetime_ms, validate::certificate_lifetime),
         (&mut cluster.heartbeat_ms, asked.heartbeat_ms, validate::heartbeat),
         (&mut cluster.snapshot_every, asked.snapshot_every, validate::snapshot_every),
     ];

@@ -112,11 +112,13 @@ impl Supervisor {
         listen: String,
         remotes: &[String],
     ) -> Result<v1::JoinResponse, Refusal> {
-        let proven = self.environment.tls(&files)?.identity();
-        let role = NodeRole::of(proven.role);
-        let is_ours = proven.node_id == answer.node_id && proven.cluster_id == answer.cluster_id;
+        let verified = self.environment.tls(&files)?.identity();
+        let role = NodeRole::of(verified.role);
+        let is_ours = verified.node_id == answer.node_id && verified.cluster_id == answer.cluster_id;
         let Some(role) = role.filter(|_| is_ours) else {
-            return Err(Refusal::failure(format!("a manager sent a certificate for {proven}, which is not this node")));
+            return Err(Refusal::failure(format!(
+                "a manager sent a certificate for {verified}, which is not this node"
+            )));
         };
         let phase = if before.is_some() { Phase::Member } else { Phase::Joining };
         let manifest = Manifest {

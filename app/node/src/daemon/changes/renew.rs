@@ -61,10 +61,13 @@ impl Supervisor {
     async fn take_certificate(&mut self, key: SecretBytes, answer: v1::RenewResponse) -> Result<(), Report> {
         let Node::Member(member) = &mut self.node else { return Ok(()) };
         let files = NodeFiles { root_pem: answer.roots_pem, certificate_pem: answer.certificate_pem, key };
-        let proven = self.environment.tls(&files)?.identity();
-        let of_this_node = proven.node_id == member.manifest.node_id && proven.cluster_id == member.manifest.cluster_id;
-        let Some(role) = NodeRole::of(proven.role).filter(|_| of_this_node) else {
-            return Err(Report::failure(format!("a manager sent a certificate for {proven}, which is not this node")));
+        let verified = self.environment.tls(&files)?.identity();
+        let of_this_node =
+            verified.node_id == member.manifest.node_id && verified.cluster_id == member.manifest.cluster_id;
+        let Some(role) = NodeRole::of(verified.role).filter(|_| of_this_node) else {
+            return Err(Report::failure(format!(
+                "a manager sent a certificate for {verified}, which is not this node"
+            )));
         };
         let was_manager = member.role() == Role::Manager;
         let is_manager = role == NodeRole::Manager;
@@ -91,7 +94,7 @@ impl Supervisor {
             // With autolock this node's key must never be on the disk in clear, so the keyring that encrypts it is
             // needed before the new certificate is saved. Until then the node stays a worker.
             let tls = self.environment.tls(&files)?;
-            return ask_for_keys(member, tls, Some(Box::new(files)), self.environment.seams(&self.home));
+            return ask_for_keys(member, tls, Some(Box::new(files)), self.environment.dependencies(&self.home));
         }
         show(member, &self.home, &files, role)?;
         if was_manager && !is_manager {

@@ -13,7 +13,7 @@ async fn refused_requests_get_dockers_messages() {
     assert_eq!(manager.leave(false).await.unwrap_err().text, messages::NOT_PART);
     assert_eq!(manager.nodes().await.unwrap_err().to_string(), messages::NOT_INITIALISED);
     let init = |message: v1::InitRequest| manager.order(|reply| DaemonRequest::Init(message, system(), reply));
-    let short = v1::InitRequest { listen: address(), certificate_life_ms: 60_000, ..v1::InitRequest::default() };
+    let short = v1::InitRequest { listen: address(), certificate_lifetime_ms: 60_000, ..v1::InitRequest::default() };
     let refusal = init(short).await.unwrap_err();
     assert_eq!(
         (refusal.code, refusal.text.as_str()),

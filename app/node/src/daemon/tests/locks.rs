@@ -20,12 +20,12 @@ impl Machine {
         (founded.address.clone(), founded.unlock_key.take().unwrap().take())
     }
 
-    async fn unlock(&self, text: &[u8]) -> Result<v1::LockFacts, Refusal> {
+    async fn unlock(&self, text: &[u8]) -> Result<v1::LockStatus, Refusal> {
         self.locks.unlock(&SecretBytes::new(text.to_vec()), system(), "").await?;
         Ok(self.client.call(v1::GetLockRequest {}).await.unwrap())
     }
 
-    async fn close(&self) -> Result<v1::LockFacts, Refusal> {
+    async fn close(&self) -> Result<v1::LockStatus, Refusal> {
         self.order(|reply| DaemonRequest::Close(Some(system()), reply)).await?;
         Ok(self.client.call(v1::GetLockRequest {}).await.unwrap())
     }
@@ -88,11 +88,11 @@ fn has_key_in_clear(dir: &Path) -> bool {
 /// Waits until the audit chain has this record.
 async fn is_noted(machine: &Machine, action: &str, object: &str, detail: &str) {
     let said = (action, object, detail);
-    let is_there = |view: &ClusterView| {
+    let exists = |view: &ClusterView| {
         let mut records = view.audit.values();
         records.any(|record| (record.action.as_str(), record.object.as_str(), record.detail.as_str()) == said)
     };
-    machine.sees("the audit chain has the record", is_there).await;
+    machine.sees("the audit chain has the record", exists).await;
 }
 
 /// Waits until the manager has finished its key rotation. After that it does not write its keyring.

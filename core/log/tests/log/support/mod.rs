@@ -4,7 +4,7 @@ pub(crate) mod reference;
 
 use std::sync::Arc;
 
-use wardroom_keys::{Keyring, MemKeyStore, SealingRoot, SeededRandom, SharedKeyring};
+use wardroom_keys::{Keyring, MasterKey, MemKeyStore, SeededRandom, SharedKeyring};
 use wardroom_log::{
     Cut, Disk, Identity, Log, LogError, LogOptions, Purged, Record, RecoverError, SnapshotError, SnapshotReader,
     Snapshots, Writer,
@@ -25,7 +25,7 @@ pub(crate) struct Machine {
 impl Machine {
     pub(crate) fn new(cluster: &str, node: &str) -> Self {
         let random = Arc::new(SeededRandom::new(11));
-        let root = SealingRoot::generate(&*random);
+        let root = MasterKey::generate(&*random);
         let keyring = Keyring::create(&*random, cluster, node, &root, 0);
         Self {
             disk: MemDisk::new(),

@@ -73,13 +73,13 @@ async fn made_here(
     let index = state.index();
     let cluster_id = context.config.cluster_id.clone();
     let created_at_ms = context.clock.now_ms();
-    let sealing_root = context.keyring.sealing_root().danger_expose();
+    let master_key = context.keyring.master_key().danger_expose();
     let (sender, chunks) = mpsc::channel(WAITING);
     let runtime = Handle::current();
     let (result_sender, is_whole) = oneshot::channel();
     tokio::task::spawn_blocking(move || {
         let _permit = permit;
-        let whole = Content { cluster_id: &cluster_id, created_at_ms, state: &state, sealing_root: &sealing_root };
+        let whole = Content { cluster_id: &cluster_id, created_at_ms, state: &state, master_key: &master_key };
         let out = ChunkSender { index, runtime, sender, waiting: Vec::with_capacity(CHUNK) };
         // Ignore the error: the reader may have disconnected.
         let _ = result_sender.send(backup::write(&whole, lock, out).is_ok());

@@ -51,9 +51,9 @@ impl AutolockSettings {
     fn next(&self, context: &Context) -> NewUnlockKey {
         let key = UnlockKey::generate(&*context.random);
         let epoch = self.next_epoch();
-        let sealing_root = context.keyring.sealing_root();
-        let sealed = sealing_root.seal_unlock_key(&*context.random, &context.config.cluster_id, epoch, &key);
-        NewUnlockKey { epoch, check: key.check(), sealed: sealed.into() }
+        let master_key = context.keyring.master_key();
+        let encrypted = master_key.encrypt_unlock_key(&*context.random, &context.config.cluster_id, epoch, &key);
+        NewUnlockKey { epoch, check: key.check(), encrypted: encrypted.into() }
     }
 }
 

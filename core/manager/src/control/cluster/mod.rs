@@ -46,7 +46,7 @@ pub(super) async fn update(call: Call, request: v1::UpdateClusterRequest) -> Cal
         teams::check_format(&call)?;
     }
     // Check the values first, so that no proposal is made that the state would refuse.
-    request.certificate_life_ms.map_or(Ok(()), validate::certificate_life)?;
+    request.certificate_lifetime_ms.map_or(Ok(()), validate::certificate_lifetime)?;
     request.heartbeat_ms.map_or(Ok(()), validate::heartbeat)?;
     request.snapshot_every.map_or(Ok(()), validate::snapshot_every)?;
     for network in &request.network_add {
@@ -112,7 +112,7 @@ fn policies(request: v1::UpdateClusterRequest) -> impl Iterator<Item = Command> 
 /// Returns `None` if none of these settings is to change.
 fn settings(request: &v1::UpdateClusterRequest) -> Option<Command> {
     let new = UpdateCluster {
-        certificate_life_ms: request.certificate_life_ms,
+        certificate_lifetime_ms: request.certificate_lifetime_ms,
         heartbeat_ms: request.heartbeat_ms,
         task_history: request.task_history,
         snapshot_every: request.snapshot_every,
@@ -123,15 +123,15 @@ fn settings(request: &v1::UpdateClusterRequest) -> Option<Command> {
 /// Replaces the root certificate. The old root cross-signs the new one. So nodes that trust only one of them accept
 /// certificates of both, until every certificate is issued by the new root.
 pub(super) async fn rotate_root(call: Call, request: v1::RotateRootRequest) -> CallResult<v1::RotateRootResponse> {
-    request.certificate_life_ms.map_or(Ok(()), validate::certificate_life)?;
+    request.certificate_lifetime_ms.map_or(Ok(()), validate::certificate_lifetime)?;
     let now_ms = call.clock.now_ms();
     let plan = call.plan(&request.plan_basis, |state, health| plan::root_rotation(state, now_ms, health))?;
-    let changed = request.certificate_life_ms.filter(|life_ms| {
+    let changed = request.certificate_lifetime_ms.filter(|lifetime_ms| {
         let cluster = cluster(&call);
-        cluster.is_ok_and(|cluster| cluster.certificate_life_ms != *life_ms)
+        cluster.is_ok_and(|cluster| cluster.certificate_lifetime_ms != *lifetime_ms)
     });
-    let life = changed.map(|life_ms| {
-        Command::UpdateCluster(UpdateCluster { certificate_life_ms: Some(life_ms), ..UpdateCluster::default() })
+    let life = changed.map(|lifetime_ms| {
+        Command::UpdateCluster(UpdateCluster { certificate_lifetime_ms: Some(lifetime_ms), ..UpdateCluster::default() })
     });
     // The rotation comes first, because it is bound to the cluster's version, which every other command changes.
     let (root, rotation) = next_root(&call)?;
@@ -155,14 +155,14 @@ fn next_root(context: &Context) -> Result<(Root, Command), Failure> {
     let failed = |error: wardroom_ca::IssueError| Failure::precondition(error.to_string());
     let root = Root::create(cluster.id.as_str(), &*context.clock, &*context.random).map_err(failed)?;
     let cross_signed = issuer.root.cross_sign(&root).map_err(failed)?;
-    let sealing_root = context.keyring.sealing_root();
+    let master_key = context.keyring.master_key();
     let token = |role| join_tokens::make(context, cluster, root.certificate_der(), role).1;
     let command = Command::RotateRoot(RotateRoot {
         root_certificate: root.certificate_pem().to_owned(),
         root_fingerprint: root.fingerprint().to_owned(),
         root_key_id: root.key_id().to_owned(),
         root_not_after_ms: root.facts().not_after_ms,
-        sealed_root_key: sealing_root.seal_root_key(&*context.random, cluster.id.as_str(), root.key_der()),
+        encrypted_root_key: master_key.encrypt_root_key(&*context.random, cluster.id.as_str(), root.key_der()),
         cross_signed,
         worker_token: token(Role::Worker),
         manager_token: token(Role::Manager),

@@ -5,7 +5,7 @@
 use wardroom_api::v1;
 use wardroom_keys::{SecretBytes, UnlockKey, split};
 use wardroom_state::State;
-use wardroom_state::model::keys::SealedUnlockKey;
+use wardroom_state::model::keys::EncryptedUnlockKey;
 
 use crate::context::Context;
 use crate::control::call::{Call, CallResult};
@@ -29,15 +29,15 @@ pub(crate) async fn show(call: Call, request: v1::GetUnlockKeyRequest) -> CallRe
         }));
     };
     let index = call.note_access("unlock-key.read", format!("epoch {epoch}"), describe_form(form)).await?;
-    let sealed = match call.replica.read(|state| wanted(state, request.epoch))? {
-        Some((noted, sealed)) if noted == epoch => sealed,
+    let encrypted = match call.replica.read(|state| wanted(state, request.epoch))? {
+        Some((noted, encrypted)) if noted == epoch => encrypted,
         // The key has changed since the access was recorded, so the record would name the wrong key.
         _ => {
             return Err(Failure::conflict("the unlock key was rotated in the meantime; try again"));
         }
     };
-    let sealing_root = call.keyring.sealing_root();
-    let opened = sealing_root.open_unlock_key(&call.config.cluster_id, epoch, &sealed);
+    let master_key = call.keyring.master_key();
+    let opened = master_key.decrypt_unlock_key(&call.config.cluster_id, epoch, &encrypted);
     let key = opened.map_err(|error| Failure::precondition(error.to_string()))?;
     let (key, shares) = handed_out(&call, &key, epoch, form)?;
     Ok(v1::GetUnlockKeyResponse { key, shares, epoch, index })
@@ -65,7 +65,7 @@ fn describe_form(form: Form) -> String {
 }
 
 /// The requested epoch and its encrypted key. `None` if autolock is off and the request names no epoch.
-fn wanted(state: &State, epoch: u32) -> Result<Option<(u32, SealedUnlockKey)>, Failure> {
+fn wanted(state: &State, epoch: u32) -> Result<Option<(u32, EncryptedUnlockKey)>, Failure> {
     let keys = state.keys();
     let locks = state.cluster().is_some_and(|cluster| cluster.autolock);
     let epoch = match epoch {
@@ -73,8 +73,8 @@ fn wanted(state: &State, epoch: u32) -> Result<Option<(u32, SealedUnlockKey)>, F
         0 => keys.unlock_epoch(),
         named => named,
     };
-    match keys.sealed_unlock_key(epoch) {
-        Some(sealed) => Ok(Some((epoch, sealed.clone()))),
+    match keys.encrypted_unlock_key(epoch) {
+        Some(encrypted) => Ok(Some((epoch, encrypted.clone()))),
         None => Err(Failure::not_found(format!(
             "there is no unlock key of epoch {epoch}: {}",
             why_not(epoch, keys.unlock_epoch())

@@ -87,15 +87,16 @@ fn destination(
     if request.ca_pem.len() > CA_MAX || request.ca_pem.contains("PRIVATE KEY") {
         return Err(Failure::invalid("the CA file must not contain a private key or exceed 16 KiB"));
     }
-    let seal =
-        |plain: &SecretBytes| call.keyring.sealing_root().seal_forwarded(&*call.random, &call.config.cluster_id, plain);
+    let encrypt = |plain: &SecretBytes| {
+        call.keyring.master_key().encrypt_forwarded(&*call.random, &call.config.cluster_id, plain)
+    };
     let before = before.filter(|before| before.kind == kind);
-    let (target, sealed_address) = match (address, &before) {
+    let (target, encrypted_address) = match (address, &before) {
         (Some(program), _) if kind == ReceiverKind::Hook => {
-            (String::from_utf8_lossy(program.expose()).into_owned(), seal(&SecretBytes::default()))
+            (String::from_utf8_lossy(program.expose()).into_owned(), encrypt(&SecretBytes::default()))
         }
-        (Some(address), _) => web_address(kind, address).map(|(host, address)| (host, seal(&address)))?,
-        (None, Some(before)) => (before.target.clone(), before.sealed_address.clone()),
+        (Some(address), _) => web_address(kind, address).map(|(host, address)| (host, encrypt(&address)))?,
+        (None, Some(before)) => (before.target.clone(), before.encrypted_address.clone()),
         (None, None) => {
             return Err(Failure::invalid(
                 "a new receiver needs an address or a program, and so does a receiver whose kind changes",
@@ -107,8 +108,8 @@ fn destination(
     Ok(Destination {
         kind,
         target,
-        sealed_address,
-        sealed_key: key.as_ref().map(seal).or_else(|| before.as_ref()?.sealed_key.clone()),
+        encrypted_address,
+        encrypted_key: key.as_ref().map(encrypt).or_else(|| before.as_ref()?.encrypted_key.clone()),
         ca_pem: ca_pem.or_else(|| Some(before.as_ref()?.ca_pem.clone())).unwrap_or_default(),
         heartbeat_ms: heartbeat_ms(kind, request.heartbeat_ms.or(before.map(|before| before.heartbeat_ms)))?,
     })

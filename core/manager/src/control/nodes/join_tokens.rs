@@ -16,7 +16,7 @@ use crate::wire::error::Failure;
 /// Shows a join token, after recording the access in the audit chain.
 pub(crate) async fn show(call: Call, request: v1::GetJoinTokenRequest) -> CallResult<v1::JoinTokenResponse> {
     let role = wire::requested_role(request.role)?;
-    let exists = |cluster: &Cluster| !cluster.token(role).sealed_secret.is_empty();
+    let exists = |cluster: &Cluster| !cluster.token(role).encrypted_secret.is_empty();
     if !exists(&cluster(&call)?) {
         return Err(Failure::precondition(format!(
             "there is no join token for a {role} yet; create one with `wardroom swarm join-token --rotate {role}`"
@@ -26,8 +26,8 @@ pub(crate) async fn show(call: Call, request: v1::GetJoinTokenRequest) -> CallRe
     // Read the state again, because the token may have been rotated meanwhile. A token is never removed.
     let cluster = cluster(&call)?;
     let kept = cluster.token(role);
-    let sealing_root = call.keyring.sealing_root();
-    let opened = sealing_root.open_join_secret(cluster.id.as_str(), role.as_str(), &kept.sealed_secret);
+    let master_key = call.keyring.master_key();
+    let opened = master_key.decrypt_join_secret(cluster.id.as_str(), role.as_str(), &kept.encrypted_secret);
     let secret = opened.map_err(|error| Failure::precondition(error.to_string()))?;
     let root_der = root_der(&cluster)?;
     let token = JoinToken::from_parts(&root_der, secret).map_err(|error| Failure::precondition(error.to_string()))?;
@@ -50,11 +50,11 @@ pub(crate) async fn rotate(call: Call, request: v1::RotateJoinTokenRequest) -> C
 /// Creates a token, and the data that the state keeps of it. The token does not expire and has no limit of uses.
 pub(crate) fn make(context: &Context, cluster: &Cluster, root_der: &[u8], role: Role) -> (JoinToken, Kept) {
     let token = JoinToken::create(root_der, &*context.random);
-    let sealing_root = context.keyring.sealing_root();
+    let master_key = context.keyring.master_key();
     let cluster_id = cluster.id.as_str();
     let role = role.as_str();
     let kept = Kept {
-        sealed_secret: sealing_root.seal_join_secret(&*context.random, cluster_id, role, token.secret()),
+        encrypted_secret: master_key.encrypt_join_secret(&*context.random, cluster_id, role, token.secret()),
         digest: token.digest(),
         created_at_ms: context.clock.now_ms(),
         expires_at_ms: 0,

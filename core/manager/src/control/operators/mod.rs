@@ -48,11 +48,11 @@ pub(super) async fn add(call: Call, mut request: v1::AddOperatorRequest) -> Call
     if !request.unix_user.is_empty() {
         return add_unix_user(call, request, role).await;
     }
-    let life = match request.life_ms {
+    let life = match request.lifetime_ms {
         0 => None,
-        life_ms => {
-            validate::certificate_life(life_ms)?;
-            Some(Duration::from_millis(life_ms))
+        lifetime_ms => {
+            validate::certificate_lifetime(lifetime_ms)?;
+            Some(Duration::from_millis(lifetime_ms))
         }
     };
     let id = call.new_id();

@@ -48,9 +48,9 @@ pub(super) fn prepare(
         claims: identity.claims,
     });
     state.issuer_ca(&operator.id).unwrap_or_default().clone_into(&mut request.issuer_ca_pem);
-    if request.life_ms == 0 {
+    if request.lifetime_ms == 0 {
         let ends_at_ms = runner.map_or(operator.certificate.not_after_ms, |runner| runner.ends_at_ms);
-        request.life_ms = life_ms(operator.created_at_ms, ends_at_ms);
+        request.lifetime_ms = lifetime_ms(operator.created_at_ms, ends_at_ms);
     }
     let former = as_former(state, operator).filter(|_| role == OperatorRole::Viewer);
     let note = former.map(|former| Command::Monitoring(MonitoringChange::NoteFormerOperator(former)));
@@ -59,7 +59,7 @@ pub(super) fn prepare(
 
 /// The life that was asked for, or 0 for one without an end. The end was computed a moment before the operator was
 /// added, so the difference is rounded up.
-fn life_ms(created_at_ms: i64, ends_at_ms: i64) -> u64 {
+fn lifetime_ms(created_at_ms: i64, ends_at_ms: i64) -> u64 {
     if ends_at_ms == i64::MAX {
         return 0;
     }

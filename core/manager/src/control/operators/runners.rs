@@ -10,12 +10,12 @@ use wardroom_keys::SecretBytes;
 use wardroom_state::State;
 use wardroom_state::command::Command;
 use wardroom_state::model::ids::{NodeId, ServiceId};
-use wardroom_state::model::open_copy::RENDERED_FILES_LABEL;
 use wardroom_state::model::operator::{Operator, OperatorRole};
 use wardroom_state::model::runner::{JobIdentity, Runner};
 use wardroom_state::model::service::ServiceSpec;
+use wardroom_state::model::unconfirmed_copy::RENDERED_FILES_LABEL;
 use wardroom_state::refusal::Refusal;
-use wardroom_state::validate::{self, RUNNER_LIFE_MAX_MS};
+use wardroom_state::validate::{self, RUNNER_LIFETIME_MAX_MS};
 
 use super::{new_operator, with_membership};
 use crate::auth::caller::Identity;
@@ -31,7 +31,7 @@ use crate::wire;
 use crate::wire::error::Failure;
 
 /// How long a token is valid if the request has no time, and how long a job with an identity gets secrets: a day.
-const LIFE_MS: u64 = 86_400_000;
+const LIFETIME_MS: u64 = 86_400_000;
 const CA_BYTES_MAX: usize = 64 * 1024;
 const PROGRAM_CHARACTERS_MAX: usize = 64;
 
@@ -49,8 +49,8 @@ pub(super) async fn add(
     let identity = request.identity.clone().map(identity).transpose()?;
     let ca_pem = request.issuer_ca_pem.clone();
     check_issuer_ca(&ca_pem, call.replica.read(State::format))?;
-    let life_ms = if request.life_ms == 0 { LIFE_MS } else { request.life_ms };
-    if life_ms > RUNNER_LIFE_MAX_MS && identity.is_none() {
+    let lifetime_ms = if request.lifetime_ms == 0 { LIFETIME_MS } else { request.lifetime_ms };
+    if lifetime_ms > RUNNER_LIFETIME_MAX_MS && identity.is_none() {
         return Err(Failure::invalid("a runner's token is valid for at most 90 days; choose a shorter duration"));
     }
     // The addresses of the public issuers are known to be right.
@@ -63,8 +63,8 @@ pub(super) async fn add(
     let id = call.new_id();
     let operator = new_operator(&id, &request, OperatorRole::Runner);
     // A token that is no secret stays valid until its operator is removed.
-    let is_endless = identity.is_some() && request.life_ms == 0;
-    let ends_at_ms = if is_endless { i64::MAX } else { call.now_ms().saturating_add_unsigned(life_ms) };
+    let is_endless = identity.is_some() && request.lifetime_ms == 0;
+    let ends_at_ms = if is_endless { i64::MAX } else { call.now_ms().saturating_add_unsigned(lifetime_ms) };
     let runner = Runner { secrets: request.secrets.clone(), ends_at_ms, token_digest: token.digest(), identity };
     let set_ca = (!ca_pem.is_empty()).then(|| Command::SetIssuerCa { operator: operator.id.clone(), pem: ca_pem });
     commands.extend(with_membership(Command::AddRunner { operator, runner }, &id, &request));
@@ -124,7 +124,7 @@ fn unreadable_keys(issuer: &str, error: &std::io::Error) -> Failure {
 /// How long the certificate of a new runner may last.
 pub(crate) fn life(runner: &Runner, now_ms: i64) -> Duration {
     let left_ms = u64::try_from(runner.ends_at_ms.saturating_sub(now_ms)).unwrap_or(0);
-    Duration::from_millis(if runner.identity.is_some() { left_ms.min(LIFE_MS) } else { left_ms })
+    Duration::from_millis(if runner.identity.is_some() { left_ms.min(LIFETIME_MS) } else { left_ms })
 }
 
 /// Checks the identity token of a job that uses the token of this runner.
@@ -175,11 +175,11 @@ pub(crate) async fn lend(mut call: Call, request: v1::LendSecretsRequest) -> Cal
     if exposes_env {
         services::check_env_allowed(&call)?;
     }
-    let is_there = |state: &State| state.find_service(&spec.name).is_ok_and(|service| service.spec == spec);
+    let exists = |state: &State| state.find_service(&spec.name).is_ok_and(|service| service.spec == spec);
     let create = Command::CreateService { id: ServiceId::new(call.new_id()), spec: spec.clone() };
     let index = match call.propose(create).await {
         // The runner asks again, because the manager that created the service has stopped before it answered.
-        Err(ProposeError::Refused(Refusal::NameTaken { .. })) if call.replica.read(is_there) => call.replica.index(),
+        Err(ProposeError::Refused(Refusal::NameTaken { .. })) if call.replica.read(exists) => call.replica.index(),
         created => created?.index,
     };
     Ok(v1::LendSecretsResponse { names, index })

@@ -90,7 +90,7 @@ fn numbers(cluster: &Cluster, request: &v1::UpdateClusterRequest) -> Vec<v1::Pla
     let count = |given: Option<u64>, before: u64| given.map(|most| (before.to_string(), most.to_string()));
     let history = request.task_history.map(u64::from);
     let settings = [
-        ("certificate life", milliseconds(request.certificate_life_ms, cluster.certificate_life_ms)),
+        ("certificate life", milliseconds(request.certificate_lifetime_ms, cluster.certificate_lifetime_ms)),
         ("heartbeat", milliseconds(request.heartbeat_ms, cluster.heartbeat_ms)),
         ("task history", count(history, u64::from(cluster.task_history))),
         ("snapshot every", count(request.snapshot_every, cluster.snapshot_every)),
@@ -125,7 +125,7 @@ const NAMED: usize = 8;
 /// Plans a new root certificate. The old one stays trusted until every node has renewed its certificate.
 pub(crate) fn root_rotation(state: &State, now_ms: i64, health: &Health) -> Result<Plan, Failure> {
     let cluster = state.cluster().ok_or(Refusal::NotBootstrapped)?;
-    let (reached, silent): (Vec<&Node>, Vec<&Node>) =
+    let (reached, unreachable): (Vec<&Node>, Vec<&Node>) =
         state.nodes().values().partition(|node| node.state == NodeState::Ready);
     let mut plan = Plan::new(state, health);
     let detail = "a new root issues all certificates from now on; the old root cross-signs it";
@@ -136,7 +136,7 @@ pub(crate) fn root_rotation(state: &State, now_ms: i64, health: &Health) -> Resu
         let detail = format!("renew their certificates immediately, without losing a connection: {}", named(&reached));
         plan.step(PlanAction::Swap, subject, detail);
     }
-    for node in &silent {
+    for node in &unreachable {
         let detail = "renews its certificate when it reconnects; the old root stays trusted until then, or until the \
                       node is removed";
         plan.step(PlanAction::Keep, format!("node {}", node.hostname), detail);
@@ -152,12 +152,12 @@ pub(crate) fn root_rotation(state: &State, now_ms: i64, health: &Health) -> Resu
             plan.step(PlanAction::Cut, format!("runner {}", operator.name), detail);
         }
     }
-    if silent.is_empty() {
+    if unreachable.is_empty() {
         plan.check(CheckLevel::Ok, "all nodes are reachable");
     } else {
-        let silent = are(silent.len(), "node");
+        let unreachable = are(unreachable.len(), "node");
         let text = format!(
-            "{silent} unreachable; the old root stays trusted for unreachable nodes, and the other nodes do not wait"
+            "{unreachable} unreachable; the old root stays trusted for unreachable nodes, and the other nodes do not wait"
         );
         plan.check(CheckLevel::Warn, text);
     }
@@ -166,7 +166,7 @@ pub(crate) fn root_rotation(state: &State, now_ms: i64, health: &Health) -> Resu
             format!("{} still in use; this rotation replaces them too", are(cluster.retiring.len(), "older root"));
         plan.check(CheckLevel::Warn, text);
     }
-    plan.0.stays = hostnames(&silent);
+    plan.0.stays = hostnames(&unreachable);
     plan.0.arrives = hostnames(&reached);
     Ok(plan.on_basis("rotate root", [cluster.id.to_string(), cluster.version_index.to_string()]))
 }
@@ -215,7 +215,7 @@ pub(super) struct Managers<'a> {
 
 impl<'a> Managers<'a> {
     pub(super) fn of(state: &'a State, health: &Health) -> Self {
-        let is_down = |node: &&Node| health.silent.iter().any(|id| id == node.id.as_str());
+        let is_down = |node: &&Node| health.unreachable.iter().any(|id| id == node.id.as_str());
         let (down, answering) = state.managers().partition(is_down);
         Self { state, answering, down }
     }

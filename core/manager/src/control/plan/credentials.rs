@@ -4,7 +4,7 @@ use wardroom_api::NEW_VALUE;
 use wardroom_api::v1::{CheckLevel, PlanAction};
 use wardroom_state::State;
 use wardroom_state::model::credential::{CredentialKey, Kind, Stage, Use};
-use wardroom_state::model::holding::HoldingKey;
+use wardroom_state::model::file_record::FileRecordKey;
 use wardroom_state::model::secret::Secret;
 use wardroom_state::model::service::{Executor, OnChange};
 use wardroom_state::model::task::Task;
@@ -60,9 +60,9 @@ fn warn_of_sessions(plan: &mut Plan, state: &State, secret: &Secret) {
 
 /// Whether `render --watch` will write the files again.
 fn is_watched(state: &State, secret: &Secret, place: &str) -> bool {
-    state.holdings_of_secret(&secret.id).any(|(key, _)| {
-        let is_there = state.open_copy(key).is_some_and(|copy| copy.place() == place);
-        is_there && state.tasks().get(&key.task).is_some_and(Task::is_live)
+    state.file_records_of_secret(&secret.id).any(|(key, _)| {
+        let exists = state.unconfirmed_copy(key).is_some_and(|copy| copy.place() == place);
+        exists && state.tasks().get(&key.task).is_some_and(Task::is_live)
     })
 }
 
@@ -120,7 +120,12 @@ pub(super) fn add_to_revocation(plan: &mut Plan, state: &State, secret: &Secret,
     }
 }
 
-pub(super) fn add_to_write_off(plan: &mut Plan, state: &State, copies: &[HoldingKey], credentials: &[CredentialKey]) {
+pub(super) fn add_to_write_off(
+    plan: &mut Plan,
+    state: &State,
+    copies: &[FileRecordKey],
+    credentials: &[CredentialKey],
+) {
     for key in credentials {
         let Some(credential) = state.credential(key) else { continue };
         let problem = wardroom_view::credentials::summary(&wire::credentials::credential(state, key, credential));
@@ -129,7 +134,7 @@ pub(super) fn add_to_write_off(plan: &mut Plan, state: &State, copies: &[Holding
     if !credentials.is_empty() {
         plan.check(CheckLevel::Warn, "the leader stops retrying: withdraw these credentials yourself");
     }
-    let is_waited_for = |copy: &HoldingKey| {
+    let is_waited_for = |copy: &FileRecordKey| {
         state.old_credentials(&copy.secret).any(|(key, it)| key.version == copy.version && it.works())
     };
     if copies.iter().any(is_waited_for) {

@@ -11,14 +11,18 @@ use wardroom_state::model::keys::ManagerKeys;
 use super::*;
 use crate::reconcile::cluster_fixture::{TestCluster, node_id};
 
-fn health(silent: &[&str]) -> Health {
-    Health { leader: "host-m1".into(), silent: silent.iter().map(ToString::to_string).collect(), confirmed: false }
+fn health(unreachable: &[&str]) -> Health {
+    Health {
+        leader: "host-m1".into(),
+        unreachable: unreachable.iter().map(ToString::to_string).collect(),
+        confirmed: false,
+    }
 }
 
 fn lock(cluster: &mut TestCluster, epoch: u32) {
     cluster.apply(Command::SetLock {
         autolock: true,
-        unlock_key: Some(NewUnlockKey { epoch, check: [1; 4], sealed: vec![1; 40].into() }),
+        unlock_key: Some(NewUnlockKey { epoch, check: [1; 4], encrypted: vec![1; 40].into() }),
         expected: None,
     });
     cluster.apply(Command::KeepUnlockKey { epoch });
@@ -39,9 +43,9 @@ fn report_keys(cluster: &mut TestCluster, name: &str, kek_epoch: u32, locks: boo
     });
 }
 
-fn update(cluster: &TestCluster, on: bool, silent: &[&str]) -> Wire {
+fn update(cluster: &TestCluster, on: bool, unreachable: &[&str]) -> Wire {
     let request = v1::UpdateClusterRequest { autolock: Some(on), ..Default::default() };
-    cluster_update(&cluster.state, &request, &health(silent)).unwrap().0
+    cluster_update(&cluster.state, &request, &health(unreachable)).unwrap().0
 }
 
 fn steps(plan: &Wire) -> Vec<(PlanAction, &str)> {
@@ -109,9 +113,9 @@ fn turning_autolock_off_does_not_unlock_managers_that_are_down() {
 fn a_shred_also_destroys_old_records_but_no_backups() {
     let mut cluster = TestCluster::with_managers(2);
     cluster.secret("db");
-    let shred = |cluster: &TestCluster, silent: &[&str]| {
+    let shred = |cluster: &TestCluster, unreachable: &[&str]| {
         let secret = &cluster.state.secrets()[&SecretId::new("db")];
-        revocation(&cluster.state, secret, None, true, &health(silent)).unwrap().0
+        revocation(&cluster.state, secret, None, true, &health(unreachable)).unwrap().0
     };
     let plan = shred(&cluster, &["m2"]);
     let wanted = [

@@ -6,10 +6,10 @@
 mod cluster;
 mod credentials;
 mod nodes;
-mod open_copies;
 mod secrets;
 mod services;
 mod swarms;
+mod unconfirmed_copies;
 
 use std::collections::BTreeSet;
 
@@ -28,9 +28,9 @@ use crate::wire::error::Failure;
 
 pub(crate) use cluster::{cluster_update, dek_rotation, root_rotation, unlock_key_rotation};
 pub(crate) use nodes::{node_removal, node_update};
-pub(crate) use open_copies::{WriteOff, write_off};
 pub(crate) use secrets::{RetentionRule, pruning, repeats_revocation, revocation, rotation};
 pub(crate) use services::{grants, update};
+pub(crate) use unconfirmed_copies::{WriteOff, write_off};
 
 #[derive(Debug)]
 pub(crate) struct Plan(pub(crate) v1::Plan);
@@ -87,7 +87,7 @@ fn check(level: v1::CheckLevel, text: impl Into<String>) -> v1::PlanCheck {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Health {
     pub(crate) leader: String,
-    pub(crate) silent: Vec<String>,
+    pub(crate) unreachable: Vec<String>,
     /// Whether a quorum has confirmed the leader recently. Then enough managers answer, even if some have not sent a
     /// status yet.
     pub(crate) confirmed: bool,
@@ -106,8 +106,8 @@ impl Health {
         let leader = named.unwrap_or(peer.node_id);
         let table = context.managers.subscribe();
         let lost = |(node, entry): (&str, &StatusEntry)| matches!(entry, StatusEntry::Lost(_)).then(|| node.to_owned());
-        let silent = table.borrow().since(0).filter_map(lost).collect();
-        Ok(Self { leader, silent, confirmed })
+        let unreachable = table.borrow().since(0).filter_map(lost).collect();
+        Ok(Self { leader, unreachable, confirmed })
     }
 
     /// Fails like every other call without a quorum, so that a script knows to try again.
@@ -123,12 +123,12 @@ impl Health {
 
     fn quorum(&self, state: &State) -> v1::PlanCheck {
         let managers = state.nodes().values().filter(|node| node.role == Role::Manager);
-        let (silent, answering): (Vec<_>, Vec<_>) =
-            managers.partition(|node| self.silent.contains(&node.id.to_string()));
-        let all = silent.len() + answering.len();
+        let (unreachable, answering): (Vec<_>, Vec<_>) =
+            managers.partition(|node| self.unreachable.contains(&node.id.to_string()));
+        let all = unreachable.len() + answering.len();
         let quorum = all / 2 + 1;
         let text = format!("{} of {} reachable, {quorum} needed", answering.len(), counted(all, "manager"));
-        let names = || silent.iter().map(|node| node.hostname.as_str()).collect::<Vec<_>>().join(", ");
+        let names = || unreachable.iter().map(|node| node.hostname.as_str()).collect::<Vec<_>>().join(", ");
         match answering.len() {
             reached if reached < quorum && self.confirmed => {
                 let text = format!("quorum: confirmed; no status yet from {}", names());
@@ -137,7 +137,7 @@ impl Health {
             reached if reached < quorum => {
                 check(v1::CheckLevel::Blocked, format!("no quorum: {text}; start {}", names()))
             }
-            _ if silent.is_empty() => check(v1::CheckLevel::Ok, format!("quorum: {text}")),
+            _ if unreachable.is_empty() => check(v1::CheckLevel::Ok, format!("quorum: {text}")),
             _ => check(v1::CheckLevel::Warn, format!("quorum: {text}; unreachable: {}", names())),
         }
     }
@@ -179,23 +179,25 @@ fn manager_ids(state: &State) -> impl Iterator<Item = String> {
 /// The hostnames of the workers that have files of a secret's versions.
 struct Holders {
     connected: Vec<String>,
-    silent: Vec<String>,
+    unreachable: Vec<String>,
 }
 
 impl Holders {
     fn of(state: &State, secret: &SecretId, versions: impl Fn(u32) -> bool) -> Self {
-        let held = state.holdings_of_secret(secret).filter(|(key, holding)| holding.is_live() && versions(key.version));
+        let held = state
+            .file_records_of_secret(secret)
+            .filter(|(key, file_record)| file_record.is_live() && versions(key.version));
         let nodes: BTreeSet<NodeId> = held.map(|(key, _)| key.node.clone()).collect();
         let is_ready = |id: &NodeId| state.nodes().get(id).is_some_and(|node| node.state == NodeState::Ready);
-        let (connected, silent) = nodes.into_iter().partition(is_ready);
-        Self { connected: hostnames(state, &connected), silent: hostnames(state, &silent) }
+        let (connected, unreachable) = nodes.into_iter().partition(is_ready);
+        Self { connected: hostnames(state, &connected), unreachable: hostnames(state, &unreachable) }
     }
 
     fn check(&self) -> v1::PlanCheck {
-        if self.silent.is_empty() {
+        if self.unreachable.is_empty() {
             return check(v1::CheckLevel::Ok, "all workers that hold the value are connected");
         }
-        let names = self.silent.join(", ");
+        let names = self.unreachable.join(", ");
         let text =
             format!("some workers that hold the value are unreachable, and erase it only when they reconnect: {names}");
         check(v1::CheckLevel::Warn, text)

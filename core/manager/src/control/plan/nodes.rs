@@ -74,7 +74,7 @@ pub(crate) fn node_removal(state: &State, node: &Node, force: bool, health: &Hea
     } else if up {
         plan.check(CheckLevel::Warn, format!("{} is not down, so it is removed while it is running", node.hostname));
     }
-    let held = state.holdings_on(&node.id).filter(|(_, holding)| holding.is_live()).count();
+    let held = state.file_records_on(&node.id).filter(|(_, file_record)| file_record.is_live()).count();
     if held > 0 {
         let files = counted(held, "file");
         plan.check(

@@ -66,7 +66,7 @@ pub(crate) fn rotation(
     let holders = Holders::of(state, &secret.id, |version| Some(version) == secret.current);
     plan.0.checks.push(holders.check());
     // The change also reports the copies of earlier values.
-    plan.0.checks.extend(super::open_copies::check_lost(state, &secret.id, |_| erase_old));
+    plan.0.checks.extend(super::unconfirmed_copies::check_lost(state, &secret.id, |_| erase_old));
     match followers {
         0 => plan.check(CheckLevel::Warn, "no service uses the current version, so no task receives the new version"),
         1 => plan.check(CheckLevel::Ok, "1 grant uses the current version"),
@@ -77,7 +77,7 @@ pub(crate) fn rotation(
     plan.0.checks.extend(fingerprint.and_then(|fingerprint| same_value(secret, fingerprint)));
     credentials::add_to_rotation(&mut plan, state, secret, erase_old);
     plan.0.leaves = holders.connected;
-    plan.0.stays = holders.silent;
+    plan.0.stays = holders.unreachable;
     plan.0.arrives = hostnames(state, &arrives);
     Ok(plan.on_basis("rotate", parts_of_secret(state, secret)))
 }
@@ -134,7 +134,7 @@ fn disabled(secret: &Secret) -> Vec<v1::PlanStep> {
 fn kept_and_destroyed(secret: &Secret, erase_old: bool) -> Vec<v1::PlanStep> {
     let spare = |version: &&Version| {
         let kept = [VersionState::Current, VersionState::Superseded, VersionState::Failed];
-        version.sealed.is_some() && kept.contains(&version.state)
+        version.encrypted.is_some() && kept.contains(&version.state)
     };
     let keep = usize::try_from(secret.keep_versions).unwrap_or(usize::MAX);
     let spare: Vec<&Version> = secret.versions.values().rev().filter(spare).collect();
@@ -211,9 +211,9 @@ pub(crate) fn revocation(
     let is_removed = |number: u32| going.iter().any(|version| version.number == number);
     let mut plan = Plan::new(state, health);
     for service in state.services_with(&secret.id) {
-        let holding = tasks(state, service);
+        let file_record = tasks(state, service);
         let has = |task: &&&Task| task.files.iter().any(|file| file.secret == secret.id && is_removed(file.version));
-        let affected = holding.iter().filter(has).count();
+        let affected = file_record.iter().filter(has).count();
         let subject = format!("service {}", service.spec.name);
         let is_swarm = service.spec.run.executor.is_swarm();
         let lose = if is_swarm { "it is no longer synced".to_owned() } else { lose(affected) };
@@ -243,7 +243,7 @@ pub(crate) fn revocation(
 
     plan.0.checks.push(holders.check());
     plan.0.checks.extend(unconfirmed);
-    plan.0.checks.extend(super::open_copies::check_lost(state, &secret.id, is_revoked));
+    plan.0.checks.extend(super::unconfirmed_copies::check_lost(state, &secret.id, is_revoked));
     plan.0.checks.extend(version.and_then(|number| stays_elsewhere(state, secret, number)));
     if version.is_some() && version == secret.current {
         plan.check(CheckLevel::Warn, "this is the current version, so new tasks wait until the secret is rotated");
@@ -263,7 +263,7 @@ pub(crate) fn revocation(
     let verb = if shred { "shred" } else { "revoke" };
     let subject = version.map_or_else(|| verb.to_owned(), |number| format!("{verb} {number}"));
     plan.0.leaves = holders.connected;
-    plan.0.stays = holders.silent;
+    plan.0.stays = holders.unreachable;
     Ok(plan.on_basis(&subject, parts_of_secret(state, secret)))
 }
 
@@ -280,7 +280,7 @@ pub(crate) fn repeats_revocation(state: &State, secret: &Secret, version: Option
 fn stays_elsewhere(state: &State, secret: &Secret, number: u32) -> Option<v1::PlanCheck> {
     let identity = state.value_identity(&secret.id, secret.versions.get(&number)?);
     let keeps = |other: &&Version| {
-        other.number != number && state.value_identity(&secret.id, other) == identity && other.sealed.is_some()
+        other.number != number && state.value_identity(&secret.id, other) == identity && other.encrypted.is_some()
     };
     let others: Vec<String> =
         secret.versions.values().filter(keeps).map(|other| format!("v{}", other.number)).collect();
@@ -358,7 +358,7 @@ pub(crate) fn pruning(
             }
         }
         let numbers: Vec<u32> = is_removed.iter().map(|(number, _)| *number).collect();
-        plan.0.checks.extend(super::open_copies::check_lost(state, id, |number| numbers.contains(&number)));
+        plan.0.checks.extend(super::unconfirmed_copies::check_lost(state, id, |number| numbers.contains(&number)));
         parts.push(format!("{numbers:?}"));
         parts.extend(parts_of_secret(state, secret));
         if !is_removed.is_empty() {

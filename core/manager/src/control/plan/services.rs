@@ -15,7 +15,7 @@ use wardroom_state::model::task::Task;
 
 use crate::control::plan::{Health, Plan, check, counted, hostnames, nodes_of, parts_of_service, step, tasks};
 use crate::placement::satisfies;
-use crate::reconcile::change_order::ChangeOrder;
+use crate::reconcile::rollout_queue::RolloutQueue;
 use crate::stale_values::{VersionInUse, will_use};
 use crate::wire::error::Failure;
 
@@ -116,7 +116,7 @@ pub(crate) fn update(state: &State, service: &Service, spec: &ServiceSpec, healt
 /// Whether the program last read a value from this file that `spec` no longer grants: under an earlier grant, or with
 /// `on-change=swap`.
 fn has_read_other_version(state: &State, spec: &ServiceSpec, task: &Task, target: &str) -> bool {
-    let mut keys = state.holdings_of_task(&task.id).map(|(key, _)| key).filter(|key| key.file_target() == target);
+    let mut keys = state.file_records_of_task(&task.id).map(|(key, _)| key).filter(|key| key.file_target() == target);
     keys.any(|key| {
         let VersionInUse::Earlier(read, _) = will_use(state, task, &key.target) else { return false };
         let mut grants = spec.grants.iter().filter(|grant| grant.secret == read.secret);
@@ -152,9 +152,9 @@ fn replaced(state: &State, service: &Service, spec: &ServiceSpec) -> usize {
     let status =
         UpdateStatus { state: UpdateState::Updating, started_at_ms: 0, completed_at_ms: 0, message: String::new() };
     let updated = Service { spec: spec.clone(), update_status: Some(status), ..service.clone() };
-    let change_order = ChangeOrder::of(state, &updated, state.at_ms());
+    let rollout_queue = RolloutQueue::of(state, &updated, state.at_ms());
     let is_replaced =
-        |task: &&Task| service.run_of(task.generation) != Some(&spec.run) || change_order.restarts_for_files(task);
+        |task: &&Task| service.run_of(task.generation) != Some(&spec.run) || rollout_queue.restarts_for_files(task);
     // An update that runs already does not belong to the plan of a change that only scales or labels.
     let rolls = service.spec.run != spec.run || service.spec.grants != spec.grants || service.is_paused();
     if rolls { tasks(state, service).into_iter().filter(is_replaced).count() } else { 0 }

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use wardroom_api::v1::{CheckLevel, PlanAction, PlanCheck, PlanStep};
 use wardroom_state::State;
 use wardroom_state::model::ids::SecretId;
-use wardroom_state::model::open_copy::SwarmCopy;
 use wardroom_state::model::service::{Grant, Service};
+use wardroom_state::model::unconfirmed_copy::SwarmCopy;
 
 use super::{check, counted, step};
 

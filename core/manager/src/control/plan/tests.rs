@@ -132,7 +132,7 @@ fn a_plan_is_bound_to_secret_services_and_placement() {
 #[test]
 fn without_a_quorum_a_plan_is_blocked() {
     let cluster = cluster();
-    let health = Health { silent: vec!["m1".into()], ..health() };
+    let health = Health { unreachable: vec!["m1".into()], ..health() };
     let plan = rotation(&cluster.state, db(&cluster.state), None, false, &health).unwrap().0;
     assert!(!plan.runnable);
     let blocked = texts(&plan, CheckLevel::Blocked);
@@ -142,7 +142,7 @@ fn without_a_quorum_a_plan_is_blocked() {
 #[test]
 fn a_leader_with_a_quorum_needs_no_status_of_the_others() {
     let cluster = cluster();
-    let health = Health { silent: vec!["m1".into()], confirmed: true, ..health() };
+    let health = Health { unreachable: vec!["m1".into()], confirmed: true, ..health() };
     let plan = rotation(&cluster.state, db(&cluster.state), None, false, &health).unwrap().0;
     assert!(plan.runnable);
     let warned = texts(&plan, CheckLevel::Warn);

@@ -33,8 +33,8 @@ pub(super) fn number(value: &v1::Value) -> Option<u32> {
 
 pub(super) fn open(context: &Context, secret: &SecretId, number: u32) -> Result<KeptValue, Failure> {
     let version = context.replica.read(|state| kept(state, state.find_secret(secret.as_str())?, number).cloned())?;
-    let sealed = version.sealed.as_ref().expect("a kept version has its value");
-    let value = secret_values::open(context, secret, &version.id, sealed)?;
+    let encrypted = version.encrypted.as_ref().expect("a kept version has its value");
+    let value = secret_values::open(context, secret, &version.id, encrypted)?;
     Ok(KeptValue { value, origin: ValueOrigin::of_version(&version.id) })
 }
 
@@ -46,7 +46,7 @@ fn kept<'a>(state: &State, secret: &'a Secret, number: u32) -> Result<&'a Versio
     let refuse = |why: String| {
         Err(Failure::precondition(format!("{why}; `wardroom secret versions {name}` shows which versions are kept")))
     };
-    if version.sealed.is_none() {
+    if version.encrypted.is_none() {
         let retired = if state.retire_hooks().contains_key(&secret.id) { "retired, " } else { "" };
         let gone = format!("version {number} of {name} was {retired}revoked or destroyed");
         return refuse(format!("{gone}, and its value cannot be restored"));
@@ -59,7 +59,7 @@ fn kept<'a>(state: &State, secret: &'a Secret, number: u32) -> Result<&'a Versio
         });
     }
     // Retention destroys the oldest versions first, so somebody has destroyed a later one on purpose.
-    match same().find(|other| other.number > number && other.sealed.is_none()) {
+    match same().find(|other| other.number > number && other.encrypted.is_none()) {
         Some(Version { number: later, .. }) => refuse(format!(
             "version {number} of {name} has the value of version {later}, which was revoked or destroyed"
         )),

@@ -6,18 +6,18 @@
 
 mod earlier_value;
 mod new_value;
-pub(crate) mod open_copies;
 mod revocations;
 pub(crate) mod rotations;
 pub(crate) mod scan;
 pub(crate) mod source_checks;
+pub(crate) mod unconfirmed_copies;
 
 use wardroom_api::v1;
 use wardroom_keys::SecretBytes;
 use wardroom_state::command::{Command, CreateSecret, RotateSecret, UpdateRetention, UpdateSecret};
 use wardroom_state::model::ids::{RotationId, SecretId, VersionId};
 use wardroom_state::model::rotation::RotationCause;
-use wardroom_state::model::secret::{Schedule, SealedValue, Secret, Template, ValueEnd, Version};
+use wardroom_state::model::secret::{EncryptedValue, Schedule, Secret, Template, ValueEnd, Version};
 use wardroom_state::refusal::{Noun, Refusal};
 use wardroom_state::{State, validate};
 
@@ -28,7 +28,7 @@ use crate::control::call::{Call, CallResult, retry_if_overtaken};
 use crate::control::nodes::labels;
 use crate::control::{operator_limits, plan};
 use crate::hooks::SourceReply;
-use crate::secret_values::{check_end, check_template, end_of, open, seal, warnings};
+use crate::secret_values::{check_end, check_template, encrypt, end_of, open, warnings};
 use crate::sources::accounts;
 use crate::sources::identities::{self, NewValue};
 use crate::wire::error::Failure;
@@ -55,7 +55,7 @@ pub(crate) async fn create(call: Call, mut request: v1::CreateSecretRequest) -> 
         value(&call, request.value.take(), &request.name, None, request.max_age_ms).await?;
     check_template(template, &value)?;
     let id = SecretId::new(call.new_id());
-    let version = seal(&call, &id, &value, origin);
+    let version = encrypt(&call, &id, &value, origin);
     let end = end_of(&call, &id, &version, &value, value_ends_at_ms.or(given_end(request.ends_at_ms)))?;
     let from = match &schedule {
         Some(Schedule::Follow { from, every_ms: 0 }) => Some(from.as_str()),
@@ -158,7 +158,7 @@ pub(crate) async fn rotate(call: Call, mut request: v1::RotateSecretRequest) -> 
         }
     };
     value.as_ref().map_or(Ok(()), |value| check_template(template, value))?;
-    let root = call.keyring.sealing_root();
+    let root = call.keyring.master_key();
     let fingerprint = value.as_ref().map(|value| root.fingerprint(&call.config.cluster_id, secret.as_str(), value));
     if let Some(index) = fingerprint.filter(|_| request.if_changed).and_then(|new| is_current(&call, &secret, new)) {
         return Ok(v1::RotateSecretResponse { index, ..Default::default() });
@@ -185,7 +185,7 @@ pub(crate) async fn rotate(call: Call, mut request: v1::RotateSecretRequest) -> 
         return Ok(v1::RotateSecretResponse { index: plan.0.index, plan: Some(plan.0), ..Default::default() });
     };
 
-    let version = seal(&call, &secret, &value, origin);
+    let version = encrypt(&call, &secret, &value, origin);
     let end = end_of(&call, &secret, &version, &value, end_ms)?;
     let version_id = version.id.clone();
     let rotation = RotationId::new(call.new_id());
@@ -248,13 +248,13 @@ pub(super) fn check_size(name: &str, bytes: usize) -> Result<(), Failure> {
 struct ConfigVersion {
     secret: SecretId,
     version: Version,
-    sealed: SealedValue,
+    encrypted: EncryptedValue,
 }
 
 /// Returns the data of a config. This is the only call that returns a stored value to a person. Configs are not secret,
 /// and are recognized by the prefix of their name.
 pub(crate) fn read_config(call: &Call, request: &v1::ReadConfigRequest) -> Result<v1::ReadConfigResponse, Failure> {
-    let ConfigVersion { secret, version, sealed } = call.replica.read(|state| {
+    let ConfigVersion { secret, version, encrypted } = call.replica.read(|state| {
         let secret = state.for_reading().secret(&request.reference)?;
         if !secret.name.starts_with(validate::CONFIG) {
             return Err(call.denied(format!(
@@ -265,12 +265,13 @@ pub(crate) fn read_config(call: &Call, request: &v1::ReadConfigRequest) -> Resul
         let number = (request.version != 0).then_some(request.version);
         let number = number.or(wire::version_named(secret, &request.reference)).or(secret.current);
         let version = number.and_then(|number| secret.versions.get(&number));
-        let sealed = version.and_then(|version| Some((version, version.sealed.clone()?)));
-        let (version, sealed) = sealed.ok_or_else(|| Refusal::NoCurrentVersion { secret: secret.name.to_string() })?;
-        Ok(ConfigVersion { secret: secret.id.clone(), version: version.clone(), sealed })
+        let encrypted = version.and_then(|version| Some((version, version.encrypted.clone()?)));
+        let (version, encrypted) =
+            encrypted.ok_or_else(|| Refusal::NoCurrentVersion { secret: secret.name.to_string() })?;
+        Ok(ConfigVersion { secret: secret.id.clone(), version: version.clone(), encrypted })
     })?;
     Ok(v1::ReadConfigResponse {
-        data: open(call, &secret, &version.id, &sealed)?.expose().to_vec(),
+        data: open(call, &secret, &version.id, &encrypted)?.expose().to_vec(),
         version: version.number,
     })
 }
@@ -319,9 +320,9 @@ fn check_new_end(call: &Call, reference: &str, at_ms: i64) -> Result<(), Failure
     let current = call.replica.read(|state| {
         let secret = state.find_secret(reference).ok()?;
         let version = secret.versions.get(&secret.current?)?;
-        Some((secret.id.clone(), version.id.clone(), version.sealed.clone()?))
+        Some((secret.id.clone(), version.id.clone(), version.encrypted.clone()?))
     });
-    current.map_or(Ok(()), |(secret, version, sealed)| check_end(&open(call, &secret, &version, &sealed)?, at_ms))
+    current.map_or(Ok(()), |(secret, version, encrypted)| check_end(&open(call, &secret, &version, &encrypted)?, at_ms))
 }
 
 /// Changes the end of the current value, and keeps the names of its certificate.

@@ -65,7 +65,7 @@ fn may_be_retired(state: &State, secret: &Secret, fingerprints: &[[u8; 32]]) -> 
     for version in secret.versions.values().filter(|version| fingerprints.contains(&version.fingerprint)) {
         match state.credential_of(&secret.id, version.number, Kind::Key) {
             Some(key) => is_doubtful |= key.failure.is_some() || key.stage == Stage::WrittenOff,
-            None if version.sealed.is_some() => {}
+            None if version.encrypted.is_some() => {}
             None if was_retired_without_record(state, secret, version) => {
                 return Err(Refusal::Retired { secret: secret.name.to_string(), version: version.number });
             }

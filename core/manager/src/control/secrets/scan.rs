@@ -72,7 +72,7 @@ struct SearchedValue {
 /// Every stored value that the caller reaches, including old ones, because they may still be in use. Also returns the
 /// names of the secrets that are left out as not sensitive.
 fn searched_values(call: &Call) -> Result<(Vec<SearchedValue>, Vec<String>), Failure> {
-    let (sealed, mut not_sensitive) = call.replica.read(|state: &State| {
+    let (encrypted, mut not_sensitive) = call.replica.read(|state: &State| {
         let is_secret = |secret: &&Secret| !secret.name.starts_with(CONFIG) && !secret.name.starts_with(SOURCE);
         let secrets = state.secrets().values().filter(is_secret);
         let member = Member::of(state, &call.caller);
@@ -81,14 +81,14 @@ fn searched_values(call: &Call) -> Result<(Vec<SearchedValue>, Vec<String>), Fai
         let versions =
             secrets.into_iter().flat_map(|secret| secret.versions.values().map(move |version| (secret, version)));
         let kept = versions.filter_map(|(secret, version)| {
-            let sealed = version.sealed.clone()?;
-            Some((secret.id.clone(), secret.name.to_string(), Version::clone(version), sealed))
+            let encrypted = version.encrypted.clone()?;
+            Some((secret.id.clone(), secret.name.to_string(), Version::clone(version), encrypted))
         });
         (kept.collect::<Vec<_>>(), others.iter().map(|secret| secret.name.to_string()).collect::<Vec<_>>())
     });
     not_sensitive.sort();
-    let opened = sealed.into_iter().map(|(id, secret, version, sealed)| {
-        let value = secret_values::open(call, &id, &version.id, &sealed)?;
+    let opened = encrypted.into_iter().map(|(id, secret, version, encrypted)| {
+        let value = secret_values::open(call, &id, &version.id, &encrypted)?;
         Ok(SearchedValue {
             pieces: pieces(value.expose()),
             secret,
@@ -102,7 +102,7 @@ fn searched_values(call: &Call) -> Result<(Vec<SearchedValue>, Vec<String>), Fai
 fn marks(context: &Context, values: &[SearchedValue], answer: &mut v1::ScanResponse) {
     let windows: BTreeSet<[u8; WINDOW]> = values.iter().flat_map(|of| &of.pieces).map(|piece| piece.window).collect();
     // The key never changes, so that repeated requests reveal nothing more.
-    let root = context.keyring.sealing_root();
+    let root = context.keyring.master_key();
     let key = root.fingerprint(&context.config.cluster_id, "scan", &SecretBytes::default());
     answer.key = u64::from_le_bytes(key[..8].try_into().unwrap_or_default());
     answer.bits = (RARITY + windows.len().next_power_of_two().ilog2()).min(28);

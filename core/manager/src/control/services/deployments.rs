@@ -5,7 +5,7 @@ use wardroom_api::v1;
 use wardroom_state::command::{Command, CreateSecret, NewVersion, RotateSecret};
 use wardroom_state::model::ids::{RotationId, SecretId, ServiceId, VersionId};
 use wardroom_state::model::rotation::RotationCause;
-use wardroom_state::model::secret::SealedValue;
+use wardroom_state::model::secret::EncryptedValue;
 use wardroom_state::{State, validate};
 
 use crate::control::call::{Call, CallResult};
@@ -52,7 +52,7 @@ fn secret_command(call: &Call, state: &State, secret: v1::PlannedSecret) -> Resu
     let version = NewVersion {
         id: VersionId::new(call.new_id()),
         size: secret.size,
-        sealed: SealedValue::new(&[], &[], [0; 4]),
+        encrypted: EncryptedValue::new(&[], &[], [0; 4]),
         receipt_digest: [0; 32],
         fingerprint: [0; 32],
     };

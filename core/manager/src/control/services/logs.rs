@@ -150,7 +150,7 @@ impl LogSelection {
         all.filter(|task| task.node.is_some() && has_begun(task) && !asked.contains(&task.id))
     }
 
-    fn is_there(&self, state: &State) -> bool {
+    fn exists(&self, state: &State) -> bool {
         let services = self.services.iter().any(|service| state.services().contains_key(service));
         services || self.tasks.iter().any(|task| state.tasks().contains_key(task))
     }
@@ -218,7 +218,7 @@ impl Reading {
                     self.give_up().await;
                 }
                 there = tasks_moved(&mut applied), if self.request.follow => {
-                    let still_exists = self.context.replica.read(|state| self.wanted.is_there(state));
+                    let still_exists = self.context.replica.read(|state| self.wanted.exists(state));
                     if !there || !still_exists && self.open.is_empty() {
                         return;
                     }

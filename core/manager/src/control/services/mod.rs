@@ -24,7 +24,7 @@ use crate::wire::error::Failure;
 
 pub(crate) async fn create(call: Call, request: v1::CreateServiceRequest) -> CallResult<v1::CreateServiceResponse> {
     let mut given = request.spec.ok_or_else(|| Failure::invalid("invalid argument: the service has no spec"))?;
-    set_login(&mut given, sealed_login(&call, request.registry_login).unwrap_or_default());
+    set_login(&mut given, encrypted_login(&call, request.registry_credentials).unwrap_or_default());
     if request.exposes_env {
         check_env_allowed(&call)?;
     }
@@ -100,20 +100,20 @@ pub(super) fn check_env_allowed(call: &Call) -> Result<(), Failure> {
 }
 
 /// Encrypts the login to an image registry before it is proposed, as with secret values.
-fn sealed_login(context: &Context, login: Option<v1::Confidential>) -> Option<Vec<u8>> {
-    let login = SecretBytes::new(login?.take());
-    let root = context.keyring.sealing_root();
+fn encrypted_login(context: &Context, credentials: Option<v1::Confidential>) -> Option<Vec<u8>> {
+    let credentials = SecretBytes::new(credentials?.take());
+    let root = context.keyring.master_key();
     let cluster = &context.config.cluster_id;
-    Some(root.seal_forwarded(&*context.random, cluster, &login))
+    Some(root.encrypt_forwarded(&*context.random, cluster, &credentials))
 }
 
 /// Sets the encrypted login, and overwrites whatever the client sent in its place.
-fn set_login(spec: &mut v1::ServiceSpec, login: Vec<u8>) {
+fn set_login(spec: &mut v1::ServiceSpec, credentials: Vec<u8>) {
     let options = spec.run.as_mut().and_then(|run| run.options.as_mut());
     match options {
-        Some(options) => options.login = login,
-        None if login.is_empty() => {}
-        None => spec.run.get_or_insert_default().options.get_or_insert_default().login = login,
+        Some(options) => options.credentials = credentials,
+        None if credentials.is_empty() => {}
+        None => spec.run.get_or_insert_default().options.get_or_insert_default().credentials = credentials,
     }
 }
 
@@ -127,14 +127,14 @@ struct SpecChange {
 }
 
 pub(crate) async fn update(call: Call, mut request: v1::UpdateServiceRequest) -> CallResult<v1::UpdateServiceResponse> {
-    let login = sealed_login(&call, request.registry_login.take());
-    retry_if_overtaken(|| try_update(&call, request.clone(), login.clone())).await
+    let credentials = encrypted_login(&call, request.registry_credentials.take());
+    retry_if_overtaken(|| try_update(&call, request.clone(), credentials.clone())).await
 }
 
 async fn try_update(
     call: &Call,
     mut request: v1::UpdateServiceRequest,
-    login: Option<Vec<u8>>,
+    credentials: Option<Vec<u8>>,
 ) -> CallResult<v1::UpdateServiceResponse> {
     let SpecChange { id, spec, expected, before } = call.replica.read(|state| {
         let service = state.find_service(&request.reference)?;
@@ -142,8 +142,8 @@ async fn try_update(
             return Err(Refusal::OutOfSequence.into());
         }
         if let Some(spec) = &mut request.spec {
-            let login = login.unwrap_or_else(|| wire::registry_login(&service.spec.run));
-            set_login(spec, login);
+            let credentials = credentials.unwrap_or_else(|| wire::registry_credentials(&service.spec.run));
+            set_login(spec, credentials);
         }
         let before = service.spec.clone();
         Ok::<_, Failure>(SpecChange {
@@ -374,7 +374,7 @@ mod tests {
     fn a_grant_without_on_change_keeps_its_setting_or_defaults_to_auto() {
         let cluster = cluster();
         let service = cluster.state.find_service("web").unwrap();
-        let silent = |secret: &str| v1::Grant { secret_name: secret.into(), ..Default::default() };
+        let unreachable = |secret: &str| v1::Grant { secret_name: secret.into(), ..Default::default() };
         let on_changes = |request: v1::UpdateServiceRequest| {
             let spec = changed(&cluster.state, service, &request).unwrap();
             spec.grants.into_iter().map(|grant| grant.on_change).collect::<Vec<_>>()
@@ -383,7 +383,7 @@ mod tests {
             spec: Some(v1::ServiceSpec {
                 run: Some(v1::RunSpec { command: vec!["sleep".into()], ..Default::default() }),
                 replicas: 1,
-                grants: vec![silent("alpha"), silent("beta")],
+                grants: vec![unreachable("alpha"), unreachable("beta")],
                 ..Default::default()
             }),
             ..Default::default()
@@ -391,7 +391,7 @@ mod tests {
         assert_eq!(on_changes(whole), [OnChange::Swap, OnChange::Auto]);
         let again = v1::UpdateServiceRequest {
             remove: vec!["alpha".into()],
-            add: vec![silent("alpha"), silent("beta")],
+            add: vec![unreachable("alpha"), unreachable("beta")],
             ..Default::default()
         };
         assert_eq!(on_changes(again), [OnChange::Swap, OnChange::Auto]);

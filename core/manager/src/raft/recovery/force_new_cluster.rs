@@ -16,9 +16,9 @@ use wardroom_keys::SharedKeyring;
 use wardroom_log::{Log, LogError, Purged, Record, SnapshotError, SnapshotReader, Snapshots};
 use wardroom_state::State;
 
-use crate::config::{ManagerConfig, Seams};
+use crate::config::{Dependencies, ManagerConfig};
 use crate::net::Peer;
-use crate::raft::open::{OpenError, open_disk, snapshot_reaches};
+use crate::raft::open::{CipherError, open_disk, snapshot_reaches};
 use crate::raft::recovery::lost_entries;
 use crate::raft::recovery::new_cluster_marker::NewClusterMarker;
 use crate::raft::storage::encode::{self, DecodeError};
@@ -57,7 +57,7 @@ pub enum ForceNewClusterError {
     )]
     NotEmpty,
     #[error(transparent)]
-    Open(#[from] OpenError),
+    Open(#[from] CipherError),
     #[error(transparent)]
     Log(#[from] LogError),
     #[error(transparent)]
@@ -81,7 +81,7 @@ impl From<DecodeError> for ForceNewClusterError {
 pub fn force_new_cluster<'a>(
     config: &'a ManagerConfig,
     keyring: Arc<SharedKeyring>,
-    seams: &'a Seams,
+    dependencies: &'a Dependencies,
     from: NewClusterSource,
 ) -> BoxFuture<'a, Result<NewClusterPosition, ForceNewClusterError>> {
     Box::pin(async move {
@@ -95,7 +95,7 @@ pub fn force_new_cluster<'a>(
             return Err(ForceNewClusterError::NoAddress);
         }
         let config = ManagerConfig { advertise: address.clone(), ..config.clone() };
-        let survivor = Survivor { config, keyring, seams: seams.clone() };
+        let survivor = Survivor { config, keyring, dependencies: dependencies.clone() };
         // Disk access blocks, so it runs outside the async threads.
         let done = tokio::task::spawn_blocking(move || {
             let done = match &from {
@@ -103,8 +103,8 @@ pub fn force_new_cluster<'a>(
                 NewClusterSource::State(state) => write_restored_state(&survivor, state),
             };
             done.and_then(|end| {
-                NewClusterMarker::set(&*survivor.seams.disk)?;
-                lost_entries::accept_loss(&*survivor.seams.disk)?;
+                NewClusterMarker::set(&*survivor.dependencies.disk)?;
+                lost_entries::accept_loss(&*survivor.dependencies.disk)?;
                 Ok(end)
             })
         });
@@ -118,7 +118,7 @@ pub fn force_new_cluster<'a>(
 pub(crate) struct Survivor {
     pub(crate) config: ManagerConfig,
     pub(crate) keyring: Arc<SharedKeyring>,
-    pub(crate) seams: Seams,
+    pub(crate) dependencies: Dependencies,
 }
 
 impl Survivor {
@@ -147,7 +147,7 @@ struct Store {
 
 impl Store {
     fn open(survivor: &Survivor) -> Result<Self, ForceNewClusterError> {
-        let (log, snapshots) = open_disk(&survivor.config, &survivor.keyring, &survivor.seams)?;
+        let (log, snapshots) = open_disk(&survivor.config, &survivor.keyring, &survivor.dependencies)?;
         let newest = snapshots.newest()?;
         // A manager whose snapshot is damaged cannot start, so read all of it before anything is changed.
         newest.as_ref().map(SnapshotReader::check).transpose()?;
@@ -173,7 +173,7 @@ impl Store {
             }
         }
         let covered = snapshot.as_ref().and_then(|meta| meta.last_log_id);
-        snapshot_reaches(purged, covered).map_err(OpenError::from)?;
+        snapshot_reaches(purged, covered).map_err(CipherError::from)?;
         Ok(Self {
             log,
             snapshots,
@@ -247,7 +247,7 @@ pub(crate) fn write_restored_state(
         last_membership: StoredMembership::new(Some(last), survivor.membership()),
         snapshot_id: name(Some(last)),
     };
-    let header = encode::snapshot_header(&meta, survivor.seams.clock.now_ms());
+    let header = encode::snapshot_header(&meta, survivor.dependencies.clock.now_ms());
     store.snapshots.save(&header, |take| state.snapshot().encode(take))?;
     store.log.append(&[purge(last)])?;
     Ok(NewClusterPosition { term: vote.leader_id.term, index: last.index })

@@ -9,15 +9,15 @@ use std::sync::Arc;
 use openraft::EntryPayload;
 use wardroom_api::TcpNet;
 use wardroom_ca::ManualClock;
-use wardroom_keys::{Keyring, MemKeyStore, SealingRoot, SeededRandom, SharedKeyring};
+use wardroom_keys::{Keyring, MasterKey, MemKeyStore, SeededRandom, SharedKeyring};
 use wardroom_log::{Disk, Log, Purged, Record, SnapshotError, Snapshots, Spawn};
 use wardroom_log_testing::{Fault, MemDisk};
 use wardroom_state::State;
 
 use crate::NoHooks;
-use crate::config::{ManagerConfig, Seams, Timing};
+use crate::config::{Dependencies, ManagerConfig, Timing};
 use crate::net::Peer;
-use crate::raft::open::{OpenError, open_disk};
+use crate::raft::open::{CipherError, open_disk};
 use crate::raft::recovery::force_new_cluster::{
     ForceNewClusterError, NewClusterPosition, Survivor, make_only_voter, write_restored_state,
 };
@@ -38,7 +38,7 @@ fn peer(raft_id: u64) -> Peer {
 
 fn survivor_on(disk: &MemDisk) -> Survivor {
     let random = SeededRandom::new(1);
-    let root = SealingRoot::generate(&random);
+    let root = MasterKey::generate(&random);
     let Peer { address, node_id } = peer(ME);
     let keyring = Keyring::create(&random, "c", &node_id, &root, 0);
     Survivor {
@@ -54,7 +54,7 @@ fn survivor_on(disk: &MemDisk) -> Survivor {
             is_embedded: false,
         },
         keyring: Arc::new(SharedKeyring::new(keyring, Arc::new(MemKeyStore::default()))),
-        seams: Seams {
+        dependencies: Dependencies {
             clock: Arc::new(ManualClock::new(5)),
             random: Arc::new(SeededRandom::new(disk.operations() + 2)),
             net: Arc::new(TcpNet),
@@ -66,8 +66,8 @@ fn survivor_on(disk: &MemDisk) -> Survivor {
 }
 
 fn open(disk: &MemDisk) -> (Log, Snapshots) {
-    let Survivor { config, keyring, seams } = survivor_on(disk);
-    open_disk(&config, &keyring, &seams).unwrap()
+    let Survivor { config, keyring, dependencies } = survivor_on(disk);
+    open_disk(&config, &keyring, &dependencies).unwrap()
 }
 
 fn three() -> Membership {
@@ -178,7 +178,7 @@ fn a_missing_or_older_snapshot_is_refused_when_the_log_was_purged() {
     disk.unlink(&format!("snapshots/{newer}")).unwrap();
     disk.sync_dir("snapshots").unwrap();
     let refused = |disk: &MemDisk| {
-        matches!(make_only_voter(&survivor_on(disk)), Err(ForceNewClusterError::Open(OpenError::SnapshotGone(_))))
+        matches!(make_only_voter(&survivor_on(disk)), Err(ForceNewClusterError::Open(CipherError::SnapshotGone(_))))
     };
     assert!(refused(&disk), "the snapshot was removed");
     disk.tamper(&path, older);

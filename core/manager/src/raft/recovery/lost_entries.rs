@@ -9,7 +9,7 @@ use std::io;
 
 use wardroom_log::{Disk, Log, is_no_space, write_file};
 
-use crate::raft::open::OpenError;
+use crate::raft::open::CipherError;
 
 const LOG_BEGUN: &str = "log-begun";
 const ENTRIES_LOST: &str = "entries-lost";
@@ -38,7 +38,7 @@ fn has(disk: &dyn Disk, marker: &str) -> io::Result<bool> {
 }
 
 /// Call it before the log is opened, which would begin an empty one.
-pub(crate) fn check_log_exists(disk: &dyn Disk) -> Result<(), OpenError> {
+pub(crate) fn check_log_exists(disk: &dyn Disk) -> Result<(), CipherError> {
     // Earlier releases wrote no marker. They created the folder of the snapshots once the log existed.
     let has_begun = has(disk, LOG_BEGUN)? || disk.list("snapshots").is_ok();
     if has_begun && !Log::exists(disk)? { Err(LostEntries::NoLog.into()) } else { Ok(()) }
@@ -56,7 +56,7 @@ pub(crate) fn note_log_begun(disk: &dyn Disk) -> io::Result<()> {
     }
 }
 
-pub(crate) fn check_none_lost(disk: &dyn Disk) -> Result<(), OpenError> {
+pub(crate) fn check_none_lost(disk: &dyn Disk) -> Result<(), CipherError> {
     if has(disk, ENTRIES_LOST)? { Err(LostEntries::EarlierCopy.into()) } else { Ok(()) }
 }
 

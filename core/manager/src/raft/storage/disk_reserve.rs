@@ -34,7 +34,7 @@ pub(crate) struct DiskReserve {
     disk: Arc<dyn Disk>,
     spawn: Spawn,
     path: &'static str,
-    is_there: AtomicBool,
+    exists: AtomicBool,
     /// Held while the file is created or removed.
     changing: Mutex<()>,
 }
@@ -43,19 +43,19 @@ impl DiskReserve {
     /// [`Self::restore`] creates the file later, because a manager that has just started has more urgent work.
     pub(crate) fn new(disk: &Arc<dyn Disk>, spawn: Spawn, path: &'static str) -> Arc<Self> {
         let disk = Arc::clone(disk);
-        let is_there = AtomicBool::new(true);
-        Arc::new(Self { disk, spawn, path, is_there, changing: Mutex::default() })
+        let exists = AtomicBool::new(true);
+        Arc::new(Self { disk, spawn, path, exists, changing: Mutex::default() })
     }
 
-    pub(crate) fn is_there(&self) -> bool {
-        self.is_there.load(Ordering::Relaxed)
+    pub(crate) fn exists(&self) -> bool {
+        self.exists.load(Ordering::Relaxed)
     }
 
     /// Removes the file, so that its space can be used. Returns `false` if it was removed before.
     pub(crate) fn release(&self) -> bool {
         let _changing = self.changing.lock();
         // The file may be missing, because the disk was full at the start.
-        self.is_there.swap(false, Ordering::Relaxed) && self.disk.unlink(self.path).is_ok()
+        self.exists.swap(false, Ordering::Relaxed) && self.disk.unlink(self.path).is_ok()
     }
 
     /// Creates the file if it is missing and the disk has space for it.
@@ -65,7 +65,7 @@ impl DiskReserve {
             // A missing file means that the disk is full, so any other failure does not count.
             let is_full = !self.is_complete()
                 && create_zeros(&*self.disk, self.path, Self::bytes()).is_err_and(|error| is_no_space(&error));
-            self.is_there.store(!is_full, Ordering::Relaxed);
+            self.exists.store(!is_full, Ordering::Relaxed);
         });
     }
 
@@ -101,9 +101,9 @@ mod tests {
         let disk: Arc<dyn Disk> = Arc::new(memory.clone());
         let [elsewhere, here] = ["missing/reserve", "reserve"].map(|path| DiskReserve::new(&disk, Spawn::Task, path));
         elsewhere.restore();
-        assert!(elsewhere.is_there(), "its folder is missing, but the disk has space");
+        assert!(elsewhere.exists(), "its folder is missing, but the disk has space");
         memory.set_capacity(Some(0));
         here.restore();
-        assert!(!here.is_there());
+        assert!(!here.exists());
     }
 }

@@ -245,7 +245,7 @@ impl LogStore {
 
     /// Whether the disk is full, or a reserve is in use.
     pub(crate) fn is_full(&self) -> bool {
-        self.reader().room().is_some() || !self.0.reserves.iter().all(|reserve| reserve.is_there())
+        self.reader().room().is_some() || !self.0.reserves.iter().all(|reserve| reserve.exists())
     }
 
     /// Wakes when a check finds the disk full, or with space again.

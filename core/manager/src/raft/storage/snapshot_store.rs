@@ -287,7 +287,7 @@ mod tests {
 
     use futures_util::FutureExt;
     use wardroom_ca::ManualClock;
-    use wardroom_keys::{Keyring, MemKeyStore, SealingRoot, SeededRandom, SharedKeyring};
+    use wardroom_keys::{Keyring, MasterKey, MemKeyStore, SeededRandom, SharedKeyring};
     use wardroom_log::{Disk, DiskFile, Identity};
     use wardroom_log_testing::MemDisk;
 
@@ -331,7 +331,7 @@ mod tests {
 
     fn store(disk: Arc<dyn Disk>) -> SnapshotStore {
         let random = Arc::new(SeededRandom::new(3));
-        let keyring = Keyring::create(&*random, "c", "n", &SealingRoot::generate(&*random), 0);
+        let keyring = Keyring::create(&*random, "c", "n", &MasterKey::generate(&*random), 0);
         let identity = Identity { cluster: "c".into(), node: "n".into() };
         let keyring = Arc::new(SharedKeyring::new(keyring, Arc::new(MemKeyStore::default())));
         let reserve = DiskReserve::new(&disk, Spawn::Thread, "reserve");
@@ -347,9 +347,9 @@ mod tests {
         disk.set_capacity(Some(5 << 20));
         let large = vec![1; 8 << 20];
         assert!(!snapshots.has_room(large.len() as u64));
-        assert!(snapshots.reserve.is_there());
+        assert!(snapshots.reserve.exists());
         assert_eq!(snapshots.save(&SnapshotMeta::default(), &|take| take(&large)).unwrap(), Saved::NoSpace);
-        assert!(snapshots.reserve.is_there());
+        assert!(snapshots.reserve.exists());
         assert!(snapshots.has_room(3 << 20), "the reserve is enough for a smaller one");
     }
 

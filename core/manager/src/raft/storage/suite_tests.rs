@@ -11,7 +11,7 @@ use openraft::testing::{StoreBuilder, Suite};
 use openraft::{EntryPayload, RaftLogReader, RaftSnapshotBuilder, Snapshot};
 use tempfile::TempDir;
 use wardroom_ca::SystemClock;
-use wardroom_keys::{Keyring, MemKeyStore, SealingRoot, SeededRandom, SharedKeyring};
+use wardroom_keys::{Keyring, MasterKey, MemKeyStore, SeededRandom, SharedKeyring};
 use wardroom_log::{Disk, Identity, Log, LogOptions, RealDisk, Snapshots, Spawn};
 use wardroom_log_testing::{Fault, MemDisk};
 
@@ -38,7 +38,7 @@ struct Fixture {
 impl Fixture {
     fn new(disk: Arc<dyn Disk>, spawn: Spawn) -> Self {
         let random = SeededRandom::new(1);
-        let root = SealingRoot::generate(&random);
+        let root = MasterKey::generate(&random);
         Self {
             disk,
             keyring: Arc::new(SharedKeyring::new(

@@ -2,7 +2,7 @@
 //! fails.
 
 use wardroom_state::command::{Command, TaskChange};
-use wardroom_state::model::holding::HoldingState;
+use wardroom_state::model::file_record::FileRecordState;
 use wardroom_state::model::ids::{RotationId, SecretId};
 use wardroom_state::model::rotation::{Rotation, RotationPhase};
 use wardroom_state::model::secret::VersionState;
@@ -43,13 +43,13 @@ fn a_swap_changes_all_tasks_in_one_command() {
     cluster.run_workers();
     cluster.settle();
     assert_eq!(cluster.phase(&id), RotationPhase::Done);
-    assert_eq!(rotation_of(&cluster, &id).progress[0].proven, 4);
+    assert_eq!(rotation_of(&cluster, &id).progress[0].verified, 4);
     let after = cluster.live_ids();
     assert_eq!(after, before, "nothing was restarted");
 }
 
 #[test]
-fn a_swap_is_proven_at_once_and_watched_before_it_is_done() {
+fn a_swap_is_verified_at_once_and_watched_before_it_is_done() {
     for dies in [false, true] {
         let mut cluster = running(OnChange::Swap, 2);
         cluster.update("web", |spec| spec.update.monitor_ms = 1_000);
@@ -58,7 +58,7 @@ fn a_swap_is_proven_at_once_and_watched_before_it_is_done() {
         cluster.settle();
         let rotation = rotation_of(&cluster, &id);
         let of = &rotation.progress[0];
-        assert_eq!((rotation.phase, of.proven, of.settled), (RotationPhase::Verifying, 2, 0));
+        assert_eq!((rotation.phase, of.verified, of.settled), (RotationPhase::Verifying, 2, 0));
         if dies {
             let task = cluster.live()[0].id.clone();
             cluster.report(&task, TaskState::Failed);
@@ -78,10 +78,10 @@ fn a_rotation_is_not_done_while_one_task_is_unproven() {
     let id = cluster.rotate("db");
     cluster.rounds();
     let tasks = cluster.live_ids();
-    cluster.receipt(&tasks[0], "db", 2, HoldingState::Present);
+    cluster.receipt(&tasks[0], "db", 2, FileRecordState::Present);
     cluster.rounds();
     assert_eq!(cluster.phase(&id), RotationPhase::Verifying);
-    cluster.receipt(&tasks[1], "db", 2, HoldingState::Present);
+    cluster.receipt(&tasks[1], "db", 2, FileRecordState::Present);
     cluster.rounds();
     assert_eq!(cluster.phase(&id), RotationPhase::Done);
 }
@@ -92,7 +92,7 @@ fn the_progress_of_a_rotation_does_not_delay_a_new_service() {
     cluster.rotate("db");
     cluster.rounds();
     let task = cluster.live_ids().remove(0);
-    cluster.receipt(&task, "db", 2, HoldingState::Present);
+    cluster.receipt(&task, "db", 2, FileRecordState::Present);
     cluster.service("api", Mode::Replicated(1), Vec::new());
     let commands = cluster.round();
     assert!(matches!(commands[..], [Command::CreateTasks { .. }, Command::AdvanceRotation { .. }]), "{commands:?}");
@@ -113,7 +113,7 @@ fn a_failed_receipt_rolls_the_rotation_back() {
     let id = cluster.rotate("db");
     cluster.rounds();
     let task = cluster.live()[0].id.clone();
-    cluster.receipt(&task, "db", 2, HoldingState::Failed);
+    cluster.receipt(&task, "db", 2, FileRecordState::Failed);
     cluster.rounds();
     assert_eq!(cluster.phase(&id), RotationPhase::RollingBack);
     assert!(rotation_of(&cluster, &id).message.contains("disk full"));
@@ -231,7 +231,7 @@ fn granting_and_withdrawing_a_secret_restarts_no_task() {
     cluster.update("web", |spec| spec.grants = vec![TestCluster::grant("key", OnChange::Swap)]);
     cluster.settle();
     assert!(cluster.live().iter().all(|task| task.files.len() == 1 && task.files[0].target == "key"));
-    assert!(cluster.state.holdings().values().all(|holding| !holding.owed));
+    assert!(cluster.state.file_records().values().all(|file_record| !file_record.erasure_pending));
 }
 
 /// A service whose only task fails repeatedly with version 1.
@@ -305,7 +305,7 @@ fn a_rotation_is_not_done_while_a_reload_hook_runs() {
     cluster.rounds();
     let task = cluster.live_ids().remove(0);
     cluster.report_with_message(&task, TaskState::Running, wardroom_api::host_files::RELOADING);
-    cluster.receipt(&task, "db", 2, HoldingState::Present);
+    cluster.receipt(&task, "db", 2, FileRecordState::Present);
     cluster.wait_ms(60_000);
     cluster.rounds();
     assert_eq!(cluster.phase(&id), RotationPhase::Verifying);
@@ -320,11 +320,11 @@ fn a_rollback_is_not_finished_while_a_reload_hook_runs() {
     let id = cluster.rotate("db");
     cluster.rounds();
     let task = cluster.live_ids().remove(0);
-    cluster.receipt(&task, "db", 2, HoldingState::Failed);
+    cluster.receipt(&task, "db", 2, FileRecordState::Failed);
     cluster.rounds();
     cluster.report_with_message(&task, TaskState::Running, wardroom_api::host_files::RELOADING);
-    cluster.receipt(&task, "db", 1, HoldingState::Present);
-    cluster.receipt(&task, "db", 2, HoldingState::Erased);
+    cluster.receipt(&task, "db", 1, FileRecordState::Present);
+    cluster.receipt(&task, "db", 2, FileRecordState::Erased);
     cluster.rounds();
     assert_eq!((cluster.phase(&id), cluster.versions("db")), (RotationPhase::RollingBack, vec![1]));
     cluster.report(&task, TaskState::Running);

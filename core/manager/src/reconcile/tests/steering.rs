@@ -1,7 +1,7 @@
 //! Tests of several rotations at once, and of pausing and cancelling them.
 
 use wardroom_state::command::Command;
-use wardroom_state::model::holding::HoldingState;
+use wardroom_state::model::file_record::FileRecordState;
 use wardroom_state::model::ids::{RotationId, SecretId, TaskId};
 use wardroom_state::model::rotation::{Rotation, RotationPhase, RotationSteer};
 use wardroom_state::model::service::{Grant, Mode, OnChange, RestartCondition, RollOrder, ServiceSpec};
@@ -45,7 +45,7 @@ fn tasks_are_signalled_one_by_one() {
     cluster.settle();
     assert_eq!(cluster.versions("db"), [2, 2]);
     let progress = &rotation(&cluster, &id).progress[0];
-    assert_eq!((progress.proven, progress.settled), (2, 1));
+    assert_eq!((progress.verified, progress.settled), (2, 1));
     assert_eq!(cluster.phase(&id), RotationPhase::Verifying);
     cluster.wait_ms(5_000);
     cluster.settle();
@@ -88,8 +88,8 @@ fn a_task_that_crashes_with_the_new_value_rolls_all_tasks_back_at_once() {
     assert_eq!(rotation(&cluster, &id).message, "rolled back due to failure of task web.1: exit code 1");
     assert_eq!(cluster.versions("db"), [1, 1, 1, 1]);
     let db = SecretId::new("db");
-    let held = cluster.state.holdings_of_version(&db, 2);
-    assert_eq!(held.filter(|(_, holding)| holding.is_live()).count(), 0);
+    let held = cluster.state.file_records_of_version(&db, 2);
+    assert_eq!(held.filter(|(_, file_record)| file_record.is_live()).count(), 0);
 }
 
 #[test]
@@ -102,12 +102,12 @@ fn a_rollback_is_not_done_while_a_worker_has_the_failed_version() {
     cluster.rounds();
     let tasks = cluster.live_ids();
     for task in &tasks {
-        cluster.receipt(task, "db", 1, HoldingState::Present);
+        cluster.receipt(task, "db", 1, FileRecordState::Present);
     }
     cluster.rounds();
     assert_eq!(cluster.phase(&id), RotationPhase::RollingBack, "the new bytes are not erased");
     for task in &tasks {
-        cluster.receipt(task, "db", 2, HoldingState::Erased);
+        cluster.receipt(task, "db", 2, FileRecordState::Erased);
     }
     cluster.rounds();
     assert_eq!(cluster.phase(&id), RotationPhase::RolledBack);
@@ -224,8 +224,8 @@ fn a_rollback_ends_if_the_previous_version_cannot_be_delivered_either() {
     let id = cluster.rotate("db");
     for (failed, erased) in [(2, 1), (1, 2)] {
         cluster.rounds();
-        cluster.receipt(&task, "db", erased, HoldingState::Erased);
-        cluster.receipt(&task, "db", failed, HoldingState::Failed);
+        cluster.receipt(&task, "db", erased, FileRecordState::Erased);
+        cluster.receipt(&task, "db", failed, FileRecordState::Failed);
     }
     cluster.rounds();
     assert_eq!(cluster.phase(&id), RotationPhase::Failed);

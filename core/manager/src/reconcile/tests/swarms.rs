@@ -3,13 +3,13 @@
 use wardroom_api::host_files::{SWARM_MANAGER_FACT, SYNCING};
 use wardroom_state::command::{Actor, Command, Proposal, SwarmReport, TaskReport};
 use wardroom_state::model::credential::{Kind, Use};
-use wardroom_state::model::holding::HoldingState;
+use wardroom_state::model::file_record::FileRecordState;
 use wardroom_state::model::ids::{SecretId, ServiceId, TaskId};
 use wardroom_state::model::node::NodeState;
-use wardroom_state::model::open_copy::{Closure, SwarmCopy, SwarmProgress, SwarmService};
 use wardroom_state::model::rotation::{RotationPhase, RotationSteer};
 use wardroom_state::model::service::{Executor, OnChange, RunSpec, ServiceSpec};
 use wardroom_state::model::task::TaskState;
+use wardroom_state::model::unconfirmed_copy::{Closure, SwarmCopy, SwarmProgress, SwarmService};
 use wardroom_state::refusal::Refusal;
 
 use crate::reconcile::cluster_fixture::{TestCluster, node_id};
@@ -82,16 +82,16 @@ fn a_rotation_and_its_rollback_wait_until_the_swarm_has_followed() {
     let rotation = cluster.rotate("db");
     cluster.rounds();
     cluster.report_with_message(&task, TaskState::Running, SYNCING);
-    cluster.receipt(&task, "db", 2, HoldingState::Present);
-    cluster.receipt(&task, "db", 1, HoldingState::Erased);
+    cluster.receipt(&task, "db", 2, FileRecordState::Present);
+    cluster.receipt(&task, "db", 1, FileRecordState::Erased);
     cluster.wait_ms(3_600_000);
     cluster.rounds();
     assert_eq!((cluster.phase(&rotation), cluster.live_ids()), (RotationPhase::Rolling, vec![task.clone()]));
 
     cluster.apply(Command::SteerRotation { rotation: rotation.clone(), steer: RotationSteer::Cancel });
     cluster.rounds();
-    cluster.receipt(&task, "db", 1, HoldingState::Present);
-    cluster.receipt(&task, "db", 2, HoldingState::Erased);
+    cluster.receipt(&task, "db", 1, FileRecordState::Present);
+    cluster.receipt(&task, "db", 2, FileRecordState::Erased);
     cluster.rounds();
     assert_eq!(cluster.phase(&rotation), RotationPhase::RollingBack);
     cluster.report_with_message(&task, TaskState::Running, "in sync");
@@ -110,8 +110,8 @@ fn a_blocked_rotation_holds_up_neither_another_one_nor_an_update() {
     cluster.rounds();
     cluster.report_with_message(&task, TaskState::Running, SYNCING);
     for secret in ["db", "tls"] {
-        cluster.receipt(&task, secret, 2, HoldingState::Present);
-        cluster.receipt(&task, secret, 1, HoldingState::Erased);
+        cluster.receipt(&task, secret, 2, FileRecordState::Present);
+        cluster.receipt(&task, secret, 1, FileRecordState::Erased);
     }
     cluster.rounds();
     assert_eq!(cluster.phase(&free), RotationPhase::Rolling, "the task has not said what it is syncing");

@@ -109,8 +109,9 @@ fn tasks_of_a_node_that_is_down_are_orphaned_and_replaced() {
     assert_eq!(cluster.placed(), ["web.1@w1", "web.2@w1"]);
     let left = cluster.tasks().into_iter().filter(|task| task.status.state == TaskState::Orphaned).count();
     assert_eq!(left, 1);
-    let owed = cluster.state.holdings().values().filter(|holding| holding.owed).count();
-    assert_eq!(owed, 1, "the lost node still owes a receipt");
+    let erasure_pending =
+        cluster.state.file_records().values().filter(|file_record| file_record.erasure_pending).count();
+    assert_eq!(erasure_pending, 1, "the lost node still owes a receipt");
 }
 
 #[test]

@@ -69,13 +69,15 @@ fn a_rollback_does_not_wait_for_a_node_that_was_down_all_the_time() {
 fn a_revoke_stays_owed_until_the_node_is_back() {
     let mut cluster = without_w1(1, Mode::Replicated(1), OnChange::Swap);
     let before = cluster.live_ids();
-    let owed = |cluster: &TestCluster| cluster.state.holdings().values().filter(|holding| holding.owed).count();
+    let erasure_pending = |cluster: &TestCluster| {
+        cluster.state.file_records().values().filter(|file_record| file_record.erasure_pending).count()
+    };
     cluster.apply(Command::RevokeSecret { secret: SecretId::new("db"), version: None, expected: None });
     cluster.settle_in_time();
-    assert_eq!(owed(&cluster), 1);
+    assert_eq!(erasure_pending(&cluster), 1);
     bring_back(&mut cluster, "w1");
     cluster.settle_in_time();
-    assert_eq!((owed(&cluster), cluster.live_ids()), (0, before));
+    assert_eq!((erasure_pending(&cluster), cluster.live_ids()), (0, before));
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Tests of updates: they change every slot by the service's settings, and pause or roll back when their tasks fail.
 
 use wardroom_state::model::constraint::Constraint;
-use wardroom_state::model::holding::HoldingState;
+use wardroom_state::model::file_record::FileRecordState;
 use wardroom_state::model::ids::{ServiceId, TaskId};
 use wardroom_state::model::service::{
     Executor, FailureAction, Grant, Mode, OnChange, Port, Protocol, RestartCondition, RollOrder, ServiceSpec,
@@ -306,7 +306,7 @@ fn a_file_that_cannot_be_written_stops_the_update() {
     replace_secret(&mut cluster, &OnChange::Swap);
     cluster.rounds();
     let task = cluster.live()[0].id.clone();
-    cluster.receipt_at(&task, "new", "db", 1, HoldingState::Failed);
+    cluster.receipt_at(&task, "new", "db", 1, FileRecordState::Failed);
     cluster.rounds();
     assert_eq!(status(&cluster).0, UpdateState::Paused);
 }

@@ -66,7 +66,8 @@ impl Connection {
         config: &Config,
         stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     ) -> Result<Self, SourceError> {
-        let (client, connection) = config.connect_raw(stream, NoTls).await.map_err(|error| login_error(&error))?;
+        let (client, connection) =
+            config.connect_raw(stream, NoTls).await.map_err(|error| credentials_error(&error))?;
         let mut task = JoinSet::new();
         task.spawn(connection);
         Ok(Self { client, _task: task })
@@ -108,7 +109,7 @@ pub(super) fn literal(text: &str) -> String {
     if text.contains('\\') { format!("E'{}'", quoted.replace('\\', "\\\\")) } else { format!("'{quoted}'") }
 }
 
-fn login_error(error: &tokio_postgres::Error) -> SourceError {
+fn credentials_error(error: &tokio_postgres::Error) -> SourceError {
     // A role that is missing or disabled has the same code as a client that `pg_hba.conf` does not admit.
     let is_refused = error.as_db_error().is_some_and(|error| {
         *error.code() == SqlState::INVALID_PASSWORD

@@ -209,8 +209,8 @@ mod tests {
         let destination = Destination {
             kind: ReceiverKind::Hook,
             target: "page".into(),
-            sealed_address: Vec::new(),
-            sealed_key: None,
+            encrypted_address: Vec::new(),
+            encrypted_key: None,
             ca_pem: String::new(),
             heartbeat_ms: 0,
         };

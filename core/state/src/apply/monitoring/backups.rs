@@ -13,7 +13,12 @@ const MANUAL_KEPT: usize = 50;
 const SCHEDULED_KEPT: usize = 500;
 
 pub(super) fn schedule(transaction: &mut Transaction<'_>, new: Option<&BackupSchedule>) {
-    let new = new.map(|new| BackupSchedule { since_ms: transaction.now_ms, index: transaction.index, failure: None, ..new.clone() });
+    let new = new.map(|new| BackupSchedule {
+        since_ms: transaction.now_ms,
+        index: transaction.index,
+        failure: None,
+        ..new.clone()
+    });
     let detail = new.as_ref().map_or_else(
         || "off".to_owned(),
         |BackupSchedule { every_ms, recipients, folder, keep, .. }| {
@@ -28,7 +33,12 @@ pub(super) fn schedule(transaction: &mut Transaction<'_>, new: Option<&BackupSch
 }
 
 pub(super) fn record(transaction: &mut Transaction<'_>, backup: &Backup) {
-    let backup = Backup { at_ms: transaction.now_ms, by: transaction.actor.name.clone(), verified_at_ms: None, ..backup.clone() };
+    let backup = Backup {
+        at_ms: transaction.now_ms,
+        by: transaction.actor.name.clone(),
+        verified_at_ms: None,
+        ..backup.clone()
+    };
     let is_scheduled = backup.is_scheduled;
     let BackupFile { path, hostname } = backup.file.clone();
     transaction.edit_monitoring(|Monitoring { backups, backup_schedule, .. }| {
@@ -43,7 +53,11 @@ pub(super) fn record(transaction: &mut Transaction<'_>, backup: &Backup) {
     });
     // A person's backup has its record since it was read.
     if is_scheduled {
-        transaction.audit_event(&Event::BackupWritten { cluster: &transaction.cluster_name(), path: &path, hostname: &hostname });
+        transaction.audit_event(&Event::BackupWritten {
+            cluster: &transaction.cluster_name(),
+            path: &path,
+            hostname: &hostname,
+        });
     }
 }
 

@@ -16,7 +16,11 @@ use crate::refusal::{Noun, Refusal};
 use crate::validate;
 
 /// `runner` is what an operator with the role runner may do.
-pub(super) fn add(transaction: &mut Transaction<'_>, operator: &Operator, runner: Option<&Runner>) -> Result<(), Refusal> {
+pub(super) fn add(
+    transaction: &mut Transaction<'_>,
+    operator: &Operator,
+    runner: Option<&Runner>,
+) -> Result<(), Refusal> {
     validate::operator_name(&operator.name)?;
     runner.map_or(Ok(()), |runner| validate::secret_patterns(&runner.secrets))?;
     let noun = Noun::Operator;
@@ -36,7 +40,8 @@ pub(super) fn add(transaction: &mut Transaction<'_>, operator: &Operator, runner
     if let Some(ended) = ended {
         remove(transaction, &ended, "whose token had ended")?;
     }
-    let new = Operator { created_at_ms: transaction.now_ms, created_by: transaction.actor.name.clone(), ..operator.clone() };
+    let new =
+        Operator { created_at_ms: transaction.now_ms, created_by: transaction.actor.name.clone(), ..operator.clone() };
     transaction.insert(operator.id.clone(), new);
     learn_root(transaction, &operator.certificate);
     let mut note = String::new();

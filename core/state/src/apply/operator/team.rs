@@ -74,7 +74,12 @@ fn update(transaction: &mut Transaction<'_>, name: &str, add: &[String], remove:
     Ok(())
 }
 
-fn set_patterns(transaction: &mut Transaction<'_>, name: &str, mut all: Vec<String>, add: &[String]) -> Result<(), Refusal> {
+fn set_patterns(
+    transaction: &mut Transaction<'_>,
+    name: &str,
+    mut all: Vec<String>,
+    add: &[String],
+) -> Result<(), Refusal> {
     if !add.is_empty() {
         validate::team_patterns(add)?;
     }
@@ -128,14 +133,20 @@ fn set_team(transaction: &mut Transaction<'_>, id: &OperatorId, team: Option<&st
     });
     transaction.put(ObjectKey::Operator(id.clone()));
     transaction.put_services();
-    transaction.audit("operator.update", operator.name, team.map_or("no team".to_owned(), |team| format!("team {team}")));
+    transaction.audit(
+        "operator.update",
+        operator.name,
+        team.map_or("no team".to_owned(), |team| format!("team {team}")),
+    );
     Ok(())
 }
 
 fn set_unix_user(transaction: &mut Transaction<'_>, id: &OperatorId, user: &str) -> Result<(), Refusal> {
     validate::unix_user(user)?;
     let name = transaction.state.known(id)?.name.clone();
-    if let Some(other) = transaction.state.teams().unix_users.get(user).and_then(|id| transaction.state.operators().get(id)) {
+    if let Some(other) =
+        transaction.state.teams().unix_users.get(user).and_then(|id| transaction.state.operators().get(id))
+    {
         return Err(Refusal::UnixUserTaken { user: user.to_owned(), operator: other.name.clone() });
     }
     transaction.edit_teams(|teams| _ = teams.unix_users.insert(user.to_owned(), id.clone()));

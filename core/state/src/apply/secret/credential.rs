@@ -15,7 +15,7 @@ use crate::model::credential::{
     Credential, CredentialKey, Identity, KeptValue, Kind, Stage, StepFailure, Use, is_same_role,
 };
 use crate::model::ids::{SecretId, VersionId};
-use crate::model::keys::OrderReason;
+use crate::model::keys::DekOrderReason;
 use crate::model::secret::{Schedule, Version};
 use crate::refusal::Refusal;
 use crate::store::indexes::{CREDENTIALS, REMOVED_WITH_CREDENTIALS};
@@ -39,7 +39,12 @@ pub(in crate::apply) fn apply(transaction: &mut Transaction<'_>, change: &Creden
     Ok(())
 }
 
-fn track(transaction: &mut Transaction<'_>, id: &SecretId, version: &VersionId, identity: &Identity) -> Result<(), Refusal> {
+fn track(
+    transaction: &mut Transaction<'_>,
+    id: &SecretId,
+    version: &VersionId,
+    identity: &Identity,
+) -> Result<(), Refusal> {
     let secret = transaction.state.known(id)?;
     let version = secret.versions.values().find(|known| known.id == *version).ok_or(Refusal::OutOfSequence)?;
     let key = CredentialKey { secret: id.clone(), version: version.number, kind: identity.kind() };
@@ -53,7 +58,7 @@ fn track(transaction: &mut Transaction<'_>, id: &SecretId, version: &VersionId, 
         stage: Stage::InUse,
         since_ms: transaction.now_ms,
         uses: Vec::new(),
-        is_revoked: secret.current.is_none() && version.sealed.is_none(),
+        is_revoked: secret.current.is_none() && version.encrypted.is_none(),
         is_running: false,
         failure: None,
         kept: None,
@@ -104,11 +109,14 @@ fn begin(transaction: &mut Transaction<'_>, key: &CredentialKey) -> Result<(), R
             && identity.overlaps(&credential.identity)
             && transaction.state.use_of(&key.secret, other.version).is_some()
     };
-    if transaction.state.outside_held_since_ms().is_some() || !keys_where(transaction, &key.secret, is_needed).is_empty() {
+    if transaction.state.outside_held_since_ms().is_some()
+        || !keys_where(transaction, &key.secret, is_needed).is_empty()
+    {
         return Err(Refusal::OutOfSequence);
     }
     let now_ms = transaction.now_ms;
-    for covered in keys_where(transaction, &key.secret, |_, other| other.is_open() && identity.covers(&other.identity)) {
+    for covered in keys_where(transaction, &key.secret, |_, other| other.is_open() && identity.covers(&other.identity))
+    {
         edit(transaction, &covered, |credential| {
             credential.is_running = true;
             credential.uses.clear();
@@ -179,7 +187,8 @@ fn fail(transaction: &mut Transaction<'_>, key: &CredentialKey, error: &str, sta
     }
     let sql = before.identity.issued_accounts().into_iter().filter_map(|account| statements.get(account));
     let sql = sql.map(String::as_str).collect::<Vec<_>>().join(" ");
-    let (count, first_at_ms) = before.failure.map_or((0, transaction.now_ms), |failure| (failure.count, failure.first_at_ms));
+    let (count, first_at_ms) =
+        before.failure.map_or((0, transaction.now_ms), |failure| (failure.count, failure.first_at_ms));
     let failure = StepFailure {
         count: count.saturating_add(1),
         first_at_ms,
@@ -229,10 +238,11 @@ fn release_value(transaction: &mut Transaction<'_>, key: &CredentialKey) {
     version::finish_revoked(transaction, &key.secret, key.version);
     if kept.is_shredded {
         let name = credential.secret_name;
-        let reason = OrderReason::Shred { secret: key.secret.clone(), name: name.clone(), versions: vec![key.version] };
+        let reason =
+            DekOrderReason::Shred { secret: key.secret.clone(), name: name.clone(), versions: vec![key.version] };
         let order = manager_keys::give(transaction, reason);
-        let owed = manager_keys::owed(transaction.state, order);
-        transaction.audit("secret.shred", name, format!("v{}: DEK order {order}, {owed}", key.version));
+        let erasure_pending = manager_keys::pending(transaction.state, order);
+        transaction.audit("secret.shred", name, format!("v{}: DEK order {order}, {erasure_pending}", key.version));
     }
 }
 
@@ -308,7 +318,7 @@ pub(in crate::apply) fn revoke(transaction: &mut Transaction<'_>, id: &SecretId,
     for key in keys_where(transaction, id, |key, credential| credential.is_open() && is_revoked(key.version)) {
         let version = transaction.state.version(id, key.version).filter(|_| key.kind == Kind::Key);
         let kept = version.and_then(|version| {
-            Some(KeptValue { version: version.id.clone(), sealed: version.sealed.clone()?, is_shredded: false })
+            Some(KeptValue { version: version.id.clone(), encrypted: version.encrypted.clone()?, is_shredded: false })
         });
         edit(transaction, &key, |credential| {
             credential.is_revoked = true;
@@ -397,7 +407,12 @@ fn store(transaction: &mut Transaction<'_>, key: &CredentialKey, credential: Opt
         transaction.set_entry(CREDENTIALS, |state| &mut state.format8.credentials, key, credential);
         return transaction.put(ObjectKey::Secret(id.clone()));
     }
-    transaction.set_entry(CREDENTIALS, |state| &mut state.format8.credentials, key, credential.filter(Credential::is_open));
+    transaction.set_entry(
+        CREDENTIALS,
+        |state| &mut state.format8.credentials,
+        key,
+        credential.filter(Credential::is_open),
+    );
     let removed_ms = transaction.state.format8.removed_with_credentials.get(id).copied().unwrap_or(transaction.now_ms);
     let entry = transaction.state.credentials_of(id).next().map(|_| removed_ms);
     transaction.set_entry(REMOVED_WITH_CREDENTIALS, |state| &mut state.format8.removed_with_credentials, id, entry);

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use super::audit::{Outcome, changed_setting, counted, duration, shorten};
 use super::transaction::Transaction;
 use super::version::{discard, forget_values, prune};
-use super::{check_unchanged, holding};
+use super::{check_unchanged, file_record};
 use crate::command::{CreateSecret, NewVersion, UpdateRetention, UpdateSecret};
 use crate::model::credential::{Kind, is_same_role};
 use crate::model::ids::{SecretId, ServiceId, TaskId};
@@ -74,7 +74,7 @@ pub(super) fn version_of(transaction: &Transaction<'_>, new: &NewVersion, number
         state_since_ms: transaction.now_ms,
         created_at_ms: transaction.now_ms,
         created_by: transaction.actor.name.as_str().into(),
-        sealed: Some(new.sealed.clone()),
+        encrypted: Some(new.encrypted.clone()),
         receipt_digest: new.receipt_digest,
         fingerprint: new.fingerprint,
     }
@@ -95,21 +95,22 @@ pub(super) fn remove(transaction: &mut Transaction<'_>, id: &SecretId) -> Result
     let tasks: Vec<TaskId> = transaction.state.tasks_with(id).map(|task| task.id.clone()).collect();
     for task in tasks {
         transaction.edit(&task, |task| task.files.retain(|file| file.secret != *id));
-        holding::follow_files(transaction, &task);
+        file_record::follow_files(transaction, &task);
     }
     let rotations: Vec<_> = transaction.state.rotations_of(id).map(|rotation| rotation.id.clone()).collect();
     for rotation in rotations {
         transaction.remove_rotation(&rotation);
     }
-    let owing = keep_unconfirmed_holdings(transaction, id, &name);
+    let owing = keep_unconfirmed_file_records(transaction, id, &name);
     forget_values(transaction, id);
     transaction.set_entry(ROTATE_HOURS, |state| &mut state.format8.rotate_hours, id, None);
     credential::include_other_account(transaction, id);
     credential::revoke(transaction, id, |_| true);
     transaction.remove(id);
     credential::keep_open_ones(transaction, id);
-    let owed = if owing == 0 { String::new() } else { format!(", {} owed", counted(owing, "erasure receipt")) };
-    transaction.audit("secret.remove", name, format!("{}{owed}{lost}", counted(versions, "version")));
+    let erasure_pending =
+        if owing == 0 { String::new() } else { format!(", {} owed", counted(owing, "erasure receipt")) };
+    transaction.audit("secret.remove", name, format!("{}{erasure_pending}{lost}", counted(versions, "version")));
     Ok(())
 }
 
@@ -157,15 +158,15 @@ fn drop_previous_specs(transaction: &mut Transaction<'_>, id: &SecretId) -> Stri
 }
 
 /// Keeps the holdings of workers that have not confirmed the erasure, even after the secret itself is removed.
-fn keep_unconfirmed_holdings(transaction: &mut Transaction<'_>, id: &SecretId, name: &str) -> usize {
-    let keys: Vec<_> = transaction.state.holdings_of_secret(id).map(|(key, _)| key.clone()).collect();
+fn keep_unconfirmed_file_records(transaction: &mut Transaction<'_>, id: &SecretId, name: &str) -> usize {
+    let keys: Vec<_> = transaction.state.file_records_of_secret(id).map(|(key, _)| key.clone()).collect();
     let mut owing = 0;
     for key in keys {
-        if holding::cut(transaction, &key) {
+        if file_record::cut(transaction, &key) {
             owing += 1;
-            transaction.edit_holding(&key, |holding| holding.note_removed_secret(name));
+            transaction.edit_file_record(&key, |file_record| file_record.note_removed_secret(name));
         } else {
-            transaction.remove_holding(&key);
+            transaction.remove_file_record(&key);
         }
     }
     owing
@@ -237,7 +238,11 @@ fn has_same_accounts(secret: &Secret, schedule: Option<&Schedule>) -> bool {
     }
 }
 
-pub(super) fn set_rotate_hours(transaction: &mut Transaction<'_>, id: &SecretId, hours: Option<&str>) -> Result<(), Refusal> {
+pub(super) fn set_rotate_hours(
+    transaction: &mut Transaction<'_>,
+    id: &SecretId,
+    hours: Option<&str>,
+) -> Result<(), Refusal> {
     transaction.state.known(id)?;
     if transaction.state.rotate_hours(id) != hours {
         transaction.set_entry(ROTATE_HOURS, |state| &mut state.format8.rotate_hours, id, hours.map(str::to_owned));
@@ -305,7 +310,12 @@ pub(super) fn note_failure(transaction: &mut Transaction<'_>, id: &SecretId, rea
 }
 
 /// Destroys these versions, all of them or none.
-pub(super) fn destroy(transaction: &mut Transaction<'_>, id: &SecretId, versions: &[u32], why: &str) -> Result<(), Refusal> {
+pub(super) fn destroy(
+    transaction: &mut Transaction<'_>,
+    id: &SecretId,
+    versions: &[u32],
+    why: &str,
+) -> Result<(), Refusal> {
     let secret = transaction.state.known(id)?;
     for number in versions {
         check_spare(transaction.state, secret, *number)?;
@@ -313,7 +323,7 @@ pub(super) fn destroy(transaction: &mut Transaction<'_>, id: &SecretId, versions
     let why = shorten(why, 200);
     for number in versions {
         // A version may be listed twice.
-        if transaction.state.version(id, *number).is_some_and(|version| version.sealed.is_some()) {
+        if transaction.state.version(id, *number).is_some_and(|version| version.encrypted.is_some()) {
             discard(transaction, id, *number, &why);
         }
     }
@@ -326,7 +336,7 @@ fn check_spare(state: &State, secret: &Secret, number: u32) -> Result<(), Refusa
     let Some(found) = secret.versions.get(&number) else {
         return Err(Refusal::VersionNotFound { secret: name, version });
     };
-    if found.sealed.is_none() {
+    if found.encrypted.is_none() {
         return Err(Refusal::VersionGone { secret: name, version });
     }
     let need = state.reason_to_keep(&secret.id, number);

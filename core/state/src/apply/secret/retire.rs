@@ -15,11 +15,11 @@ use crate::apply::version::{discard, prune};
 use crate::command::RetireChange;
 use crate::event::ObjectKey;
 use crate::model::credential::{Credential, Kind};
-use crate::model::holding::{HoldingKey, Reading};
+use crate::model::file_record::{FileRecordKey, Reading};
 use crate::model::ids::SecretId;
-use crate::model::open_copy::OpenCopy;
 use crate::model::rotation::RotationPhase;
 use crate::model::secret::{RetireAttempt, RetireHook, Secret, Version};
+use crate::model::unconfirmed_copy::UnconfirmedCopy;
 use crate::refusal::Refusal;
 use crate::store::State;
 use crate::store::indexes::RETIRE_HOOKS;
@@ -37,8 +37,9 @@ impl State {
         if let Some(current) = secret.current.and_then(|number| secret.versions.get(&number)) {
             by_value.remove(&current.fingerprint);
         }
-        let is_owed = |number: &u32| self.credential_of(id, *number, Kind::Key).is_none_or(Credential::is_open);
-        by_value.into_values().filter(is_owed).collect()
+        let is_erasure_pending =
+            |number: &u32| self.credential_of(id, *number, Kind::Key).is_none_or(Credential::is_open);
+        by_value.into_values().filter(is_erasure_pending).collect()
     }
 
     /// Whether the version has to stay until its account is disabled or its hook has run. Its holdings say which
@@ -66,23 +67,23 @@ impl State {
         let last = self.rotations_of(id).max_by_key(|rotation| rotation.to);
         let is_settled = last.is_some_and(|it| matches!(it.phase, RotationPhase::Done | RotationPhase::RolledBack));
         let is_unused = |version: &Version| {
-            let mut holdings = self.holdings_of_version(id, version.number);
-            self.use_of(id, version.number).is_none() && !holdings.any(|(key, _)| self.may_be_in_program(key))
+            let mut file_records = self.file_records_of_version(id, version.number);
+            self.use_of(id, version.number).is_none() && !file_records.any(|(key, _)| self.may_be_in_program(key))
         };
         is_settled && secret.current.is_some() && with_value_of(secret, number).all(is_unused)
     }
 
     /// Whether a running program has read this version last, or may have, even though its file is gone.
-    fn may_be_in_program(&self, key: &HoldingKey) -> bool {
-        if let Some(copy) = self.open_copy(key).and_then(OpenCopy::swarm) {
+    fn may_be_in_program(&self, key: &FileRecordKey) -> bool {
+        if let Some(copy) = self.unconfirmed_copy(key).and_then(UnconfirmedCopy::swarm) {
             return copy.running_service().is_some();
         }
         if self.tasks().get(&key.task).is_none_or(|task| task.status.state.is_final() || self.syncs_swarm(task)) {
             return false;
         }
-        let versions = self.holdings_of_task(&key.task).filter(|(other, _)| other.target == key.target);
-        let reads = versions.filter_map(|(other, holding)| match self.reading(other)? {
-            Reading::Read(at_ms) => Some((at_ms, holding.is_live(), other)),
+        let versions = self.file_records_of_task(&key.task).filter(|(other, _)| other.target == key.target);
+        let reads = versions.filter_map(|(other, file_record)| match self.reading(other)? {
+            Reading::Read(at_ms) => Some((at_ms, file_record.is_live(), other)),
             Reading::Watched => None,
         });
         reads.max().map_or_else(|| self.reading(key).is_none(), |(.., last)| last == key)
@@ -112,7 +113,11 @@ fn with_value_of(secret: &Secret, number: u32) -> impl Iterator<Item = &Version>
     secret.versions.values().filter(move |version| Some(version.fingerprint) == fingerprint)
 }
 
-pub(in crate::apply) fn apply(transaction: &mut Transaction<'_>, id: &SecretId, change: &RetireChange) -> Result<(), Refusal> {
+pub(in crate::apply) fn apply(
+    transaction: &mut Transaction<'_>,
+    id: &SecretId,
+    change: &RetireChange,
+) -> Result<(), Refusal> {
     transaction.state.known(id)?;
     match change {
         RetireChange::SetHook(Some(name)) => set_hook(transaction, id, name),
@@ -227,13 +232,21 @@ pub(super) fn remove_with_secret(transaction: &mut Transaction<'_>, id: &SecretI
 }
 
 /// Records that the hook will not get these versions, if they are current or wait for it.
-pub(in crate::apply) fn note_lost(transaction: &mut Transaction<'_>, id: &SecretId, is_lost: impl Fn(u32) -> bool, how: &str) {
-    let Some(secret) = transaction.state.secrets().get(id).filter(|_| transaction.state.retire_hooks().contains_key(id)) else {
+pub(in crate::apply) fn note_lost(
+    transaction: &mut Transaction<'_>,
+    id: &SecretId,
+    is_lost: impl Fn(u32) -> bool,
+    how: &str,
+) {
+    let Some(secret) =
+        transaction.state.secrets().get(id).filter(|_| transaction.state.retire_hooks().contains_key(id))
+    else {
         return;
     };
-    let owed = transaction.state.unretired(id).into_iter().chain(secret.current);
+    let erasure_pending = transaction.state.unretired(id).into_iter().chain(secret.current);
     // A credential has a record that says what has become of it.
-    let lost = owed.filter(|number| is_lost(*number) && transaction.state.credential_of(id, *number, Kind::Key).is_none());
+    let lost = erasure_pending
+        .filter(|number| is_lost(*number) && transaction.state.credential_of(id, *number, Kind::Key).is_none());
     for number in lost.collect::<Vec<u32>>() {
         let detail = format!("v{number}: {how} before it was retired, and may still be valid at its provider");
         transaction.audit_outcome(FAILED, transaction.state.secret_name(id).to_owned(), Outcome::Failed, detail);

@@ -12,7 +12,7 @@ fn autolock_needs_a_new_key_and_changes_no_disk_until_it_is_confirmed() {
     let keys = script.state.keys();
     let record = keys.unlock_key.as_ref().unwrap();
     assert_eq!((record.epoch, record.check, record.since_ms), (2, [2; 4], 1_003));
-    assert_eq!((record.by.as_str(), &record.sealed[..]), ("admin:root", &[2; 40][..]));
+    assert_eq!((record.by.as_str(), &record.encrypted[..]), ("admin:root", &[2; 40][..]));
     // The first key is on the disks in clear, so it is not kept.
     assert!(keys.earlier.is_empty());
     assert!(script.state.cluster().unwrap().autolock);
@@ -21,12 +21,12 @@ fn autolock_needs_a_new_key_and_changes_no_disk_until_it_is_confirmed() {
     assert_eq!(script.state.keys().last_order, 0, "no disk changes, because the key was not confirmed");
     expect(&script.play(keep(2)), "Precondition: cannot rotate because autolock is not turned on");
     expect(&script.play(lock(3)), "cluster\ncluster.autolock demo [ok] off -> on: unlock key epoch 3");
-    assert!(script.state.keys().sealed_unlock_key(2).is_none(), "the key was not confirmed");
+    assert!(script.state.keys().encrypted_unlock_key(2).is_none(), "the key was not confirmed");
     script.play(keep(3));
     script.play(no_lock());
     // A manager that was down in the meantime still needs the earlier key.
     script.play(lock(4));
-    assert_eq!(script.state.keys().sealed_unlock_key(3).unwrap()[..], [3; 40]);
+    assert_eq!(script.state.keys().encrypted_unlock_key(3).unwrap()[..], [3; 40]);
 }
 
 #[test]
@@ -40,7 +40,7 @@ fn invalid_key_rotations_are_refused_as_in_docker() {
     expect(&script.play(bare), missing);
     let empty = Command::SetLock {
         autolock: true,
-        unlock_key: Some(NewUnlockKey { sealed: Vec::new().into(), ..unlock_key(2) }),
+        unlock_key: Some(NewUnlockKey { encrypted: Vec::new().into(), ..unlock_key(2) }),
         expected: None,
     };
     expect(&script.play(empty), missing);
@@ -90,8 +90,8 @@ fn a_key_takes_effect_once_it_is_confirmed() {
 fn disks_open_with_the_newest_confirmed_key() {
     let mut script = Script::new();
     let disks = |script: &Script| {
-        let (epoch, sealed) = script.state.keys().kept_unlock_key();
-        (epoch, sealed.is_some(), script.state.disks_need_unlock_key())
+        let (epoch, encrypted) = script.state.keys().kept_unlock_key();
+        (epoch, encrypted.is_some(), script.state.disks_need_unlock_key())
     };
     assert_eq!(disks(&script), (1, false, false));
     script.play(lock(2));
@@ -117,7 +117,7 @@ fn a_key_that_replaces_an_unconfirmed_one_takes_over_its_reason() {
     script.play(lock(2));
     script.play(lock(3));
     script.play(keep(3));
-    assert_eq!(script.state.keys().orders[0].reason, crate::model::keys::OrderReason::Autolock);
+    assert_eq!(script.state.keys().orders[0].reason, crate::model::keys::DekOrderReason::Autolock);
 }
 
 /// Harbour and two more managers.
@@ -150,8 +150,8 @@ fn an_earlier_key_is_kept_while_a_manager_may_need_it() {
     script.play(record("m3", 4, 0));
     assert_eq!(kept(&script), [0u32; 0]);
     assert!(script.state.on_earlier_unlock_key().is_empty());
-    assert!(script.state.keys().sealed_unlock_key(4).is_some());
-    assert!(script.state.keys().sealed_unlock_key(3).is_none());
+    assert!(script.state.keys().encrypted_unlock_key(4).is_some());
+    assert!(script.state.keys().encrypted_unlock_key(3).is_none());
 }
 
 #[test]

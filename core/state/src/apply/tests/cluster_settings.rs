@@ -5,8 +5,8 @@ use crate::model::cluster::JoinToken;
 use crate::model::node::Role;
 use crate::testing::{Script, expect, token};
 
-fn update(certificate_life_ms: Option<u64>, heartbeat_ms: Option<u64>, snapshot_every: Option<u64>) -> Command {
-    Command::UpdateCluster(UpdateCluster { certificate_life_ms, heartbeat_ms, task_history: None, snapshot_every })
+fn update(certificate_lifetime_ms: Option<u64>, heartbeat_ms: Option<u64>, snapshot_every: Option<u64>) -> Command {
+    Command::UpdateCluster(UpdateCluster { certificate_lifetime_ms, heartbeat_ms, task_history: None, snapshot_every })
 }
 
 #[test]
@@ -18,7 +18,7 @@ fn a_setting_changes_without_the_others() {
     );
     expect(&script.play(update(Some(3_600_000), Some(5_000), None)), "");
     let all = Command::UpdateCluster(UpdateCluster {
-        certificate_life_ms: None,
+        certificate_lifetime_ms: None,
         heartbeat_ms: Some(1_500),
         task_history: Some(2),
         snapshot_every: Some(100),
@@ -29,7 +29,7 @@ fn a_setting_changes_without_the_others() {
          cluster.update demo [ok] heartbeat 5s -> 1500ms, task history 5 -> 2, snapshot every 10000 -> 100",
     );
     let cluster = script.state.cluster().unwrap();
-    assert_eq!((cluster.certificate_life_ms, cluster.task_history), (3_600_000, 2));
+    assert_eq!((cluster.certificate_lifetime_ms, cluster.task_history), (3_600_000, 2));
     assert_eq!(cluster.version_index, script.state.index());
 }
 

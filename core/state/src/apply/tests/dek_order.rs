@@ -1,7 +1,7 @@
 //! Tests that DEK orders are numbered, and refused when too many are unfinished.
 
 use crate::command::Command;
-use crate::model::keys::{OrderReason, UNFINISHED_ORDERS_MAX};
+use crate::model::keys::{DekOrderReason, UNFINISHED_ORDERS_MAX};
 use crate::testing::{Script, expect, lock, record};
 
 #[test]
@@ -10,7 +10,7 @@ fn an_order_records_its_reason_and_the_managers_that_must_fulfil_it() {
     let before = script.state.cluster().unwrap().version_index;
     expect(&script.play(Command::OrderDek), "cluster\ndek.rotate order 1 [ok] on demand, 1 manager owes it");
     let order = script.state.keys().order(1).unwrap();
-    assert_eq!((order.reason.clone(), order.index, order.at_ms), (OrderReason::Demand, 2, 1_002));
+    assert_eq!((order.reason.clone(), order.index, order.at_ms), (DekOrderReason::Demand, 2, 1_002));
     assert_eq!((order.by.as_str(), order.is_finished()), ("admin:root", false));
     // The cluster's settings are unchanged, so plans made with them stay valid.
     assert_eq!(script.state.cluster().unwrap().version_index, before);

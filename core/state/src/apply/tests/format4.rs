@@ -1,7 +1,7 @@
 //! Tests the changes that only format 4 has: reads, the format itself, and groups of commands.
 
 use crate::command::{Command, ReadReceipt};
-use crate::model::holding::{HoldingState, Reading};
+use crate::model::file_record::{FileRecordState, Reading};
 use crate::model::ids::{NodeId, TaskId};
 use crate::model::node::Availability;
 use crate::testing::{Script, expect, receipt, receipts, rotate, secret};
@@ -25,21 +25,21 @@ fn reads(node: &str, version: u32, reading: Option<Reading>) -> Command {
 #[test]
 fn a_read_is_recorded_once_and_only_from_the_tasks_worker() {
     let mut script = Script::with_web(&["db"]);
-    script.play(receipts("n1", vec![receipt("t1", "db", 1, HoldingState::Present)]));
-    let holding = "holding s-db v1 t1: Present, proven";
-    expect(&script.play(reads("n1", 1, Some(Reading::Watched))), holding);
+    script.play(receipts("n1", vec![receipt("t1", "db", 1, FileRecordState::Present)]));
+    let file_record = "holding s-db v1 t1: Present, proven";
+    expect(&script.play(reads("n1", 1, Some(Reading::Watched))), file_record);
     expect(&script.play(reads("n1", 1, Some(Reading::Watched))), "");
     expect(&script.play(reads("n2", 1, Some(Reading::Read(9)))), "");
     expect(&script.play(reads("n1", 2, Some(Reading::Read(9)))), "");
     expect(
         &script.play(reads("n1", 1, Some(Reading::Read(7)))),
-        &format!("{holding}\nsecret.read db v1 -> ember web.1 [ok] target db"),
+        &format!("{file_record}\nsecret.read db v1 -> ember web.1 [ok] target db"),
     );
     // The first read counts, even if the worker watches the file again.
     for later in [Some(Reading::Read(9)), Some(Reading::Watched), None] {
         expect(&script.play(reads("n1", 1, later)), "");
     }
-    let key = script.state.holdings().keys().next().unwrap().clone();
+    let key = script.state.file_records().keys().next().unwrap().clone();
     assert_eq!(script.state.reading(&key), Some(Reading::Read(7)));
 }
 
@@ -47,7 +47,7 @@ fn a_read_is_recorded_once_and_only_from_the_tasks_worker() {
 fn a_worker_can_report_that_reads_are_unknown() {
     let mut script = Script::with_web(&["db"]);
     script.play(reads("n1", 1, Some(Reading::Watched)));
-    let key = script.state.holdings().keys().next().unwrap().clone();
+    let key = script.state.file_records().keys().next().unwrap().clone();
     expect(&script.play(reads("n1", 1, None)), "holding s-db v1 t1: Pending");
     assert_eq!(script.state.reading(&key), None);
 }
@@ -68,7 +68,7 @@ fn a_raise_to_format_5_keeps_what_format_4_recorded() {
     script.play(reads("n1", 1, Some(Reading::Watched)));
     script.play(Command::RaiseFormat { format: 5 });
     assert_eq!((script.state.format(), script.state.encode()[0]), (5, 5));
-    let key = script.state.holdings().keys().next().unwrap();
+    let key = script.state.file_records().keys().next().unwrap();
     assert_eq!(script.state.reading(key), Some(Reading::Watched));
 }
 
@@ -90,7 +90,7 @@ fn a_read_of_a_restored_version_is_recorded_again() {
     script.play(rotate("db", 2));
     script.refresh("t1");
     script.play(reads("n1", 2, Some(Reading::Read(8))));
-    let key = script.state.holdings().keys().next().unwrap().clone();
+    let key = script.state.file_records().keys().next().unwrap().clone();
     for (reported, known) in [(8, 8), (9, 8)] {
         script.play(reads("n1", 1, Some(Reading::Read(reported))));
         assert_eq!(script.state.reading(&key), Some(Reading::Read(known)));

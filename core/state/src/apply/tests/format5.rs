@@ -2,8 +2,8 @@
 
 use crate::command::{Actor, Command, CreateSecret, Proposal, TaskChange};
 use crate::model::audit::AUDIT_KEPT;
-use crate::model::holding::Holding;
-use crate::model::holding::HoldingState::{Erased, Failed, Present};
+use crate::model::file_record::FileRecord;
+use crate::model::file_record::FileRecordState::{Erased, Failed, Present};
 use crate::model::ids::{OperatorId, TaskId};
 use crate::model::node::{Certificate, Node, Role};
 use crate::model::operator::{Operator, OperatorRole};
@@ -98,7 +98,7 @@ fn operators_keep_their_access_to_managers_only_in_a_cluster_that_has_them_alrea
     }
 }
 
-fn login(from: &str) -> Schedule {
+fn credentials(from: &str) -> Schedule {
     Schedule::Follow { from: from.into(), every_ms: 0 }
 }
 
@@ -122,8 +122,8 @@ fn a_restored_cluster_changes_nothing_outside_until_the_old_one_is_gone() {
     let since_ms = Some(script.state.at_ms());
     assert_eq!(script.state.outside_held_since_ms(), since_ms);
     let held = |schedule: Schedule| script.state.held_since_ms(&schedule);
-    assert_eq!((held(login("pg:app")), held(Schedule::Hook("rotate".into()))), (since_ms, since_ms));
-    assert_eq!(held(login("CA:web.example.org")), None, "a certificate changes nothing outside");
+    assert_eq!((held(credentials("pg:app")), held(Schedule::Hook("rotate".into()))), (since_ms, since_ms));
+    assert_eq!(held(credentials("CA:web.example.org")), None, "a certificate changes nothing outside");
     assert_eq!(held(Schedule::Follow { from: "vault:kv/app".into(), every_ms: 1_000 }), None);
     expect(&script.play(Command::ConfirmOldClusterGone), "cluster\ncluster.update demo [ok] the old cluster is gone");
     assert_eq!(script.state.outside_held_since_ms(), None);
@@ -196,7 +196,7 @@ fn a_file_that_could_not_be_erased_outlives_its_task() {
     script.play(change(TaskChange::Files { task: TaskId::new("t1"), files: Vec::new() }));
     script.play(receipts("n1", vec![receipt("t1", "db", 1, Failed)]));
     script.play(status("n1", "t1", Shutdown));
-    let is_live = |script: &Script| script.state.holdings().values().any(Holding::is_live);
+    let is_live = |script: &Script| script.state.file_records().values().any(FileRecord::is_live);
     assert!(is_live(&script), "the worker still has the file");
     script.play(receipts("n1", vec![receipt("t1", "db", 1, Erased)]));
     assert!(!is_live(&script));

@@ -1,12 +1,12 @@
 //! Tests what format 6 added: open copies, the limit of destroyed versions, and two things that Docker accepts.
 
 use crate::command::{Command, TaskChange};
-use crate::model::holding::HoldingKey;
-use crate::model::holding::HoldingState::{Erased, Present};
+use crate::model::file_record::FileRecordKey;
+use crate::model::file_record::FileRecordState::{Erased, Present};
 use crate::model::ids::TaskId;
-use crate::model::open_copy::{Closure, RENDERED_FILES_LABEL};
 use crate::model::service::{Executor, Mount, MountKind, RunSpec, ServiceSpec};
 use crate::model::task::TaskState;
+use crate::model::unconfirmed_copy::{Closure, RENDERED_FILES_LABEL};
 use crate::testing::{self, Script, change, create, expect, receipt, receipts, remove_node, revoke, rotate, spec};
 
 fn upgraded(mut script: Script) -> Script {
@@ -15,12 +15,12 @@ fn upgraded(mut script: Script) -> Script {
 }
 
 fn places(script: &Script) -> Vec<String> {
-    let copies = script.state.open_copies();
+    let copies = script.state.unconfirmed_copies();
     copies.map(|(key, copy)| format!("{} v{}: {}", copy.secret_name, key.version, copy.place())).collect()
 }
 
 fn close_all(script: &mut Script, closure: Closure) -> String {
-    let copies: Vec<HoldingKey> = script.state.open_copies().map(|(key, _)| key.clone()).collect();
+    let copies: Vec<FileRecordKey> = script.state.unconfirmed_copies().map(|(key, _)| key.clone()).collect();
     script.play(Command::CloseCopies { copies, closure })
 }
 
@@ -53,7 +53,7 @@ fn the_copy_on_a_removed_node_outlives_its_task_and_its_secret_until_it_is_writt
         "-holding s-db v1 t1
          secret.write-off db v1 [ok] web.1 on the removed node ember: the disk is shredded",
     );
-    assert!(script.state.holdings().is_empty());
+    assert!(script.state.file_records().is_empty());
 }
 
 #[test]
@@ -72,9 +72,9 @@ fn a_file_that_is_reported_after_its_secret_was_removed_needs_an_erasure_receipt
     script.play(remove_db());
     expect(&script.play(receipts("n1", vec![receipt("t1", "db", 1, Present)])), "holding s-db v1 t1: Present, owed");
     script.play(testing::status("n1", "t1", TaskState::Shutdown));
-    assert_eq!(script.state.holdings().len(), 1);
+    assert_eq!(script.state.file_records().len(), 1);
     script.play(receipts("n1", vec![receipt("t1", "db", 1, Erased)]));
-    assert!(script.state.holdings().is_empty());
+    assert!(script.state.file_records().is_empty());
 }
 
 #[test]

@@ -1,11 +1,11 @@
 //! Tests what format 7 added: the holdings of values that templates insert, and suspect machines.
 
 use crate::command::{Command, Receipt};
-use crate::model::holding::HoldingState::{self, Erased, Failed, Present};
+use crate::model::file_record::FileRecordState::{self, Erased, Failed, Present};
 use crate::model::ids::NodeId;
 use crate::model::node::{Certificate, LEFT, NodeState, Role};
-use crate::model::open_copy::{SecretValues, SuspectMachine};
 use crate::model::secret::VersionState;
+use crate::model::unconfirmed_copy::{SecretValues, SuspectMachine};
 use crate::testing::{
     self, Script, admit, create, desire_role, expect, inventory, joiner, receipt, receipts, remove_node, revoke,
     rotate, set_role,
@@ -17,7 +17,7 @@ fn upgraded(mut script: Script) -> Script {
 }
 
 /// The receipt for a version of `db` inside the file `url`.
-fn inserted(version: u8, state: HoldingState) -> Receipt {
+fn inserted(version: u8, state: FileRecordState) -> Receipt {
     Receipt { target: "url/../db".into(), ..receipt("t1", "db", version, state) }
 }
 
@@ -45,20 +45,21 @@ fn a_revoke_waits_for_the_copy_in_a_template() {
 
 #[test]
 fn the_copy_in_a_template_has_to_be_erased_when_the_value_or_the_template_goes() {
-    let is_owed =
-        |script: &Script| script.state.holdings().iter().any(|(key, it)| key.insertion().is_some() && it.owed);
+    let is_erasure_pending = |script: &Script| {
+        script.state.file_records().iter().any(|(key, it)| key.insertion().is_some() && it.erasure_pending)
+    };
     let mut script = with_template();
-    assert!(!is_owed(&script));
+    assert!(!is_erasure_pending(&script));
     script.play(revoke("url", None));
-    assert!(is_owed(&script));
+    assert!(is_erasure_pending(&script));
 
     let mut script = with_template();
     script.play(rotate("db", 2));
     script.refresh("t1");
-    assert!(is_owed(&script));
+    assert!(is_erasure_pending(&script));
     script.play(testing::advance("db", 2, crate::model::rotation::RotationPhase::RollingBack));
     script.refresh("t1");
-    assert!(!is_owed(&script), "the worker may never have seen the other version");
+    assert!(!is_erasure_pending(&script), "the worker may never have seen the other version");
 }
 
 #[test]

@@ -5,7 +5,7 @@ use sha2::{Digest, Sha256};
 use crate::command::{Actor, Command, CreateSecret, NewVersion, Proposal};
 use crate::model::audit::AuditRecords;
 use crate::model::ids::{SecretId, VersionId, id_from_entropy};
-use crate::model::secret::{SealedValue, Template};
+use crate::model::secret::{EncryptedValue, Template};
 use crate::store::State;
 use crate::testing::Script;
 use crate::{decode_proposal, encode_proposal};
@@ -19,9 +19,9 @@ fn creation(number: u32) -> Proposal {
         let random = Sha256::new().chain_update([kind]).chain_update(number.to_le_bytes()).finalize();
         id_from_entropy(std::array::from_fn(|place| random[place]))
     };
-    let sealed = SealedValue::new(&[1; 72], &[2; 540], [3; 4]);
+    let encrypted = EncryptedValue::new(&[1; 72], &[2; 540], [3; 4]);
     let version =
-        NewVersion { id: VersionId::new(id(1)), size: 500, sealed, receipt_digest: [4; 32], fingerprint: [5; 32] };
+        NewVersion { id: VersionId::new(id(1)), size: 500, encrypted, receipt_digest: [4; 32], fingerprint: [5; 32] };
     let command = Command::CreateSecret(CreateSecret {
         id: SecretId::new(id(0)),
         name: format!("db-password-{number:05}"),

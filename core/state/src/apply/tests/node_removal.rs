@@ -1,7 +1,7 @@
 //! Tests the removal of nodes, and of all other managers when a new cluster is forced.
 
 use crate::command::{Command, TaskChange};
-use crate::model::holding::HoldingState::{self, Present};
+use crate::model::file_record::FileRecordState::{self, Present};
 use crate::model::ids::{NodeId, TaskId};
 use crate::model::node::{Node, NodeState, Role};
 use crate::model::secret::VersionState;
@@ -52,9 +52,9 @@ fn files_of_a_removed_node_are_marked_as_unconfirmed() {
     );
     let task = &script.state.tasks()[&TaskId::new("t1")];
     assert_eq!(task.status.message, "node ember was removed");
-    let holding = script.state.holdings().values().next().unwrap();
-    assert_eq!(holding.message, "node removed before it confirmed");
-    assert!(!holding.is_live() && holding.state == HoldingState::Unconfirmed);
+    let file_record = script.state.file_records().values().next().unwrap();
+    assert_eq!(file_record.message, "node removed before it confirmed");
+    assert!(!file_record.is_live() && file_record.state == FileRecordState::Unconfirmed);
     expect(&script.play(inventory("n1", Vec::new())), "NotFound: node n1 not found");
     let reap = TaskChange::Reap { task: TaskId::new("t1") };
     expect(&script.play(change(reap)), "-task t1\n-holding s-db v1 t1");
@@ -84,7 +84,7 @@ fn a_revoked_version_does_not_wait_for_removed_nodes() {
     script.play(remove_node("n1", true));
     assert_eq!(script.version("db", 1), VersionState::Revoked);
     expect(
-        &script.play(receipts("n2", vec![receipt("t2", "db", 1, HoldingState::Erased)])),
+        &script.play(receipts("n2", vec![receipt("t2", "db", 1, FileRecordState::Erased)])),
         "secret s-db
          holding s-db v1 t2: Erased
          secret.erase db v1 -> flint web.1 [ok] target db

@@ -1,7 +1,7 @@
 //! Tests which parts of a worker's report are accepted.
 
 use crate::command::{Command, Receipt, TaskChange};
-use crate::model::holding::HoldingState::{Erased, Failed, Pending, Present};
+use crate::model::file_record::FileRecordState::{Erased, Failed, Pending, Present};
 use crate::model::ids::TaskId;
 use crate::model::secret::VersionState;
 use crate::model::task::TaskState::{self, Complete, Orphaned, Rejected, Running, Shutdown, Starting};

@@ -1,7 +1,7 @@
 //! Tests that versions in use are not destroyed, and that every change is recorded.
 
 use crate::command::{Command, UpdateRetention, UpdateSecret};
-use crate::model::holding::HoldingState::{Erased, Present};
+use crate::model::file_record::FileRecordState::{Erased, Present};
 use crate::model::rotation::RotationPhase;
 use crate::model::secret::{Schedule, VersionState};
 use crate::model::service::{Grant, ServiceSpec};
@@ -51,7 +51,7 @@ fn unused_versions_are_destroyed_together() {
     );
     assert_eq!(script.version("db", 1), VersionState::Destroyed);
     assert_eq!(script.version("db", 2), VersionState::Superseded);
-    assert!(script.state.find_secret("db").unwrap().versions[&1].sealed.is_none());
+    assert!(script.state.find_secret("db").unwrap().versions[&1].encrypted.is_none());
 }
 
 #[test]

@@ -13,7 +13,7 @@ fn rotate(number: u8, expected: Option<u64>) -> Command {
         root_fingerprint: format!("f{number}"),
         root_key_id: format!("k{number}"),
         root_not_after_ms: 99,
-        sealed_root_key: vec![number],
+        encrypted_root_key: vec![number],
         cross_signed: format!("cross {number}"),
         worker_token: token(number * 10 + 1),
         manager_token: token(number * 10 + 2),
@@ -50,7 +50,7 @@ fn a_root_retires_once_no_certificate_needs_it() {
         since_ms: 1_004,
     };
     assert_eq!(cluster.retiring, [retiring]);
-    assert_eq!((cluster.root_certificate.as_str(), cluster.sealed_root_key.as_slice()), ("PEM 1", &[1][..]));
+    assert_eq!((cluster.root_certificate.as_str(), cluster.encrypted_root_key.as_slice()), ("PEM 1", &[1][..]));
     // The old tokens name the old root.
     expect(
         &script.play(admit(&joiner("n5", "ruby", 0), 1)),

@@ -1,7 +1,7 @@
 //! Tests how rotations start, advance, are replaced and roll back.
 
 use crate::command::{Command, RotateSecret};
-use crate::model::holding::HoldingState::{Erased, Present};
+use crate::model::file_record::FileRecordState::{Erased, Present};
 use crate::model::rotation::RotationPhase::{self, Done, Failed, RolledBack, Rolling, RollingBack, Verifying};
 use crate::model::secret::VersionState;
 use crate::refusal::RefusalKind;
@@ -18,7 +18,7 @@ fn a_new_version_becomes_current_and_the_secret_keeps_its_name() {
     assert_eq!(script.version("db", 2), VersionState::Current);
     assert_eq!(script.state.find_secret("DB_v2").map(|secret| secret.name.as_str()), Ok("db"));
     let progress = &script.state.running_rotation(&crate::testing::secret("db")).unwrap().progress;
-    assert_eq!((progress[0].tasks, progress[0].proven), (1, 0));
+    assert_eq!((progress[0].tasks, progress[0].verified), (1, 0));
 }
 
 #[test]
@@ -87,7 +87,7 @@ fn old_versions_are_destroyed_once_no_worker_has_them() {
 }
 
 #[test]
-fn a_rotation_is_done_only_when_every_task_has_proven_it() {
+fn a_rotation_is_done_only_when_every_task_has_verified_it() {
     let mut script = Script::with_web(&["db"]);
     script.play(receipts("n1", vec![receipt("t1", "db", 1, Present)]));
     script.play(rotate("db", 2));

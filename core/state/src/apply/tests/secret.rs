@@ -1,7 +1,7 @@
 //! Tests how secrets are created and removed.
 
 use crate::command::{Command, CreateSecret, NewVersion, TaskChange};
-use crate::model::holding::HoldingState;
+use crate::model::file_record::FileRecordState;
 use crate::model::task::TaskState;
 use crate::testing::{self, Script, create, expect, new_version, receipt, receipts, rotate, service_id, spec, update};
 
@@ -80,7 +80,7 @@ fn a_secret_cannot_be_removed_while_an_update_may_return_to_it() {
     let back = Command::RollbackService { id: service_id("web"), expected: None };
     expect(&script.play(back), "Precondition: service web does not have a previous spec");
     expect(
-        &script.play(receipts("n1", vec![receipt("t1", "db", 1, HoldingState::Erased)])),
+        &script.play(receipts("n1", vec![receipt("t1", "db", 1, FileRecordState::Erased)])),
         "-holding s-db v1 t1
          secret.erase s-db v1 -> ember web.1 [ok] target db",
     );
@@ -89,10 +89,10 @@ fn a_secret_cannot_be_removed_while_an_update_may_return_to_it() {
 #[test]
 fn a_removed_service_no_longer_uses_it() {
     let mut script = Script::with_web(&["db"]);
-    script.play(receipts("n1", vec![receipt("t1", "db", 1, HoldingState::Present)]));
+    script.play(receipts("n1", vec![receipt("t1", "db", 1, FileRecordState::Present)]));
     script.play(Command::RemoveService { id: service_id("web") });
     script.play(testing::status("n1", "t1", TaskState::Shutdown));
-    script.play(receipts("n1", vec![receipt("t1", "db", 1, HoldingState::Erased)]));
+    script.play(receipts("n1", vec![receipt("t1", "db", 1, FileRecordState::Erased)]));
     expect(
         &script.play(Command::RemoveSecret { secret: testing::secret("db") }),
         "-secret s-db\ntask t1\n-holding s-db v1 t1\nsecret.remove db [ok] 1 version",

@@ -1,8 +1,8 @@
 //! Tests that shredding revokes a value and orders new DEKs, even if the value was revoked before.
 
 use crate::command::Command;
-use crate::model::holding::HoldingState::Present;
-use crate::model::keys::OrderReason;
+use crate::model::file_record::FileRecordState::Present;
+use crate::model::keys::DekOrderReason;
 use crate::testing::{Script, create, expect, receipt, receipts, record, revoke, rotate, secret, shred};
 
 #[test]
@@ -23,7 +23,7 @@ fn shredding_revokes_the_value_and_orders_new_deks() {
          secret.destroy db v2 [ok] revoked, and no worker holds it
          secret.shred db [ok] v1, v2: DEK order 1, 1 manager owes it",
     );
-    let reason = OrderReason::Shred { secret: secret("db"), name: "db".into(), versions: vec![1, 2] };
+    let reason = DekOrderReason::Shred { secret: secret("db"), name: "db".into(), versions: vec![1, 2] };
     assert_eq!(script.state.keys().order(1).unwrap().reason, reason);
     expect(&script.play(record("m1", 1, 1)), "cluster\ndek.done order 1 [ok] db v1, v2 shredded: harbour");
 }

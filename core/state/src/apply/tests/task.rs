@@ -1,7 +1,7 @@
 //! Tests how tasks are created, placed, changed and removed.
 
 use crate::command::{Command, NewTask, TaskChange};
-use crate::model::holding::HoldingState::{Erased, Present};
+use crate::model::file_record::FileRecordState::{Erased, Present};
 use crate::model::ids::{NodeId, TaskId};
 use crate::model::task::TaskState;
 use crate::testing::{Script, change, expect, files_wanted, receipt, receipts, rotate, service_id, status};
@@ -13,7 +13,7 @@ fn new_task(id: &str, slot: u32, node: Option<&str>) -> Command {
 }
 
 #[test]
-fn a_task_gets_its_holdings_when_it_is_placed() {
+fn a_task_gets_its_file_records_when_it_is_placed() {
     let mut script = Script::with_web(&["db"]);
     let files = files_wanted(&script.state, script.state.find_service("web").unwrap());
     let id = TaskId::new("t2");
@@ -96,7 +96,7 @@ fn an_ended_task_is_removed_only_after_its_files_are_erased() {
     expect(&script.play(change(TaskChange::Files { task: id(), files: Vec::new() })), "");
     script.play(receipts("n1", vec![receipt("t1", "db", 1, Erased)]));
     expect(&script.play(reap()), "-task t1\n-holding s-db v1 t1");
-    assert_eq!(script.state.holdings().len(), 0);
+    assert_eq!(script.state.file_records().len(), 0);
 }
 
 #[test]

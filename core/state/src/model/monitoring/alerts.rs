@@ -82,9 +82,9 @@ pub struct Destination {
     /// The host of the address, or the name of the hook.
     pub target: String,
     /// Sealed under the cluster's sealing root, as the key is.
-    pub sealed_address: Vec<u8>,
+    pub encrypted_address: Vec<u8>,
     /// The key that signs the messages.
-    pub sealed_key: Option<Vec<u8>>,
+    pub encrypted_key: Option<Vec<u8>>,
     pub ca_pem: String,
     /// 0: no heartbeats.
     pub heartbeat_ms: u64,

@@ -108,7 +108,7 @@ pub struct Version {
     #[serde(deserialize_with = "crate::encoding::text::deserialize")]
     pub created_by: CompactString,
     /// `None` once destroyed. The key that opens the value is deleted with it.
-    pub sealed: Option<SealedValue>,
+    pub encrypted: Option<EncryptedValue>,
     /// HMAC-SHA256 of the plaintext under the version's receipt key. A correct receipt has the same digest.
     pub receipt_digest: [u8; 32],
     /// HMAC-SHA256 of the plaintext under a key of the secret. Shows whether two versions have the same value, and
@@ -119,13 +119,13 @@ pub struct Version {
 impl Version {
     /// Whether another version is current, and this one still has its value.
     pub fn is_old(&self) -> bool {
-        matches!(self.state, VersionState::Superseded | VersionState::Failed) && self.sealed.is_some()
+        matches!(self.state, VersionState::Superseded | VersionState::Failed) && self.encrypted.is_some()
     }
 }
 
 /// A sealed value. `wardroom-keys` seals and opens it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SealedValue {
+pub struct EncryptedValue {
     /// The wrapped key and then the ciphertext, which need less memory together.
     bytes: Box<[u8]>,
     key_length: u32,
@@ -133,7 +133,7 @@ pub struct SealedValue {
     pub key_check: [u8; 4],
 }
 
-impl SealedValue {
+impl EncryptedValue {
     pub fn new(wrapped_key: &[u8], ciphertext: &[u8], key_check: [u8; 4]) -> Self {
         let key_length = u32::try_from(wrapped_key.len()).expect("a wrapped key has 72 bytes");
         Self { bytes: [wrapped_key, ciphertext].concat().into(), key_length, key_check }
@@ -155,13 +155,13 @@ impl SealedValue {
 #[serde(bound(serialize = "T: AsRef<[u8]>", deserialize = "T: From<Vec<u8>>"))]
 struct Bytes<T>(#[serde(with = "crate::encoding::bytes")] T);
 
-impl Serialize for SealedValue {
+impl Serialize for EncryptedValue {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         (Bytes(self.wrapped_key()), Bytes(self.ciphertext()), self.key_check).serialize(serializer)
     }
 }
 
-impl<'de> Deserialize<'de> for SealedValue {
+impl<'de> Deserialize<'de> for EncryptedValue {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         type Parts = (Bytes<Vec<u8>>, Bytes<Vec<u8>>, [u8; 4]);
         let (Bytes(wrapped_key), Bytes(ciphertext), key_check) = Parts::deserialize(deserializer)?;

@@ -75,14 +75,14 @@ impl Sink {
         match self {
             Self::File(path, open) => {
                 // If the file was moved, for example by logrotate, a new file is created.
-                let is_there = |file: &File| {
+                let exists = |file: &File| {
                     let here = file.metadata();
                     let there = std::fs::metadata(&*path);
                     here.is_ok_and(|here| {
                         there.is_ok_and(|there| here.ino() == there.ino() && here.dev() == there.dev())
                     })
                 };
-                if !open.as_ref().is_some_and(is_there) {
+                if !open.as_ref().is_some_and(exists) {
                     *open = Some(OpenOptions::new().append(true).create(true).mode(0o600).open(&*path)?);
                     // The last run may have ended after it wrote this line, and before it stored the position.
                     if ends_with_line(path, &line) {

@@ -13,7 +13,7 @@ use wardroom_view::order::Natural;
 use wardroom_view::{access, format, history, members, time};
 
 use crate::input::char_key;
-use crate::model::gathered::Gathered;
+use crate::model::screen_cache::ScreenCache;
 use crate::model::{ListId, Model, ScreenId, Tab, group_key, group_name};
 use crate::operations::OperationId;
 use crate::operations::catalog::edit_config::is_config;
@@ -24,16 +24,16 @@ use crate::rows::lists::actions;
 use crate::rows::lists::monitoring::{audit, checks};
 use crate::rows::lists::secrets::due::is_soon;
 use crate::rows::{Cell, Description, Row, Selection, Table, cells};
-use crate::theme::{Tone, sign};
+use crate::theme::{Tone, symbol};
 use crate::widgets::{Column, Text, bar, dim, line, plain, warning};
 
 pub static PEOPLE: Description = Description {
     tabs: &[Tab::new(9, "People", ScreenId::People).noun("operator").not_on_docker_swarm()],
-    gather: |model, gathered| {
-        checks::gather(model, gathered);
-        audit::gather(model, gathered);
-        teams::gather(model, gathered);
-        gather_readable(model, gathered);
+    gather: |model, screen_cache| {
+        checks::gather(model, screen_cache);
+        audit::gather(model, screen_cache);
+        teams::gather(model, screen_cache);
+        gather_readable(model, screen_cache);
     },
     groups: Some(ListId::Teams),
     first_row: |model| Some(rows(model).into_iter().find(|row| group_name(&row.key).is_none())?.key.into_owned()),
@@ -77,11 +77,11 @@ fn secret_count(model: &Model) -> usize {
 }
 
 /// Counts the secrets that each operator can read, by the team that owns them.
-fn gather_readable(model: &Model, gathered: &mut Gathered) {
+fn gather_readable(model: &Model, screen_cache: &mut ScreenCache) {
     let view = &model.cluster;
     let teams = access::teams(view);
     let mut all: Vec<usize> =
-        teams.iter().map(|team| gathered.secrets_of_team.get(&team.name).map_or(0, |owned| owned.count)).collect();
+        teams.iter().map(|team| screen_cache.secrets_of_team.get(&team.name).map_or(0, |owned| owned.count)).collect();
     all.push(secret_count(model).saturating_sub(all.iter().sum()));
     let owner = |name: &str| teams.iter().position(|team| owns(&team.patterns, name)).unwrap_or(teams.len());
     for operator in view.operators.values() {
@@ -113,17 +113,17 @@ fn gather_readable(model: &Model, gathered: &mut Gathered) {
                 counts[at] = counts[at].saturating_sub(1);
             }
         }
-        gathered.readable.insert(operator.id.clone(), counts);
+        screen_cache.readable.insert(operator.id.clone(), counts);
     }
 }
 
 /// How many secrets the operator can read: in all, of each team, and of no team.
 fn readable_cells(model: &Model, operator: &Operator) -> Vec<Cell> {
-    let counts = model.gathered.readable.get(&operator.id).map_or(&[][..], Vec::as_slice);
+    let counts = model.screen_cache.readable.get(&operator.id).map_or(&[][..], Vec::as_slice);
     let is_loading = model.cluster.left_out.all > 0;
     let number = |count: usize| match count {
         _ if is_loading => dim("?").by_number(0),
-        0 => line(sign::NOTHING).by_number(0),
+        0 => line(symbol::NOTHING).by_number(0),
         count => plain(format::number(count)).by_number(count),
     };
     let sum: usize = counts.iter().sum();
@@ -147,25 +147,25 @@ pub fn actor(operator: &Operator) -> String {
 }
 
 fn last_record<'a>(model: &'a Model, operator: &Operator) -> Option<&'a AuditRecord> {
-    let last = model.record(*model.gathered.audit.last_of_actor.get(&actor(operator))?);
+    let last = model.record(*model.screen_cache.audit.last_of_actor.get(&actor(operator))?);
     last.filter(|record| record.at_ms >= since_ms(model, operator))
 }
 
 /// Records before this time are of an earlier operator with the same name.
 pub fn since_ms(model: &Model, operator: &Operator) -> i64 {
-    model.gathered.audit.operator_since_ms.get(&operator.name).copied().unwrap_or(operator.created_at_ms)
+    model.screen_cache.audit.operator_since_ms.get(&operator.name).copied().unwrap_or(operator.created_at_ms)
 }
 
 pub fn expires_soon(model: &Model, operator: &Operator) -> bool {
-    let (from_ms, until_ms) = members::operator_life(operator);
+    let (from_ms, until_ms) = members::operator_lifetime(operator);
     until_ms > 0 && (is_soon(model, until_ms, Renewal::ByPerson) || is_expiring(model.now_ms, from_ms, until_ms))
 }
 
 pub fn access_ends(model: &Model, operator: &Operator) -> Text {
-    match members::operator_life(operator).1 {
+    match members::operator_lifetime(operator).1 {
         0 => dim("never"),
         at_ms if expires_soon(model, operator) => {
-            warning(format!("{} {}", sign::WARNING, time::relative(model.now_ms, at_ms)))
+            warning(format!("{} {}", symbol::WARNING, time::relative(model.now_ms, at_ms)))
         }
         at_ms => plain(time::relative(model.now_ms, at_ms)),
     }
@@ -173,7 +173,7 @@ pub fn access_ends(model: &Model, operator: &Operator) -> Text {
 
 /// The removed operators who could read a value that is still current, each with that finding.
 fn removed(model: &Model) -> impl Iterator<Item = (&str, &Attention)> {
-    let findings = model.gathered.checklist.iter().filter_map(Checked::finding);
+    let findings = model.screen_cache.checklist.iter().filter_map(Checked::finding);
     let findings = findings.filter(|finding| finding.check == Check::FormerOperator);
     findings.filter_map(|finding| Some((finding.object()?, finding)))
 }
@@ -211,7 +211,7 @@ fn cells(model: &Model, key: &str) -> Option<Vec<Cell>> {
             Some(access) => format!("could read {}", format::count(access.readable_values, "current value")),
             None => finding.what.clone(),
         };
-        return Some(cells![dim(name), dim("removed, ") + warning(format!("{} {known}", sign::WARNING))]);
+        return Some(cells![dim(name), dim("removed, ") + warning(format!("{} {known}", symbol::WARNING))]);
     }
     let operator = model.cluster.operators.get(key)?;
     let team = if operator.team.is_empty() { dim("all") } else { plain(&operator.team) };
@@ -223,7 +223,7 @@ fn cells(model: &Model, key: &str) -> Option<Vec<Cell>> {
             Some(record) => plain(time::relative(model.now_ms, record.at_ms)).by_age(record.at_ms),
             None => dim("-").into(),
         },
-        access_ends(model, operator).by_time(members::operator_life(operator).1),
+        access_ends(model, operator).by_time(members::operator_lifetime(operator).1),
     ]);
     Some(cells)
 }

@@ -10,14 +10,14 @@ use wardroom_view::{access, format};
 
 use super::people;
 use crate::input::{char_key, ctrl};
-use crate::model::gathered::Gathered;
+use crate::model::screen_cache::ScreenCache;
 use crate::model::size::WIDEST;
 use crate::model::{ListId, Model, ScreenId, Tab, group_name};
 use crate::operations::OperationId;
 use crate::rows::binding::{Binding, NO_KEY};
 use crate::rows::details::{Details, Facts, labelled};
 use crate::rows::{Cell, Description, Selection, cells};
-use crate::theme::sign;
+use crate::theme::symbol;
 use crate::widgets::{Text, dim, good, line, plain, strong, warning};
 
 pub static TEAMS: Description = Description {
@@ -50,11 +50,11 @@ pub static TEAMS: Description = Description {
 /// Up to this number, the tree lists the secrets that no service reads. More are only counted.
 const UNREAD_LISTED: usize = 5;
 
-pub fn gather(model: &Model, gathered: &mut Gathered) {
+pub fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     let view = &model.cluster;
     for team in access::teams(view) {
         let read: BTreeSet<&str> = access::services(view, team).into_iter().flat_map(access::granted).collect();
-        let owned = gathered.secrets_of_team.entry(team.name.clone()).or_default();
+        let owned = screen_cache.secrets_of_team.entry(team.name.clone()).or_default();
         for id in model.secrets.matching(&team.patterns) {
             owned.count += 1;
             if !read.contains(id.as_str()) {
@@ -73,7 +73,7 @@ pub fn of_key<'a>(model: &'a Model, key: &str) -> Option<&'a Team> {
 }
 
 pub fn cells(model: &Model, team: &Team) -> Vec<Cell> {
-    let secrets = model.gathered.secrets_of_team.get(&team.name).map_or(0, |owned| owned.count);
+    let secrets = model.screen_cache.secrets_of_team.get(&team.name).map_or(0, |owned| owned.count);
     let services = access::services(&model.cluster, team).len();
     let counts = format!("{} and {}", format::count(secrets, "secret"), format::count(services, "service"));
     cells![strong(format!("Team {}", team.name)), dim(format!("owns {counts}: {}", team.patterns.join(", ")))]
@@ -178,7 +178,7 @@ fn service_branch<'a>(view: &'a ClusterView, service: &'a Service, room: usize) 
 }
 
 fn unread_branch<'a>(model: &'a Model, team: &Team) -> Option<Branch<'a>> {
-    let owned = model.gathered.secrets_of_team.get(&team.name)?;
+    let owned = model.screen_cache.secrets_of_team.get(&team.name)?;
     let leaves = match owned.unread_count {
         0 => return None,
         1..=UNREAD_LISTED => {
@@ -206,8 +206,8 @@ fn branch_lines(branches: &[Branch<'_>], reach: Reach<'_>) -> Vec<Text> {
             let stem = match (at == 0, at + 1 == leaves.len()) {
                 (true, true) => root.clone() + line("─── "),
                 (true, false) => root.clone() + line("─┬─ "),
-                (false, false) => indent() + line(sign::BRANCH),
-                (false, true) => indent() + line(sign::LAST_BRANCH),
+                (false, false) => indent() + line(symbol::BRANCH),
+                (false, true) => indent() + line(symbol::LAST_BRANCH),
             };
             let text = match leaf {
                 Leaf::Secret(name) => plain(format!("{name:<name_width$}  ")) + rights(reach, name),
@@ -222,8 +222,8 @@ fn branch_lines(branches: &[Branch<'_>], reach: Reach<'_>) -> Vec<Text> {
 fn rights(reach: Reach<'_>, secret: &str) -> Text {
     match reach {
         Reach::Team(team) if !owns(&team.patterns, secret) => {
-            warning(sign::GOOD) + plain(" read") + dim(", shared by an admin")
+            warning(symbol::GOOD) + plain(" read") + dim(", shared by an admin")
         }
-        _ => good(sign::GOOD) + dim(" read and change"),
+        _ => good(symbol::GOOD) + dim(" read and change"),
     }
 }

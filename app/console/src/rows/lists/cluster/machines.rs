@@ -7,7 +7,7 @@ use wardroom_view::managers::managers;
 use wardroom_view::order::Natural;
 use wardroom_view::{format, members, secrets};
 
-use super::files::Spread;
+use super::files::Distribution;
 use super::{memory, nodes, raft};
 use crate::model::map::Machine;
 use crate::model::{ListId, Model};
@@ -101,19 +101,20 @@ pub struct ShownTask<'a> {
 }
 
 /// The tasks of a worker, those with the selected secret first.
-pub fn tasks_on<'a>(model: &'a Model, node_id: &'a str, spread: Option<&Spread<'a>>) -> Vec<ShownTask<'a>> {
+pub fn tasks_on<'a>(model: &'a Model, node_id: &'a str, distribution: Option<&Distribution<'a>>) -> Vec<ShownTask<'a>> {
     let mut found = BTreeMap::new();
     for task in model.cluster.tasks_on_node(node_id).filter(|task| format::is_active(task)) {
         found.insert(task.id.as_str(), ShownTask { id: &task.id, name: &task.name, is_lit: false });
     }
-    if model.states.files_of_node(node_id).owed > 0 {
-        for left in secrets::holdings_on(&model.cluster, node_id).filter(|holding| holding.owed) {
+    if model.states.files_of_node(node_id).erasure_pending > 0 {
+        for left in secrets::file_records_on(&model.cluster, node_id).filter(|file_record| file_record.erasure_pending)
+        {
             found.insert(&left.task_id, ShownTask { id: &left.task_id, name: &left.task_name, is_lit: false });
         }
     }
-    for file in spread.into_iter().flat_map(|spread| spread.on(node_id)) {
-        let id = file.holding.task_id.as_str();
-        found.insert(id, ShownTask { id, name: &file.holding.task_name, is_lit: true });
+    for file in distribution.into_iter().flat_map(|distribution| distribution.on(node_id)) {
+        let id = file.file_record.task_id.as_str();
+        found.insert(id, ShownTask { id, name: &file.file_record.task_name, is_lit: true });
     }
     let mut found: Vec<ShownTask<'_>> = found.into_values().collect();
     found.sort_by_key(|task| (!task.is_lit, Natural(task.name)));
@@ -123,8 +124,8 @@ pub fn tasks_on<'a>(model: &'a Model, node_id: &'a str, spread: Option<&Spread<'
 fn tasks_table(model: &Model) -> Table<'_> {
     let rows = || {
         let Some(Machine::Worker(node_id)) = selected(model) else { return Vec::new() };
-        let spread = memory::followed(model).map(|secret| Spread::of(&model.cluster, secret));
-        let tasks = tasks_on(model, node_id, spread.as_ref());
+        let distribution = memory::followed(model).map(|secret| Distribution::of(&model.cluster, secret));
+        let tasks = tasks_on(model, node_id, distribution.as_ref());
         tasks.into_iter().map(|task| Row::new(task.id, task.name).problem(true)).collect()
     };
     Table::new([Column::untitled()], rows, |id| Some(vec![plain(&model.cluster.tasks.get(id)?.name)]))

@@ -11,15 +11,15 @@ use wardroom_view::secrets::{self, SecretState};
 use wardroom_view::states::FileCounts;
 
 use super::{files, overview};
-use crate::model::gathered::Gathered;
 use crate::model::map::SecretGroup;
+use crate::model::screen_cache::ScreenCache;
 use crate::model::size::WIDE;
 use crate::model::{List, ListId, Model, ScreenId, Tab};
 use crate::rows::binding::Binding;
 use crate::rows::lists::actions;
 use crate::rows::lists::secrets::{search, secret};
 use crate::rows::{Description, Destination, Selection, Table, cells};
-use crate::theme::sign;
+use crate::theme::symbol;
 use crate::widgets::{Column, SafeText, Text, dim, plain};
 
 /// With more secrets in memory, the list shows groups. With more groups, it lists the secrets again.
@@ -77,7 +77,7 @@ pub fn followed(model: &Model) -> Option<&Secret> {
 
 /// The number of secrets and configs that no worker has. The list leaves them out, unless one is selected.
 pub fn left_out(model: &Model) -> usize {
-    let held = model.secrets.held.len() + model.gathered.map.inserted.len();
+    let held = model.secrets.held.len() + model.screen_cache.map.inserted.len();
     let Some(list) = model.list(ListId::Memory) else { return 0 };
     if held == 0 || !is_plain(model, list) {
         return 0;
@@ -93,10 +93,10 @@ fn name_of<'a>(model: &'a Model, id: &str) -> &'a str {
     model.cluster.secrets.get(id).map_or("", |secret| &secret.name)
 }
 
-fn gather(model: &Model, gathered: &mut Gathered) {
-    let inserted = model.cluster.insertions.values().filter(|holding| secrets::is_in_memory(holding));
-    let inserted = inserted.map(|holding| &holding.secret_id).filter(|id| model.states.files(id).sum() == 0);
-    gathered.map.inserted = inserted.cloned().collect();
+fn gather(model: &Model, screen_cache: &mut ScreenCache) {
+    let inserted = model.cluster.insertions.values().filter(|file_record| secrets::is_in_memory(file_record));
+    let inserted = inserted.map(|file_record| &file_record.secret_id).filter(|id| model.states.files(id).sum() == 0);
+    screen_cache.map.inserted = inserted.cloned().collect();
     let held = &model.secrets.held;
     if held.len() <= LISTED_MAX {
         return;
@@ -112,7 +112,7 @@ fn gather(model: &Model, gathered: &mut Gathered) {
             count: rows.len(),
             files: held[rows].iter().map(|id| file_counts(model, id)).fold(FileCounts::default(), FileCounts::with),
         };
-        gathered.map.groups = groups.into_iter().map(group).collect();
+        screen_cache.map.groups = groups.into_iter().map(group).collect();
     }
 }
 
@@ -145,12 +145,12 @@ fn group_by_word<'a>(
 
 /// A filter searches all secrets.
 fn set_rows(model: &Model, id: ListId, list: &mut List, most: usize) {
-    let facts = &model.gathered.map;
+    let facts = &model.screen_cache.map;
     if !is_plain(model, list) || (model.secrets.held.is_empty() && facts.inserted.is_empty()) {
         return search::set_rows(model, id, list, most);
     }
     // A demo that nobody has touched shows each rotation. Otherwise the selection never moves by itself.
-    let is_unattended = model.is_demo && !model.has_had_input && model.coach.is_none();
+    let is_unattended = model.is_demo && !model.has_had_input && model.lesson_state.is_none();
     if is_unattended && let Some(rotated) = model.states.in_state(SecretState::Rolling).first() {
         list.selected = Some(rotated.clone());
     }
@@ -179,7 +179,7 @@ fn grouped_keys(model: &Model) -> Vec<String> {
     if keys.is_empty() {
         keys.extend(model.secrets.held.first().cloned());
     }
-    let groups = model.gathered.map.groups.iter().map(SecretGroup::key);
+    let groups = model.screen_cache.map.groups.iter().map(SecretGroup::key);
     let groups: Vec<String> = groups.filter(|key| !keys.contains(key)).collect();
     keys.extend(groups);
     keys
@@ -195,7 +195,7 @@ fn first_row(model: &Model) -> Option<String> {
 }
 
 fn group_of<'a>(model: &'a Model, key: &str) -> Option<&'a SecretGroup> {
-    model.gathered.map.groups.iter().find(|group| group.count > 1 && group.key() == key)
+    model.screen_cache.map.groups.iter().find(|group| group.count > 1 && group.key() == key)
 }
 
 fn open(model: &Model, row: &Selection<'_>) -> Option<Destination> {
@@ -224,7 +224,7 @@ fn files_text(model: &Model, secret_id: &str) -> Text {
         return files::counted(counts, is_rotating);
     }
     let dots = files::dots(&files::of_secret(&model.cluster, secret_id), DOTS_MAX);
-    if dots.width() == 0 { dim(sign::NOTHING) } else { dots }
+    if dots.width() == 0 { dim(symbol::NOTHING) } else { dots }
 }
 
 fn table(model: &Model) -> Table<'_> {
@@ -233,7 +233,7 @@ fn table(model: &Model) -> Table<'_> {
             let prefix = SafeText::new(shown(&group.prefix)).cut_middle(PREFIX_MAX);
             let count =
                 if model.size.width >= WIDE { format!(" {}", format::number(group.count)) } else { String::new() };
-            let name = dim(format!("{} ", sign::INTO)) + plain(prefix) + dim(format!("*{count}"));
+            let name = dim(format!("{} ", symbol::INTO)) + plain(prefix) + dim(format!("*{count}"));
             return Some(cells![name, files::counted(group.files, false)]);
         }
         let secret = model.cluster.secrets.get(key)?;

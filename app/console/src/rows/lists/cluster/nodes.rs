@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use wardroom_api::v1::{Availability, Holding, HoldingState, Node, NodeState, Reading, Role, Service};
+use wardroom_api::v1::{Availability, FileRecord, FileRecordState, Node, NodeState, Reading, Role, Service};
 use wardroom_view::managers::{LAG_NOTED, Manager, managers};
 use wardroom_view::order::Natural;
 use wardroom_view::{format, history, keys, members, secrets, time};
@@ -15,9 +15,9 @@ use crate::rows::lists::actions;
 use crate::rows::lists::cluster::{raft, uptime};
 use crate::rows::lists::services::tasks;
 use crate::rows::{Cell, Description, Destination, Fold, Row, Status, Table, cells};
-use crate::theme::{Tone, sign};
+use crate::theme::{Tone, symbol};
 use crate::widgets::text::{Dots, dots};
-use crate::widgets::{Column, Text, accent, bad, dim, good, plain, toned, warning};
+use crate::widgets::{Column, Text, accent, bad, dim, good, plain, styled, warning};
 
 /// The most symbols for the tasks or the files of one node.
 const DOTS: usize = 10;
@@ -50,7 +50,7 @@ pub static NODES: Description = Description {
 pub static FILES: Description = Description {
     select: |model, row| {
         let view = &model.cluster;
-        row.secret = view.holdings.get(row.key).and_then(|held| view.secrets.get(&held.secret_id));
+        row.secret = view.file_records.get(row.key).and_then(|held| view.secrets.get(&held.secret_id));
     },
     open: Destination::secret,
     actions: &[SET_AVAILABILITY, PROMOTE_OR_DEMOTE, actions::BREAK_NODE],
@@ -95,32 +95,32 @@ pub fn status_text(model: &Model, node: &Node) -> Text {
 
 pub fn status(model: &Model, node: &Node) -> Status {
     match (node.state(), node.availability()) {
-        _ if node.has_left() => Status::new(sign::NOTHING, Tone::Dim, "has left"),
-        (NodeState::Down, _) => Status::new(sign::BAD, Tone::Bad, "down"),
+        _ if node.has_left() => Status::new(symbol::NOTHING, Tone::Dim, "has left"),
+        (NodeState::Down, _) => Status::new(symbol::BAD, Tone::Bad, "down"),
         // The leader notices later that a manager is down.
-        _ if model.cluster.lost_managers.contains_key(&node.id) => Status::new(sign::BAD, Tone::Bad, "unreachable"),
-        (NodeState::Ready, Availability::Drain) => Status::new(sign::WAITING, Tone::Warning, "drained"),
-        (NodeState::Ready, Availability::Pause) => Status::new(sign::WAITING, Tone::Warning, "no new tasks"),
-        (NodeState::Ready, _) => Status::new(sign::GOOD, Tone::Good, "ready"),
-        _ => Status::new(sign::WAITING, Tone::Dim, "no status yet"),
+        _ if model.cluster.lost_managers.contains_key(&node.id) => Status::new(symbol::BAD, Tone::Bad, "unreachable"),
+        (NodeState::Ready, Availability::Drain) => Status::new(symbol::WAITING, Tone::Warning, "drained"),
+        (NodeState::Ready, Availability::Pause) => Status::new(symbol::WAITING, Tone::Warning, "no new tasks"),
+        (NodeState::Ready, _) => Status::new(symbol::GOOD, Tone::Good, "ready"),
+        _ => Status::new(symbol::WAITING, Tone::Dim, "no status yet"),
     }
 }
 
 /// For a manager that works, its part in Raft. For a node that does not answer, also for how long.
 fn state_cell(model: &Model, node: &Node, manager: Option<&Manager<'_>>) -> Text {
     let status = status(model, node);
-    if let Some(since_ms) = uptime::silent_since_ms(model, node).filter(|_| !node.has_left()) {
+    if let Some(since_ms) = uptime::unreachable_since_ms(model, node).filter(|_| !node.has_left()) {
         return status.text() + dim(format!(", {}", time::age(model.now_ms, since_ms)));
     }
     match manager {
-        Some(manager) if status.tone == Tone::Good && manager.leads() => accent(sign::LEADER) + plain(" leader"),
+        Some(manager) if status.tone == Tone::Good && manager.leads() => accent(symbol::LEADER) + plain(" leader"),
         Some(manager) if status.tone == Tone::Good => {
             let is_well = manager.answers() && !manager.lacks_quorum() && !manager.learns && manager.lag < LAG_NOTED;
             let words = raft::state_text(model, manager);
             if is_well {
-                good(sign::GOOD) + plain(format!(" {}", words.string()))
+                good(symbol::GOOD) + plain(format!(" {}", words.string()))
             } else {
-                warning(sign::WAITING) + " ".into() + words
+                warning(symbol::WAITING) + " ".into() + words
             }
         }
         _ if members::is_changing(node) => status.text() + dim(format!(", {}", members::role_words(node, "becomes"))),
@@ -134,7 +134,7 @@ fn certificate_cell(model: &Model, node: &Node) -> Cell {
     let left = time::long_left(model.now_ms, until_ms);
     // A node renews its certificate long before that.
     let is_late = until_ms.saturating_sub(model.now_ms) < until_ms.saturating_sub(from_ms) / 10;
-    (if is_late { warning(format!("{} {left}", sign::WARNING)) } else { dim(left) }).by_time(until_ms)
+    (if is_late { warning(format!("{} {left}", symbol::WARNING)) } else { dim(left) }).by_time(until_ms)
 }
 
 /// The services with a task on the node: those that another node is known to run too, and the others.
@@ -152,8 +152,8 @@ fn tasks_cell(model: &Model, node: &Node) -> Cell {
     if !node.runs_tasks {
         return Text::default().into();
     }
-    let mut groups = [(sign::WARNING, Tone::Warning), (sign::UNDER_WAY, Tone::Accent), (sign::GOOD, Tone::Good)]
-        .map(|(sign, tone)| Dots { count: 0, sign, tone });
+    let mut groups = [(symbol::WARNING, Tone::Warning), (symbol::UNDER_WAY, Tone::Accent), (symbol::GOOD, Tone::Good)]
+        .map(|(symbol, tone)| Dots { count: 0, symbol, tone });
     for task in model.activity.active_tasks(&model.cluster, &node.id) {
         let tone = tasks::status(model, task).tone;
         if let Some(group) = groups.iter_mut().find(|group| group.tone == tone) {
@@ -174,14 +174,16 @@ fn tasks_cell(model: &Model, node: &Node) -> Cell {
 /// A bar in proportion to `most`, the number of files of the node that has the most.
 fn memory_cell(model: &Model, node: &Node, most: usize) -> Cell {
     let files = model.states.files_of_node(&node.id);
-    let bar = sign::ENTRY.repeat((files.sum() * DOTS).div_ceil(most.max(DOTS)));
+    let bar = symbol::ENTRY.repeat((files.sum() * DOTS).div_ceil(most.max(DOTS)));
     let count = format!(" {}", format::number(files.sum()));
     let text = match files.sum() {
         0 if node.runs_tasks => dim("none"),
         0 => Text::default(),
-        _ if files.owed > 0 => bad(format!("{} {} to erase", sign::BAD, format::number(files.owed))),
-        _ if members::is_silent(&model.cluster, node) => dim(bar + &count),
-        _ => toned(bar, Tone::FirstTask) + plain(count),
+        _ if files.erasure_pending > 0 => {
+            bad(format!("{} {} to erase", symbol::BAD, format::number(files.erasure_pending)))
+        }
+        _ if members::is_node_unreachable(&model.cluster, node) => dim(bar + &count),
+        _ => styled(bar, Tone::FirstTask) + plain(count),
     };
     text.by_number(files.sum())
 }
@@ -195,7 +197,7 @@ pub fn table<'a>(model: &'a Model) -> Table<'a> {
         let row = |node: &'a Node| {
             Row::new(&node.id, &node.hostname)
                 .at(node.state_since_ms)
-                .problem(members::is_silent(view, node))
+                .problem(members::is_node_unreachable(view, node))
                 .labels(Some(&node.labels))
         };
         nodes.into_iter().map(row).collect()
@@ -242,8 +244,8 @@ fn group_of(node: &Node) -> &'static str {
 }
 
 /// Whether the worker has confirmed that the file is erased.
-fn is_gone(holding: &Holding) -> bool {
-    holding.state() == HoldingState::Erased && !holding.owed
+fn is_gone(file_record: &FileRecord) -> bool {
+    file_record.state() == FileRecordState::Erased && !file_record.erasure_pending
 }
 
 /// Files that must be erased first, then the others by task and secret. Erased files come last.
@@ -251,21 +253,27 @@ pub fn files_table<'a>(model: &'a Model, node_id: &str) -> Table<'a> {
     let view = &model.cluster;
     let prefix = format!("{node_id}/");
     let rows = move || {
-        let of_node = view.holdings.range(prefix.clone()..).take_while(|(key, _)| key.starts_with(&prefix));
-        let mut found: Vec<(&String, &Holding)> = of_node.collect();
+        let of_node = view.file_records.range(prefix.clone()..).take_while(|(key, _)| key.starts_with(&prefix));
+        let mut found: Vec<(&String, &FileRecord)> = of_node.collect();
         found.sort_by_key(|(_, it)| {
-            (is_gone(it), !it.owed, Natural(&it.task_name), Natural(&it.secret_name), std::cmp::Reverse(it.version))
+            (
+                is_gone(it),
+                !it.erasure_pending,
+                Natural(&it.task_name),
+                Natural(&it.secret_name),
+                std::cmp::Reverse(it.version),
+            )
         });
-        let row = |(key, holding): (&'a String, &'a Holding)| {
-            Row::new(key, &holding.secret_name)
-                .at(holding.since_ms)
-                .problem(holding.owed || holding.state() == HoldingState::Failed)
-                .old(is_gone(holding))
+        let row = |(key, file_record): (&'a String, &'a FileRecord)| {
+            Row::new(key, &file_record.secret_name)
+                .at(file_record.since_ms)
+                .problem(file_record.erasure_pending || file_record.state() == FileRecordState::Failed)
+                .old(is_gone(file_record))
         };
         found.into_iter().map(row).collect()
     };
-    let cells = |key: &str| Some(file_cells(model, view.holdings.get(key)?));
-    let task = |key: &str| Some(format::with_hostnames(view, &view.holdings.get(key)?.task_name));
+    let cells = |key: &str| Some(file_cells(model, view.file_records.get(key)?));
+    let task = |key: &str| Some(format::with_hostnames(view, &view.file_records.get(key)?.task_name));
     Table::new(
         vec![
             Column::new("SECRET"),
@@ -284,15 +292,15 @@ pub fn files_table<'a>(model: &'a Model, node_id: &str) -> Table<'a> {
     .folded(Fold { noun: "erased file", is_past: true })
 }
 
-fn file_cells(model: &Model, held: &Holding) -> Vec<Cell> {
+fn file_cells(model: &Model, held: &FileRecord) -> Vec<Cell> {
     let view = &model.cluster;
     let since = time::clock_or_day(model.now_ms, held.since_ms);
     let bytes = match held.state() {
-        _ if held.owed => bad(format!("{} to be erased", sign::BAD)),
-        HoldingState::Failed => bad(format!("{} {}", sign::BAD, held.message)),
-        HoldingState::Erased => dim(format!("{} erased {since}", sign::NOTHING)),
-        _ if secrets::is_proof(held) => good(sign::GOOD) + plain(format!(" {} {since}", secrets::proved(view))),
-        _ => warning(sign::WAITING) + plain(format!(" {}", secrets::not_proved(view))),
+        _ if held.erasure_pending => bad(format!("{} to be erased", symbol::BAD)),
+        FileRecordState::Failed => bad(format!("{} {}", symbol::BAD, held.message)),
+        FileRecordState::Erased => dim(format!("{} erased {since}", symbol::NOTHING)),
+        _ if secrets::is_proof(held) => good(symbol::GOOD) + plain(format!(" {} {since}", secrets::verified(view))),
+        _ => warning(symbol::WAITING) + plain(format!(" {}", secrets::not_verified(view))),
     };
     cells![
         plain(&held.secret_name),

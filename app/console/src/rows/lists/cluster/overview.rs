@@ -9,7 +9,7 @@ use crate::rows::binding::{Action, Binding, NO_KEY};
 use crate::rows::lists::actions;
 use crate::rows::lists::monitoring::checks;
 use crate::rows::{Description, Destination, Row, Table};
-use crate::theme::sign;
+use crate::theme::symbol;
 use crate::widgets::{Column, Text, bad, dim, plain, warning};
 
 pub static ATTENTION: Description = Description {
@@ -58,9 +58,9 @@ pub fn attention_table<'a>(model: &'a Model) -> Table<'a> {
 
 pub fn mark(severity: Severity) -> Text {
     match severity {
-        Severity::Failure => bad(sign::BAD),
-        Severity::Warning => warning(sign::WARNING),
-        Severity::Notice => dim(sign::WAITING),
-        Severity::Advice => dim(sign::NOTHING),
+        Severity::Failure => bad(symbol::BAD),
+        Severity::Warning => warning(symbol::WARNING),
+        Severity::Notice => dim(symbol::WAITING),
+        Severity::Advice => dim(symbol::NOTHING),
     }
 }

@@ -8,25 +8,27 @@ use wardroom_view::history::LeaderTerm;
 use wardroom_view::members;
 
 use crate::model::Model;
-use crate::model::gathered::{Gathered, NodeChange};
 use crate::model::records::OlderRecords;
+use crate::model::screen_cache::{NodeChange, ScreenCache};
 use crate::model::size::WIDE;
 use crate::rows::lists::services::tasks::recent_period;
-use crate::theme::{Tone, sign};
+use crate::theme::{Tone, symbol};
 use crate::widgets::text::Track;
 use crate::widgets::{Text, accent, bad, dim, good, line, warning};
 
 const DRAINED: char = '░';
 
-pub fn gather(model: &Model, gathered: &mut Gathered) {
+pub fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     let start_ms = recent_period(model).start;
     let recent = model.records().rev().take_while(|record| record.at_ms >= start_ms);
     for record in recent.filter(|record| record.outcome == "ok") {
         let (changes, was_so) = match record.action.as_str() {
             "node.state" => {
-                (&mut gathered.outages, matches!(record.event(), Some(Event::NodeState { from: "down", .. })))
+                (&mut screen_cache.outages, matches!(record.event(), Some(Event::NodeState { from: "down", .. })))
             }
-            "node.availability" => (&mut gathered.drains, transitions(&record.detail).any(|(from, _)| from == "drain")),
+            "node.availability" => {
+                (&mut screen_cache.drains, transitions(&record.detail).any(|(from, _)| from == "drain"))
+            }
             _ => continue,
         };
         changes.entry(record.object.clone()).or_default().push(NodeChange { at_ms: record.at_ms, was_so });
@@ -38,11 +40,11 @@ pub fn legend(model: &Model) -> Text {
         return Text::default();
     }
     let items = [
-        (good(sign::FULL.to_string()), "up"),
-        (accent(format!("{}{}", sign::LEADER, sign::FULL)), "leader"),
-        (bad(sign::BROKEN_RULE.to_string()), "down"),
+        (good(symbol::FULL.to_string()), "up"),
+        (accent(format!("{}{}", symbol::LEADER, symbol::FULL)), "leader"),
+        (bad(symbol::BROKEN_RULE.to_string()), "down"),
         (warning(DRAINED.to_string()), "drained"),
-        (line(sign::EMPTY.to_string()), "not recorded"),
+        (line(symbol::EMPTY.to_string()), "not recorded"),
     ];
     let items = items.into_iter().map(|(symbol, word)| symbol + dim(format!(" {word}")));
     items.reduce(|all, item| all + "   ".into() + item).unwrap_or_default()
@@ -54,12 +56,12 @@ pub fn time_line(model: &Model, node: &Node, terms: &[LeaderTerm], width: usize)
     let period = recent_period(model);
     let life = period.start.max(node.created_at_ms)..period.end;
     let mut track = Track::new(period.clone(), width);
-    track.fill(life.clone(), sign::EMPTY, Tone::Line);
+    track.fill(life.clone(), symbol::EMPTY, Tone::Line);
     let known_ms = known_since_ms(model, node).max(life.start);
     if matches!(node.state(), NodeState::Ready | NodeState::Down) {
-        track.fill(known_ms..life.end, sign::FULL, Tone::Good);
+        track.fill(known_ms..life.end, symbol::FULL, Tone::Good);
     }
-    let drains = model.gathered.drains.get(&node.hostname).map_or(&[][..], Vec::as_slice);
+    let drains = model.screen_cache.drains.get(&node.hostname).map_or(&[][..], Vec::as_slice);
     let on_record = chain_start_ms(model).max(life.start)..life.end;
     for times in periods(node.availability() == Availability::Drain, drains, on_record.clone()) {
         track.fill(times, DRAINED, Tone::Warning);
@@ -67,24 +69,24 @@ pub fn time_line(model: &Model, node: &Node, terms: &[LeaderTerm], width: usize)
     for term in terms.iter().filter(|term| term.leader == node.id) {
         let until_ms = term.until_ms.unwrap_or(life.end);
         if until_ms >= life.start {
-            track.fill(term.from_ms..until_ms, sign::FULL, Tone::Accent);
-            track.mark(term.from_ms.max(life.start), sign::LEADER, Tone::Accent);
+            track.fill(term.from_ms..until_ms, symbol::FULL, Tone::Accent);
+            track.mark(term.from_ms.max(life.start), symbol::LEADER, Tone::Accent);
         }
     }
-    let outages = model.gathered.outages.get(&node.hostname).map_or(&[][..], Vec::as_slice);
+    let outages = model.screen_cache.outages.get(&node.hostname).map_or(&[][..], Vec::as_slice);
     for times in periods(false, outages, on_record) {
-        track.fill(times, sign::BROKEN_RULE, Tone::Bad);
+        track.fill(times, symbol::BROKEN_RULE, Tone::Bad);
     }
-    if let Some(since_ms) = silent_since_ms(model, node) {
-        track.fill(since_ms..life.end, sign::BROKEN_RULE, Tone::Bad);
-    } else if members::is_silent(view, node) {
-        track.fill(life.end..life.end, sign::BROKEN_RULE, Tone::Bad);
+    if let Some(since_ms) = unreachable_since_ms(model, node) {
+        track.fill(since_ms..life.end, symbol::BROKEN_RULE, Tone::Bad);
+    } else if members::is_node_unreachable(view, node) {
+        track.fill(life.end..life.end, symbol::BROKEN_RULE, Tone::Bad);
     }
     track.text()
 }
 
 /// Since when a node does not answer, if that is known.
-pub fn silent_since_ms(model: &Model, node: &Node) -> Option<i64> {
+pub fn unreachable_since_ms(model: &Model, node: &Node) -> Option<i64> {
     if members::is_down(node) {
         return Some(node.state_since_ms);
     }

@@ -14,7 +14,7 @@ use crate::operations::OperationId;
 use crate::rows::binding::{Action, Binding, NO_KEY};
 use crate::rows::details::{Details, when};
 use crate::rows::{Cell, Description, Row, Selection, Table, cells};
-use crate::theme::sign;
+use crate::theme::symbol;
 use crate::widgets::{Column, Text, dim, good, plain, warning, wrap};
 
 pub static ALERTS: Description = Description {
@@ -69,7 +69,11 @@ fn has_stopped(model: &Model, forwarder: &Forwarder) -> bool {
 }
 
 fn state(is_failing: bool, text: &str) -> Text {
-    if is_failing { warning(format!("{} {text}", sign::WARNING)) } else { good(sign::GOOD) + plain(format!(" {text}")) }
+    if is_failing {
+        warning(format!("{} {text}", symbol::WARNING))
+    } else {
+        good(symbol::GOOD) + plain(format!(" {text}"))
+    }
 }
 
 fn table<'a>(model: &'a Model) -> Table<'a> {

@@ -8,13 +8,13 @@ use wardroom_view::history::{self, index};
 use wardroom_view::{format, time};
 
 use crate::input::{Code, char_key, key};
-use crate::model::gathered::{AuditStep, Gathered};
+use crate::model::screen_cache::{AuditStep, ScreenCache};
 use crate::model::size::WIDE;
 use crate::model::{AuditView, Fields, Filter, List, ListId, Model, ScreenId, Tab, group_key};
 use crate::rows::binding::{Action, Binding};
 use crate::rows::details::{Details, Facts, labelled, when};
 use crate::rows::{Description, Row, Selection, Table};
-use crate::theme::sign;
+use crate::theme::symbol;
 use crate::widgets::{Column, Text, accent, bad, dim, good, plain, strong, warning};
 
 pub static AUDIT: Description = Description {
@@ -23,9 +23,9 @@ pub static AUDIT: Description = Description {
         Tab::new(7, "Everything", ScreenId::Audit(AuditView::Everything)).unlisted(),
         Tab::new(7, "Refused", ScreenId::Audit(AuditView::Refused)).unlisted().not_on_docker_swarm(),
     ],
-    gather: |model, gathered| {
-        gather(model, gathered);
-        gather_counts(model, gathered);
+    gather: |model, screen_cache| {
+        gather(model, screen_cache);
+        gather_counts(model, screen_cache);
     },
     follows_records: true,
     needs_older_records: true,
@@ -54,15 +54,15 @@ const BURST_GAP_MS: i64 = 60_000;
 /// The most records that the details of a burst or of a change list.
 const RECORDS_LISTED: usize = 20;
 
-pub fn gather(model: &Model, gathered: &mut Gathered) {
-    gathered.audit = index::AuditIndex::of(model.records());
+pub fn gather(model: &Model, screen_cache: &mut ScreenCache) {
+    screen_cache.audit = index::AuditIndex::of(model.records());
 }
 
-fn gather_counts(model: &Model, gathered: &mut Gathered) {
+fn gather_counts(model: &Model, screen_cache: &mut ScreenCache) {
     let first_ms = model.records().next().map_or(0, |oldest| oldest.at_ms);
-    gathered.audit_step = AuditStep::for_history(model.now_ms.saturating_sub(first_ms));
+    screen_cache.audit_step = AuditStep::for_history(model.now_ms.saturating_sub(first_ms));
     for record in model.records().filter(|record| is_in_view(model, record)) {
-        let count = gathered.audit_counts.entry(gathered.audit_step.start_of(record.at_ms)).or_default();
+        let count = screen_cache.audit_counts.entry(screen_cache.audit_step.start_of(record.at_ms)).or_default();
         count.records += 1;
         count.has_problem |= record.outcome != "ok";
     }
@@ -84,7 +84,7 @@ pub fn row(record: &AuditRecord) -> Row<'_> {
 /// The record as a sentence, with the name of its object.
 pub fn sentence(model: &Model, record: &AuditRecord) -> Text {
     let sentence = history::sentence(&model.cluster, record);
-    plain(sentence.verb) + " ".into() + strong(sentence.object) + plain(sentence.rest.replace("->", sign::TO))
+    plain(sentence.verb) + " ".into() + strong(sentence.object) + plain(sentence.rest.replace("->", symbol::TO))
 }
 
 /// When a record was made, and who did what.
@@ -201,9 +201,9 @@ fn burst<'a>(model: &'a Model, key: &str) -> Option<&'a [u64]> {
 
 fn mark(record: &AuditRecord) -> Text {
     match record.outcome.as_str() {
-        "ok" => good(sign::GOOD),
-        _ if record.is_refusal() => warning(sign::WARNING),
-        _ => bad(sign::BAD),
+        "ok" => good(symbol::GOOD),
+        _ if record.is_refusal() => warning(symbol::WARNING),
+        _ => bad(symbol::BAD),
     }
 }
 
@@ -233,7 +233,7 @@ pub fn table(model: &Model) -> Table<'_> {
             };
             return Some(vec![time, who, what + more, dim(hint)]);
         }
-        let effects = model.gathered.audit.effects.get(&record.sequence).filter(|_| folds);
+        let effects = model.screen_cache.audit.effects.get(&record.sequence).filter(|_| folds);
         // The details have the port too.
         let from = record.from.parse::<SocketAddr>().map_or_else(|_| record.from.clone(), |it| it.ip().to_string());
         let from = if matches!(from.as_str(), "" | "local") { String::new() } else { format!("from {from}") };
@@ -289,7 +289,7 @@ fn facts(model: &Model, record: &AuditRecord) -> Facts<'static> {
     if is_chained(model, record) == Some(false) {
         facts.push(("chain", bad("does NOT match the previous record")));
     }
-    if let Some(effects) = model.gathered.audit.effects.get(&record.sequence) {
+    if let Some(effects) = model.screen_cache.audit.effects.get(&record.sequence) {
         facts.extend(labelled("then", record_lines(model, &effects.records)));
     }
     facts

@@ -11,13 +11,13 @@ use crate::operations::OperationId;
 use crate::rows::binding::{Action, Binding, NO_KEY};
 use crate::rows::details::{Details, when};
 use crate::rows::{Description, Row, Table, cells};
-use crate::theme::sign;
+use crate::theme::symbol;
 use crate::widgets::text::hint;
 use crate::widgets::{Column, Text, accent, dim, good, plain, warning, wrap};
 
 pub static BACKUPS: Description = Description {
     tabs: &[Tab::new(1, "Backups", ScreenId::Backups).noun("backup").not_on_docker_swarm()],
-    gather: |model, gathered| gathered.revoked = backups::revoked_values(model.records()),
+    gather: |model, screen_cache| screen_cache.revoked = backups::revoked_values(model.records()),
     follows_records: true,
     needs_older_records: true,
     remarks: Some(remarks),
@@ -68,7 +68,7 @@ fn by(model: &Model, backup: &BackupRecord) -> String {
 fn verified(model: &Model, backup: &BackupRecord) -> Text {
     match backup.verified_at_ms {
         0 => dim("not yet"),
-        at_ms => good(sign::GOOD) + plain(format!(" {}", time::clock_or_day(model.now_ms, at_ms))),
+        at_ms => good(symbol::GOOD) + plain(format!(" {}", time::clock_or_day(model.now_ms, at_ms))),
     }
 }
 
@@ -79,9 +79,9 @@ fn revoked(model: &Model, backup: &BackupRecord, list: fn(&[String]) -> String) 
     }
     let mut seen = BTreeSet::new();
     let contained =
-        model.gathered.revoked.iter().filter(|it| it.stored.contains(&backup.index) && seen.insert(&it.name));
+        model.screen_cache.revoked.iter().filter(|it| it.stored.contains(&backup.index) && seen.insert(&it.name));
     let names: Vec<String> = contained.map(|value| value.name.clone()).collect();
-    if names.is_empty() { dim("none") } else { warning(format!("{} {}", sign::WARNING, list(&names))) }
+    if names.is_empty() { dim("none") } else { warning(format!("{} {}", symbol::WARNING, list(&names))) }
 }
 
 fn first_and_count(names: &[String]) -> String {
@@ -122,14 +122,14 @@ fn table(model: &Model) -> Table<'_> {
 fn remarks(model: &Model, width: usize) -> Vec<Text> {
     let schedule = model.cluster.monitoring.as_ref().and_then(|monitoring| monitoring.backup_schedule.as_ref());
     let mut remarks: Vec<Text> = vec![match schedule {
-        Some(schedule) => accent(sign::RENEWED) + plain(format!(" {}", backups::schedule(schedule))),
+        Some(schedule) => accent(symbol::RENEWED) + plain(format!(" {}", backups::schedule(schedule))),
         None => hint("no backups are scheduled: press e to set a schedule"),
     }];
     if let Some(due) = due::of_backups(&model.cluster).filter(|due| due.at_ms > model.now_ms) {
         remarks.push(dim(format!("  the next backup is due {}", time::relative(model.now_ms, due.at_ms))));
     }
     if let Some(schedule) = schedule.filter(|schedule| !schedule.error.is_empty()) {
-        let text = format!("{} the last backup failed: {}", sign::WARNING, schedule.error);
+        let text = format!("{} the last backup failed: {}", symbol::WARNING, schedule.error);
         remarks.extend(wrap(&text, width).into_iter().map(warning));
     }
     remarks

@@ -3,13 +3,13 @@
 use wardroom_view::alerts;
 use wardroom_view::attention::{Attention, Checked, checklist, findings};
 
-use crate::model::gathered::Gathered;
+use crate::model::screen_cache::ScreenCache;
 use crate::model::{Model, ScreenId, Tab};
 use crate::rows::details::{Details, Facts, fix_command, when};
 use crate::rows::lists::actions;
 use crate::rows::lists::cluster::overview::mark;
 use crate::rows::{Description, Destination, Fold, Row, Selection, Table};
-use crate::theme::sign;
+use crate::theme::symbol;
 use crate::widgets::{Column, dim, good, plain};
 
 pub static CHECKS: Description = Description {
@@ -25,9 +25,9 @@ pub static CHECKS: Description = Description {
 /// The width of the first column, `! warning`, with the gap after it.
 const SEVERITY_WIDTH: u16 = 12;
 
-pub fn gather(model: &Model, gathered: &mut Gathered) {
-    gathered.checklist = checklist(&model.cluster, findings(&model.cluster, &model.states, model.now_ms));
-    gathered.checklist.sort_by_key(|line| (line.finding().is_none(), !needs_attention(line)));
+pub fn gather(model: &Model, screen_cache: &mut ScreenCache) {
+    screen_cache.checklist = checklist(&model.cluster, findings(&model.cluster, &model.states, model.now_ms));
+    screen_cache.checklist.sort_by_key(|line| (line.finding().is_none(), !needs_attention(line)));
 }
 
 fn needs_attention(line: &Checked) -> bool {
@@ -42,7 +42,7 @@ pub fn name(line: &Checked) -> &str {
 }
 
 pub fn of_key<'a>(model: &'a Model, key: &str) -> Option<&'a Checked> {
-    model.gathered.checklist.iter().find(|line| name(line) == key)
+    model.screen_cache.checklist.iter().find(|line| name(line) == key)
 }
 
 pub fn table<'a>(model: &'a Model) -> Table<'a> {
@@ -50,13 +50,13 @@ pub fn table<'a>(model: &'a Model) -> Table<'a> {
         let row = |line: &'a Checked| {
             Row::new(name(line), name(line)).problem(needs_attention(line)).old(line.finding().is_none())
         };
-        model.gathered.checklist.iter().map(row).collect()
+        model.screen_cache.checklist.iter().map(row).collect()
     };
     let cells = |key: &str| {
         Some(match of_key(model, key)? {
-            Checked::Met(check) => vec![good(sign::GOOD) + dim(" passed"), plain(check.goal())],
+            Checked::Met(check) => vec![good(symbol::GOOD) + dim(" passed"), plain(check.goal())],
             Checked::Found(finding) if finding.mute.is_some() => {
-                vec![dim(format!("{} muted", sign::NOTHING)), dim(&finding.what)]
+                vec![dim(format!("{} muted", symbol::NOTHING)), dim(&finding.what)]
             }
             Checked::Found(finding) => {
                 vec![mark(finding.severity) + plain(format!(" {}", finding.severity.word())), plain(finding.text())]

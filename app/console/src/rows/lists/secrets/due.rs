@@ -13,14 +13,14 @@ use crate::rows::binding::{Action, Binding};
 use crate::rows::details::{Details, fix_command};
 use crate::rows::lists::actions;
 use crate::rows::{Description, Destination, Row, Selection, Table, cells};
-use crate::theme::{Tone, sign};
-use crate::widgets::{Column, Text, dim, line, plain, toned};
+use crate::theme::{Tone, symbol};
+use crate::widgets::{Column, Text, dim, line, plain, styled};
 
 pub static DUE: Description = Description {
     tabs: &[Tab::new(1, "Due", ScreenId::Checks).part(ListId::Due)],
-    gather: |model, gathered| {
+    gather: |model, screen_cache| {
         let with_value = model.secrets.iter().filter(|(_, entry)| entry.version > 0);
-        gathered.calendar = calendar_with(&model.cluster, with_value.map(|(id, entry)| (id, entry.due)));
+        screen_cache.calendar = calendar_with(&model.cluster, with_value.map(|(id, entry)| (id, entry.due)));
     },
     select,
     details: |model, row| Some(details(model, row.due?, row.secret)),
@@ -55,7 +55,7 @@ pub fn is_soon(model: &Model, at_ms: i64, renewal: Renewal) -> bool {
 }
 
 fn of_key<'a>(model: &'a Model, key: &str) -> Option<&'a Due> {
-    model.gathered.calendar.items.iter().find(|due| due.key == key)
+    model.screen_cache.calendar.items.iter().find(|due| due.key == key)
 }
 
 /// The scale that all bars share. It starts now.
@@ -105,19 +105,20 @@ impl TimeLine {
         let cell = self.cell(due.at_ms);
         let length = cell.min(last);
         let end = match (due.renewal, tone) {
-            _ if cell > last => sign::RIGHT,
-            (Renewal::Automatic { .. }, _) => sign::RENEWED,
-            (Renewal::ByPerson, Tone::Bad) => sign::BAD,
-            (Renewal::ByPerson, Tone::Warning) => sign::WARNING,
-            (Renewal::ByPerson, _) => sign::GOOD,
+            _ if cell > last => symbol::RIGHT,
+            (Renewal::Automatic { .. }, _) => symbol::RENEWED,
+            (Renewal::ByPerson, Tone::Bad) => symbol::BAD,
+            (Renewal::ByPerson, Tone::Warning) => symbol::WARNING,
+            (Renewal::ByPerson, _) => symbol::GOOD,
         };
         let bar = match due.renewal {
-            Renewal::ByPerson => toned(sign::FULL.to_string().repeat(length), tone),
-            Renewal::Automatic { .. } => line(sign::EMPTY.to_string().repeat(length)),
+            Renewal::ByPerson => styled(symbol::FULL.to_string().repeat(length), tone),
+            Renewal::Automatic { .. } => line(symbol::EMPTY.to_string().repeat(length)),
         };
         let step = self.weeks_per_date() * self.cells_per_week;
-        let grid: String = (length + 1..=last).map(|cell| if cell % step == 0 { sign::NOTHING } else { " " }).collect();
-        bar + toned(end, tone) + line(grid)
+        let grid: String =
+            (length + 1..=last).map(|cell| if cell % step == 0 { symbol::NOTHING } else { " " }).collect();
+        bar + styled(end, tone) + line(grid)
     }
 }
 
@@ -136,7 +137,7 @@ pub fn table<'a>(model: &'a Model) -> Table<'a> {
     let has_what = model.size.width >= WIDE;
     let rows = || {
         let row = |due: &'a Due| Row::new(&due.key, &due.name).problem(is_soon(model, due.at_ms, due.renewal));
-        model.gathered.calendar.items.iter().map(row).collect()
+        model.screen_cache.calendar.items.iter().map(row).collect()
     };
     let cells = move |key: &str| {
         let due = of_key(model, key)?;
@@ -145,7 +146,7 @@ pub fn table<'a>(model: &'a Model) -> Table<'a> {
         let mut cells = cells![
             plain(&due.name),
             time_line.bar(due, tone).by_time(due.at_ms),
-            toned(time::relative(model.now_ms, due.at_ms), text_tone).by_time(due.at_ms),
+            styled(time::relative(model.now_ms, due.at_ms), text_tone).by_time(due.at_ms),
         ];
         if has_what {
             cells.push(dim(short_what(due)).into());
@@ -171,7 +172,7 @@ fn short_what(due: &Due) -> &str {
 
 /// Says which secrets the list leaves out.
 pub fn left_out(model: &Model) -> Text {
-    let Calendar { later, undated, .. } = model.gathered.calendar;
+    let Calendar { later, undated, .. } = model.screen_cache.calendar;
     let mut parts = Vec::new();
     if later > 0 {
         parts.push(format!("{} due later", format::count(later, "more secret")));

@@ -12,14 +12,14 @@ use wardroom_view::exposure::{Exposure, Goal, Holder, Leaked, Step, remains};
 use wardroom_view::{backups, copies, format, service_status, time};
 
 use crate::input::char_key;
-use crate::model::gathered::{Gathered, Remainder};
+use crate::model::screen_cache::{Remainder, ScreenCache};
 use crate::model::size::{WIDE, WIDEST};
 use crate::model::{ListId, Model, ScreenId};
 use crate::operations::{OperationId, Page};
 use crate::rows::binding::{Action, Binding};
 use crate::rows::details::{Details, fix_command};
 use crate::rows::{Cell, Description, Row, Selection, Table, cells};
-use crate::theme::{Tone, sign};
+use crate::theme::{Tone, symbol};
 use crate::widgets::text::Track;
 use crate::widgets::{Column, Text, accent, bad, dim, good, plain, warning};
 
@@ -62,19 +62,20 @@ const ACTIONS: &[Binding] = &[
         .help("write the report to a Markdown file"),
 ];
 
-fn gather(model: &Model, gathered: &mut Gathered) {
+fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     let ScreenId::Leak { secret, version, .. } = model.screen() else { return };
     let view = &model.cluster;
-    gathered.leaked_id = view.secret_named(secret).map(|secret| secret.id.clone());
+    screen_cache.leaked_id = view.secret_named(secret).map(|secret| secret.id.clone());
     // With only some of the records, holders would be missing.
     if model.has_all_records() && has_secret(model, secret) {
         let records: Vec<&AuditRecord> = model.records().collect();
         let leaked = Leaked::find(view, secret, *version, &records);
-        gathered.exposure = leaked.map(|leaked| Exposure::of(view, &leaked, &records, model.now_ms));
+        screen_cache.exposure = leaked.map(|leaked| Exposure::of(view, &leaked, &records, model.now_ms));
     }
-    if let Some(exposure) = gathered.exposure.as_ref().filter(|exposure| follows_revocation(model, Some(exposure))) {
-        gathered.disruptions.extend(missing_value(model, secret));
-        gathered.disruptions.extend(failed_services(model, exposure));
+    if let Some(exposure) = screen_cache.exposure.as_ref().filter(|exposure| follows_revocation(model, Some(exposure)))
+    {
+        screen_cache.disruptions.extend(missing_value(model, secret));
+        screen_cache.disruptions.extend(failed_services(model, exposure));
     }
 }
 
@@ -94,7 +95,7 @@ enum Exposed<'a> {
 
 /// From the creation of the value, or the first delivery on record, until now.
 pub fn period(model: &Model) -> Range<i64> {
-    let exposure = model.gathered.exposure.iter();
+    let exposure = model.screen_cache.exposure.iter();
     let starts = exposure.flat_map(|it| it.holders.iter().map(|holder| holder.from_ms).chain([it.created_at_ms]));
     let start = starts.filter(|at_ms| *at_ms > 0).min().unwrap_or(model.now_ms);
     start..model.now_ms.max(start + 1)
@@ -102,7 +103,7 @@ pub fn period(model: &Model) -> Range<i64> {
 
 pub fn holders_table(model: &Model) -> Table<'_> {
     let mut all = Vec::new();
-    if let Some(exposure) = &model.gathered.exposure {
+    if let Some(exposure) = &model.screen_cache.exposure {
         let restarts: BTreeSet<&String> = exposure.steps.iter().flat_map(|step| &step.restarts).collect();
         for holder in &exposure.holders {
             let runs = holder.is_erased() && restarts.contains(&holder.name);
@@ -123,7 +124,7 @@ pub fn holders_table(model: &Model) -> Table<'_> {
     };
     let period = period(model);
     // Long names and the state matter more than the time line.
-    let mut holders = model.gathered.exposure.iter().flat_map(|exposure| &exposure.holders);
+    let mut holders = model.screen_cache.exposure.iter().flat_map(|exposure| &exposure.holders);
     let has_long_name = holders.any(|holder| holder.who().len() > usize::from(model.size.width / 4).min(LONG_NAME));
     let width = usize::from(model.size.width / if has_long_name { 6 } else { 3 });
     let columns = vec![
@@ -154,11 +155,11 @@ fn exposed_cells(exposed: &Exposed<'_>, mut track: Track) -> Vec<Cell> {
     match exposed {
         Exposed::Holder(holder) => {
             let (mark, tone) = if holder.is_erased() && holder.hostnames.contains(DOCKER_SWARM) {
-                (accent(sign::UNVERIFIED), Tone::Dim)
+                (accent(symbol::UNVERIFIED), Tone::Dim)
             } else if holder.is_erased() {
-                (good(sign::GOOD), Tone::Good)
+                (good(symbol::GOOD), Tone::Good)
             } else {
-                (warning(sign::WAITING), Tone::Warning)
+                (warning(symbol::WAITING), Tone::Warning)
             };
             track.span(holder.from_ms, holder.until_ms(), tone);
             let shared = |column| Cell::of(column, *holder, &());
@@ -170,23 +171,23 @@ fn exposed_cells(exposed: &Exposed<'_>, mut track: Track) -> Vec<Cell> {
         }
         Exposed::Running(holder) => {
             track.span(holder.from_ms, None, Tone::Warning);
-            let state = warning(sign::WARNING) + plain(" needs a restart");
+            let state = warning(symbol::WARNING) + plain(" needs a restart");
             let track = track.text().by_time(holder.from_ms);
             cells![Cell::of(&WHO, *holder, &()), track, state, Cell::of(&WHERE, *holder, &()), Text::default()]
         }
         Exposed::Reader(reader) => {
-            track.fill(reader.time.from_ms..reader.time.until_ms, sign::BROKEN_RULE, Tone::Dim);
+            track.fill(reader.time.from_ms..reader.time.until_ms, symbol::BROKEN_RULE, Tone::Dim);
             let until = reader.time.end_ms().map(|at_ms| format!("until {}", time::day_and_minute(at_ms)));
             let track = track.text().by_time(reader.time.from_ms);
-            let state = dim(format!("{} could read it", sign::NOTHING));
+            let state = dim(format!("{} could read it", symbol::NOTHING));
             cells![plain(&reader.name), track, state, Text::default(), dim(until.unwrap_or_default())]
         }
         Exposed::Backups(exposure) => {
             for backup in &exposure.backups {
-                track.mark(backup.at_ms, sign::ENTRY, Tone::Warning);
+                track.mark(backup.at_ms, symbol::ENTRY, Tone::Warning);
             }
             let who = plain(format::count(exposure.backups.len(), "backup"));
-            let state = warning(sign::ENTRY) + plain(" contains the value");
+            let state = warning(symbol::ENTRY) + plain(" contains the value");
             cells![who, track.text(), state, Text::default(), Text::default()]
         }
     }
@@ -216,19 +217,19 @@ impl StepRow<'_> {
 
     fn mark(&self) -> Text {
         match self.step {
-            Some(step) if step.is_done => good(sign::GOOD),
-            Some(step) if step.has_failed => bad(sign::BAD),
+            Some(step) if step.is_done => good(symbol::GOOD),
+            Some(step) if step.has_failed => bad(symbol::BAD),
             // Nothing but the operator ends these.
-            None => warning(sign::WARNING),
-            Some(step) if !step.command.is_empty() => warning(sign::WARNING),
-            Some(_) => dim(sign::WAITING),
+            None => warning(symbol::WARNING),
+            Some(step) if !step.command.is_empty() => warning(symbol::WARNING),
+            Some(_) => dim(symbol::WAITING),
         }
     }
 }
 
 /// Whether the screen shows what a revocation has left, which has the steps in its own order.
 pub fn is_result(model: &Model) -> bool {
-    follows_revocation(model, model.gathered.exposure.as_ref())
+    follows_revocation(model, model.screen_cache.exposure.as_ref())
 }
 
 fn follows_revocation(model: &Model, exposure: Option<&Exposure>) -> bool {
@@ -237,12 +238,12 @@ fn follows_revocation(model: &Model, exposure: Option<&Exposure>) -> bool {
 }
 
 pub fn step_rows(model: &Model) -> Vec<StepRow<'_>> {
-    let Some(exposure) = &model.gathered.exposure else { return Vec::new() };
+    let Some(exposure) = &model.screen_cache.exposure else { return Vec::new() };
     let mut steps: Vec<&Step> = exposure.steps.iter().collect();
     if is_result(model) {
         steps.retain(|step| !step.is_done || !matches!(step.goal, Goal::Replaced | Goal::Delivered));
         // Without a current version, there is nothing to deliver.
-        let secret = model.gathered.leaked_id.as_ref().and_then(|id| model.cluster.secrets.get(id));
+        let secret = model.screen_cache.leaked_id.as_ref().and_then(|id| model.cluster.secrets.get(id));
         if secret.is_none_or(|secret| secret.current == 0) {
             steps.retain(|step| step.goal != Goal::Delivered);
         }
@@ -256,7 +257,7 @@ pub fn step_rows(model: &Model) -> Vec<StepRow<'_>> {
     }
     // They come first, because restarting a program without a value would only stop it.
     let first_open = rows.iter().position(|row| !row.is_done()).unwrap_or(rows.len());
-    rows.splice(first_open..first_open, model.gathered.disruptions.iter().cloned().map(StepRow::from));
+    rows.splice(first_open..first_open, model.screen_cache.disruptions.iter().cloned().map(StepRow::from));
     rows.extend(backups_left(model, exposure).map(StepRow::from));
     rows
 }
@@ -333,7 +334,7 @@ pub fn steps_table<'a>(model: &'a Model) -> Table<'a> {
 }
 
 fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
-    row.secret = model.gathered.leaked_id.as_ref().and_then(|id| model.cluster.secrets.get(id));
+    row.secret = model.screen_cache.leaked_id.as_ref().and_then(|id| model.cluster.secrets.get(id));
     if let ScreenId::Leak { version, .. } = model.screen() {
         row.version = Some(*version);
     }
@@ -347,7 +348,7 @@ fn next_command(model: &Model, _: &Selection<'_>) -> Option<String> {
     }
     match row.and_then(|row| row.step) {
         Some(step) if !step.command.is_empty() => Some(step.command.clone()),
-        _ => Some(model.gathered.exposure.as_ref()?.next_command()?.to_owned()),
+        _ => Some(model.screen_cache.exposure.as_ref()?.next_command()?.to_owned()),
     }
 }
 
@@ -373,7 +374,7 @@ fn step_details(model: &Model, _: &Selection<'_>) -> Option<Details> {
         Some(step) => facts.extend([("fix", fix_command(&step.command)), ("by hand", plain(&step.sql))]),
         None if row.key != BACKUPS => facts.extend(row.remainder.map(|it| ("fix", fix_command(&it.command)))),
         None => {
-            let backups = model.gathered.exposure.as_ref()?.backups_left();
+            let backups = model.screen_cache.exposure.as_ref()?.backups_left();
             facts.extend(backups.iter().map(|backup| ("backup", plain(backup.text()))));
         }
     }
@@ -381,7 +382,7 @@ fn step_details(model: &Model, _: &Selection<'_>) -> Option<Details> {
 }
 
 fn holder_details(model: &Model, row: &Selection<'_>) -> Option<Details> {
-    let holder = model.gathered.exposure.as_ref()?.holders.iter().find(|holder| holder.who() == row.key)?;
+    let holder = model.screen_cache.exposure.as_ref()?.holders.iter().find(|holder| holder.who() == row.key)?;
     let all = |names: &BTreeSet<String>| {
         plain(format::with_hostnames(&model.cluster, &names.iter().cloned().collect::<Vec<_>>().join(", ")))
     };

@@ -12,8 +12,8 @@ use crate::model::list::Prefix;
 use crate::model::secret_order::Entry;
 use crate::model::{List, ListId, Model, group_key, group_name};
 use crate::rows::Cell;
-use crate::theme::{Tone, sign};
-use crate::widgets::{Text, dim, plain, toned};
+use crate::theme::{Tone, symbol};
+use crate::widgets::{Text, dim, plain, styled};
 
 /// So many secrets are listed one by one.
 const LISTED_MAX: usize = 60;
@@ -198,7 +198,7 @@ pub fn indent_of_secret(model: &Model, fold: Option<&Prefix>) -> Text {
 /// What stands for the fold's prefix in a name, and the rest of the name.
 pub fn split_name<'a>(name: &'a str, fold: &Prefix) -> (String, &'a str) {
     let (prefix, rest) = name.split_at_checked(fold.text.len()).unwrap_or(("", name));
-    (if prefix.len() > REPEATED_MAX { sign::MORE.to_string() } else { prefix.to_owned() }, rest)
+    (if prefix.len() > REPEATED_MAX { symbol::MORE.to_string() } else { prefix.to_owned() }, rest)
 }
 
 fn indent(depth: usize) -> Text {
@@ -229,12 +229,12 @@ pub fn states(model: &Model, fold: &Prefix) -> Vec<Text> {
 pub fn cell(model: &Model, fold: &Prefix, column: SecretColumn) -> Cell {
     match column {
         SecretColumn::Name => {
-            let arrow = dim(format!("{} ", if fold.is_open { sign::DOWN } else { sign::RIGHT }));
+            let arrow = dim(format!("{} ", if fold.is_open { symbol::DOWN } else { symbol::RIGHT }));
             let (start, rest) = match open_folds(model, &fold.text).find(|(_, outer)| outer.depth < fold.depth) {
                 Some((_, outer)) => split_name(&fold.text, outer),
                 None => (String::new(), fold.text.as_str()),
             };
-            (indent(fold.depth) + arrow + toned(start + rest, Tone::FirstTask) + dim("*")).into()
+            (indent(fold.depth) + arrow + styled(start + rest, Tone::FirstTask) + dim("*")).into()
         }
         SecretColumn::Version => plain(count(model, fold)).into(),
         _ if is_loading(model) => Text::default().into(),

@@ -9,7 +9,7 @@ use wardroom_view::{format, grants, secrets, time};
 
 use super::readers::{self, Reader};
 use crate::model::Model;
-use crate::theme::{Tone, sign};
+use crate::theme::{Tone, symbol};
 use crate::widgets::text::{Dots, dots};
 use crate::widgets::{Text, bad, dim, plain, warning};
 
@@ -30,12 +30,14 @@ pub enum Reads {
 
 impl Reads {
     pub fn of(view: &ClusterView, tasks: &[&Task], secret_id: &str) -> Self {
-        let holdings = tasks.iter().flat_map(|task| secrets::holdings_of(view, task));
-        let holdings: Vec<_> = holdings.filter(|holding| holding.secret_id == secret_id).collect();
-        let reads = holdings.iter().filter(|holding| holding.reading() == Reading::Read);
-        match reads.map(|holding| holding.read_at_ms).max() {
+        let file_records = tasks.iter().flat_map(|task| secrets::file_records_of(view, task));
+        let file_records: Vec<_> = file_records.filter(|file_record| file_record.secret_id == secret_id).collect();
+        let reads = file_records.iter().filter(|file_record| file_record.reading() == Reading::Read);
+        match reads.map(|file_record| file_record.read_at_ms).max() {
             Some(at_ms) => Self::Last(at_ms),
-            None if !holdings.is_empty() && holdings.iter().all(|it| it.reading() == Reading::Watched) => Self::None,
+            None if !file_records.is_empty() && file_records.iter().all(|it| it.reading() == Reading::Watched) => {
+                Self::None
+            }
             None => Self::Unknown,
         }
     }
@@ -55,7 +57,7 @@ pub fn cells(model: &Model, secret: &Secret, file: &[Reader<'_>]) -> Vec<Text> {
     let view = &model.cluster;
     let grant = file[0].grant;
     let users: Vec<_> = file.iter().filter_map(|reader| reader.in_swarm).collect();
-    if let Some(oldest) = users.iter().min_by_key(|user| user.holding.version) {
+    if let Some(oldest) = users.iter().min_by_key(|user| user.file_record.version) {
         let names: BTreeSet<&String> = users.iter().map(|user| &user.service.name).collect();
         let [_, place, has] = readers::swarm_cells(model, oldest);
         return vec![plain(format::count(names.len(), "service")), has, place];
@@ -65,16 +67,16 @@ pub fn cells(model: &Model, secret: &Secret, file: &[Reader<'_>]) -> Vec<Text> {
         return vec![dim("no running task")];
     }
     let version = grants::version(secret, grant);
-    let verified = grants::proven(view, &tasks, grant, version);
+    let verified = grants::verified(view, &tasks, grant, version);
     let has = match version {
-        _ if is_revoked(secret, version) => bad(format!("{} revoked", sign::BAD)),
+        _ if is_revoked(secret, version) => bad(format!("{} revoked", symbol::BAD)),
         0 => warning("no value"),
         _ if verified == tasks.len() => plain(format!("v{version}")),
         _ => warning(format!("v{version} in {} of {}", format::number(verified), format::number(tasks.len()))),
     };
     let groups = [
-        Dots { count: verified, sign: sign::GOOD, tone: Tone::Good },
-        Dots { count: tasks.len() - verified, sign: sign::UNDER_WAY, tone: Tone::Accent },
+        Dots { count: verified, symbol: symbol::GOOD, tone: Tone::Good },
+        Dots { count: tasks.len() - verified, symbol: symbol::UNDER_WAY, tone: Tone::Accent },
     ];
     let read = match Reads::of(view, &tasks, &secret.id) {
         Reads::Last(at_ms) => plain(format!("{} ago", time::age(model.now_ms, at_ms))),

@@ -1,7 +1,7 @@
 //! Describes the list of services and tasks that read a secret, with file, worker and state.
 
 use wardroom_api::audit::DOCKER_SWARM;
-use wardroom_api::v1::{Grant, HoldingState, Reading, Secret, Service, Task};
+use wardroom_api::v1::{FileRecordState, Grant, Reading, Secret, Service, Task};
 use wardroom_view::copies::swarm::{self, SwarmUser};
 use wardroom_view::order::Natural;
 use wardroom_view::{format, rotations, secrets, time};
@@ -17,7 +17,7 @@ use crate::rows::lists::cluster::files::FileState;
 use crate::rows::lists::services::swarm::caveat;
 use crate::rows::lists::services::{service, tasks};
 use crate::rows::{Cell, Description, Destination, Row, Selection, Table, cells};
-use crate::theme::sign;
+use crate::theme::symbol;
 use crate::widgets::names;
 use crate::widgets::{Column, Text, accent, bad, dim, good, line, plain, strong, warning};
 
@@ -61,7 +61,8 @@ pub struct Reader<'a> {
 impl Reader<'_> {
     fn key(&self) -> String {
         let task = self.task.map_or("", |task| &task.id);
-        let user = self.in_swarm.map(|it| format!("/{}/{}", it.service.name, it.holding.version)).unwrap_or_default();
+        let user =
+            self.in_swarm.map(|it| format!("/{}/{}", it.service.name, it.file_record.version)).unwrap_or_default();
         format!("{}/{task}/{}{user}", self.service.id, self.grant.target)
     }
 
@@ -88,7 +89,7 @@ pub fn readers<'a>(model: &'a Model, secret_id: &str) -> Vec<Reader<'a>> {
             found.extend(tasks.is_empty().then(|| reader(None)));
             if swarm::syncs(service) {
                 let mut users = swarm::users_of(view, secret_id, format::service_name(service));
-                users.sort_by_key(|user| (Natural(&user.service.name), user.holding.version));
+                users.sort_by_key(|user| (Natural(&user.service.name), user.file_record.version));
                 found.extend(users.into_iter().map(|user| Reader { in_swarm: Some(user), ..reader(None) }));
             }
         }
@@ -194,14 +195,14 @@ fn reader_cells(model: &Model, reader: &Reader<'_>, place: Place, file_width: us
         1 => dim(permissions(grant)),
         _ => Text::default(),
     };
-    let [.., down, _, across] = sign::JOINTS;
+    let [.., down, _, across] = symbol::JOINTS;
     let missing = file_width.saturating_sub(file.width());
     let rule = |count: usize| std::iter::repeat_n(across, count).collect::<String>();
     let branch = match (at, place.of) {
         (0, 1) => line(format!(" {} ", rule(missing + 2))),
         (0, _) => line(format!(" {}{down}{across} ", rule(missing))),
         (at, all) => {
-            let end = if at + 1 == all { sign::LAST_BRANCH } else { sign::BRANCH };
+            let end = if at + 1 == all { symbol::LAST_BRANCH } else { symbol::BRANCH };
             Text::from(" ".repeat(missing + 1)) + line(end)
         }
     };
@@ -237,8 +238,9 @@ fn task_name(model: &Model, task: &Task, is_brief: bool) -> Text {
 
 /// The name, the place and the version of a Swarm's service.
 pub fn swarm_cells(model: &Model, user: &SwarmUser<'_>) -> [Text; 3] {
-    let name = plain(&user.service.name) + dim(format!(" {}{}", sign::TIMES, user.service.tasks));
-    let has = plain(format!("v{} ", user.holding.version)) + FileState::in_swarm(&model.cluster, user.holding).symbol();
+    let name = plain(&user.service.name) + dim(format!(" {}{}", symbol::TIMES, user.service.tasks));
+    let has = plain(format!("v{} ", user.file_record.version))
+        + FileState::in_swarm(&model.cluster, user.file_record).symbol();
     [name, dim(DOCKER_SWARM), has]
 }
 
@@ -269,10 +271,10 @@ impl Delivery {
         let view = &model.cluster;
         let problem = |state| Self { state, verification: Text::default() };
         let Some(file) = task.files.iter().find(|file| file.target == reader.grant.target) else {
-            return problem(warning(sign::WAITING) + " waiting".into());
+            return problem(warning(symbol::WAITING) + " waiting".into());
         };
         if file.version == 0 {
-            return problem(bad(format!("{} revoked", sign::BAD)));
+            return problem(bad(format!("{} revoked", symbol::BAD)));
         }
         let rotation = view.rotation_of_secret(&file.secret_id).filter(|it| rotations::is_running(it));
         let version = format!("v{} ", file.version);
@@ -283,23 +285,25 @@ impl Delivery {
             }
             _ => plain(version),
         };
-        match secrets::holding(view, task, file) {
-            Some(held) if held.state() == HoldingState::Failed => {
-                problem(version + bad(format!("{} {}", sign::BAD, held.message)))
+        match secrets::file_record(view, task, file) {
+            Some(held) if held.state() == FileRecordState::Failed => {
+                problem(version + bad(format!("{} {}", symbol::BAD, held.message)))
             }
-            Some(held) if held.told && held.owed => problem(version + bad(format!("{} revoked", sign::BAD))),
+            Some(held) if held.told && held.erasure_pending => {
+                problem(version + bad(format!("{} revoked", symbol::BAD)))
+            }
             Some(held) if secrets::is_proof(held) => {
-                let mut verification = plain(format!(" {}", secrets::proved(view)));
+                let mut verification = plain(format!(" {}", secrets::verified(view)));
                 // The time of the read matters more.
                 if model.size.width >= WIDE {
                     verification =
                         verification + plain(format!(" {}", time::clock_or_day(model.now_ms, held.since_ms)));
                 }
-                Self { state: version + good(sign::GOOD), verification }
+                Self { state: version + good(symbol::GOOD), verification }
             }
             _ => {
-                let verification = plain(format!(" {}", secrets::not_proved(view)));
-                Self { state: version + warning(sign::WAITING), verification }
+                let verification = plain(format!(" {}", secrets::not_verified(view)));
+                Self { state: version + warning(symbol::WAITING), verification }
             }
         }
     }
@@ -308,7 +312,7 @@ impl Delivery {
 /// Whether the task's own program has read its version.
 pub fn read(model: &Model, reader: &Reader<'_>, task: &Task) -> Cell {
     let file = task.files.iter().find(|file| file.target == reader.grant.target);
-    let held = file.and_then(|file| secrets::holding(&model.cluster, task, file));
+    let held = file.and_then(|file| secrets::file_record(&model.cluster, task, file));
     match held.map(|held| (held.reading(), held.read_at_ms)) {
         Some((Reading::Read, at_ms)) => plain(time::clock_or_day(model.now_ms, at_ms)).by_time(at_ms),
         Some((Reading::Watched, _)) => dim("not yet").into(),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use wardroom_api::host_files::SYNCING;
-use wardroom_api::v1::{HoldingState, Rotation, RotationPhase, Task, TaskState};
+use wardroom_api::v1::{FileRecordState, Rotation, RotationPhase, Task, TaskState};
 use wardroom_view::order::Natural;
 use wardroom_view::{format, rotations, secrets};
 
@@ -11,8 +11,8 @@ use crate::model::{Model, ScreenId};
 use crate::rows::lists::actions;
 use crate::rows::lists::services::tasks;
 use crate::rows::{Description, Destination, Row, Table};
-use crate::theme::{Tone, sign};
-use crate::widgets::{Column, Text, accent, bad, dim, good, line, plain, toned};
+use crate::theme::{Tone, symbol};
+use crate::widgets::{Column, Text, accent, bad, dim, good, line, plain, styled};
 
 pub static TASKS: Description = Description {
     first_row: changing_task,
@@ -31,7 +31,7 @@ pub static TASKS: Description = Description {
 
 /// How far a task is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Sign {
+pub enum Symbol {
     /// It has the version that every task should have.
     Has,
     Changing,
@@ -55,7 +55,7 @@ pub fn versions(rotation: &Rotation) -> Versions {
 
 /// The tasks that the rotation changes, by worker, each with its sign. Of a task that was replaced only the newest one
 /// counts.
-pub fn signs<'a>(model: &'a Model, rotation: &Rotation) -> Vec<(&'a Task, Sign)> {
+pub fn symbols<'a>(model: &'a Model, rotation: &Rotation) -> Vec<(&'a Task, Symbol)> {
     let view = &model.cluster;
     let concerns = |task: &&Task| {
         let failed = matches!(task.state(), TaskState::Failed | TaskState::Rejected);
@@ -70,45 +70,48 @@ pub fn signs<'a>(model: &'a Model, rotation: &Rotation) -> Vec<(&'a Task, Sign)>
             *kept = task;
         }
     }
-    let mut found: Vec<(&Task, Sign)> = newest.into_values().map(|task| (task, sign(model, rotation, task))).collect();
+    let mut found: Vec<(&Task, Symbol)> =
+        newest.into_values().map(|task| (task, symbol(model, rotation, task))).collect();
     found.sort_by_cached_key(|(task, _)| (Natural(view.hostname(&task.node_id)), Natural(&task.name)));
     found
 }
 
-fn sign(model: &Model, rotation: &Rotation, task: &Task) -> Sign {
+fn symbol(model: &Model, rotation: &Rotation, task: &Task) -> Symbol {
     if !format::is_active(task) {
         // A task that is being replaced keeps its row until the next one exists.
-        return if task.state() == TaskState::Running { Sign::Changing } else { Sign::Failed };
+        return if task.state() == TaskState::Running { Symbol::Changing } else { Symbol::Failed };
     }
     let before = versions(rotation).from;
-    let Some(file) = task.files.iter().find(|file| file.secret_id == rotation.secret_id) else { return Sign::Changing };
-    match secrets::holding(&model.cluster, task, file) {
-        _ if file.version == before => Sign::Before,
-        Some(held) if held.state() == HoldingState::Failed => Sign::Failed,
+    let Some(file) = task.files.iter().find(|file| file.secret_id == rotation.secret_id) else {
+        return Symbol::Changing;
+    };
+    match secrets::file_record(&model.cluster, task, file) {
+        _ if file.version == before => Symbol::Before,
+        Some(held) if held.state() == FileRecordState::Failed => Symbol::Failed,
         // Its own file is there, but the tasks of its Docker Swarm are still being replaced.
-        _ if task.message.starts_with(SYNCING) && rotations::is_running(rotation) => Sign::Changing,
-        Some(held) if secrets::is_proof(held) && task.state() == TaskState::Running => Sign::Has,
-        _ => Sign::Changing,
+        _ if task.message.starts_with(SYNCING) && rotations::is_running(rotation) => Symbol::Changing,
+        Some(held) if secrets::is_proof(held) && task.state() == TaskState::Running => Symbol::Has,
+        _ => Symbol::Changing,
     }
 }
 
-pub fn glyph(sign: Sign) -> Text {
-    match sign {
-        Sign::Has => good(sign::GOOD),
-        Sign::Changing => accent(sign::UNDER_WAY),
-        Sign::Before => dim(sign::NOTHING),
-        Sign::Failed => bad(sign::BAD),
+pub fn glyph(symbol: Symbol) -> Text {
+    match symbol {
+        Symbol::Has => good(symbol::GOOD),
+        Symbol::Changing => accent(symbol::UNDER_WAY),
+        Symbol::Before => dim(symbol::NOTHING),
+        Symbol::Failed => bad(symbol::BAD),
     }
 }
 
-pub fn sign_label(rotation: &Rotation, sign: Sign) -> String {
+pub fn sign_label(rotation: &Rotation, symbol: Symbol) -> String {
     let Versions { to, from } = versions(rotation);
-    match sign {
-        Sign::Has if to < from => format!("back on v{to}"),
-        Sign::Has => format!("has v{to}"),
-        Sign::Changing => "changing now".to_owned(),
-        Sign::Before => format!("still v{from}"),
-        Sign::Failed => "failed".to_owned(),
+    match symbol {
+        Symbol::Has if to < from => format!("back on v{to}"),
+        Symbol::Has => format!("has v{to}"),
+        Symbol::Changing => "changing now".to_owned(),
+        Symbol::Before => format!("still v{from}"),
+        Symbol::Failed => "failed".to_owned(),
     }
 }
 
@@ -121,30 +124,30 @@ fn shown(model: &Model) -> Option<&Rotation> {
 
 pub fn table<'a>(model: &'a Model) -> Table<'a> {
     let rotation = shown(model);
-    let found = rotation.map_or_else(Vec::new, |rotation| signs(model, rotation));
-    let by_id: BTreeMap<&str, Sign> = found.iter().map(|(task, sign)| (task.id.as_str(), *sign)).collect();
+    let found = rotation.map_or_else(Vec::new, |rotation| symbols(model, rotation));
+    let by_id: BTreeMap<&str, Symbol> = found.iter().map(|(task, symbol)| (task.id.as_str(), *symbol)).collect();
     let rows = move || {
-        let row = |(task, sign): &(&'a Task, Sign)| {
-            Row::new(&task.id, &task.name).at(task.state_since_ms).problem(*sign == Sign::Failed)
+        let row = |(task, symbol): &(&'a Task, Symbol)| {
+            Row::new(&task.id, &task.name).at(task.state_since_ms).problem(*symbol == Symbol::Failed)
         };
         found.iter().map(row).collect()
     };
     let cells = move |id: &str| {
         let task = model.cluster.tasks.get(id)?;
-        let sign = *by_id.get(id)?;
+        let symbol = *by_id.get(id)?;
         let rotation = rotation?;
         let file = task.files.iter().find(|file| file.secret_id == rotation.secret_id);
         let label = match file {
             // A later rotation may have replaced the version again.
-            Some(file) if sign == Sign::Has && file.version != versions(rotation).to => {
+            Some(file) if symbol == Symbol::Has && file.version != versions(rotation).to => {
                 format!("has v{}", file.version)
             }
-            _ => sign_label(rotation, sign),
+            _ => sign_label(rotation, symbol),
         };
         Some(vec![
             plain(format::with_hostnames(&model.cluster, &task.name)),
             plain(model.cluster.hostname(&task.node_id)),
-            lane(rotation, sign, usize::from(model.size.width / 5)),
+            lane(rotation, symbol, usize::from(model.size.width / 5)),
             plain(label),
             file.map_or_else(Text::default, |file| tasks::file_state(model, task, file)),
             file.map_or_else(Text::default, |file| tasks::file_read(model, task, file)),
@@ -162,23 +165,23 @@ pub fn table<'a>(model: &'a Model) -> Table<'a> {
 }
 
 /// The way of a task from one version to the other, with its sign where it is now.
-fn lane(rotation: &Rotation, sign: Sign, width: usize) -> Text {
+fn lane(rotation: &Rotation, symbol: Symbol, width: usize) -> Text {
     let Versions { to, from } = versions(rotation);
-    let (behind, tone) = match sign {
-        Sign::Before => (0, Tone::Dim),
-        Sign::Changing => (width / 2, Tone::Accent),
-        Sign::Failed => (width / 2, Tone::Bad),
-        Sign::Has => (width, Tone::Good),
+    let (behind, tone) = match symbol {
+        Symbol::Before => (0, Tone::Dim),
+        Symbol::Changing => (width / 2, Tone::Accent),
+        Symbol::Failed => (width / 2, Tone::Bad),
+        Symbol::Has => (width, Tone::Good),
     };
-    let way = toned(sign::FULL.to_string().repeat(behind), tone)
-        + glyph(sign)
-        + line(sign::EMPTY.to_string().repeat(width - behind));
+    let way = styled(symbol::FULL.to_string().repeat(behind), tone)
+        + glyph(symbol)
+        + line(symbol::EMPTY.to_string().repeat(width - behind));
     let name = |version: u32| if version == 0 { "none".to_owned() } else { format!("v{version}") };
     dim(format!("{} ", name(from))) + way + plain(format!(" {}", name(to)))
 }
 
 /// The id of the task that the shown rotation changes now.
 fn changing_task(model: &Model) -> Option<String> {
-    let found = signs(model, shown(model)?);
-    found.into_iter().find(|(_, sign)| *sign == Sign::Changing).map(|(task, _)| task.id.clone())
+    let found = symbols(model, shown(model)?);
+    found.into_iter().find(|(_, symbol)| *symbol == Symbol::Changing).map(|(task, _)| task.id.clone())
 }

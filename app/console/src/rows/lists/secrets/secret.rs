@@ -18,9 +18,9 @@ use crate::rows::binding::{Action, Binding};
 use crate::rows::lists::actions;
 use crate::rows::lists::secrets::{prefixes, search};
 use crate::rows::{Cell, Description, Destination, Selection, Status, Table};
-use crate::theme::{Tone, sign};
+use crate::theme::{Tone, symbol};
 use crate::widgets::text::{Dots, dots};
-use crate::widgets::{Column, Text, accent, dim, good, plain, strong, toned, warning};
+use crate::widgets::{Column, Text, accent, dim, good, plain, strong, styled, warning};
 
 /// The most symbols for the files of one secret.
 const FILE_DOTS: usize = 6;
@@ -86,14 +86,14 @@ pub fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
 
 pub fn status_of(state: SecretState) -> Status {
     match state {
-        SecretState::Erasing => Status::new(sign::BAD, Tone::Bad, "copies not erased"),
-        SecretState::Failed => Status::new(sign::WARNING, Tone::Warning, "rolled back"),
-        SecretState::Stale => Status::new(sign::WARNING, Tone::Warning, "too old"),
-        SecretState::Rolling => Status::new(sign::UNDER_WAY, Tone::Accent, "rotating"),
-        SecretState::Paused => Status::new(sign::WARNING, Tone::Warning, "paused"),
-        SecretState::Unused => Status::new(sign::WAITING, Tone::Dim, "unused"),
-        SecretState::Ok => Status::new(sign::GOOD, Tone::Good, "in use"),
-        SecretState::Revoked => Status::new(sign::NOTHING, Tone::Dim, "revoked"),
+        SecretState::Erasing => Status::new(symbol::BAD, Tone::Bad, "copies not erased"),
+        SecretState::Failed => Status::new(symbol::WARNING, Tone::Warning, "rolled back"),
+        SecretState::Stale => Status::new(symbol::WARNING, Tone::Warning, "too old"),
+        SecretState::Rolling => Status::new(symbol::UNDER_WAY, Tone::Accent, "rotating"),
+        SecretState::Paused => Status::new(symbol::WARNING, Tone::Warning, "paused"),
+        SecretState::Unused => Status::new(symbol::WAITING, Tone::Dim, "unused"),
+        SecretState::Ok => Status::new(symbol::GOOD, Tone::Good, "in use"),
+        SecretState::Revoked => Status::new(symbol::NOTHING, Tone::Dim, "revoked"),
     }
 }
 
@@ -156,9 +156,9 @@ pub fn configs_table(model: &Model) -> Table<'_> {
 
 /// Where the next value comes from, and whether that works.
 fn origin(secret: &Secret) -> Text {
-    let failed = |what: &str| warning(format!("{} {what} failing", sign::WARNING));
+    let failed = |what: &str| warning(format!("{} {what} failing", symbol::WARNING));
     match (secret.schedule.as_ref().and_then(|schedule| schedule.source.as_ref()), secret.schedule_error.is_empty()) {
-        (Some(Source::Follow(follow)), true) => good(sign::GOOD) + plain(format!(" {}", follow.from)),
+        (Some(Source::Follow(follow)), true) => good(symbol::GOOD) + plain(format!(" {}", follow.from)),
         (Some(Source::Follow(_)), false) => failed(sources::source_of(secret).unwrap_or_default()),
         (Some(Source::Hook(name)), true) => plain(format!("hook {name}")),
         (Some(Source::Hook(name)), false) => failed(&format!("hook {name}")),
@@ -176,11 +176,11 @@ pub fn due_cell(model: &Model, due: Option<(i64, Renewal)>) -> Cell {
         left => format!("in {}", time::span(left.saturating_add(time::DAY / 2))),
     };
     let text = match renewal {
-        Renewal::Automatic { .. } => accent(sign::RENEWED) + plain(format!(" {when}")),
+        Renewal::Automatic { .. } => accent(symbol::RENEWED) + plain(format!(" {when}")),
         Renewal::ByPerson if at_ms.saturating_sub(model.now_ms) < due::SOON_MS => {
-            warning(format!("{} {when}", sign::WARNING))
+            warning(format!("{} {when}", symbol::WARNING))
         }
-        Renewal::ByPerson => dim(sign::WAITING) + plain(format!(" {when}")),
+        Renewal::ByPerson => dim(symbol::WAITING) + plain(format!(" {when}")),
     };
     text.by_time(at_ms)
 }
@@ -188,15 +188,15 @@ pub fn due_cell(model: &Model, due: Option<(i64, Renewal)>) -> Cell {
 /// A symbol for each file in the memory of workers, the worst first.
 pub fn file_dots(files: FileCounts, most: usize) -> Text {
     let groups = [
-        Dots { count: files.owed, sign: sign::BAD, tone: Tone::Bad },
-        Dots { count: files.waiting, sign: sign::WAITING, tone: Tone::Warning },
-        Dots { count: files.proved, sign: sign::GOOD, tone: Tone::Good },
+        Dots { count: files.erasure_pending, symbol: symbol::BAD, tone: Tone::Bad },
+        Dots { count: files.waiting, symbol: symbol::WAITING, tone: Tone::Warning },
+        Dots { count: files.verified, symbol: symbol::GOOD, tone: Tone::Good },
     ];
     dots(&groups, most)
 }
 
 pub fn files_cell(files: FileCounts) -> Cell {
-    if files.sum() == 0 { dim(sign::NOTHING).into() } else { file_dots(files, FILE_DOTS).by_number(files.sum()) }
+    if files.sum() == 0 { dim(symbol::NOTHING).into() } else { file_dots(files, FILE_DOTS).by_number(files.sum()) }
 }
 
 /// The team that limits the operator of this session.
@@ -229,7 +229,7 @@ pub fn name_in(model: &Model, secret: &Secret, fold: Option<&Prefix>) -> Text {
     match own_team(model) {
         Some(team) if owns(&team.patterns, &secret.name) => strong(prefix + rest),
         Some(_) => dim(prefix + rest),
-        None => toned(prefix, Tone::FirstTask) + plain(rest),
+        None => styled(prefix, Tone::FirstTask) + plain(rest),
     }
 }
 

@@ -6,7 +6,7 @@ use wardroom_view::sources::{self, Source};
 use wardroom_view::{format, history, secrets, time};
 
 use crate::input::{char_key, ctrl};
-use crate::model::gathered::Gathered;
+use crate::model::screen_cache::ScreenCache;
 use crate::model::secret_order::Origin;
 use crate::model::{Model, ScreenId, Tab};
 use crate::operations::OperationId;
@@ -14,19 +14,19 @@ use crate::operations::catalog::sources::kind_name;
 use crate::rows::binding::{Action, Binding, ENTER};
 use crate::rows::details::{Details, Facts, labelled};
 use crate::rows::{Description, Destination, Row, Table, cells};
-use crate::theme::sign;
+use crate::theme::symbol;
 use crate::widgets::{Column, Text, accent, dim, good, line, plain, warning};
 
 pub static SOURCES: Description = Description {
     tabs: &[Tab::new(4, "Sources", ScreenId::Sources).noun("source").not_on_docker_swarm()],
     gather,
     select: |model, row| {
-        row.source = model.cluster.sources.get(row.key).map(|login| Source::new(&model.cluster, login));
+        row.source = model.cluster.sources.get(row.key).map(|credentials| Source::new(&model.cluster, credentials));
         row.name = row.source.as_ref().map(Source::name);
     },
     details: |model, row| Some(details(model, row.source.as_ref()?)),
     open: |_, row| Some(Destination::Filtered(ScreenId::Secrets, format!("source=={}", row.name?))),
-    audit_name: |_, row| Some(row.source.as_ref()?.login.name.clone()),
+    audit_name: |_, row| Some(row.source.as_ref()?.credentials.name.clone()),
     actions: &[
         Binding::new("open", ENTER, Action::Open).bar("its secrets").help("list the secrets synced from this source"),
         Binding::change("new", &[char_key('n')], OperationId::AddSource).bar("new").help("add a source"),
@@ -51,11 +51,11 @@ const FOLLOWERS_SHOWN: usize = 20;
 /// A version that is created so soon after a check has come with it.
 const SAME_CHECK_MS: i64 = 60_000;
 
-fn gather(model: &Model, gathered: &mut Gathered) {
+fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     for (id, entry) in model.secrets.iter() {
         let Origin::Source(follow) = &entry.origin else { continue };
         let source = follow.from.split(':').next().unwrap_or_default();
-        let followers = gathered.followers.entry(source.to_lowercase()).or_default();
+        let followers = screen_cache.followers.entry(source.to_lowercase()).or_default();
         followers.ids.push(id.clone());
         // The source is not asked for a revoked secret.
         if follow.every_ms > 0 && entry.version > 0 {
@@ -69,12 +69,14 @@ fn gather(model: &Model, gathered: &mut Gathered) {
 
 /// The ids of the secrets that follow the source.
 pub fn followers<'a>(model: &'a Model, source: &Source<'_>) -> &'a [String] {
-    model.gathered.followers.get(&source.name().to_lowercase()).map_or(&[], |followers| &followers.ids)
+    model.screen_cache.followers.get(&source.name().to_lowercase()).map_or(&[], |followers| &followers.ids)
 }
 
 /// When the leader asks the source again. Empty if no secret follows it.
 pub fn next_sync(model: &Model, source: &Source<'_>) -> Text {
-    let Some(followers) = model.gathered.followers.get(&source.name().to_lowercase()) else { return Text::default() };
+    let Some(followers) = model.screen_cache.followers.get(&source.name().to_lowercase()) else {
+        return Text::default();
+    };
     match (followers.every_ms, followers.next_value_ms) {
         (Some(_), _) if source.error().is_some() => warning("as soon as the source answers again"),
         (Some(every_ms), _) => {
@@ -92,24 +94,26 @@ pub fn next_sync(model: &Model, source: &Source<'_>) -> Text {
 }
 
 fn state(model: &Model, source: &Source<'_>) -> Text {
-    let failed = |text: String| warning(format!("{} {text}", sign::WARNING));
+    let failed = |text: String| warning(format!("{} {text}", symbol::WARNING));
     match (source.error(), source.failing_since_ms(), source.checks.last()) {
         (Some(_), Some(since_ms), _) => failed(format!("failing since {}", time::clock_or_day(model.now_ms, since_ms))),
         (Some(_), None, _) => failed("credentials failing".to_owned()),
         (None, _, Some(last)) => {
-            good(sign::GOOD) + plain(format!(" responded {}", time::clock_or_day(model.now_ms, last.at_ms)))
+            good(symbol::GOOD) + plain(format!(" responded {}", time::clock_or_day(model.now_ms, last.at_ms)))
         }
         // Credentials are stored only after a manager has tested them.
         (None, _, None) => {
-            let stored_ms = secrets::created_at_ms(source.login);
-            dim(format!("{} last tested {}", sign::WAITING, time::clock_or_day(model.now_ms, stored_ms)))
+            let stored_ms = secrets::created_at_ms(source.credentials);
+            dim(format!("{} last tested {}", symbol::WAITING, time::clock_or_day(model.now_ms, stored_ms)))
         }
     }
 }
 
 fn table<'a>(model: &'a Model) -> Table<'a> {
     let row = |source: &Source<'a>| {
-        Row::new(&source.login.id, source.name()).at(source.login.created_at_ms).problem(source.error().is_some())
+        Row::new(&source.credentials.id, source.name())
+            .at(source.credentials.created_at_ms)
+            .problem(source.error().is_some())
     };
     let cells = |source: &Source<'_>| {
         let followers = followers(model, source).len();
@@ -123,7 +127,7 @@ fn table<'a>(model: &'a Model) -> Table<'a> {
             },
             state(model, source),
             plain(format::number(followers)).by_number(followers),
-            match source.login_ends_at_ms() {
+            match source.credentials_expire_at_ms() {
                 Some(at_ms) => plain(time::relative(model.now_ms, at_ms)).by_time(at_ms),
                 None if source.has_login() => dim("unknown").into(),
                 None => dim("no credentials").into(),
@@ -148,7 +152,7 @@ fn checks(model: &Model, source: &Source<'_>, followers: &[&Secret]) -> Text {
     let Some(first) = shown.first() else {
         return dim("none recorded yet; press t to test the source");
     };
-    let [low, .., middle, _, _, _, high] = sign::LEVELS.map(String::from);
+    let [low, .., middle, _, _, _, high] = symbol::LEVELS.map(String::from);
     let brought_value = |check: &SourceCheck| {
         let mut versions = followers.iter().flat_map(|secret| &secret.versions);
         versions.any(|version| (0..SAME_CHECK_MS).contains(&(version.created_at_ms - check.at_ms)))
@@ -197,11 +201,11 @@ pub fn cause<'a>(source: &Source<'a>, followers: &[&'a Secret]) -> &'a str {
 
 /// `kv/shop#stripe -> stripe_key v2 -> api`.
 fn way(model: &Model, secret: &Secret) -> Text {
-    let arrow = || line(format!(" {} ", sign::TO));
+    let arrow = || line(format!(" {} ", symbol::TO));
     let readers = model.states.readers(&secret.id);
     let end = match secret.schedule_error.as_str() {
         "" => dim(format!("   changed {}", time::clock_or_day(model.now_ms, secrets::created_at_ms(secret)))),
-        _ => warning(format!("   {} keeps its last value", sign::WARNING)),
+        _ => warning(format!("   {} keeps its last value", symbol::WARNING)),
     };
     let readers = if readers.is_empty() { dim("nobody") } else { plain(readers) };
     plain(path(secret)) + arrow() + plain(format!("{} v{}", secret.name, secret.current)) + arrow() + readers + end
@@ -209,7 +213,7 @@ fn way(model: &Model, secret: &Secret) -> Text {
 
 /// What the source's row has no room for.
 pub fn facts(model: &Model, source: &Source<'_>, followers: &[&Secret]) -> Facts<'static> {
-    let stored = source.login.current_version().map_or_else(String::new, |version| {
+    let stored = source.credentials.current_version().map_or_else(String::new, |version| {
         format!(
             "stored on {} by {}",
             time::date(version.created_at_ms),

@@ -10,13 +10,13 @@ use wardroom_view::order::Natural;
 use wardroom_view::{format, history, time};
 
 use crate::input::{Code, char_key, key};
-use crate::model::gathered::{Environments, Gathered, Presence};
+use crate::model::screen_cache::{Environments, Presence, ScreenCache};
 use crate::model::{ListId, Model, ScreenId, Tab};
 use crate::operations::OperationId;
 use crate::rows::binding::{Action, Binding, ENTER};
 use crate::rows::details::{Details, Facts};
 use crate::rows::{Description, Destination, Row, Selection, Table};
-use crate::theme::sign;
+use crate::theme::symbol;
 use crate::widgets::{Column, Text, bad, dim, good, line, plain, warning};
 
 pub const USED_BY: &str = "USED BY";
@@ -55,8 +55,8 @@ pub static VARIABLES: Description = Description {
     ..Description::new(table)
 };
 
-fn gather(model: &Model, gathered: &mut Gathered) {
-    let found = &mut gathered.environments;
+fn gather(model: &Model, screen_cache: &mut ScreenCache) {
+    let found = &mut screen_cache.environments;
     let mut sizes: BTreeMap<&str, usize> = BTreeMap::new();
     for (id, entry) in model.secrets.iter().filter(|(_, entry)| entry.is_variable) {
         let variable = model.cluster.secrets.get(id).and_then(environments::variable);
@@ -97,7 +97,7 @@ impl<'a> Comparison<'a> {
         if !equal.is_empty() {
             return Self::Equal(equal);
         }
-        let ids = model.gathered.environments.variables.get(variable).into_iter().flat_map(BTreeMap::values);
+        let ids = model.screen_cache.environments.variables.get(variable).into_iter().flat_map(BTreeMap::values);
         let others = ids.filter(|id| **id != secret.id).filter_map(|id| model.cluster.secrets.get(id));
         let sizes: Vec<u32> = others.filter_map(size).collect();
         // Docker reports every size as 0.
@@ -136,10 +136,10 @@ fn with_same_value<'a>(model: &'a Model, secret: &Secret) -> Vec<&'a Secret> {
 
 pub fn symbol(presence: Presence) -> Text {
     match presence {
-        Presence::Set => good(sign::GOOD),
+        Presence::Set => good(symbol::GOOD),
         Presence::Shared => warning("="),
-        Presence::Missing => bad(sign::BAD),
-        Presence::Absent => line(sign::NOTHING),
+        Presence::Missing => bad(symbol::BAD),
+        Presence::Absent => line(symbol::NOTHING),
     }
 }
 
@@ -160,13 +160,13 @@ fn has_problem(environments: &Environments, variable: &str) -> bool {
 
 /// The services that use the variable, in any environment.
 pub fn readers(model: &Model, variable: &str) -> Text {
-    let ids = model.gathered.environments.variables.get(variable).into_iter().flat_map(BTreeMap::values);
+    let ids = model.screen_cache.environments.variables.get(variable).into_iter().flat_map(BTreeMap::values);
     let readers: Vec<String> = ids.map(|id| model.states.readers(id)).filter(|names| !names.is_empty()).collect();
     if readers.is_empty() { dim("no service") } else { plain(readers.join(", ")) }
 }
 
 fn table(model: &Model) -> Table<'_> {
-    let environments = &model.gathered.environments;
+    let environments = &model.screen_cache.environments;
     let rows = || {
         let names = environments.variables.keys();
         names.map(|name| Row::new(name, name).problem(has_problem(environments, name))).collect()
@@ -184,20 +184,20 @@ fn table(model: &Model) -> Table<'_> {
 
 /// The index of the selected cell's environment.
 pub fn selected_column(model: &Model) -> usize {
-    let last = model.gathered.environments.names.len().saturating_sub(1);
+    let last = model.screen_cache.environments.names.len().saturating_sub(1);
     model.list(ListId::Variables).map_or(0, |list| list.cell.min(last))
 }
 
 fn environment(model: &Model) -> Option<&String> {
-    model.gathered.environments.names.get(selected_column(model))
+    model.screen_cache.environments.names.get(selected_column(model))
 }
 
 pub fn secret_in<'a>(model: &'a Model, variable: &str, environment: &str) -> Option<&'a Secret> {
-    model.cluster.secrets.get(model.gathered.environments.variables.get(variable)?.get(environment)?)
+    model.cluster.secrets.get(model.screen_cache.environments.variables.get(variable)?.get(environment)?)
 }
 
 fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
-    let Some((name, _)) = model.gathered.environments.variables.get_key_value(row.key) else { return };
+    let Some((name, _)) = model.screen_cache.environments.variables.get_key_value(row.key) else { return };
     row.name = Some(name);
     row.secret = environment(model).and_then(|environment| secret_in(model, name, environment));
 }
@@ -211,7 +211,7 @@ fn create_missing(model: &Model, row: &Selection<'_>) -> Option<String> {
 
 /// The secret of the variable in each environment.
 fn variable_facts<'a>(model: &'a Model, name: &str) -> Option<Facts<'a>> {
-    let in_each = model.gathered.environments.variables.get(name)?;
+    let in_each = model.screen_cache.environments.variables.get(name)?;
     let fact = |environment: &'a String| {
         let Some(secret) = in_each.get(environment).and_then(|id| model.cluster.secrets.get(id)) else {
             return (environment.as_str(), warning("missing"));
@@ -229,5 +229,5 @@ fn variable_facts<'a>(model: &'a Model, name: &str) -> Option<Facts<'a>> {
         let readers = readers.map_or_else(String::new, |readers| format!(", used by {readers}"));
         (environment.as_str(), plain(value) + dim(readers))
     };
-    Some(model.gathered.environments.names.iter().map(fact).collect())
+    Some(model.screen_cache.environments.names.iter().map(fact).collect())
 }

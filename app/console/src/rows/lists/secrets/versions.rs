@@ -13,14 +13,14 @@ use crate::input::char_key;
 use crate::model::Model;
 use crate::model::size::WIDE;
 use crate::operations::OperationId;
-use crate::operations::catalog::{open_copies, revoke};
+use crate::operations::catalog::{revoke, unconfirmed_copies};
 use crate::rows::binding::Binding;
 use crate::rows::details::{Details, Facts};
 use crate::rows::lists::actions;
 use crate::rows::lists::cluster::files::FileState;
 use crate::rows::lists::monitoring::audit;
 use crate::rows::{Description, Row, Selection, Status, Table};
-use crate::theme::{Tone, sign};
+use crate::theme::{Tone, symbol};
 use crate::widgets::{Column, Text, accent, bad, dim, plain, span, warning};
 
 pub static VERSIONS: Description = Description {
@@ -105,16 +105,16 @@ enum VersionPhase {
 impl VersionPhase {
     fn status(self) -> Status {
         match self {
-            Self::ToBeErased => Status::new(sign::BAD, Tone::Bad, "to be erased"),
-            Self::Arriving => Status::new(sign::UNDER_WAY, Tone::Accent, "deploying"),
-            Self::Unused => Status::new(sign::WAITING, Tone::Dim, "unused"),
-            Self::InUse => Status::new(sign::GOOD, Tone::Good, "in use"),
-            Self::Pinned => Status::new(sign::GOOD, Tone::Warning, "pinned"),
-            Self::Failed => Status::new(sign::BAD, Tone::Bad, "failed"),
-            Self::NotErased => Status::new(sign::BAD, Tone::Bad, "not erased"),
-            Self::Revoked => Status::new(sign::NOTHING, Tone::Dim, "revoked"),
-            Self::Erased => Status::new(sign::NOTHING, Tone::Dim, "erased"),
-            Self::Kept => Status::new(sign::WAITING, Tone::Dim, "kept"),
+            Self::ToBeErased => Status::new(symbol::BAD, Tone::Bad, "to be erased"),
+            Self::Arriving => Status::new(symbol::UNDER_WAY, Tone::Accent, "deploying"),
+            Self::Unused => Status::new(symbol::WAITING, Tone::Dim, "unused"),
+            Self::InUse => Status::new(symbol::GOOD, Tone::Good, "in use"),
+            Self::Pinned => Status::new(symbol::GOOD, Tone::Warning, "pinned"),
+            Self::Failed => Status::new(symbol::BAD, Tone::Bad, "failed"),
+            Self::NotErased => Status::new(symbol::BAD, Tone::Bad, "not erased"),
+            Self::Revoked => Status::new(symbol::NOTHING, Tone::Dim, "revoked"),
+            Self::Erased => Status::new(symbol::NOTHING, Tone::Dim, "erased"),
+            Self::Kept => Status::new(symbol::WAITING, Tone::Dim, "kept"),
         }
     }
 }
@@ -134,7 +134,8 @@ fn version_cells(model: &Model, secret: &Secret, version: &Version, time_line: u
     let running = view.rotation_of_secret(&secret.id).filter(|it| rotations::is_running(it));
     let arrives = running.is_some_and(|it| it.to == version.number);
     let leaves = running.is_some_and(|it| it.from == version.number);
-    let owed = model.states.pending_erasures(view, &secret.id).filter(|it| it.version == version.number).count();
+    let erasure_pending =
+        model.states.pending_erasures(view, &secret.id).filter(|it| it.version == version.number).count();
     let left = match version.state() {
         VersionState::Revoked | VersionState::Destroyed => Erasure::after_revoke(view, &secret.id, version.number),
         _ => Erasure::default(),
@@ -145,7 +146,7 @@ fn version_cells(model: &Model, secret: &Secret, version: &Version, time_line: u
     // Tasks that were replaced still owe the erasure of a version that others use.
     let phase = match version.state() {
         VersionState::Superseded if !pins.is_empty() => VersionPhase::Pinned,
-        _ if owed > 0 && !arrives && !leaves && !is_current => VersionPhase::ToBeErased,
+        _ if erasure_pending > 0 && !arrives && !leaves && !is_current => VersionPhase::ToBeErased,
         _ if arrives => VersionPhase::Arriving,
         _ if is_current && is_unused => VersionPhase::Unused,
         _ if is_current || leaves => VersionPhase::InUse,
@@ -174,9 +175,9 @@ fn version_cells(model: &Model, secret: &Secret, version: &Version, time_line: u
         VersionPhase::Pinned if is_brief => plain(format!("{} services pin it", format::number(pins.len()))),
         VersionPhase::Pinned => plain(format!("{} pin it", copies::list(&pins))),
         VersionPhase::ToBeErased if keys::is_docker_swarm(view) => {
-            bad(format!("still in {}", format::count(owed, "file")))
+            bad(format!("still in {}", format::count(erasure_pending, "file")))
         }
-        VersionPhase::ToBeErased => bad(format!("{} not confirmed", format::count(owed, "erasure"))),
+        VersionPhase::ToBeErased => bad(format!("{} not confirmed", format::count(erasure_pending, "erasure"))),
         VersionPhase::NotErased if !left.stored.is_empty() => {
             bad(format!("value still stored in {}", secrets::version_names(left.stored)))
         }
@@ -186,7 +187,8 @@ fn version_cells(model: &Model, secret: &Secret, version: &Version, time_line: u
         VersionPhase::NotErased => bad(format!("{} never confirmed", format::count(left.lost.len(), "erasure"))),
         VersionPhase::InUse if leaves => {
             let next = running.map_or(0, |it| it.to);
-            let done = if open_copies::is_synced(view, &secret.id) { "in the Swarm" } else { secrets::proved(view) };
+            let done =
+                if unconfirmed_copies::is_synced(view, &secret.id) { "in the Swarm" } else { secrets::verified(view) };
             plain(format!("until v{next} is {done}"))
         }
         VersionPhase::Arriving | VersionPhase::InUse | VersionPhase::Unused if who.is_empty() => {
@@ -195,7 +197,7 @@ fn version_cells(model: &Model, secret: &Secret, version: &Version, time_line: u
         VersionPhase::Arriving | VersionPhase::InUse | VersionPhase::Unused => {
             plain(format!("since {}, by {who}{size}", day(from)))
         }
-        VersionPhase::Revoked if secrets::is_sealed(view, &secret.id, version.number) => {
+        VersionPhase::Revoked if secrets::is_encrypted(view, &secret.id, version.number) => {
             warning("still kept by Docker")
         }
         // Docker does not record when a version has ended.
@@ -212,7 +214,7 @@ pub fn copies_table<'a>(model: &'a Model, id: &str) -> Table<'a> {
     let view = &model.cluster;
     let since = |at_ms| dim(time::clock_or_day(model.now_ms, at_ms));
     let mut rows = Vec::new();
-    for copy in view.open_copies.of(id) {
+    for copy in view.unconfirmed_copies.of(id) {
         let place = copies::place(view, copy);
         let place = match copies::swarm::copy_of(copy) {
             Some(_) => FileState::in_swarm(view, copy).symbol() + plain(format!(" {place}")),
@@ -278,12 +280,12 @@ fn selected<'a>(row: &Selection<'a>) -> Option<(&'a Secret, &'a Version)> {
 
 fn version_facts(model: &Model, secret_id: &str, version: &Version) -> Facts<'static> {
     let view = &model.cluster;
-    let held = view.holdings_of_secret(secret_id).filter(|it| it.version == version.number);
-    let open = view.open_copies.of(secret_id).filter(|it| it.version == version.number);
+    let held = view.file_records_of_secret(secret_id).filter(|it| it.version == version.number);
+    let open = view.unconfirmed_copies.of(secret_id).filter(|it| it.version == version.number);
     let in_swarms = open.filter(|it| copies::swarm::copy_of(it).is_some());
     let holders = copies::places(view, held.filter(|it| secrets::is_in_memory(it)).chain(in_swarms));
-    let is_sealed = secrets::is_sealed(view, secret_id, version.number);
-    let sealed = match (is_sealed, keys::is_docker_swarm(view)) {
+    let is_encrypted = secrets::is_encrypted(view, secret_id, version.number);
+    let encrypted = match (is_encrypted, keys::is_docker_swarm(view)) {
         (true, true) if version.state() == VersionState::Revoked => "still kept by Docker",
         (true, true) => "kept by Docker",
         (true, false) => "kept on every manager, encrypted",
@@ -291,7 +293,7 @@ fn version_facts(model: &Model, secret_id: &str, version: &Version) -> Facts<'st
     };
     vec![
         ("created", plain(format!("{}{}", time::date(version.created_at_ms), history::by(view, &version.created_by)))),
-        ("value", plain(sealed)),
+        ("value", plain(encrypted)),
         (
             "expires",
             plain(if version.ends_at_ms == 0 {

@@ -20,7 +20,7 @@ use crate::rows::lists::actions;
 use crate::rows::lists::secrets::readers;
 use crate::rows::lists::services::{stacks, tasks};
 use crate::rows::{Cell, Description, Destination, Row, Status, Table, cells, filtering};
-use crate::theme::{Tone, sign};
+use crate::theme::{Tone, symbol};
 use crate::widgets::{Column, Text, accent, bad, bar, dim, good, plain, strong, warning};
 
 pub static SERVICES: Description = Description {
@@ -114,11 +114,13 @@ pub fn files_heading<'a>(mut grants: impl Iterator<Item = &'a Grant>) -> &'stati
 pub fn status_text(verdict: &ServiceStatus) -> Text {
     let word = verdict.word();
     let status = match verdict {
-        ServiceStatus::Settled => Status::new(sign::GOOD, Tone::Good, word),
-        ServiceStatus::Done => Status::new(sign::GOOD, Tone::Dim, word),
-        ServiceStatus::Waiting(wait) if wait.failed_before.is_some() => Status::new(sign::WARNING, Tone::Warning, word),
-        ServiceStatus::Waiting(_) => Status::new(sign::UNDER_WAY, Tone::Accent, word),
-        _ => Status::new(sign::BAD, Tone::Bad, word),
+        ServiceStatus::Settled => Status::new(symbol::GOOD, Tone::Good, word),
+        ServiceStatus::Done => Status::new(symbol::GOOD, Tone::Dim, word),
+        ServiceStatus::Waiting(wait) if wait.failed_before.is_some() => {
+            Status::new(symbol::WARNING, Tone::Warning, word)
+        }
+        ServiceStatus::Waiting(_) => Status::new(symbol::UNDER_WAY, Tone::Accent, word),
+        _ => Status::new(symbol::BAD, Tone::Bad, word),
     };
     status.text()
 }
@@ -141,12 +143,12 @@ fn verdict(model: &Model, tasks: &TasksByService<'_>, service: &Service) -> Serv
 
 /// The stack below which a service is listed.
 fn group<'a>(model: &Model, service: &'a Service) -> Option<&'a str> {
-    stacks::of_service(service).filter(|stack| model.gathered.stacks.contains_key(*stack))
+    stacks::of_service(service).filter(|stack| model.screen_cache.stacks.contains_key(*stack))
 }
 
 /// Most keys act on a service, so the selection does not start on a stack.
 fn first_service(model: &Model) -> Option<String> {
-    if model.gathered.stacks.is_empty() {
+    if model.screen_cache.stacks.is_empty() {
         return None;
     }
     Some(rows(model).into_iter().find(|row| group_name(&row.key).is_none())?.key.into_owned())
@@ -163,7 +165,7 @@ fn rows<'a>(model: &'a Model) -> Vec<Row<'a>> {
             .problem(verdict.failure().is_some())
             .labels(service.spec.as_ref().map(|spec| &spec.labels))
     };
-    let mut stacks: Vec<_> = model.gathered.stacks.iter().collect();
+    let mut stacks: Vec<_> = model.screen_cache.stacks.iter().collect();
     stacks.sort_by_key(|(name, _)| Natural(*name));
     let mut rows = Vec::new();
     for (name, stack) in stacks {
@@ -192,7 +194,7 @@ fn set_rows(model: &Model, id: ListId, list: &mut List, most: usize) {
     }
     let stack_of = |key: &str| Some(group_key(group(model, model.cluster.services.get(key)?)?));
     list.open_folds.extend(selected.as_deref().and_then(stack_of));
-    list.folds = model.gathered.stacks.keys().map(|name| (group_key(name), Vec::new())).collect();
+    list.folds = model.screen_cache.stacks.keys().map(|name| (group_key(name), Vec::new())).collect();
     let failed: BTreeSet<_> = rows(model).into_iter().filter(|row| row.problem).map(|row| row.key).collect();
     let mut keys = Rc::unwrap_or_clone(std::mem::take(&mut list.keys));
     keys.retain(|key| {
@@ -223,12 +225,12 @@ pub fn table(model: &Model) -> Table<'_> {
         Column::new("AGE").right_aligned().optional(2),
     ];
     let heading = |key: &str| {
-        let is_apart = !model.gathered.stacks.is_empty() && group(model, view.services.get(key)?).is_none();
+        let is_apart = !model.screen_cache.stacks.is_empty() && group(model, view.services.get(key)?).is_none();
         is_apart.then(|| "No stack".to_owned())
     };
     let parent = |key: &str| {
         let stack = group(model, view.services.get(key)?).unwrap_or_default();
-        (!model.gathered.stacks.is_empty()).then(|| stack.to_owned())
+        (!model.screen_cache.stacks.is_empty()).then(|| stack.to_owned())
     };
     Table::new(columns, || rows(model), cells)
         .grouped(heading)
@@ -271,15 +273,15 @@ fn dots(model: &Model, tasks: &[&Task], replicas: &Replicas) -> Text {
     for task in &active {
         let is_running = members::is_running(&model.cluster, task);
         let dot = if members::is_unreachable(&model.cluster, task) || (is_running && !format::is_well(&task.health)) {
-            warning(sign::WARNING)
+            warning(symbol::WARNING)
         } else if is_running {
-            good(sign::GOOD)
+            good(symbol::GOOD)
         } else {
-            accent(sign::UNDER_WAY)
+            accent(symbol::UNDER_WAY)
         };
         dots = dots + dot;
     }
-    dots + dim(sign::WAITING.repeat(replicas.wanted.saturating_sub(active.len())))
+    dots + dim(symbol::WAITING.repeat(replicas.wanted.saturating_sub(active.len())))
 }
 
 fn service_cells(model: &Model, tasks: &TasksByService<'_>, service: &Service) -> Option<Vec<Cell>> {
@@ -310,7 +312,7 @@ pub fn image(service: &Service) -> Option<&str> {
 
 /// A stack has the state of a service that has failed, else of one that changes, else of any.
 fn stack_cells(model: &Model, tasks: &TasksByService<'_>, name: &str) -> Option<Vec<Cell>> {
-    let services = stacks::services(model, model.gathered.stacks.get(name)?);
+    let services = stacks::services(model, model.screen_cache.stacks.get(name)?);
     let mut sum = Replicas { running: 0, wanted: 0 };
     for service in &services {
         let replicas = Replicas::of(model, service, tasks_of(tasks, service));
@@ -325,7 +327,7 @@ fn stack_cells(model: &Model, tasks: &TasksByService<'_>, name: &str) -> Option<
     let Some(list) = model.list(ListId::Services).filter(|list| list.folds.contains_key(&key)) else {
         return Some(cells![strong(format!("Stack {name}")), sum.text(model), state]);
     };
-    let fold = if list.open_folds.contains(&key) { sign::DOWN } else { sign::RIGHT };
+    let fold = if list.open_folds.contains(&key) { symbol::DOWN } else { symbol::RIGHT };
     let tasks: Vec<&Task> = services.iter().flat_map(|service| tasks_of(tasks, service)).copied().collect();
     let granted: BTreeSet<&str> = services.iter().copied().flat_map(access::granted).collect();
     let mut counts = format::count(granted.len(), "secret");
@@ -343,8 +345,8 @@ fn stack_cells(model: &Model, tasks: &TasksByService<'_>, name: &str) -> Option<
 /// A healthy service is shown as rotating while one of its secrets is rotated.
 fn rotating(model: &Model, id: &str, verdict: &ServiceStatus) -> Option<Text> {
     let part = rotation_of(model, id)?;
-    let shown = bar(part.proven.into(), part.tasks.max(1).into(), 6, Tone::Accent);
-    verdict.failure().is_none().then(|| Status::new(sign::UNDER_WAY, Tone::Accent, "rotating ").text() + shown)
+    let shown = bar(part.verified.into(), part.tasks.max(1).into(), 6, Tone::Accent);
+    verdict.failure().is_none().then(|| Status::new(symbol::UNDER_WAY, Tone::Accent, "rotating ").text() + shown)
 }
 
 /// Returns the service and the grant of a row, from its key `service/target`.
@@ -402,20 +404,20 @@ fn grant_cells(model: &Model, service: &Service, grant: &Grant) -> Vec<Cell> {
     let version = view.secrets.get(&grant.secret_id).map_or(0, |secret| grants::version(secret, grant));
     let tasks = grants::Tasks::of(view, |id| id == service.id);
     let tasks = tasks.of_service(&service.id);
-    let proven = grants::proven(view, tasks, grant, version);
-    let figure = format!("v{version} in {proven} of {}", format::count(tasks.len(), "task"));
+    let verified = grants::verified(view, tasks, grant, version);
+    let figure = format!("v{version} in {verified} of {}", format::count(tasks.len(), "task"));
     let pinned = if grant.pinned == 0 { "" } else { ", pinned" };
     let memory = if version == 0 {
-        bad(sign::BAD) + plain(" revoked")
-    } else if proven == tasks.len() && proven > 0 {
-        good(sign::GOOD) + plain(format!(" {figure}{pinned}"))
+        bad(symbol::BAD) + plain(" revoked")
+    } else if verified == tasks.len() && verified > 0 {
+        good(symbol::GOOD) + plain(format!(" {figure}{pinned}"))
     } else {
-        warning(sign::WAITING) + plain(format!(" {figure}{pinned}"))
+        warning(symbol::WAITING) + plain(format!(" {figure}{pinned}"))
     };
     cells![
         strong(&grant.secret_name),
         plain(&grant.target),
-        memory.by_number(proven),
+        memory.by_number(verified),
         plain(on_rotation(service, grant)),
         dim(readers::permissions(grant)),
     ]

@@ -7,7 +7,7 @@ use wardroom_view::order::Natural;
 
 use super::service;
 use crate::input::{char_key, ctrl};
-use crate::model::gathered::{Gathered, Stack};
+use crate::model::screen_cache::{ScreenCache, Stack};
 use crate::model::{ListId, Model, ScreenId, Tab, group_name};
 use crate::operations::OperationId;
 use crate::rows::binding::Binding;
@@ -51,16 +51,16 @@ pub fn within<'a>(stack: Option<&str>, name: &'a str) -> &'a str {
     stack.and_then(|stack| name.strip_prefix(stack)?.strip_prefix('_')).unwrap_or(name)
 }
 
-pub fn gather(model: &Model, gathered: &mut Gathered) {
+pub fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     for service in model.cluster.services.values() {
         let Some(stack) = of_service(service) else { continue };
-        gathered.stacks.entry(stack.to_owned()).or_default().services.push(service.id.clone());
+        screen_cache.stacks.entry(stack.to_owned()).or_default().services.push(service.id.clone());
     }
     for (id, entry) in model.secrets.iter() {
         let Some(name) = &entry.stack else { continue };
-        let stack = match gathered.stacks.get_mut(&**name) {
+        let stack = match screen_cache.stacks.get_mut(&**name) {
             Some(stack) => stack,
-            None => gathered.stacks.entry(name.to_string()).or_default(),
+            None => screen_cache.stacks.entry(name.to_string()).or_default(),
         };
         stack.secret_count += 1;
         if stack.secrets.len() < SECRETS_LISTED {
@@ -76,7 +76,7 @@ pub fn services<'a>(model: &'a Model, stack: &Stack) -> Vec<&'a Service> {
 }
 
 fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
-    let (name, stack) = model.gathered.stacks.get_key_value(row.stack?)?;
+    let (name, stack) = model.screen_cache.stacks.get_key_value(row.stack?)?;
     let names: Vec<&str> = services(model, stack).into_iter().map(format::service_name).collect();
     let facts =
         vec![("services", plain(names.join(", "))), ("secrets and configs", plain(format::number(stack.secret_count)))];

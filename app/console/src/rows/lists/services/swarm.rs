@@ -2,7 +2,7 @@
 
 use wardroom_api::ClusterView;
 use wardroom_api::host_files::SYNCING;
-use wardroom_api::v1::{Holding, Service, Task};
+use wardroom_api::v1::{FileRecord, Service, Task};
 use wardroom_spec::config_name::shown;
 use wardroom_view::copies::swarm::{self, SwarmUser};
 use wardroom_view::order::Natural;
@@ -12,13 +12,13 @@ use crate::rows::lists::cluster::files::FileState;
 use crate::widgets::{Column, Text, accent, bad, dim, plain, warning};
 
 /// The state and the version of a copy, such as `□ v4`.
-pub fn version(view: &ClusterView, copy: &Holding) -> Text {
+pub fn version(view: &ClusterView, copy: &FileRecord) -> Text {
     FileState::in_swarm(view, copy).symbol() + plain(format!(" v{}", copy.version))
 }
 
 /// Says that the value is not verified, that it should be gone, or why the service has no newer one.
 pub fn caveat(view: &ClusterView, user: &SwarmUser<'_>) -> Text {
-    match FileState::in_swarm(view, user.holding) {
+    match FileState::in_swarm(view, user.file_record) {
         FileState::MustBeErased if !user.service.problem.is_empty() => bad(&user.service.problem),
         FileState::MustBeErased if user.copy.revoked => bad("revoked"),
         FileState::MustBeErased => bad("to be erased"),
@@ -56,12 +56,12 @@ pub fn columns() -> [Column; 5] {
 pub fn rows<'a>(view: &ClusterView, users: impl Iterator<Item = SwarmUser<'a>>) -> Vec<Vec<Text>> {
     let mut users: Vec<SwarmUser<'_>> = users.collect();
     users.sort_by_cached_key(|user| {
-        let state = FileState::in_swarm(view, user.holding);
+        let state = FileState::in_swarm(view, user.file_record);
         (state == FileState::Unverified, state, Natural(&user.service.name))
     });
     let row = |user: &SwarmUser<'_>| {
-        let (name, secret) = (plain(&user.service.name), plain(shown(&user.holding.secret_name)));
-        vec![name, secret, version(view, user.holding), plain(user.tasks()), caveat(view, user)]
+        let (name, secret) = (plain(&user.service.name), plain(shown(&user.file_record.secret_name)));
+        vec![name, secret, version(view, user.file_record), plain(user.tasks()), caveat(view, user)]
     };
     users.iter().map(row).collect()
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use wardroom_api::Word;
-use wardroom_api::v1::{HoldingState, Reading, Rotation, RotationPhase, SecretFile, Task, TaskState};
+use wardroom_api::v1::{FileRecordState, Reading, Rotation, RotationPhase, SecretFile, Task, TaskState};
 use wardroom_view::order::Natural;
 use wardroom_view::{format, history, members, rotations, secrets, time};
 
@@ -14,9 +14,9 @@ use crate::rows::details::{Details, Facts};
 use crate::rows::lists::actions;
 use crate::rows::lists::services::swarm::{is_sync_task, task_state};
 use crate::rows::{Cell, Description, Destination, Fold, Row, Selection, Status, Table, cells};
-use crate::theme::{Tone, sign};
+use crate::theme::{Tone, symbol};
 use crate::widgets::text::{Dots, Track, dots};
-use crate::widgets::{Column, Text, bad, bar, dim, extent, good, line, names, plain, spark, strong, warning};
+use crate::widgets::{Column, Text, bad, bar, dim, good, line, names, plain, spark, strong, to_u16, warning};
 
 pub static TASKS: Description = Description {
     select,
@@ -123,7 +123,7 @@ fn name_max(table_width: u16) -> u16 {
 
 pub fn time_line_width(model: &Model, table_width: u16) -> u16 {
     let longest = model.cluster.services.values().map(|service| format::service_name(service).len()).max();
-    let name = extent(longest.unwrap_or(0) + ".99".len()).min(name_max(table_width));
+    let name = to_u16(longest.unwrap_or(0) + ".99".len()).min(name_max(table_width));
     table_width.saturating_sub(BESIDE_TIME_LINE + name).max(TIME_LINE_MIN)
 }
 
@@ -140,15 +140,15 @@ fn time_line(model: &Model, task: &Task, width: u16) -> Text {
         && task.state() == TaskState::Running
         && node.state_since_ms > period.start
     {
-        track.fill(task.created_at_ms..node.state_since_ms, sign::FULL, Tone::Good);
+        track.fill(task.created_at_ms..node.state_since_ms, symbol::FULL, Tone::Good);
         track.span(node.state_since_ms, end, Tone::Warning);
     }
-    let held = task.files.iter().filter_map(|file| secrets::holding(&model.cluster, task, file));
+    let held = task.files.iter().filter_map(|file| secrets::file_record(&model.cluster, task, file));
     for held in held.filter(|held| secrets::is_proof(held)) {
-        track.mark(held.since_ms, sign::GOOD, Tone::Accent);
+        track.mark(held.since_ms, symbol::GOOD, Tone::Accent);
     }
     for at_ms in model.activity.failures_in_slot(task) {
-        track.mark(at_ms, sign::BAD, Tone::Bad);
+        track.mark(at_ms, symbol::BAD, Tone::Bad);
     }
     track.text()
 }
@@ -156,25 +156,25 @@ fn time_line(model: &Model, task: &Task, width: u16) -> Text {
 pub fn status(model: &Model, task: &Task) -> Status {
     let word = task.state().word();
     match task.state() {
-        _ if members::is_unreachable(&model.cluster, task) => Status::new(sign::WARNING, Tone::Warning, "node down"),
-        TaskState::Running if format::is_well(&task.health) => Status::new(sign::GOOD, Tone::Good, word),
-        TaskState::Running => Status::new(sign::WARNING, Tone::Warning, word),
-        TaskState::Failed | TaskState::Rejected => Status::new(sign::BAD, Tone::Bad, word),
-        _ if format::is_active(task) => Status::new(sign::UNDER_WAY, Tone::Accent, word),
-        _ => Status::new(sign::NOTHING, Tone::Dim, word),
+        _ if members::is_unreachable(&model.cluster, task) => Status::new(symbol::WARNING, Tone::Warning, "node down"),
+        TaskState::Running if format::is_well(&task.health) => Status::new(symbol::GOOD, Tone::Good, word),
+        TaskState::Running => Status::new(symbol::WARNING, Tone::Warning, word),
+        TaskState::Failed | TaskState::Rejected => Status::new(symbol::BAD, Tone::Bad, word),
+        _ if format::is_active(task) => Status::new(symbol::UNDER_WAY, Tone::Accent, word),
+        _ => Status::new(symbol::NOTHING, Tone::Dim, word),
     }
 }
 
 fn verified_files(model: &Model, task: &Task) -> usize {
-    task.files.iter().filter(|file| secrets::is_proved(&model.cluster, task, file)).count()
+    task.files.iter().filter(|file| secrets::is_verified(&model.cluster, task, file)).count()
 }
 
 /// A symbol for each file of an active task.
 pub fn file_dots(model: &Model, task: &Task) -> Text {
     let verified = verified_files(model, task);
     let groups = [
-        Dots { count: verified, sign: sign::GOOD, tone: Tone::Good },
-        Dots { count: task.files.len() - verified, sign: sign::WAITING, tone: Tone::Warning },
+        Dots { count: verified, symbol: symbol::GOOD, tone: Tone::Good },
+        Dots { count: task.files.len() - verified, symbol: symbol::WAITING, tone: Tone::Warning },
     ];
     dots(&groups, FILE_DOTS)
 }
@@ -187,7 +187,7 @@ fn cells(model: &Model, task: &Task, name_max: u16) -> Vec<Cell> {
     } else if members::is_unreachable(view, task) {
         dim("unknown")
     } else if verified == task.files.len() {
-        dim(format!("{} ", secrets::proved(view))) + file_dots(model, task)
+        dim(format!("{} ", secrets::verified(view))) + file_dots(model, task)
     } else {
         plain(format!("{verified} of {} ", task.files.len())) + file_dots(model, task)
     };
@@ -223,32 +223,32 @@ pub fn last_hour(model: &Model, id: &str, event: Event) -> Cell {
 /// A bar for each count, after a dot for each time before the first known one.
 pub fn event_bars(counts: &[Option<u32>], event: Event) -> Text {
     let unknown = counts.iter().take_while(|count| count.is_none()).count();
-    line(sign::NOTHING.repeat(unknown)) + spark(&counts[unknown..], event.tone())
+    line(symbol::NOTHING.repeat(unknown)) + spark(&counts[unknown..], event.tone())
 }
 
 /// What the task's worker has reported about a file.
 pub fn file_state(model: &Model, task: &Task, file: &SecretFile) -> Text {
     let view = &model.cluster;
-    match secrets::holding(view, task, file) {
-        Some(held) if held.owed => bad(format!("{} to be erased", sign::BAD)),
-        Some(held) if held.state() == HoldingState::Failed => bad(format!("{} {}", sign::BAD, held.message)),
-        Some(held) if held.state() == HoldingState::Erased => dim(format!("{} erased", sign::NOTHING)),
+    match secrets::file_record(view, task, file) {
+        Some(held) if held.erasure_pending => bad(format!("{} to be erased", symbol::BAD)),
+        Some(held) if held.state() == FileRecordState::Failed => bad(format!("{} {}", symbol::BAD, held.message)),
+        Some(held) if held.state() == FileRecordState::Erased => dim(format!("{} erased", symbol::NOTHING)),
         Some(held) if secrets::is_proof(held) => {
-            let verified = format!("{} {}", secrets::proved(view), time::clock_or_day(model.now_ms, held.since_ms));
+            let verified = format!("{} {}", secrets::verified(view), time::clock_or_day(model.now_ms, held.since_ms));
             if members::is_unreachable(view, task) {
-                dim(format!("{} was {verified}", sign::WAITING))
+                dim(format!("{} was {verified}", symbol::WAITING))
             } else {
-                good(sign::GOOD) + plain(format!(" {verified}"))
+                good(symbol::GOOD) + plain(format!(" {verified}"))
             }
         }
-        _ if format::is_active(task) => warning(sign::WAITING) + plain(format!(" {}", secrets::not_proved(view))),
+        _ if format::is_active(task) => warning(symbol::WAITING) + plain(format!(" {}", secrets::not_verified(view))),
         _ => Text::default(),
     }
 }
 
 /// Whether the task's program has read a file, if that is known.
 pub fn file_read(model: &Model, task: &Task, file: &SecretFile) -> Text {
-    match secrets::holding(&model.cluster, task, file).map(|held| (held.reading(), held.read_at_ms)) {
+    match secrets::file_record(&model.cluster, task, file).map(|held| (held.reading(), held.read_at_ms)) {
         Some((Reading::Read, at_ms)) => dim(format!("read {}", time::clock_or_day(model.now_ms, at_ms))),
         Some((Reading::Watched, _)) => dim("not read yet"),
         _ => Text::default(),
@@ -257,13 +257,13 @@ pub fn file_read(model: &Model, task: &Task, file: &SecretFile) -> Text {
 
 pub fn rotation_state(rotation: &Rotation) -> Status {
     match rotation.phase() {
-        RotationPhase::Done => Status::new(sign::GOOD, Tone::Good, "done"),
-        RotationPhase::RolledBack => Status::new(sign::BAD, Tone::Bad, "rolled back"),
-        RotationPhase::RollingBack => Status::new(sign::WARNING, Tone::Warning, "rolling back"),
-        RotationPhase::Failed => Status::new(sign::BAD, Tone::Bad, "failed"),
-        _ if rotation.paused => Status::new(sign::WARNING, Tone::Warning, "paused"),
-        RotationPhase::Verifying => Status::new(sign::UNDER_WAY, Tone::Accent, "monitoring"),
-        _ => Status::new(sign::UNDER_WAY, Tone::Accent, "rotating"),
+        RotationPhase::Done => Status::new(symbol::GOOD, Tone::Good, "done"),
+        RotationPhase::RolledBack => Status::new(symbol::BAD, Tone::Bad, "rolled back"),
+        RotationPhase::RollingBack => Status::new(symbol::WARNING, Tone::Warning, "rolling back"),
+        RotationPhase::Failed => Status::new(symbol::BAD, Tone::Bad, "failed"),
+        _ if rotation.paused => Status::new(symbol::WARNING, Tone::Warning, "paused"),
+        RotationPhase::Verifying => Status::new(symbol::UNDER_WAY, Tone::Accent, "monitoring"),
+        _ => Status::new(symbol::UNDER_WAY, Tone::Accent, "rotating"),
     }
 }
 
@@ -290,7 +290,7 @@ pub fn rotations_table<'a>(model: &'a Model) -> Table<'a> {
         let rotation = model.cluster.rotations.get(id)?;
         let count = rotations::count(rotation);
         let status = rotation_state(rotation);
-        let figure = format!("  {} of {}", count.proven, format::count(count.tasks, "task"));
+        let figure = format!("  {} of {}", count.verified, format::count(count.tasks, "task"));
         Some(cells![
             strong(&rotation.secret_name),
             plain(format!("v{}", rotation.to)).by_number(rotation.to),
@@ -298,7 +298,7 @@ pub fn rotations_table<'a>(model: &'a Model) -> Table<'a> {
             if count.tasks == 0 {
                 dim(without_tasks(rotation)).into()
             } else {
-                (bar(count.proven, count.tasks, BAR, status.tone) + plain(figure)).by_number(count.proven)
+                (bar(count.verified, count.tasks, BAR, status.tone) + plain(figure)).by_number(count.verified)
             },
             plain(history::who(&model.cluster, &rotation.actor)),
             dim(time::clock_or_day(model.now_ms, rotation.started_at_ms)).by_time(rotation.started_at_ms),
@@ -345,7 +345,8 @@ fn task_facts(model: &Model, task: &Task) -> Facts<'static> {
         ("id", plain(&task.id)),
     ];
     facts.extend(task.files.iter().map(|file| {
-        let word = if secrets::is_proved(view, task, file) { secrets::proved(view) } else { secrets::not_proved(view) };
+        let word =
+            if secrets::is_verified(view, task, file) { secrets::verified(view) } else { secrets::not_verified(view) };
         ("file", plain(format!("{} v{} as {}: {word}", file.secret_name, file.version, file.target)))
     }));
     facts.extend(secrets::service_path(view, task).map(|path| ("path", plain(path))));

@@ -5,7 +5,7 @@ use wardroom_view::format;
 use wardroom_view::why::{self, Link, Step, StepResult, TaskChain, Why};
 
 use crate::input::char_key;
-use crate::model::gathered::Gathered;
+use crate::model::screen_cache::ScreenCache;
 use crate::model::{ListId, Model, ScreenId};
 use crate::operations::Pair;
 use crate::rows::binding::{Action, Binding};
@@ -13,7 +13,7 @@ use crate::rows::lists::actions;
 use crate::rows::lists::services::swarm::is_sync_task;
 use crate::rows::lists::services::tasks;
 use crate::rows::{Description, Row, Selection, Table};
-use crate::theme::sign;
+use crate::theme::symbol;
 use crate::widgets::{Column, Text, accent, bad, dim, good, plain, warning};
 
 pub static WHY: Description = Description {
@@ -68,16 +68,16 @@ impl Chain<'_> {
     }
 }
 
-fn gather(model: &Model, gathered: &mut Gathered) {
+fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     let ScreenId::Why { pairs, task } = model.screen() else { return };
     for Pair { service_id, secret_id } in pairs {
-        gathered.whys.push(why::why(&model.cluster, service_id, secret_id, task.as_deref()));
+        screen_cache.whys.push(why::why(&model.cluster, service_id, secret_id, task.as_deref()));
     }
 }
 
 pub fn chains(model: &Model) -> Vec<Chain<'_>> {
     let mut found = Vec::new();
-    for (pair, why) in model.gathered.whys.iter().enumerate() {
+    for (pair, why) in model.screen_cache.whys.iter().enumerate() {
         if why.tasks.is_empty() {
             found.push(chain(model, pair, why, None));
         }
@@ -118,7 +118,7 @@ pub fn selected_chain(model: &Model) -> Option<Chain<'_>> {
 fn chain_of<'a>(model: &'a Model, key: &str) -> Option<Chain<'a>> {
     let (pair, id) = key.split_once('/')?;
     let pair: usize = pair.parse().ok()?;
-    let why = model.gathered.whys.get(pair)?;
+    let why = model.screen_cache.whys.get(pair)?;
     if why.tasks.is_empty() {
         return Some(chain(model, pair, why, None));
     }
@@ -128,7 +128,7 @@ fn chain_of<'a>(model: &'a Model, key: &str) -> Option<Chain<'a>> {
 }
 
 pub fn table(model: &Model) -> Table<'_> {
-    let whys = &model.gathered.whys;
+    let whys = &model.screen_cache.whys;
     let one_secret = whys.iter().all(|why| why.secret == whys[0].secret);
     let row = |chain: Chain<'_>| {
         let has_problem = chain.problem().is_some();
@@ -168,14 +168,14 @@ fn short(chain: &Chain<'_>) -> Vec<Text> {
         let broken = links().find(|link| matches!(link.holds, StepResult::No | StepResult::NotYet));
         let Some(link) = broken.or_else(|| links().next_back()) else { break };
         shown.push(match link.holds {
-            StepResult::No => bad(format!("{} {}", sign::BAD, chain.text(link))),
-            StepResult::NotYet => warning(format!("{} {}", sign::WAITING, chain.text(link))),
-            _ if link.uses_old() => warning(format!("{} {}", sign::WARNING, chain.text(link))),
-            _ if chain.is_unverified(link) => accent(sign::UNVERIFIED) + plain(format!(" {}", link.short)),
+            StepResult::No => bad(format!("{} {}", symbol::BAD, chain.text(link))),
+            StepResult::NotYet => warning(format!("{} {}", symbol::WAITING, chain.text(link))),
+            _ if link.uses_old() => warning(format!("{} {}", symbol::WARNING, chain.text(link))),
+            _ if chain.is_unverified(link) => accent(symbol::UNVERIFIED) + plain(format!(" {}", link.short)),
             StepResult::Open if matches!(link.step, Step::File | Step::Read) => {
-                dim(format!("{} {}", sign::NOTHING, link.short))
+                dim(format!("{} {}", symbol::NOTHING, link.short))
             }
-            _ => good(sign::GOOD) + plain(format!(" {}", link.short)),
+            _ => good(symbol::GOOD) + plain(format!(" {}", link.short)),
         });
         if broken.is_some() {
             break;

@@ -10,17 +10,17 @@ use wardroom_view::order::Natural;
 use wardroom_view::{copies, format, keys, members, time};
 
 use super::ROTATE_ROOT;
-use crate::model::key_facts::{Certificate, CertificateKind, CertificateProblem};
+use crate::model::key_cache::{Certificate, CertificateKind, CertificateProblem};
 use crate::model::{Model, ScreenId};
 use crate::rows::details::Details;
 use crate::rows::lists::access::people;
 use crate::rows::lists::actions;
 use crate::rows::{Description, Destination, Row, Selection, Table};
-use crate::theme::sign;
+use crate::theme::symbol;
 use crate::widgets::{Column, Text, dim, plain, warning};
 
 pub static CERTIFICATES: Description = Description {
-    gather: |model, gathered| gathered.keys.certificates = all(model),
+    gather: |model, screen_cache| screen_cache.keys.certificates = all(model),
     select: |model, row| {
         row.node = model.cluster.nodes.get(row.key);
         row.operator = model.cluster.operators.get(row.key);
@@ -32,7 +32,7 @@ pub static CERTIFICATES: Description = Description {
 };
 
 pub fn of_key<'a>(model: &'a Model, key: &str) -> Option<&'a Certificate> {
-    model.gathered.keys.certificates.iter().find(|certificate| certificate.key == key)
+    model.screen_cache.keys.certificates.iter().find(|certificate| certificate.key == key)
 }
 
 /// Whether the check has a finding about the object with this name.
@@ -91,7 +91,7 @@ fn of_node(model: &Model, node: &Node) -> Certificate {
 }
 
 fn of_operator(model: &Model, operator: &Operator) -> Certificate {
-    let (_, expires_ms) = members::operator_life(operator);
+    let (_, expires_ms) = members::operator_lifetime(operator);
     let expires = people::expires_soon(model, operator);
     Certificate {
         key: operator.id.clone(),
@@ -139,7 +139,7 @@ pub fn remark(certificate: &Certificate) -> Text {
         Some(CertificateProblem::OlderRoot) => "from an older root",
         None => return dim(purpose(certificate)),
     };
-    warning(format!("{} {problem}", sign::WARNING))
+    warning(format!("{} {problem}", symbol::WARNING))
 }
 
 fn purpose(certificate: &Certificate) -> &'static str {
@@ -158,7 +158,7 @@ fn table<'a>(model: &'a Model) -> Table<'a> {
     let row = |it: &'a Certificate| Row::new(&it.key, &it.name).problem(it.problem.is_some());
     Table::new(
         vec![Column::untitled(); 2],
-        move || model.gathered.keys.certificates.iter().map(row).collect(),
+        move || model.screen_cache.keys.certificates.iter().map(row).collect(),
         |key| of_key(model, key).map(|it| vec![plain(&it.name), remark(it)]),
     )
 }
@@ -196,7 +196,7 @@ fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
         if let Some(node) = view.nodes.get(id) {
             facts.push((&node.hostname, expiry(node.certificate_not_after_ms)));
         } else if let Some(operator) = view.operators.get(id) {
-            facts.push((&operator.name, expiry(members::operator_life(operator).1)));
+            facts.push((&operator.name, expiry(members::operator_lifetime(operator).1)));
         }
     }
     Some(Details::new(&certificate.name, facts))

@@ -12,7 +12,7 @@ use crate::theme::Tone;
 use crate::widgets::{Column, Text, bar, dim, plain, warning};
 
 pub static CHANGES: Description = Description {
-    gather: |model, gathered| gathered.keys.changes = key_changes(&model.cluster),
+    gather: |model, screen_cache| screen_cache.keys.changes = key_changes(&model.cluster),
     details,
     actions: &[ROTATE_KEY, SHOW_UNLOCK_KEY, AUTOLOCK, LOCK, ROTATE_DISK_KEYS, ROTATE_ROOT, actions::SHOW_JOIN_TOKEN],
     ..Description::new(table)
@@ -37,7 +37,7 @@ fn table<'a>(model: &'a Model) -> Table<'a> {
         ]
     };
     let columns = [Column::new("TIME"), Column::new("CHANGE"), Column::new("DONE"), Column::new("PENDING").optional(1)];
-    Table::of(columns, model.gathered.keys.changes.iter().collect(), row, cells).or_empty("none recently")
+    Table::of(columns, model.screen_cache.keys.changes.iter().collect(), row, cells).or_empty("none recently")
 }
 
 fn progress(part: &NodeProgress) -> String {

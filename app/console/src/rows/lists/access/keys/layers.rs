@@ -9,15 +9,15 @@ use wardroom_view::{copies, format, time};
 use super::theft::Protection;
 use super::{AUTOLOCK, LOCK, ROTATE_DISK_KEYS, ROTATE_KEY, ROTATE_ROOT, SHOW_UNLOCK_KEY, values};
 use crate::input::{Code, char_key, key};
-use crate::model::gathered::Gathered;
-use crate::model::key_facts::{Item, Opens, Theft};
+use crate::model::key_cache::{Item, Opens, Theft};
+use crate::model::screen_cache::ScreenCache;
 use crate::model::{ListId, Model, ScreenId, Tab};
 use crate::rows::binding::{Action, Binding};
 use crate::rows::details::{Details, when};
 use crate::rows::lists::actions;
 use crate::rows::lists::cluster::raft;
 use crate::rows::{Description, Destination, Row, Selection, Table};
-use crate::theme::{Tone, sign};
+use crate::theme::{Tone, symbol};
 use crate::widgets::{Column, plain};
 
 pub static KEYS: Description = Description {
@@ -84,9 +84,9 @@ pub enum Alert {
 impl Alert {
     pub fn symbol(&self) -> &'static str {
         match self {
-            Self::Replacing(_) => sign::UNDER_WAY,
-            Self::Warning(_) => sign::WARNING,
-            Self::Failure(_) => sign::BAD,
+            Self::Replacing(_) => symbol::UNDER_WAY,
+            Self::Warning(_) => symbol::WARNING,
+            Self::Failure(_) => symbol::BAD,
         }
     }
 
@@ -163,7 +163,7 @@ fn unlock_key(model: &Model) -> Layer {
         Protection::Lacking(names) => Some(Alert::Warning(format!("not in use on {}", copies::list(&names)))),
         Protection::Unconfirmed | Protection::Unknown | Protection::Full => None,
     };
-    layer.note = match &model.gathered.keys.unlock_key_form {
+    layer.note = match &model.screen_cache.keys.unlock_key_form {
         _ if !keys::autolock(view) && is_swarm => "none".to_owned(),
         _ if !keys::autolock(view) => "unencrypted on disk".to_owned(),
         _ if layer.is_broken => String::new(),
@@ -188,7 +188,7 @@ fn disk_key(model: &Model, manager: &ManagerKeyInfo<'_>) -> Layer {
         note,
         bytes: if bytes == 0 { None } else { Some(bytes) },
         alert: disk_alert(model, manager),
-        is_broken: manager.silent,
+        is_broken: manager.unreachable,
         ..Layer::new(format!("{DISK}{}", manager.node.id), format!("Disk key of {hostname}"), Tone::FirstTask, purpose)
     }
 }
@@ -200,7 +200,7 @@ fn disk_alert(model: &Model, manager: &ManagerKeyInfo<'_>) -> Option<Alert> {
     if let Some(pending) = manager.pending() {
         return Some(Alert::Replacing(keys::step_number(&pending.step)));
     }
-    let warning = match (manager.silent, manager.outdated_unlock_key(&model.cluster)) {
+    let warning = match (manager.unreachable, manager.outdated_unlock_key(&model.cluster)) {
         (true, Some(_)) => "unreachable; old unlock key",
         (true, None) => "unreachable",
         (false, Some(_)) => "still needs an old unlock key",
@@ -213,7 +213,7 @@ fn disk_alert(model: &Model, manager: &ManagerKeyInfo<'_>) -> Option<Alert> {
 
 fn master_key(model: &Model) -> Layer {
     let purpose = match model.cluster.left_out.all {
-        0 => format!("encrypts {}", format::count(model.gathered.keys.version_keys, "version key")),
+        0 => format!("encrypts {}", format::count(model.screen_cache.keys.version_keys, "version key")),
         _ => "encrypts the version keys".to_owned(),
     };
     let note = "one for the cluster".to_owned();
@@ -221,7 +221,7 @@ fn master_key(model: &Model) -> Layer {
 }
 
 fn master_alert(view: &ClusterView) -> Option<Alert> {
-    let mismatched = keys::mismatched_sealing_roots(view, view.cluster.as_ref()?);
+    let mismatched = keys::mismatched_master_keys(view, view.cluster.as_ref()?);
     if mismatched.is_empty() {
         return None;
     }
@@ -239,13 +239,13 @@ fn version_key(secret: Option<&Secret>) -> Layer {
     Layer { note, bytes, ..layer(&format!("Key of v{number}"), "XChaCha20-Poly1305") }
 }
 
-fn gather(model: &Model, gathered: &mut Gathered) {
+fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     let view = &model.cluster;
-    gathered.keys.version_keys = model.secrets.entries().iter().map(|entry| entry.data_keys).sum();
+    screen_cache.keys.version_keys = model.secrets.entries().iter().map(|entry| entry.data_keys).sum();
     // The cluster does not store whether the key was split, but each reading is on record.
     let object = format!("epoch {}", keys::unlock_epoch(view));
     let mut readings = view.audit.values().filter(|it| it.action == "unlock-key.read" && it.outcome == "ok");
-    gathered.keys.unlock_key_form = readings.rfind(|it| it.object == object).map(|it| it.detail.clone());
+    screen_cache.keys.unlock_key_form = readings.rfind(|it| it.object == object).map(|it| it.detail.clone());
 }
 
 fn table(model: &Model) -> Table<'_> {

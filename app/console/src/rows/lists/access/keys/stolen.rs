@@ -6,15 +6,15 @@ use wardroom_view::access::Reach;
 use wardroom_view::{format, secrets};
 
 use super::{AUTOLOCK, theft};
-use crate::model::gathered::Gathered;
-use crate::model::key_facts::{Item, Opens, Theft};
+use crate::model::key_cache::{Item, Opens, Theft};
+use crate::model::screen_cache::ScreenCache;
 use crate::model::size::WIDE;
 use crate::model::{ListId, Model, ScreenId};
 use crate::rows::details::Details;
 use crate::rows::lists::actions;
 use crate::rows::{Cell, Description, Destination, Row, Selection, Table, cells};
-use crate::theme::{Tone, sign};
-use crate::widgets::{Column, Text, bar, plain, toned};
+use crate::theme::{Tone, symbol};
+use crate::widgets::{Column, Text, bar, plain, styled};
 
 pub static STOLEN: Description = Description {
     gather,
@@ -29,7 +29,7 @@ pub static STOLEN: Description = Description {
 /// A table drops a last column of this width, and never cuts it.
 const BAR: usize = 12;
 
-fn gather(model: &Model, gathered: &mut Gathered) {
+fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     let view = &model.cluster;
     let backup = theft::newest_backup(view);
     let mut secrets = usize::try_from(view.left_out.current).unwrap_or(0);
@@ -38,9 +38,9 @@ fn gather(model: &Model, gathered: &mut Gathered) {
         secrets += 1;
         in_backup += usize::from(backup.is_some_and(|backup| since_ms <= backup.at_ms));
     }
-    gathered.keys.secrets = secrets;
+    screen_cache.keys.secrets = secrets;
     let is_known = backup.is_some() && view.left_out.all == 0;
-    gathered.keys.thefts = theft::all(model, if is_known { Some(in_backup) } else { None });
+    screen_cache.keys.thefts = theft::all(model, if is_known { Some(in_backup) } else { None });
 }
 
 fn key_of(item: &Item) -> &str {
@@ -56,7 +56,7 @@ fn key_of(item: &Item) -> &str {
 }
 
 fn of_key<'a>(model: &'a Model, key: &str) -> Option<&'a Theft> {
-    model.gathered.keys.thefts.iter().find(|theft| key_of(&theft.item) == key)
+    model.screen_cache.keys.thefts.iter().find(|theft| key_of(&theft.item) == key)
 }
 
 pub fn selected(model: &Model) -> Option<&Theft> {
@@ -70,7 +70,7 @@ pub fn exposes(model: &Model, theft: &Theft, secret: &Secret) -> bool {
         (_, Opens::Nothing | Opens::Unknown) => false,
         (_, Opens::Everything) => true,
         (Item::Worker(id), _) => {
-            let mut files = view.holdings.of(&secret.id).chain(view.insertions.of(&secret.id));
+            let mut files = view.file_records.of(&secret.id).chain(view.insertions.of(&secret.id));
             files.any(|it| it.node_id == *id && it.version == secret.current && secrets::is_in_memory(it))
         }
         (Item::Operator(id), _) => view.operators.get(id).is_some_and(|it| Reach::of(view, it).way(secret).is_some()),
@@ -120,11 +120,11 @@ fn answer(opens: Opens, all: usize, has_noun: bool) -> Text {
         Opens::Everything => format!("all {}", secrets(all)),
     };
     let symbol = match tone(opens) {
-        Tone::Good => sign::GOOD,
-        Tone::Bad => sign::BAD,
-        _ => sign::WARNING,
+        Tone::Good => symbol::GOOD,
+        Tone::Bad => symbol::BAD,
+        _ => symbol::WARNING,
     };
-    toned(format!("{symbol} {words}"), tone(opens))
+    styled(format!("{symbol} {words}"), tone(opens))
 }
 
 fn theft_cells(theft: &Theft, all: usize, has_noun: bool) -> Vec<Cell> {
@@ -138,7 +138,7 @@ fn theft_cells(theft: &Theft, all: usize, has_noun: bool) -> Vec<Cell> {
 }
 
 fn table<'a>(model: &'a Model) -> Table<'a> {
-    let facts = &model.gathered.keys;
+    let facts = &model.screen_cache.keys;
     let has_noun = model.size.width >= WIDE;
     let row = |it: &'a Theft| Row::new(key_of(&it.item), &it.name).problem(tone(it.opens) != Tone::Good);
     let columns = if has_noun {
@@ -177,7 +177,7 @@ fn open(model: &Model, row: &Selection<'_>) -> Option<Destination> {
 fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
     let theft = of_key(model, row.key)?;
     let facts = vec![
-        ("exposes", answer(theft.opens, model.gathered.keys.secrets, true)),
+        ("exposes", answer(theft.opens, model.screen_cache.keys.secrets, true)),
         ("why", plain(&theft.reason)),
         (if theft.fix.is_preventive { "to prevent it" } else { "afterwards" }, plain(theft.fix.steps)),
         ("first step", plain(theft.fix.command.as_deref().unwrap_or_default())),

@@ -13,7 +13,7 @@ use wardroom_view::{copies, keys, members, secrets, time};
 
 use super::tokens;
 use crate::model::Model;
-use crate::model::key_facts::{Fix, Item, Opens, Theft};
+use crate::model::key_cache::{Fix, Item, Opens, Theft};
 use crate::operations::lookup::node_reference;
 
 /// Of the workers, only those with the most secrets are listed.
@@ -220,9 +220,9 @@ fn granted_secrets(view: &ClusterView) -> usize {
 
 fn workers(view: &ClusterView) -> Vec<Theft> {
     let mut in_memory: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    for holding in view.holdings.values().chain(view.insertions.values()) {
-        if secrets::is_in_memory(holding) && !holding.secret_name.starts_with(CONFIG) {
-            in_memory.entry(&holding.node_id).or_default().push(&holding.secret_name);
+    for file_record in view.file_records.values().chain(view.insertions.values()) {
+        if secrets::is_in_memory(file_record) && !file_record.secret_name.starts_with(CONFIG) {
+            in_memory.entry(&file_record.node_id).or_default().push(&file_record.secret_name);
         }
     }
     let mut workers = Vec::new();
@@ -270,7 +270,7 @@ fn operators(model: &Model) -> Vec<Theft> {
 
 /// `of_teams` keeps the number of secrets that each team can read, which is the same for all its members.
 fn operator<'a>(model: &Model, operator: &'a Operator, of_teams: &mut BTreeMap<&'a str, usize>) -> Theft {
-    let has_expired = (1..=model.now_ms).contains(&members::operator_life(operator).1);
+    let has_expired = (1..=model.now_ms).contains(&members::operator_lifetime(operator).1);
     let (opens, reason) = match (operator.role(), access::team_of(&model.cluster, operator)) {
         _ if has_expired => (Opens::Nothing, "This credential has expired, so the managers refuse it.".to_owned()),
         (OperatorRole::Runner, _) => runner(model, operator),

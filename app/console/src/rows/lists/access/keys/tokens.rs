@@ -1,6 +1,6 @@
 //! Describes the list of the join tokens. The join page draws it as a table, and Keys as rows below the root.
 
-use wardroom_api::v1::{JoinTokenFacts, Role};
+use wardroom_api::v1::{JoinTokenInfo, Role};
 use wardroom_api::{ClusterView, Word};
 use wardroom_view::attention::Check;
 use wardroom_view::{format, keys, members, time};
@@ -13,7 +13,7 @@ use crate::rows::binding::{Action, Binding, ENTER};
 use crate::rows::details::Details;
 use crate::rows::lists::cluster::nodes;
 use crate::rows::{Description, Row, Selection, Table, cells};
-use crate::theme::sign;
+use crate::theme::symbol;
 use crate::widgets::{Column, Text, dim, plain, warning};
 
 pub static TOKENS: Description = Description {
@@ -29,30 +29,30 @@ pub static TOKENS: Description = Description {
     ..Description::new(table)
 };
 
-pub fn of_key<'a>(view: &'a ClusterView, key: &str) -> Option<&'a JoinTokenFacts> {
+pub fn of_key<'a>(view: &'a ClusterView, key: &str) -> Option<&'a JoinTokenInfo> {
     members::join_token(view, Role::of_word(key)?)
 }
 
 /// Whether no machine can join with the token any more.
-pub fn is_spent(facts: &JoinTokenFacts, now_ms: i64) -> bool {
+pub fn is_spent(facts: &JoinTokenInfo, now_ms: i64) -> bool {
     (1..=now_ms).contains(&facts.expires_at_ms) || (1..=facts.uses).contains(&facts.max_uses)
 }
 
-pub fn needs_rotation(model: &Model, facts: &JoinTokenFacts) -> bool {
+pub fn needs_rotation(model: &Model, facts: &JoinTokenInfo) -> bool {
     is_reported(model, Check::JoinToken, facts.role().word())
 }
 
 /// What has to be done, or else how often the token was used.
-pub fn remark(model: &Model, facts: &JoinTokenFacts) -> Text {
+pub fn remark(model: &Model, facts: &JoinTokenInfo) -> Text {
     match facts.uses {
         _ if keys::is_docker_swarm(&model.cluster) => Text::default(),
-        _ if needs_rotation(model, facts) => warning(format!("{} needs rotation", sign::WARNING)),
+        _ if needs_rotation(model, facts) => warning(format!("{} needs rotation", symbol::WARNING)),
         0 => dim("never used"),
         _ => dim(format!("used {}", uses(facts))),
     }
 }
 
-fn uses(facts: &JoinTokenFacts) -> String {
+fn uses(facts: &JoinTokenInfo) -> String {
     match facts.max_uses {
         0 => format::count(facts.uses, "time"),
         most => format!("{} of {most}", facts.uses),
@@ -61,10 +61,10 @@ fn uses(facts: &JoinTokenFacts) -> String {
 
 fn table(model: &Model) -> Table<'_> {
     let known = [Role::Worker, Role::Manager].into_iter().filter_map(|role| members::join_token(&model.cluster, role));
-    let row = |facts: &&JoinTokenFacts| {
+    let row = |facts: &&JoinTokenInfo| {
         Row::new(facts.role().word(), facts.role().word()).problem(needs_rotation(model, facts))
     };
-    let cells = |facts: &&JoinTokenFacts| {
+    let cells = |facts: &&JoinTokenInfo| {
         let expires =
             if facts.expires_at_ms == 0 { "never".to_owned() } else { time::left(model.now_ms, facts.expires_at_ms) };
         let used = if keys::is_docker_swarm(&model.cluster) { "unknown".to_owned() } else { uses(facts) };

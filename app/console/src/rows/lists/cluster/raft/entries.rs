@@ -6,11 +6,11 @@ use wardroom_view::{format, history, time};
 
 use super::logs::{Logs, Slot};
 use super::{NEWER_ENTRY, OLDER_ENTRY};
-use crate::model::gathered::Gathered;
+use crate::model::screen_cache::ScreenCache;
 use crate::model::{List, ListId, Model};
 use crate::rows::lists::monitoring::audit;
 use crate::rows::{Description, Row, Selection, Table, cells, filtering};
-use crate::theme::sign;
+use crate::theme::symbol;
 use crate::widgets::{Column, Text, dim, good, plain, warning};
 
 /// How far the list goes back. Older changes are on the audit screen.
@@ -29,10 +29,10 @@ pub static CHANGES: Description = Description {
 };
 
 /// The selection follows the newest change, until the user chooses another entry.
-fn gather(model: &Model, gathered: &mut Gathered) {
+fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     let newest = newest_change(model);
-    if selected(model).is_none_or(|index| index == newest || Some(index) == model.gathered.followed_entry) {
-        gathered.followed_entry = Some(newest);
+    if selected(model).is_none_or(|index| index == newest || Some(index) == model.screen_cache.followed_entry) {
+        screen_cache.followed_entry = Some(newest);
     }
 }
 
@@ -52,7 +52,7 @@ fn newest_change(model: &Model) -> u64 {
 
 fn set_rows(model: &Model, id: ListId, list: &mut List, most: usize) {
     filtering::set_rows(model, id, list, most);
-    if let Some(index) = model.gathered.followed_entry {
+    if let Some(index) = model.screen_cache.followed_entry {
         list.select(&index.to_string());
     }
 }
@@ -128,9 +128,9 @@ fn table(model: &Model) -> Table<'_> {
 
 /// One sign for each manager.
 fn stored_on(logs: &Logs<'_>, index: u64) -> Text {
-    let signs = logs.all.iter().map(|log| match logs.slot(log, index) {
-        Slot::Missing | Slot::Abandoned => warning(sign::WAITING),
-        Slot::Snapshot | Slot::Committed | Slot::Uncommitted => good(sign::GOOD),
+    let symbols = logs.all.iter().map(|log| match logs.slot(log, index) {
+        Slot::Missing | Slot::Abandoned => warning(symbol::WAITING),
+        Slot::Snapshot | Slot::Committed | Slot::Uncommitted => good(symbol::GOOD),
     });
-    signs.fold(Text::default(), |all, sign| all + sign)
+    symbols.fold(Text::default(), |all, symbol| all + symbol)
 }

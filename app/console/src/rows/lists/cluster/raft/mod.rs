@@ -15,7 +15,7 @@ use crate::rows::binding::{Action, Binding, NO_KEY};
 use crate::rows::details::{Details, Facts};
 use crate::rows::lists::actions;
 use crate::rows::{Description, Destination, Row, Selection, Table, cells};
-use crate::theme::{Tone, sign};
+use crate::theme::{Tone, symbol};
 use crate::widgets::{Column, Text, accent, bad, bar, dim, good, plain, strong, warning};
 pub use entries::CHANGES;
 use logs::{Log, Logs};
@@ -55,12 +55,12 @@ fn has_log(model: &Model, _: &Selection<'_>) -> bool {
 pub fn name(manager: &Manager<'_>) -> Text {
     let name = &manager.node.hostname;
     match manager {
-        _ if manager.leads() => accent(sign::LEADER) + " ".into() + strong(name),
-        _ if manager.lost.is_some() => bad(sign::BAD) + " ".into() + strong(name),
+        _ if manager.leads() => accent(symbol::LEADER) + " ".into() + strong(name),
+        _ if manager.lost.is_some() => bad(symbol::BAD) + " ".into() + strong(name),
         _ if manager.lag >= LAG_NOTED || manager.status.is_none() || manager.learns || manager.lacks_quorum() => {
-            warning(sign::WAITING) + " ".into() + plain(name)
+            warning(symbol::WAITING) + " ".into() + plain(name)
         }
-        _ => good(sign::GOOD) + " ".into() + plain(name),
+        _ => good(symbol::GOOD) + " ".into() + plain(name),
     }
 }
 
@@ -202,14 +202,14 @@ pub fn fault_tolerance(view: &ClusterView) -> Text {
     let quorum = Quorum::of(view);
     let Quorum { answering, members, stalled, .. } = quorum;
     if !quorum.holds() && answering.saturating_sub(stalled) * 2 > members {
-        return warning(format!("{} changes wait until a leader is elected", sign::WARNING));
+        return warning(format!("{} changes wait until a leader is elected", symbol::WARNING));
     }
     if !quorum.holds() {
-        return bad(format!("{} {answering} of {members} managers reachable: nothing can be changed", sign::BAD));
+        return bad(format!("{} {answering} of {members} managers reachable: nothing can be changed", symbol::BAD));
     }
     match quorum.tolerates() {
         0 if members == 1 => dim("only one manager: if it fails, changes stop"),
-        0 if answering < members => warning(format!("{} one more failure blocks all changes", sign::WARNING)),
+        0 if answering < members => warning(format!("{} one more failure blocks all changes", symbol::WARNING)),
         0 => dim("cannot lose any manager"),
         1 => dim("can lose any one manager"),
         some => dim(format!("can lose any {some} managers")),

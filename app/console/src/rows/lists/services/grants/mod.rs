@@ -13,7 +13,7 @@ use wardroom_view::order::Natural;
 use wardroom_view::{format, keys, secrets};
 
 use crate::input::{Code, char_key, key};
-use crate::model::gathered::Gathered;
+use crate::model::screen_cache::ScreenCache;
 use crate::model::{FOLD, Fields, Filter, Folded, List, ListId, Model, ScreenId, Tab, group_key, group_name};
 use crate::operations::OperationId;
 use crate::rows::binding::{Action, Binding, NO_KEY};
@@ -125,8 +125,8 @@ pub fn is_complete(model: &Model, secrets: &List) -> bool {
     secrets.filter.is_empty() && secrets.sort.is_none() && !model.problems_only && filtered_services(model).is_none()
 }
 
-fn gather(model: &Model, gathered: &mut Gathered) {
-    let index = &mut gathered.grants;
+fn gather(model: &Model, screen_cache: &mut ScreenCache) {
+    let index = &mut screen_cache.grants;
     for service in model.cluster.services.values() {
         for grant in service.spec.iter().flat_map(|spec| &spec.grants) {
             let services = index.services.entry(grant.secret_id.clone()).or_default();
@@ -167,7 +167,7 @@ fn by_name<'a>(model: &Model, ids: impl Iterator<Item = &'a String>) -> Vec<&Sec
 /// The secret of a row, or the secrets of its group.
 pub fn secrets_of_row<'a>(model: &'a Model, key: &str) -> Vec<&'a Secret> {
     let secrets = &model.cluster.secrets;
-    match group_name(key).and_then(|prefix| model.gathered.grants.groups.get(prefix)) {
+    match group_name(key).and_then(|prefix| model.screen_cache.grants.groups.get(prefix)) {
         Some(ids) => ids.iter().filter_map(|id| secrets.get(id)).collect(),
         None => secrets.get(key).into_iter().collect(),
     }
@@ -176,7 +176,7 @@ pub fn secrets_of_row<'a>(model: &'a Model, key: &str) -> Vec<&'a Secret> {
 /// The ids of the services that have a grant in the selected row.
 fn services_of_row(model: &Model) -> BTreeSet<&String> {
     let secrets = secrets_of_row(model, model.selected(ListId::MatrixSecrets).unwrap_or_default());
-    secrets.iter().filter_map(|secret| model.gathered.grants.services.get(&secret.id)).flatten().collect()
+    secrets.iter().filter_map(|secret| model.screen_cache.grants.services.get(&secret.id)).flatten().collect()
 }
 
 /// The selection begins at a grant, which would otherwise often be out of view.
@@ -220,7 +220,7 @@ fn set_rows(model: &Model, id: ListId, list: &mut List, most: usize) {
     search::set_rows(model, id, list, most);
     if list.sort.is_none() {
         let mut keys = Rc::unwrap_or_clone(std::mem::take(&mut list.keys));
-        keys.sort_by_cached_key(|key| !model.gathered.grants.services.contains_key(key));
+        keys.sort_by_cached_key(|key| !model.screen_cache.grants.services.contains_key(key));
         list.set_keys(keys, list.total);
     }
     if list.selected != selected {
@@ -230,7 +230,7 @@ fn set_rows(model: &Model, id: ListId, list: &mut List, most: usize) {
 
 /// The secrets without a group, then the groups. The group of the selected secret is open.
 fn granted_keys(model: &Model, list: &mut List) -> Vec<String> {
-    let index = &model.gathered.grants;
+    let index = &model.screen_cache.grants;
     if let Some(prefix) = list.selected.as_ref().and_then(|id| index.prefixes.get(id)) {
         list.open_folds.insert(group_key(prefix));
     }
@@ -250,7 +250,7 @@ fn granted_keys(model: &Model, list: &mut List) -> Vec<String> {
 /// The first secrets without a grant, which are folded like the others. The selected and the marked ones are always
 /// listed.
 fn ungranted_keys(model: &Model, list: &mut List) -> Vec<String> {
-    let index = &model.gathered.grants;
+    let index = &model.screen_cache.grants;
     let count = model.secrets.all.len().saturating_sub(index.services.len());
     let mut keys = Vec::new();
     if count > 0 && !index.groups.is_empty() {
@@ -317,7 +317,7 @@ fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
             format!("{}; on rotation: {}", readers::permissions(grant), service::on_rotation(service, grant));
         facts.push((format::service_name(service), plain(format!("{} in {tasks}; {settings}", grant.target))));
         for user in file.iter().filter_map(|reader| reader.in_swarm) {
-            let text = format!("v{} in the Docker Swarm, {}; not verified", user.holding.version, user.tasks());
+            let text = format!("v{} in the Docker Swarm, {}; not verified", user.file_record.version, user.tasks());
             facts.push((user.service.name.as_str(), plain(text)));
         }
     }

@@ -3,14 +3,14 @@
 use std::collections::VecDeque;
 
 use super::Model;
-use crate::effect::Ticket;
+use crate::effect::RequestId;
 use crate::input::Key;
 use crate::lesson::Opened;
 use crate::lesson::file::{self, Lesson};
 
 /// The lesson beside the screens.
 #[derive(Debug)]
-pub struct Coach {
+pub struct LessonState {
     pub lesson: Lesson,
     /// `None` for a trainer's own lesson.
     pub number: Option<usize>,
@@ -33,7 +33,7 @@ pub enum LessonStage {
     Confirming,
     /// The cluster is starting.
     Starting,
-    Preparing(Ticket),
+    Preparing(RequestId),
     /// The demo is prepared at this index, which the view has not reached yet.
     CatchingUp(u64),
     Running,
@@ -48,10 +48,10 @@ pub enum DemoReset {
     No,
     /// The key was pressed once, and has to be pressed again.
     Asked,
-    Running(Ticket),
+    Running(RequestId),
 }
 
-impl Coach {
+impl LessonState {
     pub fn new(Opened { lesson, number }: Opened, stage: LessonStage) -> Self {
         Self {
             lesson,
@@ -78,13 +78,13 @@ impl Coach {
 
 impl Model {
     /// The lesson, unless the user has hidden it.
-    pub fn shown_coach(&self) -> Option<&Coach> {
-        self.coach.as_deref().filter(|coach| !coach.is_hidden)
+    pub fn shown_lesson(&self) -> Option<&LessonState> {
+        self.lesson_state.as_deref().filter(|lesson_state| !lesson_state.is_hidden)
     }
 
     /// Whether a change at this Raft index was made before the current lesson began.
     pub fn is_before_lesson(&self, index: u64) -> bool {
-        self.coach.as_ref().is_some_and(|coach| index <= coach.earlier_index)
+        self.lesson_state.as_ref().is_some_and(|lesson_state| index <= lesson_state.earlier_index)
     }
 
     pub fn is_in_slow_motion(&self) -> bool {
@@ -94,7 +94,10 @@ impl Model {
     }
 
     /// When the coach presses its next key.
-    pub fn next_coach_key_ms(&self) -> Option<i64> {
-        self.coach.as_ref().filter(|coach| !coach.typing.is_empty()).map(|coach| coach.typed_at_ms)
+    pub fn next_lesson_key_ms(&self) -> Option<i64> {
+        self.lesson_state
+            .as_ref()
+            .filter(|lesson_state| !lesson_state.typing.is_empty())
+            .map(|lesson_state| lesson_state.typed_at_ms)
     }
 }

@@ -10,13 +10,13 @@ use wardroom_view::exposure::Exposure;
 use wardroom_view::history::index::AuditIndex;
 use wardroom_view::why::Why;
 
-use super::key_facts::KeyFacts;
-use crate::effect::Ticket;
+use super::key_cache::KeyCache;
+use crate::effect::RequestId;
 
 /// Only the parts that the current screen needs are filled.
 #[derive(Debug, Default)]
-pub struct Gathered {
-    pub map: super::map::MapFacts,
+pub struct ScreenCache {
+    pub map: super::map::MapCache,
     pub environments: Environments,
     /// The secrets that follow a source, by its name in lower case.
     pub followers: BTreeMap<String, Followers>,
@@ -40,7 +40,7 @@ pub struct Gathered {
     /// What a revocation has done to services.
     pub disruptions: Vec<Remainder>,
     pub checklist: Vec<Checked>,
-    pub keys: KeyFacts,
+    pub keys: KeyCache,
     /// For each pair of the Why screen.
     pub whys: Vec<Why>,
     pub revoked: Vec<RevokedValue>,
@@ -193,7 +193,7 @@ pub struct AuditCount {
 pub struct ConfigText {
     pub id: String,
     pub version: u32,
-    pub ticket: Ticket,
+    pub request_id: RequestId,
     /// `None` until the answer has arrived. The error is a sentence.
     pub data: Option<Result<Vec<u8>, String>>,
     /// `None` until the previous version is read too, or if there is none.

@@ -364,7 +364,7 @@ fn unescaped(value: &str) -> Zeroizing<String> {
 }
 
 #[cfg(test)]
-#[path = "login_tests.rs"]
+#[path = "credentials_tests.rs"]
 mod tests;
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Tests that the console says "erased" of no value that has an open copy, and writes such a copy off.
 
-use wardroom_api::v1::{Holding, OpenCopy, Rotation, RotationPhase, VersionState};
+use wardroom_api::v1::{FileRecord, Rotation, RotationPhase, UnconfirmedCopy, VersionState};
 
 use super::fixture;
 use super::play::sized;
@@ -27,9 +27,9 @@ fn a_lost_copy_is_shown_with_its_secret_until_it_is_written_off() {
     };
     view.rotations.insert(rotation.id.clone(), rotation);
     let place = "pay.1 on the removed node wrk-9";
-    let copy = Some(OpenCopy { hostname: "wrk-9".into(), place: place.into(), ..OpenCopy::default() });
-    let lost = Holding { secret_id, secret_name, version: 1, never_confirmed: true, copy, ..Holding::default() };
-    view.open_copies.insert(lost.id(), lost);
+    let copy = Some(UnconfirmedCopy { hostname: "wrk-9".into(), place: place.into(), ..UnconfirmedCopy::default() });
+    let lost = FileRecord { secret_id, secret_name, version: 1, never_confirmed: true, copy, ..FileRecord::default() };
+    view.unconfirmed_copies.insert(lost.id(), lost);
 
     let mut play = sized((120, 40), "");
     play.show(view);

@@ -2,33 +2,33 @@
 
 use std::collections::BTreeMap;
 
-use crate::model::holding::HoldingKey;
+use crate::model::file_record::FileRecordKey;
 use crate::model::ids::{NodeId, SecretId, TaskId};
-use crate::model::open_copy::{OpenCopy, SecretValues, SuspectMachine, SwarmCopy, Syncing};
 use crate::model::service::Service;
 use crate::model::task::Task;
+use crate::model::unconfirmed_copy::{SecretValues, SuspectMachine, SwarmCopy, Syncing, UnconfirmedCopy};
 use crate::store::State;
 
 impl State {
-    pub fn open_copy(&self, key: &HoldingKey) -> Option<&OpenCopy> {
-        self.format6.open_copies.get(key)
+    pub fn unconfirmed_copy(&self, key: &FileRecordKey) -> Option<&UnconfirmedCopy> {
+        self.format6.unconfirmed_copies.get(key)
     }
 
     /// All open copies, by secret and version.
-    pub fn open_copies(&self) -> impl Iterator<Item = (&HoldingKey, &OpenCopy)> {
-        self.format6.open_copies.iter()
+    pub fn unconfirmed_copies(&self) -> impl Iterator<Item = (&FileRecordKey, &UnconfirmedCopy)> {
+        self.format6.unconfirmed_copies.iter()
     }
 
     /// The open copies that are in Docker Swarms.
-    pub fn swarm_copies(&self) -> impl Iterator<Item = (&HoldingKey, &SwarmCopy)> {
-        self.open_copies().filter_map(|(key, copy)| Some((key, copy.swarm()?)))
+    pub fn swarm_copies(&self) -> impl Iterator<Item = (&FileRecordKey, &SwarmCopy)> {
+        self.unconfirmed_copies().filter_map(|(key, copy)| Some((key, copy.swarm()?)))
     }
 
     pub fn swarm_copies_of<'a>(
         &'a self,
         secret: &'a SecretId,
-    ) -> impl Iterator<Item = (&'a HoldingKey, &'a SwarmCopy)> {
-        self.holdings_of_secret(secret).filter_map(|(key, _)| Some((key, self.open_copy(key)?.swarm()?)))
+    ) -> impl Iterator<Item = (&'a FileRecordKey, &'a SwarmCopy)> {
+        self.file_records_of_secret(secret).filter_map(|(key, _)| Some((key, self.unconfirmed_copy(key)?.swarm()?)))
     }
 
     /// The service that looks after the copy, unless it was removed.
@@ -68,13 +68,13 @@ impl State {
     }
 
     /// The name of a holding's secret, also after the secret was removed.
-    pub fn name_of_held_secret<'a>(&'a self, key: &HoldingKey) -> Option<&'a str> {
+    pub fn name_of_held_secret<'a>(&'a self, key: &FileRecordKey) -> Option<&'a str> {
         if let Some(secret) = self.secrets().get(&key.secret) {
             return Some(&secret.name);
         }
-        match self.open_copy(key) {
+        match self.unconfirmed_copy(key) {
             Some(copy) => Some(&copy.secret_name),
-            None => self.holdings().get(key)?.removed_secret(),
+            None => self.file_records().get(key)?.removed_secret(),
         }
     }
 }

@@ -12,22 +12,28 @@ use wardroom_records::audit::ReceiptKind;
 
 use super::audit::Outcome;
 use super::transaction::Transaction;
-use super::{open_copy, version};
-use crate::model::holding::{Holding, HoldingKey, HoldingState};
+use super::{unconfirmed_copy, version};
+use crate::model::file_record::{FileRecord, FileRecordKey, FileRecordState};
 use crate::model::ids::{NodeId, TaskId};
 use crate::model::node::Node;
 use crate::model::task::{SecretFile, TaskState};
 
 const UNCONFIRMED: &str = "node removed before it confirmed";
 
-pub(super) fn key_of(task: &TaskId, node: &NodeId, file: &SecretFile) -> HoldingKey {
-    HoldingKey::new(&file.secret, file.version, node, task, &file.target)
+pub(super) fn key_of(task: &TaskId, node: &NodeId, file: &SecretFile) -> FileRecordKey {
+    FileRecordKey::new(&file.secret, file.version, node, task, &file.target)
 }
 
-impl Holding {
+impl FileRecord {
     /// Changes the state. A proof or an order from before does not count any more.
-    fn turn(&mut self, state: HoldingState, message: &str) {
-        *self = Self { state, since_ms: self.since_ms, proven: false, owed: false, message: message.to_owned() };
+    fn turn(&mut self, state: FileRecordState, message: &str) {
+        *self = Self {
+            state,
+            since_ms: self.since_ms,
+            verified: false,
+            erasure_pending: false,
+            message: message.to_owned(),
+        };
     }
 }
 
@@ -35,35 +41,45 @@ impl Holding {
 pub(super) fn assign(transaction: &mut Transaction<'_>, task: &TaskId, node: &NodeId, files: &[SecretFile]) {
     for file in files {
         let key = key_of(task, node, file);
-        open_copy::open_rendered(transaction, &key);
-        open_copy::swarm::expect(transaction, &key);
-        match transaction.state.holdings().get(&key) {
+        unconfirmed_copy::open_rendered(transaction, &key);
+        unconfirmed_copy::swarm::expect(transaction, &key);
+        match transaction.state.file_records().get(&key) {
             // The bytes and the path are the same. A new owner or mode needs no new proof.
-            Some(holding) if holding.is_live() && !holding.owed => {}
-            Some(_) => transaction.edit_holding(&key, |holding| holding.turn(HoldingState::Pending, "")),
-            None => insert(transaction, key, HoldingState::Pending),
+            Some(file_record) if file_record.is_live() && !file_record.erasure_pending => {}
+            Some(_) => transaction.edit_file_record(&key, |file_record| file_record.turn(FileRecordState::Pending, "")),
+            None => insert(transaction, key, FileRecordState::Pending),
         }
     }
 }
 
-pub(super) fn insert(transaction: &mut Transaction<'_>, key: HoldingKey, state: HoldingState) {
-    transaction.insert(key, Holding { state, since_ms: transaction.now_ms, proven: false, owed: false, message: String::new() });
+pub(super) fn insert(transaction: &mut Transaction<'_>, key: FileRecordKey, state: FileRecordState) {
+    transaction.insert(
+        key,
+        FileRecord {
+            state,
+            since_ms: transaction.now_ms,
+            verified: false,
+            erasure_pending: false,
+            message: String::new(),
+        },
+    );
 }
 
 /// Whether the holding's task should have what it is about.
-pub(super) fn is_needed(transaction: &Transaction<'_>, key: &HoldingKey) -> bool {
+pub(super) fn is_needed(transaction: &Transaction<'_>, key: &FileRecordKey) -> bool {
     transaction.state.tasks().get(&key.task).is_some_and(|task| key.is_needed_by(task))
 }
 
 /// Adds the holding of a value that a template has inserted, if the worker was given both the template and the value.
-pub(super) fn add_insertion(transaction: &mut Transaction<'_>, key: &HoldingKey) {
+pub(super) fn add_insertion(transaction: &mut Transaction<'_>, key: &FileRecordKey) {
     let Some(insertion) = key.insertion().filter(|_| transaction.state.format() >= 7) else { return };
-    let holdings = transaction.state.holdings();
-    let input = HoldingKey { target: insertion.input.to_owned(), ..key.clone() };
-    let has_value = holdings.get(&input).is_some_and(Holding::is_live) && input.insertion().is_none();
-    let has_template = transaction.state.holdings_of_task(&key.task).any(|(other, _)| other.target == insertion.template);
-    if has_value && has_template && !holdings.contains_key(key) {
-        insert(transaction, key.clone(), HoldingState::Pending);
+    let file_records = transaction.state.file_records();
+    let input = FileRecordKey { target: insertion.input.to_owned(), ..key.clone() };
+    let has_value = file_records.get(&input).is_some_and(FileRecord::is_live) && input.insertion().is_none();
+    let has_template =
+        transaction.state.file_records_of_task(&key.task).any(|(other, _)| other.target == insertion.template);
+    if has_value && has_template && !file_records.contains_key(key) {
+        insert(transaction, key.clone(), FileRecordState::Pending);
         follow_files(transaction, &key.task);
     }
 }
@@ -71,32 +87,32 @@ pub(super) fn add_insertion(transaction: &mut Transaction<'_>, key: &HoldingKey)
 /// After the files of a task have changed, orders the erasure of the inserted values that it no longer needs, and takes
 /// that order back for those that it needs again.
 pub(super) fn follow_files(transaction: &mut Transaction<'_>, task: &TaskId) {
-    for key in transaction.holding_keys_of(task).iter().filter(|key| key.insertion().is_some()) {
+    for key in transaction.file_record_keys_of(task).iter().filter(|key| key.insertion().is_some()) {
         if !is_needed(transaction, key) {
             cut(transaction, key);
-        } else if transaction.state.holdings().get(key).is_some_and(|holding| holding.owed) {
-            transaction.edit_holding(key, |holding| holding.owed = false);
+        } else if transaction.state.file_records().get(key).is_some_and(|file_record| file_record.erasure_pending) {
+            transaction.edit_file_record(key, |file_record| file_record.erasure_pending = false);
         }
     }
 }
 
 /// Orders the erasure of the file, which needs a receipt from now on. This includes failed writes, because a wrong file
 /// may exist. Returns whether the worker has to send the receipt.
-pub(super) fn cut(transaction: &mut Transaction<'_>, key: &HoldingKey) -> bool {
-    let Some(holding) = transaction.state.holdings().get(key) else {
+pub(super) fn cut(transaction: &mut Transaction<'_>, key: &FileRecordKey) -> bool {
+    let Some(file_record) = transaction.state.file_records().get(key) else {
         return false;
     };
-    let is_live = holding.is_live();
-    let owed = holding.owed;
+    let is_live = file_record.is_live();
+    let erasure_pending = file_record.erasure_pending;
     if is_live && has_left(transaction, &key.node) {
         let detail = format!("target {}: its node has left with nothing", key.target);
         erase(transaction, key, &detail);
         return false;
     }
-    if is_live && !owed {
-        transaction.edit_holding(key, |holding| holding.owed = true);
+    if is_live && !erasure_pending {
+        transaction.edit_file_record(key, |file_record| file_record.erasure_pending = true);
     }
-    is_live || owed
+    is_live || erasure_pending
 }
 
 /// Whether the node has left. A leaving node erases all its files first, and gets no new ones afterwards.
@@ -107,34 +123,35 @@ fn has_left(transaction: &Transaction<'_>, node: &NodeId) -> bool {
 
 /// Stops waiting for the receipts of a node that has left.
 pub(super) fn waive_receipts(transaction: &mut Transaction<'_>, node: &NodeId) {
-    let owed = transaction.state.holdings_on(node).filter(|(_, holding)| holding.owed);
-    let owed: Vec<HoldingKey> = owed.map(|(key, _)| key.clone()).collect();
-    for key in owed {
+    let erasure_pending =
+        transaction.state.file_records_on(node).filter(|(_, file_record)| file_record.erasure_pending);
+    let erasure_pending: Vec<FileRecordKey> = erasure_pending.map(|(key, _)| key.clone()).collect();
+    for key in erasure_pending {
         cut(transaction, &key);
     }
 }
 
 /// Orders the erasure of all files of the task.
 pub(super) fn cut_task(transaction: &mut Transaction<'_>, task: &TaskId) {
-    for key in transaction.holding_keys_of(task) {
+    for key in transaction.file_record_keys_of(task) {
         cut(transaction, &key);
     }
 }
 
 /// Records that the file is erased. `detail` says how this is known.
-pub(super) fn erase(transaction: &mut Transaction<'_>, key: &HoldingKey, detail: &str) {
-    if !transaction.state.holdings().get(key).is_some_and(Holding::is_live) {
+pub(super) fn erase(transaction: &mut Transaction<'_>, key: &FileRecordKey, detail: &str) {
+    if !transaction.state.file_records().get(key).is_some_and(FileRecord::is_live) {
         return;
     }
-    transaction.edit_holding(key, |holding| holding.turn(HoldingState::Erased, ""));
+    transaction.edit_file_record(key, |file_record| file_record.turn(FileRecordState::Erased, ""));
     transaction.audit_receipt(ReceiptKind::Erasure, key, Outcome::Ok, detail);
     settled(transaction, key);
 }
 
 /// Marks the holding as unconfirmed: its node was removed, so it can never confirm the erasure.
-pub(super) fn mark_unconfirmed(transaction: &mut Transaction<'_>, key: &HoldingKey) {
-    open_copy::open_lost(transaction, key);
-    transaction.edit_holding(key, |holding| holding.turn(HoldingState::Unconfirmed, UNCONFIRMED));
+pub(super) fn mark_unconfirmed(transaction: &mut Transaction<'_>, key: &FileRecordKey) {
+    unconfirmed_copy::open_lost(transaction, key);
+    transaction.edit_file_record(key, |file_record| file_record.turn(FileRecordState::Unconfirmed, UNCONFIRMED));
     let detail = format!("target {}: {UNCONFIRMED}", key.target);
     transaction.audit_receipt(ReceiptKind::Erasure, key, Outcome::Failed, &detail);
     settled(transaction, key);
@@ -142,11 +159,11 @@ pub(super) fn mark_unconfirmed(transaction: &mut Transaction<'_>, key: &HoldingK
 
 /// Handles a holding that needs no more receipts: its version may be destroyed, and the holding itself is deleted if
 /// the secret is removed.
-fn settled(transaction: &mut Transaction<'_>, key: &HoldingKey) {
+fn settled(transaction: &mut Transaction<'_>, key: &FileRecordKey) {
     if transaction.state.secrets().contains_key(&key.secret) {
         version::destroy_if_unneeded(transaction, &key.secret, key.version);
     } else {
-        transaction.remove_holding(key);
+        transaction.remove_file_record(key);
     }
 }
 
@@ -155,10 +172,10 @@ fn settled(transaction: &mut Transaction<'_>, key: &HoldingKey) {
 pub(super) fn erase_unconfirmed(transaction: &mut Transaction<'_>, task: &TaskId, detail: &str) {
     let had_files = transaction.state.tasks().get(task).is_some_and(|task| task.status.state != TaskState::Rejected);
     let counts_owed = had_files && transaction.state.format() >= 5;
-    for key in transaction.holding_keys_of(task) {
-        let is_gone = transaction.state.holdings().get(&key).is_some_and(|holding| match holding.state {
-            HoldingState::Pending => true,
-            HoldingState::Failed => !(holding.owed && counts_owed),
+    for key in transaction.file_record_keys_of(task) {
+        let is_gone = transaction.state.file_records().get(&key).is_some_and(|file_record| match file_record.state {
+            FileRecordState::Pending => true,
+            FileRecordState::Failed => !(file_record.erasure_pending && counts_owed),
             _ => false,
         });
         if is_gone {

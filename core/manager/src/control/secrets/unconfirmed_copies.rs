@@ -3,9 +3,9 @@
 use wardroom_api::v1;
 use wardroom_state::State;
 use wardroom_state::command::{Command, CredentialChange};
-use wardroom_state::model::holding::HoldingKey;
+use wardroom_state::model::file_record::FileRecordKey;
 use wardroom_state::model::ids::NodeId;
-use wardroom_state::model::open_copy::{Closure, OpenCopy, SecretValues};
+use wardroom_state::model::unconfirmed_copy::{Closure, SecretValues, UnconfirmedCopy};
 
 use crate::control::call::{Call, CallResult};
 use crate::control::plan::WriteOff;
@@ -40,7 +40,7 @@ pub(crate) async fn write_off(
 }
 
 /// Whether a task still renders the copy, or syncs it into a Docker Swarm. Its record is needed for a later revoke.
-fn is_kept_up_to_date(state: &State, key: &HoldingKey, copy: &OpenCopy) -> bool {
+fn is_kept_up_to_date(state: &State, key: &FileRecordKey, copy: &UnconfirmedCopy) -> bool {
     let Some(task) = state.tasks().get(&key.task).filter(|task| task.is_live()) else { return false };
     let is_synced = task.files.iter().any(|file| file.secret == key.secret);
     copy.swarm().is_none() || (is_synced && state.version_with_value(&key.secret, key.version).is_some())
@@ -54,17 +54,17 @@ fn select(state: &State, request: &v1::WriteOffCopiesRequest) -> Result<WriteOff
         return Err(Failure::invalid("specify a secret, a machine, or both"));
     }
     let secret = if is_every_secret { None } else { state.find_secret(reference).ok().map(|secret| &secret.id) };
-    let is_named = |copy: &OpenCopy| copy.secret_name.eq_ignore_ascii_case(reference);
-    let is_there = |name: &str| hostname.is_empty() || name.eq_ignore_ascii_case(hostname);
+    let is_named = |copy: &UnconfirmedCopy| copy.secret_name.eq_ignore_ascii_case(reference);
+    let exists = |name: &str| hostname.is_empty() || name.eq_ignore_ascii_case(hostname);
     let copies = state
-        .open_copies()
+        .unconfirmed_copies()
         .filter(|(key, copy)| is_every_secret || Some(&key.secret) == secret || is_named(copy))
         .filter(|(key, copy)| !is_kept_up_to_date(state, key, copy))
-        .filter(|(key, copy)| (*version == 0 || key.version == *version) && is_there(&copy.hostname));
-    let copies: Vec<HoldingKey> = copies.map(|(key, _)| key.clone()).take(COPIES_MAX).collect();
+        .filter(|(key, copy)| (*version == 0 || key.version == *version) && exists(&copy.hostname));
+    let copies: Vec<FileRecordKey> = copies.map(|(key, _)| key.clone()).take(COPIES_MAX).collect();
     let values = secret.map(|id| SecretValues { secret: id.clone(), version: (*version > 0).then_some(*version) });
     let is_meant = |machine| is_every_secret || values.as_ref().is_some_and(|values| state.may_have(machine, values));
-    let machines = state.lost_machines().filter(|(_, machine)| is_there(&machine.hostname) && is_meant(machine));
+    let machines = state.lost_machines().filter(|(_, machine)| exists(&machine.hostname) && is_meant(machine));
     let machines: Vec<NodeId> = machines.map(|(id, _)| id.clone()).collect();
     let mut credentials = Vec::new();
     // A step is not given up by accident, together with a copy.
@@ -79,7 +79,7 @@ fn select(state: &State, request: &v1::WriteOffCopiesRequest) -> Result<WriteOff
     if !copies.is_empty() || !machines.is_empty() || !credentials.is_empty() {
         return Ok(WriteOff { copies, machines, values, credentials });
     }
-    if !is_every_secret && !state.open_copies().any(|(_, copy)| is_named(copy)) {
+    if !is_every_secret && !state.unconfirmed_copies().any(|(_, copy)| is_named(copy)) {
         state.find_secret(reference)?;
     }
     let subject = if is_every_secret { format!("machine {hostname}") } else { format!("secret {reference}") };
@@ -95,9 +95,9 @@ pub(crate) async fn confirm_erasure(
     request: v1::ConfirmErasureRequest,
 ) -> CallResult<v1::ConfirmErasureResponse> {
     check_format(&call)?;
-    let copies: Option<Vec<HoldingKey>> = request.holdings.iter().map(|id| list::holding_key(id)).collect();
+    let copies: Option<Vec<FileRecordKey>> = request.file_records.iter().map(|id| list::file_record_key(id)).collect();
     let mut copies = copies.ok_or_else(|| Failure::invalid("invalid holding id"))?;
-    call.replica.read(|state| copies.retain(|key| state.open_copy(key).is_some()));
+    call.replica.read(|state| copies.retain(|key| state.unconfirmed_copy(key).is_some()));
     copies.truncate(COPIES_MAX);
     let committed = call.propose(Command::CloseCopies { copies, closure: Closure::Erased }).await?;
     Ok(v1::ConfirmErasureResponse { index: committed.index })

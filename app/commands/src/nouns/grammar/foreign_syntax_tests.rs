@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 
 use wardroom_report::{Exit, Report};
 
-use super::habits::{ANOTHER_ARGUMENT, HABITS, Meaning, Place};
+use super::foreign_syntax::{ANOTHER_ARGUMENT, FOREIGN_SYNTAX, Meaning, Place};
 use super::mentioned_tests::check;
 use super::{COMMANDS, NOUNS, parser, translate};
 use crate::command::Review;
@@ -197,25 +197,25 @@ fn every_noun_answers_every_common_verb_in_both_orders() {
 #[test]
 fn every_row_of_the_table_leads_to_commands_that_exist() {
     let exists = |target: &str| COMMANDS.iter().any(|command| command.path() == target || command.verb == target);
-    for habit in HABITS {
-        let paths: &[&str] = match habit.place {
+    for rule in FOREIGN_SYNTAX {
+        let paths: &[&str] = match rule.place {
             Place::Start => &[""],
             Place::AnyNoun => &["team"],
             Place::In(paths) => paths,
             Place::Verb(_) => &["secret ls"],
             Place::Anywhere => &["swarm"],
         };
-        if let Meaning::See(targets) = habit.meaning {
-            assert!(targets.iter().all(|target| exists(target)), "{}", habit.typed);
+        if let Meaning::See(targets) = rule.meaning {
+            assert!(targets.iter().all(|target| exists(target)), "{}", rule.typed);
         }
-        if habit.typed == ANOTHER_ARGUMENT {
+        if rule.typed == ANOTHER_ARGUMENT {
             assert!(paths.iter().all(|path| exists(path)), "{paths:?}");
             continue;
         }
         for path in paths {
             assert!(node(&PARSER, path).is_some(), "{path}");
-            for line in habit.spellings().map(|typed| format!("{path} {typed}")) {
-                match (habit.meaning, translated(&line)) {
+            for line in rule.spellings().map(|typed| format!("{path} {typed}")) {
+                match (rule.meaning, translated(&line)) {
                     (_, Err(_)) => assert!(!advice(&line).contains("did you mean"), "{line}"),
                     (Meaning::Same(_), Ok(own)) => {
                         let own = own.replace("--host", "--host x");

@@ -119,7 +119,7 @@ async fn warn_of_copies(mut removed: Vec<RemovedSecret>, session: &mut Session) 
             0_usize => Observation::Done(Box::new(view.clone())),
             awaited => Observation::Pending { progress: awaited, timeout: SHORT_TIMEOUT },
         };
-    let kinds = [Kind::Cluster, Kind::Holding, Kind::Node, Kind::Task];
+    let kinds = [Kind::Cluster, Kind::FileRecord, Kind::Node, Kind::Task];
     let (Ok(view) | Err(view)) = wait::until_stalled(&session.client, &kinds, index, observe, |_| {}).await;
     for RemovedSecret { secret, .. } in removed {
         let name = &secret.name;

@@ -6,7 +6,7 @@ use crate::model::ids::{NodeId, SecretId, TaskId};
 use crate::model::task::{SecretFile, Task};
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct HoldingKey {
+pub struct FileRecordKey {
     pub secret: SecretId,
     pub version: u32,
     pub node: NodeId,
@@ -14,7 +14,7 @@ pub struct HoldingKey {
     pub target: String,
 }
 
-impl HoldingKey {
+impl FileRecordKey {
     pub(crate) fn new(secret: &SecretId, version: u32, node: &NodeId, task: &TaskId, target: &str) -> Self {
         let secret = secret.clone();
         let node = node.clone();
@@ -63,19 +63,19 @@ pub struct Insertion<'a> {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Holding {
-    pub state: HoldingState,
+pub struct FileRecord {
+    pub state: FileRecordState,
     /// When the state began, by the proposer's clock.
     pub since_ms: i64,
     /// Whether the receipt's digest equals the version's.
-    pub proven: bool,
+    pub verified: bool,
     /// Whether the file must be erased, but the worker has not confirmed it yet.
-    pub owed: bool,
+    pub erasure_pending: bool,
     pub message: String,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum HoldingState {
+pub enum FileRecordState {
     /// Assigned, without a receipt yet.
     Pending,
     Present,
@@ -94,9 +94,9 @@ pub enum Reading {
     Read(i64),
 }
 
-impl Holding {
+impl FileRecord {
     /// Whether the file may still exist, on a node that can still confirm its erasure.
     pub fn is_live(&self) -> bool {
-        !matches!(self.state, HoldingState::Erased | HoldingState::Unconfirmed)
+        !matches!(self.state, FileRecordState::Erased | FileRecordState::Unconfirmed)
     }
 }

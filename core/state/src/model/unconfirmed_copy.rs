@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::holding::{Holding, HoldingKey};
+use crate::model::file_record::{FileRecord, FileRecordKey};
 use crate::model::ids::SecretId;
 
 /// The label of a service whose program renders its secrets into other files. The value lists those files.
@@ -18,7 +18,7 @@ pub(crate) const NAMED_COPIES_MAX: usize = if cfg!(test) { 3 } else { 100 };
 
 /// Has the names of the objects, because they may be removed before the copy is closed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct OpenCopy {
+pub struct UnconfirmedCopy {
     pub secret_name: String,
     pub hostname: String,
     pub task_name: String,
@@ -125,7 +125,7 @@ pub enum Suspicion {
     /// The state comes from a backup or from one survivor, so it may lack deliveries to this worker.
     NotReported,
     /// The worker has reported these files, of which that state knows nothing, and not yet their erasure.
-    UnknownFiles(BTreeSet<HoldingKey>),
+    UnknownFiles(BTreeSet<FileRecordKey>),
 }
 
 /// One version of a secret, or all of them.
@@ -157,7 +157,7 @@ pub enum Closure {
     },
 }
 
-impl OpenCopy {
+impl UnconfirmedCopy {
     /// Where the copy is, such as `web.1 on the removed node ember`.
     pub fn place(&self) -> String {
         let Self { hostname, task_name, .. } = self;
@@ -176,7 +176,7 @@ impl OpenCopy {
     }
 }
 
-impl Holding {
+impl FileRecord {
     /// Records that the secret was removed. The message is the only place for its name that every format has.
     pub(crate) fn note_removed_secret(&mut self, name: &str) {
         self.message = format!("secret {name} was removed");

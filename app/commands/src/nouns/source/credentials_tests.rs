@@ -90,8 +90,8 @@ fn mariadb_logins_come_from_its_option_file() {
     let home = tempfile::tempdir().unwrap();
     fs::write(home.path().join(".my.cnf"), "[client]\nhost=db\nuser=ada # admin\npassword=\"a#b\"\n").unwrap();
     let found = of("m mariadb", &[("HOME", home.path().to_str().unwrap())]).unwrap();
-    let login = [Key::Endpoint, Key::User, Key::Password].map(|key| found.get(key).unwrap_or("-"));
-    assert_eq!(login, ["db", "ada", "a#b"]);
+    let credentials = [Key::Endpoint, Key::User, Key::Password].map(|key| found.get(key).unwrap_or("-"));
+    assert_eq!(credentials, ["db", "ada", "a#b"]);
 }
 
 #[test]

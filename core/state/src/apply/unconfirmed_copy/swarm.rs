@@ -7,26 +7,26 @@ use wardroom_records::audit::{DOCKER_SWARM, Event, Receipt, ReceiptKind};
 
 use super::set;
 use crate::apply::audit::shorten;
-use crate::apply::holding;
+use crate::apply::file_record;
 use crate::apply::transaction::Transaction;
 use crate::command::SwarmReport;
-use crate::model::holding::{HoldingKey, HoldingState};
+use crate::model::file_record::{FileRecordKey, FileRecordState};
 use crate::model::ids::{NodeId, TaskId};
-use crate::model::open_copy::{Holder, OpenCopy, SwarmCopy};
 use crate::model::task::TaskState;
+use crate::model::unconfirmed_copy::{Holder, SwarmCopy, UnconfirmedCopy};
 
 /// No target of a task contains `..`, so no receipt is about a key with this one.
 const TARGET: &str = "../swarm";
 
 /// Opens the record for a file that is assigned, if its task puts it into a Swarm.
-pub(in crate::apply) fn expect(transaction: &mut Transaction<'_>, file: &HoldingKey) {
+pub(in crate::apply) fn expect(transaction: &mut Transaction<'_>, file: &FileRecordKey) {
     let Some(service) = service_of(transaction, &file.task) else { return };
     let mut known = transaction.state.swarm_copies_of(&file.secret);
     if known.any(|(key, copy)| key.version == file.version && copy.service == service) {
         return;
     }
     drop(known);
-    let key = HoldingKey { target: TARGET.to_owned(), ..file.clone() };
+    let key = FileRecordKey { target: TARGET.to_owned(), ..file.clone() };
     put(transaction, &key, SwarmCopy { service, ..SwarmCopy::default() }, None);
 }
 
@@ -35,7 +35,7 @@ pub(in crate::apply) fn forget_if_rejected(transaction: &mut Transaction<'_>, ta
     if transaction.state.tasks().get(task).is_none_or(|task| task.status.state != TaskState::Rejected) {
         return;
     }
-    for key in transaction.holding_keys_of(task) {
+    for key in transaction.file_record_keys_of(task) {
         if swarm_copy(transaction, &key).is_some_and(|copy| copy.swarm_id.is_empty()) {
             remove(transaction, &key);
         }
@@ -43,8 +43,8 @@ pub(in crate::apply) fn forget_if_rejected(transaction: &mut Transaction<'_>, ta
 }
 
 /// Orders the removal of the copy from the Swarm's services, if the key is that of such a copy.
-pub(in crate::apply) fn revoke(transaction: &mut Transaction<'_>, key: &HoldingKey) {
-    let Some(mut open) = transaction.state.open_copy(key).cloned() else { return };
+pub(in crate::apply) fn revoke(transaction: &mut Transaction<'_>, key: &FileRecordKey) {
+    let Some(mut open) = transaction.state.unconfirmed_copy(key).cloned() else { return };
     if let Holder::Swarm(copy) = &mut open.holder {
         copy.revoked = true;
         set(transaction, key, Some(open));
@@ -58,14 +58,15 @@ pub(in crate::apply) fn take_reports(transaction: &mut Transaction<'_>, node: &N
 }
 
 fn take_report(transaction: &mut Transaction<'_>, node: &NodeId, report: &SwarmReport) {
-    let task = transaction.state.tasks().get(&report.task).filter(|task| task.is_live() && task.node.as_ref() == Some(node));
+    let task =
+        transaction.state.tasks().get(&report.task).filter(|task| task.is_live() && task.node.as_ref() == Some(node));
     let Some(service) = task.and_then(|task| service_of(transaction, &task.id)) else { return };
     let is_of_swarm = |copy: &SwarmCopy| copy.swarm_id.is_empty() || copy.swarm_id == report.swarm_id;
     let known = transaction.state.swarm_copies().filter(|(_, copy)| copy.service == service && is_of_swarm(copy));
-    let mut known: Vec<(HoldingKey, SwarmCopy)> = known.map(|(key, copy)| (key.clone(), copy.clone())).collect();
+    let mut known: Vec<(FileRecordKey, SwarmCopy)> = known.map(|(key, copy)| (key.clone(), copy.clone())).collect();
 
     for ((secret, version), reported) in &report.copies {
-        let key = HoldingKey::new(secret, *version, node, &report.task, TARGET);
+        let key = FileRecordKey::new(secret, *version, node, &report.task, TARGET);
         let place = known.iter().position(|(known, _)| known.secret == *secret && known.version == *version);
         let before = place.map(|place| known.swap_remove(place));
         // The copy of a destroyed value has no record only if an admin has written it off.
@@ -104,47 +105,48 @@ fn service_of(transaction: &Transaction<'_>, task: &TaskId) -> Option<String> {
     Some(transaction.state.services().get(&task.service)?.spec.name.clone())
 }
 
-fn swarm_copy<'a>(transaction: &'a Transaction<'_>, key: &HoldingKey) -> Option<&'a SwarmCopy> {
-    transaction.state.open_copy(key)?.swarm()
+fn swarm_copy<'a>(transaction: &'a Transaction<'_>, key: &FileRecordKey) -> Option<&'a SwarmCopy> {
+    transaction.state.unconfirmed_copy(key)?.swarm()
 }
 
 /// Whether the task was sent the value, and may have made its report before it got it.
-fn is_on_its_way(transaction: &Transaction<'_>, task: &TaskId, copy: &HoldingKey) -> bool {
-    transaction.state.holdings_of_task(task).any(|(key, holding)| {
+fn is_on_its_way(transaction: &Transaction<'_>, task: &TaskId, copy: &FileRecordKey) -> bool {
+    transaction.state.file_records_of_task(task).any(|(key, file_record)| {
         key.secret == copy.secret
             && key.version == copy.version
-            && holding.state == HoldingState::Pending
-            && !holding.owed
+            && file_record.state == FileRecordState::Pending
+            && !file_record.erasure_pending
     })
 }
 
 /// Stores the record under `key`, in place of the `earlier` one.
-fn put(transaction: &mut Transaction<'_>, key: &HoldingKey, copy: SwarmCopy, earlier: Option<&HoldingKey>) {
+fn put(transaction: &mut Transaction<'_>, key: &FileRecordKey, copy: SwarmCopy, earlier: Option<&FileRecordKey>) {
     let named = earlier.unwrap_or(key);
-    let open = OpenCopy {
+    let open = UnconfirmedCopy {
         secret_name: transaction.state.name_of_held_secret(named).unwrap_or_default().to_owned(),
         hostname: DOCKER_SWARM.to_owned(),
         task_name: transaction.state.tasks().get(&key.task).map(|task| task.name.clone()).unwrap_or_default(),
         holder: Holder::Swarm(copy),
     };
-    let since_ms = transaction.state.holdings().get(named).map_or(transaction.now_ms, |holding| holding.since_ms);
+    let since_ms =
+        transaction.state.file_records().get(named).map_or(transaction.now_ms, |file_record| file_record.since_ms);
     if let Some(earlier) = earlier.filter(|earlier| *earlier != key) {
         remove(transaction, earlier);
     }
     set(transaction, key, Some(open));
-    if !transaction.state.holdings().contains_key(key) {
-        holding::insert(transaction, key.clone(), HoldingState::Unconfirmed);
-        transaction.edit_holding(key, |holding| holding.since_ms = since_ms);
+    if !transaction.state.file_records().contains_key(key) {
+        file_record::insert(transaction, key.clone(), FileRecordState::Unconfirmed);
+        transaction.edit_file_record(key, |file_record| file_record.since_ms = since_ms);
     }
 }
 
-fn remove(transaction: &mut Transaction<'_>, key: &HoldingKey) {
+fn remove(transaction: &mut Transaction<'_>, key: &FileRecordKey) {
     set(transaction, key, None);
-    transaction.remove_holding(key);
+    transaction.remove_file_record(key);
 }
 
 /// Records where the value has arrived and where it has gone: in Docker's store, and in the Swarm's services.
-fn audit_changes(transaction: &mut Transaction<'_>, key: &HoldingKey, before: &SwarmCopy, after: &SwarmCopy) {
+fn audit_changes(transaction: &mut Transaction<'_>, key: &FileRecordKey, before: &SwarmCopy, after: &SwarmCopy) {
     let places = |copy: &SwarmCopy| {
         let store = (!copy.names.is_empty()).then(|| Receipt::SWARM_STORE.to_owned());
         store.into_iter().chain(copy.services.iter().map(|user| shorten(&user.name, 100))).collect::<Vec<_>>()

@@ -4,7 +4,7 @@
 use thiserror::Error;
 use zeroize::Zeroizing;
 
-use crate::cipher::{OpenError, bind, mac, open_random, seal_random, subkey};
+use crate::cipher::{CipherError, bind, decrypt_random, encrypt_random, mac, subkey};
 use crate::key::{Key, check_of};
 use crate::random::Random;
 use crate::secret_bytes::SecretBytes;
@@ -12,13 +12,13 @@ use crate::unlock_key::UnlockKey;
 
 /// What a sealed value belongs to. A value can be decrypted only with the same context.
 #[derive(Clone, Copy, Debug)]
-pub struct SealContext<'a> {
+pub struct ValueContext<'a> {
     pub cluster: &'a str,
     pub secret: &'a str,
     pub version: &'a str,
 }
 
-impl SealContext<'_> {
+impl ValueContext<'_> {
     fn bind(&self, domain: &str) -> Vec<u8> {
         bind(domain, &[self.cluster.as_bytes(), self.secret.as_bytes(), self.version.as_bytes()])
     }
@@ -26,7 +26,7 @@ impl SealContext<'_> {
 
 /// An encrypted value for the replicated state. Contains no plaintext.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Sealed {
+pub struct Encrypted {
     /// The data key, encrypted under the root: 24 + 32 + 16 bytes.
     pub wrapped_key: Vec<u8>,
     /// The value, encrypted under the data key: 24 + n + 16 bytes.
@@ -48,34 +48,34 @@ pub struct Opened {
 
 /// Why a sealed value could not be decrypted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-pub enum UnsealError {
+pub enum DecryptError {
     #[error(
         "cannot decrypt the version's data key with this cluster's sealing root; the manager's keyring and its state \
          do not match"
     )]
-    DataKey(#[source] OpenError),
+    DataKey(#[source] CipherError),
     #[error("cannot decrypt the value with its data key; the state is damaged, so rotate the secret")]
-    Value(#[source] OpenError),
+    Value(#[source] CipherError),
     #[error("cannot decrypt the root CA key with this cluster's sealing root")]
-    RootKey(#[source] OpenError),
+    RootKey(#[source] CipherError),
     #[error(
         "cannot decrypt the join token's secret with this cluster's sealing root; \
          create a new token with `wardroom swarm join-token --rotate`"
     )]
-    JoinSecret(#[source] OpenError),
+    JoinSecret(#[source] CipherError),
     #[error(
         "cannot decrypt the unlock key in the state with this cluster's sealing root; \
          create a new key with `wardroom swarm unlock-key --rotate`"
     )]
-    UnlockKey(#[source] OpenError),
+    UnlockKey(#[source] CipherError),
     #[error("cannot decrypt a message from another manager with this cluster's sealing root")]
-    Forwarded(#[source] OpenError),
+    Forwarded(#[source] CipherError),
 }
 
 /// The key that encrypts all data keys of a cluster. All managers have the same one.
-pub struct SealingRoot(pub(crate) Key);
+pub struct MasterKey(pub(crate) Key);
 
-impl SealingRoot {
+impl MasterKey {
     pub fn generate(random: &dyn Random) -> Self {
         Self(Key::generate(random))
     }
@@ -96,18 +96,18 @@ impl SealingRoot {
     }
 
     /// Encrypts `value` under a new data key.
-    pub fn seal(&self, random: &dyn Random, context: &SealContext<'_>, value: &SecretBytes) -> Sealed {
+    pub fn encrypt(&self, random: &dyn Random, context: &ValueContext<'_>, value: &SecretBytes) -> Encrypted {
         let mut data_key = Zeroizing::new([0; 32]);
         random.fill(data_key.as_mut());
         let digest_key = digest_key(&data_key, context);
-        Sealed {
-            wrapped_key: seal_random(
+        Encrypted {
+            wrapped_key: encrypt_random(
                 &self.wrap_key(context.cluster),
                 random,
                 &context.bind("wardroom/data-key/v1"),
                 data_key.as_ref(),
             ),
-            ciphertext: seal_random(
+            ciphertext: encrypt_random(
                 &value_key(&data_key, context),
                 random,
                 &context.bind("wardroom/value/v1"),
@@ -122,17 +122,17 @@ impl SealingRoot {
     /// Decrypts a value and its receipt key. Keep both only during one delivery.
     pub fn open(
         &self,
-        context: &SealContext<'_>,
+        context: &ValueContext<'_>,
         wrapped_key: &[u8],
         ciphertext: &[u8],
-    ) -> Result<Opened, UnsealError> {
+    ) -> Result<Opened, DecryptError> {
         let aad = context.bind("wardroom/data-key/v1");
-        let unwrapped = open_random(&self.wrap_key(context.cluster), &aad, wrapped_key);
-        let unwrapped = Zeroizing::new(unwrapped.map_err(UnsealError::DataKey)?);
-        let data_key: &[u8; 32] = unwrapped.as_slice().try_into().map_err(|_| UnsealError::DataKey(OpenError))?;
-        let value = open_random(&value_key(data_key, context), &context.bind("wardroom/value/v1"), ciphertext);
+        let unwrapped = decrypt_random(&self.wrap_key(context.cluster), &aad, wrapped_key);
+        let unwrapped = Zeroizing::new(unwrapped.map_err(DecryptError::DataKey)?);
+        let data_key: &[u8; 32] = unwrapped.as_slice().try_into().map_err(|_| DecryptError::DataKey(CipherError))?;
+        let value = decrypt_random(&value_key(data_key, context), &context.bind("wardroom/value/v1"), ciphertext);
         Ok(Opened {
-            value: SecretBytes::new(value.map_err(UnsealError::Value)?),
+            value: SecretBytes::new(value.map_err(DecryptError::Value)?),
             digest_key: digest_key(data_key, context),
         })
     }
@@ -145,52 +145,57 @@ impl SealingRoot {
     }
 
     /// Encrypts what one manager sends to another, so that the connection's buffers never contain it in clear.
-    pub fn seal_forwarded(&self, random: &dyn Random, cluster: &str, plain: &SecretBytes) -> Vec<u8> {
+    pub fn encrypt_forwarded(&self, random: &dyn Random, cluster: &str, plain: &SecretBytes) -> Vec<u8> {
         let aad = bind("wardroom/forwarded/v1", &[cluster.as_bytes()]);
-        seal_random(&self.wrap_key(cluster), random, &aad, plain.expose())
+        encrypt_random(&self.wrap_key(cluster), random, &aad, plain.expose())
     }
 
-    pub fn open_forwarded(&self, cluster: &str, sealed: &[u8]) -> Result<SecretBytes, UnsealError> {
+    pub fn decrypt_forwarded(&self, cluster: &str, encrypted: &[u8]) -> Result<SecretBytes, DecryptError> {
         let aad = bind("wardroom/forwarded/v1", &[cluster.as_bytes()]);
-        open_random(&self.wrap_key(cluster), &aad, sealed).map(SecretBytes::new).map_err(UnsealError::Forwarded)
+        decrypt_random(&self.wrap_key(cluster), &aad, encrypted).map(SecretBytes::new).map_err(DecryptError::Forwarded)
     }
 
     /// Encrypts the private key of the cluster's root certificate for the replicated state.
-    pub fn seal_root_key(&self, random: &dyn Random, cluster: &str, key: &SecretBytes) -> Vec<u8> {
+    pub fn encrypt_root_key(&self, random: &dyn Random, cluster: &str, key: &SecretBytes) -> Vec<u8> {
         let aad = bind("wardroom/root-ca-key/v1", &[cluster.as_bytes()]);
-        seal_random(&self.wrap_key(cluster), random, &aad, key.expose())
+        encrypt_random(&self.wrap_key(cluster), random, &aad, key.expose())
     }
 
-    pub fn open_root_key(&self, cluster: &str, sealed: &[u8]) -> Result<SecretBytes, UnsealError> {
+    pub fn decrypt_root_key(&self, cluster: &str, encrypted: &[u8]) -> Result<SecretBytes, DecryptError> {
         let aad = bind("wardroom/root-ca-key/v1", &[cluster.as_bytes()]);
-        open_random(&self.wrap_key(cluster), &aad, sealed).map(SecretBytes::new).map_err(UnsealError::RootKey)
+        decrypt_random(&self.wrap_key(cluster), &aad, encrypted).map(SecretBytes::new).map_err(DecryptError::RootKey)
     }
 
     /// Encrypts the secret part of a join token for the replicated state. It can be decrypted only for the same cluster
     /// and role.
-    pub fn seal_join_secret(&self, random: &dyn Random, cluster: &str, role: &str, secret: &SecretBytes) -> Vec<u8> {
+    pub fn encrypt_join_secret(&self, random: &dyn Random, cluster: &str, role: &str, secret: &SecretBytes) -> Vec<u8> {
         let aad = join_secret_aad(cluster, role);
-        seal_random(&self.wrap_key(cluster), random, &aad, secret.expose())
+        encrypt_random(&self.wrap_key(cluster), random, &aad, secret.expose())
     }
 
-    pub fn open_join_secret(&self, cluster: &str, role: &str, sealed: &[u8]) -> Result<SecretBytes, UnsealError> {
-        open_random(&self.wrap_key(cluster), &join_secret_aad(cluster, role), sealed)
+    pub fn decrypt_join_secret(
+        &self,
+        cluster: &str,
+        role: &str,
+        encrypted: &[u8],
+    ) -> Result<SecretBytes, DecryptError> {
+        decrypt_random(&self.wrap_key(cluster), &join_secret_aad(cluster, role), encrypted)
             .map(SecretBytes::new)
-            .map_err(UnsealError::JoinSecret)
+            .map_err(DecryptError::JoinSecret)
     }
 
     /// Encrypts the cluster's unlock key of one epoch for the replicated state, so that every unlocked manager can
     /// encrypt its keyring under it. It can be decrypted only for the same cluster and epoch.
-    pub fn seal_unlock_key(&self, random: &dyn Random, cluster: &str, epoch: u32, key: &UnlockKey) -> Vec<u8> {
+    pub fn encrypt_unlock_key(&self, random: &dyn Random, cluster: &str, epoch: u32, key: &UnlockKey) -> Vec<u8> {
         let aad = unlock_key_aad(cluster, epoch);
-        seal_random(&self.wrap_key(cluster), random, &aad, key.bytes())
+        encrypt_random(&self.wrap_key(cluster), random, &aad, key.bytes())
     }
 
-    pub fn open_unlock_key(&self, cluster: &str, epoch: u32, sealed: &[u8]) -> Result<UnlockKey, UnsealError> {
-        let opened = open_random(&self.wrap_key(cluster), &unlock_key_aad(cluster, epoch), sealed);
-        let opened = Zeroizing::new(opened.map_err(UnsealError::UnlockKey)?);
+    pub fn decrypt_unlock_key(&self, cluster: &str, epoch: u32, encrypted: &[u8]) -> Result<UnlockKey, DecryptError> {
+        let opened = decrypt_random(&self.wrap_key(cluster), &unlock_key_aad(cluster, epoch), encrypted);
+        let opened = Zeroizing::new(opened.map_err(DecryptError::UnlockKey)?);
         let key = opened.as_slice().try_into();
-        key.map(UnlockKey::copy_from).map_err(|_| UnsealError::UnlockKey(OpenError))
+        key.map(UnlockKey::copy_from).map_err(|_| DecryptError::UnlockKey(CipherError))
     }
 
     pub(crate) fn bytes(&self) -> &[u8; 32] {
@@ -210,11 +215,11 @@ fn unlock_key_aad(cluster: &str, epoch: u32) -> Vec<u8> {
     bind("wardroom/unlock-key/v1", &[cluster.as_bytes(), &epoch.to_le_bytes()])
 }
 
-fn value_key(data_key: &[u8; 32], context: &SealContext<'_>) -> Zeroizing<[u8; 32]> {
+fn value_key(data_key: &[u8; 32], context: &ValueContext<'_>) -> Zeroizing<[u8; 32]> {
     subkey(data_key, &context.bind("wardroom/value-key/v1"))
 }
 
-fn digest_key(data_key: &[u8; 32], context: &SealContext<'_>) -> SecretBytes {
+fn digest_key(data_key: &[u8; 32], context: &ValueContext<'_>) -> SecretBytes {
     SecretBytes::new(subkey(data_key, &context.bind("wardroom/receipt-key/v1")).to_vec())
 }
 
@@ -225,5 +230,5 @@ pub fn receipt_digest(digest_key: &[u8], bytes: &[u8]) -> [u8; 32] {
 }
 
 #[cfg(test)]
-#[path = "sealing_tests.rs"]
+#[path = "encryption_tests.rs"]
 mod tests;

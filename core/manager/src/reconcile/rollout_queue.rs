@@ -19,7 +19,7 @@ use crate::reconcile::slots::has_failed_value;
 use crate::stale_values::replace_at_ms;
 
 /// A service with the order of its changes at one time.
-pub(crate) struct ChangeOrder<'a> {
+pub(crate) struct RolloutQueue<'a> {
     pub(crate) state: &'a State,
     pub(crate) service: &'a Service,
     pub(crate) now_ms: i64,
@@ -30,9 +30,9 @@ pub(crate) struct ChangeOrder<'a> {
     waiting: BTreeMap<&'a RotationId, String>,
 }
 
-impl<'a> ChangeOrder<'a> {
+impl<'a> RolloutQueue<'a> {
     pub(crate) fn of(state: &'a State, service: &'a Service, now_ms: i64) -> Self {
-        let mut change_order = Self {
+        let mut rollout_queue = Self {
             state,
             service,
             now_ms,
@@ -43,30 +43,30 @@ impl<'a> ChangeOrder<'a> {
         let mut active: Option<&Rotation> = None;
         for rotation in rotations(state, service) {
             if rotation.phase == RotationPhase::RollingBack {
-                if change_order.has_version_of(rotation) {
+                if rollout_queue.has_version_of(rotation) {
                     active = Some(rotation);
                 }
             } else if rotation.paused {
-                change_order.hold(rotation, None);
-            } else if let Some(update) = change_order.blocking_update(rotation) {
-                change_order.hold(rotation, Some(update));
-                if change_order.has_failed_before(rotation) {
-                    change_order.repairing.insert(&rotation.secret);
+                rollout_queue.hold(rotation, None);
+            } else if let Some(update) = rollout_queue.blocking_update(rotation) {
+                rollout_queue.hold(rotation, Some(update));
+                if rollout_queue.has_failed_before(rotation) {
+                    rollout_queue.repairing.insert(&rotation.secret);
                 }
             } else if is_stepwise(state, service, rotation) {
                 match active {
                     Some(first) => {
                         let secret = state.secret_name(&first.secret);
                         let service = &service.spec.name;
-                        change_order
+                        rollout_queue
                             .hold(rotation, Some(format!("waits for the rotation of {secret} at service {service}")));
                     }
-                    None if change_order.is_finished(rotation) => {}
+                    None if rollout_queue.is_finished(rotation) => {}
                     None => active = Some(rotation),
                 }
             }
         }
-        change_order
+        rollout_queue
     }
 
     /// Lets a rotation wait. Without a previous version, new tasks get the new one.

@@ -4,7 +4,7 @@ use wardroom_api::v1::Role;
 use wardroom_view::key_changes::KeyChange;
 
 #[derive(Debug, Default)]
-pub struct KeyFacts {
+pub struct KeyCache {
     /// The number of versions that have a value. Each has a key of its own.
     pub version_keys: usize,
     /// The number of secrets that have a current value. Configs are not secret, so they do not count.

@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use wardroom_api::v1::{CheckLevel, PlanAction, PlanCheck};
 use wardroom_state::State;
 use wardroom_state::model::credential::CredentialKey;
-use wardroom_state::model::holding::HoldingKey;
+use wardroom_state::model::file_record::FileRecordKey;
 use wardroom_state::model::ids::{NodeId, SecretId};
-use wardroom_state::model::open_copy::SecretValues;
 use wardroom_state::model::task::Task;
+use wardroom_state::model::unconfirmed_copy::SecretValues;
 
 use super::{Health, Plan, check};
 
@@ -17,9 +17,10 @@ const PLACES_NAMED: usize = 3;
 
 /// Warns if copies of these versions will stay after their erasure.
 pub(super) fn check_lost(state: &State, secret: &SecretId, is_affected: impl Fn(u32) -> bool) -> Option<PlanCheck> {
-    let is_running = |key: &HoldingKey| state.tasks().get(&key.task).is_some_and(Task::is_live);
-    let keys = state.holdings_of_secret(secret).map(|(key, _)| key);
-    let copies = keys.filter(|key| is_affected(key.version)).filter_map(|key| Some((key, state.open_copy(key)?)));
+    let is_running = |key: &FileRecordKey| state.tasks().get(&key.task).is_some_and(Task::is_live);
+    let keys = state.file_records_of_secret(secret).map(|(key, _)| key);
+    let copies =
+        keys.filter(|key| is_affected(key.version)).filter_map(|key| Some((key, state.unconfirmed_copy(key)?)));
     let lost = copies.filter(|(key, copy)| match copy.swarm() {
         Some(copy) => state.service_of_copy(copy).is_none() || !copy.unreachable.is_empty(),
         None => !is_running(key),
@@ -47,7 +48,7 @@ pub(super) fn check_lost(state: &State, secret: &SecretId, is_affected: impl Fn(
 /// What an admin writes off.
 #[derive(Default)]
 pub(crate) struct WriteOff {
-    pub(crate) copies: Vec<HoldingKey>,
+    pub(crate) copies: Vec<FileRecordKey>,
     pub(crate) machines: Vec<NodeId>,
     /// For which values the machines are written off. `None` for all.
     pub(crate) values: Option<SecretValues>,
@@ -59,7 +60,7 @@ pub(crate) fn write_off(state: &State, selected: &WriteOff, health: &Health) -> 
     let mut plan = Plan::new(state, health);
     let mut in_use = None;
     for key in copies {
-        let Some(copy) = state.open_copy(key) else { continue };
+        let Some(copy) = state.unconfirmed_copy(key) else { continue };
         let version = format!("{} v{}", copy.secret_name, key.version);
         plan.step(PlanAction::WriteOff, &version, copy.place());
         if state.secrets().get(&key.secret).is_some_and(|secret| secret.current == Some(key.version)) {

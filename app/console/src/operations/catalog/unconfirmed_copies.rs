@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{Holding, Secret, Service};
+use wardroom_api::v1::{FileRecord, Secret, Service};
 use wardroom_view::copies::{self, Copies, swarm};
 
 use crate::operations::form::{Form, choice, line};
@@ -14,7 +14,7 @@ use crate::operations::{Page, PageError};
 /// A name may be that of a removed secret.
 pub fn write_off_page(view: &ClusterView, names: &Targets<'_, str>) -> Result<Page, PageError> {
     if let Some(name) = names.iter().find(|name| hostnames(view, name, view.secret_named(name), |_| true).is_empty()) {
-        return Err(PageError::NoOpenCopy { secret: name.to_owned() });
+        return Err(PageError::NoUnconfirmedCopy { secret: name.to_owned() });
     }
     let known = hostnames(view, names.first(), view.secret_named(names.first()), |_| true);
     let known = known.into_iter().filter(|hostname| !hostname.is_empty());
@@ -43,7 +43,7 @@ pub fn is_synced(view: &ClusterView, secret_id: &str) -> bool {
 
 /// Whether the secret has other open copies than those in a Docker Swarm that a service looks after.
 pub fn needs_write_off(view: &ClusterView, secret: &Secret) -> bool {
-    let is_looked_after = |copy: &Holding| swarm::copy_of(copy).is_some() && copies::is_watched(view, copy);
+    let is_looked_after = |copy: &FileRecord| swarm::copy_of(copy).is_some() && copies::is_watched(view, copy);
     !hostnames(view, &secret.name, Some(secret), |copy| !is_looked_after(copy)).is_empty()
 }
 
@@ -52,10 +52,12 @@ fn hostnames<'a>(
     view: &'a ClusterView,
     secret_name: &str,
     secret: Option<&Secret>,
-    is_meant: impl Fn(&Holding) -> bool,
+    is_meant: impl Fn(&FileRecord) -> bool,
 ) -> BTreeSet<&'a str> {
-    let open =
-        view.open_copies.values().filter(|copy| copy.secret_name.eq_ignore_ascii_case(secret_name) && is_meant(copy));
+    let open = view
+        .unconfirmed_copies
+        .values()
+        .filter(|copy| copy.secret_name.eq_ignore_ascii_case(secret_name) && is_meant(copy));
     let mut hostnames: BTreeSet<&str> = open.map(|copy| copies::hostname(view, copy)).collect();
     if let Some(secret) = secret {
         let machines = Copies::of(view, &secret.id, 0).machines;

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use wardroom_agent::TaskId;
 use wardroom_agent::files::Target;
 use wardroom_state::State;
-use wardroom_state::model::holding::{Holding, HoldingKey, HoldingState};
+use wardroom_state::model::file_record::{FileRecord, FileRecordKey, FileRecordState};
 
 use super::Findings;
 use super::values::open;
@@ -16,8 +16,8 @@ use crate::world::World;
 pub(crate) fn check(who: &str, state: &State, world: &World) -> Findings {
     let mut findings = Findings::new();
     for machine in &world.cluster.workers {
-        let here = state.holdings().iter().filter(|(key, _)| key.node.as_str() == machine.node_id);
-        for (key, _) in here.filter(|(_, holding)| is_proven(holding)) {
+        let here = state.file_records().iter().filter(|(key, _)| key.node.as_str() == machine.node_id);
+        for (key, _) in here.filter(|(_, file_record)| is_verified(file_record)) {
             if let Some(why) = missing(state, world, machine, key) {
                 findings.push(format!("I5 {who}: {why} although a receipt confirms it: {key:?}"));
             }
@@ -28,11 +28,11 @@ pub(crate) fn check(who: &str, state: &State, world: &World) -> Findings {
     findings
 }
 
-fn is_proven(holding: &Holding) -> bool {
-    holding.state == HoldingState::Present && holding.proven
+fn is_verified(file_record: &FileRecord) -> bool {
+    file_record.state == FileRecordState::Present && file_record.verified
 }
 
-fn missing(state: &State, world: &World, machine: &WorkerMachine, key: &HoldingKey) -> Option<String> {
+fn missing(state: &State, world: &World, machine: &WorkerMachine, key: &FileRecordKey) -> Option<String> {
     let target = Target::parse(&key.target).expect("the state accepts only valid targets");
     let read = match machine.files.read(&TaskId::new(key.task.as_str()), &target) {
         Ok(read) => read,
@@ -45,16 +45,16 @@ fn missing(state: &State, world: &World, machine: &WorkerMachine, key: &HoldingK
 
 /// Visible files, of any task that ever ran on the worker, that are not recorded as holdings.
 fn beyond(state: &State, machine: &WorkerMachine) -> Vec<String> {
-    let on_it = |key: &&HoldingKey| key.node.as_str() == machine.node_id;
+    let on_it = |key: &&FileRecordKey| key.node.as_str() == machine.node_id;
     let live: BTreeSet<(&str, &str)> = state
-        .holdings()
+        .file_records()
         .iter()
-        .filter(|(_, holding)| holding.is_live())
+        .filter(|(_, file_record)| file_record.is_live())
         .map(|(key, _)| key)
         .filter(on_it)
         .map(|key| (key.task.as_str(), key.target.as_str()))
         .collect();
-    let tasks: BTreeSet<&str> = state.holdings().keys().filter(on_it).map(|key| key.task.as_str()).collect();
+    let tasks: BTreeSet<&str> = state.file_records().keys().filter(on_it).map(|key| key.task.as_str()).collect();
     let mut beyond = Vec::new();
     for task in tasks {
         let visible = machine.files.targets(&TaskId::new(task));

@@ -1,0 +1,358 @@
+//! Lists what people type out of habit from Docker, kubectl and other secret managers, and what it means in wardroom.
+//!
+//! A habit works only if it has exactly the same meaning here. Any other habit gets advice. wardroom's own commands and
+//! options always take precedence, and the parser does not know this table, so help and completion do not show it.
+
+use Meaning::{Advice, Because, Format, Json, Like, Plan, Same, See, Yes};
+use Place::{AnyNoun, Anywhere, In, Start, Verb};
+
+pub(super) struct ForeignSyntax {
+    pub(super) place: Place,
+    /// The spellings, separated by `|`. An option starts with a dash, and a command may have two words.
+    pub(super) typed: &'static str,
+    pub(super) meaning: Meaning,
+}
+
+/// The part of a command line that comes before the habit.
+#[derive(Clone, Copy)]
+pub(super) enum Place {
+    /// Only `wardroom`.
+    Start,
+    AnyNoun,
+    /// One of these nouns or commands. An empty text is the same as `Start`.
+    In(&'static [&'static str]),
+    /// A command of any noun that has one of these verbs.
+    Verb(&'static [&'static str]),
+    Anywhere,
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum Meaning {
+    /// Works as this command or option. The row is skipped for a noun that does not have the command.
+    Same(&'static str),
+    /// Is refused, with the advice that the rest of the line gets after this noun.
+    Like(&'static str),
+    /// Works as `--format json`.
+    Json,
+    /// Works as `--format`, if the value is the name of one of wardroom's formats.
+    Format,
+    /// Works as `--plan`, and is refused if the command has no plan.
+    Plan,
+    /// Works as `--yes`, and is ignored if the command never asks.
+    Yes,
+    /// Points to these verbs of the same noun, or to these commands. The row is skipped if none of them exists.
+    See(&'static [&'static str]),
+    /// Is refused with this next step.
+    Advice(&'static str),
+    /// Is refused with this reason and this next step.
+    Because(&'static str, &'static str),
+}
+
+const READ_VALUE: Meaning = Because(
+    "wardroom does not print secret values",
+    "use `wardroom secret inspect NAME` to show the details of a secret, or `wardroom run --secret NAME -- PROGRAM` to \
+     give its value to a program",
+);
+const WRITE_VALUE: Meaning = Advice(
+    "use `wardroom secret create NAME -` for a new secret, or `wardroom secret rotate NAME -` for a new value; both \
+     read the value from standard input, never from an argument",
+);
+pub(super) const VALUE_FROM_INPUT: &str =
+    "pipe the value into `wardroom secret create NAME -` or `wardroom secret rotate NAME -`, or replace - with a file";
+const VISIBLE_ARGUMENTS: &str = "other users of this machine can read command line arguments";
+const LITERAL_VALUE: Meaning = Because(VISIBLE_ARGUMENTS, VALUE_FROM_INPUT);
+const LOGIN: Meaning = Because(
+    "operators authenticate with a certificate",
+    "ask an admin to run `wardroom operator add NAME --role viewer`, then save the bundle that it prints with \
+     `wardroom context create NAME --host HOST --bundle FILE`",
+);
+const COMPLETION: Meaning = Advice(
+    "to enable completion, run `source <(WARDROOM_COMPLETE=bash wardroom)`; in zsh, replace bash with zsh; in \
+     fish, run `WARDROOM_COMPLETE=fish wardroom | source`",
+);
+const NAMESPACES: Meaning = Because(
+    "wardroom has no namespaces",
+    "use --context to select a cluster; within a cluster, teams separate secrets (see `wardroom help teams`)",
+);
+const ADD_MEMBER: Meaning = Advice(
+    "use `wardroom operator update NAME --team TEAM` to move an operator into a team; `wardroom team ls` lists the \
+     members",
+);
+const WATCH: Meaning = Advice("run `wardroom` to open the console, which shows changes live");
+const TASKS: Meaning = See(&["service ls", "service ps", "node ps"]);
+const CONTEXTS: Meaning = See(&["context ls", "context use", "context create"]);
+/// The commands to which people try to pass a secret value as an argument.
+pub(super) const WITH_VALUE: Place = In(&["secret create", "secret rotate", "secret update"]);
+const WITH_FILE: Place = In(&["secret create", "secret rotate", "config create", "config rotate", "env import"]);
+
+/// The verbs of secrets, which people also type without a noun.
+const OF_SECRETS: Place = In(&["", "secret", "env"]);
+const SERVICE_OPTIONS: Place = In(&["service create", "service update"]);
+/// Stands for an argument more than the command takes.
+pub(super) const ANOTHER_ARGUMENT: &str = "ARGUMENT";
+
+const fn rule(place: Place, typed: &'static str, meaning: Meaning) -> ForeignSyntax {
+    ForeignSyntax { place, typed, meaning }
+}
+
+/// The first row that applies is used.
+#[rustfmt::skip] // one row per line is easier to read
+pub(super) const FOREIGN_SYNTAX: &[ForeignSyntax] = &[
+    // Commands of Docker and Compose.
+    rule(Start, "logs", Same("service logs")),
+    rule(Start, "ps|top|stats|container|containers|task|tasks|pod|pods|po", TASKS),
+    rule(Start, "exec|attach|shell", See(&["run", "service logs"])),
+    rule(Start, "start|stop", See(&["service scale", "daemon"])),
+    rule(Start, "compose down|down", See(&["stack rm"])),
+    rule(Start, "compose ps", See(&["stack ps"])),
+    rule(Start, "compose ls", See(&["stack ls"])),
+    rule(Start, "compose logs", See(&["service logs"])),
+    rule(Start, "compose config", See(&["stack config"])),
+    rule(Start, "compose|up|apply", Advice("use `wardroom stack deploy -c FILE NAME` to deploy a compose file as a \
+        stack; for plain Compose, see `wardroom help recipes`")),
+    rule(Start, "events", See(&["audit ls"])),
+    rule(Start, "system prune", Advice("`wardroom secret prune --plan` shows which old versions of secrets can be \
+        destroyed; for images and containers, use Docker on each worker")),
+    rule(Start, "system|cluster|cluster-info|health|all|check", See(&["status", "info", "doctor"])),
+    rule(Start, "image|images|pull|push|tag", Because("each worker's engine keeps its own images",
+        "`wardroom service ls` shows the image of each service; to manage images, use Docker on the worker")),
+    rule(Start, "network|networks", Because("each worker's engine keeps its own networks",
+        "attach a service with `wardroom service create --network NAME IMAGE`; to list networks, use Docker on the \
+         worker")),
+    rule(Start, "volume|volumes", Because("each worker's engine keeps its own volumes",
+        "mount one with `wardroom service create --mount source=NAME,target=/data IMAGE`; to list volumes, use Docker \
+         on the worker")),
+    rule(Start, "whoami|me|account", Advice("`wardroom context ls` marks the cluster that you use, and \
+        `wardroom operator ls` lists who has which role in it")),
+    rule(Start, "ui|tui|console|dashboard|open", Advice("run `wardroom` without a command to open the console")),
+    rule(Start, "man|manual|docs", See(&["help"])),
+    rule(Start, "wardroom|docker|kubectl|vault|bao|aws|az|gcloud|op|pass|doppler", Like("")),
+    rule(Start, "login|signin|auth|token", LOGIN),
+    rule(Start, "logout|signout", See(&["context use", "context ls"])),
+    rule(Start, "completion|completions|autocomplete|-autocomplete-install", COMPLETION),
+    // Commands of kubectl.
+    rule(Start, "svc", Same("service")),
+    rule(Start, "cm|configmap|configmaps", Same("config")),
+    rule(Start, "ctx", Same("context")),
+    rule(Start, "deployment|deployments", See(&["service ls", "stack ls"])),
+    rule(Start, "rollout", See(&["service update", "service rollback", "rotation ls"])),
+    rule(Start, "namespace|namespaces|ns", NAMESPACES),
+    rule(Start, "drain|cordon|uncordon", See(&["node update"])),
+    rule(In(&["config"]), "view|get-contexts|current-context|use-context|set-context", CONTEXTS),
+    // Commands of Vault.
+    rule(Start, "kv get|read", READ_VALUE),
+    rule(Start, "kv put|kv patch|write|put", WRITE_VALUE),
+    rule(Start, "kv list", Same("secret ls")),
+    rule(Start, "kv delete", See(&["secret rm"])),
+    rule(Start, "kv destroy|lease revoke", See(&["secret rm", "secret revoke"])),
+    rule(Start, "kv rollback|kv undelete", See(&["secret rollback"])),
+    rule(Start, "kv metadata", See(&["secret inspect", "secret versions"])),
+    rule(Start, "kv", See(&["secret ls", "secret create", "secret rotate"])),
+    rule(Start, "policy|role|roles|user|users", See(&["operator ls", "operator add", "team create"])),
+    rule(Start, "lease", See(&["secret holders", "secret update"])),
+    rule(Start, "server|agent", See(&["daemon", "demo", "render"])),
+    rule(Anywhere, "unseal", See(&["swarm unlock"])),
+    rule(Anywhere, "seal", See(&["swarm lock"])),
+    rule(In(&["operator"]), "init", See(&["swarm init"])),
+    rule(In(&["operator"]), "rekey", See(&["swarm unlock-key"])),
+    rule(In(&["operator"]), "rotate|key-status", See(&["swarm dek", "operator renew"])),
+    rule(In(&["operator"]), "step-down", See(&["swarm step-down"])),
+    rule(In(&["operator", "raft"]), "raft snapshot|snapshot", See(&["backup create", "backup restore"])),
+    rule(In(&["operator", "raft"]), "raft|members|list-peers", See(&["raft status", "node ls"])),
+    rule(In(&["audit"]), "log|logs|tail", See(&["ls"])),
+    rule(In(&["audit"]), "enable", See(&["forward"])),
+    rule(In(&["secret"]), "enable|engine|engines", See(&["source add", "source ls"])),
+    // Commands of AWS, Azure, 1Password, pass and Doppler.
+    rule(Start, "secretsmanager|ssm|item|items|document|password|passwords|key|keys|credentials", Like("secret")),
+    rule(Start, "keyvault", Like("")),
+    rule(Start, "setup|configure", Advice("run `wardroom` to start a local cluster, `wardroom swarm init` to create \
+        one with this machine's daemon, or `wardroom context create NAME --host HOST` to connect to one")),
+    rule(Start, "project|projects|environment|environments", See(&["env ls", "team ls", "context ls"])),
+    rule(OF_SECRETS, "get-secret-value|get-parameter|get-parameters|get-value|value|decrypt", READ_VALUE),
+    rule(OF_SECRETS, "create-secret|put-secret-value|update-secret|put-parameter|insert|store|save|encrypt",
+        WRITE_VALUE),
+    rule(OF_SECRETS, "list-secrets|describe-parameters|get-parameters-by-path", See(&["secret ls"])),
+    rule(OF_SECRETS, "describe-secret", See(&["secret inspect"])),
+    rule(OF_SECRETS, "list-secret-version-ids|get-parameter-history", See(&["secret versions"])),
+    rule(OF_SECRETS, "rotate-secret|change|reset|regenerate", See(&["secret rotate"])),
+    rule(OF_SECRETS, "delete-secret|delete-parameter|unset", See(&["secret rm"])),
+    rule(OF_SECRETS, "generate|gen|random|get-random-password", Advice("use `wardroom secret create NAME --generate \
+        32` for a new secret, or `wardroom secret rotate NAME --generate 32` for a new value")),
+    rule(OF_SECRETS, "inject|substitute|template", See(&["render", "run"])),
+    rule(OF_SECRETS, "upload|load", See(&["env import", "secret create"])),
+    rule(OF_SECRETS, "download|pull|dump", Because("wardroom does not print secret values", "use `wardroom run \
+        --env-prefix NAME. -- PROGRAM` to give an environment to a program, or `wardroom render` to write a file")),
+    rule(OF_SECRETS, "find|search|grep", Advice("use `wardroom secret ls --filter name=TEXT` to find a secret, or \
+        `wardroom scan PATH` to find leaked values")),
+    rule(In(&["", "secret"]), "mv|move|rename|cp|copy", Because("a secret keeps its name, and its value is never \
+        printed", "create another secret with `wardroom secret create NAME -`, or give the file another name in a \
+        service with `wardroom service update --secret-add source=NAME,target=FILE SERVICE`")),
+    rule(In(&["secret"]), "restore|restore-secret|undelete|recover|undo|revert", Advice("use `wardroom secret \
+        rollback NAME` to return to an earlier value; a removed secret is only in a backup: see `wardroom help \
+        backups`")),
+    rule(In(&["secret"]), "import", See(&["env import", "source import", "context import"])),
+    rule(In(&["", "secret", "service"]), "grant|share|attach|mount|assign",
+        Advice("use `wardroom service update --secret-add SECRET SERVICE`")),
+    // Verbs that have a special meaning for one noun.
+    rule(AnyNoun, "help", Advice("add --help to any command, or run `wardroom help` to list all commands and pages")),
+    rule(OF_SECRETS, "get|show|read|cat|view|print|reveal|export", READ_VALUE),
+    rule(OF_SECRETS, "set|put|write|apply|replace", WRITE_VALUE),
+    rule(In(&["secret", "env"]), "add", WRITE_VALUE),
+    rule(In(&["", "secret"]), "edit|patch", See(&["secret rotate", "secret update", "service update"])),
+    rule(In(&["secret"]), "renew|refresh", See(&["rotate"])),
+    rule(In(&["secret"]), "label|tag|annotate|expire", See(&["update"])),
+    rule(In(&["secret"]), "ps|users|usage|who", See(&["holders", "access"])),
+    rule(In(&["secret"]), "log|logs|audit", See(&["versions", "audit ls"])),
+    rule(In(&["config"]), "edit|patch|set|put|write|apply|replace|update", See(&["rotate", "create"])),
+    rule(In(&["secret"]), "history", Same("versions")),
+    rule(In(&["secret"]), "destroy|purge", See(&["rm", "revoke"])),
+    rule(In(&["env"]), "create|edit|update", See(&["import", "secret rotate"])),
+    rule(In(&["env"]), "delete|del|remove|rm", See(&["secret rm"])),
+    rule(In(&["rotation"]), "create|add|start", See(&["secret rotate"])),
+    rule(In(&["rotation"]), "stop", See(&["pause"])),
+    rule(In(&["rotation"]), "delete|del|remove|rm|abort|undo", See(&["cancel"])),
+    rule(In(&["rotation"]), "continue", See(&["resume"])),
+    rule(In(&["", "service", "stack"]), "restart|redeploy",
+        Advice("use `wardroom service update --force NAME` to restart all tasks")),
+    rule(In(&["service"]), "start|stop", See(&["scale"])),
+    rule(In(&["service"]), "exec", See(&["why", "logs", "run"])),
+    rule(In(&["service"]), "run", See(&["run", "create"])),
+    rule(In(&["service"]), "status|tasks|top", See(&["ps"])),
+    rule(In(&["service"]), "undo|revert", See(&["rollback"])),
+    rule(In(&["service"]), "deploy|up", See(&["create", "stack deploy"])),
+    rule(In(&["stack"]), "status", See(&["services", "ps"])),
+    rule(In(&["stack"]), "down", See(&["rm"])),
+    rule(In(&["stack"]), "logs", See(&["service logs"])),
+    rule(In(&["stack"]), "get|show|describe|inspect", See(&["services", "ps", "ls"])),
+    rule(In(&["node"]), "add|create|join", See(&["swarm join-token", "swarm join"])),
+    rule(In(&["node"]), "drain", Advice("use `wardroom node update --availability drain NODE`")),
+    rule(In(&["node"]), "cordon|uncordon|label", See(&["update"])),
+    rule(In(&["team"]), "add-member|member|members|invite|join", ADD_MEMBER),
+    rule(In(&["swarm"]), "create|new", See(&["init"])),
+    rule(In(&["swarm"]), "token", See(&["join-token"])),
+    rule(In(&["context"]), "current", See(&["ls"])),
+    rule(In(&["context"]), "switch|select", Same("use")),
+    rule(In(&["context"]), "set|edit|update", CONTEXTS),
+    rule(In(&["swarm"]), "ls|list|ps|status|get|show|describe|inspect", See(&["info", "node ls"])),
+    rule(In(&["raft"]), "ls|list|get|show|describe|inspect", See(&["status"])),
+    // Verbs of every noun.
+    rule(AnyNoun, "delete|del", Same("rm")),
+    rule(AnyNoun, "get|show|read|cat|view|describe", Same("inspect")),
+    rule(AnyNoun, "add|new", Same("create")),
+    rule(AnyNoun, "create|new", Same("add")),
+    rule(AnyNoun, "destroy|purge", See(&["rm"])),
+    rule(AnyNoun, "info|details", See(&["inspect"])),
+    rule(AnyNoun, "get|show|read|cat|view|describe|inspect|info|status", See(&["ls"])),
+    rule(AnyNoun, "set|put|write|edit|patch|apply|replace|update|create|add",
+        See(&["update", "deploy", "create", "add"])),
+    // Options for output.
+    rule(Anywhere, "--json", Json),
+    rule(Anywhere, "-o|--output|-format", Format),
+    rule(Anywhere, "--field|-field|--fields|--reveal|--show-values|--with-decryption", READ_VALUE),
+    rule(In(&["secret inspect", "secret ls"]), "--value|--values|--show|--show-value|--plain|--raw|--decode",
+        READ_VALUE),
+    rule(Anywhere, "--query|--jq|--template", Advice("to select fields, use a template such as --format '{{.Name}}'")),
+    rule(Verb(&["ls", "ps"]), "-a|--all", Advice("omit the option; the list is complete without it")),
+    rule(In(&["service logs"]), "--lines|--last", Advice("use --tail N")),
+    rule(Anywhere, "-help|-?", Advice("use --help")),
+    rule(Verb(&["ls", "ps"]), "-w|--watch", WATCH),
+    rule(In(&["status"]), "-w|--watch|--follow", WATCH),
+    rule(In(&["secret ls", "config ls", "service ls", "node ls"]), "-l|--selector|--label",
+        Advice("use --filter label=KEY=VALUE")),
+    rule(Start, "-v|-version", See(&["version"])),
+    // Options for changes.
+    rule(Anywhere, "--dry-run|-dry-run|--dryrun", Plan),
+    rule(Anywhere, "-y|--yes|--assume-yes|--auto-approve", Yes),
+    rule(WITH_VALUE, "--from-literal|--value|--secret-string|--password|--body|--data", LITERAL_VALUE),
+    rule(WITH_VALUE, "--from-env-file|--env-file", See(&["env import"])),
+    rule(WITH_FILE, "--from-file|--from-literal|--file|--filename|--data-file|-f",
+        Advice("pass the file as the last argument, without an option, or pass - to read standard input")),
+    rule(In(&["secret update"]), "--generate", See(&["secret rotate"])),
+    rule(In(&["secret create", "secret rotate"]), "--random|--length|--generate-password|-g",
+        Advice("use --generate N for a value of N random characters")),
+    rule(In(&["secret create", "secret rotate", "config create", "config rotate"]), "--stdin|--password-stdin|-i",
+        Advice("pass - as the last argument to read standard input")),
+    rule(In(&["secret create"]), "-f|--force|--overwrite|--replace|--update",
+        Advice("use `wardroom secret rotate NAME -` to give an existing secret a new value")),
+    rule(In(&["secret create", "secret update"]), "--ttl|-ttl|--expiry", Advice("use --max-age to be warned or to \
+        rotate at an age, or --expires for a value that stops working on a date")),
+    rule(In(&["secret create"]), "--description|--tags|--tag", Advice("use --label KEY=VALUE")),
+    rule(In(&["secret rollback", "config rollback", "service rollback"]), "--to-revision|--revision|-version",
+        Advice("use --to N for a secret or config; a \
+        service returns only to its previous configuration")),
+    rule(In(&["service create"]), "-v|--volume", Advice("use --mount type=bind,source=PATH,target=PATH")),
+    rule(In(&["service create"]), "--port", Advice("use --publish 8080:80")),
+    rule(In(&["service create"]), "-s", Advice("use --secret NAME")),
+    rule(In(&["service create"]), "--command|--cmd", Advice("put the command after the image, or after -- to run it \
+        without a container")),
+    rule(In(&["service update"]), "-v|--volume", Advice("use --mount-add type=bind,source=PATH,target=PATH")),
+    rule(In(&["service update"]), "-p|--port", Advice("use --publish-add 8080:80")),
+    rule(In(&["service update"]), "-e", Advice("use --env-add NAME=VALUE")),
+    rule(In(&["service update"]), "-l", Advice("use --label-add KEY=VALUE")),
+    rule(In(&["service update"]), "--command|--cmd", Advice("use --args 'PROGRAM ARGUMENT'")),
+    rule(SERVICE_OPTIONS, "--restart", Advice("use --restart-condition none, on-failure or any; to restart all tasks \
+        now, run `wardroom service update --force NAME`")),
+    rule(SERVICE_OPTIONS, "--scale|--instances|--count", Advice("use --replicas N")),
+    rule(In(&["service scale"]), "--replicas", Advice("use `wardroom service scale NAME=N`")),
+    rule(In(&["context create"]), "--docker", Advice("use `wardroom context create NAME --host HOST`")),
+    rule(In(&["source add"]), "--password|--token", Because(VISIBLE_ARGUMENTS,
+        "put the value in a file, and pass that with --password-file or --token-file")),
+    rule(In(&["team create", "team update"]), "--member|--add-member|--user|--add-user", ADD_MEMBER),
+    rule(In(&["scan"]), "--exclude|--exclude-dir|--ignore", Advice("name only the paths that you want to search")),
+    rule(In(&["backup create", "backup verify", "backup restore"]), "--passphrase|--password",
+        Because(VISIBLE_ARGUMENTS, "omit the option to be asked, or use --passphrase-file FILE")),
+    rule(In(&["scan"]), "-r|-R|--recursive", Advice("omit the option; subdirectories are always searched")),
+    rule(In(&["backup schedule"]), "--passphrase-file|--passphrase", Because("managers store no passphrase",
+        "create a key with `age-keygen`, and pass its public key with --recipient")),
+    rule(In(&["node update"]), "--drain", Advice("use --availability drain")),
+    rule(In(&["operator add"]), "--admin|--viewer", Advice("use --role with viewer, operator, admin or runner")),
+    rule(In(&["stack deploy", "stack config"]), "-f|--file|--filename", Same("--compose-file")),
+    rule(In(&["service update"]), "-f", Advice("use --force to restart all tasks")),
+    rule(In(&["secret rm"]), "-f|--force|-force", Advice("use --yes to skip the confirmation prompt; if the \
+        secret is in use, first run `wardroom service update --secret-rm NAME SERVICE`")),
+    rule(Anywhere, "-f|--force|-force", Advice("omit the option; to skip a confirmation prompt, use --yes")),
+    // Options that select a cluster.
+    rule(Anywhere, "-H", Same("--host")),
+    rule(Anywhere, "-n|--namespace|-namespace|-A|--all-namespaces", NAMESPACES),
+    rule(In(&["source add"]), "--address|-address|--addr|--url|--server", Advice("use --endpoint")),
+    rule(Anywhere, "--kubeconfig|--server|--address|-address|--profile|--region|--cluster",
+        Advice("use --host or --context to select a cluster")),
+    rule(Anywhere, "--project|--vault|-mount", NAMESPACES),
+    // Arguments that need an option.
+    rule(In(&["stack deploy"]), ANOTHER_ARGUMENT, Advice("use `wardroom stack deploy -c FILE NAME`")),
+    rule(In(&["stack config"]), ANOTHER_ARGUMENT, Advice("use `wardroom stack config -c FILE`")),
+    rule(In(&["secret rollback", "config rollback"]), ANOTHER_ARGUMENT, Advice("use --to N to select the version")),
+    rule(In(&["secret revoke"]), ANOTHER_ARGUMENT, Advice("to take a secret away from one service, use `wardroom \
+        service update --secret-rm NAME SERVICE`; `revoke` takes one NAME or NAME@N, and destroys the value for all")),
+    rule(In(&["secret exposure"]), ANOTHER_ARGUMENT, Advice("specify one secret, or one of its versions as NAME@N")),
+    rule(In(&["service update"]), ANOTHER_ARGUMENT, Advice("specify one service, and each change with an option, as \
+        in `wardroom service update --secret-add SECRET --image IMAGE SERVICE`")),
+    rule(In(&["context create"]), ANOTHER_ARGUMENT, Advice("use `wardroom context create NAME --host HOST`")),
+    rule(In(&["context import"]), ANOTHER_ARGUMENT, Advice("this command imports the secrets of a Docker Swarm; to \
+        save a bundle as a context, use `wardroom context create NAME --bundle FILE`")),
+    rule(In(&["swarm join"]), ANOTHER_ARGUMENT, Advice("use `wardroom swarm join --token TOKEN HOST:PORT`")),
+    rule(In(&["alert add"]), ANOTHER_ARGUMENT, Advice("omit the URL to be asked for it, or use --url-file FILE")),
+    rule(In(&["source add"]), ANOTHER_ARGUMENT, Advice("use --endpoint for the address")),
+    rule(In(&["team update"]), ANOTHER_ARGUMENT, Advice("use `wardroom team update TEAM --add PATTERN`")),
+    rule(In(&["audit ls"]), ANOTHER_ARGUMENT, Advice("use `wardroom audit ls --filter object=NAME`")),
+    rule(In(&["status"]), ANOTHER_ARGUMENT, See(&["status", "service ps", "secret holders"])),
+];
+
+impl ForeignSyntax {
+    pub(super) fn spellings(&self) -> impl Iterator<Item = &'static str> + use<> {
+        self.typed.split('|')
+    }
+}
+
+impl Place {
+    /// `path` has the words of the command so far, such as `secret` or `secret rm`.
+    pub(super) fn includes(self, path: &str) -> bool {
+        match self {
+            Start => path.is_empty(),
+            AnyNoun => !path.is_empty() && !path.contains(' '),
+            In(paths) => paths.contains(&path),
+            Verb(verbs) => path.split_once(' ').is_some_and(|(_, verb)| verbs.contains(&verb)),
+            Anywhere => true,
+        }
+    }
+}
