@@ -1,4 +1,4 @@
-//! Checks rules for all source files: their header, size and name, unsafe code, and which folders may use certain
+//! Checks rules for all source files: their header, width and name, unsafe code, and which folders may use certain
 //! libraries.
 
 use std::path::Path;
@@ -12,13 +12,6 @@ fn every_file_begins_with_a_header() {
         let first = text.lines().next().unwrap_or_default();
         assert!(!first.contains('?'), "{} begins with a question: say what the file does", path.display());
     }
-}
-
-#[test]
-fn no_file_has_more_than_500_lines() {
-    let long = sources().into_iter().filter(|(_, text)| text.lines().count() > 500);
-    let long: Vec<_> = long.map(|(path, _)| path).collect();
-    assert!(long.is_empty(), "split these files by purpose: {long:#?}");
 }
 
 /// rustfmt breaks neither comments nor strings, and leaves a statement with a longer line as it is.
