@@ -5,9 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
-use wardroom_api::Backoff;
-use wardroom_api::host_files::{RELOADED, RELOADING};
 use wardroom_api::v1::{TaskReport, TaskState};
+use wardroom_api::{Backoff, TaskActivity};
 
 use super::adoption::Resumed;
 use super::file_changes::{Attempt, PublishOutcome};
@@ -99,7 +98,7 @@ impl TaskRunner {
             if has_hook && attempt == Attempt::First && !self.file_sets.shows(&wanted.files) {
                 // Before the receipts of the new files, so that the leader never takes them for a success of the hook.
                 self.report_if_changed(
-                    TaskReport { message: RELOADING.to_owned(), ..report.clone() },
+                    TaskReport { message: TaskActivity::Reloading.to_string(), ..report.clone() },
                     &mut last_report,
                 );
             }
@@ -107,8 +106,11 @@ impl TaskRunner {
             report.error = problems.summary();
             let is_done = self.file_sets.shows(&wanted.files) && problems.unnotified.is_none();
             if gives_feedback && has_work {
-                let message = if is_done && running.gives_feedback() { RELOADED } else { "started" };
-                message.clone_into(&mut report.message);
+                report.message = if is_done && running.gives_feedback() {
+                    TaskActivity::Reloaded.to_string()
+                } else {
+                    "started".to_owned()
+                };
             }
             if !problems.is_interrupted() {
                 self.report_if_changed(report.clone(), &mut last_report);

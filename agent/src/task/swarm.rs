@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::Instant;
-use wardroom_api::host_files::SYNCING;
+use wardroom_api::TaskActivity;
 use wardroom_api::v1::{SwarmProgress, SwarmReport, SwarmValue, TaskReport, TaskState};
 use wardroom_docker::CONFIG;
 use wardroom_docker::sync::{SwarmSync, SyncStatus, SyncedFile, ValueId};
@@ -133,10 +133,11 @@ impl TaskRunner {
 fn syncing_message(status: &SyncStatus, files: &[AssignedFile]) -> String {
     for file in files {
         if let Some(progress) = status.syncing.get(&file.secret.to_string()).filter(|it| !it.text.is_empty()) {
-            return format!("{SYNCING}: {}: {}", file.target, progress.text);
+            let waits_for = format!("{}: {}", file.target, progress.text);
+            return TaskActivity::Syncing { waits_for: &waits_for }.to_string();
         }
     }
-    SYNCING.to_owned()
+    TaskActivity::Syncing { waits_for: "" }.to_string()
 }
 
 /// Whether the next order has other files, or other values to remove. The rest of its copies only repeats our reports.

@@ -19,6 +19,10 @@ const LOCAL: [&str; 7] =
 #[derive(Clone, Debug, Default)]
 pub struct Advice {
     options: String,
+    /// Whether the options only work with the caller's own bundle.
+    needs_bundle: bool,
+    /// Whether the options name the socket of a manager on this machine.
+    is_socket: bool,
     commands: &'static [Command],
 }
 
@@ -28,7 +32,13 @@ impl Advice {
         let given =
             [("--host", selection.host.clone()), ("--context", selection.context.clone()), ("--bundle", bundle)];
         let given = given.into_iter().filter_map(|(option, value)| Some(format!("{option} {}", quoted(&value?))));
-        Self { options: given.collect::<Vec<_>>().join(" "), commands }
+        let host = quoted(selection.host.as_deref().unwrap_or_default());
+        Self {
+            options: given.collect::<Vec<_>>().join(" "),
+            needs_bundle: selection.bundle.is_some() || host.starts_with("wardroom:"),
+            is_socket: host.starts_with("unix:"),
+            commands,
+        }
     }
 
     /// Adds the options to each command line in the text that needs them.
@@ -37,7 +47,6 @@ impl Advice {
         if options.is_empty() {
             return text.to_owned();
         }
-        let needs_bundle = options.contains("--bundle ") || options.contains("--host wardroom:");
         let mut completed = String::with_capacity(text.len() + options.len());
         let mut rest = text;
         while let Some(at) = rest.find(PROGRAM) {
@@ -48,7 +57,7 @@ impl Advice {
             let is_command = is_word && !before[..at].ends_with("# ");
             // An admin does not connect with the bundle of the one who asks for help, and cannot without one.
             let clause = before.rsplit([';', '\n']).next().unwrap_or_default();
-            let is_for_another = needs_bundle && clause.contains("an admin");
+            let is_for_another = self.needs_bundle && clause.contains("an admin");
             if is_command && !is_for_another && self.needs_options(line) {
                 completed.push_str(options);
                 completed.push(' ');
@@ -68,7 +77,7 @@ impl Advice {
             .iter()
             .any(|command| command.noun == word || (command.noun.is_empty() && command.verb == word));
         let is_local = LOCAL.iter().any(|local| line.starts_with(local)) && !line.starts_with("swarm unlock-key");
-        is_command && !WITHOUT_CLUSTER.contains(&word) && (!is_local || self.options.starts_with("--host unix:"))
+        is_command && !WITHOUT_CLUSTER.contains(&word) && (!is_local || self.is_socket)
     }
 }
 
@@ -87,7 +96,13 @@ mod tests {
     use crate::nouns::grammar::COMMANDS;
 
     fn with_options(text: &str, options: &str) -> String {
-        Advice { options: options.to_owned(), commands: &COMMANDS }.complete(text)
+        let selection = match options.split_once(' ') {
+            Some(("--host", host)) => Selection { host: Some(host.into()), ..Selection::default() },
+            Some(("--context", context)) => Selection { context: Some(context.into()), ..Selection::default() },
+            Some(("--bundle", bundle)) => Selection { bundle: Some(bundle.into()), ..Selection::default() },
+            _ => Selection::default(),
+        };
+        Advice::new(&selection, &COMMANDS).complete(text)
     }
 
     #[test]

@@ -6,20 +6,12 @@ use crate::v1::{Ability, Node, Reload, ReloadCommand, Trial, reload};
 
 /// The fact with the folder in which each service of the files executor has a path that stays.
 pub const SERVICE_PATHS_FACT: &str = "files.folder";
-/// The message of a running task from before its files change until its reload hook has ended. It does not count as
-/// well meanwhile, because the hook may still fail.
-pub const RELOADING: &str = "reloading";
-/// The message of a task of `wardroom run` after it has said that its program works with the task's present files.
-pub const RELOADED: &str = "reloaded";
 /// The time limit of a reload hook. It is long enough for programs that are reloaded by a script.
 pub const RELOAD_TIMEOUT_MS: u64 = 30_000;
 /// The time limit to stop or start a unit. It is longer than the 90 s that systemd allows by default.
 pub const UNIT_TIMEOUT_MS: u64 = 100_000;
 /// The fact that a node reports if its engine is a manager of a Docker Swarm, with the value `true`.
 pub const SWARM_MANAGER_FACT: &str = "engine.swarm.manager";
-/// How the message of a task of the swarm executor begins, from before its files change until the Swarm's tasks run
-/// with them.
-pub const SYNCING: &str = "syncing";
 /// What the file contains that a daemon delivers to test itself.
 pub const SELF_TEST_CONTENT: &[u8] = b"the daemon has delivered this file to test itself\n";
 /// Managers drop a longer fact. Its name counts, too.

@@ -36,8 +36,8 @@ mod methods;
 pub use audit_filter::service_of;
 pub use backoff::Backoff;
 pub use call_error::{
-    CallError, CallKind, Cause, Condition, LOCKED, NO_LEADER, ObjectKind, Obstacle, WRONG_KEY, cause_at_source,
-    not_on_docker_swarm, source_error,
+    CallError, CallKind, Cause, Condition, LOCKED, NO_LEADER, NOT_LEADER, ObjectKind, Obstacle, WRONG_KEY,
+    cause_at_source, is_not_leader, not_on_docker_swarm, source_error,
 };
 pub use client::{CallFuture, Client};
 pub use encoded::list::EncodedList;
@@ -47,12 +47,15 @@ pub use host::{EngineHost, Host, HostError, PORT, SOCKET, SPARE_PORTS, manager_a
 pub use method::{Method, Outcome, Plaintext, RpcRequest, Written};
 pub use methods::{RequestRef, Rpc};
 pub use net::{BoxStream, Duplex, Listener, Net, TcpNet, hostname};
-pub use objects::{ClusterObject, Insertion, LEFT};
+pub use objects::{ClusterObject, Insertion};
 pub use view::{ClusterView, Grouped};
 pub use wardroom_records::audit;
 pub use wardroom_records::finding::{FormerAccess, Severity};
+pub use wardroom_records::node::{NodeMessage, RunnerHostname};
+pub use wardroom_records::plan::ValueCheck;
 pub use wardroom_records::rotation::RotationMessage;
-pub use wardroom_records::swarm::LostSwarmNode;
+pub use wardroom_records::swarm::{LostSwarmNode, StuckRollback};
+pub use wardroom_records::task::TaskActivity;
 pub use wardroom_text::{patterns, plural};
 pub use words::{MODES, Word, Words, value_of, word_of};
 
@@ -71,7 +74,3 @@ pub const PASSPHRASE_MIN: usize = 12;
 /// The label of a service whose program renders its secrets into other files. The managers record those files as
 /// copies.
 pub const RENDERED_FILES_LABEL: &str = "wardroom.render";
-/// The beginning of a rotation's check for a value of an earlier version. The number of the version follows.
-pub const USED_BEFORE: &str = "the value was used before, in version ";
-/// The beginning of the other checks of a plan about the value itself.
-pub const NEW_VALUE: &str = "the new value ";

@@ -1,7 +1,10 @@
 //! Adds methods to the API's objects, such as a key of kind and id, or a secret's current version.
 
+use wardroom_records::node::NodeMessage;
+use wardroom_records::task::TaskActivity;
+
 use crate::v1::{
-    Executor, FileRecord, Kind, Node, NodeState, Object, ObjectKey, RunSpec, Secret, ServiceSpec, Version,
+    Executor, FileRecord, Kind, Node, NodeState, Object, ObjectKey, RunSpec, Secret, ServiceSpec, Task, Version,
     VersionState, object,
 };
 
@@ -95,13 +98,22 @@ impl Insertion<'_> {
     }
 }
 
-/// The status message of a node that has left the cluster by itself.
-pub const LEFT: &str = "left the swarm";
+impl Task {
+    /// Whether the task's reload hook is running, or is about to.
+    pub fn is_reloading(&self) -> bool {
+        TaskActivity::parse(&self.message) == Some(TaskActivity::Reloading)
+    }
+
+    /// Whether the task is passing its files on to a Docker Swarm.
+    pub fn is_syncing(&self) -> bool {
+        matches!(TaskActivity::parse(&self.message), Some(TaskActivity::Syncing { .. }))
+    }
+}
 
 impl Node {
     /// Whether the node has left the cluster by itself, so that it is not expected back.
     pub fn has_left(&self) -> bool {
-        self.state() == NodeState::Down && self.message == LEFT
+        self.state() == NodeState::Down && NodeMessage::parse(&self.message) == Some(NodeMessage::Left)
     }
 }
 

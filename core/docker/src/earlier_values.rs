@@ -1,13 +1,9 @@
 //! Tells whether a value that is sent again was replaced in the meantime. The file of a stack is often deployed without
 //! a change, and must not restore a value that somebody has rotated, for example because it leaked.
 
-use wardroom_api::USED_BEFORE;
+use wardroom_api::ValueCheck;
 use wardroom_api::v1::{Plan, Secret, VersionState};
 
-/// The beginning of a plan's check if the version with the last value from a file was deleted. Its number follows.
-pub(crate) const DELETED: &str = "the value cannot be compared with the deleted version ";
-/// The beginning of a Docker Swarm's check for a value that the stack's file had before the last deployment.
-pub(crate) const CHANGED_BACK: &str = "the value was deployed before, in version ";
 /// The label with the number of the version that got its value from the stack's file last. A rotation passes it on.
 pub const DEPLOYED: &str = "com.wardroom.stack.version";
 
@@ -24,7 +20,15 @@ pub enum Replaced {
 pub fn replaced(secret: &Secret, plan: &Plan) -> Option<Replaced> {
     // With an earlier value than the last one, the file was changed back.
     let since = used_before(secret, plan).filter(|number| *number >= last_deployed(secret));
-    since.map(Replaced::Since).or_else(|| number_after(DELETED, plan).or(forgotten(secret)).map(Replaced::Unknown))
+    if let Some(version) = since {
+        return Some(Replaced::Since(version));
+    }
+    for check in value_checks(plan) {
+        if let ValueCheck::NotComparable { version } = check {
+            return Some(Replaced::Unknown(version));
+        }
+    }
+    forgotten(secret).map(Replaced::Unknown)
 }
 
 /// The version with the file's last value, if a wardroom cluster has dropped it from the list, as it does with the
@@ -36,20 +40,30 @@ fn forgotten(secret: &Secret) -> Option<u32> {
 
 /// The earlier version whose value becomes current again, because the file was changed back to it.
 pub fn restored(secret: &Secret, plan: &Plan) -> Option<u32> {
-    let earlier = used_before(secret, plan).filter(|number| *number < last_deployed(secret));
-    earlier.or_else(|| number_after(CHANGED_BACK, plan))
+    if let Some(version) = used_before(secret, plan)
+        && version < last_deployed(secret)
+    {
+        return Some(version);
+    }
+    value_checks(plan).find_map(|check| match check {
+        ValueCheck::DeployedBefore { version } => Some(version),
+        _ => None,
+    })
 }
 
 /// Ignores a version that was rolled back, so that its deployment can be tried again.
 fn used_before(secret: &Secret, plan: &Plan) -> Option<u32> {
-    let number = number_after(USED_BEFORE, plan)?;
+    let number = value_checks(plan).find_map(|check| match check {
+        ValueCheck::UsedBefore { version } => Some(version),
+        _ => None,
+    })?;
     let mut versions = secret.versions.iter();
     let has_failed = versions.any(|version| version.number == number && version.state() == VersionState::Failed);
     (!has_failed).then_some(number)
 }
 
-fn number_after(text: &str, plan: &Plan) -> Option<u32> {
-    plan.checks.iter().find_map(|check| check.text.strip_prefix(text)?.parse().ok())
+fn value_checks(plan: &Plan) -> impl Iterator<Item = ValueCheck<'_>> {
+    plan.checks.iter().filter_map(|check| ValueCheck::parse(&check.text))
 }
 
 /// The number in the label of a wardroom cluster's secret, or 0.
@@ -88,7 +102,8 @@ mod tests {
         let deleted = "the value cannot be compared with the deleted version 1";
         assert_eq!(of("", deleted), Some(Replaced::Unknown(1)));
 
-        let checks = vec![PlanCheck { level: CheckLevel::Warn.into(), text: format!("{USED_BEFORE}1") }];
+        let checks =
+            vec![PlanCheck { level: CheckLevel::Warn.into(), text: ValueCheck::UsedBefore { version: 1 }.to_string() }];
         let plan = Plan { checks, ..Plan::default() };
         assert_eq!(restored(&secret("2"), &plan), Some(1));
         assert_eq!(restored(&secret("1"), &plan), None, "the file has not changed");

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use wardroom_api::StuckRollback;
 use wardroom_engine::objects::Labels;
 use wardroom_engine::{Engine, EngineError, json};
 
@@ -21,8 +22,6 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
 pub(crate) const HEARTBEAT_TIMEOUT_MS: i64 = 20_000;
 
 pub(crate) const LABEL: &str = "com.wardroom.rotation";
-/// Prefix of the reason why a rotation can neither continue nor roll back: the previous version no longer exists.
-pub(crate) const STUCK: &str = "the way back is stuck";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -103,7 +102,7 @@ impl Journal {
 
     /// Whether the rotation cannot continue. Later rotations do not wait for it.
     pub(crate) fn is_stuck(&self) -> bool {
-        self.phase == Phase::Back && self.why.starts_with(STUCK)
+        self.phase == Phase::Back && StuckRollback::parse(&self.why).is_some()
     }
 
     pub(crate) fn is_back(&self) -> bool {

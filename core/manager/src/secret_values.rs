@@ -1,6 +1,6 @@
 //! Checks, encrypts and decrypts the values of secrets, whether an operator, a hook or a source has given them.
 
-use wardroom_api::NEW_VALUE;
+use wardroom_api::ValueCheck;
 use wardroom_ca::ForeignCertificate;
 use wardroom_keys::{Placeholder, SecretBytes, ValueContext};
 use wardroom_state::State;
@@ -83,14 +83,15 @@ pub(crate) fn warnings(
     now_ms: i64,
 ) -> Vec<String> {
     let problems = ForeignCertificate::problems(value.expose(), now_ms);
-    let mut texts: Vec<String> = problems.iter().map(|problem| format!("{NEW_VALUE}{problem}")).collect();
+    let mut texts: Vec<String> =
+        problems.iter().map(|problem| ValueCheck::Problem(&problem.to_string()).to_string()).collect();
     if let Some(current) = secret.current.filter(|number| state.value_end(&secret.id, *number).is_some())
         && !has_date
         && ForeignCertificate::of(value.expose()).is_none()
     {
-        texts.push(format!(
-            "{NEW_VALUE}has no expiry date, but v{current} had one; to get an expiry warning, set a date with --expires"
-        ));
+        let problem =
+            format!("has no expiry date, but v{current} had one; to get an expiry warning, set a date with --expires");
+        texts.push(ValueCheck::Problem(&problem).to_string());
     }
     texts
 }

@@ -8,10 +8,18 @@
 //! |---|---|
 //! | [`audit`] | the events in the audit records of every release, and of a Docker Swarm |
 //! | [`rotation`] | why a rotation waits or has failed |
-//! | [`swarm`] | the nodes of a Docker Swarm that may still have a value |
+//! | [`swarm`] | the nodes of a Docker Swarm that may still have a value, and a rollback that is stuck there |
+//! | [`task`] | whether a running task is reloading its programs or syncing a Docker Swarm |
+//! | [`node`] | why a node is not ready, and the hostname of a runner |
+//! | [`file_record`] | the name of a removed secret in the records of its files |
+//! | [`plan`] | what a plan has found out about the new value of a secret |
 //! | [`finding`] | how serious a finding is, and the facts of a recorded one |
 
 pub mod audit;
+pub mod file_record;
 pub mod finding;
+pub mod node;
+pub mod plan;
 pub mod rotation;
 pub mod swarm;
+pub mod task;

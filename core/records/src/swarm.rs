@@ -1,8 +1,9 @@
-//! Defines the entries in the list of a Docker Swarm's nodes that may still have a value.
+//! Defines the texts that are stored about a Docker Swarm: its nodes that may still have a value, and a stuck rollback.
 
 use std::fmt;
 
 const REMOVED: &str = " (removed)";
+const STUCK: &str = "the way back is stuck";
 
 /// A node that had a container with a value when it went down or was removed. `Display` writes the stored entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,5 +25,38 @@ impl<'a> LostSwarmNode<'a> {
 impl fmt::Display for LostSwarmNode<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}{}", self.hostname, if self.is_removed { REMOVED } else { "" })
+    }
+}
+
+/// Says that a rotation on a Docker Swarm can neither continue nor roll back, because the previous version no longer
+/// exists. `Display` writes the reason that is stored in the rotation's journal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StuckRollback<'a> {
+    pub cause: &'a str,
+}
+
+impl<'a> StuckRollback<'a> {
+    pub fn parse(text: &'a str) -> Option<Self> {
+        let cause = text.strip_prefix(STUCK)?.trim_start_matches(": ");
+        Some(Self { cause })
+    }
+}
+
+impl fmt::Display for StuckRollback<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{STUCK}: {}", self.cause)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::StuckRollback;
+
+    #[test]
+    fn a_stuck_rollback_is_written_and_read_as_released() {
+        let stuck = StuckRollback { cause: "web fails" };
+        assert_eq!(stuck.to_string(), "the way back is stuck: web fails");
+        assert_eq!(StuckRollback::parse("the way back is stuck: web fails"), Some(stuck));
+        assert_eq!(StuckRollback::parse("web fails"), None);
     }
 }

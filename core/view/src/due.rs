@@ -21,6 +21,8 @@ pub struct Due {
     pub renewal: Renewal,
     /// What happens then, such as `the token expires`.
     pub what: String,
+    /// A shorter form of `what`, for a place that already shows when it happens.
+    pub short_what: Option<&'static str>,
     /// The command that renews it now. May be empty.
     pub command: String,
     pub about: About,
@@ -127,6 +129,7 @@ fn add_secrets<'a>(view: &ClusterView, dates: impl Iterator<Item = SecretDate<'a
                 (Renewal::Automatic { every_ms }, Some(source)) => format!("{}, by {source}", time::every(every_ms)),
                 (Renewal::Automatic { every_ms }, None) => time::every(every_ms),
             },
+            short_what: None,
             command: format!("wardroom secret rotate {}", secret.name),
             about: About::Secret(secret.id.clone()),
         }));
@@ -134,7 +137,16 @@ fn add_secrets<'a>(view: &ClusterView, dates: impl Iterator<Item = SecretDate<'a
 }
 
 fn by_person(key: String, name: String, at_ms: i64, what: &str, about: About) -> Due {
-    Due { key, name, at_ms, renewal: Renewal::ByPerson, what: what.to_owned(), command: String::new(), about }
+    Due {
+        key,
+        name,
+        at_ms,
+        renewal: Renewal::ByPerson,
+        what: what.to_owned(),
+        short_what: None,
+        command: String::new(),
+        about,
+    }
 }
 
 fn of_operators(view: &ClusterView) -> impl Iterator<Item = Due> {
@@ -185,6 +197,7 @@ pub fn of_backups(view: &ClusterView) -> Option<Due> {
         at_ms: last.map_or(schedule.since_ms, |last| last.at_ms.saturating_add(every_ms)),
         renewal: Renewal::Automatic { every_ms },
         what: time::every(every_ms) + if schedule.error.is_empty() { "" } else { "; the last backup failed" },
+        short_what: None,
         command: "wardroom backup create".to_owned(),
         about: About::Backups,
     })
@@ -204,6 +217,7 @@ fn of_certificates(view: &ClusterView) -> impl Iterator<Item = Due> {
         at_ms,
         renewal: Renewal::Automatic { every_ms: 0 },
         what: "each node renews its certificate before it expires".to_owned(),
+        short_what: Some("each node renews its certificate"),
         command: String::new(),
         about: About::Keys,
     });

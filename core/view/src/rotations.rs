@@ -117,8 +117,10 @@ pub fn cause(rotation: &Rotation) -> &str {
 
 /// What a rotation that went back has left: `all 3 tasks are back on v1`.
 pub fn way_back(rotation: &Rotation) -> Option<String> {
-    let tasks = format::count(count(rotation).tasks, "task");
-    let all = if tasks == "1 task" { "its task is".to_owned() } else { format!("all {tasks} are") };
+    let all = match count(rotation).tasks {
+        1 => "its task is".to_owned(),
+        tasks => format!("all {} are", format::count(tasks, "task")),
+    };
     (rotation.phase() == RotationPhase::RolledBack).then(|| format!("{all} back on v{}", rotation.from))
 }
 

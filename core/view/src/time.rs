@@ -43,14 +43,22 @@ pub fn counted(length_ms: i64) -> String {
 
 /// A duration in words: `89 days`, `20 years`, `3 hours`.
 pub fn long(length_ms: i64) -> String {
-    let (unit, word) = match length_ms {
-        ..MINUTE => return "under a minute".to_owned(),
-        MINUTE..HOUR => (MINUTE, "minute"),
+    if length_ms < MINUTE {
+        return "under a minute".to_owned();
+    }
+    let (number, unit) = in_largest_unit(length_ms);
+    format::count(number, unit)
+}
+
+/// A length of at least one minute as a number of whole minutes, hours, days or years, with the name of that unit.
+fn in_largest_unit(length_ms: i64) -> (i64, &'static str) {
+    let (unit_ms, unit) = match length_ms {
+        ..HOUR => (MINUTE, "minute"),
         HOUR..DAY => (HOUR, "hour"),
         _ if length_ms < 2 * 365 * DAY => (DAY, "day"),
         _ => (365 * DAY, "year"),
     };
-    format::count(u64::try_from(length_ms / unit).unwrap_or(0), word)
+    (length_ms / unit_ms, unit)
 }
 
 /// The remaining time in words.
@@ -135,8 +143,10 @@ pub fn every(length_ms: i64) -> String {
     if length_ms < MINUTE {
         return format!("every {}", format::count(length_ms / 1000, "second"));
     }
-    let length = long(length_ms);
-    format!("every {}", length.strip_prefix("1 ").unwrap_or(&length))
+    match in_largest_unit(length_ms) {
+        (1, unit) => format!("every {unit}"),
+        (number, unit) => format!("every {}", format::count(number, unit)),
+    }
 }
 
 /// The clock time, or the day if it was before today.

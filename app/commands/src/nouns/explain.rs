@@ -15,6 +15,7 @@ use crate::nouns::grammar::Noun;
 use crate::nouns::secret::Secret;
 use crate::nouns::service::Service;
 use crate::obstacle::{Surroundings, next_step};
+use crate::output::PlanRefusal;
 use crate::session::{self, Pages, Session};
 
 pub async fn with_next_step(report: Report, command: &Noun, session: &Session) -> Report {
@@ -42,19 +43,18 @@ fn in_plan(line: &str, command: &Noun) -> Option<Obstacle> {
         Noun::Team(_) => ObjectKind::Team,
         _ => return None,
     };
-    let used_by = |text: &str| {
-        let names = text.split([':', ';']).next().unwrap_or_default().split(", ");
-        Condition::UsedBy(names.filter_map(|name| name.split(' ').next()).map(str::to_owned).collect())
-    };
-    let (name, condition) = if let Some(rest) = line.strip_prefix("the name ") {
-        (rest.split_once(" is already in use")?.0, Condition::Exists)
-    } else if let Some(secrets) = line.strip_prefix("these secrets are synced from the source: ") {
-        ("", used_by(secrets))
-    } else {
-        let (name, services) = line.split_once(" is in use by ").filter(|(name, _)| !name.contains(' '))?;
-        (name, used_by(services))
+    let (name, condition) = match PlanRefusal::parse(line)? {
+        PlanRefusal::NameTaken { name } => (name, Condition::Exists),
+        PlanRefusal::InUse { name, services } => (name, used_by(services)),
+        PlanRefusal::SourceInUse { secrets } => ("", used_by(secrets)),
     };
     Some(Obstacle { kind, name: name.to_owned(), condition })
+}
+
+/// `list` has names between commas. A remark after a name, such as "and 3 more", is left out.
+fn used_by(list: &str) -> Condition {
+    let names = list.split(", ").filter_map(|entry| entry.split(' ').next());
+    Condition::UsedBy(names.map(str::to_owned).collect())
 }
 
 /// `None` if the error's own advice is better.

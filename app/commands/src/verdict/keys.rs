@@ -34,6 +34,8 @@ pub struct KeyTarget {
 pub enum Stage {
     /// When the old DEK was destroyed or the keys were recorded, in milliseconds; 0 if that is no longer known.
     Done(i64),
+    /// The manager has not reported any step of the DEK rotation yet.
+    NotStarted,
     /// The current step of the DEK rotation, for example `snapshot`.
     Working(String),
     Stuck(String),
@@ -93,7 +95,7 @@ fn unfinished_stage(view: &ClusterView, node: &v1::Node) -> Stage {
     match status {
         Some(keys) if !keys.trouble.is_empty() => Stage::Stuck(keys.trouble.clone()),
         Some(keys) if !keys.step.is_empty() => Stage::Working(keys.step.clone()),
-        _ => Stage::Working("waiting".to_owned()),
+        _ => Stage::NotStarted,
     }
 }
 
@@ -143,6 +145,7 @@ impl ManagerProgress {
     fn stage_text(&self) -> String {
         let stage = match &self.stage {
             Stage::Done(_) => "done",
+            Stage::NotStarted => "waiting",
             Stage::Working(step) => step,
             Stage::Stuck(reason) => reason,
             Stage::Down => "down",
@@ -162,7 +165,7 @@ impl ManagerProgress {
     fn owes(&self) -> String {
         let what = match &self.stage {
             Stage::Done(_) => "is done".to_owned(),
-            Stage::Working(step) if step == "waiting" => "has not started".to_owned(),
+            Stage::NotStarted => "has not started".to_owned(),
             Stage::Working(step) => format!("is at step {step}"),
             Stage::Stuck(reason) => format!("cannot continue ({reason})"),
             Stage::Down => "is down".to_owned(),
@@ -176,11 +179,12 @@ impl ManagerProgress {
     fn json(&self) -> Value {
         let state = match self.stage {
             Stage::Done(_) => "done",
-            Stage::Working(_) => "working",
+            Stage::NotStarted | Stage::Working(_) => "working",
             Stage::Stuck(_) => "stuck",
             Stage::Down => "down",
         };
         let detail = match &self.stage {
+            Stage::NotStarted => "waiting",
             Stage::Working(detail) | Stage::Stuck(detail) => detail.as_str(),
             Stage::Done(_) | Stage::Down => "",
         };

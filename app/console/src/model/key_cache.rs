@@ -1,5 +1,6 @@
 //! Keeps what the screen of the keys has gathered from all secrets, nodes and operators.
 
+use wardroom_api::audit::UnlockKeyForm;
 use wardroom_api::v1::Role;
 use wardroom_view::key_changes::KeyChange;
 
@@ -9,8 +10,8 @@ pub struct KeyCache {
     pub version_keys: usize,
     /// The number of secrets that have a current value. Configs are not secret, so they do not count.
     pub secrets: usize,
-    /// Whether the current unlock key was last read whole or in shares, in the words of the audit record.
-    pub unlock_key_form: Option<String>,
+    /// Whether the current unlock key was last read whole or in shares, according to the audit records.
+    pub unlock_key_form: Option<UnlockKeyForm>,
     pub thefts: Vec<Theft>,
     pub certificates: Vec<Certificate>,
     pub changes: Vec<KeyChange>,

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use ratatui::layout::Rect;
-use wardroom_api::host_files::SYNCING;
 use wardroom_api::v1::{Rotation, RotationPhase, RotationProgress, Task, TaskState};
 use wardroom_api::{ClusterView, Word};
 use wardroom_spec::config_name::shown;
@@ -175,7 +174,7 @@ pub fn service_state(model: &Model, rotation: &Rotation, part: &RotationProgress
     let Versions { to, from } = versions(rotation);
     let TaskCount { has, all } = progress(model, rotation, Some(&part.service_id));
     let mut tasks = model.cluster.tasks_of_service(&part.service_id).filter(|task| format::is_active(task));
-    let is_syncing = tasks.any(|task| task.message.starts_with(SYNCING));
+    let is_syncing = tasks.any(wardroom_api::v1::Task::is_syncing);
     match () {
         () if all == 0 => dim(format!("{} no running task", symbol::WAITING)),
         () if rotation.phase() == RotationPhase::Failed && has < all => {

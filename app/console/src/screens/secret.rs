@@ -141,7 +141,9 @@ fn facts(model: &Model, secret: &Secret) -> Text {
     }
     facts.extend((!secret.rotate_hours.is_empty()).then(|| format!("only {}", secret.rotate_hours)));
     facts.extend(secret.retire_hook.as_ref().map(|hook| format!("hook {} retires old values", hook.name)));
-    facts.extend(Some(format::labels(&secret.labels)).filter(|labels| labels != "-"));
+    if !secret.labels.is_empty() {
+        facts.push(format::labels(&secret.labels));
+    }
     let mut facts = dim(facts.join(", "));
     let mut unfinished = credentials::unfinished(secret);
     unfinished.retain(|credential| !credentials::is_current_again(credential));

@@ -16,6 +16,8 @@ use tonic::{Code, Status};
 /// Docker's text for a cluster without a leader. Managers send it with UNAVAILABLE.
 pub const NO_LEADER: &str = "The swarm does not have a leader. It's possible that too few managers are online. Make \
     sure more than half of the managers are online.";
+/// The text with which a manager refuses a call that only the leader can handle.
+pub const NOT_LEADER: &str = "not the leader";
 /// The first sentence of a locked manager's refusal, sent with UNAVAILABLE or `FAILED_PRECONDITION`.
 pub const LOCKED: &str = "Swarm is encrypted and needs to be unlocked before it can be used.";
 
@@ -131,6 +133,11 @@ pub fn source_error(source: &str, cause: impl Display) -> String {
 pub fn cause_at_source(text: &str) -> Option<&str> {
     let (source, cause) = text.strip_prefix("source ")?.split_once(": ")?;
     if source.contains(' ') { None } else { Some(cause) }
+}
+
+/// Whether a manager has refused the call, and changed nothing, because it is not the leader.
+pub fn is_not_leader(status: &Status) -> bool {
+    status.message() == NOT_LEADER
 }
 
 fn is_of_source(text: &str) -> bool {
@@ -348,6 +355,12 @@ mod tests {
         check(Status::internal("broken"), CallKind::Internal);
         check(Status::unimplemented("no such method"), CallKind::Invalid);
         assert_eq!(CallError::from(Status::unimplemented("")).to_string(), "this manager does not support this call");
+    }
+
+    #[test]
+    fn the_refusal_of_a_follower_is_recognised() {
+        assert!(is_not_leader(&Status::unavailable("not the leader")));
+        assert!(!is_not_leader(&Status::unavailable(NO_LEADER)));
     }
 
     #[test]

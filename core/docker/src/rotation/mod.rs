@@ -13,12 +13,13 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use tokio::time::Instant;
+use wardroom_api::StuckRollback;
 use wardroom_engine::{Engine, EngineError};
 
 use self::step::{Rotation, Step, Unfinished, after_colon};
 use crate::names::VersionName;
 use crate::objects::Service;
-use crate::rotation_journal::{Journal, Phase, Progress, RotatedService, STUCK};
+use crate::rotation_journal::{Journal, Phase, Progress, RotatedService};
 use crate::snapshot::{EngineObjects, Poller, runs_once};
 use crate::{audit_log, deployments};
 
@@ -34,7 +35,7 @@ pub(crate) enum RotationError {
     TakenOver,
     #[error("{0}; afterwards, resume the rotation")]
     Blocked(String),
-    #[error("{STUCK}: {0}")]
+    #[error("{}", StuckRollback { cause: &.0.to_string() })]
     Stuck(#[source] MoveError),
     #[error("Docker: {0}")]
     Engine(#[from] EngineError),

@@ -5,13 +5,13 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::json;
 use tonic::Status;
-use wardroom_api::USED_BEFORE;
+use wardroom_api::ValueCheck;
 use wardroom_api::v1::{CheckLevel, PlanCheck};
 use wardroom_engine::Engine;
 use wardroom_keys::SecretBytes;
 use zeroize::Zeroizing;
 
-use crate::earlier_values::{CHANGED_BACK, DELETED, DEPLOYED};
+use crate::earlier_values::DEPLOYED;
 use crate::names::CONFIG;
 use crate::snapshot::versions::{Version, VersionedSecret};
 
@@ -68,20 +68,22 @@ pub(super) async fn check(
 ) -> Result<Option<PlanCheck>, Status> {
     let current = secret.current().map_or(u32::MAX, |current| current.number);
     let deployed = deployed(secret);
-    let warning =
-        |text: &str, number: u32| PlanCheck { level: CheckLevel::Warn.into(), text: format!("{text}{number}") };
     let mut changed_back = None;
     for version in secret.stored().filter(|version| version.number < current || version.is_revoked()) {
         if !has_value(engine, secret, version, value).await? {
             continue;
         }
         if version.number >= deployed || version.is_revoked() {
-            return Ok(Some(warning(USED_BEFORE, version.number)));
+            return Ok(Some(warning(ValueCheck::UsedBefore { version: version.number })));
         }
-        changed_back = Some(warning(CHANGED_BACK, version.number));
+        changed_back = Some(warning(ValueCheck::DeployedBefore { version: version.number }));
     }
     let is_known = deployed == 0 || secret.stored().any(|version| version.number == deployed);
-    Ok(if is_known { changed_back } else { Some(warning(DELETED, deployed)) })
+    Ok(if is_known { changed_back } else { Some(warning(ValueCheck::NotComparable { version: deployed })) })
+}
+
+fn warning(check: ValueCheck<'_>) -> PlanCheck {
+    PlanCheck { level: CheckLevel::Warn.into(), text: check.to_string() }
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ use tonic::transport::Channel;
 use tonic::{Request, Response, Status, Streaming};
 use wardroom_api::channel::{self, CALL_DEADLINE};
 use wardroom_api::v1::control_client::ControlClient;
-use wardroom_api::{Method, Plaintext, Written};
+use wardroom_api::{Method, Plaintext, Written, is_not_leader};
 use wardroom_keys::SecretBytes;
 use wardroom_state::State;
 
@@ -289,9 +289,7 @@ async fn replaced(context: &Context, asked: &Peer, time: Duration) {
 
 /// Whether the change was certainly not made, because the manager is not the leader or could not be reached.
 fn was_not_done(status: &Status) -> bool {
-    status.metadata().contains_key(LEADER)
-        || status.message() == crate::wire::error::NOT_LEADER
-        || was_never_sent(status)
+    status.metadata().contains_key(LEADER) || is_not_leader(status) || was_never_sent(status)
 }
 
 async fn seen_here<R: Written>(context: &Context, written: R, deadline: Instant) -> Response<R> {

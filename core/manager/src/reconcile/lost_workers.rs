@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tokio::time::Instant;
+use wardroom_api::NodeMessage;
 use wardroom_state::State;
 use wardroom_state::command::Command;
 use wardroom_state::model::ids::NodeId;
@@ -22,9 +23,6 @@ const FIRST_HEARTBEATS_MISSED_MAX: u32 = 6;
 
 /// How long workers may take to register with a new leader. They look for it as soon as they lose the previous one.
 const REGISTRATION: Duration = Duration::from_secs(2);
-
-/// The message of a worker whose state is unknown.
-const NOT_HEARD: &str = "it has not reported to the new leader yet";
 
 impl Liveness {
     fn deadline(&self, node: &NodeId, seen: &FirstSeen) -> Instant {
@@ -93,7 +91,7 @@ pub(crate) fn decide(state: &State, liveness: &Liveness, seen: &FirstSeen, now: 
     let lost = lost.map(|node| set(node, NodeState::Down, liveness.silence(&node.id, seen)));
     let unknown = unheard(state, liveness)
         .filter(|node| liveness.unknown_at(&node.id, seen) <= now && liveness.deadline(&node.id, seen) > now)
-        .map(|node| set(node, NodeState::Unknown, NOT_HEARD.to_owned()));
+        .map(|node| set(node, NodeState::Unknown, NodeMessage::NotReported.to_string()));
     let back = workers(state)
         .filter(|node| node.state == NodeState::Down || is_unknown(node))
         .filter(|node| liveness.heard.contains_key(&node.id) && liveness.deadline(&node.id, seen) > now)
@@ -103,7 +101,7 @@ pub(crate) fn decide(state: &State, liveness: &Liveness, seen: &FirstSeen, now: 
 
 /// Whether a leader has marked the node because it had not registered.
 fn is_unknown(node: &Node) -> bool {
-    node.state == NodeState::Unknown && node.message == NOT_HEARD
+    node.state == NodeState::Unknown && NodeMessage::parse(&node.message) == Some(NodeMessage::NotReported)
 }
 
 /// The workers that the state lists as ready, although they have not registered with this leader.

@@ -4,7 +4,7 @@
 //! if the same slot already failed before.
 
 use wardroom_api::RotationMessage;
-use wardroom_api::host_files::SYNCING;
+use wardroom_api::TaskActivity;
 use wardroom_state::State;
 use wardroom_state::command::Command;
 use wardroom_state::model::file_record::{FileRecordKey, FileRecordState};
@@ -135,7 +135,10 @@ fn waits_for_swarm(rollout_queue: &RolloutQueue<'_>, rotation: &Rotation) -> Opt
     let progress = rollout_queue.state.syncing(&task.id).and_then(|syncing| syncing.get(&rotation.secret));
     let cause = match progress {
         Some(progress) => progress.text.as_str(),
-        None => reason(task).trim_start_matches(SYNCING).trim_start_matches(": "),
+        None => match TaskActivity::parse(reason(task)) {
+            Some(TaskActivity::Syncing { waits_for }) => waits_for,
+            _ => reason(task),
+        },
     };
     Some(if cause.is_empty() {
         "waits for the Docker Swarm".to_owned()

@@ -3,7 +3,7 @@
 //! A runner that still answers first erases its files, so that their erasure is proven. A runner cannot call
 //! `ConfirmErasure`, so the copies in its rendered files are closed here, by the reports of its task.
 
-use wardroom_api::host_files::RELOADED;
+use wardroom_api::TaskActivity;
 use wardroom_state::State;
 use wardroom_state::command::Command;
 use wardroom_state::model::file_record::FileRecordKey;
@@ -51,7 +51,8 @@ pub(crate) fn decide(state: &State, now_ms: i64) -> Decision {
 /// The copies of versions that the task no longer has, once `render --watch` has rewritten its files and their commands
 /// have succeeded.
 fn replaced_copies(state: &State, task: &Task) -> Vec<FileRecordKey> {
-    if task.status.message != RELOADED || !task.status.error.is_empty() || !is_well(state, task) {
+    let is_reloaded = task.status.activity() == Some(TaskActivity::Reloaded);
+    if !is_reloaded || !task.status.error.is_empty() || !is_well(state, task) {
         return Vec::new();
     }
     let file_records = || state.file_records_of_task(&task.id);
@@ -81,7 +82,7 @@ mod tests {
     use wardroom_state::model::constraint::Constraint;
     use wardroom_state::model::file_record::FileRecordState;
     use wardroom_state::model::ids::OperatorId;
-    use wardroom_state::model::node::{Certificate, LEFT};
+    use wardroom_state::model::node::Certificate;
     use wardroom_state::model::operator::{Operator, OperatorRole};
     use wardroom_state::model::runner::Runner;
     use wardroom_state::model::service::{Executor, Mode, OnChange, RunSpec, ServiceSpec};
@@ -168,7 +169,11 @@ mod tests {
         let lost_at_ms = cluster.now_ms + 30_000;
         assert_eq!(decide(&cluster.state, cluster.now_ms).again_at_ms, Some(lost_at_ms));
         assert_eq!(decide(&cluster.state, lost_at_ms).commands.len(), 1);
-        let left = Command::SetNodeState { node: node_id("r1"), state: NodeState::Down, message: LEFT.into() };
+        let left = Command::SetNodeState {
+            node: node_id("r1"),
+            state: NodeState::Down,
+            message: wardroom_api::NodeMessage::Left.to_string(),
+        };
         cluster.apply(left);
         assert_eq!(decide(&cluster.state, cluster.now_ms).commands.len(), 1);
     }

@@ -1,6 +1,6 @@
 //! Decides when a task has stayed healthy for the whole monitoring time of its service.
 
-use wardroom_api::host_files::{RELOADING, SYNCING};
+use wardroom_api::TaskActivity;
 use wardroom_state::State;
 use wardroom_state::model::file_record::{FileRecord, FileRecordKey, FileRecordState, Reading};
 use wardroom_state::model::ids::SecretId;
@@ -47,13 +47,13 @@ fn is_running(task: &Task) -> bool {
 
 /// Whether the task runs, and is not passing a change of its files on to programs or to a Docker Swarm.
 pub(crate) fn is_at_rest(task: &Task) -> bool {
-    let is_busy = is_reloading(task) || task.status.message.starts_with(SYNCING);
+    let is_busy = matches!(task.status.activity(), Some(TaskActivity::Reloading | TaskActivity::Syncing { .. }));
     is_running(task) && !is_busy
 }
 
 /// Whether the task's reload hook is running.
 pub(crate) fn is_reloading(task: &Task) -> bool {
-    task.status.message == RELOADING
+    task.status.activity() == Some(TaskActivity::Reloading)
 }
 
 /// Whether the service has a health check.

@@ -4,13 +4,11 @@ use std::io;
 
 use tonic::{Code, Status};
 use wardroom_api::NO_LEADER;
+use wardroom_api::NOT_LEADER;
 use wardroom_state::refusal::{Refusal, RefusalKind};
 
 /// Metadata of an error from a manager that does not lead: the leader's address.
 pub(crate) const LEADER: &str = "wardroom-leader";
-
-/// The error text of a manager that does not lead. The leader's address is in the metadata.
-pub(crate) const NOT_LEADER: &str = "not the leader";
 
 /// A failed call as its client will see it: a variant decides the gRPC code, and its text is the message. The errors of
 /// the other parts are converted to it last.

@@ -1,6 +1,6 @@
 //! Converts the cluster, nodes and operators for clients, and the epochs of their keys, but never a token or a key.
 
-use wardroom_api::v1;
+use wardroom_api::{RunnerHostname, v1};
 use wardroom_keys::hex;
 use wardroom_state::State;
 use wardroom_state::model::access::{Access, AccessHistory};
@@ -83,11 +83,15 @@ pub(crate) fn token_facts(of: Role, token: &JoinToken) -> v1::JoinTokenInfo {
 
 pub(crate) fn node(state: &State, node: &Node) -> v1::Object {
     let operator = state.operator_of_runner(&node.id).map(|(operator, _)| &operator.name);
+    let hostname = match operator {
+        Some(operator) => RunnerHostname { operator, machine: &node.hostname }.to_string(),
+        None => node.hostname.clone(),
+    };
     copied!(node => v1::Node [
         message state_since_ms address raft_id labels created_at_ms version_index runs_tasks version
     ] {
         id: node.id.to_string(),
-        hostname: operator.map_or_else(|| node.hostname.clone(), |name| format!("{name} on {}", node.hostname)),
+        hostname: hostname,
         runner: state.is_runner(&node.id),
         role: node.role.wire().into(),
         availability: node.availability.wire().into(),

@@ -6,8 +6,10 @@
 mod fields;
 #[cfg(test)]
 mod tests;
+mod unlock_key;
 
 pub use fields::{DOCKER_SWARM, DeniedCall, Receipt, ReceiptKind, ServiceChange, Unlock, Versions, transitions};
+pub use unlock_key::{AutolockTurnedOn, UnlockEpoch, UnlockKeyForm};
 
 /// What an audit record says. A `note` is for people only.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -6,6 +6,8 @@
 
 use std::collections::BTreeMap;
 
+use wardroom_records::audit::{AutolockTurnedOn, UnlockEpoch};
+
 use super::audit::{counted, shorten};
 use super::check_unchanged;
 use super::transaction::Transaction;
@@ -44,7 +46,7 @@ fn turn_on(transaction: &mut Transaction<'_>, name: String, new: &NewUnlockKey) 
     check_new_key(transaction.state, new)?;
     transaction.edit_cluster(|cluster| cluster.autolock = true);
     take(transaction, new, true);
-    let detail = format!("off -> on: unlock key epoch {}", new.epoch);
+    let detail = AutolockTurnedOn { epoch: new.epoch, dek_order: None }.to_string();
     transaction.audit("cluster.autolock", name, detail);
     Ok(())
 }
@@ -83,7 +85,7 @@ pub(super) fn keep(transaction: &mut Transaction<'_>, epoch: u32) -> Result<(), 
         }
     });
     let order = give(transaction, reason);
-    transaction.audit("unlock-key.keep", format!("epoch {epoch}"), format!("DEK order {order}"));
+    transaction.audit("unlock-key.keep", UnlockEpoch(epoch).to_string(), format!("DEK order {order}"));
     Ok(())
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use wardroom_records::node::NodeMessage;
 
 use crate::encoding::FORMAT;
 use crate::model::ids::NodeId;
@@ -60,13 +61,10 @@ pub fn newest_format(version: &str) -> u8 {
     }
 }
 
-/// The status message of a node that has left the cluster by itself.
-pub const LEFT: &str = "left the swarm";
-
 impl Node {
     /// Whether the node has left the cluster by itself, so that another node may use its name.
     pub fn has_left(&self) -> bool {
-        self.state == NodeState::Down && self.message == LEFT
+        self.state == NodeState::Down && NodeMessage::parse(&self.message) == Some(NodeMessage::Left)
     }
 
     /// Whether the node is a manager, is being promoted, or may still be a member of Raft.

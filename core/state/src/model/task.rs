@@ -1,6 +1,7 @@
 //! Defines tasks: one slot of a service on one node, with exact versions.
 
 use serde::{Deserialize, Serialize};
+use wardroom_records::task::TaskActivity;
 
 use crate::model::ids::{NodeId, SecretId, ServiceId, TaskId, VersionId};
 use crate::model::service::OnChange;
@@ -40,6 +41,13 @@ pub struct TaskStatus {
     pub secrets_dir: String,
     /// `starting`, `healthy`, or the failure. Empty without a health check.
     pub health: String,
+}
+
+impl TaskStatus {
+    /// How far the task is in passing on a change of its files, if its worker has reported that.
+    pub fn activity(&self) -> Option<TaskActivity<'_>> {
+        TaskActivity::parse(&self.message)
+    }
 }
 
 /// One file that a task should have.

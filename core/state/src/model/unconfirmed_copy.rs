@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
+use wardroom_records::file_record::SecretRemoved;
 
 use crate::model::file_record::{FileRecord, FileRecordKey};
 use crate::model::ids::SecretId;
@@ -179,10 +180,10 @@ impl UnconfirmedCopy {
 impl FileRecord {
     /// Records that the secret was removed. The message is the only place for its name that every format has.
     pub(crate) fn note_removed_secret(&mut self, name: &str) {
-        self.message = format!("secret {name} was removed");
+        self.message = SecretRemoved { name }.to_string();
     }
 
     pub(crate) fn removed_secret(&self) -> Option<&str> {
-        self.message.strip_prefix("secret ")?.strip_suffix(" was removed")
+        Some(SecretRemoved::parse(&self.message)?.name)
     }
 }

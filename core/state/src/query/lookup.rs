@@ -215,7 +215,9 @@ mod tests {
     fn a_node_that_has_left_gives_up_its_name() {
         use crate::command::Command;
         use crate::model::ids::NodeId;
-        use crate::model::node::{LEFT, NodeState};
+        use wardroom_records::node::NodeMessage;
+
+        use crate::model::node::NodeState;
 
         let mut script = Script::with_web(&["db"]);
         let rename = |node: &str| Command::DescribeNode {
@@ -237,9 +239,9 @@ mod tests {
         assert_eq!(found(&script), ambiguous);
         script.play(down("n1", "no heartbeat"));
         assert_eq!(found(&script), ambiguous, "it may come back");
-        script.play(down("n1", LEFT));
+        script.play(down("n1", &NodeMessage::Left.to_string()));
         assert_eq!(found(&script).as_deref(), Ok("n2"));
-        script.play(down("n2", LEFT));
+        script.play(down("n2", &NodeMessage::Left.to_string()));
         assert_eq!(found(&script), ambiguous, "both have left, and still have ids");
     }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{Credential, CredentialStage, Secret};
+use wardroom_api::v1::{Credential, CredentialStage, CredentialUseEnd, Secret};
 
 use super::{Goal, Step, when};
 use crate::{credentials, time};
@@ -62,7 +62,8 @@ fn open(goal: Goal, view: &ClusterView, secret: &Secret, credential: &Credential
     }
     // No command can name a removed secret.
     let command = if view.secrets.contains_key(&secret.id) { credentials::command(credential) } else { String::new() };
-    Step { has_failed: credential.failure.is_some(), ..Step::open(goal, proof, command) }
+    let is_rotation = credential.uses.first().is_some_and(|reason| reason.end() == CredentialUseEnd::NextRotation);
+    Step { has_failed: credential.failure.is_some(), is_rotation, ..Step::open(goal, proof, command) }
 }
 
 /// The statements for the accounts that still work, or for the others.

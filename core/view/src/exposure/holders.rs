@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use wardroom_api::RunnerHostname;
 use wardroom_api::audit::{DOCKER_SWARM, Receipt, ReceiptKind};
 use wardroom_api::v1::{AuditRecord, FileRecord, Secret};
 use wardroom_api::{ClusterView, service_of};
@@ -39,7 +40,7 @@ impl Holder {
         format!("{kind}{}, {}", self.name, format::count(self.tasks.len(), noun))
     }
 
-    pub(super) fn is_in_swarm(&self) -> bool {
+    pub fn is_in_swarm(&self) -> bool {
         self.hostnames.contains(DOCKER_SWARM)
     }
 
@@ -86,9 +87,12 @@ struct Holders<'a> {
 }
 
 impl Holders<'_> {
-    /// Notes that a task had a file at that time. While a runner is a node, its hostname is `OPERATOR on MACHINE`.
+    /// Notes that a task had a file at that time.
     fn note(&mut self, hostname: &str, task: &str, at_ms: i64) -> &mut Holder {
-        let runner = hostname.split_once(" on ").or_else(|| Some((*self.runners.get(service_of(task))?, hostname)));
+        let runner = match RunnerHostname::parse(hostname) {
+            Some(RunnerHostname { operator, machine }) => Some((operator, machine)),
+            None => self.runners.get(service_of(task)).map(|operator| (*operator, hostname)),
+        };
         let (name, machine) = runner.unwrap_or((service_of(task), hostname));
         let is_runner = runner.is_some();
         let new = || Holder { name: name.to_owned(), is_runner, from_ms: at_ms, ..Holder::default() };

@@ -140,11 +140,16 @@ impl Exposure {
         }
     }
 
-    /// The command for a step that has failed, or else for the first one that is open and has one.
+    /// The command of [`Self::next_step`].
     pub fn next_command(&self) -> Option<&str> {
+        self.next_step().map(|step| step.command.as_str())
+    }
+
+    /// Among the steps that have a command, the first that has failed, or else the first that is open.
+    pub fn next_step(&self) -> Option<&Step> {
         let failed = self.steps.iter().filter(|step| step.has_failed);
-        let open = failed.chain(self.steps.iter().filter(|step| !step.is_done));
-        open.map(|step| step.command.as_str()).find(|command| !command.is_empty())
+        let open = self.steps.iter().filter(|step| !step.is_done);
+        failed.chain(open).find(|step| !step.command.is_empty())
     }
 
     /// The statement for the first step that an admin can do at a database.

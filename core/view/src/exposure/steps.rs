@@ -76,6 +76,8 @@ pub struct Step {
     pub restarts: Vec<String>,
     /// The command that does the step. Empty if the cluster does it by itself, or an earlier step does.
     pub command: String,
+    /// Whether `command` rotates the secret, which takes a new value.
+    pub is_rotation: bool,
     /// The statement with which an admin can do a failed step at a database. Otherwise empty.
     pub sql: String,
 }
@@ -94,6 +96,7 @@ impl Step {
             summary: None,
             restarts: Vec::new(),
             command,
+            is_rotation: false,
             sql: String::new(),
         }
     }
@@ -128,7 +131,8 @@ fn replaced(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Step {
         None => Step::done(goal, "the secret is revoked".to_owned()),
         Some(current) if is_current(secret, leak) => {
             let command = format!("wardroom secret rotate --erase-old {}", secret.name);
-            Step::open(goal, format!("new tasks still receive it as v{}", current.number), command)
+            let proof = format!("new tasks still receive it as v{}", current.number);
+            Step { is_rotation: true, ..Step::open(goal, proof, command) }
         }
         Some(current) => {
             let when = when(current.created_at_ms);

@@ -2,7 +2,7 @@
 
 pub mod index;
 
-use wardroom_api::audit::{DOCKER_SWARM, Event, Receipt, ReceiptKind, ServiceChange};
+use wardroom_api::audit::{AutolockTurnedOn, DOCKER_SWARM, Event, Receipt, ReceiptKind, ServiceChange, UnlockEpoch};
 use wardroom_api::v1::{AuditRecord, Election};
 use wardroom_api::{CONFIG, ClusterView, SOURCE};
 
@@ -120,10 +120,19 @@ pub fn sentence(view: &ClusterView, record: &AuditRecord) -> Sentence {
         add_facts(view, &mut sentence, &event);
     }
     sentence.object = format::with_hostnames(view, &sentence.object);
-    if record.action.starts_with("unlock-key.") || record.action == "cluster.autolock" {
-        // The console's word for an epoch.
-        sentence.object = sentence.object.replace("epoch ", "generation ");
-        sentence.rest = sentence.rest.replace("epoch ", "generation ");
+    // The records call the number of an unlock key its epoch, and the console calls it its generation.
+    if record.action.starts_with("unlock-key.")
+        && let Some(UnlockEpoch(epoch)) = UnlockEpoch::parse(&record.object)
+    {
+        sentence.object = format!("generation {epoch}");
+    }
+    if record.action == "cluster.autolock"
+        && let Some(AutolockTurnedOn { epoch, dek_order }) = AutolockTurnedOn::parse(&record.detail)
+    {
+        sentence.rest = format!(": off -> on: unlock key generation {epoch}");
+        if let Some(order) = dek_order {
+            sentence.rest = format!("{}, DEK order {order}", sentence.rest);
+        }
     }
     sentence
 }
@@ -259,8 +268,16 @@ pub fn chain(view: &ClusterView) -> Result<usize, u64> {
     }
 }
 
-/// Why a term has begun if the leader before it has not handed over.
-pub const FELL_SILENT: &str = "fell silent";
+/// Why a leader's term has begun.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TermCause {
+    /// The previous leader was asked to step down.
+    StepDown,
+    /// The previous leader was elected again.
+    Reelection,
+    /// The previous leader became unreachable without handing over.
+    LeaderLost,
+}
 
 /// A period in which one manager led.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -270,8 +287,8 @@ pub struct LeaderTerm {
     pub from_ms: i64,
     /// `None` while it still leads.
     pub until_ms: Option<i64>,
-    /// How the previous leader's term ended, if that is known.
-    pub why: &'static str,
+    /// `None` for the oldest term that is known.
+    pub cause: Option<TermCause>,
     /// The time without a leader before this term, from the last heartbeat of the previous one. No change was possible.
     pub gap_ms: u64,
 }
@@ -289,11 +306,11 @@ pub fn leader_terms(view: &ClusterView) -> Vec<LeaderTerm> {
             term: election.term,
             from_ms: election.at_ms,
             until_ms: until.or(lost),
-            why: match at.checked_sub(1).map(|before| &known[before]) {
-                None => "",
-                Some(_) if was_handed_over(view, election) => "step-down requested",
-                Some(before) if before.leader == election.leader => "re-elected",
-                Some(_) => FELL_SILENT,
+            cause: match at.checked_sub(1).map(|before| &known[before]) {
+                None => None,
+                Some(_) if was_handed_over(view, election) => Some(TermCause::StepDown),
+                Some(before) if before.leader == election.leader => Some(TermCause::Reelection),
+                Some(_) => Some(TermCause::LeaderLost),
             },
             gap_ms: election.gap_ms,
         }
@@ -400,8 +417,9 @@ mod tests {
         view.managers.insert("a".into(), status);
         let handed = AuditRecord { sequence: 1, at_ms: 5020, ..change("leader.step-down", "b") };
         view.audit.insert(1, handed);
-        let described: Vec<_> = leader_terms(&view).into_iter().map(|it| (it.why, it.until_ms)).collect();
-        let expected = [("", Some(4900)), ("step-down requested", Some(89_600)), (FELL_SILENT, None)];
+        let described: Vec<_> = leader_terms(&view).into_iter().map(|term| (term.cause, term.until_ms)).collect();
+        let expected =
+            [(None, Some(4900)), (Some(TermCause::StepDown), Some(89_600)), (Some(TermCause::LeaderLost), None)];
         assert_eq!(described, expected);
     }
 }

@@ -23,6 +23,8 @@ pub struct PlanLine {
     /// `3 tasks`, `0 of 2 run`, or empty.
     pub amount: String,
     pub text: String,
+    /// If this line joins several lines that differ only in their subject, the text that each of them had.
+    pub joined_text: Option<String>,
 }
 
 impl PlanLine {
@@ -36,6 +38,7 @@ impl PlanLine {
             files: 0,
             amount: String::new(),
             text: text.into(),
+            joined_text: None,
         }
     }
 

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use wardroom_api::v1::{
     CheckLevel, Executor, FileRecord, Grant, OnChange, Plan, Reading, RollSettings, Secret, Service, Task, TaskState,
 };
-use wardroom_api::{ClusterView, NEW_VALUE, USED_BEFORE};
+use wardroom_api::{ClusterView, ValueCheck};
 
 pub use self::grants::{GrantEdit, Route, RouteChange};
 pub use self::line::{PlanLine, Verb};
@@ -23,9 +23,6 @@ use crate::{format, keys, old_values, secrets, service_status, time};
 const LINES: usize = 8;
 /// The most tasks that a line names.
 const NAMED: usize = 8;
-
-/// Begins the text of a line that stands for several equal ones.
-const EACH: &str = "each: ";
 
 /// The secrets that a change rotates, by id.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -104,8 +101,8 @@ fn joined(lines: Vec<PlanLine>) -> Vec<PlanLine> {
             Some(count) => {
                 let names = subjects.remove(&kind(&line)).unwrap_or_default();
                 let subject = format!("{} and {} more", line.subject, format::number(count - 1));
-                let text = if line.verb == Verb::None { line.text } else { format!("{EACH}{}", line.text) };
-                joined.push(PlanLine { subject, names, text, ..line });
+                let text = if line.verb == Verb::None { line.text.clone() } else { format!("each: {}", line.text) };
+                joined.push(PlanLine { subject, names, text, joined_text: Some(line.text), ..line });
             }
             None => {}
         }
@@ -345,14 +342,17 @@ fn old_value(plan: &Plan, next: u32, erases: bool) -> String {
 /// The warnings about the value of a rotation, such as that it was used before. A plan that was confirmed may have had
 /// no value, so only the plan in the answer is sure to have them.
 pub fn value_warnings(plan: &Plan) -> Vec<String> {
-    let warning = |text: &String| {
-        if text.starts_with(USED_BEFORE) {
-            Some(format!("{text}; if that value has leaked, rotate again"))
-        } else {
-            text.starts_with(NEW_VALUE).then(|| text.clone())
+    let mut warnings = Vec::new();
+    for check in &plan.checks {
+        match ValueCheck::parse(&check.text) {
+            Some(ValueCheck::UsedBefore { .. }) => {
+                warnings.push(format!("{}; if that value has leaked, rotate again", check.text));
+            }
+            Some(ValueCheck::Problem(_)) => warnings.push(check.text.clone()),
+            _ => {}
         }
-    };
-    plan.checks.iter().filter_map(|check| warning(&check.text)).collect()
+    }
+    warnings
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use wardroom_api::v1::CheckLevel;
 
-use super::{EACH, PlanLine, Verb};
+use super::{PlanLine, Verb};
 use crate::format;
 use crate::order::natural_order;
 
@@ -51,7 +51,14 @@ pub fn of(steps: &[&PlanLine], is_too_long: bool) -> Steps {
         all.details.extend(one_line_each(&plain, common_start(&names), common.as_deref()));
         let text = common.unwrap_or_else(|| some_names(&names));
         all.keep(&warnings);
-        all.shown.push(PlanLine { subject: counted(&names), amount: String::new(), text, names, ..plain[0].clone() });
+        all.shown.push(PlanLine {
+            subject: counted(&names),
+            amount: String::new(),
+            text,
+            joined_text: None,
+            names,
+            ..plain[0].clone()
+        });
     }
     all
 }
@@ -74,7 +81,7 @@ fn one_line_each(steps: &[&PlanLine], start: &str, common: Option<&str>) -> Vec<
 
 /// What holds for each object of the line.
 fn own_text(step: &PlanLine) -> &str {
-    step.text.strip_prefix(EACH).unwrap_or(&step.text)
+    step.joined_text.as_deref().unwrap_or(&step.text)
 }
 
 fn objects(step: &PlanLine) -> &[String] {
@@ -83,12 +90,10 @@ fn objects(step: &PlanLine) -> &[String] {
 
 /// A line about many similar objects counts them, where the command line names the first one.
 fn relabelled(step: &PlanLine) -> PlanLine {
-    match step.names.first() {
-        Some(first) if step.subject.starts_with(first) && !common_start(&step.names).is_empty() => {
-            PlanLine { subject: counted(&step.names), ..step.clone() }
-        }
-        _ => step.clone(),
+    if step.joined_text.is_some() && !common_start(&step.names).is_empty() {
+        return PlanLine { subject: counted(&step.names), ..step.clone() };
     }
+    step.clone()
 }
 
 /// The noun or the prefix that all names begin with: `service ` or `shop_`.

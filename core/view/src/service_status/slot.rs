@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 
-use wardroom_api::host_files::{RELOADING, SYNCING};
 use wardroom_api::patterns::glob;
 use wardroom_api::v1::{
     Availability, Executor, FileRecordState, NodeState, RestartCondition, SecretFile, Service, ServiceSpec, Task,
@@ -231,7 +230,7 @@ impl ServiceContext<'_> {
             return Some(Delay { what, until_ms, fix: Fix::Holders(file.secret_name.clone()) });
         }
         // The worker limits the time of a hook, and reports its end.
-        if task.message == RELOADING {
+        if task.is_reloading() {
             return Some(Delay {
                 what: "its programs are being reloaded".to_owned(),
                 until_ms: i64::MAX,
@@ -241,7 +240,7 @@ impl ServiceContext<'_> {
         // A rotation may wait for a Docker Swarm for days, and says so itself.
         let is_rotated =
             |file: &SecretFile| self.view.rotation_of_secret(&file.secret_id).is_some_and(rotations::is_running);
-        if task.message.starts_with(SYNCING) && task.error.is_empty() && !task.files.iter().any(is_rotated) {
+        if task.is_syncing() && task.error.is_empty() && !task.files.iter().any(is_rotated) {
             return Some(Delay { what: task.message.clone(), until_ms: i64::MAX, fix: Fix::Tries });
         }
         // The files are there, but the programs of the host or the Docker Swarm could not be told.

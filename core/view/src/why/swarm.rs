@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use wardroom_api::audit::DOCKER_SWARM;
-use wardroom_api::host_files::SYNCING;
 use wardroom_api::v1::{FileRecord, Grant, Secret, Task};
 use wardroom_api::{CONFIG, ClusterView};
 
@@ -19,7 +18,7 @@ pub(super) fn stored(view: &ClusterView, task: &Task, file: &FileRecord) -> Link
         view.unconfirmed_copies.of(&file.secret_id).filter(|copy| copy.version == version).filter_map(swarm::copy_of);
     let names: Vec<String> = copies.filter(|copy| copy.service == service).flat_map(|it| it.names.clone()).collect();
     let command = format!("wardroom service ps --no-trunc {service}");
-    if !task.error.is_empty() && task.message.starts_with(SYNCING) && names.is_empty() {
+    if !task.error.is_empty() && task.is_syncing() && names.is_empty() {
         Link::new(Step::File, StepResult::No, format!("the Docker Swarm cannot be synced: {}", task.error))
             .command(command)
     } else if names.is_empty() {

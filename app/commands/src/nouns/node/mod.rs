@@ -112,7 +112,7 @@ fn list_table(nodes: &[v1::Node], status: &v1::StatusResponse) -> Table {
             &node.hostname,
             enum_names::node_state(node.state),
             enum_names::availability(node.availability),
-            manager_status(node, status),
+            manager_status(node, status).label(),
             version(node, status),
         ]);
     }
@@ -125,16 +125,36 @@ fn version<'a>(node: &'a v1::Node, status: &'a v1::StatusResponse) -> &'a str {
     own.map(|own| own.version.as_str()).filter(|version| !version.is_empty()).unwrap_or(&node.version)
 }
 
-/// Docker's words. Workers have no status, and neither have nodes that are still being promoted.
-fn manager_status(node: &v1::Node, status: &v1::StatusResponse) -> &'static str {
+/// A node's status among the managers, as Docker distinguishes it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ManagerStatus {
+    /// The node is a worker, or is still being promoted.
+    NotAManager,
+    Leader,
+    Reachable,
+    Unreachable,
+}
+
+impl ManagerStatus {
+    fn label(self) -> &'static str {
+        match self {
+            Self::NotAManager => "",
+            Self::Leader => "Leader",
+            Self::Reachable => "Reachable",
+            Self::Unreachable => "Unreachable",
+        }
+    }
+}
+
+fn manager_status(node: &v1::Node, status: &v1::StatusResponse) -> ManagerStatus {
     if node.role() != Role::Manager {
-        ""
+        ManagerStatus::NotAManager
     } else if node.id == status.leader {
-        "Leader"
+        ManagerStatus::Leader
     } else if status.lost.iter().any(|lost| lost.node_id == node.id) {
-        "Unreachable"
+        ManagerStatus::Unreachable
     } else {
-        "Reachable"
+        ManagerStatus::Reachable
     }
 }
 
@@ -146,7 +166,7 @@ fn list_json(node: &v1::Node, status: &v1::StatusResponse) -> Value {
         status: enum_names::node_state(node.state).to_lowercase(),
         message,
         availability: enum_names::availability(node.availability).to_lowercase(),
-        manager_status: manager_status(node, status).to_lowercase(),
+        manager_status: manager_status(node, status).label().to_lowercase(),
         address,
         version: version(node, status),
         labels, runs_tasks, runner,
@@ -181,7 +201,7 @@ fn resolve_self<'a>(reference: &'a str, status: &'a v1::StatusResponse) -> &'a s
 }
 
 /// Docker's layout, plus further facts.
-fn page(node: &v1::Node, manager_status: &str, now_ms: i64) -> String {
+fn page(node: &v1::Node, manager_status: ManagerStatus, now_ms: i64) -> String {
     let mut page = String::new();
     let mut line = |label: &str, text: &str| {
         // Writing to a string cannot fail.
@@ -205,11 +225,12 @@ fn page(node: &v1::Node, manager_status: &str, now_ms: i64) -> String {
         line(" Message:", &node.message);
     }
     line(" Availability:", enum_names::availability(node.availability));
-    if !manager_status.is_empty() {
+    if manager_status != ManagerStatus::NotAManager {
+        let is_leader = manager_status == ManagerStatus::Leader;
         line("Manager Status:", "");
         line(" Address:", &node.address);
-        line(" Raft Status:", if manager_status == "Leader" { "Reachable" } else { manager_status });
-        line(" Leader:", if manager_status == "Leader" { "Yes" } else { "No" });
+        line(" Raft Status:", if is_leader { "Reachable" } else { manager_status.label() });
+        line(" Leader:", if is_leader { "Yes" } else { "No" });
     }
     if node.desired_role != 0 && node.desired_role != node.role {
         line("Becomes:", node.desired_role().word());
@@ -299,6 +320,6 @@ mod tests {
              Version:                0.1.0\n"
         );
         let promoted = v1::Node { desired_role: Role::Manager.into(), ..self::node("w", Role::Worker) };
-        assert!(page(&promoted, "", 0).contains("Becomes:                manager\n"));
+        assert!(page(&promoted, ManagerStatus::NotAManager, 0).contains("Becomes:                manager\n"));
     }
 }

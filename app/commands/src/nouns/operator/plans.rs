@@ -19,7 +19,7 @@ use wardroom_view::{copies, members, time};
 
 use crate::nouns::operator::OperatorAdd;
 use crate::nouns::operator::OperatorRenew;
-use crate::output::Plan;
+use crate::output::{Plan, PlanRefusal};
 use crate::session::Session;
 
 /// The objects that decide who can read what.
@@ -171,7 +171,7 @@ pub async fn create_team(name: &str, patterns: &[String], session: &Session) -> 
     let mut plan = Plan::new(format!("New team {name}"), "create it", name);
     plan.step(PlanAction::Create, name, format!("its members can access {}", patterns.join(" ")));
     if find_team(&view, name).is_ok() {
-        plan.refuse(format!("the name {name} is already in use: choose another name"));
+        plan.refuse(format!("{}: choose another name", PlanRefusal::NameTaken { name }));
     } else {
         add_new_patterns(view, v1::Team { name: name.to_owned(), patterns: patterns.to_vec() }, &mut plan);
     }

@@ -15,9 +15,9 @@ use crate::arguments::Source;
 use crate::input::secret_value;
 use crate::nouns::secret::requests::create_request;
 use crate::nouns::secret::requests::source_path;
-use crate::output::Ask;
 use crate::output::CreatedKind;
 use crate::output::Plan;
+use crate::output::{Ask, PlanRefusal};
 use crate::session::{Calls, Session};
 use crate::time::End;
 
@@ -131,10 +131,8 @@ async fn creation_plan(
 /// Refuses the plan of a new secret or config whose name is taken, and fails if the managers would refuse the name.
 pub async fn check_new_name(name: &str, plan: &mut Plan, session: &Session) -> Result<(), Report> {
     if session.find::<v1::Secret>(name).await.is_ok_and(|found| found.name.eq_ignore_ascii_case(name)) {
-        plan.refuse(format!(
-            "the name {} is already in use: rotate it to change its value, or choose another name",
-            plan.name
-        ));
+        let refusal = PlanRefusal::NameTaken { name: &plan.name };
+        plan.refuse(format!("{refusal}: rotate it to change its value, or choose another name"));
         return Ok(());
     }
     session.check_new_secrets([name]).await

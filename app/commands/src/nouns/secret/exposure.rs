@@ -84,9 +84,9 @@ fn print(exposure: &Exposure, has_source: bool, output: &Output) -> Result<(), R
     exposure.others.iter().try_for_each(|sentence| output.line(&sanitize(sentence)))?;
     output.text("\n")?;
     print_steps(exposure, output)?;
-    if let Some(command) = exposure.next_command() {
-        output.line(&format!("Next: {}", output.advice.complete(command)))?;
-        if command.contains("secret rotate ") && !has_source {
+    if let Some(step) = exposure.next_step() {
+        output.line(&format!("Next: {}", output.advice.complete(&step.command)))?;
+        if step.is_rotation && !has_source {
             output.line("Add the new value to that command: a FILE, - to type or pipe it, or --generate 32.")?;
         }
     }

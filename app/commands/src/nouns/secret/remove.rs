@@ -12,7 +12,7 @@ use wardroom_view::{backups, credentials, time};
 use super::unconfirmed_copies::{self, RemovedSecret};
 use super::whole_secret;
 use crate::batch;
-use crate::output::{Ask, Plan};
+use crate::output::{Ask, Plan, PlanRefusal};
 use crate::session::{Calls, Session};
 
 /// The objects that [`add_to_plan`] needs.
@@ -78,7 +78,8 @@ pub async fn plan(secret: &v1::Secret, session: &Session) -> Result<Plan, Report
             ));
         }
     } else {
-        plan.refuse(format!("{name} is in use by {}: remove it from those services first", users.join(", ")));
+        let refusal = PlanRefusal::InUse { name, services: &users.join(", ") };
+        plan.refuse(format!("{refusal}: remove it from those services first"));
     }
     Ok(plan)
 }

@@ -44,8 +44,8 @@ use crate::nouns::service::settings::GivenSettings;
 use crate::nouns::service::update::ServiceRollback;
 use crate::nouns::service::update::ServiceScale;
 use crate::nouns::service::update::ServiceUpdate;
-use crate::output::Ask;
 use crate::output::Plan;
+use crate::output::{Ask, PlanRefusal};
 use crate::session::{Calls, Session};
 use crate::trailing_words;
 
@@ -222,7 +222,7 @@ async fn creation_plan(spec: &v1::ServiceSpec, is_named: bool, session: &Session
         plan.warn("no node is ready to run tasks");
     }
     if session.find::<v1::Service>(name).await.is_ok_and(|found| service_name(&found).eq_ignore_ascii_case(name)) {
-        plan.refuse(format!("the name {name} is already in use"));
+        plan.refuse(PlanRefusal::NameTaken { name }.to_string());
         return Ok(plan);
     }
     // For a manager that cannot rehearse.

@@ -26,9 +26,9 @@ use crate::batch;
 use crate::command::{Command, command};
 use crate::filter::{Filters, NAMED};
 use crate::nouns::source::import::SourceImport;
-use crate::output::Ask;
 use crate::output::CreatedKind;
 use crate::output::Plan;
+use crate::output::{Ask, PlanRefusal};
 use crate::output::{Table, natural_order};
 use crate::session::{Calls, Session};
 
@@ -228,10 +228,8 @@ async fn removal_plan(source: &v1::Secret, session: &Session) -> Result<Plan, Re
     let followers: Vec<String> =
         secrets.filter(|secret| sources::source_of(secret) == Some(name)).map(|secret| secret.name).collect();
     if !followers.is_empty() {
-        plan.refuse(format!(
-            "these secrets are synced from the source: {}; turn their rotation off first",
-            copies::list(&followers)
-        ));
+        let refusal = PlanRefusal::SourceInUse { secrets: &copies::list(&followers) };
+        plan.refuse(format!("{refusal}; turn their rotation off first"));
     }
     Ok(plan)
 }

@@ -12,8 +12,8 @@ use super::{check_name, is_of, members};
 use crate::batch;
 use crate::nouns::secret::unconfirmed_copies::{self, RemovedSecret};
 use crate::nouns::{secret, service};
-use crate::output::Ask;
 use crate::output::Plan;
+use crate::output::{Ask, PlanRefusal};
 use crate::session::{Calls, Session};
 
 pub async fn run(stacks: &[String], session: &mut Session) -> Result<(), Report> {
@@ -93,7 +93,7 @@ async fn plan(
         let users = secret::remove::remaining_users(member, services, &view).join(", ");
         if !users.is_empty() {
             plan.step(PlanAction::Keep, name, format!("also used by {users}"));
-            obstacles.push(format!("{name} is in use by {users}"));
+            obstacles.push(PlanRefusal::InUse { name, services: &users }.to_string());
         } else if let Some(text) = secret::remove::working_key(member) {
             plan.step(PlanAction::Keep, name, "has a key that still works");
             obstacles.push(format!("{text}, so {name} cannot be removed yet"));

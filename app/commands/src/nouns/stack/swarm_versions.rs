@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use wardroom_api::CONFIG;
 use wardroom_api::v1::{self, VersionState};
 use wardroom_docker::{labels_of, shown};
 use wardroom_report::{Exit, Report};
@@ -46,7 +47,7 @@ pub async fn choose(
             }
         };
         steps.push(StepRow { action: choice.action, subject: subject(&wanted.name), detail: choice.detail });
-        let section = if noun(&wanted.name) == "config" { "configs" } else { "secrets" };
+        let section = if wanted.name.starts_with(CONFIG) { "configs" } else { "secrets" };
         versions.extend(choice.version.map(|version| ((section, wanted.key.clone()), version)));
     }
     compare::note_removed(&new_names, session).await?;

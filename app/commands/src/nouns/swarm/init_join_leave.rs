@@ -142,7 +142,7 @@ async fn show_unlock_key(key: Option<&v1::Confidential>, session: &mut Session) 
 fn init_message(answer: &v1::InitResponse) -> Result<String, Report> {
     let mut text = format!("Swarm initialized: current node ({}) is now a manager.\n\n", sanitize(&answer.node_id));
     if let Some(worker_token) = &answer.worker_token {
-        text += &join_token::instruction("worker", swarm::text_of(worker_token)?, &answer.address);
+        text += &join_token::instruction("wardroom", "worker", swarm::text_of(worker_token)?, &answer.address);
     }
     text += "To add a manager to this swarm, run 'wardroom swarm join-token manager' and follow the instructions.\n";
     Ok(text)

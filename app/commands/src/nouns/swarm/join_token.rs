@@ -62,11 +62,8 @@ pub async fn run(arguments: &SwarmJoinToken, session: &mut Session) -> Result<()
             let rotated = format!("Successfully rotated {word} join token.\n\n");
             session.output.text(&rotated)?;
         }
-        let mut printed = instruction(word, token, &answer.address);
-        if session.target.is_swarm() {
-            printed = printed.replace("wardroom swarm join", "docker swarm join");
-        }
-        session.output.text(&printed)?;
+        let program = if session.target.is_swarm() { "docker" } else { "wardroom" };
+        session.output.text(&instruction(program, word, token, &answer.address))?;
     }
     match limits(&facts, time::now_ms()) {
         Some(limits) if !arguments.quiet && !session.output.is_json() => {
@@ -78,9 +75,9 @@ pub async fn run(arguments: &SwarmJoinToken, session: &mut Session) -> Result<()
 }
 
 /// Docker's text with the join command.
-pub fn instruction(role: &str, token: &str, address: &str) -> String {
+pub fn instruction(program: &str, role: &str, token: &str, address: &str) -> String {
     format!(
-        "To add a {role} to this swarm, run the following command:\n\n    wardroom swarm join --token {token} {}\n\n",
+        "To add a {role} to this swarm, run the following command:\n\n    {program} swarm join --token {token} {}\n\n",
         sanitize(address)
     )
 }

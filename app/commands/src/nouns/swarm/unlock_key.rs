@@ -129,7 +129,7 @@ fn print(
     if arguments.rotate {
         session.output.text("Successfully rotated manager unlock key.\n\n")?;
     }
-    session.output.text(&with_unlock_command(shown.page(), &session.target))?;
+    session.output.text(&shown.page(unlock_program(&session.target)))?;
     if let Some(threshold) = shown.threshold {
         session.output.info(&format!(
             "WARNING: give each share to a different person; any {threshold} shares together are equivalent to the key"
@@ -138,12 +138,9 @@ fn print(
     Ok(())
 }
 
-/// Managers of a Docker Swarm are unlocked with Docker's client, so the text names its command.
-fn with_unlock_command(page: Zeroizing<String>, target: &ClusterEndpoint) -> Zeroizing<String> {
-    if target.is_swarm() {
-        return Zeroizing::new(page.replace("`wardroom swarm unlock`", "`docker swarm unlock`"));
-    }
-    page
+/// The program that unlocks the target's managers. Those of a Docker Swarm are unlocked with Docker's client.
+fn unlock_program(target: &ClusterEndpoint) -> &'static str {
+    if target.is_swarm() { "docker" } else { "wardroom" }
 }
 
 /// Prints the unlock key after autolock was turned on, and activates it.
@@ -151,7 +148,8 @@ pub async fn show_new(session: &mut Session) -> Result<KeyTarget, Report> {
     let message = v1::GetUnlockKeyRequest::default();
     let answer = session.call(message).await.map_err(|error| unseen(error.into()))?;
     let key = answer.key.as_ref().ok_or_else(none_is_set).and_then(swarm::text_of);
-    let printed = key.and_then(|key| session.output.text(&with_unlock_command(unlock_text(key), &session.target)));
+    let program = unlock_program(&session.target);
+    let printed = key.and_then(|key| session.output.text(&text_with(program, key, "after it restarts")));
     printed.map_err(unseen)?;
     activate(answer.epoch, session).await
 }
@@ -229,12 +227,12 @@ pub fn none_is_set() -> Report {
 
 /// Docker's text for a new unlock key, for example after `swarm init --autolock`.
 pub fn unlock_text(key: &str) -> Zeroizing<String> {
-    text_with(key, "after it restarts")
+    text_with("wardroom", key, "after it restarts")
 }
 
-fn text_with(key: &str, when: &str) -> Zeroizing<String> {
+fn text_with(program: &str, key: &str, when: &str) -> Zeroizing<String> {
     Zeroizing::new(format!(
-        "To unlock a swarm manager {when}, run the `wardroom swarm unlock`\n\
+        "To unlock a swarm manager {when}, run the `{program} swarm unlock`\n\
          command and provide the following key:\n\n    {key}\n\n\
          Remember to store this key in a password manager, since without it you\n\
          will not be able to restart the manager.\n"
@@ -266,15 +264,15 @@ impl<'a> PrintedKey<'a> {
         Zeroizing::new(self.lines.join("\n") + "\n")
     }
 
-    pub fn page(&self) -> Zeroizing<String> {
+    pub fn page(&self, program: &str) -> Zeroizing<String> {
         let Some(threshold) = self.threshold else {
             let earlier = self.earlier.map(|epoch| format!("that needs the unlock key of epoch {epoch}"));
-            return text_with(self.lines[0], earlier.as_deref().unwrap_or("after it restarts"));
+            return text_with(program, self.lines[0], earlier.as_deref().unwrap_or("after it restarts"));
         };
         let numbered = self.lines.iter().zip(1..).map(|(share, number)| format!("{number:>5}  {share}\n"));
         Zeroizing::new(format!(
             "To unlock a swarm manager after it restarts, any {threshold} of {} people must run the \
-             `wardroom swarm unlock`\ncommand, one after another, and provide their share:\n\n{}\nThese shares cannot \
+             `{program} swarm unlock`\ncommand, one after another, and provide their share:\n\n{}\nThese shares cannot \
              be combined with shares from another run of this command.\n",
             self.lines.len(),
             numbered.collect::<String>()

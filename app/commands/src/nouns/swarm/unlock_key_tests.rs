@@ -76,7 +76,7 @@ fn the_key_is_shown_with_dockers_text() {
                 \n\
                 Remember to store this key in a password manager, since without it you\n\
                 will not be able to restart the manager.\n";
-    assert_eq!(*shown.page(), page);
+    assert_eq!(*shown.page("wardroom"), page);
     assert_eq!(*shown.bare(), format!("{KEY}\n"));
 }
 
@@ -84,7 +84,7 @@ fn the_key_is_shown_with_dockers_text() {
 fn the_text_of_an_earlier_key_names_its_epoch() {
     let arguments = SwarmUnlockKey { epoch: Some(2), ..SwarmUnlockKey::default() };
     let answer = whole();
-    let page = PrintedKey::of(&answer, &arguments).unwrap().page();
+    let page = PrintedKey::of(&answer, &arguments).unwrap().page("wardroom");
     assert!(
         page.starts_with(
             "To unlock a swarm manager that needs the unlock key of epoch 2, run the `wardroom swarm unlock`\n"
@@ -100,7 +100,7 @@ fn shares_are_numbered_except_in_output_for_programs() {
     let shown = PrintedKey::of(&answer, &shared()).unwrap();
     assert_eq!(*shown.bare(), "SWMSHARE-1-a\nSWMSHARE-1-b\n");
     assert_eq!(
-        *shown.page(),
+        *shown.page("wardroom"),
         "To unlock a swarm manager after it restarts, any 2 of 2 people must run the `wardroom swarm unlock`\n\
          command, one after another, and provide their share:\n\
          \n    1  SWMSHARE-1-a\n    2  SWMSHARE-1-b\n\

@@ -206,21 +206,17 @@ fn headline(draw_context: &DrawContext<'_>, width: u16) -> Text {
         model.cluster.unconfirmed_copies.of(&distribution.secret.id).any(|copy| swarm::copy_of(copy).is_some());
     let also = if is_in_swarm && distribution.worker_count() > 0 { ", and in a Docker Swarm" } else { "" };
     let place = match distribution.in_memory().count() {
-        0 if is_in_swarm => "is only in a Docker Swarm".to_owned(),
-        0 => "is not on any worker".to_owned(),
+        0 if is_in_swarm => "only in a Docker Swarm".to_owned(),
+        0 => "not on any worker".to_owned(),
         files => {
             let all = format::count(draw_context.workers.len(), "worker");
-            format!(
-                "is in {} on {} of {all}",
-                format::count(files, "file"),
-                format::number(distribution.worker_count())
-            )
+            format!("in {} on {} of {all}", format::count(files, "file"), format::number(distribution.worker_count()))
         }
     };
     let files = strong(name) + dim(format!(" in {}", format::count(distribution.in_memory().count(), "file")));
-    let short = dim(place.trim_start_matches("is "));
+    let short = dim(&place);
     let short = if is_in_swarm { short } else { fitting(files, short) };
-    fitting(strong(name) + dim(format!(" {place}{also}")), short)
+    fitting(strong(name) + dim(format!(" is {place}{also}")), short)
 }
 
 /// The longest text about a running rotation that fits.

@@ -1,7 +1,7 @@
 //! Draws who was the leader when, on a time line for each manager, and why the leader changed.
 
 use ratatui::layout::Rect;
-use wardroom_view::history::{self, LeaderTerm};
+use wardroom_view::history::{self, LeaderTerm, TermCause};
 use wardroom_view::managers::Manager;
 use wardroom_view::time;
 
@@ -140,11 +140,11 @@ impl<'a> Timeline<'a> {
                 None => self.end() - 1,
             };
             rule(canvas, start, last, symbol::FULL, tone);
-            if !term.why.is_empty() {
+            if term.cause.is_some() {
                 canvas.text((start, y), 1, warning(symbol::KEY));
             }
             let end = match self.terms.get(at + 1) {
-                Some(next) if next.why == history::FELL_SILENT => bad(symbol::BAD),
+                Some(next) if next.cause == Some(TermCause::LeaderLost) => bad(symbol::BAD),
                 None if term.until_ms.is_some() => bad(symbol::BAD),
                 Some(_) => styled(symbol::END.to_string(), tone),
                 None => styled(symbol::NOW.to_string(), tone),
@@ -178,7 +178,7 @@ fn cause(model: &Model, term: &LeaderTerm, before: Option<&LeaderTerm>) -> Text 
     let what = match before {
         None => "was elected".to_owned(),
         Some(before) if before.leader == term.leader => "was elected again".to_owned(),
-        Some(before) if term.why == history::FELL_SILENT => {
+        Some(before) if term.cause == Some(TermCause::LeaderLost) => {
             format!("was elected after {} became unreachable", view.hostname(&before.leader))
         }
         Some(before) => format!("took over when {} was asked to step down", view.hostname(&before.leader)),

@@ -2,6 +2,7 @@
 //!
 //! Earlier unlock keys can be shown as long as a manager may still need them.
 
+use wardroom_api::audit::{UnlockEpoch, UnlockKeyForm};
 use wardroom_api::v1;
 use wardroom_keys::{SecretBytes, UnlockKey, split};
 use wardroom_state::State;
@@ -28,7 +29,7 @@ pub(crate) async fn show(call: Call, request: v1::GetUnlockKeyRequest) -> CallRe
             ..Default::default()
         }));
     };
-    let index = call.note_access("unlock-key.read", format!("epoch {epoch}"), describe_form(form)).await?;
+    let index = call.note_access("unlock-key.read", UnlockEpoch(epoch).to_string(), describe_form(form)).await?;
     let encrypted = match call.replica.read(|state| wanted(state, request.epoch))? {
         Some((noted, encrypted)) if noted == epoch => encrypted,
         // The key has changed since the access was recorded, so the record would name the wrong key.
@@ -59,8 +60,10 @@ fn form(request: &v1::GetUnlockKeyRequest) -> Result<Form, Failure> {
 
 fn describe_form(form: Form) -> String {
     match form {
-        Form::Whole => "whole".to_owned(),
-        Form::Shares { shares, threshold } => format!("in {shares} shares, of which {threshold} open"),
+        Form::Whole => UnlockKeyForm::Whole.to_string(),
+        Form::Shares { shares, threshold } => {
+            UnlockKeyForm::Shares { shares: shares.into(), threshold: threshold.into() }.to_string()
+        }
     }
 }
 

@@ -3,11 +3,12 @@
 //! A renewed certificate has the role that the state lists for the node.
 
 use tonic::{Request, Response, Status};
+use wardroom_api::NodeMessage;
 use wardroom_api::v1;
 use wardroom_api::v1::ca_server::Ca;
 use wardroom_state::command::Command;
 use wardroom_state::model::ids::NodeId;
-use wardroom_state::model::node::{LEFT, Node, NodeState};
+use wardroom_state::model::node::{Node, NodeState};
 
 use crate::context::Context;
 use crate::control::call::{Call, CallResult};
@@ -64,7 +65,7 @@ async fn depart(call: Call, _: v1::DepartRequest) -> CallResult<v1::DepartRespon
     let node = calling_node(&call)?.id;
     // End the session, so that the node's recent heartbeat does not mark it as ready again.
     call.tables.sessions.drop_node(&node);
-    let command = Command::SetNodeState { node, state: NodeState::Down, message: LEFT.into() };
+    let command = Command::SetNodeState { node, state: NodeState::Down, message: NodeMessage::Left.to_string() };
     let committed = call.propose(command).await?;
     Ok(v1::DepartResponse { index: committed.index })
 }
@@ -78,12 +79,4 @@ fn calling_node(call: &Call) -> Result<Node, Failure> {
         let name = call.caller.identity.actor_name();
         Failure::precondition(format!("{name} is not a node of this cluster; join it again"))
     })
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn clients_and_managers_use_the_same_text_for_a_node_that_left() {
-        assert_eq!(wardroom_api::LEFT, super::LEFT);
-    }
 }

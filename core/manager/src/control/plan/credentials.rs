@@ -1,6 +1,6 @@
 //! Says in plans what happens to a secret's database accounts, and to the keys of its retire hook.
 
-use wardroom_api::NEW_VALUE;
+use wardroom_api::ValueCheck;
 use wardroom_api::v1::{CheckLevel, PlanAction};
 use wardroom_state::State;
 use wardroom_state::model::credential::{CredentialKey, Kind, Stage, Use};
@@ -49,12 +49,12 @@ pub(super) fn add_to_rotation(plan: &mut Plan, state: &State, secret: &Secret, e
 fn warn_of_sessions(plan: &mut Plan, state: &State, secret: &Secret) {
     let mut old = state.old_credentials(&secret.id).map(|(_, credential)| credential);
     if let Some(account) = old.rfind(|credential| credential.stage == Stage::Disabled && credential.uses.is_empty()) {
-        let text = format!(
-            "{NEW_VALUE}may use the account {}, whose old sessions may still be open; wardroom can then end them only \
+        let problem = format!(
+            "may use the account {}, whose old sessions may still be open; wardroom can then end them only \
              after the next rotation",
             account.identity.issued_accounts().join(" or ")
         );
-        plan.check(CheckLevel::Warn, text);
+        plan.check(CheckLevel::Warn, ValueCheck::Problem(&problem).to_string());
     }
 }
 

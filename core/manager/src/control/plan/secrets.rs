@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use wardroom_api::v1;
 use wardroom_api::v1::{CheckLevel, PlanAction};
-use wardroom_api::{Insertion, USED_BEFORE};
+use wardroom_api::{Insertion, ValueCheck};
 use wardroom_state::State;
 use wardroom_state::model::ids::SecretId;
 use wardroom_state::model::secret::{Secret, Version, VersionState};
@@ -194,7 +194,7 @@ fn same_value(secret: &Secret, fingerprint: [u8; 32]) -> Option<v1::PlanCheck> {
         let text = format!("the value is the same as in the current version {}; provide a new value", version.number);
         check(CheckLevel::Blocked, text)
     } else {
-        check(CheckLevel::Warn, format!("{USED_BEFORE}{}", version.number))
+        check(CheckLevel::Warn, ValueCheck::UsedBefore { version: version.number }.to_string())
     })
 }
 

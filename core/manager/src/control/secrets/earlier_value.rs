@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use wardroom_api::NEW_VALUE;
+use wardroom_api::ValueCheck;
 use wardroom_api::v1::{self, PlanAction};
 use wardroom_keys::SecretBytes;
 use wardroom_state::State;
@@ -72,7 +72,8 @@ pub(super) fn name_in_plan(mut plan: Plan, state: &State, secret: &Secret, numbe
     let creations = plan.0.steps.iter_mut().filter(|step| step.action() == PlanAction::Create);
     creations.for_each(|step| step.detail = format!("{}, with the value of version {number}", step.detail));
     if was_rolled_back(secret, number) {
-        let text = format!("{NEW_VALUE}is the same as in version {number}, which the last rollback replaced");
+        let problem = format!("is the same as in version {number}, which the last rollback replaced");
+        let text = ValueCheck::Problem(&problem).to_string();
         plan.0.checks.push(v1::PlanCheck { level: v1::CheckLevel::Warn.into(), text });
     }
     let names = known_to(state, secret, number);

@@ -1,6 +1,6 @@
 //! Compares the new value of a rotation with the secret's other values, for its plan.
 
-use wardroom_api::NEW_VALUE;
+use wardroom_api::ValueCheck;
 use wardroom_api::audit::Event;
 use wardroom_api::v1::{CheckLevel, PlanCheck};
 use wardroom_keys::SecretBytes;
@@ -32,7 +32,7 @@ pub(super) fn judge(context: &Context, id: &SecretId, new: &SecretBytes, erase_o
         Err(refusal) => checks.push(check(CheckLevel::Blocked, refusal.to_string())),
         Ok(true) => checks.push(check(
             CheckLevel::Warn,
-            format!("{NEW_VALUE}may have been revoked at its provider by the retire hook"),
+            ValueCheck::Problem("may have been revoked at its provider by the retire hook").to_string(),
         )),
         Ok(false) => {}
     }
@@ -42,16 +42,13 @@ pub(super) fn judge(context: &Context, id: &SecretId, new: &SecretBytes, erase_o
         checks.push(check(CheckLevel::Blocked, text));
     }
     if has_private_key(&current) && !has_private_key(new) {
-        let text =
-            format!("{NEW_VALUE}has no private key, but the current value has one; check that no file was missing");
-        checks.push(check(CheckLevel::Warn, text));
+        let problem = "has no private key, but the current value has one; check that no file was missing";
+        checks.push(check(CheckLevel::Warn, ValueCheck::Problem(problem).to_string()));
     }
     if erase_old && current.len() != new.len() && key_of(context, id, &current) == key {
-        let text = format!(
-            "{NEW_VALUE}differs from the current one only in what --trim removes, so the old value would not be gone; \
-             provide another value, or omit --erase-old"
-        );
-        checks.push(check(CheckLevel::Blocked, text));
+        let problem = "differs from the current one only in what --trim removes, so the old value would not be gone; \
+                       provide another value, or omit --erase-old";
+        checks.push(check(CheckLevel::Blocked, ValueCheck::Problem(problem).to_string()));
     }
     checks
 }

@@ -304,7 +304,7 @@ fn a_rotation_is_not_done_while_a_reload_hook_runs() {
     let id = cluster.rotate("db");
     cluster.rounds();
     let task = cluster.live_ids().remove(0);
-    cluster.report_with_message(&task, TaskState::Running, wardroom_api::host_files::RELOADING);
+    cluster.report_with_message(&task, TaskState::Running, &wardroom_api::TaskActivity::Reloading.to_string());
     cluster.receipt(&task, "db", 2, FileRecordState::Present);
     cluster.wait_ms(60_000);
     cluster.rounds();
@@ -322,7 +322,7 @@ fn a_rollback_is_not_finished_while_a_reload_hook_runs() {
     let task = cluster.live_ids().remove(0);
     cluster.receipt(&task, "db", 2, FileRecordState::Failed);
     cluster.rounds();
-    cluster.report_with_message(&task, TaskState::Running, wardroom_api::host_files::RELOADING);
+    cluster.report_with_message(&task, TaskState::Running, &wardroom_api::TaskActivity::Reloading.to_string());
     cluster.receipt(&task, "db", 1, FileRecordState::Present);
     cluster.receipt(&task, "db", 2, FileRecordState::Erased);
     cluster.rounds();

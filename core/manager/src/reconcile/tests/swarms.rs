@@ -1,6 +1,7 @@
 //! Tests services of the swarm executor: where their task runs, what rotations wait for, and the records of copies.
 
-use wardroom_api::host_files::{SWARM_MANAGER_FACT, SYNCING};
+use wardroom_api::TaskActivity;
+use wardroom_api::host_files::SWARM_MANAGER_FACT;
 use wardroom_state::command::{Actor, Command, Proposal, SwarmReport, TaskReport};
 use wardroom_state::model::credential::{Kind, Use};
 use wardroom_state::model::file_record::FileRecordState;
@@ -81,7 +82,7 @@ fn a_rotation_and_its_rollback_wait_until_the_swarm_has_followed() {
     let (mut cluster, task) = synced();
     let rotation = cluster.rotate("db");
     cluster.rounds();
-    cluster.report_with_message(&task, TaskState::Running, SYNCING);
+    cluster.report_with_message(&task, TaskState::Running, &TaskActivity::Syncing { waits_for: "" }.to_string());
     cluster.receipt(&task, "db", 2, FileRecordState::Present);
     cluster.receipt(&task, "db", 1, FileRecordState::Erased);
     cluster.wait_ms(3_600_000);
@@ -108,7 +109,7 @@ fn a_blocked_rotation_holds_up_neither_another_one_nor_an_update() {
     cluster.settle_in_time();
     let (blocked, free) = (cluster.rotate("db"), cluster.rotate("tls"));
     cluster.rounds();
-    cluster.report_with_message(&task, TaskState::Running, SYNCING);
+    cluster.report_with_message(&task, TaskState::Running, &TaskActivity::Syncing { waits_for: "" }.to_string());
     for secret in ["db", "tls"] {
         cluster.receipt(&task, secret, 2, FileRecordState::Present);
         cluster.receipt(&task, secret, 1, FileRecordState::Erased);
@@ -122,7 +123,7 @@ fn a_blocked_rotation_holds_up_neither_another_one_nor_an_update() {
         tasks: vec![TaskReport {
             task: task.clone(),
             state: TaskState::Running,
-            message: SYNCING.into(),
+            message: TaskActivity::Syncing { waits_for: "" }.to_string(),
             error: String::new(),
             exit_code: 0,
             pid: 0,

@@ -1,9 +1,11 @@
 //! Tests what format 7 added: the holdings of values that templates insert, and suspect machines.
 
+use wardroom_records::node::NodeMessage;
+
 use crate::command::{Command, Receipt};
 use crate::model::file_record::FileRecordState::{self, Erased, Failed, Present};
 use crate::model::ids::NodeId;
-use crate::model::node::{Certificate, LEFT, NodeState, Role};
+use crate::model::node::{Certificate, NodeState, Role};
 use crate::model::secret::VersionState;
 use crate::model::unconfirmed_copy::{SecretValues, SuspectMachine};
 use crate::testing::{
@@ -99,7 +101,8 @@ fn demoted(before: Option<Command>) -> Script {
 #[test]
 fn a_former_manager_is_suspect_until_it_has_become_a_worker_or_has_left() {
     let node = || NodeId::new("m2");
-    let leave = || Command::SetNodeState { node: node(), state: NodeState::Down, message: LEFT.into() };
+    let leave =
+        || Command::SetNodeState { node: node(), state: NodeState::Down, message: NodeMessage::Left.to_string() };
     let renew = Command::SetCertificate { node: node(), certificate: Certificate::default() };
     for proof in [renew, leave()] {
         let mut script = demoted(None);

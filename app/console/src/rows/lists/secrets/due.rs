@@ -167,7 +167,7 @@ pub fn table<'a>(model: &'a Model) -> Table<'a> {
 
 /// The time line and the heading already say when a certificate is renewed.
 fn short_what(due: &Due) -> &str {
-    due.what.strip_suffix(" before it expires").unwrap_or(&due.what)
+    due.short_what.unwrap_or(&due.what)
 }
 
 /// Says which secrets the list leaves out.

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use wardroom_api::audit::DOCKER_SWARM;
 use wardroom_api::v1::AuditRecord;
 use wardroom_commands::advice::quoted;
 use wardroom_commands::output::columns::holder::{NOW, WHEN, WHERE, WHO};
@@ -154,7 +153,7 @@ fn only_shown<T>(row: Vec<T>, is_shown: impl Fn(usize) -> bool) -> Vec<T> {
 fn exposed_cells(exposed: &Exposed<'_>, mut track: Track) -> Vec<Cell> {
     match exposed {
         Exposed::Holder(holder) => {
-            let (mark, tone) = if holder.is_erased() && holder.hostnames.contains(DOCKER_SWARM) {
+            let (mark, tone) = if holder.is_erased() && holder.is_in_swarm() {
                 (accent(symbol::UNVERIFIED), Tone::Dim)
             } else if holder.is_erased() {
                 (good(symbol::GOOD), Tone::Good)

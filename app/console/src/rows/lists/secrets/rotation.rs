@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use wardroom_api::host_files::SYNCING;
 use wardroom_api::v1::{FileRecordState, Rotation, RotationPhase, Task, TaskState};
 use wardroom_view::order::Natural;
 use wardroom_view::{format, rotations, secrets};
@@ -89,7 +88,7 @@ fn symbol(model: &Model, rotation: &Rotation, task: &Task) -> Symbol {
         _ if file.version == before => Symbol::Before,
         Some(held) if held.state() == FileRecordState::Failed => Symbol::Failed,
         // Its own file is there, but the tasks of its Docker Swarm are still being replaced.
-        _ if task.message.starts_with(SYNCING) && rotations::is_running(rotation) => Symbol::Changing,
+        _ if task.is_syncing() && rotations::is_running(rotation) => Symbol::Changing,
         Some(held) if secrets::is_proof(held) && task.state() == TaskState::Running => Symbol::Has,
         _ => Symbol::Changing,
     }

@@ -1,7 +1,6 @@
 //! Describes the services of a synced Docker Swarm. All of it is as Docker reports it, so nothing here is green.
 
 use wardroom_api::ClusterView;
-use wardroom_api::host_files::SYNCING;
 use wardroom_api::v1::{FileRecord, Service, Task};
 use wardroom_spec::config_name::shown;
 use wardroom_view::copies::swarm::{self, SwarmUser};
@@ -40,7 +39,7 @@ pub fn is_sync_task(view: &ClusterView, task: &Task) -> bool {
 pub fn task_state(task: &Task) -> Text {
     if !task.error.is_empty() {
         warning(&task.error)
-    } else if task.message.starts_with(SYNCING) {
+    } else if task.is_syncing() {
         accent(&task.message)
     } else {
         dim(&task.message)

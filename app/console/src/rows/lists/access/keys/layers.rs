@@ -2,6 +2,7 @@
 //! hierarchy.
 
 use wardroom_api::ClusterView;
+use wardroom_api::audit::{UnlockEpoch, UnlockKeyForm};
 use wardroom_api::v1::Secret;
 use wardroom_view::keys::{self, ManagerKeyInfo};
 use wardroom_view::{copies, format, time};
@@ -167,7 +168,7 @@ fn unlock_key(model: &Model) -> Layer {
         _ if !keys::autolock(view) && is_swarm => "none".to_owned(),
         _ if !keys::autolock(view) => "unencrypted on disk".to_owned(),
         _ if layer.is_broken => String::new(),
-        Some(form) if form.contains("shares") => format!("not on disk; last shown {form}"),
+        Some(form @ UnlockKeyForm::Shares { .. }) => format!("not on disk; last shown {form}"),
         _ => "not on disk; kept by the admins".to_owned(),
     };
     layer
@@ -243,9 +244,10 @@ fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     let view = &model.cluster;
     screen_cache.keys.version_keys = model.secrets.entries().iter().map(|entry| entry.data_keys).sum();
     // The cluster does not store whether the key was split, but each reading is on record.
-    let object = format!("epoch {}", keys::unlock_epoch(view));
+    let epoch = UnlockEpoch(keys::unlock_epoch(view));
     let mut readings = view.audit.values().filter(|it| it.action == "unlock-key.read" && it.outcome == "ok");
-    screen_cache.keys.unlock_key_form = readings.rfind(|it| it.object == object).map(|it| it.detail.clone());
+    let last_reading = readings.rfind(|record| UnlockEpoch::parse(&record.object) == Some(epoch));
+    screen_cache.keys.unlock_key_form = last_reading.and_then(|record| UnlockKeyForm::parse(&record.detail));
 }
 
 fn table(model: &Model) -> Table<'_> {

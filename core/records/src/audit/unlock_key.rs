@@ -1,0 +1,110 @@
+//! Defines the objects and details of the audit records about the unlock key. `Display` writes the stored text of each.
+
+use std::fmt;
+
+/// The object of a record about one unlock key: the number of that key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct UnlockEpoch(pub u32);
+
+impl UnlockEpoch {
+    pub fn parse(object: &str) -> Option<Self> {
+        object.strip_prefix("epoch ")?.parse().ok().map(Self)
+    }
+}
+
+impl fmt::Display for UnlockEpoch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "epoch {}", self.0)
+    }
+}
+
+/// The detail of a `cluster.autolock` record that turns autolock on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct AutolockTurnedOn {
+    /// The number of the new unlock key.
+    pub epoch: u32,
+    /// The DEK order that came with the key. Only some older records have it.
+    pub dek_order: Option<u64>,
+}
+
+impl AutolockTurnedOn {
+    pub fn parse(detail: &str) -> Option<Self> {
+        let numbers = detail.strip_prefix("off -> on: unlock key epoch ")?;
+        match numbers.split_once(", DEK order ") {
+            Some((epoch, order)) => Some(Self { epoch: epoch.parse().ok()?, dek_order: Some(order.parse().ok()?) }),
+            None => Some(Self { epoch: numbers.parse().ok()?, dek_order: None }),
+        }
+    }
+}
+
+impl fmt::Display for AutolockTurnedOn {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "off -> on: unlock key epoch {}", self.epoch)?;
+        if let Some(order) = self.dek_order {
+            write!(f, ", DEK order {order}")?;
+        }
+        Ok(())
+    }
+}
+
+/// The detail of an `unlock-key.read` record: the form in which the key was handed out.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum UnlockKeyForm {
+    Whole,
+    /// Any `threshold` of the shares unlock a manager.
+    Shares {
+        shares: u32,
+        threshold: u32,
+    },
+}
+
+impl UnlockKeyForm {
+    pub fn parse(detail: &str) -> Option<Self> {
+        if detail == "whole" {
+            return Some(Self::Whole);
+        }
+        let numbers = detail.strip_prefix("in ")?.strip_suffix(" open")?;
+        let (shares, threshold) = numbers.split_once(" shares, of which ")?;
+        Some(Self::Shares { shares: shares.parse().ok()?, threshold: threshold.parse().ok()? })
+    }
+}
+
+impl fmt::Display for UnlockKeyForm {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Whole => f.write_str("whole"),
+            Self::Shares { shares, threshold } => write!(f, "in {shares} shares, of which {threshold} open"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{AutolockTurnedOn, UnlockEpoch, UnlockKeyForm};
+
+    #[test]
+    fn epochs_are_written_and_read_as_released() {
+        assert_eq!(UnlockEpoch(2).to_string(), "epoch 2");
+        assert_eq!(UnlockEpoch::parse("epoch 2"), Some(UnlockEpoch(2)));
+
+        for (dek_order, stored) in
+            [(None, "off -> on: unlock key epoch 2"), (Some(1), "off -> on: unlock key epoch 2, DEK order 1")]
+        {
+            let turned_on = AutolockTurnedOn { epoch: 2, dek_order };
+            assert_eq!(turned_on.to_string(), stored);
+            assert_eq!(AutolockTurnedOn::parse(stored), Some(turned_on));
+        }
+        assert_eq!(AutolockTurnedOn::parse("on -> off"), None);
+    }
+
+    #[test]
+    fn forms_are_written_and_read_as_released() {
+        for (form, stored) in [
+            (UnlockKeyForm::Whole, "whole"),
+            (UnlockKeyForm::Shares { shares: 5, threshold: 3 }, "in 5 shares, of which 3 open"),
+        ] {
+            assert_eq!(form.to_string(), stored);
+            assert_eq!(UnlockKeyForm::parse(stored), Some(form));
+        }
+    }
+}

@@ -1,0 +1,66 @@
+//! Defines the checks of a rotation's plan that clients act on.
+
+use std::fmt;
+
+const USED_BEFORE: &str = "the value was used before, in version ";
+const DEPLOYED_BEFORE: &str = "the value was deployed before, in version ";
+const NOT_COMPARABLE: &str = "the value cannot be compared with the deleted version ";
+const NEW_VALUE: &str = "the new value ";
+
+/// What a plan has found out about the new value of a secret. `Display` writes the text of the check.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ValueCheck<'a> {
+    /// This earlier version had the same value.
+    UsedBefore { version: u32 },
+    /// On a Docker Swarm, the stack's file had the same value before its last deployment, as this version.
+    DeployedBefore { version: u32 },
+    /// On a Docker Swarm, this version had the last value from the stack's file, and was deleted.
+    NotComparable { version: u32 },
+    /// Anything else that is wrong with the value. The text continues a sentence that begins with "the new value".
+    Problem(&'a str),
+}
+
+impl<'a> ValueCheck<'a> {
+    /// Returns `None` for a check that is not about the value.
+    pub fn parse(text: &'a str) -> Option<Self> {
+        if let Some(number) = text.strip_prefix(USED_BEFORE) {
+            Some(Self::UsedBefore { version: number.parse().ok()? })
+        } else if let Some(number) = text.strip_prefix(DEPLOYED_BEFORE) {
+            Some(Self::DeployedBefore { version: number.parse().ok()? })
+        } else if let Some(number) = text.strip_prefix(NOT_COMPARABLE) {
+            Some(Self::NotComparable { version: number.parse().ok()? })
+        } else {
+            text.strip_prefix(NEW_VALUE).map(Self::Problem)
+        }
+    }
+}
+
+impl fmt::Display for ValueCheck<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::UsedBefore { version } => write!(f, "{USED_BEFORE}{version}"),
+            Self::DeployedBefore { version } => write!(f, "{DEPLOYED_BEFORE}{version}"),
+            Self::NotComparable { version } => write!(f, "{NOT_COMPARABLE}{version}"),
+            Self::Problem(problem) => write!(f, "{NEW_VALUE}{problem}"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::ValueCheck::{self, DeployedBefore, NotComparable, Problem, UsedBefore};
+
+    #[test]
+    fn checks_are_written_and_read_as_released() {
+        for (check, text) in [
+            (UsedBefore { version: 1 }, "the value was used before, in version 1"),
+            (DeployedBefore { version: 2 }, "the value was deployed before, in version 2"),
+            (NotComparable { version: 3 }, "the value cannot be compared with the deleted version 3"),
+            (Problem("has no private key"), "the new value has no private key"),
+        ] {
+            assert_eq!(check.to_string(), text);
+            assert_eq!(ValueCheck::parse(text), Some(check));
+        }
+        assert_eq!(ValueCheck::parse("no health check"), None);
+    }
+}

@@ -1,0 +1,65 @@
+//! Defines the status messages of a running task from which managers and clients learn what the task is doing.
+
+use std::fmt;
+
+const RELOADING: &str = "reloading";
+const RELOADED: &str = "reloaded";
+const SYNCING: &str = "syncing";
+
+/// How far a running task is in passing on a change of its files. Workers report it as the task's status message,
+/// which `Display` writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TaskActivity<'a> {
+    /// The task's files are about to change, or its reload hook is running. The task does not count as healthy
+    /// meanwhile, because the hook may still fail.
+    Reloading,
+    /// A task of `wardroom run` has confirmed that its program works with the task's current files.
+    Reloaded,
+    /// A task of the swarm executor is passing its files on, and the Docker Swarm's tasks do not run with them yet.
+    /// `waits_for` describes the delay to people, and may be empty.
+    Syncing { waits_for: &'a str },
+}
+
+impl<'a> TaskActivity<'a> {
+    /// Returns `None` for all other status messages, which are only for people.
+    pub fn parse(message: &'a str) -> Option<Self> {
+        match message {
+            RELOADING => Some(Self::Reloading),
+            RELOADED => Some(Self::Reloaded),
+            _ => {
+                let waits_for = message.strip_prefix(SYNCING)?.trim_start_matches(": ");
+                Some(Self::Syncing { waits_for })
+            }
+        }
+    }
+}
+
+impl fmt::Display for TaskActivity<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Reloading => f.write_str(RELOADING),
+            Self::Reloaded => f.write_str(RELOADED),
+            Self::Syncing { waits_for: "" } => f.write_str(SYNCING),
+            Self::Syncing { waits_for } => write!(f, "{SYNCING}: {waits_for}"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::TaskActivity::{self, Reloaded, Reloading, Syncing};
+
+    #[test]
+    fn activities_are_written_and_read_as_released() {
+        for (activity, stored) in [
+            (Reloading, "reloading"),
+            (Reloaded, "reloaded"),
+            (Syncing { waits_for: "" }, "syncing"),
+            (Syncing { waits_for: "db: web is restarting" }, "syncing: db: web is restarting"),
+        ] {
+            assert_eq!(activity.to_string(), stored);
+            assert_eq!(TaskActivity::parse(stored), Some(activity));
+        }
+        assert_eq!(TaskActivity::parse("not in sync"), None);
+    }
+}
