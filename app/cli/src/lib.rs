@@ -24,7 +24,7 @@ use wardroom_commands::session::Session;
 use wardroom_commands::trailing_words;
 use wardroom_report::{Exit, Report};
 
-use crate::run::lender::Lender;
+use crate::run::provider::Lender;
 
 pub use terminal::standard_output;
 
@@ -95,14 +95,14 @@ fn token(command: &Noun, arguments: &Arguments) -> Result<Option<RunnerToken>, R
         Noun::Render(render) => &render.token_file,
         _ => return Ok(None),
     };
-    run::lender::token(file.as_deref(), &arguments.selection, &endpoint::environment)
+    run::provider::token(file.as_deref(), &arguments.selection, &endpoint::environment)
 }
 
-async fn run_program(command: &Noun, lender: Lender<'_>) -> Result<u8, Report> {
+async fn run_program(command: &Noun, provider: Lender<'_>) -> Result<u8, Report> {
     match command {
-        Noun::Build(build) => Box::pin(run::build::run(build, lender)).await,
-        Noun::Render(render) => Box::pin(run::render::lent(render, lender)).await,
-        Noun::Run(run) => Box::pin(run::run(run, lender)).await,
+        Noun::Build(build) => Box::pin(run::build::run(build, provider)).await,
+        Noun::Render(render) => Box::pin(run::render::lent(render, provider)).await,
+        Noun::Run(run) => Box::pin(run::run(run, provider)).await,
         _ => Ok(Exit::Ok as u8),
     }
 }

@@ -11,7 +11,7 @@ use wardroom_report::{Report, sanitize};
 use zeroize::Zeroizing;
 
 use super::grants::EnvVariable;
-use super::lender::{Lender, SecretFiles};
+use super::provider::{Lender, SecretFiles};
 use super::note;
 
 /// The largest secret that `BuildKit` accepts. A larger one would fail in the middle of the build.
@@ -24,7 +24,7 @@ pub struct ImageBuild {
     _folder: TempDir,
 }
 
-pub async fn run(build: &Build, lender: Lender<'_>) -> Result<u8, Report> {
+pub async fn run(build: &Build, provider: Lender<'_>) -> Result<u8, Report> {
     let mut secrets = build.secrets.clone();
     let ssh = build.ssh.as_ref().map(|name| format!("ssh-{name}"));
     secrets.extend(build.ssh.iter().map(|name| format!("source={name},target=ssh-{name}")));
@@ -35,7 +35,7 @@ pub async fn run(build: &Build, lender: Lender<'_>) -> Result<u8, Report> {
         allow_unsearched: build.allow_unsearched,
         ..Run::default()
     };
-    Box::pin(super::run(&run, lender)).await
+    Box::pin(super::run(&run, provider)).await
 }
 
 /// Adds the secrets to the build command, with the options of `BuildKit`.

@@ -12,7 +12,7 @@ use wardroom_report::{Exit, Report, sanitize};
 use wardroom_spec::grant;
 use zeroize::Zeroizing;
 
-use super::lender::SecretFiles;
+use super::provider::SecretFiles;
 use super::user::User;
 
 /// The default permission bits of a file.

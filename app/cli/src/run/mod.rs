@@ -7,7 +7,7 @@ mod child;
 mod container;
 mod descendants;
 mod grants;
-pub mod lender;
+pub mod provider;
 mod outcomes;
 pub mod render;
 mod signals;
@@ -28,7 +28,7 @@ use std::path::{Path, PathBuf};
 use child::Child;
 use container::Container;
 use grants::{EnvVariable, RequiredSecrets};
-use lender::{Lender, Lent, SecretFiles};
+use provider::{Lender, Lent, SecretFiles};
 use outcomes::Outcomes;
 use render::Rendering;
 use render::outcome_pipe::OutcomeReader;
@@ -41,11 +41,11 @@ use wardroom_report::{Report, sanitize};
 
 /// Returns the exit code of the program. If a signal has ended the program, it ends this process, too, once the files
 /// are erased.
-pub async fn run(arguments: &Run, lender: Lender<'_>) -> Result<u8, Report> {
-    run_for(arguments, &Rendering::default(), lender).await
+pub async fn run(arguments: &Run, provider: Lender<'_>) -> Result<u8, Report> {
+    run_for(arguments, &Rendering::default(), provider).await
 }
 
-async fn run_for(arguments: &Run, rendering: &Rendering, lender: Lender<'_>) -> Result<u8, Report> {
+async fn run_for(arguments: &Run, rendering: &Rendering, provider: Lender<'_>) -> Result<u8, Report> {
     let container = Container::of(arguments)?;
     check(arguments)?;
     let user = match &arguments.image {
@@ -58,7 +58,7 @@ async fn run_for(arguments: &Run, rendering: &Rendering, lender: Lender<'_>) -> 
         if arguments.on_change.is_some() || rendering.watches { Outcomes::listen() } else { Outcomes::default() };
     let what = arguments.image.as_ref().or(arguments.command.first()).map_or("", String::as_str);
     let (wanted, mut lent) = tokio::select! {
-        lent = lender.lend(arguments, &user, what) => lent.map_err(|report| grants::explain_env(report, arguments))?,
+        lent = provider.lend(arguments, &user, what) => lent.map_err(|report| grants::explain_env(report, arguments))?,
         number = signals.next() => return Ok(Termination::Signalled(number).pass_to_caller()),
     };
     let copies = lent.rendered_copies(&arguments.renders, &rendering.with_command);

@@ -14,7 +14,7 @@ use wardroom_agent::executor::shim;
 use wardroom_report::{Exit, Report, sanitize};
 
 use super::grants::EnvVariable;
-use super::lender;
+use super::provider;
 use super::user::User;
 
 /// Path of the running program. It stays valid when the program's file is replaced.
@@ -40,9 +40,9 @@ impl ProgramLaunch {
         let mut command = Command::new(OWN_EXECUTABLE);
         command
             .args(self.request(&stdin).args(program.iter().map(OsString::from)))
-            .env_remove(lender::TOKEN)
-            .env_remove(lender::TOKEN_FILE)
-            .env_remove(lender::ID_TOKEN)
+            .env_remove(provider::TOKEN)
+            .env_remove(provider::TOKEN_FILE)
+            .env_remove(provider::ID_TOKEN)
             .envs(self.user.variables.iter().cloned())
             .envs(variables.iter().map(|variable| (&variable.name, &variable.value)))
             .stdin(Stdio::from(errors_of_child));

@@ -12,7 +12,7 @@ use wardroom_report::Report;
 use super::child::Child;
 use super::descendants::{Descendants, GRACE};
 use super::grants::RequiredSecrets;
-use super::lender::SecretFiles;
+use super::provider::SecretFiles;
 use super::note;
 use super::outcomes::Outcomes;
 use super::signals::{ENDING_SIGNALS, Signals, Termination};

@@ -24,7 +24,7 @@ use wardroom_template::SOURCE_BYTES_MAX;
 use zeroize::Zeroizing;
 
 use super::descendants::RunningCommand;
-use super::lender::Lender;
+use super::provider::Lender;
 use super::signals::Signals;
 use super::template::{expanded, names};
 use super::user::{self, User};
@@ -136,7 +136,7 @@ fn access(render: &Render) -> Result<Access, Report> {
 }
 
 /// Runs this command again below `wardroom run`, with the secrets that the templates name.
-pub async fn lent(render: &Render, lender: Lender<'_>) -> Result<u8, Report> {
+pub async fn lent(render: &Render, provider: Lender<'_>) -> Result<u8, Report> {
     let mut secrets = render.secrets.clone();
     let is_given =
         |name: &str| render.secrets.iter().any(|given| given == name || given.ends_with(&format!("target={name}")));
@@ -169,7 +169,7 @@ pub async fn lent(render: &Render, lender: Lender<'_>) -> Result<u8, Report> {
     let renders = jobs.iter().map(Job::rendered_file).collect();
     let run = Run { secrets, renders, command, ..Run::default() };
     let with_command = jobs.iter().filter(|job| job.command.is_some()).map(|job| job.rendered_file().file).collect();
-    Box::pin(super::run_for(&run, &Rendering { watches: render.watch, with_command }, lender)).await
+    Box::pin(super::run_for(&run, &Rendering { watches: render.watch, with_command }, provider)).await
 }
 
 /// Renders the templates with the files in a directory, without a cluster.

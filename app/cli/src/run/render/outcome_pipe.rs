@@ -11,7 +11,7 @@ use wardroom_agent::executor::feedback::Outcome;
 use wardroom_report::Report;
 
 use crate::run::grants::{EnvVariable, RequiredSecrets};
-use crate::run::lender::SecretFiles;
+use crate::run::provider::SecretFiles;
 use crate::run::outcomes::Outcomes;
 use crate::run::watch_secrets::FileSet;
 
