@@ -24,7 +24,7 @@ use wardroom_commands::session::Session;
 use wardroom_commands::trailing_words;
 use wardroom_report::{Exit, Report};
 
-use crate::run::provider::Lender;
+use crate::run::provider::SecretProvider;
 
 pub use terminal::standard_output;
 
@@ -56,7 +56,7 @@ pub fn run<'a>(command: &'a Noun, arguments: &'a Arguments) -> LocalBoxFuture<'a
             return ended.map(|()| Exit::Ok as u8);
         }
         if let Some(token) = token(command, arguments)? {
-            return run_program(command, Lender::Runner(token)).await;
+            return run_program(command, SecretProvider::Runner(token)).await;
         }
         let target = nouns::target(command, arguments)?;
         let mut session = match target.client() {
@@ -70,7 +70,7 @@ pub fn run<'a>(command: &'a Noun, arguments: &'a Arguments) -> LocalBoxFuture<'a
         session.read_only = arguments.read_only;
         let ran = match command {
             Noun::Run(_) | Noun::Build(_) | Noun::Render(_) => {
-                run_program(command, Lender::Machine(&mut session)).await
+                run_program(command, SecretProvider::LocalWorker(&mut session)).await
             }
             command => nouns::on_cluster(command, &mut session).await.map(|()| Exit::Ok as u8),
         };
@@ -98,7 +98,7 @@ fn token(command: &Noun, arguments: &Arguments) -> Result<Option<RunnerToken>, R
     run::provider::token(file.as_deref(), &arguments.selection, &endpoint::environment)
 }
 
-async fn run_program(command: &Noun, provider: Lender<'_>) -> Result<u8, Report> {
+async fn run_program(command: &Noun, provider: SecretProvider<'_>) -> Result<u8, Report> {
     match command {
         Noun::Build(build) => Box::pin(run::build::run(build, provider)).await,
         Noun::Render(render) => Box::pin(run::render::lent(render, provider)).await,

@@ -11,7 +11,7 @@ use wardroom_report::{Report, sanitize};
 use zeroize::Zeroizing;
 
 use super::grants::EnvVariable;
-use super::provider::{Lender, SecretFiles};
+use super::provider::{SecretProvider, SecretFiles};
 use super::note;
 
 /// The largest secret that `BuildKit` accepts. A larger one would fail in the middle of the build.
@@ -24,7 +24,7 @@ pub struct ImageBuild {
     _folder: TempDir,
 }
 
-pub async fn run(build: &Build, provider: Lender<'_>) -> Result<u8, Report> {
+pub async fn run(build: &Build, provider: SecretProvider<'_>) -> Result<u8, Report> {
     let mut secrets = build.secrets.clone();
     let ssh = build.ssh.as_ref().map(|name| format!("ssh-{name}"));
     secrets.extend(build.ssh.iter().map(|name| format!("source={name},target=ssh-{name}")));
@@ -61,7 +61,7 @@ pub fn begin(
                 "{target} is {size} bytes; a build accepts at most {SECRET_BYTES_MAX}"
             )));
         }
-        let path = files.seen_by_program(target, false);
+        let path = files.path_for_program(target, false);
         words.extend(["--secret".to_owned(), format!("id={target},src={}", path.display())]);
     }
     if given.is_none() {
@@ -73,7 +73,7 @@ pub fn begin(
     words.extend_from_slice(&command[place + 1..]);
     if let Some(key) = ssh {
         // The agent runs the build and ends with it. It sets the variable with its socket for the client.
-        let key = files.seen_by_program(key, false).display().to_string();
+        let key = files.path_for_program(key, false).display().to_string();
         let agent = ["ssh-agent", "sh", "-c", "ssh-add -q \"$0\" && exec \"$@\"", &key];
         words.splice(0..0, agent.map(str::to_owned));
     }

@@ -73,7 +73,7 @@ impl Child {
         loop {
             tokio::select! {
                 status = self.end() => return status,
-                caught = signals.any() => self.pass_on(caught),
+                caught = signals.next_any() => self.pass_on(caught),
             }
         }
     }

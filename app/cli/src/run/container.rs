@@ -18,7 +18,7 @@ use wardroom_spec::compose::absolute;
 use wardroom_spec::mounts::short_mount;
 use wardroom_spec::ports::short_bindings;
 
-use super::grants::{EnvVariable, PLAIN_FOR_PROGRAM};
+use super::grants::{EnvVariable, PLAIN_VARIABLE_HINT};
 use super::signals::{Signals, Termination};
 
 pub struct Container(OneOff);
@@ -70,12 +70,12 @@ impl Container {
         let fetched = tokio::select! {
             biased;
             // A request to stop counts even if the image has just arrived.
-            number = signals.next() => return Ok(Termination::Signalled(number)),
+            number = signals.next_fatal() => return Ok(Termination::Signalled(number)),
             fetched = fetch_image(&engine, &one_off.run.image) => fetched,
         };
         let (sender, mut for_container) = tokio::sync::mpsc::unbounded_channel();
         // A container cannot inherit that a signal is ignored, so it does not get that signal.
-        let forward = async { while sender.send(signals.not_ignored().await).is_ok() {} };
+        let forward = async { while sender.send(signals.next_not_ignored().await).is_ok() {} };
         fetched.map_err(|error| container_failed(&error))?;
         let ended = tokio::select! {
             ended = run_attached(&engine, one_off, secrets_dir, &mut for_container) => ended,
@@ -100,7 +100,7 @@ impl Container {
 fn refuse_options(options: &ContainerOptions) -> Result<(), Report> {
     if !options.plain_env.is_empty() {
         return Err(Report::usage("-e applies only to containers")
-            .hint(format!("specify the image with --image IMAGE, or use --env for a secret; {PLAIN_FOR_PROGRAM}")));
+            .hint(format!("specify the image with --image IMAGE, or use --env for a secret; {PLAIN_VARIABLE_HINT}")));
     }
     let given = [
         ("--name", options.container_name.is_some()),

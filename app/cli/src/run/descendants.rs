@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout_at};
 use wardroom_report::Report;
 
 /// The time in which a program must exit after SIGTERM, as with `docker stop`.
-pub const GRACE: Duration = Duration::from_secs(10);
+pub const GRACE_PERIOD: Duration = Duration::from_secs(10);
 
 /// Process ids are reused, so the start time belongs to a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -102,7 +102,7 @@ impl Descendants {
                 // Only orphans, because a process that cleans up may need to start others.
                 self.ask(&children);
             }
-            let until = if is_overdue { kill_at + GRACE } else { kill_at };
+            let until = if is_overdue { kill_at + GRACE_PERIOD } else { kill_at };
             if timeout_at(until, self.next_exit()).await.is_err() && is_overdue {
                 return false;
             }

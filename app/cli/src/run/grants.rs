@@ -17,7 +17,7 @@ use super::user::User;
 
 /// The default permission bits of a file.
 const MODE: u32 = 0o400;
-pub const PLAIN_FOR_PROGRAM: &str =
+pub const PLAIN_VARIABLE_HINT: &str =
     "a program inherits your plain variables, so put VAR=VALUE before the whole command";
 
 #[derive(Debug, Default)]
@@ -89,7 +89,7 @@ pub fn wanted(arguments: &Run, user: &User, existing: &[String]) -> Result<Requi
 }
 
 /// Adds advice if the managers have refused the secret of `--env` or `--env-path`, because it may not be meant as one.
-pub fn explain_env(report: Report, arguments: &Run) -> Report {
+pub fn explain_refused_variable(report: Report, arguments: &Run) -> Report {
     if !matches!(report.exit, Exit::NotFound | Exit::Permission) {
         return report;
     }
@@ -119,7 +119,7 @@ fn add_env_advice(report: Report, text: &str, is_path: bool, arguments: &Run) ->
     } else if arguments.image.is_some() {
         format!("write {option} VAR=NAME, with the name of a secret; for a plain variable, use -e VAR=VALUE")
     } else {
-        format!("write {option} VAR=NAME, with the name of a secret; {PLAIN_FOR_PROGRAM}")
+        format!("write {option} VAR=NAME, with the name of a secret; {PLAIN_VARIABLE_HINT}")
     };
     // The indentation aligns it with the first line, which follows "Next: ".
     let earlier = report.hint.as_ref().map(|hint| format!("\n      {hint}")).unwrap_or_default();
@@ -214,7 +214,7 @@ fn fill(variable: &Variable, files: &SecretFiles, is_container: bool) -> Result<
     let name = &variable.name;
     let target = &variable.target;
     if variable.is_path {
-        return Ok(EnvVariable { name: name.clone(), value: files.seen_by_program(target, is_container).into() });
+        return Ok(EnvVariable { name: name.clone(), value: files.path_for_program(target, is_container).into() });
     }
     let mut bytes = Zeroizing::new(Vec::new());
     files.open(target).and_then(|mut file| file.read_to_end(&mut bytes)).map_err(|error| {

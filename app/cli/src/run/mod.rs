@@ -28,8 +28,8 @@ use std::path::{Path, PathBuf};
 use child::Child;
 use container::Container;
 use grants::{EnvVariable, RequiredSecrets};
-use provider::{Lender, Lent, SecretFiles};
-use outcomes::Outcomes;
+use provider::{SecretProvider, ProvidedSecrets, SecretFiles};
+use outcomes::OutcomeServer;
 use render::Rendering;
 use render::outcome_pipe::OutcomeReader;
 use rustix::stdio::{stderr, stdout};
@@ -41,11 +41,11 @@ use wardroom_report::{Report, sanitize};
 
 /// Returns the exit code of the program. If a signal has ended the program, it ends this process, too, once the files
 /// are erased.
-pub async fn run(arguments: &Run, provider: Lender<'_>) -> Result<u8, Report> {
+pub async fn run(arguments: &Run, provider: SecretProvider<'_>) -> Result<u8, Report> {
     run_for(arguments, &Rendering::default(), provider).await
 }
 
-async fn run_for(arguments: &Run, rendering: &Rendering, provider: Lender<'_>) -> Result<u8, Report> {
+async fn run_for(arguments: &Run, rendering: &Rendering, provider: SecretProvider<'_>) -> Result<u8, Report> {
     let container = Container::of(arguments)?;
     check(arguments)?;
     let user = match &arguments.image {
@@ -53,15 +53,15 @@ async fn run_for(arguments: &Run, rendering: &Rendering, provider: Lender<'_>) -
         Some(_) => user::of_image(arguments.user.as_deref()),
     };
     // From here on, signals no longer end this process, so that the files are always erased.
-    let mut signals = Signals::begin()?;
+    let mut signals = Signals::catch()?;
     let outcomes =
-        if arguments.on_change.is_some() || rendering.watches { Outcomes::listen() } else { Outcomes::default() };
+        if arguments.on_change.is_some() || rendering.watches { OutcomeServer::listen() } else { OutcomeServer::default() };
     let what = arguments.image.as_ref().or(arguments.command.first()).map_or("", String::as_str);
     let (wanted, mut lent) = tokio::select! {
-        lent = provider.lend(arguments, &user, what) => lent.map_err(|report| grants::explain_env(report, arguments))?,
-        number = signals.next() => return Ok(Termination::Signalled(number).pass_to_caller()),
+        lent = provider.lend(arguments, &user, what) => lent.map_err(|report| grants::explain_refused_variable(report, arguments))?,
+        number = signals.next_fatal() => return Ok(Termination::Signalled(number).pass_to_caller()),
     };
-    let copies = lent.rendered_copies(&arguments.renders, &rendering.with_command);
+    let copies = lent.rendered_copies(&arguments.renders, &rendering.files_with_command);
     let running =
         with_secrets(arguments, Program { container, user, outcomes, rendering }, &wanted, &mut lent, &mut signals);
     let Some(mut copies) = copies else {
@@ -86,7 +86,7 @@ async fn run_for(arguments: &Run, rendering: &Rendering, provider: Lender<'_>) -
 struct Program<'a> {
     container: Option<Container>,
     user: user::User,
-    outcomes: Outcomes,
+    outcomes: OutcomeServer,
     rendering: &'a Rendering,
 }
 
@@ -94,12 +94,12 @@ async fn with_secrets(
     arguments: &Run,
     Program { container, user, mut outcomes, rendering }: Program<'_>,
     wanted: &RequiredSecrets,
-    lent: &mut Lent<'_>,
+    lent: &mut ProvidedSecrets<'_>,
     signals: &mut Signals,
 ) -> Result<Termination, Report> {
     let files = tokio::select! {
         files = lent.files() => files?,
-        number = signals.next() => return Ok(Termination::Signalled(number)),
+        number = signals.next_fatal() => return Ok(Termination::Signalled(number)),
     };
     if wanted.exposes_env() {
         warn(wanted);
@@ -220,7 +220,7 @@ impl SecretFiles {
     }
 
     /// The path of the same file as the program sees it. Containers find their files at `/run/secrets`.
-    fn seen_by_program(&self, target: &str, is_container: bool) -> PathBuf {
+    fn path_for_program(&self, target: &str, is_container: bool) -> PathBuf {
         if is_container || self.is_mounted { Path::new("/run/secrets").join(target) } else { self.path(target) }
     }
 }

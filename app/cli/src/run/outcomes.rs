@@ -11,23 +11,23 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::watch;
 use wardroom_agent::executor::feedback::{self, Outcome};
 
-use super::temporary_service::this_process;
-use super::watch_secrets::{FileSet, visible_set};
+use super::temporary_service::process_identity;
+use super::watch_secrets::{FileSet, current_file_set};
 
 type Last = Option<(FileSet, Outcome)>;
 
 #[derive(Default)]
-pub struct Outcomes {
+pub struct OutcomeServer {
     listener: Option<UnixListener>,
     last: watch::Sender<Last>,
     has_worker: Arc<AtomicBool>,
 }
 
-impl Outcomes {
+impl OutcomeServer {
     /// Call this before the secrets are requested, because the worker looks for the socket when it starts the task.
     /// Without a socket, the program runs unwatched.
     pub fn listen() -> Self {
-        let listener = this_process().ok().and_then(|process| UnixListener::bind(feedback::address(&process)).ok());
+        let listener = process_identity().ok().and_then(|process| UnixListener::bind(feedback::address(&process)).ok());
         Self { listener, ..Self::default() }
     }
 
@@ -58,7 +58,7 @@ impl Outcomes {
 }
 
 async fn answer(mut stream: UnixStream, dir: PathBuf, mut last: watch::Receiver<Last>) {
-    let asked = visible_set(&dir);
+    let asked = current_file_set(&dir);
     let known = async {
         let last = last.wait_for(|last| last.as_ref().is_some_and(|(set, _)| *set == asked)).await.ok()?;
         last.as_ref().map(|(_, outcome)| outcome.encode())

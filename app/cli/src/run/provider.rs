@@ -25,30 +25,30 @@ use super::user::User;
 use wardroom_commands::session::Session;
 
 /// The variable with a runner's token. Programs do not inherit it.
-pub const TOKEN: &str = "WARDROOM_TOKEN";
+pub const TOKEN_VARIABLE: &str = "WARDROOM_TOKEN";
 /// The variable with the path of a file that contains the token.
-pub const TOKEN_FILE: &str = "WARDROOM_TOKEN_FILE";
+pub const TOKEN_FILE_VARIABLE: &str = "WARDROOM_TOKEN_FILE";
 /// The variable with the identity token of a job that is not on GitHub. Programs do not inherit it.
-pub const ID_TOKEN: &str = "WARDROOM_ID_TOKEN";
+pub const ID_TOKEN_VARIABLE: &str = "WARDROOM_ID_TOKEN";
 /// The variable with the audience of a GitHub job's identity token, if it is not `wardroom`.
-const AUDIENCE: &str = "WARDROOM_AUDIENCE";
+const AUDIENCE_VARIABLE: &str = "WARDROOM_AUDIENCE";
 /// Far more than any token has.
 const TOKEN_BYTES_MAX: usize = 64 * 1024;
 /// How long the managers may take to provide the files, an election included.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(30);
-const NEW_TOKEN: &str =
+const NEW_TOKEN_HINT: &str =
     "an administrator can create a token with `wardroom operator add NAME --role runner --secret NAME`";
 
-pub enum Lender<'a> {
+pub enum SecretProvider<'a> {
     /// The worker of this machine.
-    Machine(&'a mut Session),
+    LocalWorker(&'a mut Session),
     /// A worker inside this process.
     Runner(RunnerToken),
 }
 
 /// The secrets of one program, until it ends.
-pub enum Lent<'a> {
-    Machine(TemporaryService, &'a mut Session),
+pub enum ProvidedSecrets<'a> {
+    LocalWorker(TemporaryService, &'a mut Session),
     Runner(Runner),
 }
 
@@ -69,7 +69,7 @@ pub fn token(
 ) -> Result<Option<RunnerToken>, Report> {
     let names_cluster = selection.host.is_some() || selection.context.is_some();
     let set = |name: &str| variable(name).filter(|_| !names_cluster);
-    let named_file = || set(TOKEN_FILE).filter(|path| !path.is_empty()).map(PathBuf::from);
+    let named_file = || set(TOKEN_FILE_VARIABLE).filter(|path| !path.is_empty()).map(PathBuf::from);
     let (source, text) = match file.map(Path::to_owned).or_else(named_file) {
         Some(path) => {
             let bytes = wardroom_commands::limited_read::read(&path, TOKEN_BYTES_MAX).map_err(|error| {
@@ -79,27 +79,27 @@ pub fn token(
             (sanitize(&path.display().to_string()).into_owned(), text)
         }
         // An empty variable is an error: a job that lacks its token must not use the cluster of its machine instead.
-        None => match set(TOKEN) {
-            Some(text) => (TOKEN.to_owned(), SecretBytes::new(text.into_encoded_bytes())),
+        None => match set(TOKEN_VARIABLE) {
+            Some(text) => (TOKEN_VARIABLE.to_owned(), SecretBytes::new(text.into_encoded_bytes())),
             None => return Ok(None),
         },
     };
     let token = RunnerToken::parse(text.expose());
     token
         .map(Some)
-        .map_err(|error| Report::usage(format!("{source} does not contain a runner token: {error}")).hint(NEW_TOKEN))
+        .map_err(|error| Report::usage(format!("{source} does not contain a runner token: {error}")).hint(NEW_TOKEN_HINT))
 }
 
-impl<'a> Lender<'a> {
-    /// Asks for the secrets of a program. The caller must end this with [`Lent::remove`].
+impl<'a> SecretProvider<'a> {
+    /// Asks for the secrets of a program. The caller must end this with [`ProvidedSecrets::remove`].
     pub async fn lend(
         self,
         arguments: &Run,
         user: &User,
         program: &str,
-    ) -> Result<(RequiredSecrets, Lent<'a>), Report> {
+    ) -> Result<(RequiredSecrets, ProvidedSecrets<'a>), Report> {
         match self {
-            Self::Machine(session) => {
+            Self::LocalWorker(session) => {
                 let existing = match arguments.env_prefix {
                     Some(_) => session.secrets().await?.into_iter().map(|secret| secret.name).collect(),
                     None => Vec::new(),
@@ -123,7 +123,7 @@ impl<'a> Lender<'a> {
                     spec.labels.insert(RESTARTS_LABEL.to_owned(), "true".to_owned());
                 }
                 let service = temporary_service::lend(spec, wanted.exposes_env(), session).await?;
-                Ok((wanted, Lent::Machine(service, session)))
+                Ok((wanted, ProvidedSecrets::LocalWorker(service, session)))
             }
             Self::Runner(token) => {
                 if arguments.env_prefix.is_none() {
@@ -134,7 +134,7 @@ impl<'a> Lender<'a> {
                 let identity = if token.needs_identity { Some(job_identity().await?) } else { None };
                 let runner = Runner::join(token, identity, hostname(), version).await.map_err(explain)?;
                 match request_secrets(&runner, arguments, user, program).await {
-                    Ok(wanted) => Ok((wanted, Lent::Runner(runner))),
+                    Ok(wanted) => Ok((wanted, ProvidedSecrets::Runner(runner))),
                     Err(report) => {
                         runner.leave().await;
                         Err(report)
@@ -148,10 +148,10 @@ impl<'a> Lender<'a> {
 /// The identity token of this CI job: from its variable, or from GitHub.
 async fn job_identity() -> Result<SecretBytes, Report> {
     let variable = |name: &str| std::env::var(name).ok().filter(|text| !text.is_empty());
-    if let Some(token) = variable(ID_TOKEN) {
+    if let Some(token) = variable(ID_TOKEN_VARIABLE) {
         return Ok(SecretBytes::new(token.into_bytes()));
     }
-    let audience = variable(AUDIENCE).unwrap_or_else(|| "wardroom".to_owned());
+    let audience = variable(AUDIENCE_VARIABLE).unwrap_or_else(|| "wardroom".to_owned());
     let own = wardroom_sources::job_identity::own_token(&audience, &variable).await;
     let own =
         own.map_err(|error| Report::failure(format!("GitHub did not give this job an identity token: {error}")))?;
@@ -195,11 +195,11 @@ fn restarts(arguments: &Run) -> bool {
     arguments.on_change == Some(OnChange::Restart) && arguments.renders.is_empty()
 }
 
-impl Lent<'_> {
+impl ProvidedSecrets<'_> {
     /// Waits until all files are complete.
     pub async fn files(&mut self) -> Result<SecretFiles, Report> {
         match self {
-            Self::Machine(service, session) => {
+            Self::LocalWorker(service, session) => {
                 let dir = service.verified(session).await?.secrets_dir.into();
                 Ok(SecretFiles { dir, is_mounted: rustix::process::geteuid().is_root(), reads: None })
             }
@@ -209,7 +209,7 @@ impl Lent<'_> {
                     held = runner.files() => held.map_err(|reason| {
                         Report::failure(format!("cannot provide the secrets: {}", clean_lines(&reason.to_string())))
                     })?,
-                    () = removed => return Err(Report::failure("the cluster has stopped this runner").hint(NEW_TOKEN)),
+                    () = removed => return Err(Report::failure("the cluster has stopped this runner").hint(NEW_TOKEN_HINT)),
                     () = tokio::time::sleep(DELIVERY_TIMEOUT) => {
                         return Err(Report::new(Exit::Timeout, "the secrets were not provided in time")
                             .hint("check that the managers have a leader, and that /dev/shm on this machine has free \
@@ -233,7 +233,7 @@ impl Lent<'_> {
         reloaded: &'f [PathBuf],
     ) -> Option<RenderedCopies<'f>> {
         match self {
-            Self::Machine(service, session) if !files.is_empty() => {
+            Self::LocalWorker(service, session) if !files.is_empty() => {
                 Some(RenderedCopies::new(files, reloaded, &session.client, service.service_id.clone(), service.index))
             }
             _ => None,
@@ -243,7 +243,7 @@ impl Lent<'_> {
     /// Erases the files, and waits for a limited time until that is confirmed.
     pub async fn remove(self) {
         match self {
-            Self::Machine(service, session) => service.remove(session).await,
+            Self::LocalWorker(service, session) => service.remove(session).await,
             Self::Runner(runner) => runner.leave().await,
         }
     }
@@ -272,7 +272,7 @@ fn refused(failure: CallFailure) -> Report {
             "the managers do not have the root certificate that the token specifies: the token is for another cluster, \
              or the root was rotated",
         )
-        .hint(format!("nothing was sent; {NEW_TOKEN}")),
+        .hint(format!("nothing was sent; {NEW_TOKEN_HINT}")),
         CallFailure::Unanswered(Obstacle::Unproven, reason) => Report::new(Exit::Permission, reason),
         CallFailure::Unanswered(Obstacle::NoLeader, _) => CallError::NoQuorum(NO_LEADER.to_owned()).into(),
         failure => Report::failure(format!("no manager could be reached: {failure}"))
@@ -288,11 +288,11 @@ fn refused_by_manager(error: CallError) -> Report {
             "the cluster does not recognize this runner token: the token is mistyped, or its runner was removed or \
              renewed",
         )
-        .hint(NEW_TOKEN),
+        .hint(NEW_TOKEN_HINT),
         // The message says how to get a new one.
         Some(Cause::RunnerTokenExpired) => Report::new(Exit::Permission, message),
         // The message names the secret or the call.
-        _ if error.kind() == CallKind::PermissionDenied => Report::new(Exit::Permission, message).hint(NEW_TOKEN),
+        _ if error.kind() == CallKind::PermissionDenied => Report::new(Exit::Permission, message).hint(NEW_TOKEN_HINT),
         _ => error.into(),
     }
 }

@@ -11,7 +11,7 @@ use wardroom_commands::arguments::FORWARDED_SIGNALS;
 use wardroom_report::Report;
 
 /// The signals with which a user ends a program. SIGHUP may also ask it to reload.
-pub const ENDING_SIGNALS: [i32; 3] = [SIGINT, SIGQUIT, SIGTERM];
+pub const TERMINATING_SIGNALS: [i32; 3] = [SIGINT, SIGQUIT, SIGTERM];
 
 #[derive(Clone, Copy)]
 pub struct CaughtSignal {
@@ -29,7 +29,7 @@ pub struct Signals {
 
 impl Signals {
     /// Starts to catch the signals, so that they no longer end this process.
-    pub fn begin() -> Result<Self, Report> {
+    pub fn catch() -> Result<Self, Report> {
         let ignored = ignored(&std::fs::read_to_string("/proc/self/status").unwrap_or_default());
         // While SIGCHLD is ignored, the kernel discards the status of the program.
         let mut listener = SignalsInfo::<WithRawSiginfo>::new(FORWARDED_SIGNALS.into_iter().chain([SIGCHLD]))
@@ -48,9 +48,9 @@ impl Signals {
     }
 
     /// Waits for the next signal that ends a program. Used while no program is running.
-    pub async fn next(&mut self) -> i32 {
+    pub async fn next_fatal(&mut self) -> i32 {
         loop {
-            let number = self.not_ignored().await;
+            let number = self.next_not_ignored().await;
             if number != SIGCONT && number != SIGWINCH {
                 return number;
             }
@@ -58,25 +58,25 @@ impl Signals {
     }
 
     /// Waits for a request to end. Used between two runs of a program, for which the other signals are meant.
-    pub async fn next_ending(&mut self) -> i32 {
+    pub async fn next_termination_request(&mut self) -> i32 {
         loop {
-            let number = self.not_ignored().await;
-            if number == SIGHUP || ENDING_SIGNALS.contains(&number) {
+            let number = self.next_not_ignored().await;
+            if number == SIGHUP || TERMINATING_SIGNALS.contains(&number) {
                 return number;
             }
         }
     }
 
-    pub async fn not_ignored(&mut self) -> i32 {
+    pub async fn next_not_ignored(&mut self) -> i32 {
         loop {
-            let number = self.any().await.number;
+            let number = self.next_any().await.number;
             if !self.ignored.contains(&number) {
                 return number;
             }
         }
     }
 
-    pub async fn any(&mut self) -> CaughtSignal {
+    pub async fn next_any(&mut self) -> CaughtSignal {
         match self.incoming.recv().await {
             Some(caught) => caught,
             None => std::future::pending().await,

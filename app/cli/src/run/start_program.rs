@@ -40,9 +40,9 @@ impl ProgramLaunch {
         let mut command = Command::new(OWN_EXECUTABLE);
         command
             .args(self.request(&stdin).args(program.iter().map(OsString::from)))
-            .env_remove(provider::TOKEN)
-            .env_remove(provider::TOKEN_FILE)
-            .env_remove(provider::ID_TOKEN)
+            .env_remove(provider::TOKEN_VARIABLE)
+            .env_remove(provider::TOKEN_FILE_VARIABLE)
+            .env_remove(provider::ID_TOKEN_VARIABLE)
             .envs(self.user.variables.iter().cloned())
             .envs(variables.iter().map(|variable| (&variable.name, &variable.value)))
             .stdin(Stdio::from(errors_of_child));
@@ -68,8 +68,8 @@ impl ProgramLaunch {
             mount: self.is_mounted,
             check: false,
             hide: root.filter(|_| self.is_mounted).map(Path::to_owned),
-            user: self.user.becomes.as_ref().map(|_| (self.user.uid, self.user.gid)),
-            groups: self.user.becomes.clone().unwrap_or_default(),
+            user: self.user.switch_groups.as_ref().map(|_| (self.user.uid, self.user.gid)),
+            groups: self.user.switch_groups.clone().unwrap_or_default(),
             dir: self.dir.as_ref().map(PathBuf::from),
             stdin: Some(stdin.as_raw_fd()),
             ignored_signals: self.ignored_signals.clone(),

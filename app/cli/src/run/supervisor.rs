@@ -10,12 +10,12 @@ use wardroom_commands::arguments::OnChange;
 use wardroom_report::Report;
 
 use super::child::Child;
-use super::descendants::{Descendants, GRACE};
+use super::descendants::{Descendants, GRACE_PERIOD};
 use super::grants::RequiredSecrets;
 use super::provider::SecretFiles;
 use super::note;
-use super::outcomes::Outcomes;
-use super::signals::{ENDING_SIGNALS, Signals, Termination};
+use super::outcomes::OutcomeServer;
+use super::signals::{TERMINATING_SIGNALS, Signals, Termination};
 use super::watch_secrets::SecretWatcher;
 
 /// How long a program must keep running with new files: the default monitor time of a service.
@@ -28,7 +28,7 @@ pub struct Supervisor<'a> {
     wanted: &'a RequiredSecrets,
     files: &'a SecretFiles,
     signals: &'a mut Signals,
-    outcomes: &'a Outcomes,
+    outcomes: &'a OutcomeServer,
     changes: SecretWatcher,
     descendants: Descendants,
     /// Until when a failure of the program counts as one of its new files.
@@ -53,7 +53,7 @@ impl<'a> Supervisor<'a> {
         wanted: &'a RequiredSecrets,
         files: &'a SecretFiles,
         signals: &'a mut Signals,
-        outcomes: &'a Outcomes,
+        outcomes: &'a OutcomeServer,
     ) -> Result<Self, Report> {
         let changes = SecretWatcher::watch(&files.dir)?;
         let descendants = Descendants::adopt()?;
@@ -94,7 +94,7 @@ impl<'a> Supervisor<'a> {
                 note(&format!("{reason} after a secret has changed; waiting for the previous version"));
                 tokio::select! {
                     biased;
-                    number = self.signals.next_ending() => return Ok(Termination::Signalled(number)),
+                    number = self.signals.next_termination_request() => return Ok(Termination::Signalled(number)),
                     () = self.changes.next() => {}
                     () = sleep(ROLLBACK_TIMEOUT) => return ended,
                 }
@@ -139,12 +139,12 @@ impl<'a> Supervisor<'a> {
             tokio::select! {
                 // A signal comes first, because it explains an end at the same time.
                 biased;
-                caught = self.signals.any() => {
+                caught = self.signals.next_any() => {
                     child.pass_on(caught);
                     if !self.signals.ignored.contains(&caught.number) {
                         // After a signal that ends the program, the program is not restarted, however long it takes to
                         // exit.
-                        is_to_end |= ENDING_SIGNALS.contains(&caught.number);
+                        is_to_end |= TERMINATING_SIGNALS.contains(&caught.number);
                         if is_to_end || caught.number == SIGHUP {
                             kill_at = None;
                         }
@@ -160,7 +160,7 @@ impl<'a> Supervisor<'a> {
                     OnChange::Restart => {
                         self.watched_until = None;
                         self.descendants.terminate();
-                        kill_at = Some(Instant::now() + GRACE);
+                        kill_at = Some(Instant::now() + GRACE_PERIOD);
                     }
                 },
                 () = at(kill_at.filter(|_| !is_killed)) => {
@@ -206,11 +206,11 @@ impl<'a> Supervisor<'a> {
         if kill_at.is_none() {
             self.descendants.terminate();
         }
-        let kill_at = kill_at.unwrap_or_else(|| Instant::now() + GRACE);
+        let kill_at = kill_at.unwrap_or_else(|| Instant::now() + GRACE_PERIOD);
         let are_gone = loop {
             tokio::select! {
                 biased;
-                number = self.signals.next_ending() => if !matches!(end, End::Final(_)) {
+                number = self.signals.next_termination_request() => if !matches!(end, End::Final(_)) {
                     end = End::Final(Termination::Signalled(number));
                 },
                 are_gone = self.descendants.wait(kill_at) => break are_gone,

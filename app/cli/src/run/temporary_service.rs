@@ -19,7 +19,7 @@ use wardroom_commands::session::{LONG_DEADLINE, Session};
 
 const WATCHED: &[Kind] = &[Kind::Service, Kind::Task, Kind::FileRecord, Kind::Node];
 /// The variable with the id of this process. The worker ends the task when that process has ended.
-pub const RUN_PID: &str = "WARDROOM_RUN_PID";
+pub const RUN_PID_VARIABLE: &str = "WARDROOM_RUN_PID";
 /// The prefix of the names of these services. Random letters follow.
 const PREFIX: &str = "run-";
 /// How long to wait for progress while the files are erased.
@@ -33,7 +33,7 @@ pub fn spec(program: &str, grants: Vec<v1::Grant>, node: Option<&str>) -> Result
         labels: [("wardroom.run".to_owned(), program.to_owned())].into(),
         run: Some(v1::RunSpec {
             executor: Executor::Files.into(),
-            env: vec![format!("{RUN_PID}={}", this_process()?)],
+            env: vec![format!("{RUN_PID_VARIABLE}={}", process_identity()?)],
             ..v1::RunSpec::default()
         }),
         replicas: 1,
@@ -53,7 +53,7 @@ fn letters() -> Result<String, Report> {
 }
 
 /// Identifies this process as `1234:5678`: its id, and its start time in kernel ticks, because process ids are reused.
-pub fn this_process() -> Result<String, Report> {
+pub fn process_identity() -> Result<String, Report> {
     let id = std::process::id();
     let since = started_at(id)
         .ok_or_else(|| Report::failure("cannot read /proc/self/stat").hint("check that /proc is mounted"))?;

@@ -8,7 +8,7 @@ use super::grants::{Variable, wanted};
 use super::user::User;
 use super::*;
 
-const CALLER: User = User { uid: 1000, gid: 100, becomes: None, variables: Vec::new() };
+const CALLER: User = User { uid: 1000, gid: 100, switch_groups: None, variables: Vec::new() };
 
 fn arguments(secrets: &[&str], env: &[&str]) -> Run {
     let owned = |texts: &[&str]| texts.iter().map(|&text| text.to_owned()).collect();
@@ -100,7 +100,7 @@ fn invalid_arguments_are_refused() {
 
 #[test]
 fn a_process_is_identified_by_its_id_and_start_time() {
-    let identity = temporary_service::this_process().unwrap();
+    let identity = temporary_service::process_identity().unwrap();
     let (pid, start) = identity.split_once(':').unwrap();
     assert_eq!(pid, std::process::id().to_string());
     assert!(start.parse::<u64>().unwrap() > 0);

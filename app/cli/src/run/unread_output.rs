@@ -33,7 +33,7 @@ pub async fn wait(outputs: &[BorrowedFd<'_>], secrets: &[PathBuf], signals: &mut
     };
     tokio::select! {
         _ = timeout(READ_TIMEOUT, is_read) => {}
-        _ = signals.next() => {}
+        _ = signals.next_fatal() => {}
     }
 }
 

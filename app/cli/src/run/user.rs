@@ -12,7 +12,7 @@ pub struct User {
     pub uid: u32,
     pub gid: u32,
     /// The additional groups if the program runs as another user; `None` for the current user.
-    pub becomes: Option<Vec<u32>>,
+    pub switch_groups: Option<Vec<u32>>,
     /// `HOME`, `USER` and `LOGNAME` of another user.
     pub variables: Vec<(&'static str, OsString)>,
 }
@@ -44,8 +44,8 @@ pub fn find(text: Option<&str>) -> Result<User, Report> {
         variables.extend([("USER", name.clone()), ("LOGNAME", name)]);
     }
     let groups = found.name.and_then(|name| uzers::get_user_groups(&name, found.gid)).unwrap_or_default();
-    let becomes = (uid == 0).then(|| groups.iter().map(Group::gid).collect());
-    Ok(User { uid: found.uid, gid: found.gid, becomes, variables })
+    let switch_groups = (uid == 0).then(|| groups.iter().map(Group::gid).collect());
+    Ok(User { uid: found.uid, gid: found.gid, switch_groups, variables })
 }
 
 /// The owner of the files for a container. Only numbers are used, because names refer to the users of the image.

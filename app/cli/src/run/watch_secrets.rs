@@ -45,12 +45,12 @@ impl SecretWatcher {
             add_watch(&inotify, dir, WatchFlags::CREATE | WatchFlags::MOVED_TO)?;
             AsyncFd::new(inotify)
         };
-        Ok(Self { inotify: watch().map_err(failed)?, seen: visible_set(dir), dir: dir.to_owned(), due: None })
+        Ok(Self { inotify: watch().map_err(failed)?, seen: current_file_set(dir), dir: dir.to_owned(), due: None })
     }
 
     /// Marks the current files as known, because the program starts with them.
     pub fn mark_seen(&mut self) {
-        self.seen = visible_set(&self.dir);
+        self.seen = current_file_set(&self.dir);
         self.due = None;
     }
 
@@ -61,7 +61,7 @@ impl SecretWatcher {
 
     /// Whether there is a change that was not reported yet.
     pub fn is_pending(&self) -> bool {
-        let now = visible_set(&self.dir);
+        let now = current_file_set(&self.dir);
         !now.0.is_empty() && now != self.seen
     }
 
@@ -83,7 +83,7 @@ impl SecretWatcher {
     }
 }
 
-pub fn visible_set(dir: &Path) -> FileSet {
+pub fn current_file_set(dir: &Path) -> FileSet {
     FileSet(std::fs::read_link(dir.join(SET)).unwrap_or_default().display().to_string())
 }
 

@@ -46,7 +46,7 @@ pub fn paths(files: &[RenderedFile]) -> String {
 /// The rendered files of one service.
 pub struct RenderedCopies<'a> {
     files: &'a [RenderedFile],
-    with_command: &'a [PathBuf],
+    files_with_command: &'a [PathBuf],
     client: Client,
     live: LiveView,
     service_id: String,
@@ -73,8 +73,8 @@ enum Stage {
 }
 
 /// Secrets are only needed to tell which copies wait for a command.
-fn live_view(client: &Client, with_command: &[PathBuf]) -> LiveView {
-    if with_command.is_empty() {
+fn live_view(client: &Client, files_with_command: &[PathBuf]) -> LiveView {
+    if files_with_command.is_empty() {
         LiveView::new(client, &[Kind::Task, Kind::FileRecord])
     } else {
         LiveView::new(client, &[Kind::Task, Kind::FileRecord, Kind::Secret])
@@ -84,13 +84,13 @@ fn live_view(client: &Client, with_command: &[PathBuf]) -> LiveView {
 impl<'a> RenderedCopies<'a> {
     pub fn new(
         files: &'a [RenderedFile],
-        with_command: &'a [PathBuf],
+        files_with_command: &'a [PathBuf],
         client: &Client,
         service_id: String,
         index: u64,
     ) -> Self {
-        let live = live_view(client, with_command);
-        Self { files, with_command, client: client.clone(), live, service_id, index, task: None, outdated: Vec::new() }
+        let live = live_view(client, files_with_command);
+        Self { files, files_with_command, client: client.clone(), live, service_id, index, task: None, outdated: Vec::new() }
     }
 
     /// Confirms the erasure of each version as soon as the files are written again without it, or removed.
@@ -109,7 +109,7 @@ impl<'a> RenderedCopies<'a> {
 
     /// Confirms what is erased now. A failure is ignored, because it leaves the copies on record.
     pub async fn confirm_now(&mut self) {
-        self.live = live_view(&self.client, self.with_command);
+        self.live = live_view(&self.client, self.files_with_command);
         if self.follow(Stage::Ended).await {
             self.confirm(Stage::Ended).await;
         }
@@ -144,7 +144,7 @@ impl<'a> RenderedCopies<'a> {
             return;
         }
         // After the contents, because a file is pending from the moment at which it has new ones.
-        let waits = self.with_command.iter().any(|file| is_pending(file) || stage == Stage::Running && !file.exists());
+        let waits = self.files_with_command.iter().any(|file| is_pending(file) || stage == Stage::Running && !file.exists());
         let erased = self.outdated.iter().filter(|copy| copy.is_revoked || !waits);
         let file_records: Vec<String> = erased.map(|copy| copy.id.clone()).collect();
         if !file_records.is_empty()

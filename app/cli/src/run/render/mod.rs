@@ -24,7 +24,7 @@ use wardroom_template::SOURCE_BYTES_MAX;
 use zeroize::Zeroizing;
 
 use super::descendants::RunningCommand;
-use super::provider::Lender;
+use super::provider::SecretProvider;
 use super::signals::Signals;
 use super::template::{expanded, names};
 use super::user::{self, User};
@@ -34,14 +34,14 @@ use wardroom_commands::batch;
 /// The `statfs` types of file systems in memory: tmpfs and ramfs.
 const IN_MEMORY: [u64; 2] = [0x0102_1994, 0x8584_58f6];
 /// The name prefix of temporary files.
-const UNFINISHED: &str = ".wardroom-render-";
+const TEMPORARY_PREFIX: &str = ".wardroom-render-";
 
 /// What `wardroom run` needs to know if its program is `render`.
 #[derive(Default)]
 pub(super) struct Rendering {
     pub(super) watches: bool,
     /// The rendered files that have a command.
-    pub(super) with_command: Vec<PathBuf>,
+    pub(super) files_with_command: Vec<PathBuf>,
 }
 
 /// A file that was not written, or whose command has not succeeded.
@@ -136,7 +136,7 @@ fn access(render: &Render) -> Result<Access, Report> {
 }
 
 /// Runs this command again below `wardroom run`, with the secrets that the templates name.
-pub async fn lent(render: &Render, provider: Lender<'_>) -> Result<u8, Report> {
+pub async fn lent(render: &Render, provider: SecretProvider<'_>) -> Result<u8, Report> {
     let mut secrets = render.secrets.clone();
     let is_given =
         |name: &str| render.secrets.iter().any(|given| given == name || given.ends_with(&format!("target={name}")));
@@ -168,8 +168,8 @@ pub async fn lent(render: &Render, provider: Lender<'_>) -> Result<u8, Report> {
     command.extend(jobs.iter().map(Job::argument));
     let renders = jobs.iter().map(Job::rendered_file).collect();
     let run = Run { secrets, renders, command, ..Run::default() };
-    let with_command = jobs.iter().filter(|job| job.command.is_some()).map(|job| job.rendered_file().file).collect();
-    Box::pin(super::run_for(&run, &Rendering { watches: render.watch, with_command }, provider)).await
+    let files_with_command = jobs.iter().filter(|job| job.command.is_some()).map(|job| job.rendered_file().file).collect();
+    Box::pin(super::run_for(&run, &Rendering { watches: render.watch, files_with_command }, provider)).await
 }
 
 /// Renders the templates with the files in a directory, without a cluster.
@@ -182,11 +182,11 @@ pub async fn from_files(render: &Render, dir: &Path) -> Result<(), Report> {
         return batch::combine_errors(failures.into_iter().map(|failure| failure.report).collect());
     }
     // Signals are handled explicitly, because the first process of a container receives only those.
-    let mut signals = Signals::begin()?;
+    let mut signals = Signals::catch()?;
     let changes = SecretWatcher::watch(dir)?;
     tokio::select! {
         () = watch::keep_up_to_date(&jobs, &access, dir, changes) => {}
-        _ = signals.next() => {}
+        _ = signals.next_fatal() => {}
     }
     Ok(())
 }
@@ -232,7 +232,7 @@ fn write(job: &Job, access: &Access, dir: &Path) -> Result<(), Report> {
         return Ok(());
     }
     let replace = || {
-        let mut new = tempfile::Builder::new().prefix(UNFINISHED).tempfile_in(folder(&job.file))?;
+        let mut new = tempfile::Builder::new().prefix(TEMPORARY_PREFIX).tempfile_in(folder(&job.file))?;
         new.as_file().lock()?;
         new.write_all(&text)?;
         if let Some(owner) = owner {
@@ -258,7 +258,7 @@ fn write(job: &Job, access: &Access, dir: &Path) -> Result<(), Report> {
 /// Removes temporary files of processes that were killed, and so no longer hold the lock of their file.
 fn remove_leftovers(folder: &Path) {
     for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
-        let is_unfinished = entry.file_name().as_encoded_bytes().starts_with(UNFINISHED.as_bytes());
+        let is_unfinished = entry.file_name().as_encoded_bytes().starts_with(TEMPORARY_PREFIX.as_bytes());
         let is_file = || entry.file_type().is_ok_and(|kind| kind.is_file());
         if is_unfinished && is_file() && File::open(entry.path()).is_ok_and(|file| file.try_lock().is_ok()) {
             // Ignore errors: another process may have removed the file.
@@ -267,9 +267,9 @@ fn remove_leftovers(folder: &Path) {
     }
 }
 
-/// Runs the commands of the files that have changed. Returns the failures. Once `is_overtaken` is set, the files
+/// Runs the commands of the files that have changed. Returns the failures. Once `has_newer_files` is set, the files
 /// have changed again, and the command that runs has not seen that.
-async fn run_commands<'a>(jobs: &'a [Job], is_overtaken: &Cell<bool>) -> Vec<Failure<'a>> {
+async fn run_commands<'a>(jobs: &'a [Job], has_newer_files: &Cell<bool>) -> Vec<Failure<'a>> {
     let mut failed = Vec::new();
     for job in jobs {
         let Some(command) = &job.command else { continue };
@@ -277,7 +277,7 @@ async fn run_commands<'a>(jobs: &'a [Job], is_overtaken: &Cell<bool>) -> Vec<Fai
             continue;
         }
         let ended = run_command(command).await;
-        if is_overtaken.get() {
+        if has_newer_files.get() {
             break;
         }
         let reason = match ended {
@@ -294,7 +294,7 @@ async fn run_commands<'a>(jobs: &'a [Job], is_overtaken: &Cell<bool>) -> Vec<Fai
 }
 
 async fn run_command(command: &str) -> std::io::Result<ExitStatus> {
-    let shell = tokio::process::Command::new("sh").args(["-c", command]).env_remove(outcome_pipe::PIPE).spawn()?;
+    let shell = tokio::process::Command::new("sh").args(["-c", command]).env_remove(outcome_pipe::PIPE_VARIABLE).spawn()?;
     RunningCommand(shell).0.wait().await
 }
 
@@ -451,7 +451,7 @@ mod tests {
         let at = |name: &str| dir.path().join(name);
         std::fs::write(at("db"), "s3cret").unwrap();
         std::fs::write(at("app.tmpl"), "pw={{ secret \"db\" }}").unwrap();
-        let unfinished = at(&format!("{UNFINISHED}of-a-killed-run"));
+        let unfinished = at(&format!("{TEMPORARY_PREFIX}of-a-killed-run"));
         std::fs::write(&unfinished, "pw=s3").unwrap();
         let template = at("app.tmpl");
         let out = at("app.conf");

@@ -12,11 +12,11 @@ use wardroom_report::Report;
 
 use crate::run::grants::{EnvVariable, RequiredSecrets};
 use crate::run::provider::SecretFiles;
-use crate::run::outcomes::Outcomes;
+use crate::run::outcomes::OutcomeServer;
 use crate::run::watch_secrets::FileSet;
 
 /// The variable with the path of the pipe.
-pub const PIPE: &str = "WARDROOM_RENDER_PIPE";
+pub const PIPE_VARIABLE: &str = "WARDROOM_RENDER_PIPE";
 
 pub struct OutcomeReader {
     receiver: Receiver,
@@ -34,10 +34,10 @@ impl OutcomeReader {
     }
 
     pub fn variable(&self) -> EnvVariable {
-        EnvVariable { name: PIPE.to_owned(), value: format!("/proc/self/fd/{}", self.inherited.as_raw_fd()).into() }
+        EnvVariable { name: PIPE_VARIABLE.to_owned(), value: format!("/proc/self/fd/{}", self.inherited.as_raw_fd()).into() }
     }
 
-    pub async fn pass_on(self, outcomes: &Outcomes, files: &SecretFiles, wanted: &RequiredSecrets) -> Infallible {
+    pub async fn pass_on(self, outcomes: &OutcomeServer, files: &SecretFiles, wanted: &RequiredSecrets) -> Infallible {
         let mut lines = BufReader::new(self.receiver).lines();
         while let Ok(Some(line)) = lines.next_line().await {
             let Some((set, outcome)) = line.split_once(' ') else { continue };
@@ -58,7 +58,7 @@ pub struct OutcomeWriter(Option<File>);
 
 impl OutcomeWriter {
     pub fn from_environment() -> Self {
-        Self(std::env::var_os(PIPE).and_then(|path| File::options().write(true).open(path).ok()))
+        Self(std::env::var_os(PIPE_VARIABLE).and_then(|path| File::options().write(true).open(path).ok()))
     }
 
     pub fn report(&mut self, set: &FileSet, outcome: &Outcome) {

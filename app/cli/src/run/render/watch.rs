@@ -32,19 +32,19 @@ pub(super) async fn keep_up_to_date(jobs: &[Job], access: &Access, dir: &Path, m
     };
     loop {
         let mut failures = update_files();
-        let is_overtaken = Cell::new(false);
-        let mut commands = std::pin::pin!(run_commands(jobs, &is_overtaken));
+        let has_newer_files = Cell::new(false);
+        let mut commands = std::pin::pin!(run_commands(jobs, &has_newer_files));
         loop {
             tokio::select! {
                 failed = &mut commands => break failures.extend(failed),
                 // A command that hangs must not keep a revoked value in a file.
                 () = changes.next() => {
-                    is_overtaken.set(true);
+                    has_newer_files.set(true);
                     update_files();
                 }
             }
         }
-        if is_overtaken.get() {
+        if has_newer_files.get() {
             backoff.reset();
             continue;
         }
