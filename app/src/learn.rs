@@ -14,7 +14,7 @@ use wardroom_report::{Exit, Report};
 use crate::open_demo;
 
 /// The programs that the services in the built-in lessons run.
-const PROGRAMS: [&str; 3] = ["sh", "sleep", "grep"];
+const REQUIRED_PROGRAMS: [&str; 3] = ["sh", "sleep", "grep"];
 
 pub fn run(learn: &Learn, arguments: &Arguments) -> Result<u8, Report> {
     let output = standard_output(arguments);
@@ -28,6 +28,7 @@ pub fn run(learn: &Learn, arguments: &Arguments) -> Result<u8, Report> {
         lesson::list(&output)?;
         return Ok(Exit::Ok as u8);
     }
+
     let demo = Demo {
         command: None,
         headless: false,
@@ -39,17 +40,18 @@ pub fn run(learn: &Learn, arguments: &Arguments) -> Result<u8, Report> {
         keep: false,
         sharing: learn.sharing,
     };
-    let opened = chosen(learn.lesson.as_deref())?;
-    // A trainer's lesson may use other programs.
-    if opened.number.is_some() {
-        check_programs()?;
+    let lesson = open_lesson(learn.lesson.as_deref())?;
+    // Only built-in lessons have a number. A trainer's lesson may need other programs, which are unknown here.
+    if lesson.number.is_some() {
+        check_required_programs()?;
     }
-    check_isolation()?;
-    open_demo(&demo, arguments, Some(opened))
+    check_mount_capability()?;
+    open_demo(&demo, arguments, Some(lesson))
 }
 
-/// A worker that runs as root starts each task in a mount namespace, which root in a container usually may not create.
-fn check_isolation() -> Result<(), Report> {
+/// Fails for a root user who cannot create mount namespaces, as is usual in a container. A worker that runs as root
+/// starts each task in such a namespace.
+fn check_mount_capability() -> Result<(), Report> {
     let is_restricted = capabilities(None).is_ok_and(|sets| !sets.effective.contains(CapabilitySet::SYS_ADMIN));
     if geteuid().is_root() && is_restricted {
         return Err(Report::failure("the lessons cannot start tasks as root without the capability CAP_SYS_ADMIN")
@@ -58,11 +60,17 @@ fn check_isolation() -> Result<(), Report> {
     Ok(())
 }
 
-/// Without this check, a lesson in an image without a shell would wait forever for tasks that cannot start.
-fn check_programs() -> Result<(), Report> {
-    let Some(path) = std::env::var_os("PATH") else { return Ok(()) };
-    let is_installed = |program: &str| std::env::split_paths(&path).any(|directory| directory.join(program).is_file());
-    let missing: Vec<&str> = PROGRAMS.into_iter().filter(|program| !is_installed(program)).collect();
+/// Fails if a program that the built-in lessons need is not in `PATH`. Without this check, a lesson in an image without
+/// a shell would wait forever for tasks that cannot start.
+fn check_required_programs() -> Result<(), Report> {
+    let Some(search_path) = std::env::var_os("PATH") else { return Ok(()) };
+    let mut missing = Vec::new();
+    for program in REQUIRED_PROGRAMS {
+        let is_installed = std::env::split_paths(&search_path).any(|dir| dir.join(program).is_file());
+        if !is_installed {
+            missing.push(program);
+        }
+    }
     if missing.is_empty() {
         return Ok(());
     }
@@ -70,11 +78,12 @@ fn check_programs() -> Result<(), Report> {
         .hint("install them, or use the release's container image, which includes a shell; see `wardroom help image`"))
 }
 
-/// The lesson with that number or in that file. Without either, the first unfinished lesson.
-fn chosen(named: Option<&str>) -> Result<Opened, Report> {
-    let Some(named) = named else { return Ok(lesson::next_after(&lesson::finished())) };
-    let Ok(number) = named.parse() else {
-        return Ok(Opened { lesson: lesson::read_file(Path::new(named), lesson::file::read)?, number: None });
+/// Opens the built-in lesson with this number, or the lesson in this file. The default is the first unfinished lesson.
+fn open_lesson(number_or_path: Option<&str>) -> Result<Opened, Report> {
+    let Some(number_or_path) = number_or_path else { return Ok(lesson::next_after(&lesson::finished())) };
+    let Ok(number) = number_or_path.parse() else {
+        let lesson = lesson::read_file(Path::new(number_or_path), lesson::file::read)?;
+        return Ok(Opened { lesson, number: None });
     };
     let lesson = lesson::numbered(number).ok_or_else(|| {
         Report::new(

@@ -1,8 +1,8 @@
 //! The `wardroom` program: parses the command line, runs the command, and prints errors with the next step.
 //!
-//! Most commands are run by `wardroom_cli`. The modules here have those that need the console or a manager as well:
-//! `own_cluster`, `samples` and `share` (`wardroom`, `demo`), `learn`, `offer_docker_swarm` and `open_backup`.
-//! `c_library` has settings of the process.
+//! Most commands are run by `wardroom_cli`. The modules here implement those that also need the console or a manager:
+//! `own_cluster`, `samples` and `share` for `wardroom` and `wardroom demo`, and `learn`, `offer_docker_swarm` and
+//! `open_backup`. `c_library` configures the C library for this process.
 #![allow(unreachable_pub)] // in a binary, `pub` means "for the other modules"
 
 #[cfg(target_env = "gnu")]
@@ -21,6 +21,7 @@ mod samples;
 mod share;
 
 use std::alloc::System;
+use std::ffi::OsString;
 use std::io::{self, IsTerminal, Write};
 use std::os::unix::process::CommandExt;
 use std::process::ExitCode;
@@ -36,14 +37,11 @@ use wardroom_commands::connection::endpoint::EndpointKind;
 use wardroom_commands::connection::endpoint::{self, ClusterEndpoint};
 #[cfg(feature = "embedded")]
 use wardroom_commands::nouns::backup::credential::OPEN_BACKUP;
-use wardroom_commands::nouns::grammar;
-use wardroom_commands::nouns::grammar::Arguments;
-use wardroom_commands::nouns::grammar::COMMANDS;
-use wardroom_commands::nouns::grammar::Noun;
+use wardroom_commands::nouns::grammar::{self, Arguments, COMMANDS, Noun};
 use wardroom_commands::obstacle;
 use wardroom_commands::output::config_names;
 use wardroom_console::lesson::{OWN_EXECUTABLE, Opened};
-use wardroom_console::{OperatorIdentity, TuiOptions, settings};
+use wardroom_console::{Exit as ConsoleExit, OperatorIdentity, TuiOptions, settings};
 use wardroom_keys::process_hardening;
 use wardroom_report::{Exit, Report};
 use zeroizing_alloc::ZeroAlloc;
@@ -52,85 +50,109 @@ use zeroizing_alloc::ZeroAlloc;
 /// each block before it frees it. A buffer that grows leaves nothing behind either, because the allocator always copies
 /// it to a new block and wipes the old one. That costs about 20 ns for a block of 1 KiB.
 #[global_allocator]
-static WIPES_WHAT_IS_FREED: ZeroAlloc<System> = ZeroAlloc(System);
+static WIPING_ALLOCATOR: ZeroAlloc<System> = ZeroAlloc(System);
 
 fn main() -> ExitCode {
     #[cfg(all(target_env = "gnu", target_feature = "crt-static"))]
-    c_library::search_without_plugins();
-    if let Some(ended) = wardroom_agent::run_hidden_command() {
-        return ended;
+    c_library::disable_nss_plugins();
+    if let Some(exit_code) = wardroom_agent::run_hidden_command() {
+        return exit_code;
     }
     #[cfg(feature = "embedded")]
     let _ = OPEN_BACKUP.set(open_backup::open_backup);
-    harden();
-    wardroom_cli::completion::answer_shell();
-    let parser = grammar::parser();
-    let mut typed = std::env::args_os();
-    let program = typed.next();
-    let translated = match grammar::translate(&parser, &typed.collect::<Vec<_>>()) {
-        Ok(translated) => translated,
-        Err(report) => return refuse(&report),
-    };
-    let parsed = parser
-        .try_get_matches_from(program.into_iter().chain(translated.clone()))
-        .and_then(|matches| Ok((grammar::from_matches(&matches)?, grammar::change(&matches))));
-    let (arguments, change) = match parsed {
-        Ok(parsed) => parsed,
-        Err(error) => {
-            return match grammar::with_next_step(&error, &translated) {
-                Some(report) => refuse(&report),
-                None => explain(&grammar::without_wrong_tips(error)),
-            };
-        }
-    };
+    harden_process();
+    wardroom_cli::completion::complete_if_requested();
 
-    match check_read_only(&arguments, change).and_then(|()| run(&arguments)).map_err(obstacle::or_next_step) {
+    let CommandLine { arguments, changing_command } = match parse_command_line() {
+        Ok(command_line) => command_line,
+        Err(exit_code) => return exit_code,
+    };
+    let result = check_read_only(&arguments, changing_command).and_then(|()| run(&arguments));
+    match result {
         Ok(code) => ExitCode::from(code),
-        Err(report) => {
-            if !report.quiet {
-                // Ignored, because there is no other place to report an error.
-                let text = config_names::with_config_names(&report.to_string());
-                let _ = writeln!(io::stderr(), "{}", Advice::new(&arguments.selection, &COMMANDS).complete(&text));
-            }
-            ExitCode::from(report.exit as u8)
-        }
+        Err(report) => print_command_error(&obstacle::or_next_step(report), &arguments.selection),
     }
 }
 
+struct CommandLine {
+    arguments: Arguments,
+    /// The command, but only if this command line would change the cluster.
+    changing_command: Option<&'static Command>,
+}
+
+/// Parses the arguments of this process. If there is no command to run, prints the help, the version or a usage error,
+/// and returns the exit code as the error.
+fn parse_command_line() -> Result<CommandLine, ExitCode> {
+    let parser = grammar::parser();
+    let mut raw_args = std::env::args_os();
+    let program = raw_args.next();
+    let typed_args: Vec<OsString> = raw_args.collect();
+    let args = grammar::translate(&parser, &typed_args).map_err(|report| print_usage_error(&report))?;
+
+    let matches = parser
+        .try_get_matches_from(program.into_iter().chain(args.clone()))
+        .map_err(|error| print_parse_error(error, &args))?;
+    let arguments = grammar::from_matches(&matches).map_err(|error| print_parse_error(error, &args))?;
+    Ok(CommandLine { arguments, changing_command: grammar::change(&matches) })
+}
+
 /// Forbids core files and tracing by other processes of the same user, because every command may handle values, keys
-/// and passphrases. Does not affect tasks: the shim that becomes a task has already returned from `main`.
-fn harden() {
-    for outcome in [process_hardening::forbid_core_files(), process_hardening::forbid_tracing()] {
-        if let Err(error) = outcome {
+/// and passphrases. Tasks are not affected, because the helper that starts a task never gets this far in `main`.
+fn harden_process() {
+    for result in [process_hardening::forbid_core_files(), process_hardening::forbid_tracing()] {
+        if let Err(error) = result {
             // Neither call needs a privilege, so a sandbox must have refused it. wardroom still works there.
             let _ = writeln!(io::stderr(), "note: this process could not be hardened: {error}");
         }
     }
 }
 
+/// Prints the error of a command, and returns the exit code. Commands in its hint get the options of `selection`, so
+/// that they apply to the same cluster.
+fn print_command_error(report: &Report, selection: &Selection) -> ExitCode {
+    if !report.quiet {
+        let text = config_names::with_config_names(&report.to_string());
+        // A write error is ignored, because it cannot be reported anywhere.
+        let _ = writeln!(io::stderr(), "{}", Advice::new(selection, &COMMANDS).complete(&text));
+    }
+    ExitCode::from(report.exit as u8)
+}
+
 /// Prints why the command line was refused, and returns the exit code.
-fn refuse(report: &Report) -> ExitCode {
-    // Ignores a closed pipe.
+fn print_usage_error(report: &Report) -> ExitCode {
+    // A write error is ignored, because it cannot be reported anywhere.
     let _ = writeln!(io::stderr(), "{report}");
     ExitCode::from(report.exit as u8)
 }
 
-/// Prints help, the version or a usage error, and returns the exit code.
-fn explain(error: &clap::Error) -> ExitCode {
+/// Prints wardroom's own advice for an error of the parser, or otherwise clap's message. Returns the exit code.
+fn print_parse_error(error: clap::Error, args: &[OsString]) -> ExitCode {
+    match grammar::with_next_step(&error, args) {
+        Some(report) => print_usage_error(&report),
+        None => print_clap_message(&grammar::without_wrong_tips(error)),
+    }
+}
+
+/// Prints the help, the version or a usage error, all of which clap returns as errors. Returns the exit code.
+fn print_clap_message(error: &clap::Error) -> ExitCode {
     if error.kind() == clap::error::ErrorKind::DisplayVersion {
-        let words: Vec<String> = std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned()).collect();
-        if let Err(report) = grammar::check_version_alone(&words) {
-            return refuse(&report);
+        let args: Vec<String> = std::env::args_os().skip(1).map(|arg| arg.to_string_lossy().into_owned()).collect();
+        if let Err(report) = grammar::check_version_alone(&args) {
+            return print_usage_error(&report);
         }
     }
-    // Ignores a closed pipe.
+    // A write error is ignored, because the output may be piped to a program such as `head`.
     let _ = error.print();
     ExitCode::from(if error.use_stderr() { Exit::Usage as u8 } else { Exit::Ok as u8 })
 }
 
 /// With `--read-only`, refuses a command that would change the cluster before it sends anything.
-fn check_read_only(arguments: &Arguments, change: Option<&Command>) -> Result<(), Report> {
-    let Some(command) = change.filter(|_| arguments.read_only) else { return Ok(()) };
+fn check_read_only(arguments: &Arguments, changing_command: Option<&Command>) -> Result<(), Report> {
+    if !arguments.read_only {
+        return Ok(());
+    }
+    let Some(command) = changing_command else { return Ok(()) };
+
     let hint = match &arguments.command {
         Some(Noun::Run(run)) if run.image.is_some() => {
             "omit --read-only, which is not Docker's option here; `wardroom service create --read-only` makes a \
@@ -152,76 +174,85 @@ fn run(arguments: &Arguments) -> Result<u8, Report> {
             settings::show(&settings::load(&endpoint::environment)?, &standard_output(arguments))?;
             Ok(Exit::Ok as u8)
         }
-        Some(command) => one_thread()?.block_on(wardroom_cli::run(command, arguments)),
+        Some(command) => single_thread_runtime()?.block_on(wardroom_cli::run(command, arguments)),
     }
 }
 
-/// Opens the console on the chosen cluster. Starts the user's own cluster if it does not run.
+/// Implements `wardroom` without a command: opens the console on the selected cluster, and returns the exit code.
 fn open_console(arguments: &Arguments) -> Result<u8, Report> {
     check_terminal()?;
-    follow_switches(console_on(&arguments.selection, arguments)?, arguments)
+    let console_exit = run_console_on(&arguments.selection, arguments)?;
+    handle_console_exit(console_exit, arguments)
 }
 
-/// Reopens the console whenever the user switches to another cluster, and returns the exit code.
-fn follow_switches(mut ended: wardroom_console::Exit, arguments: &Arguments) -> Result<u8, Report> {
-    while let wardroom_console::Exit::Switch(context) = ended {
-        let selection = Selection { context: Some(context), ..Selection::default() };
-        ended = console_on(&selection, arguments).map_err(|report| {
-            let hint = report.hint.map(|hint| Advice::new(&selection, &COMMANDS).complete(&hint));
-            Report { hint, ..report }
-        })?;
+/// Does what the user has asked for when closing the console: reopens it on another cluster, starts another command, or
+/// quits. Returns the exit code.
+fn handle_console_exit(mut console_exit: ConsoleExit, arguments: &Arguments) -> Result<u8, Report> {
+    loop {
+        match console_exit {
+            ConsoleExit::Switch(context) => console_exit = run_console_on_context(context, arguments)?,
+            ConsoleExit::Start(command) => return Err(exec_wardroom(command, arguments)),
+            ConsoleExit::Quit => return Ok(Exit::Ok as u8),
+            // As in a shell, the exit code after a signal is 128 plus its number.
+            ConsoleExit::Signal(number) => return Ok(u8::try_from(128 + number).unwrap_or(u8::MAX)),
+        }
     }
-    if let wardroom_console::Exit::Start(command) = ended {
-        return Err(start_instead(command, arguments));
-    }
-    Ok(code(&ended))
 }
 
-/// Replaces this process by `wardroom COMMAND`, with the same look. Returns only if that fails.
-fn start_instead(command: &str, arguments: &Arguments) -> Report {
-    let theme = arguments.theme.map(|theme| format!("--theme={theme:?}").to_lowercase());
-    let mut program = std::process::Command::new(OWN_EXECUTABLE);
-    let error = program.arg0("wardroom").args(arguments.ascii.then_some("--ascii")).args(theme).arg(command).exec();
+/// Runs the console on the cluster of `context`. If that fails, the commands in the error's hint select that context.
+fn run_console_on_context(context: String, arguments: &Arguments) -> Result<ConsoleExit, Report> {
+    let selection = Selection { context: Some(context), ..Selection::default() };
+    run_console_on(&selection, arguments).map_err(|report| {
+        let hint = report.hint.map(|hint| Advice::new(&selection, &COMMANDS).complete(&hint));
+        Report { hint, ..report }
+    })
+}
+
+/// Replaces this process with `wardroom COMMAND`, and keeps `--ascii` and `--theme`. Returns only if that fails.
+fn exec_wardroom(command: &str, arguments: &Arguments) -> Report {
+    let mut process = std::process::Command::new(OWN_EXECUTABLE);
+    process.arg0("wardroom");
+    if arguments.ascii {
+        process.arg("--ascii");
+    }
+    if let Some(theme) = arguments.theme {
+        process.arg(format!("--theme={theme:?}").to_lowercase());
+    }
+    let error = process.arg(command).exec();
     Report::failure(format!("cannot start again: {error}")).hint(format!("run `wardroom {command}`"))
 }
 
-fn console_on(selection: &Selection, arguments: &Arguments) -> Result<wardroom_console::Exit, Report> {
-    let chosen = ClusterEndpoint::choose(selection, &endpoint::environment)?;
-    let offered = offer_docker_swarm::offer(&chosen)?;
-    // A shell does not make that offer, so the command lines that the console shows have to name the swarm.
-    let advice =
-        Advice::new(&offered.as_ref().map_or_else(|| selection.clone(), ClusterEndpoint::selection), &COMMANDS);
-    let target = offered.unwrap_or(chosen);
-
+/// Runs the console on the selected cluster until it is closed. Starts the user's own cluster first if necessary.
+fn run_console_on(selection: &Selection, arguments: &Arguments) -> Result<ConsoleExit, Report> {
+    let selected_cluster = ClusterEndpoint::choose(selection, &endpoint::environment)?;
+    let (target, advice) = match offer_docker_swarm::offer(&selected_cluster)? {
+        // Commands in a shell do not offer the Docker Swarm, so those that the console suggests must select it.
+        Some(swarm) => {
+            let advice = Advice::new(&swarm.selection(), &COMMANDS);
+            (swarm, advice)
+        }
+        None => (selected_cluster, Advice::new(selection, &COMMANDS)),
+    };
     let options = TuiOptions {
-        myself: myself(&target),
+        myself: operator_identity(&target),
         target: Some(target.clone()),
         advice,
         ..console_options(arguments, target.context.clone())?
     };
+
     #[cfg(feature = "embedded")]
     if let EndpointKind::Own(_) = target.place {
         return own_cluster::run_own_cluster(|client, is_own| {
-            console(client, TuiOptions { is_own, offers_demo: is_own, ..options })
+            run_console(client, TuiOptions { is_own, offers_demo: is_own, ..options })
         });
     }
-    one_thread()?.block_on(async {
-        let ended = console(target.client()?, options).await?;
-        if !matches!(ended, wardroom_console::Exit::Signal(_)) {
-            wardroom_cli::resume_swarm_rotations(&standard_output(arguments)).await?;
+    single_thread_runtime()?.block_on(async {
+        let console_exit = run_console(target.client()?, options).await?;
+        if !matches!(console_exit, ConsoleExit::Signal(_)) {
+            wardroom_cli::wait_for_swarm_rotations(&standard_output(arguments)).await?;
         }
-        Ok(ended)
+        Ok(console_exit)
     })
-}
-
-/// The exit code, as in a shell.
-fn code(ended: &wardroom_console::Exit) -> u8 {
-    match ended {
-        wardroom_console::Exit::Quit | wardroom_console::Exit::Switch(_) | wardroom_console::Exit::Start(_) => {
-            Exit::Ok as u8
-        }
-        wardroom_console::Exit::Signal(number) => u8::try_from(128 + number).unwrap_or(u8::MAX),
-    }
 }
 
 #[cfg(feature = "embedded")]
@@ -230,7 +261,7 @@ fn run_daemon(daemon: &arguments::Daemon) -> Result<u8, Report> {
         return wardroom_node::daemon::end_tasks(&daemon.state_dir, &daemon.socket).map(|()| Exit::Ok as u8);
     }
     #[cfg(target_env = "gnu")]
-    c_library::keep_little_freed_memory();
+    c_library::limit_retained_memory();
     wardroom_node::daemon::run(wardroom_node::daemon::DaemonOptions {
         state_dir: daemon.state_dir.clone(),
         socket: daemon.socket.clone(),
@@ -248,21 +279,24 @@ fn run_daemon(_: &arguments::Daemon) -> Result<u8, Report> {
         .hint("use a build with the feature `embedded`"))
 }
 
+/// Runs a demo cluster, and opens the console on it unless the demo is headless. Returns the exit code.
 #[cfg(feature = "embedded")]
 fn open_demo(demo: &arguments::Demo, arguments: &Arguments, lesson: Option<Opened>) -> Result<u8, Report> {
     if !demo.headless {
         check_terminal()?;
     }
     let output = standard_output(arguments);
-    let shared = demo.sharing.share.then(share::SharedFolder::create).transpose()?;
-    let notice = shared.as_ref().map_or_else(Vec::new, share::SharedFolder::lines);
+    let shared_dir = if demo.sharing.share { Some(share::SharedDir::create()?) } else { None };
+    let notice = match &shared_dir {
+        Some(shared_dir) => shared_dir.instructions(),
+        None => Vec::new(),
+    };
     let options = TuiOptions { lesson, notice, ..console_options(arguments, None)? };
-    follow_switches(
-        own_cluster::demo(demo, shared.as_ref(), &output, |client, is_own| {
-            console(client, TuiOptions { is_own, ..options })
-        })?,
-        arguments,
-    )
+
+    let console_exit = own_cluster::run_demo(demo, shared_dir.as_ref(), &output, |client, is_own| {
+        run_console(client, TuiOptions { is_own, ..options })
+    })?;
+    handle_console_exit(console_exit, arguments)
 }
 
 #[cfg(not(feature = "embedded"))]
@@ -271,7 +305,7 @@ fn open_demo(_: &arguments::Demo, _: &Arguments, _: Option<Opened>) -> Result<u8
         .hint("use a build with the feature `embedded`"))
 }
 
-/// Checks for a terminal before anything is started for the console.
+/// Fails unless standard input and output are a terminal. Call this before a cluster is started for the console.
 fn check_terminal() -> Result<(), Report> {
     if io::stdin().is_terminal() && io::stdout().is_terminal() {
         return Ok(());
@@ -282,13 +316,9 @@ fn check_terminal() -> Result<(), Report> {
     ))
 }
 
-/// The options of the console: from the command line, otherwise from the settings.
+/// Returns the options of the console. The command line takes precedence over the settings file.
 fn console_options(arguments: &Arguments, context: Option<String>) -> Result<TuiOptions, Report> {
     let settings = settings::load(&endpoint::environment)?;
-    let folder = context_store::folder(&endpoint::environment);
-    // Without readable contexts, the console can still open this cluster.
-    let known = folder.and_then(|folder| Contexts::load(&folder).ok());
-    let contexts = known.map_or_else(Vec::new, |known| known.names().into_iter().map(str::to_owned).collect());
     Ok(TuiOptions {
         ascii: arguments.ascii || settings.ascii,
         read_only: arguments.read_only,
@@ -296,25 +326,35 @@ fn console_options(arguments: &Arguments, context: Option<String>) -> Result<Tui
         mouse: settings.mouse,
         no_motion: !settings.motion,
         keys: settings.keys,
-        contexts,
+        contexts: context_names(),
         colour: context.as_ref().and_then(|name| settings.contexts.get(name).copied()),
         context,
         ..TuiOptions::default()
     })
 }
 
-/// The operator of the console's session, if the client has a certificate.
-fn myself(target: &ClusterEndpoint) -> Option<OperatorIdentity> {
-    let (id, role) = target.operator()?;
-    // A node's certificate is not an operator's, so the managers will refuse the session.
-    (!role.is_node()).then(|| OperatorIdentity { id, role: role.word() })
+/// Returns the names of the saved contexts. Errors are ignored, because the console also works without contexts.
+fn context_names() -> Vec<String> {
+    let Some(dir) = context_store::folder(&endpoint::environment) else { return Vec::new() };
+    let Ok(contexts) = Contexts::load(&dir) else { return Vec::new() };
+    contexts.names().into_iter().map(str::to_owned).collect()
 }
 
-async fn console(client: Client, options: TuiOptions) -> Result<wardroom_console::Exit, Report> {
+/// Returns the operator as whom the console connects, or `None` if it does not connect with an operator's certificate.
+fn operator_identity(target: &ClusterEndpoint) -> Option<OperatorIdentity> {
+    let (id, role) = target.operator()?;
+    // A node's certificate does not identify an operator, and the managers will refuse the session.
+    if role.is_node() {
+        return None;
+    }
+    Some(OperatorIdentity { id, role: role.word() })
+}
+
+async fn run_console(client: Client, options: TuiOptions) -> Result<ConsoleExit, Report> {
     wardroom_console::run(client, options).await.map_err(|error| Report::failure(error.to_string()))
 }
 
-fn one_thread() -> Result<tokio::runtime::Runtime, Report> {
+fn single_thread_runtime() -> Result<tokio::runtime::Runtime, Report> {
     tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()

@@ -7,34 +7,42 @@ use wardroom_api::EngineHost;
 use wardroom_commands::connection::endpoint::{ClusterEndpoint, EndpointKind};
 use wardroom_report::Report;
 
-use crate::one_thread;
+use crate::single_thread_runtime;
 
-const ENGINE: &str = "/var/run/docker.sock";
+const DOCKER_SOCKET: &str = "/var/run/docker.sock";
 
-/// Asks the user whether to open the Docker Swarm instead. `None` means the cluster that was chosen before.
-pub fn offer(chosen: &ClusterEndpoint) -> Result<Option<ClusterEndpoint>, Report> {
-    // An existing cluster of the user's is opened without a question.
-    let is_new = matches!(&chosen.place, EndpointKind::Own(folder) if !folder.exists());
-    if !is_new || !Path::new(ENGINE).exists() {
+/// If `selected_cluster` would have to be created and this machine manages a Docker Swarm, asks the user which of the
+/// two to open. Returns the Docker Swarm if the user chooses it, and otherwise `None`.
+pub fn offer(selected_cluster: &ClusterEndpoint) -> Result<Option<ClusterEndpoint>, Report> {
+    let is_new_cluster = matches!(&selected_cluster.place, EndpointKind::Own(dir) if !dir.exists());
+    if !is_new_cluster || !Path::new(DOCKER_SOCKET).exists() {
         return Ok(None);
     }
-    let swarm = ClusterEndpoint { place: EndpointKind::Swarm(EngineHost::Socket(ENGINE.into())), context: None };
+    let swarm = ClusterEndpoint { place: EndpointKind::Swarm(EngineHost::Socket(DOCKER_SOCKET.into())), context: None };
     let engine = swarm.engine()?;
-    if !one_thread()?.block_on(engine.is_manager()) {
+    if !single_thread_runtime()?.block_on(engine.is_manager()) {
         return Ok(None);
     }
-    let mut out = io::stdout();
-    let asked = write!(
-        out,
-        "This machine manages a Docker Swarm. It has no wardroom cluster yet.\n\n\x20 1  open the Docker Swarm\n\x20 \
-         2  start a separate wardroom cluster\n\nTo save option 1 as a context: `wardroom context create swarm --host \
-         docker://default`\nWhich one? [1] ",
-    );
-    let mut answer = String::new();
-    let read = asked.and_then(|()| out.flush()).and_then(|()| io::stdin().read_line(&mut answer));
-    read.map_err(|error| Report::failure(format!("cannot read from the terminal: {error}")))?;
+
+    let answer = prompt().map_err(|error| Report::failure(format!("cannot read from the terminal: {error}")))?;
     if answer.trim() == "2" {
         return Ok(None);
     }
     Ok(Some(swarm))
+}
+
+/// Prints the two choices, and returns the line that the user types.
+fn prompt() -> io::Result<String> {
+    let mut stdout = io::stdout();
+    write!(
+        stdout,
+        "This machine manages a Docker Swarm. It has no wardroom cluster yet.\n\n\x20 1  open the Docker Swarm\n\x20 \
+         2  start a separate wardroom cluster\n\nTo save option 1 as a context: `wardroom context create swarm --host \
+         docker://default`\nWhich one? [1] ",
+    )?;
+    stdout.flush()?;
+
+    let mut answer = String::new();
+    io::stdin().read_line(&mut answer)?;
+    Ok(answer)
 }

@@ -8,37 +8,39 @@ use wardroom_commands::nouns::backup::credential::{BackupContents, BackupCredent
 use wardroom_manager::backup::{self, BackupKey};
 use wardroom_report::{Report, sanitize};
 
-/// Larger than any state, so no more is read into memory.
+/// How much of a backup file is read into memory at most. No real cluster has a state of this size.
 const BACKUP_BYTES_MAX: u64 = 4 * 1024 * 1024 * 1024;
 
-/// Uses the manager's own code, and stores nothing.
+/// Decrypts a backup in memory, with the same code as a manager, and returns a summary of its contents. If `take_value`
+/// is set, calls it with the name and the current value of each secret.
 pub fn open_backup(
     path: &Path,
     credential: BackupCredential,
-    take: Option<TakeValue<'_>>,
+    take_value: Option<TakeValue<'_>>,
 ) -> Result<BackupContents, Report> {
-    let shown = path.display().to_string();
-    let file = read(path).map_err(|error| {
-        Report::failure(format!("cannot read {}: {error}", sanitize(&shown))).hint("check the path and its permissions")
+    let display_path = sanitize(&path.display().to_string()).into_owned();
+    let bytes = read_backup_file(path).map_err(|error| {
+        Report::failure(format!("cannot read {display_path}: {error}")).hint("check the path and its permissions")
     })?;
     let key = match credential {
         BackupCredential::Passphrase(passphrase) => BackupKey::Passphrase(passphrase),
         BackupCredential::Identity(identity) => BackupKey::Identity(identity),
     };
-    let failed = |error| Report::failure(format!("{}: {error}", sanitize(&shown)));
-    let opened = backup::open(&file, &key).map_err(failed)?;
-    if let Some(take) = take {
-        for value in opened.current_values() {
-            let (name, value) = value.map_err(failed)?;
-            take(name, &value)?;
+    let backup = backup::open(&bytes, &key).map_err(|error| Report::failure(format!("{display_path}: {error}")))?;
+
+    if let Some(take_value) = take_value {
+        for entry in backup.current_values() {
+            let (name, value) = entry.map_err(|error| Report::failure(format!("{display_path}: {error}")))?;
+            take_value(name, &value)?;
         }
     }
-    let state = &opened.state;
+
+    let state = &backup.state;
     Ok(BackupContents {
-        cluster_id: opened.cluster_id.clone(),
-        cluster_name: state.cluster().map_or_else(String::new, |cluster| cluster.name.clone()),
-        index: opened.index,
-        created_at_ms: opened.created_at_ms,
+        cluster_id: backup.cluster_id.clone(),
+        cluster_name: state.cluster().map(|cluster| cluster.name.clone()).unwrap_or_default(),
+        index: backup.index,
+        created_at_ms: backup.created_at_ms,
         secrets: state.secrets().len(),
         services: state.services().len(),
         nodes: state.nodes().len(),
@@ -47,7 +49,7 @@ pub fn open_backup(
     })
 }
 
-fn read(path: &Path) -> io::Result<Vec<u8>> {
+fn read_backup_file(path: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     File::open(path)?.take(BACKUP_BYTES_MAX).read_to_end(&mut bytes)?;
     Ok(bytes)

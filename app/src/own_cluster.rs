@@ -1,7 +1,7 @@
 //! Runs `wardroom` and `wardroom demo`: an embedded cluster with the console, or a headless demo.
 
 use std::future::Future;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use tokio::task::JoinError;
@@ -22,9 +22,9 @@ use wardroom_node::logging;
 use wardroom_report::{Exit, Report};
 
 use crate::samples;
-use crate::share::{self, SharedFolder};
+use crate::share::{self, SharedDir};
 
-pub type Ended = Result<wardroom_console::Exit, Report>;
+pub type ConsoleResult = Result<wardroom_console::Exit, Report>;
 
 /// The size of the cluster that `wardroom` creates.
 const MANAGERS: u8 = 3;
@@ -32,85 +32,96 @@ const WORKERS: u8 = 2;
 
 /// Implements `wardroom`: opens the console on the user's own cluster, and starts that cluster unless it is running.
 /// The second argument of `console` tells whether the managers run in this process.
-pub fn run_own_cluster<F: Future<Output = Ended>>(console: impl FnOnce(Client, bool) -> F) -> Ended {
+pub fn run_own_cluster<F: Future<Output = ConsoleResult>>(console: impl FnOnce(Client, bool) -> F) -> ConsoleResult {
     process_hardening::lock_all_memory();
-    let home = endpoint::own_cluster_dir(&|name| std::env::var_os(name))?;
-    let wanted = NewCluster { name: "local".to_owned(), managers: MANAGERS, workers: WORKERS, age: Duration::ZERO };
-    match cluster_dir::open(&home, &wanted, &OsRandom)? {
+    let dir = endpoint::own_cluster_dir(&|name| std::env::var_os(name))?;
+    let new_cluster =
+        NewCluster { name: "local".to_owned(), managers: MANAGERS, workers: WORKERS, age: Duration::ZERO };
+    match cluster_dir::open(&dir, &new_cluster, &OsRandom)? {
         Opened::Mine(cluster_dir) => {
-            runtime()?.block_on(with_console(cluster_dir, DemoOptions::default(), None, None, console))
+            two_thread_runtime()?.block_on(run_with_console(cluster_dir, DemoOptions::default(), None, None, console))
         }
-        Opened::Running { socket, .. } => runtime()?.block_on(async { console(Client::unix(socket), false).await }),
+        Opened::Running { socket, .. } => {
+            two_thread_runtime()?.block_on(async { console(Client::unix(socket), false).await })
+        }
     }
 }
 
-pub fn demo<F: Future<Output = Ended>>(
+/// Implements `wardroom demo`: runs a demo cluster, either headless or until the console is closed. The second argument
+/// of `console` tells whether the managers run in this process.
+pub fn run_demo<F: Future<Output = ConsoleResult>>(
     demo: &Demo,
-    shared: Option<&SharedFolder>,
+    shared_dir: Option<&SharedDir>,
     output: &Output,
     console: impl FnOnce(Client, bool) -> F,
-) -> Ended {
+) -> ConsoleResult {
     process_hardening::lock_all_memory();
     let age = if demo.empty { Duration::ZERO } else { DEMO_AGE };
-    let wanted = NewCluster { name: "demo".to_owned(), managers: demo.managers, workers: demo.workers, age };
+    let new_cluster = NewCluster { name: "demo".to_owned(), managers: demo.managers, workers: demo.workers, age };
     let random: Box<dyn Random> = match demo.seed {
         Some(seed) => Box::new(SeededRandom::new(seed)),
         None => Box::new(OsRandom),
     };
-    let (cluster_dir, scratch) = demo_directory(demo, &wanted, &*random)?;
+    let (cluster_dir, temp_dir) = open_demo_dir(demo, &new_cluster, &*random)?;
     let dir = cluster_dir.dir.clone();
-    let samples = if cluster_dir.first_change.is_some() && !demo.empty {
+
+    let is_new_cluster = cluster_dir.first_change.is_some();
+    let samples = if is_new_cluster && !demo.empty {
         Some(samples::create_files(&cluster_dir).map_err(|error| cannot_write(&dir, &error))?)
     } else {
         None
     };
     let options = DemoOptions { seed: demo.seed, has_faults: true };
     if demo.headless {
-        runtime()?.block_on(headless(cluster_dir, options, samples, shared, output))?;
+        two_thread_runtime()?.block_on(run_headless(cluster_dir, options, samples, shared_dir, output))?;
         return Ok(wardroom_console::Exit::Quit);
     }
-    let ended = runtime()?.block_on(with_console(cluster_dir, options, samples, shared, console))?;
-    let kept = demo.dir.is_some() || demo.keep;
-    drop(scratch);
-    // After a signal the terminal may be closed.
-    if ended == wardroom_console::Exit::Quit {
-        output.text(&final_message(kept.then_some(dir.as_path())))?;
+
+    let console_exit =
+        two_thread_runtime()?.block_on(run_with_console(cluster_dir, options, samples, shared_dir, console))?;
+    drop(temp_dir);
+    // Print the message only if the user has quit. After a signal, for example, the terminal may be closed.
+    if console_exit == wardroom_console::Exit::Quit {
+        let remaining_dir = if demo.dir.is_some() || demo.keep { Some(dir.as_path()) } else { None };
+        output.text(&final_message(remaining_dir))?;
     }
-    Ok(ended)
+    Ok(console_exit)
 }
 
-/// Opens the directory that was named, or creates a temporary one, which is removed when the second value is dropped.
-fn demo_directory(
+/// Opens the directory that `--dir` specifies, or creates a temporary one. In that case, also returns a guard that
+/// removes the directory when it is dropped, unless `--keep` is set.
+fn open_demo_dir(
     demo: &Demo,
-    wanted: &NewCluster,
+    new_cluster: &NewCluster,
     random: &dyn Random,
 ) -> Result<(Box<ClusterDir>, Option<TempClusterDir>), Report> {
     let Some(dir) = &demo.dir else {
-        let mut scratch = TempClusterDir::create(demo.keep)?;
-        let Some(lock) = scratch.lock() else {
-            return Err(busy(scratch.path(), 0, &scratch.path().join(SOCKET)));
+        let mut temp_dir = TempClusterDir::create(demo.keep)?;
+        let Some(lock) = temp_dir.lock() else {
+            return Err(already_running(temp_dir.path(), 0, &temp_dir.path().join(SOCKET)));
         };
-        let cluster_dir = cluster_dir::enter(scratch.path(), lock, wanted, random)?;
-        return Ok((cluster_dir, Some(scratch)));
+        let cluster_dir = cluster_dir::enter(temp_dir.path(), lock, new_cluster, random)?;
+        return Ok((cluster_dir, Some(temp_dir)));
     };
-    match cluster_dir::open(dir, wanted, random)? {
+    match cluster_dir::open(dir, new_cluster, random)? {
         Opened::Mine(cluster_dir) => {
             temp_dir::retain(&cluster_dir.dir).map_err(|error| cannot_write(&cluster_dir.dir, &error))?;
             Ok((cluster_dir, None))
         }
-        Opened::Running { pid, socket } => Err(busy(dir, pid, &socket)),
+        Opened::Running { pid, socket } => Err(already_running(dir, pid, &socket)),
     }
 }
 
-fn busy(dir: &Path, pid: u32, socket: &Path) -> Report {
+/// Returns the error for a directory in which another process runs a cluster. `pid` is 0 if that process is unknown.
+fn already_running(dir: &Path, pid: u32, socket: &Path) -> Report {
     let process = if pid == 0 { "another process".to_owned() } else { format!("process {pid}") };
     Report::new(Exit::Conflict, format!("a cluster is already running in {} ({process})", dir.display()))
         .hint(format!("connect to it with: export WARDROOM_HOST={}", quoted(&format!("unix://{}", socket.display()))))
 }
 
-/// Returns the final message, with commands that can be pasted.
-fn final_message(kept: Option<&Path>) -> String {
-    match kept {
+/// Returns the message to print after a demo. `remaining_dir` is the cluster's directory, unless that was removed.
+fn final_message(remaining_dir: Option<&Path>) -> String {
+    match remaining_dir {
         Some(dir) => format!(
             "The cluster is still on disk. Open it again:\n  wardroom demo --dir {}\n",
             quoted(&dir.display().to_string())
@@ -121,130 +132,156 @@ fn final_message(kept: Option<&Path>) -> String {
     }
 }
 
-/// Two threads, so that the console can draw while managers write.
-fn runtime() -> Result<tokio::runtime::Runtime, Report> {
-    tokio::runtime::Builder::new_multi_thread().worker_threads(2).thread_name("wardroom").enable_all().build().map_err(
-        |error| Report::failure(format!("cannot start: {error}")).hint("check the limits on threads and open files"),
-    )
+/// Creates a runtime with two worker threads, so that the console can draw while the managers write to disk.
+fn two_thread_runtime() -> Result<tokio::runtime::Runtime, Report> {
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    builder.worker_threads(2).thread_name("wardroom").enable_all();
+    builder.build().map_err(|error| {
+        Report::failure(format!("cannot start: {error}")).hint("check the limits on threads and open files")
+    })
 }
 
-/// Opens the console at once, so that it shows how the cluster starts. If the cluster cannot start, closes the console
-/// and returns the reason.
-async fn with_console<F: Future<Output = Ended>>(
+/// Runs the cluster until the console is closed. The console opens immediately, so that it shows how the cluster
+/// starts. If the cluster cannot start, closes the console and returns the reason.
+async fn run_with_console<F: Future<Output = ConsoleResult>>(
     cluster_dir: Box<ClusterDir>,
     options: DemoOptions,
     samples: Option<DemoFiles>,
-    shared: Option<&SharedFolder>,
+    shared_dir: Option<&SharedDir>,
     console: impl FnOnce(Client, bool) -> F,
-) -> Ended {
+) -> ConsoleResult {
     if let Err(error) = logging::to_file(&cluster_dir.log_file()) {
         return Err(cannot_write(&cluster_dir.dir, &error));
     }
     let address = format!("unix://{}", cluster_dir.socket().display());
     let (client, streams) = in_process_client::open(address.clone());
-    let samples = samples.map(|files| (address.clone(), files));
-    let admitted = shared.map(|folder| share::admit(address.clone(), folder.path().to_owned()));
-    let mut starting = tokio::spawn(async move {
+
+    let setup =
+        DemoSetup { address: address.clone(), samples, shared_dir: shared_dir.map(|dir| dir.path().to_owned()) };
+    let mut start_task = tokio::spawn(async move {
         let cluster = embedded_cluster::start(cluster_dir, options, streams).await?;
-        let set_clock = cluster.clock_setter();
-        tokio::spawn(async move {
-            if let Some((address, files)) = samples {
-                samples::fill(&address, &files, set_clock).await;
-            }
-            // Only now, because a certificate from the demo's past may have expired.
-            if let Some(admitted) = admitted
-                && let Err(report) = admitted.await
-            {
-                tracing::error!(%report);
-            }
-        });
+        tokio::spawn(setup.run(cluster.clock_setter()));
         Ok::<Embedded, Report>(cluster)
     });
+
     let console = console(client, true);
     tokio::pin!(console);
-    let ended = tokio::select! {
+    tokio::select! {
         biased;
-        ended = &mut console => ended,
-        started = &mut starting => {
-            let mut cluster = start_result(started)?;
-            let ended = until_closed(&mut cluster, console).await;
-            if let Some(folder) = shared {
-                share::dismiss(&address, folder.path()).await;
+        console_result = &mut console => {
+            // The console was closed while the cluster was starting. Stop the cluster as soon as it has started.
+            let cluster = flatten_start_result(start_task.await)?;
+            cluster.shutdown().await;
+            console_result
+        }
+        start_result = &mut start_task => {
+            let mut cluster = flatten_start_result(start_result)?;
+            let console_result = wait_for_console_or_failure(&mut cluster, console).await;
+            if let Some(shared_dir) = shared_dir {
+                share::remove_viewer(&address, shared_dir.path()).await;
             }
             cluster.shutdown().await;
-            return ended;
+            console_result
         }
-    };
-    // The console was closed while the cluster was starting. Stop the cluster as soon as it has started.
-    start_result(starting.await)?.shutdown().await;
-    ended
+    }
 }
 
-async fn until_closed(cluster: &mut Embedded, console: impl Future<Output = Ended>) -> Ended {
+/// The work that is done in the background after the cluster has started, while the console is already open.
+struct DemoSetup {
+    address: String,
+    samples: Option<DemoFiles>,
+    shared_dir: Option<PathBuf>,
+}
+
+impl DemoSetup {
+    /// Creates the sample data and the viewer for `--share`, if they were requested. Errors are only logged.
+    async fn run(self, set_clock: impl Fn(Duration)) {
+        if let Some(files) = self.samples {
+            samples::fill(&self.address, &files, set_clock).await;
+        }
+        // The samples are created with the clock set to the past. A certificate issued then might already have expired,
+        // so the viewer is added afterwards.
+        if let Some(shared_dir) = &self.shared_dir
+            && let Err(report) = share::add_viewer(&self.address, shared_dir).await
+        {
+            tracing::error!(%report);
+        }
+    }
+}
+
+async fn wait_for_console_or_failure(
+    cluster: &mut Embedded,
+    console: impl Future<Output = ConsoleResult>,
+) -> ConsoleResult {
     let failure = cluster.failure();
     tokio::select! {
         biased;
-        ended = console => ended,
+        console_result = console => console_result,
         report = failure => Err(report),
     }
 }
 
-fn start_result(started: Result<Result<Embedded, Report>, JoinError>) -> Result<Embedded, Report> {
-    started.unwrap_or_else(|panic| Err(Report::failure(format!("the cluster did not start: {panic}"))))
+/// Returns the result of the task that starts the cluster. A panic in that task becomes an ordinary error.
+fn flatten_start_result(join_result: Result<Result<Embedded, Report>, JoinError>) -> Result<Embedded, Report> {
+    join_result.unwrap_or_else(|panic| Err(Report::failure(format!("the cluster did not start: {panic}"))))
 }
 
-/// Prints how to reach the cluster, then runs it until SIGINT, SIGTERM or SIGHUP.
-async fn headless(
+/// Runs the cluster without a console until it fails, or until SIGINT, SIGTERM or SIGHUP.
+async fn run_headless(
     cluster_dir: Box<ClusterDir>,
     options: DemoOptions,
     samples: Option<DemoFiles>,
-    shared: Option<&SharedFolder>,
+    shared_dir: Option<&SharedDir>,
     output: &Output,
 ) -> Result<(), Report> {
     logging::to_stderr();
     let stop_signal = asked_to_end()?;
     tokio::pin!(stop_signal);
     let address = format!("unix://{}", cluster_dir.socket().display());
-    let host = quoted(&address);
     let (_client, streams) = in_process_client::open(address.clone());
     let mut cluster = embedded_cluster::start(cluster_dir, options, streams).await?;
     let failure = cluster.failure();
     tokio::pin!(failure);
-    let announced = async {
-        if cluster.is_locked() {
-            output
-                .line(&format!("wardroom is locked: export WARDROOM_HOST={host}; then run `wardroom swarm unlock`"))?;
-            output.flush()?;
-            cluster.led().await;
-        }
-        if let Some(files) = &samples {
-            samples::fill(&address, files, cluster.clock_setter()).await;
-        }
-        if let Some(folder) = shared {
-            share::admit(address.clone(), folder.path().to_owned()).await?;
-            folder.lines().iter().try_for_each(|line| output.line(line))?;
-        }
-        output.line(&format!("wardroom is ready: export WARDROOM_HOST={host}"))?;
-        output.flush()
-    };
-    let announcement = tokio::select! {
+
+    let result = tokio::select! {
         biased;
-        _ = &mut stop_signal => None,
-        report = &mut failure => Some(Err(report)),
-        announcement = announced => Some(announcement),
+        _ = &mut stop_signal => Ok(()),
+        report = &mut failure => Err(report),
+        // If the preparation succeeds, this pattern does not match, and `select!` keeps waiting for the other two.
+        Err(report) = prepare_headless(&cluster, &address, samples.as_ref(), shared_dir, output) => Err(report),
     };
-    let ended = match announcement {
-        Some(Ok(())) => tokio::select! {
-            biased;
-            _ = stop_signal => Ok(()),
-            report = failure => Err(report),
-        },
-        Some(Err(report)) => Err(report),
-        None => Ok(()),
-    };
-    if let Some(folder) = shared {
-        share::dismiss(&address, folder.path()).await;
+
+    if let Some(shared_dir) = shared_dir {
+        share::remove_viewer(&address, shared_dir.path()).await;
     }
     cluster.shutdown().await;
-    ended
+    result
+}
+
+/// Waits until the cluster is unlocked, creates the sample data and the viewer if they were requested, and prints how
+/// to connect.
+async fn prepare_headless(
+    cluster: &Embedded,
+    address: &str,
+    samples: Option<&DemoFiles>,
+    shared_dir: Option<&SharedDir>,
+    output: &Output,
+) -> Result<(), Report> {
+    let host = quoted(address);
+    if cluster.is_locked() {
+        output.line(&format!("wardroom is locked: export WARDROOM_HOST={host}; then run `wardroom swarm unlock`"))?;
+        output.flush()?;
+        cluster.led().await;
+    }
+    if let Some(files) = samples {
+        samples::fill(address, files, cluster.clock_setter()).await;
+    }
+    if let Some(shared_dir) = shared_dir {
+        share::add_viewer(address, shared_dir.path()).await?;
+        for line in shared_dir.instructions() {
+            output.line(&line)?;
+        }
+    }
+    output.line(&format!("wardroom is ready: export WARDROOM_HOST={host}"))?;
+    output.flush()
 }

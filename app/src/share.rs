@@ -10,19 +10,15 @@ use wardroom_commands::advice::quoted;
 use wardroom_console::lesson::{WATCHER, run_command};
 use wardroom_report::Report;
 
-/// How long the end of a demo waits for the removal of the operator. A demo without a quorum cannot remove it.
+/// How long to wait for the removal of the viewer. A demo without a quorum can never complete that removal.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A folder that all users of this machine can read. It is removed when this is dropped.
-pub struct SharedFolder(TempDir);
+/// A temporary directory for the viewer's bundle, which all users of this machine can read. It is removed on drop.
+pub struct SharedDir(TempDir);
 
-impl SharedFolder {
+impl SharedDir {
     pub fn create() -> Result<Self, Report> {
-        let created = tempfile::Builder::new().prefix("wardroom-share-").tempdir().and_then(|folder| {
-            fs::set_permissions(folder.path(), Permissions::from_mode(0o755))?;
-            Ok(Self(folder))
-        });
-        created.map_err(|error| {
+        create_world_readable_dir().map(Self).map_err(|error| {
             Report::failure(format!("cannot create a directory for other users: {error}"))
                 .hint("check TMPDIR and the free disk space")
         })
@@ -32,9 +28,10 @@ impl SharedFolder {
         self.0.path()
     }
 
-    /// What others have to type. Programs accept a certificate only from a file that nobody else can read.
-    pub fn lines(&self) -> Vec<String> {
-        let bundle = bundle(self.path()).display().to_string();
+    /// Returns the lines that tell other users how to connect. They must copy the bundle first, because wardroom
+    /// accepts a bundle only from a file that nobody else can read.
+    pub fn instructions(&self) -> Vec<String> {
+        let bundle = bundle_path(self.path()).display().to_string();
         vec![
             "Other users of this machine can watch with read-only access:".to_owned(),
             format!("install -m 600 {} ~/{WATCHER}.bundle", quoted(&bundle)),
@@ -44,29 +41,39 @@ impl SharedFolder {
     }
 }
 
-fn bundle(folder: &Path) -> PathBuf {
-    folder.join(format!("{WATCHER}.bundle"))
+fn create_world_readable_dir() -> std::io::Result<TempDir> {
+    let dir = tempfile::Builder::new().prefix("wardroom-share-").tempdir()?;
+    fs::set_permissions(dir.path(), Permissions::from_mode(0o755))?;
+    Ok(dir)
 }
 
-/// Removes the operator from the cluster at this address, which may be opened again later. Ignores errors, because
-/// [`admit`] replaces an operator that has stayed.
-pub async fn dismiss(address: &str, folder: &Path) {
-    let _ = tokio::time::timeout(REMOVAL_TIMEOUT, run_command(address, folder, &words("operator rm --yes"))).await;
+fn bundle_path(shared_dir: &Path) -> PathBuf {
+    shared_dir.join(format!("{WATCHER}.bundle"))
 }
 
-fn words(command: &str) -> Vec<String> {
+/// Removes the read-only operator, so that other users lose their access if the cluster is opened again later. Errors
+/// are ignored, because [`add_viewer`] replaces an operator that was left behind.
+pub async fn remove_viewer(address: &str, shared_dir: &Path) {
+    let args = args_with_viewer_name("operator rm --yes");
+    let _ = tokio::time::timeout(REMOVAL_TIMEOUT, run_command(address, shared_dir, &args)).await;
+}
+
+/// Splits `command` into arguments, and appends the name of the read-only operator.
+fn args_with_viewer_name(command: &str) -> Vec<String> {
     command.split(' ').chain([WATCHER]).map(str::to_owned).collect()
 }
 
-/// Creates the operator in the cluster at this address, and puts its certificate into the folder.
-pub async fn admit(address: String, folder: PathBuf) -> Result<(), Report> {
-    // The operator of an earlier demo in this directory may have stayed, but nobody has its key any more.
-    dismiss(&address, &folder).await;
-    let add = words("operator add --role viewer");
-    let failed = |reason: String| Report::failure(format!("other users cannot watch this demo: {reason}"));
-    run_command(&address, &folder, &add).await.map_err(|error| failed(error.to_string()))?;
-    let readable = fs::set_permissions(bundle(&folder), Permissions::from_mode(0o644));
-    readable.map_err(|error| failed(error.to_string()))
+/// Creates a read-only operator in the cluster at `address`, and puts its bundle into `shared_dir` for all users.
+pub async fn add_viewer(address: &str, shared_dir: &Path) -> Result<(), Report> {
+    // An earlier demo on the same cluster may have left this operator behind. Its bundle is gone, so replace it.
+    remove_viewer(address, shared_dir).await;
+    let args = args_with_viewer_name("operator add --role viewer");
+    run_command(address, shared_dir, &args).await.map_err(sharing_error)?;
+    fs::set_permissions(bundle_path(shared_dir), Permissions::from_mode(0o644)).map_err(sharing_error)
+}
+
+fn sharing_error(reason: impl std::fmt::Display) -> Report {
+    Report::failure(format!("other users cannot watch this demo: {reason}"))
 }
 
 #[cfg(test)]
@@ -75,10 +82,10 @@ mod tests {
 
     #[test]
     fn the_printed_command_works_with_spaces_in_the_path() {
-        let folder = tempfile::Builder::new().prefix("a b").tempdir().expect("the temporary directory is writable");
-        let shared = SharedFolder(folder);
-        let path = bundle(shared.path());
+        let dir = tempfile::Builder::new().prefix("a b").tempdir().expect("the temporary directory is writable");
+        let shared = SharedDir(dir);
+        let path = bundle_path(shared.path());
         let expected = format!("install -m 600 '{}' ~/{WATCHER}.bundle", path.display());
-        assert!(shared.lines().contains(&expected), "{:?}", shared.lines());
+        assert!(shared.instructions().contains(&expected), "{:?}", shared.instructions());
     }
 }

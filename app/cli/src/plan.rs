@@ -1,4 +1,4 @@
-//! Prints the plan of a change as text or JSON.
+//! Formats the plan of a change as text or JSON.
 
 use std::fmt::Write as _;
 
@@ -8,62 +8,90 @@ use wardroom_commands::output::{Plan, Table};
 use wardroom_report::sanitize;
 use wardroom_view::plan_text::{PlanLine, PlanText};
 
-pub fn json(whole: &Plan, text: &PlanText) -> Value {
-    let plan = &whole.effects;
-    let step =
-        |step: &v1::PlanStep| json!({ "action": step.action().word(), "subject": step.subject, "detail": step.detail });
-    let check = |check: &v1::PlanCheck| json!({ "level": check.level().word(), "text": check.text });
+/// Formats the plan as the JSON document that `--plan` prints.
+pub fn to_json(plan: &Plan, text: &PlanText) -> Value {
+    let effects = &plan.effects;
     json!({
-        "index": plan.index,
-        "basis": plan.basis,
-        "runnable": plan.runnable,
-        "checked": whole.is_checked,
-        "steps": plan.steps.iter().map(step).collect::<Value>(),
-        "checks": whole.all_checks().iter().map(check).collect::<Value>(),
-        "leaves": plan.leaves,
-        "stays": plan.stays,
-        "arrives": plan.arrives,
+        "index": effects.index,
+        "basis": effects.basis,
+        "runnable": effects.runnable,
+        "checked": plan.is_checked,
+        "steps": effects.steps.iter().map(step_to_json).collect::<Value>(),
+        "checks": plan.all_checks().iter().map(check_to_json).collect::<Value>(),
+        "leaves": effects.leaves,
+        "stays": effects.stays,
+        "arrives": effects.arrives,
         "verdict": { "level": text.level.word(), "text": text.verdict },
     })
 }
 
-/// The plan for a person: the verdict first.
-pub fn page(plan: &v1::Plan, text: &PlanText) -> String {
-    // Only the leader's plans have an index.
-    let index = if plan.index == 0 { String::new() } else { format!(" at index {}", plan.index) };
-    let mut page = format!("Plan{index}: {}\n", sanitize(&text.verdict));
-    let (steps, facts): (Vec<&PlanLine>, Vec<&PlanLine>) =
-        text.lines.iter().partition(|line| line.action != v1::PlanAction::Unspecified);
-    // The lines of a rotation need no list of nodes.
-    let names_nodes = steps.is_empty() && !plan.steps.is_empty();
+fn step_to_json(step: &v1::PlanStep) -> Value {
+    json!({ "action": step.action().word(), "subject": step.subject, "detail": step.detail })
+}
+
+fn check_to_json(check: &v1::PlanCheck) -> Value {
+    json!({ "level": check.level().word(), "text": check.text })
+}
+
+/// Formats the plan for a person: its verdict, steps, details, affected hosts and notes, in that order.
+pub fn to_text(plan: &v1::Plan, text: &PlanText) -> String {
+    let mut steps = Vec::new();
+    let mut details = Vec::new();
+    let mut notes = Vec::new();
+    for line in &text.lines {
+        if line.action != v1::PlanAction::Unspecified {
+            steps.push(line);
+        } else if line.subject.is_empty() {
+            notes.push(line);
+        } else {
+            details.push(line);
+        }
+    }
+
+    // Only a plan that the leader has computed has a Raft index.
+    let at_index = if plan.index == 0 { String::new() } else { format!(" at index {}", plan.index) };
+    let mut page = format!("Plan{at_index}: {}\n", sanitize(&text.verdict));
     if !steps.is_empty() {
-        let mut table = Table::new(&["ACTION", "SUBJECT", "DETAIL"]);
-        for step in steps {
-            table.row([step.action.word(), &step.subject, &step.text]);
-        }
-        page.push_str(&table.render());
+        page.push_str(&render_steps(&steps));
     }
-    let (about, notes): (Vec<&PlanLine>, Vec<&PlanLine>) = facts.into_iter().partition(|line| !line.subject.is_empty());
-    let mut table = Table::without_headings();
-    for line in about {
-        let mark = if line.level == v1::CheckLevel::Ok { "" } else { "! " };
-        table.row([&line.subject, &line.amount, &format!("{mark}{}", line.text)]);
-    }
-    page.push_str(&table.render());
-    for (words, hosts) in [
-        ("New files on:", &plan.arrives),
-        ("Old files erased on:", &plan.leaves),
-        ("Old files kept until reconnected:", &plan.stays),
-    ] {
-        if !hosts.is_empty() && !names_nodes {
-            // Writing to a string cannot fail.
-            let _ = writeln!(page, "{words} {}", sanitize(&hosts.join(", ")));
-        }
+    page.push_str(&render_details(&details));
+
+    // For a rotation, the details replace both the table of steps and the lists of hosts.
+    let details_replace_steps = steps.is_empty() && !plan.steps.is_empty();
+    if !details_replace_steps {
+        append_hosts(&mut page, "New files on:", &plan.arrives);
+        append_hosts(&mut page, "Old files erased on:", &plan.leaves);
+        append_hosts(&mut page, "Old files kept until reconnected:", &plan.stays);
     }
     for note in notes {
         let _ = writeln!(page, "{}: {}", note.level.word(), sanitize(&note.text));
     }
     page
+}
+
+fn render_steps(steps: &[&PlanLine]) -> String {
+    let mut table = Table::new(&["ACTION", "SUBJECT", "DETAIL"]);
+    for step in steps {
+        table.row([step.action.word(), &step.subject, &step.text]);
+    }
+    table.render()
+}
+
+/// Renders the lines as a table without headings, and marks those that describe a problem with `!`.
+fn render_details(details: &[&PlanLine]) -> String {
+    let mut table = Table::without_headings();
+    for line in details {
+        let mark = if line.level == v1::CheckLevel::Ok { "" } else { "! " };
+        table.row([&line.subject, &line.amount, &format!("{mark}{}", line.text)]);
+    }
+    table.render()
+}
+
+fn append_hosts(page: &mut String, label: &str, hosts: &[String]) {
+    if !hosts.is_empty() {
+        // Writing to a string cannot fail.
+        let _ = writeln!(page, "{label} {}", sanitize(&hosts.join(", ")));
+    }
 }
 
 #[cfg(test)]
@@ -94,14 +122,14 @@ mod tests {
     #[test]
     fn the_page_names_steps_hosts_and_checks() {
         assert_eq!(
-            page(&plan(), &text()),
+            to_text(&plan(), &text()),
             "Plan at index 42: a rotation is running\n\
              ACTION   SUBJECT       DETAIL\n\
              swap     service web   4 tasks\n\
              Old files erased on: worker-1, worker-2\n\
              blocked: a rotation is running\n"
         );
-        let document = json(&Plan { effects: plan(), ..Plan::new("", "", "") }, &text());
+        let document = to_json(&Plan { effects: plan(), ..Plan::new("", "", "") }, &text());
         assert_eq!(
             (&document["steps"][0]["action"], &document["verdict"]["level"]),
             (&"swap".into(), &"blocked".into())

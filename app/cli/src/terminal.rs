@@ -1,19 +1,18 @@
-//! Implements the front end of commands in a shell: answers on standard output, notes and questions on standard error.
+//! Implements `Frontend` for the command line. Results go to standard output, and notes and prompts to standard error.
 
 use std::cell::Cell;
 use std::io::{self, BufRead, IsTerminal, Write};
 use std::rc::Rc;
 
 use wardroom_commands::advice::Advice;
-use wardroom_commands::nouns::grammar::Arguments;
-use wardroom_commands::nouns::grammar::COMMANDS;
+use wardroom_commands::nouns::grammar::{Arguments, COMMANDS};
 use wardroom_commands::output::{Ask, Frontend, Note, Outcome, Output, Plan, ReviewedCluster, check_runnable};
 use wardroom_commands::time;
 use wardroom_report::{Report, sanitize};
 
 use crate::plan;
 
-/// The output of a command with these arguments.
+/// Creates the `Output` through which a command prints to the standard streams, in the format that `arguments` select.
 pub fn standard_output(arguments: &Arguments) -> Output {
     let terminal = Terminal { only_plans: arguments.plan, is_confirmed: arguments.yes, has_progress: Cell::new(false) };
     Output {
@@ -23,12 +22,14 @@ pub fn standard_output(arguments: &Arguments) -> Output {
     }
 }
 
-/// Locks no stream, because the output of an attached container is written by another thread. Errors on standard error
-/// are ignored: there is no other place to report them.
+/// Prints to the standard streams. It never keeps a stream locked, because another thread writes the output of an
+/// attached container. Failures to print a note or progress are ignored, because they cannot be reported anywhere.
 struct Terminal {
+    /// Whether `--plan` was specified, so that a change is only shown and not made.
     only_plans: bool,
+    /// Whether `--yes` was specified, so that a change needs no confirmation.
     is_confirmed: bool,
-    /// Whether the terminal shows a progress line that has no line end yet.
+    /// Whether the cursor is on a progress line, which must be cleared before a note is printed.
     has_progress: Cell<bool>,
 }
 
@@ -74,46 +75,34 @@ impl Frontend for Terminal {
         if self.is_confirmed || ask == Ask::Never {
             return Ok(false);
         }
-        let has_person = io::stdin().is_terminal() && io::stderr().is_terminal();
-        if !has_person && ask == Ask::Always {
+        let is_interactive = io::stdin().is_terminal() && io::stderr().is_terminal();
+        if !is_interactive && ask == Ask::Always {
             return Err(Report::usage("cannot ask for confirmation: standard input is not a terminal")
                 .hint("check the plan with --plan, then run the command with --yes"));
         }
-        Ok(has_person)
+        Ok(is_interactive)
     }
 
+    /// Prints the plan, and returns whether to make the change: never with `--plan`, otherwise after a confirmation.
     fn review(&self, plan: Plan, cluster: &ReviewedCluster<'_>, output: &Output) -> Result<bool, Report> {
-        let text = plan.text(cluster.view, time::now_ms());
-        match (&plan.listing, self.only_plans && output.is_json()) {
-            (Some(listing), true) => output.json(&listing.document)?,
-            (Some(listing), false) => output.table(&listing.table)?,
-            (None, true) => output.json(&plan::json(&plan, &text))?,
-            (None, false) if self.only_plans => {
-                output.text(&plan::page(&plan.effects, &text))?;
-                if !plan.is_checked && plan.effects.runnable && text.verdict != Plan::UNCHECKED {
-                    output.note(&format!("this plan is {}", Plan::UNCHECKED));
-                }
-            }
-            (None, false) => {
-                output.flush()?;
-                if !cluster.name.is_empty() {
-                    output.info(&format!("Cluster: {}", cluster.name));
-                }
-                io::stderr().write_all(plan::page(&plan.effects, &text).as_bytes())?;
-            }
-        }
-        // A refused plan fails, as its change would.
+        self.print_plan(&plan, cluster, output)?;
+        // If the change would be refused, the command fails even with `--plan`.
         check_runnable(&plan.effects)?;
         if let Some(caution) = &plan.caution {
             output.note(caution);
         }
+
         if self.only_plans {
-            return plan.failure.map_or(Ok(false), Err);
+            return match plan.failure {
+                Some(failure) => Err(failure),
+                None => Ok(false),
+            };
         }
-        confirm(&plan).map(|()| true)
+        confirm(&plan)?;
+        Ok(true)
     }
 
-    /// The command prints its result, and waits for the rest.
+    /// Does nothing, because on the command line each command prints its own result and waits for its change.
     fn report(&self, _: Outcome) {}
 
     fn follows_changes(&self) -> bool {
@@ -121,12 +110,38 @@ impl Frontend for Terminal {
     }
 }
 
+impl Terminal {
+    /// Prints the plan as the command's result with `--plan`, and otherwise as the introduction to the prompt.
+    fn print_plan(&self, plan: &Plan, cluster: &ReviewedCluster<'_>, output: &Output) -> Result<(), Report> {
+        let text = plan.text(cluster.view, time::now_ms());
+        if self.only_plans && output.is_json() {
+            match &plan.listing {
+                Some(listing) => output.json(&listing.document)?,
+                None => output.json(&plan::to_json(plan, &text))?,
+            }
+        } else if let Some(listing) = &plan.listing {
+            output.table(&listing.table)?;
+        } else if self.only_plans {
+            output.text(&plan::to_text(&plan.effects, &text))?;
+            if !plan.is_checked && plan.effects.runnable && text.verdict != Plan::UNCHECKED {
+                output.note(&format!("this plan is {}", Plan::UNCHECKED));
+            }
+        } else {
+            output.flush()?;
+            if !cluster.name.is_empty() {
+                output.info(&format!("Cluster: {}", cluster.name));
+            }
+            io::stderr().write_all(plan::to_text(&plan.effects, &text).as_bytes())?;
+        }
+        Ok(())
+    }
+}
+
 /// Asks the user to type the object's name. Any other input cancels.
 fn confirm(plan: &Plan) -> Result<(), Report> {
     write!(io::stderr(), "Type {} to {}: ", sanitize(&plan.name), plan.verb)?;
     let mut answer = String::new();
-    let read = io::stdin().lock().read_line(&mut answer);
-    read.map_err(|error| {
+    io::stdin().lock().read_line(&mut answer).map_err(|error| {
         Report::failure(format!("cannot read the answer: {error}")).hint("run the command with --yes")
     })?;
     if answer.trim() == plan.name {

@@ -1,5 +1,5 @@
-//! Completes in bash, which leaves more to the program than other shells. It splits words at `=` and `:`, keeps their
-//! quotes, and inserts an answer as it is. So the words are taken from the line, and the answers are quoted.
+//! Completes command lines in bash, which needs more help than other shells. Bash splits arguments at `=` and `:`,
+//! keeps their quotes, and inserts completions unquoted. So this module splits the line itself, and quotes its results.
 
 use std::ffi::OsString;
 use std::io::{self, Write};
@@ -7,9 +7,10 @@ use std::path::Path;
 
 use clap_complete::env::{self, EnvCompleter};
 
-/// The line up to the cursor, and the end of it that bash replaces.
-const LINE: &str = "_WARDROOM_LINE";
-const REPLACED: &str = "_WARDROOM_REPLACED";
+/// The environment variable in which `SCRIPT` passes the command line up to the cursor.
+const LINE_VARIABLE: &str = "_WARDROOM_LINE";
+/// The environment variable in which `SCRIPT` passes the text that bash will replace with the completion.
+const REPLACED_VARIABLE: &str = "_WARDROOM_REPLACED";
 
 const SCRIPT: &str = r#"
 _clap_complete_wardroom() {
@@ -43,72 +44,98 @@ impl EnvCompleter for Bash {
         out: &mut dyn Write,
     ) -> io::Result<()> {
         let program = wardroom_commands::advice::quoted(program);
-        writeln!(
-            out,
-            "{}",
-            SCRIPT.replace("{variable}", variable).replace("{name}", name).replace("{program}", &program)
-        )
+        let script = SCRIPT.replace("{variable}", variable).replace("{name}", name).replace("{program}", &program);
+        writeln!(out, "{script}")
     }
 
     fn write_complete(
         &self,
         parser: &mut clap::Command,
         arguments: Vec<OsString>,
-        folder: Option<&Path>,
+        current_dir: Option<&Path>,
         out: &mut dyn Write,
     ) -> io::Result<()> {
-        // A shell that was started before an upgrade has the script of the earlier release.
-        let Some(line) = Line::of_shell() else { return env::Bash.write_complete(parser, arguments, folder, out) };
-        let replaced = std::env::var(REPLACED).unwrap_or_default();
-        let words = line.words.iter().map(OsString::from).collect();
-        let candidates = clap_complete::engine::complete(parser, words, line.words.len() - 1, folder)?;
-        let mut answers = candidates.iter().filter_map(|it| line.answer(it.get_value().to_str()?, &replaced));
-        answers.try_for_each(|answer| writeln!(out, "{answer}"))
+        // A shell that was started before an upgrade may still run an older script, which does not pass the line.
+        let Some(line) = TypedLine::from_environment() else {
+            return env::Bash.write_complete(parser, arguments, current_dir, out);
+        };
+        let replaced_text = std::env::var(REPLACED_VARIABLE).unwrap_or_default();
+
+        let args = line.args.iter().map(OsString::from).collect();
+        let last_index = line.args.len() - 1;
+        for candidate in clap_complete::engine::complete(parser, args, last_index, current_dir)? {
+            if let Some(candidate) = candidate.get_value().to_str()
+                && let Some(replacement) = line.replacement(candidate, &replaced_text)
+            {
+                writeln!(out, "{replacement}")?;
+            }
+        }
+        Ok(())
     }
 }
 
-/// The words up to the cursor, if bash asks.
-pub fn words() -> Option<Vec<OsString>> {
-    Some(Line::of_shell()?.words.into_iter().map(OsString::from).collect())
+/// Returns the arguments up to the cursor, or `None` if the completion was not requested by bash.
+pub fn typed_args() -> Option<Vec<OsString>> {
+    let line = TypedLine::from_environment()?;
+    Some(line.args.into_iter().map(OsString::from).collect())
 }
 
-struct Line {
-    /// Without their quotes. The last one is completed, and may be empty.
-    words: Vec<String>,
-    /// The quote that is open at the cursor, or nothing.
+/// The command line that the user has typed, up to the cursor.
+struct TypedLine {
+    /// The arguments without their quotes. The last one is being completed, and may be empty.
+    args: Vec<String>,
+    /// The quote character that is still open at the cursor. Empty if the cursor is outside quotes.
     open_quote: &'static str,
 }
 
-impl Line {
-    fn of_shell() -> Option<Self> {
-        Self::split(&std::env::var(LINE).ok().filter(|line| !line.is_empty())?)
+impl TypedLine {
+    fn from_environment() -> Option<Self> {
+        let text = std::env::var(LINE_VARIABLE).ok()?;
+        if text.is_empty() {
+            return None;
+        }
+        Self::split(&text)
     }
 
+    /// Splits `text` into arguments as a shell does, but also accepts text that ends inside quotes.
     fn split(text: &str) -> Option<Self> {
-        // The added letter makes a word even after a blank.
-        let closed = |quote| Some(Self { words: shlex::split(&format!("{text}x{quote}"))?, open_quote: quote });
-        let mut line = ["", "'", "\""].into_iter().find_map(closed)?;
-        line.words.last_mut()?.pop();
-        Some(line)
+        for open_quote in ["", "'", "\""] {
+            // The temporary `x` ensures that there is a last argument even if the text ends with a space.
+            if let Some(mut args) = shlex::split(&format!("{text}x{open_quote}")) {
+                args.last_mut()?.pop();
+                return Some(Self { args, open_quote });
+            }
+        }
+        None
     }
 
-    /// What bash has to put in the place of `replaced`, so that the last word becomes the candidate.
-    fn answer(&self, candidate: &str, replaced: &str) -> Option<String> {
-        let replaced = Self::split(&format!("{}{replaced}", self.open_quote))?.words.pop()?;
-        let stays = self.words.last()?.strip_suffix(&replaced)?;
-        let rest = candidate.strip_prefix(stays).filter(|rest| !rest.contains(char::is_control))?;
-        let mut answer = String::new();
-        for (at, character) in rest.char_indices() {
+    /// Returns the text that bash must insert instead of `replaced_text` to turn the last argument into `candidate`.
+    /// Bash replaces only the end of an argument, such as the `d` of `source=d`.
+    fn replacement(&self, candidate: &str, replaced_text: &str) -> Option<String> {
+        let replaced_suffix = Self::split(&format!("{}{replaced_text}", self.open_quote))?.args.pop()?;
+        let unchanged_prefix = self.args.last()?.strip_suffix(&replaced_suffix)?;
+        let new_suffix = candidate.strip_prefix(unchanged_prefix)?;
+        if new_suffix.contains(char::is_control) {
+            return None;
+        }
+        Some(self.escape(new_suffix))
+    }
+
+    /// Escapes the characters of `text` that the shell would interpret at the cursor, inside or outside quotes.
+    fn escape(&self, text: &str) -> String {
+        let mut escaped = String::new();
+        for (index, character) in text.char_indices() {
             match (self.open_quote, character) {
-                ("'", '\'') => answer.push_str(r"'\'"),
-                ("\"", '"' | '$' | '`' | '\\') => answer.push('\\'),
-                ("", '~') if at == 0 => {}
-                ("", _) if !character.is_alphanumeric() && !"-_=,.:/@%+".contains(character) => answer.push('\\'),
+                ("'", '\'') => escaped.push_str(r"'\'"),
+                ("\"", '"' | '$' | '`' | '\\') => escaped.push('\\'),
+                // A leading `~` must still expand to the home directory.
+                ("", '~') if index == 0 => {}
+                ("", _) if !character.is_alphanumeric() && !"-_=,.:/@%+".contains(character) => escaped.push('\\'),
                 _ => {}
             }
-            answer.push(character);
+            escaped.push(character);
         }
-        Some(answer)
+        escaped
     }
 }
 
@@ -128,7 +155,7 @@ mod tests {
             ("w render t:/dev/s", "/dev/s", "t:/dev/shm/", "/dev/shm/"),
             ("w secret ", "", "rotate", "rotate"),
         ] {
-            let answer = Line::split(text).and_then(|line| line.answer(candidate, replaced));
+            let answer = TypedLine::split(text).and_then(|line| line.replacement(candidate, replaced));
             assert_eq!(answer.as_deref(), Some(expected), "{text}");
         }
     }

@@ -4,185 +4,221 @@ use std::io;
 use std::path::PathBuf;
 
 use tempfile::TempDir;
-use wardroom_api::scan::pieces;
+use wardroom_api::scan::{Piece, pieces};
 use wardroom_api::v1;
 use wardroom_commands::arguments::{Build, Run};
 use wardroom_report::{Report, sanitize};
 use zeroize::Zeroizing;
 
 use super::grants::EnvVariable;
-use super::provider::{SecretProvider, SecretFiles};
 use super::note;
+use super::provider::SecretProvider;
+use super::secret_files::{Recipient, SecretFiles};
 
 /// The largest secret that `BuildKit` accepts. A larger one would fail in the middle of the build.
 const SECRET_BYTES_MAX: u64 = 500 * 1024;
-const EXAMPLE: &str = "wardroom build --secret npm_token -- docker build .";
+const USAGE_EXAMPLE: &str = "wardroom build --secret npm_token -- docker build .";
 
+/// A build whose image is to be searched for secret values once the build command has succeeded.
 pub struct ImageBuild {
-    /// In a temporary folder, so that this user can remove the file even if root has written it.
-    image_id: PathBuf,
-    _folder: TempDir,
+    /// The file to which the build command writes the id of the image.
+    image_id_file: PathBuf,
+    /// The default location of `image_id_file`. This user owns the directory, and can therefore remove the file even if
+    /// root has written it.
+    _temp_dir: TempDir,
 }
 
+/// Runs the build command through `wardroom run`, and returns its exit code.
 pub async fn run(build: &Build, provider: SecretProvider<'_>) -> Result<u8, Report> {
     let mut secrets = build.secrets.clone();
-    let ssh = build.ssh.as_ref().map(|name| format!("ssh-{name}"));
-    secrets.extend(build.ssh.iter().map(|name| format!("source={name},target=ssh-{name}")));
+    let mut ssh_target = None;
+    if let Some(name) = &build.ssh {
+        secrets.push(format!("source={name},target=ssh-{name}"));
+        ssh_target = Some(format!("ssh-{name}"));
+    }
+
     let run = Run {
         secrets,
         command: build.command.clone(),
-        builds: Some(ssh),
+        builds: Some(ssh_target),
         allow_unsearched: build.allow_unsearched,
         ..Run::default()
     };
     Box::pin(super::run(&run, provider)).await
 }
 
-/// Adds the secrets to the build command, with the options of `BuildKit`.
-pub fn begin(
+/// Returns the build command with the `BuildKit` options that pass the secrets to it, and the build to check
+/// afterwards. `ssh_target` is the secret file with an SSH key, which the build gets through an SSH agent instead.
+pub fn prepare(
     command: &[String],
     grants: &[v1::Grant],
-    ssh: Option<&str>,
+    ssh_target: Option<&str>,
     files: &SecretFiles,
 ) -> Result<(Vec<String>, ImageBuild), Report> {
-    let place = command.iter().position(|word| word == "build");
-    let place = place.ok_or_else(|| Report::usage("the command does not build an image").hint(EXAMPLE))?;
-    let failed =
-        |error: io::Error| Report::failure(format!("cannot create a temporary directory for the image id: {error}"));
-    let folder = tempfile::tempdir().map_err(failed)?;
-    let given = id_file(command).map(PathBuf::from);
-    let image_id = given.clone().unwrap_or_else(|| folder.path().join("id"));
-    let mut words = command[..=place].to_vec();
-    for grant in grants.iter().filter(|grant| Some(grant.target.as_str()) != ssh) {
-        let target = &grant.target;
-        let size = std::fs::metadata(files.path(target)).map_or(0, |file| file.len());
-        if size > SECRET_BYTES_MAX {
-            return Err(Report::failure(format!(
-                "{target} is {size} bytes; a build accepts at most {SECRET_BYTES_MAX}"
-            )));
+    let Some(build_index) = command.iter().position(|arg| arg == "build") else {
+        return Err(Report::usage("the command does not build an image").hint(USAGE_EXAMPLE));
+    };
+    let temp_dir = tempfile::tempdir()
+        .map_err(|error| Report::failure(format!("cannot create a temporary directory for the image id: {error}")))?;
+
+    let mut args = command[..=build_index].to_vec();
+    for grant in grants {
+        if Some(grant.target.as_str()) != ssh_target {
+            args.extend(secret_option(&grant.target, files)?);
         }
-        let path = files.path_for_program(target, false);
-        words.extend(["--secret".to_owned(), format!("id={target},src={}", path.display())]);
     }
-    if given.is_none() {
-        words.extend(["--iidfile".to_owned(), image_id.display().to_string()]);
+    let image_id_file = if let Some(path) = iidfile_option(command) {
+        PathBuf::from(path)
+    } else {
+        let path = temp_dir.path().join("id");
+        args.extend(["--iidfile".to_owned(), path.display().to_string()]);
+        path
+    };
+    if ssh_target.is_some() {
+        args.extend(["--ssh".to_owned(), "default".to_owned()]);
     }
-    if ssh.is_some() {
-        words.extend(["--ssh".to_owned(), "default".to_owned()]);
+    args.extend_from_slice(&command[build_index + 1..]);
+
+    if let Some(target) = ssh_target {
+        // `ssh-agent` runs the build as its child, passes it the socket in `SSH_AUTH_SOCK`, and exits when it exits.
+        let key_path = files.path_for_program(target, Recipient::Process).display().to_string();
+        let agent_command = ["ssh-agent", "sh", "-c", "ssh-add -q \"$0\" && exec \"$@\"", &key_path];
+        args.splice(0..0, agent_command.map(str::to_owned));
     }
-    words.extend_from_slice(&command[place + 1..]);
-    if let Some(key) = ssh {
-        // The agent runs the build and ends with it. It sets the variable with its socket for the client.
-        let key = files.path_for_program(key, false).display().to_string();
-        let agent = ["ssh-agent", "sh", "-c", "ssh-add -q \"$0\" && exec \"$@\"", &key];
-        words.splice(0..0, agent.map(str::to_owned));
-    }
-    let building = ImageBuild { image_id, _folder: folder };
-    Ok((words, building))
+    Ok((args, ImageBuild { image_id_file, _temp_dir: temp_dir }))
 }
 
-/// The file in which the command itself stores the image's id.
-fn id_file(command: &[String]) -> Option<&str> {
-    let at = command.iter().position(|word| word.starts_with("--iidfile"))?;
-    let next = command.get(at + 1).map(String::as_str);
-    command[at].strip_prefix("--iidfile=").or(next)
+/// Returns the `--secret` option that passes one secret file to the build. Fails if the file is too large.
+fn secret_option(target: &str, files: &SecretFiles) -> Result<[String; 2], Report> {
+    if let Ok(metadata) = std::fs::metadata(files.path(target))
+        && metadata.len() > SECRET_BYTES_MAX
+    {
+        let size = metadata.len();
+        return Err(Report::failure(format!("{target} is {size} bytes; a build accepts at most {SECRET_BYTES_MAX}")));
+    }
+    let path = files.path_for_program(target, Recipient::Process);
+    Ok(["--secret".to_owned(), format!("id={target},src={}", path.display())])
 }
 
-/// The command prefix that reaches the same engine: `sudo docker --context X` of `sudo docker --context X buildx build
-/// .`
-fn engine(command: &[String]) -> &[String] {
-    let place = command.iter().position(|word| word == "build").unwrap_or_default();
-    let groups = ["buildx", "builder", "image"];
-    match &command[..place] {
-        [engine @ .., group] if groups.contains(&group.as_str()) => engine,
+/// Returns the value of the command's `--iidfile` option, which is the file for the id of the built image.
+fn iidfile_option(command: &[String]) -> Option<&str> {
+    let index = command.iter().position(|arg| arg.starts_with("--iidfile"))?;
+    match command[index].strip_prefix("--iidfile=") {
+        Some(path) => Some(path),
+        None => command.get(index + 1).map(String::as_str),
+    }
+}
+
+/// Returns the start of the build command that selects the engine, so that other commands can use the same engine.
+/// For `sudo docker --context X buildx build .`, that is `sudo docker --context X`.
+fn engine_command(command: &[String]) -> &[String] {
+    let build_index = command.iter().position(|arg| arg == "build").unwrap_or_default();
+    let command_groups = ["buildx", "builder", "image"];
+    match &command[..build_index] {
+        [engine @ .., group] if command_groups.contains(&group.as_str()) => engine,
         engine => engine,
     }
 }
 
-/// Whether the result is not stored as an image in this engine.
+/// Whether the build command sends its result to a registry or a file, so that the engine may not have the image.
 fn is_image_exported(command: &[String]) -> bool {
-    let mut words = command.iter();
-    words.any(|word| word == "--push" || word.starts_with("--output") || word.starts_with("-o"))
+    command.iter().any(|arg| arg == "--push" || arg.starts_with("--output") || arg.starts_with("-o"))
 }
 
-/// Older versions of Docker's client use `BuildKit` only if this variable is set.
-pub fn variable() -> Option<EnvVariable> {
+/// Returns `DOCKER_BUILDKIT=1`, unless the user has set that variable. Older Docker clients need it to use `BuildKit`.
+pub fn buildkit_variable() -> Option<EnvVariable> {
     const NAME: &str = "DOCKER_BUILDKIT";
-    std::env::var_os(NAME).is_none().then(|| EnvVariable { name: NAME.to_owned(), value: "1".into() })
+    if std::env::var_os(NAME).is_some() {
+        return None;
+    }
+    Some(EnvVariable { name: NAME.to_owned(), value: "1".into() })
 }
 
 impl ImageBuild {
-    /// Searches all layers of the image and its history for the values.
-    pub fn check(
+    /// Searches the layers and the history of the built image for the secret values. Fails if it finds one. Also fails
+    /// if the search is incomplete, unless `allow_unsearched` is set.
+    pub fn check_for_leaks(
         &self,
         command: &[String],
         grants: &[v1::Grant],
         files: &SecretFiles,
         allow_unsearched: bool,
     ) -> Result<(), Report> {
-        let id = std::fs::read_to_string(&self.image_id).unwrap_or_default();
-        let id = id.trim();
-        let mut names = Vec::new();
-        let mut sought = Vec::new();
-        for grant in grants {
-            let value = std::fs::read(files.path(&grant.target)).map(Zeroizing::new);
-            let pieces = pieces(&value.unwrap_or_default());
-            if pieces.is_empty() {
-                note(&format!(
-                    "{} cannot be searched for in the image: the value is too short, too simple or not readable",
-                    grant.target
-                ));
-            }
-            names.extend(pieces.iter().map(|_| grant.target.as_str()));
-            sought.extend(pieces);
-        }
-        if sought.is_empty() {
+        let image_id = std::fs::read_to_string(&self.image_id_file).unwrap_or_default();
+        let image_id = image_id.trim();
+        let patterns = search_patterns(grants, files);
+        if patterns.is_empty() {
             return Ok(());
         }
-        let unsearched = |reason: String, is_allowed: bool, next: &str| {
-            if is_allowed {
-                note(&reason);
-                return Ok(());
-            }
-            Err(Report::failure(reason)
-                .hint(format!("the image was built; {next}, or accept this with --allow-unsearched")))
+
+        let texts: Vec<&[u8]> = patterns.iter().map(|pattern| pattern.piece.text.as_slice()).collect();
+        let result = if image_id.is_empty() {
+            Err(io::Error::other("its id is unknown"))
+        } else {
+            wardroom_scan::find_in_image(engine_command(command), image_id, &texts)
         };
-        let texts: Vec<&[u8]> = sought.iter().map(|piece| piece.text.as_slice()).collect();
-        let searched = match id {
-            "" => Err(io::Error::other("its id is unknown")),
-            id => wardroom_scan::find_in_image(engine(command), id, &texts),
-        };
-        let searched = match searched {
-            Ok(searched) => searched,
+        let search = match result {
+            Ok(search) => search,
             Err(error) => {
                 let reason = format!("the image was not searched: {}", sanitize(&error.to_string()));
-                let next = "add --load to `docker buildx build` to keep it on this machine";
-                return unsearched(reason, allow_unsearched || is_image_exported(command), next);
+                let advice = "add --load to `docker buildx build` to keep it on this machine";
+                return report_incomplete_search(reason, advice, allow_unsearched || is_image_exported(command));
             }
         };
-        if let Some(leaked) = searched.leaked {
-            let id = sanitize(id);
-            let name = names[leaked];
+
+        if let Some(pattern_index) = search.leaked {
+            let id = sanitize(image_id);
+            let name = patterns[pattern_index].target;
             return Err(Report::failure(format!("the image {id} contains the value of {name}: do not push it")).hint(
                 "read the secret with RUN --mount=type=secret, do not copy it, and do not pass it as ARG or ENV; then \
                  rotate the secret",
             ));
         }
-        if let Some(first) = searched.missed.first() {
+        if let Some(first) = search.missed.first() {
             let reason = format!("parts of the image were not searched, starting with {}", sanitize(first));
-            return unsearched(
-                reason,
-                allow_unsearched,
-                "no secret value was found in the other parts; list the unsearched parts with `wardroom scan` and \
-                 check them",
-            );
+            let advice = "no secret value was found in the other parts; list the unsearched parts with `wardroom scan` \
+                          and check them";
+            return report_incomplete_search(reason, advice, allow_unsearched);
         }
-        names.dedup();
-        let names = names.join(", ");
-        let size = searched.bytes / 1_000_000;
-        note(&format!("no layer contains a value of {names}; searched {size} MB"));
+
+        let mut targets: Vec<&str> = patterns.iter().map(|pattern| pattern.target).collect();
+        targets.dedup();
+        let megabytes = search.bytes / 1_000_000;
+        note(&format!("no layer contains a value of {}; searched {megabytes} MB", targets.join(", ")));
         Ok(())
     }
+}
+
+/// A piece of a secret value to search for, and the name of the secret file that it comes from.
+struct SearchPattern<'a> {
+    target: &'a str,
+    piece: Piece,
+}
+
+/// Reads the secret files, and returns the patterns to search for. Prints a note for each file that yields none.
+fn search_patterns<'a>(grants: &'a [v1::Grant], files: &SecretFiles) -> Vec<SearchPattern<'a>> {
+    let mut patterns = Vec::new();
+    for grant in grants {
+        let target = grant.target.as_str();
+        let value = std::fs::read(files.path(target)).map(Zeroizing::new);
+        let pieces = pieces(&value.unwrap_or_default());
+        if pieces.is_empty() {
+            note(&format!(
+                "{target} cannot be searched for in the image: the value is too short, too simple or not readable"
+            ));
+        }
+        patterns.extend(pieces.into_iter().map(|piece| SearchPattern { target, piece }));
+    }
+    patterns
+}
+
+/// Prints `reason` as a note if an incomplete search is allowed, and otherwise returns it as an error.
+fn report_incomplete_search(reason: String, advice: &str, is_allowed: bool) -> Result<(), Report> {
+    if is_allowed {
+        note(&reason);
+        return Ok(());
+    }
+    Err(Report::failure(reason).hint(format!("the image was built; {advice}, or accept this with --allow-unsearched")))
 }
 
 #[cfg(test)]
@@ -191,17 +227,17 @@ mod tests {
 
     #[test]
     fn an_image_that_was_not_searched_completely_fails_unless_that_is_allowed() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let write = |name: &str, bytes: &[u8]| std::fs::write(folder.path().join(name), bytes).expect("a file");
+        let dir = tempfile::tempdir().expect("a folder");
+        let write = |name: &str, bytes: &[u8]| std::fs::write(dir.path().join(name), bytes).expect("a file");
         write("db", b"Zq8vT2mBx4Kd");
-        let files = SecretFiles { dir: folder.path().to_owned(), is_mounted: false, reads: None };
+        let files = SecretFiles { dir: dir.path().to_owned(), is_mounted: false, reads: None };
         let grants = [v1::Grant { target: "db".into(), ..v1::Grant::default() }];
         // An engine that prints the file `image` for `save ID`.
-        let command = ["sh", "-c", "cat \"$0\"/image", &folder.path().to_string_lossy(), "build"].map(str::to_owned);
-        let (_, building) = begin(&command, &grants, None, &files).expect("a build");
-        let passes = |allow_unsearched| building.check(&command, &grants, &files, allow_unsearched).is_ok();
+        let command = ["sh", "-c", "cat \"$0\"/image", &dir.path().to_string_lossy(), "build"].map(str::to_owned);
+        let (_, build) = prepare(&command, &grants, None, &files).expect("a build");
+        let passes = |allow_unsearched| build.check_for_leaks(&command, &grants, &files, allow_unsearched).is_ok();
         assert_eq!([passes(false), passes(true)], [false, true], "without an id");
-        std::fs::write(&building.image_id, "id").expect("a file");
+        std::fs::write(&build.image_id_file, "id").expect("a file");
         for (image, expected) in [
             (&b"clean"[..], [true, true]),
             (b"\x28\xb5\x2f\xfd zstd", [false, true]),
@@ -221,10 +257,10 @@ mod tests {
             ("docker buildx build --load .", "docker"),
             ("docker image build .", "docker"),
         ] {
-            assert_eq!(engine(&words(line)), words(expected), "{line}");
+            assert_eq!(engine_command(&words(line)), words(expected), "{line}");
         }
-        assert_eq!(id_file(&words("docker build --iidfile id .")), Some("id"));
-        assert_eq!(id_file(&words("docker build --iidfile=id .")), Some("id"));
-        assert_eq!(id_file(&words("docker build .")), None);
+        assert_eq!(iidfile_option(&words("docker build --iidfile id .")), Some("id"));
+        assert_eq!(iidfile_option(&words("docker build --iidfile=id .")), Some("id"));
+        assert_eq!(iidfile_option(&words("docker build .")), None);
     }
 }

@@ -3,6 +3,7 @@
 
 use std::io::IsTerminal;
 
+use nix::sys::signal::{SigSet, SigmaskHow};
 use rustix::io::Errno;
 use rustix::process::{
     Pid, Signal, WaitId, WaitIdOptions, WaitIdStatus, getpgrp, kill_process, kill_process_group, waitid,
@@ -15,6 +16,7 @@ use super::grants::EnvVariable;
 use super::signals::{CaughtSignal, Signals, Termination};
 use super::start_program::ProgramLaunch;
 
+/// The running program of `wardroom run`.
 pub struct Child {
     pid: Pid,
     mode: TerminalMode,
@@ -24,22 +26,23 @@ pub struct Child {
 /// How the program is connected to the terminal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum TerminalMode {
-    /// In its own process group in the foreground: only the program receives the input.
+    /// The program has its own process group, which is in the foreground. Only the program receives terminal input.
     Foreground,
-    /// In its own process group without terminal input.
+    /// There is no controlling terminal, and the program has its own process group.
     Detached,
-    /// In the process group of this process, which can be a whole pipeline or script: the terminal sends signals to the
-    /// whole group.
+    /// The program stays in the process group of this process, which may include a whole pipeline or script. The
+    /// terminal sends its signals to all processes of that group.
     Shared,
 }
 
 impl TerminalMode {
-    fn here() -> Self {
-        let both = std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
-        // A script that has started this process must receive ctrl-c and ctrl-z, too.
-        // In a PID namespace, the group has no id if its leader is outside. Only nix can return that.
-        let leads_group = nix::unistd::getpgrp() == nix::unistd::getpid();
-        if both && leads_group && is_in_foreground(getpgrp()) {
+    /// Chooses the mode from the terminal and the process group of this process.
+    fn detect() -> Self {
+        let is_interactive = std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
+        // If this process does not lead its group, a script has started it, and must still receive Ctrl-C and Ctrl-Z.
+        // This uses nix, because rustix cannot return the id 0 of a group whose leader is in another PID namespace.
+        let is_group_leader = nix::unistd::getpgrp() == nix::unistd::getpid();
+        if is_interactive && is_group_leader && is_in_foreground(getpgrp()) {
             Self::Foreground
         } else if std::fs::File::open("/dev/tty").is_err() {
             Self::Detached
@@ -55,11 +58,12 @@ enum ChildEvent {
 }
 
 impl Child {
-    pub fn start(launch: &ProgramLaunch, program: &[String], variables: &[EnvVariable]) -> Result<Self, Report> {
-        let mode = TerminalMode::here();
-        let started = launch.start(program, variables, mode != TerminalMode::Shared)?;
-        let pid = Pid::from_child(&started);
-        let child = Self { pid, mode, events: Self::events(pid) };
+    pub fn start(launch: &ProgramLaunch, command: &[String], variables: &[EnvVariable]) -> Result<Self, Report> {
+        let mode = TerminalMode::detect();
+        let has_own_group = mode != TerminalMode::Shared;
+        let process = launch.start(command, variables, has_own_group)?;
+        let pid = Pid::from_child(&process);
+        let child = Self { pid, mode, events: watch_process(pid) };
         child.move_to_foreground();
         Ok(child)
     }
@@ -68,18 +72,19 @@ impl Child {
         self.pid
     }
 
-    /// Passes signals on to the program until it ends.
+    /// Waits until the program exits, and forwards signals to it in the meantime.
     pub async fn wait(mut self, signals: &mut Signals) -> Result<Termination, Report> {
         loop {
             tokio::select! {
-                status = self.end() => return status,
-                caught = signals.next_any() => self.pass_on(caught),
+                status = self.wait_for_exit() => return status,
+                caught = signals.next_any() => self.forward_signal(caught),
             }
         }
     }
 
-    /// Waits for the end of the program, and stops and continues with it meanwhile. The future can be dropped.
-    pub async fn end(&mut self) -> Result<Termination, Report> {
+    /// Waits until the program exits. Whenever the program is stopped, as by Ctrl-Z, this process stops with it.
+    /// This method is cancel safe.
+    pub async fn wait_for_exit(&mut self) -> Result<Termination, Report> {
         let status = loop {
             match self.events.recv().await {
                 Some(ChildEvent::Stopped(signal)) => self.stop_with_program(signal),
@@ -91,36 +96,40 @@ impl Child {
         status
     }
 
-    pub fn pass_on(&self, caught: CaughtSignal) {
+    /// Sends the signal to the program, unless the program has already received it directly.
+    pub fn forward_signal(&self, caught: CaughtSignal) {
         if !self.has_received(caught) {
-            self.send(caught.number);
+            self.send_signal(caught.number);
         }
     }
 
-    /// Whether the terminal or the shell has sent this signal to the whole process group, with the program in it.
+    /// Whether the program has received this signal, too, because it was sent to the process group that both share.
     fn has_received(&self, caught: CaughtSignal) -> bool {
         let is_for_group = match Signal::from_named_raw(caught.number) {
             Some(Signal::INT | Signal::QUIT | Signal::WINCH) => caught.is_from_terminal,
-            signal => signal == Some(Signal::CONT),
+            Some(Signal::CONT) => true,
+            _ => false,
         };
         self.mode == TerminalMode::Shared && is_for_group
     }
 
-    pub fn send(&self, number: i32) {
+    pub fn send_signal(&self, number: i32) {
         if let Some(signal) = Signal::from_named_raw(number) {
-            // Ignore errors: the program may have just exited, which is reported next.
+            // This fails if the program has just exited, in which case `wait_for_exit` reports the exit.
             let _ = kill_process(self.pid, signal);
         }
     }
 
-    /// Stops this process, too, so that the shell sees a stopped job and can continue both.
+    /// Stops this process after the program has stopped, so that the shell sees a stopped job. When the shell continues
+    /// this process, continues the program, too.
     fn stop_with_program(&self, signal: Signal) {
         if self.mode == TerminalMode::Shared {
             // The terminal has stopped this process with the program, and will continue both.
             return;
         }
-        let reads_too_early = matches!(signal, Signal::TTIN | Signal::TTOU) && is_in_foreground(self.pid);
-        if !reads_too_early {
+        // A new program is stopped if it uses the terminal before it is in the foreground. It only needs to continue.
+        let used_terminal_too_early = matches!(signal, Signal::TTIN | Signal::TTOU) && is_in_foreground(self.pid);
+        if !used_terminal_too_early {
             self.reclaim_terminal();
             let _ = kill_process(rustix::process::getpid(), Signal::STOP);
         }
@@ -135,57 +144,59 @@ impl Child {
         }
     }
 
+    /// Moves this process back to the foreground of the terminal if the program is there.
     fn reclaim_terminal(&self) {
         if self.mode == TerminalMode::Foreground && is_in_foreground(self.pid) {
             set_foreground(getpgrp());
         }
     }
-
-    /// Waits in a thread, because only a blocking call reports stops. The thread ends with the program.
-    fn events(pid: Pid) -> mpsc::UnboundedReceiver<ChildEvent> {
-        let (sender, receiver) = mpsc::unbounded_channel();
-        std::thread::spawn(move || {
-            loop {
-                let events = match waitid(WaitId::Pid(pid), WaitIdOptions::EXITED | WaitIdOptions::STOPPED) {
-                    Ok(Some(status)) => of_status(&status),
-                    Ok(None) | Err(Errno::INTR) => continue,
-                    Err(_) => return,
-                };
-                let over = !matches!(events, ChildEvent::Stopped(_));
-                if sender.send(events).is_err() || over {
-                    return;
-                }
-            }
-        });
-        receiver
-    }
 }
 
-fn of_status(status: &WaitIdStatus) -> ChildEvent {
+/// Returns a channel that receives each stop of the process, and finally its exit. This needs a thread, because only a
+/// blocking call reports stops.
+fn watch_process(pid: Pid) -> mpsc::UnboundedReceiver<ChildEvent> {
+    let (sender, receiver) = mpsc::unbounded_channel();
+    std::thread::spawn(move || {
+        loop {
+            let event = match waitid(WaitId::Pid(pid), WaitIdOptions::EXITED | WaitIdOptions::STOPPED) {
+                Ok(Some(status)) => event_from_status(&status),
+                Ok(None) | Err(Errno::INTR) => continue,
+                Err(_) => return,
+            };
+            let has_exited = matches!(event, ChildEvent::Ended(_));
+            if sender.send(event).is_err() || has_exited {
+                return;
+            }
+        }
+    });
+    receiver
+}
+
+fn event_from_status(status: &WaitIdStatus) -> ChildEvent {
     if let Some(signal) = status.stopping_signal() {
         return ChildEvent::Stopped(Signal::from_named_raw(signal).unwrap_or(Signal::STOP));
     }
     if let Some(number) = status.terminating_signal() {
         return ChildEvent::Ended(Termination::Signalled(number));
     }
-    let status = status.exit_status().unwrap_or_default();
-    ChildEvent::Ended(Termination::Exited(u8::try_from(status & 0xff).unwrap_or(u8::MAX)))
+    let code = status.exit_status().unwrap_or_default();
+    ChildEvent::Ended(Termination::Exited(u8::try_from(code & 0xff).unwrap_or(u8::MAX)))
 }
 
 /// Whether standard input is a terminal with this process group in the foreground.
 fn is_in_foreground(group: Pid) -> bool {
-    tcgetpgrp(rustix::stdio::stdin()).is_ok_and(|front| front == group)
+    tcgetpgrp(rustix::stdio::stdin()).is_ok_and(|foreground_group| foreground_group == group)
 }
 
 /// Moves a process group to the foreground. The kernel would stop a background process that does this, unless SIGTTOU
 /// is blocked.
 fn set_foreground(group: Pid) {
-    let mut quiet = nix::sys::signal::SigSet::empty();
-    quiet.add(nix::sys::signal::Signal::SIGTTOU);
-    let Ok(before) = quiet.thread_swap_mask(nix::sys::signal::SigmaskHow::SIG_BLOCK) else {
+    let mut blocked_signals = SigSet::empty();
+    blocked_signals.add(nix::sys::signal::Signal::SIGTTOU);
+    let Ok(previous_mask) = blocked_signals.thread_swap_mask(SigmaskHow::SIG_BLOCK) else {
         return;
     };
     // Ignore errors: the terminal may be closed.
     let _ = tcsetpgrp(rustix::stdio::stdin(), group);
-    let _ = before.thread_set_mask();
+    let _ = previous_mask.thread_set_mask();
 }

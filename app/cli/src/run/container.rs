@@ -21,41 +21,48 @@ use wardroom_spec::ports::short_bindings;
 use super::grants::{EnvVariable, PLAIN_VARIABLE_HINT};
 use super::signals::{Signals, Termination};
 
+/// The validated settings of the container that `wardroom run --image` starts.
 pub struct Container(OneOff);
 
 impl Container {
-    /// Checks the options before any secret is requested. `None` without `--image`.
-    pub fn of(arguments: &Run) -> Result<Option<Self>, Report> {
+    /// Parses the container options. Without `--image`, returns `None`, or fails if such an option was specified.
+    pub fn from_arguments(arguments: &Run) -> Result<Option<Self>, Report> {
         let options = &arguments.container;
         let Some(image) = &arguments.image else {
-            return refuse_options(options).map(|()| None);
+            refuse_container_options(options)?;
+            return Ok(None);
         };
+
         let mut run = v1::RunSpec {
             image: image.clone(),
-            // As in `docker run`, it is one word, and an empty one removes the image's entrypoint.
-            entrypoint: options.entrypoint.iter().cloned().collect(),
             command: arguments.command.clone(),
             user: arguments.user.clone().unwrap_or_default(),
             dir: arguments.workdir.clone().unwrap_or_default(),
             init: options.init,
             ..v1::RunSpec::default()
         };
+        if let Some(entrypoint) = &options.entrypoint {
+            // As in `docker run`, the entrypoint is a single argument, and an empty one removes that of the image.
+            run.entrypoint.push(entrypoint.clone());
+        }
         for text in &options.plain_env {
-            run.env.push(plain_variable(text)?);
+            run.env.push(parse_plain_variable(text)?);
         }
         for text in &options.volume {
-            run.mounts.push(mount(text)?);
+            run.mounts.push(parse_mount(text)?);
         }
         let mut ports = Vec::new();
         for text in &options.publish {
-            ports.extend(bindings(text)?);
+            ports.extend(parse_port_bindings(text)?);
         }
+
         let name = options.container_name.clone();
-        let network = network(options)?;
-        Ok(Some(Self(OneOff { run, name, network, ports, attachment: attachment(options)? })))
+        let network = parse_network(options)?;
+        let attachment = choose_attachment(options)?;
+        Ok(Some(Self(OneOff { run, name, network, ports, attachment })))
     }
 
-    /// Waits until the container has ended, and returns its exit code.
+    /// Pulls the image if necessary, runs the container, and forwards signals to it until it exits.
     pub async fn run(
         self,
         secrets_dir: PathBuf,
@@ -64,31 +71,34 @@ impl Container {
     ) -> Result<Termination, Report> {
         let Self(mut one_off) = self;
         for variable in variables {
-            one_off.run.env.push(as_text(&variable)?);
+            one_off.run.env.push(to_engine_variable(&variable)?);
         }
+
         let engine = LocalEngine::from_environment();
-        let fetched = tokio::select! {
+        let fetch_result = tokio::select! {
+            // Check for a signal first, so that it prevents the start even if the image has arrived at the same time.
             biased;
-            // A request to stop counts even if the image has just arrived.
             number = signals.next_fatal() => return Ok(Termination::Signalled(number)),
-            fetched = fetch_image(&engine, &one_off.run.image) => fetched,
+            result = fetch_image(&engine, &one_off.run.image) => result,
         };
-        let (sender, mut for_container) = tokio::sync::mpsc::unbounded_channel();
-        // A container cannot inherit that a signal is ignored, so it does not get that signal.
-        let forward = async { while sender.send(signals.next_not_ignored().await).is_ok() {} };
-        fetched.map_err(|error| container_failed(&error))?;
-        let ended = tokio::select! {
-            ended = run_attached(&engine, one_off, secrets_dir, &mut for_container) => ended,
-            () = forward => return Err(container_failed(&"signals can no longer be forwarded to the container")),
+        fetch_result.map_err(|error| container_error(&error))?;
+
+        let (sender, mut container_signals) = tokio::sync::mpsc::unbounded_channel();
+        // Unlike a child process, a container does not inherit ignored signals, so those are not forwarded to it.
+        let forward_signals = async { while sender.send(signals.next_not_ignored().await).is_ok() {} };
+        let result = tokio::select! {
+            result = run_attached(&engine, one_off, secrets_dir, &mut container_signals) => result,
+            () = forward_signals => return Err(container_error(&"signals can no longer be forwarded to the container")),
         };
-        match ended {
+
+        match result {
             Ok(code) => Ok(Termination::Exited(u8::try_from(code & 0xff).unwrap_or(u8::MAX))),
-            // As a program ends that writes to a closed pipe.
+            // Behave like an ordinary program, which is killed by SIGPIPE when it writes to a closed pipe.
             Err(OneOffError::Output(error)) if error.kind() == ErrorKind::BrokenPipe => {
                 Ok(Termination::Signalled(SIGPIPE))
             }
             Err(OneOffError::Output(error)) => Err(Report::from(error).after("the container was removed")),
-            Err(OneOffError::Engine(error)) => Err(container_failed(&error)),
+            Err(OneOffError::Engine(error)) => Err(container_error(&error)),
             Err(error @ OneOffError::Remover(_)) => {
                 Err(Report::new(Exit::CannotRun, error.to_string())
                     .hint("check the limits on processes and open files"))
@@ -97,12 +107,13 @@ impl Container {
     }
 }
 
-fn refuse_options(options: &ContainerOptions) -> Result<(), Report> {
+/// Fails if any option for containers was specified. Called when there is no `--image`.
+fn refuse_container_options(options: &ContainerOptions) -> Result<(), Report> {
     if !options.plain_env.is_empty() {
         return Err(Report::usage("-e applies only to containers")
             .hint(format!("specify the image with --image IMAGE, or use --env for a secret; {PLAIN_VARIABLE_HINT}")));
     }
-    let given = [
+    let container_options = [
         ("--name", options.container_name.is_some()),
         ("--network", !options.network.is_empty()),
         ("--entrypoint", options.entrypoint.is_some()),
@@ -113,19 +124,22 @@ fn refuse_options(options: &ContainerOptions) -> Result<(), Report> {
         ("--tty (-t)", options.tty),
         ("--rm", options.rm),
     ];
-    match given.into_iter().find(|(_, is_given)| *is_given) {
-        None => Ok(()),
-        Some((option, _)) => Err(Report::usage(format!("{option} applies only to containers"))
-            .hint("specify the image with --image IMAGE; options for a program go after the program's name")),
+    for (option, is_set) in container_options {
+        if is_set {
+            return Err(Report::usage(format!("{option} applies only to containers"))
+                .hint("specify the image with --image IMAGE; options for a program go after the program's name"));
+        }
     }
+    Ok(())
 }
 
-fn attachment(options: &ContainerOptions) -> Result<Attachment, Report> {
+/// Decides from `-i` and `-t` whether the container gets standard input and a terminal.
+fn choose_attachment(options: &ContainerOptions) -> Result<Attachment, Report> {
     let has_terminal = stdin().is_terminal();
     match (options.interactive, options.tty) {
-        // Unlike `docker run`, so that a container is used in the same way as a program.
+        // Unlike `docker run`, attach by default, so that a container can be used in the same way as a program.
         (false, false) => Ok(Attachment { stdin: true, tty: has_terminal && stdout().is_terminal() }),
-        // A terminal would echo the input, and never see its end.
+        // The container's terminal would echo piped input, and would never pass on the end of that input.
         (true, true) if !has_terminal => {
             Err(Report::usage("the input device is not a TTY").hint("omit -t when the input is a pipe or a file"))
         }
@@ -133,8 +147,9 @@ fn attachment(options: &ContainerOptions) -> Result<Attachment, Report> {
     }
 }
 
-/// Parses `VAR=VALUE` or `VAR`. Errors do not quote a value, which may be a secret after all.
-fn plain_variable(text: &str) -> Result<String, Report> {
+/// Parses the argument of `-e`: `VAR=VALUE`, or `VAR` to use the value from the environment of this process. Errors
+/// never quote the value, because it may be sensitive.
+fn parse_plain_variable(text: &str) -> Result<String, Report> {
     if text.is_empty() || text.starts_with('=') {
         return Err(Report::usage("invalid -e: the variable has no name").hint("write -e VAR=VALUE"));
     }
@@ -143,7 +158,7 @@ fn plain_variable(text: &str) -> Result<String, Report> {
     }
     match std::env::var(text) {
         Ok(value) => Ok(format!("{text}={value}")),
-        // As in `docker run`, a name alone removes the image's variable.
+        // As in `docker run`, a name without a value unsets the variable if the image defines it.
         Err(VarError::NotPresent) => Ok(text.to_owned()),
         Err(VarError::NotUnicode(_)) => {
             Err(Report::usage(format!("the value of {} is not text, which the engine requires", sanitize(text)))
@@ -152,7 +167,8 @@ fn plain_variable(text: &str) -> Result<String, Report> {
     }
 }
 
-fn network(options: &ContainerOptions) -> Result<Option<String>, Report> {
+/// Returns the network that `--network` specifies. Only a single name is supported, without further settings.
+fn parse_network(options: &ContainerOptions) -> Result<Option<String>, Report> {
     let network = match options.network.as_slice() {
         [] => return Ok(None),
         [network] if !network.contains('=') => network,
@@ -173,82 +189,102 @@ fn network(options: &ContainerOptions) -> Result<Option<String>, Report> {
     Ok(Some(network.clone()))
 }
 
-fn bindings(text: &str) -> Result<Vec<PortBinding>, Report> {
+/// Parses the argument of `--publish`, either in the long form with `key=value` fields or in the form `8080:80`.
+fn parse_port_bindings(text: &str) -> Result<Vec<PortBinding>, Report> {
     if text.contains('=') {
         return Ok(parse_options::ports(text)?.into_iter().map(PortBinding::from).collect());
     }
-    let invalid = |cause: &dyn Display| Report::usage(format!("invalid --publish '{}': {cause}", sanitize(text)));
-    let bindings = short_bindings(text).map_err(|error| invalid(&error))?;
-    let is_valid = |address: &str| address.is_empty() || address.parse::<IpAddr>().is_ok();
-    if !bindings.iter().all(|binding| is_valid(&binding.port.address)) {
-        return Err(invalid(&"expected an IP address before the ports, as in 127.0.0.1:8080:80"));
+
+    let bindings = short_bindings(text).map_err(|error| invalid_publish(text, &error.to_string()))?;
+    for binding in &bindings {
+        let address = &binding.port.address;
+        if !address.is_empty() && address.parse::<IpAddr>().is_err() {
+            return Err(invalid_publish(text, "expected an IP address before the ports, as in 127.0.0.1:8080:80"));
+        }
     }
     Ok(bindings)
 }
 
-fn mount(text: &str) -> Result<v1::Mount, Report> {
-    let invalid = |cause: &str| Report::usage(format!("invalid --volume '{}': {cause}", sanitize(text)));
-    let (mut mount, unknown) = short_mount(text).map_err(|error| invalid(&error.to_string()))?;
-    if let Some(option) = unknown.first() {
-        return Err(invalid(&format!("unknown option '{}'", sanitize(option))).hint("write :ro for a read-only mount"));
+fn invalid_publish(text: &str, cause: &str) -> Report {
+    Report::usage(format!("invalid --publish '{}': {cause}", sanitize(text)))
+}
+
+/// Parses and validates the argument of `--volume`, and makes a relative source path absolute.
+fn parse_mount(text: &str) -> Result<v1::Mount, Report> {
+    let (mut mount, unknown_options) = short_mount(text).map_err(|error| invalid_volume(text, &error.to_string()))?;
+    if let Some(option) = unknown_options.first() {
+        let cause = format!("unknown option '{}'", sanitize(option));
+        return Err(invalid_volume(text, &cause).hint("write :ro for a read-only mount"));
     }
     // An unset variable in `-v "$DATA:/data"` must not send the data to a volume that is removed with the container.
     if text.starts_with(':') {
-        return Err(invalid("the source is empty").hint("specify a directory or a volume before the colon"));
+        return Err(
+            invalid_volume(text, "the source is empty").hint("specify a directory or a volume before the colon")
+        );
     }
     if !mount.target.starts_with('/') {
-        return Err(invalid("the path in the container must be absolute").hint("for example: -v ./data:/data"));
+        return Err(
+            invalid_volume(text, "the path in the container must be absolute").hint("for example: -v ./data:/data")
+        );
     }
     if hides_secrets(Path::new(&absolute(&mount.target, "/"))) {
-        return Err(invalid("it would hide the secrets in /run/secrets").hint("mount it at another path"));
+        return Err(invalid_volume(text, "it would hide the secrets in /run/secrets").hint("mount it at another path"));
     }
     if mount.source.starts_with('~') {
-        return Err(invalid("the shell has not expanded ~").hint("write $HOME instead"));
+        return Err(invalid_volume(text, "the shell has not expanded ~").hint("write $HOME instead"));
     }
     if mount.kind() == MountKind::Volume && mount.source.contains('/') {
-        return Err(invalid("a volume name cannot contain a slash").hint("start a relative path with ./"));
+        return Err(invalid_volume(text, "a volume name cannot contain a slash").hint("start a relative path with ./"));
     }
+
     if mount.source.starts_with('.') {
-        let here = std::env::current_dir();
-        let here = here.map_err(|error| invalid(&format!("cannot find the current directory: {error}")))?;
-        mount.source = absolute(&mount.source, &here.to_string_lossy());
+        let current_dir = std::env::current_dir()
+            .map_err(|error| invalid_volume(text, &format!("cannot find the current directory: {error}")))?;
+        mount.source = absolute(&mount.source, &current_dir.to_string_lossy());
     }
     Ok(mount)
 }
 
-/// In most images `/var/run` is a link to `/run`. A mount at `/run` itself is harmless, because the engine mounts
-/// shorter paths first.
+fn invalid_volume(text: &str, cause: &str) -> Report {
+    Report::usage(format!("invalid --volume '{}': {cause}", sanitize(text)))
+}
+
+/// Whether a mount at `target` would cover the secret files. In most images, `/var/run` is a link to `/run`. A mount at
+/// `/run` itself is harmless, because the engine mounts shorter paths first.
 fn hides_secrets(target: &Path) -> bool {
     target.starts_with("/run/secrets") || target.starts_with("/var/run/secrets") || target == Path::new("/var/run")
 }
 
-fn container_failed(error: &dyn Display) -> Report {
+/// Converts an error of the engine to a report. The exit code and the hint depend on the engine's message.
+fn container_error(error: &dyn Display) -> Report {
     let message = error.to_string();
-    let report = |exit| Report::new(exit, clean_lines(&message));
-    if message.contains("is already in use by container") {
-        return report(Exit::CannotRun).hint("choose another --name; `docker ps --all` shows the other container");
-    }
-    if message.contains("Invalid container name") {
-        return report(Exit::CannotRun).hint("choose another --name, with at least two characters");
-    }
-    if message.contains("address already in use") || message.contains("port is already allocated") {
-        return report(Exit::CannotRun)
-            .hint("publish another port with -p, or stop the process that is listening on this port (`ss -ltnp`)");
-    }
-    if ["invalid volume", "volume name", "mount point"].iter().any(|cause| message.contains(cause)) {
-        return report(Exit::CannotRun).hint("check the names and paths after -v");
-    }
-    if message.contains("executable file not found") || message.contains("no such file or directory") {
-        return report(Exit::NoProgram).hint("choose a program that the image contains");
-    }
-    if !message.starts_with("image ") && (message.contains("network ") || message.contains("No such container")) {
-        return report(Exit::CannotRun).hint("check the name after --network with `docker network ls` or `docker ps`");
-    }
-    report(Exit::CannotRun).hint("check `docker images`, or select another engine with DOCKER_HOST")
+    let (exit, hint) = if message.contains("is already in use by container") {
+        (Exit::CannotRun, "choose another --name; `docker ps --all` shows the other container")
+    } else if message.contains("Invalid container name") {
+        (Exit::CannotRun, "choose another --name, with at least two characters")
+    } else if contains_any(&message, &["address already in use", "port is already allocated"]) {
+        (
+            Exit::CannotRun,
+            "publish another port with -p, or stop the process that is listening on this port (`ss -ltnp`)",
+        )
+    } else if contains_any(&message, &["invalid volume", "volume name", "mount point"]) {
+        (Exit::CannotRun, "check the names and paths after -v")
+    } else if contains_any(&message, &["executable file not found", "no such file or directory"]) {
+        (Exit::NoProgram, "choose a program that the image contains")
+    } else if !message.starts_with("image ") && contains_any(&message, &["network ", "No such container"]) {
+        (Exit::CannotRun, "check the name after --network with `docker network ls` or `docker ps`")
+    } else {
+        (Exit::CannotRun, "check `docker images`, or select another engine with DOCKER_HOST")
+    };
+    Report::new(exit, clean_lines(&message)).hint(hint)
 }
 
-/// Converts a variable to text, because the engine's API accepts only text.
-fn as_text(variable: &EnvVariable) -> Result<String, Report> {
+fn contains_any(message: &str, phrases: &[&str]) -> bool {
+    phrases.iter().any(|phrase| message.contains(phrase))
+}
+
+/// Formats a variable as `NAME=VALUE`. Fails if the value is not UTF-8, because the engine's API accepts only text.
+fn to_engine_variable(variable: &EnvVariable) -> Result<String, Report> {
     let Some(value) = variable.value.to_str() else {
         return Err(Report::failure(format!("the value for {} is not text, which the engine requires", variable.name))
             .hint("use a file instead: --secret in place of --env"));

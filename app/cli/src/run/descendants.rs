@@ -1,7 +1,7 @@
 //! Finds and stops all processes that the program of `wardroom run` has started.
 //!
-//! A process group would not do: programs leave it, and in a pipeline or script the program has none of its own. So
-//! this process adopts the program's orphans, and every descendant can be found by its parents.
+//! A process group is not enough for this: processes can leave their group, and in a pipeline or script the program has
+//! no group of its own. Instead, this process adopts the program's orphans, and follows the parent ids in `/proc`.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -14,174 +14,221 @@ use tokio::signal::unix::{self, SignalKind};
 use tokio::time::{Instant, timeout_at};
 use wardroom_report::Report;
 
-/// The time in which a program must exit after SIGTERM, as with `docker stop`.
+/// How long a program has to exit after SIGTERM before it is killed. `docker stop` has the same default.
 pub const GRACE_PERIOD: Duration = Duration::from_secs(10);
 
-/// Process ids are reused, so the start time belongs to a process.
+/// Identifies a process. The pid alone is not enough, because the kernel reuses pids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Process {
+struct ProcessId {
     pid: i32,
-    started: u64,
+    start_time: u64,
 }
 
+/// The fields of `/proc/PID/stat` that this module uses.
 #[derive(Clone, Copy)]
-struct Entry {
-    process: Process,
-    parent: i32,
+struct Process {
+    id: ProcessId,
+    parent_pid: i32,
     is_stopped: bool,
 }
 
+/// Tracks the program and all processes that it has started.
 pub struct Descendants {
-    /// The descendants from before the program: a runner's helper, or what a shell has started before its `exec`.
-    foreign: BTreeSet<Process>,
-    /// Those that have got SIGTERM. Some programs take a second one as an order to skip their cleanup.
-    asked: BTreeSet<Process>,
-    exits: unix::Signal,
+    /// The descendants of this process that existed before the program started, and are left alone. Examples are a
+    /// runner's helper, and the jobs that a shell has started before it replaced itself with wardroom.
+    unrelated: BTreeSet<ProcessId>,
+    /// The processes that were already sent SIGTERM. Some programs skip their cleanup if they receive it twice.
+    signalled: BTreeSet<ProcessId>,
+    sigchld: unix::Signal,
 }
 
 impl Descendants {
-    /// Call this before the program is started.
+    /// Makes this process adopt all its orphaned descendants. Call this before the program is started.
     pub fn adopt() -> Result<Self, Report> {
-        let failed = |error: std::io::Error| {
+        Self::become_subreaper().map_err(|error| {
             Report::failure(format!("cannot keep track of the program's processes: {error}"))
                 .hint("run the command without --on-change")
-        };
-        // The /proc of another PID namespace has other numbers.
-        if std::fs::read_link("/proc/self").map_err(failed)? != Path::new(&std::process::id().to_string()) {
-            return Err(failed(std::io::Error::other("/proc belongs to another PID namespace")));
-        }
-        set_child_subreaper(Some(getpid())).map_err(|errno| failed(errno.into()))?;
-        let exits = unix::signal(SignalKind::child()).map_err(failed)?;
-        let foreign = below_this_process(&BTreeSet::new()).iter().map(|entry| entry.process).collect();
-        Ok(Self { foreign, asked: BTreeSet::new(), exits })
+        })
     }
 
-    /// Waits until a child may have ended. The future can be dropped.
+    fn become_subreaper() -> std::io::Result<Self> {
+        // If /proc belongs to another PID namespace, its pids would refer to the wrong processes here.
+        if std::fs::read_link("/proc/self")? != Path::new(&std::process::id().to_string()) {
+            return Err(std::io::Error::other("/proc belongs to another PID namespace"));
+        }
+        set_child_subreaper(Some(getpid()))?;
+        let sigchld = unix::signal(SignalKind::child())?;
+        let unrelated = own_descendants(&BTreeSet::new()).iter().map(|process| process.id).collect();
+        Ok(Self { unrelated, signalled: BTreeSet::new(), sigchld })
+    }
+
+    /// Waits for SIGCHLD, which means that a child may have exited. This method is cancel safe.
     pub async fn next_exit(&mut self) {
-        if self.exits.recv().await.is_none() {
+        if self.sigchld.recv().await.is_none() {
             std::future::pending::<()>().await;
         }
     }
 
-    /// Removes the adopted processes that have ended. The `program` is left to the code that needs its status.
-    pub fn reap(&self, program: Pid) {
-        for child in self.children().iter().filter(|child| child.process.pid != program.as_raw_pid()) {
-            reap(child.process);
+    /// Reaps the adopted processes that have exited. Skips `program`, because other code waits for its exit status.
+    pub fn reap_orphans(&self, program: Pid) {
+        for child in self.children() {
+            if child.id.pid != program.as_raw_pid() {
+                try_reap(child.id);
+            }
         }
     }
 
-    /// Asks all processes to end.
+    /// Sends SIGTERM to the program and all its descendants.
     pub fn terminate(&mut self) {
-        self.asked.clear();
-        self.ask(&below_this_process(&self.foreign));
+        self.signalled.clear();
+        self.terminate_once(&own_descendants(&self.unrelated));
     }
 
+    /// Sends SIGKILL to the program and all its descendants.
     pub fn kill(&self) {
-        for entry in below_this_process(&self.foreign) {
-            send(entry.process, Signal::KILL);
+        for process in own_descendants(&self.unrelated) {
+            send_signal(process.id, Signal::KILL);
         }
     }
 
-    /// After the program has ended, waits for the other processes, and kills those that are left at `kill_at`. Returns
-    /// whether all have ended: those of another user cannot be killed. The future can be dropped.
-    pub async fn wait(&mut self, kill_at: Instant) -> bool {
+    /// Waits for the processes that have outlived the program, and kills those that still run at `kill_at`. Returns
+    /// `false` if some survive even that, as those of another user do. This method is cancel safe.
+    pub async fn wait_until_gone(&mut self, kill_at: Instant) -> bool {
         loop {
-            // Every descendant has an ancestor among the children, so the last one to end is a child.
+            // This process adopts all orphans, so if it has no children, there are no other descendants either.
             let children = self.children();
             if children.is_empty() {
                 return true;
             }
-            // A child that has ended may have left new orphans, so look again.
-            if children.iter().filter(|child| reap(child.process)).count() > 0 {
+
+            let mut has_reaped = false;
+            for child in &children {
+                has_reaped |= try_reap(child.id);
+            }
+            // A child that has exited may have left new orphans, so list the children again.
+            if has_reaped {
                 continue;
             }
-            let is_overdue = Instant::now() >= kill_at;
-            if is_overdue {
+
+            if Instant::now() >= kill_at {
                 self.kill();
+                if timeout_at(kill_at + GRACE_PERIOD, self.next_exit()).await.is_err() {
+                    return false;
+                }
             } else {
-                // Only orphans, because a process that cleans up may need to start others.
-                self.ask(&children);
-            }
-            let until = if is_overdue { kill_at + GRACE_PERIOD } else { kill_at };
-            if timeout_at(until, self.next_exit()).await.is_err() && is_overdue {
-                return false;
+                // Signal only direct children, because a process may need to start helpers for its cleanup.
+                self.terminate_once(&children);
+                // After a timeout, the next iteration kills the remaining processes.
+                let _ = timeout_at(kill_at, self.next_exit()).await;
             }
         }
     }
 
-    fn ask(&mut self, entries: &[Entry]) {
-        for entry in entries {
-            if self.asked.insert(entry.process) {
-                send(entry.process, Signal::TERM);
-                if entry.is_stopped {
-                    send(entry.process, Signal::CONT);
+    /// Sends SIGTERM to those of the processes that have not received it yet.
+    fn terminate_once(&mut self, processes: &[Process]) {
+        for process in processes {
+            if self.signalled.insert(process.id) {
+                send_signal(process.id, Signal::TERM);
+                // A stopped process cannot handle SIGTERM until it is continued.
+                if process.is_stopped {
+                    send_signal(process.id, Signal::CONT);
                 }
             }
         }
     }
 
-    fn children(&self) -> Vec<Entry> {
-        let mut all = below_this_process(&self.foreign);
-        all.retain(|entry| entry.parent == getpid().as_raw_pid());
-        all
+    /// Returns the direct children of this process, which are the program and its adopted orphans.
+    fn children(&self) -> Vec<Process> {
+        let mut processes = own_descendants(&self.unrelated);
+        processes.retain(|process| process.parent_pid == getpid().as_raw_pid());
+        processes
     }
 }
 
-/// A command that is asked to end, with its descendants, if this is dropped while it runs. What the command has left
-/// to run by itself, such as a restarted server, stays.
+/// A guard that sends SIGTERM to a command and its descendants if it is dropped while the command runs. Processes that
+/// the command has detached, such as a restarted server, keep running.
 pub struct RunningCommand(pub tokio::process::Child);
+
+impl RunningCommand {
+    pub async fn wait(&mut self) -> std::io::Result<std::process::ExitStatus> {
+        self.0.wait().await
+    }
+}
 
 impl Drop for RunningCommand {
     fn drop(&mut self) {
-        let Some(command) = self.0.id().and_then(|pid| entry(pid.try_into().ok()?)) else { return };
-        if command.parent == getpid().as_raw_pid() {
-            for entry in [vec![command], below(command.process.pid, &BTreeSet::new())].concat() {
-                send(entry.process, Signal::TERM);
-            }
+        let Some(pid) = self.0.id() else { return };
+        let Ok(pid) = i32::try_from(pid) else { return };
+        let Some(command) = read_process(pid) else { return };
+        if command.parent_pid != getpid().as_raw_pid() {
+            return;
+        }
+
+        // List the descendants first, because they get another parent as soon as the command exits.
+        let descendants = find_descendants(command.id.pid, &BTreeSet::new());
+        send_signal(command.id, Signal::TERM);
+        for process in descendants {
+            send_signal(process.id, Signal::TERM);
         }
     }
 }
 
-fn below_this_process(foreign: &BTreeSet<Process>) -> Vec<Entry> {
-    below(getpid().as_raw_pid(), foreign)
+fn own_descendants(excluded: &BTreeSet<ProcessId>) -> Vec<Process> {
+    find_descendants(getpid().as_raw_pid(), excluded)
 }
 
-/// The descendants of a process, parents first, without the `foreign` ones and theirs.
-fn below(ancestor: i32, foreign: &BTreeSet<Process>) -> Vec<Entry> {
-    let names = std::fs::read_dir("/proc").into_iter().flatten().flatten();
-    let mut others: Vec<Entry> = names.filter_map(|name| entry(name.file_name().to_str()?.parse().ok()?)).collect();
-    others.retain(|entry| !foreign.contains(&entry.process));
-    let mut found = Vec::new();
-    let mut parents = BTreeSet::from([ancestor]);
-    while !parents.is_empty() {
-        let (children, rest): (Vec<Entry>, _) = others.into_iter().partition(|entry| parents.contains(&entry.parent));
-        others = rest;
-        parents = children.iter().map(|child| child.process.pid).collect();
-        found.extend(children);
+/// Returns the descendants of a process, parents before their children. Omits the `excluded` processes and their
+/// descendants.
+fn find_descendants(ancestor_pid: i32, excluded: &BTreeSet<ProcessId>) -> Vec<Process> {
+    let mut candidates = list_processes();
+    candidates.retain(|process| !excluded.contains(&process.id));
+
+    let mut descendants = Vec::new();
+    let mut parent_pids = BTreeSet::from([ancestor_pid]);
+    while !parent_pids.is_empty() {
+        let (children, others): (Vec<Process>, _) =
+            candidates.into_iter().partition(|process| parent_pids.contains(&process.parent_pid));
+        candidates = others;
+        parent_pids = children.iter().map(|child| child.id.pid).collect();
+        descendants.extend(children);
     }
-    found
+    descendants
 }
 
-fn entry(pid: i32) -> Option<Entry> {
+/// Returns all processes that can be read from `/proc`.
+fn list_processes() -> Vec<Process> {
+    let Ok(entries) = std::fs::read_dir("/proc") else { return Vec::new() };
+    let pids = entries.flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+    pids.filter_map(read_process).collect()
+}
+
+/// Parses `/proc/PID/stat`. Returns `None` if the process no longer exists.
+fn read_process(pid: i32) -> Option<Process> {
     let stat = std::fs::read(format!("/proc/{pid}/stat")).ok()?;
-    // The name in parentheses may contain any bytes.
+    // The process name, which is in parentheses, may contain any bytes, including `)` and invalid UTF-8.
     let stat = String::from_utf8_lossy(&stat);
-    let fields: Vec<&str> = stat.rsplit_once(')')?.1.split_whitespace().collect();
-    let process = Process { pid, started: fields.get(19)?.parse().ok()? };
-    Some(Entry { process, parent: fields[1].parse().ok()?, is_stopped: fields[0] == "T" })
+    let (_, after_name) = stat.rsplit_once(')')?;
+    let fields: Vec<&str> = after_name.split_whitespace().collect();
+
+    let start_time = fields.get(19)?.parse().ok()?;
+    let parent_pid = fields[1].parse().ok()?;
+    let state = fields[0];
+    Some(Process { id: ProcessId { pid, start_time }, parent_pid, is_stopped: state == "T" })
 }
 
-/// Errors are ignored: the process has ended, or the caller notices that it does not.
-fn send(process: Process, signal: Signal) {
-    let Some(Ok(handle)) = Pid::from_raw(process.pid).map(|pid| pidfd_open(pid, PidfdFlags::empty())) else { return };
-    // The handle belongs to this process only if the process still exists now.
-    if entry(process.pid).is_some_and(|entry| entry.process == process) {
-        let _ = pidfd_send_signal(handle, signal);
+/// Sends a signal to the process, but never to a later process with the same pid. Errors are ignored: either the
+/// process has already exited, or the caller will notice that it keeps running.
+fn send_signal(id: ProcessId, signal: Signal) {
+    let Some(pid) = Pid::from_raw(id.pid) else { return };
+    let Ok(pidfd) = pidfd_open(pid, PidfdFlags::empty()) else { return };
+    // The pid may have been reused before the pidfd was opened, so compare the start time afterwards.
+    if read_process(id.pid).is_some_and(|process| process.id == id) {
+        let _ = pidfd_send_signal(pidfd, signal);
     }
 }
 
-/// Returns whether the child had ended.
-fn reap(child: Process) -> bool {
+/// Reaps the child if it has exited, and returns whether it has. Does not block.
+fn try_reap(child: ProcessId) -> bool {
     let Some(pid) = Pid::from_raw(child.pid) else { return false };
     matches!(waitid(WaitId::Pid(pid), WaitIdOptions::EXITED | WaitIdOptions::NOHANG), Ok(Some(_)))
 }

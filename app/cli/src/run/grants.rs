@@ -1,6 +1,6 @@
-//! Collects the secrets that `wardroom run` needs, with owner and mode of each file. By default, only the user of the
-//! program can read them. For `--env`, reads the values from the files once the worker has confirmed them. This process
-//! wipes them after the program has started.
+//! Turns the options of `wardroom run` into grants and environment variables. By default, only the program's user can
+//! read a secret file. The values for `--env` are read from the files after the worker has confirmed them, and are
+//! wiped from this process once the program has started.
 
 use std::ffi::OsString;
 use std::io::Read;
@@ -12,24 +12,26 @@ use wardroom_report::{Exit, Report, sanitize};
 use wardroom_spec::grant;
 use zeroize::Zeroizing;
 
-use super::provider::SecretFiles;
+use super::secret_files::{Recipient, SecretFiles};
 use super::user::User;
 
-/// The default permission bits of a file.
-const MODE: u32 = 0o400;
+/// The default permissions of a secret file: only its owner can read it.
+const DEFAULT_MODE: u32 = 0o400;
 pub const PLAIN_VARIABLE_HINT: &str =
     "a program inherits your plain variables, so put VAR=VALUE before the whole command";
 
+/// The secret files and the environment variables that a run needs.
 #[derive(Debug, Default)]
 pub struct RequiredSecrets {
     pub grants: Vec<v1::Grant>,
     pub variables: Vec<Variable>,
 }
 
-/// A variable, and the target of its secret file.
+/// An environment variable that is set from a secret file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Variable {
     pub name: String,
+    /// The name of the secret file.
     pub target: String,
     /// Whether the variable contains the path of the file instead of its contents.
     pub is_path: bool,
@@ -40,122 +42,171 @@ impl RequiredSecrets {
     pub fn exposes_env(&self) -> bool {
         self.variables.iter().any(|variable| !variable.is_path)
     }
+
+    fn find_variable(&self, name: &str) -> Option<&Variable> {
+        self.variables.iter().find(|variable| variable.name == name)
+    }
 }
 
-/// `there` lists the names of all secrets, for `--env-prefix`.
-pub fn wanted(arguments: &Run, user: &User, existing: &[String]) -> Result<RequiredSecrets, Report> {
-    let mut wanted = RequiredSecrets::default();
+/// An unparsed `VAR=NAME`, from `--env`, `--env-path` or `--env-prefix`.
+struct VariableOption {
+    text: String,
+    /// Whether it comes from `--env-path`.
+    is_path: bool,
+}
+
+impl VariableOption {
+    fn flag(&self) -> &'static str {
+        if self.is_path { "--env-path" } else { "--env" }
+    }
+}
+
+/// Collects the grants and variables that the options ask for. `secret_names` lists the existing secrets, and is needed
+/// only for `--env-prefix`.
+pub fn required_secrets(arguments: &Run, user: &User, secret_names: &[String]) -> Result<RequiredSecrets, Report> {
+    let mut required = RequiredSecrets::default();
     for text in &arguments.secrets {
-        let grant = owned(text, user)?;
-        grant::check_target(&wanted.grants, &grant)?;
-        wanted.grants.push(grant);
+        let grant = parse_grant(text, user)?;
+        grant::check_target(&required.grants, &grant)?;
+        required.grants.push(grant);
     }
-    let mut requested: Vec<(String, bool)> = arguments.env.iter().map(|text| (text.clone(), false)).collect();
-    requested.extend(arguments.env_path.iter().map(|text| (text.clone(), true)));
+
+    let mut options = explicit_variable_options(arguments);
     if let Some(prefix) = &arguments.env_prefix {
-        let named = existing.iter().filter_map(|name| Some((name, name.strip_prefix(prefix.as_str())?)));
-        let before = requested.len();
-        requested.extend(named.map(|(name, rest)| (format!("{}={name}", capitals(rest)), false)));
-        if requested.len() == before {
-            return Err(Report::new(Exit::NotFound, format!("no secret name starts with {prefix}")).hint(
-                "`wardroom secret ls` lists all secrets; a runner can access only the secrets that its token allows",
-            ));
-        }
+        options.extend(expand_prefix(prefix, secret_names)?);
     }
-    for (text, is_path) in requested {
-        let variable = variable(&text, is_path, user, &mut wanted.grants)
-            .map_err(|report| add_env_advice(report, &text, is_path, arguments))?;
-        if let Some(other) = wanted.variables.iter().find(|other| other.name == variable.name) {
+    for option in options {
+        let variable = parse_variable(&option, user, &mut required.grants)
+            .map_err(|report| add_env_advice(report, &option, arguments))?;
+        if let Some(other) = required.find_variable(&variable.name) {
             return Err(Report::usage(format!(
                 "variable {} is set twice, by {} and {}",
                 variable.name, other.target, variable.target
             ))
             .hint("set each variable only once"));
         }
-        wanted.variables.push(variable);
+        required.variables.push(variable);
     }
     if let Some(prefix) = &arguments.env_prefix {
-        add_as_spelt(&mut wanted, prefix, existing);
+        add_original_spellings(&mut required, prefix, secret_names);
     }
-    wanted.variables.retain(|variable| !arguments.keep_env || std::env::var_os(&variable.name).is_none());
-    for text in &arguments.container.plain_env {
-        let name = text.split_once('=').map_or(text.as_str(), |(name, _)| name);
-        if let Some(other) = wanted.variables.iter().find(|other| other.name == name) {
+
+    if arguments.keep_env {
+        required.variables.retain(|variable| std::env::var_os(&variable.name).is_none());
+    }
+    check_plain_variables(&arguments.container.plain_env, &required)?;
+    Ok(required)
+}
+
+/// Returns the arguments of `--env`, followed by those of `--env-path`.
+fn explicit_variable_options(arguments: &Run) -> Vec<VariableOption> {
+    let values = arguments.env.iter().map(|text| VariableOption { text: text.clone(), is_path: false });
+    let paths = arguments.env_path.iter().map(|text| VariableOption { text: text.clone(), is_path: true });
+    values.chain(paths).collect()
+}
+
+/// Returns one `VAR=NAME` for each secret whose name starts with `prefix`. Fails if there is no such secret.
+fn expand_prefix(prefix: &str, secret_names: &[String]) -> Result<Vec<VariableOption>, Report> {
+    let mut options = Vec::new();
+    for name in secret_names {
+        if let Some(suffix) = name.strip_prefix(prefix) {
+            options.push(VariableOption { text: format!("{}={name}", to_variable_name(suffix)), is_path: false });
+        }
+    }
+    if options.is_empty() {
+        return Err(Report::new(Exit::NotFound, format!("no secret name starts with {prefix}")).hint(
+            "`wardroom secret ls` lists all secrets; a runner can access only the secrets that its token allows",
+        ));
+    }
+    Ok(options)
+}
+
+/// Fails if `-e` sets a variable that is also set from a secret.
+fn check_plain_variables(plain_variables: &[String], required: &RequiredSecrets) -> Result<(), Report> {
+    for text in plain_variables {
+        let (name, _value) = text.split_once('=').unwrap_or((text, ""));
+        if let Some(other) = required.find_variable(name) {
             return Err(Report::usage(format!("variable {name} is set twice, by -e and {}", other.target))
                 .hint("set each variable only once"));
         }
     }
-    Ok(wanted)
+    Ok(())
 }
 
-/// Adds advice if the managers have refused the secret of `--env` or `--env-path`, because it may not be meant as one.
+/// Adds advice to `report` if the managers have refused the secret in an `--env` or `--env-path` option. The user may
+/// have meant that text as a plain value, and not as the name of a secret.
 pub fn explain_refused_variable(report: Report, arguments: &Run) -> Report {
     if !matches!(report.exit, Exit::NotFound | Exit::Permission) {
         return report;
     }
-    // With spaces around each word, so that a name is not found inside a longer one.
-    let words = |text: &str| format!(" {} ", text.replace([',', ';', ':', '\n'], " "));
-    let message = words(&report.message);
-    let is_refused = |text: &str| text.split_once('=').is_some_and(|(_, secret)| message.contains(&words(secret)));
-    for (texts, is_path) in [(&arguments.env, false), (&arguments.env_path, true)] {
-        if let Some(text) = texts.iter().find(|text| is_refused(text)) {
-            return add_env_advice(report, text, is_path, arguments);
+    let message = pad_words(&report.message);
+    for option in explicit_variable_options(arguments) {
+        if let Some((_, secret_name)) = option.text.split_once('=')
+            && message.contains(&pad_words(secret_name))
+        {
+            return add_env_advice(report, &option, arguments);
         }
     }
     report
 }
 
-/// Says what to type if `text` is swapped, or is meant as a plain variable as in Docker.
-fn add_env_advice(report: Report, text: &str, is_path: bool, arguments: &Run) -> Report {
-    let option = env_option(is_path);
-    let (left, right) = text.split_once('=').unwrap_or((text, ""));
+/// Surrounds each word with spaces, so that a search for one name cannot match a part of a longer name.
+fn pad_words(text: &str) -> String {
+    format!(" {} ", text.replace([',', ';', ':', '\n'], " "))
+}
+
+/// Adds a hint about the two common mistakes in `VAR=NAME`: swapping its sides, and writing a plain value as in Docker.
+fn add_env_advice(report: Report, option: &VariableOption, arguments: &Run) -> Report {
+    let flag = option.flag();
+    let (left, right) = option.text.split_once('=').unwrap_or((&option.text, ""));
     let looks_swapped = right.starts_with(|first: char| first.is_ascii_uppercase())
-        && capitals(right) == right
-        && capitals(left) != left;
+        && to_variable_name(right) == right
+        && to_variable_name(left) != left;
     let advice = if looks_swapped {
-        format!("the variable comes first: if {0} is the secret, write {option} {right}={0}", sanitize(left))
-    } else if is_path {
-        format!("write {option} VAR=NAME, with the name of a secret")
+        format!("the variable comes first: if {0} is the secret, write {flag} {right}={0}", sanitize(left))
+    } else if option.is_path {
+        format!("write {flag} VAR=NAME, with the name of a secret")
     } else if arguments.image.is_some() {
-        format!("write {option} VAR=NAME, with the name of a secret; for a plain variable, use -e VAR=VALUE")
+        format!("write {flag} VAR=NAME, with the name of a secret; for a plain variable, use -e VAR=VALUE")
     } else {
-        format!("write {option} VAR=NAME, with the name of a secret; {PLAIN_VARIABLE_HINT}")
+        format!("write {flag} VAR=NAME, with the name of a secret; {PLAIN_VARIABLE_HINT}")
     };
-    // The indentation aligns it with the first line, which follows "Next: ".
-    let earlier = report.hint.as_ref().map(|hint| format!("\n      {hint}")).unwrap_or_default();
-    report.hint(advice + &earlier)
+
+    // An existing hint moves to a second line. It is indented to align with the first, which follows "Next: ".
+    let second_line = match &report.hint {
+        Some(hint) => format!("\n      {hint}"),
+        None => String::new(),
+    };
+    report.hint(advice + &second_line)
 }
 
-fn env_option(is_path: bool) -> &'static str {
-    if is_path { "--env-path" } else { "--env" }
-}
-
-/// Adds each variable of `--env-prefix` in the spelling of its secret, because programs tell `TF_VAR_db` from
-/// `TF_VAR_DB`.
-fn add_as_spelt(wanted: &mut RequiredSecrets, prefix: &str, existing: &[String]) {
-    for spelt in existing.iter().filter_map(|name| name.strip_prefix(prefix)) {
-        let named = |name: &str| wanted.variables.iter().find(|variable| variable.name == name);
-        if let (None, Some(in_capitals)) = (named(spelt), named(&capitals(spelt))) {
-            wanted.variables.push(Variable { name: spelt.to_owned(), ..in_capitals.clone() });
+/// Sets each variable of `--env-prefix` a second time, spelled as in the name of its secret. Some programs need that
+/// spelling: Terraform, for example, distinguishes `TF_VAR_db` from `TF_VAR_DB`.
+fn add_original_spellings(required: &mut RequiredSecrets, prefix: &str, secret_names: &[String]) {
+    for original_name in secret_names.iter().filter_map(|name| name.strip_prefix(prefix)) {
+        if required.find_variable(original_name).is_none()
+            && let Some(uppercase_variable) = required.find_variable(&to_variable_name(original_name))
+        {
+            required.variables.push(Variable { name: original_name.to_owned(), ..uppercase_variable.clone() });
         }
     }
 }
 
-/// `DB_PASSWORD` for `db-password`.
-fn capitals(name: &str) -> String {
+/// Converts a name such as `db-password` to the usual spelling of a variable, `DB_PASSWORD`.
+fn to_variable_name(name: &str) -> String {
     name.to_uppercase().replace(|letter: char| !letter.is_ascii_alphanumeric(), "_")
 }
 
-/// Parses a grant in Docker's format. Owner and mode are those of this user unless the text sets them.
-fn owned(text: &str, user: &User) -> Result<v1::Grant, Report> {
-    let own = v1::Grant { uid: user.uid, gid: user.gid, mode: MODE, ..v1::Grant::default() };
-    let mut grant = grant::parse_with(text, own)?;
+/// Parses a grant in Docker's `--secret` format. Unless the text says otherwise, only `user` can read the file.
+fn parse_grant(text: &str, user: &User) -> Result<v1::Grant, Report> {
+    let defaults = v1::Grant { uid: user.uid, gid: user.gid, mode: DEFAULT_MODE, ..v1::Grant::default() };
+    let mut grant = grant::parse_with(text, defaults)?;
     if grant.on_change() != v1::OnChange::Unspecified {
         return Err(Report::usage("on-change applies only to services")
             .hint("use --on-change, which applies to all secrets of the run"));
     }
-    if let Some(below) = grant.target.strip_prefix("/run/secrets/") {
-        grant.target = String::from(below);
+    if let Some(relative_target) = grant.target.strip_prefix("/run/secrets/") {
+        grant.target = String::from(relative_target);
     }
     if grant.target.starts_with('/') {
         return Err(Report::usage(format!("target '{}' is outside /run/secrets", grant.target))
@@ -164,19 +215,18 @@ fn owned(text: &str, user: &User) -> Result<v1::Grant, Report> {
     Ok(grant)
 }
 
-/// Parses `VAR=NAME`. Adds a grant for the secret if there is none yet.
-fn variable(text: &str, is_path: bool, user: &User, grants: &mut Vec<v1::Grant>) -> Result<Variable, Report> {
-    let option = env_option(is_path);
-    let invalid = || Report::usage(format!("invalid {option}: expected a variable and the name of a secret"));
-    let (name, secret) = text.split_once('=').ok_or_else(invalid)?;
-    let well_formed = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
-    if name.is_empty() || !well_formed || secret.is_empty() {
-        return Err(invalid());
+/// Parses `VAR=NAME`, and adds a grant for the secret `NAME` to `grants` if there is none yet.
+fn parse_variable(option: &VariableOption, user: &User, grants: &mut Vec<v1::Grant>) -> Result<Variable, Report> {
+    let Some((name, secret_name)) = split_assignment(&option.text) else {
+        return Err(Report::usage(format!("invalid {}: expected a variable and the name of a secret", option.flag())));
+    };
+    let is_path = option.is_path;
+    if let Some(existing_grant) = grants.iter().find(|grant| grant.secret_name == secret_name) {
+        return Ok(Variable { name: name.to_owned(), target: existing_grant.target.clone(), is_path });
     }
-    if let Some(granted) = grants.iter().find(|grant| grant.secret_name == secret) {
-        return Ok(Variable { name: name.to_owned(), target: granted.target.clone(), is_path });
-    }
-    let mut grant = owned(&format!("source={secret}"), user)?;
+
+    let mut grant = parse_grant(&format!("source={secret_name}"), user)?;
+    // The default file name is that of the secret. If another grant already uses it, name the file after the variable.
     if grant::check_target(grants, &grant).is_err() {
         grant.target = format!("env-{name}");
         grant::check_target(grants, &grant)?;
@@ -186,7 +236,18 @@ fn variable(text: &str, is_path: bool, user: &User, grants: &mut Vec<v1::Grant>)
     Ok(Variable { name: name.to_owned(), target, is_path })
 }
 
-/// The name and value of a variable. Without `Debug`, so that the value is not printed by mistake.
+/// Splits `VAR=NAME` into its two sides. Returns `None` if a side is empty, or if `VAR` is not a valid variable name.
+fn split_assignment(text: &str) -> Option<(&str, &str)> {
+    let (name, secret_name) = text.split_once('=')?;
+    let has_valid_characters = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
+    if name.is_empty() || !has_valid_characters || secret_name.is_empty() {
+        return None;
+    }
+    Some((name, secret_name))
+}
+
+/// An environment variable whose value may be secret. The value is wiped on drop, and the type does not implement
+/// `Debug`, so that the value cannot be printed by mistake.
 pub struct EnvVariable {
     pub name: String,
     pub value: OsString,
@@ -198,26 +259,28 @@ impl Drop for EnvVariable {
     }
 }
 
-/// The longest variable that Linux accepts, including name and equals sign.
+/// The longest variable that Linux accepts, including its name, the equals sign and the final zero byte.
 const VARIABLE_BYTES_MAX: usize = 128 * 1024;
 
-pub fn variables(
-    wanted: &RequiredSecrets,
+/// Returns the required variables with their current values.
+pub fn read_variables(
+    required: &RequiredSecrets,
     files: &SecretFiles,
-    is_container: bool,
+    recipient: Recipient,
 ) -> Result<Vec<EnvVariable>, Report> {
-    let filled = |variable| fill(variable, files, is_container);
-    wanted.variables.iter().map(filled).collect()
+    required.variables.iter().map(|variable| read_variable(variable, files, recipient)).collect()
 }
 
-fn fill(variable: &Variable, files: &SecretFiles, is_container: bool) -> Result<EnvVariable, Report> {
+/// Returns the variable with the path or the contents of its secret file. Fails if a variable cannot hold the contents.
+fn read_variable(variable: &Variable, files: &SecretFiles, recipient: Recipient) -> Result<EnvVariable, Report> {
     let name = &variable.name;
     let target = &variable.target;
     if variable.is_path {
-        return Ok(EnvVariable { name: name.clone(), value: files.path_for_program(target, is_container).into() });
+        return Ok(EnvVariable { name: name.clone(), value: files.path_for_program(target, recipient).into() });
     }
+
     let mut bytes = Zeroizing::new(Vec::new());
-    files.open(target).and_then(|mut file| file.read_to_end(&mut bytes)).map_err(|error| {
+    files.open_for_program(target).and_then(|mut file| file.read_to_end(&mut bytes)).map_err(|error| {
         Report::failure(format!("cannot read the file {target} for {name}: {error}"))
             .hint("run the command as the owner of the files, or as root")
     })?;

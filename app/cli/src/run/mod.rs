@@ -1,15 +1,18 @@
-//! `wardroom run`: runs a program or container with secrets, and erases them when it ends. A worker holds the files for
-//! a service with one task: that of this machine, or with a runner's token one inside this process. The program starts
-//! once the files are complete. The command ends after they are erased.
+//! `wardroom run`: runs a program or container with secrets, and erases them when it exits.
+//!
+//! The secret files belong to a temporary service with one task. That task runs on this machine's worker or, with a
+//! runner token, on a worker inside this process. The program starts only after all files are complete, and the command
+//! waits for their erasure before it exits.
 
 pub mod build;
 mod child;
 mod container;
 mod descendants;
 mod grants;
-pub mod provider;
 mod outcomes;
+pub mod provider;
 pub mod render;
+mod secret_files;
 mod signals;
 mod start_program;
 mod supervisor;
@@ -20,106 +23,119 @@ mod tests;
 mod unread_output;
 mod user;
 mod watch_secrets;
-use std::fs::File;
+
 use std::io::Write;
-use std::os::fd::AsFd;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use child::Child;
 use container::Container;
 use grants::{EnvVariable, RequiredSecrets};
-use provider::{SecretProvider, ProvidedSecrets, SecretFiles};
 use outcomes::OutcomeServer;
+use provider::{ProvidedSecrets, SecretProvider};
 use render::Rendering;
 use render::outcome_pipe::OutcomeReader;
 use rustix::stdio::{stderr, stdout};
+use secret_files::{Recipient, SecretFiles};
 use signals::{Signals, Termination};
 use start_program::ProgramLaunch;
 use supervisor::Supervisor;
 use wardroom_commands::arguments::{OnChange, Run};
 use wardroom_report::{Report, sanitize};
 
-/// Returns the exit code of the program. If a signal has ended the program, it ends this process, too, once the files
-/// are erased.
+/// Runs the program, and returns its exit code. If a signal has killed the program, this process erases the files and
+/// then kills itself with the same signal.
 pub async fn run(arguments: &Run, provider: SecretProvider<'_>) -> Result<u8, Report> {
-    run_for(arguments, &Rendering::default(), provider).await
+    run_with_rendering(arguments, &Rendering::default(), provider).await
 }
 
-async fn run_for(arguments: &Run, rendering: &Rendering, provider: SecretProvider<'_>) -> Result<u8, Report> {
-    let container = Container::of(arguments)?;
-    check(arguments)?;
+/// Implements [`run`]: requests the secrets, runs the program and erases the secrets. `rendering` has its default value
+/// unless the program is `wardroom render`.
+async fn run_with_rendering(
+    arguments: &Run,
+    rendering: &Rendering,
+    provider: SecretProvider<'_>,
+) -> Result<u8, Report> {
+    let container = Container::from_arguments(arguments)?;
+    check_arguments(arguments)?;
     let user = match &arguments.image {
-        None => user::find(arguments.user.as_deref())?,
-        Some(_) => user::of_image(arguments.user.as_deref()),
+        None => user::resolve(arguments.user.as_deref())?,
+        Some(_) => user::resolve_for_container(arguments.user.as_deref()),
     };
-    // From here on, signals no longer end this process, so that the files are always erased.
+
+    // From here on, signals no longer kill this process, so that the files are always erased.
     let mut signals = Signals::catch()?;
-    let outcomes =
-        if arguments.on_change.is_some() || rendering.watches { OutcomeServer::listen() } else { OutcomeServer::default() };
-    let what = arguments.image.as_ref().or(arguments.command.first()).map_or("", String::as_str);
-    let (wanted, mut lent) = tokio::select! {
-        lent = provider.lend(arguments, &user, what) => lent.map_err(|report| grants::explain_refused_variable(report, arguments))?,
+    let reacts_to_changes = arguments.on_change.is_some() || rendering.watches;
+    let outcomes = if reacts_to_changes { OutcomeServer::listen() } else { OutcomeServer::default() };
+    let (required, mut secrets) = tokio::select! {
+        result = provider.request(arguments, &user, program_name(arguments)) => {
+            result.map_err(|report| grants::explain_refused_variable(report, arguments))?
+        }
         number = signals.next_fatal() => return Ok(Termination::Signalled(number).pass_to_caller()),
     };
-    let copies = lent.rendered_copies(&arguments.renders, &rendering.files_with_command);
-    let running =
-        with_secrets(arguments, Program { container, user, outcomes, rendering }, &wanted, &mut lent, &mut signals);
-    let Some(mut copies) = copies else {
-        let ended = running.await;
-        lent.remove().await;
-        return ended.map(Termination::pass_to_caller);
+
+    let rendered_copies = secrets.rendered_copies(&arguments.renders, &rendering.files_with_command);
+    let setup = RunSetup { container, user, outcomes, rendering };
+    let execution = execute(arguments, setup, &required, &mut secrets, &mut signals);
+    let Some(mut rendered_copies) = rendered_copies else {
+        let result = execution.await;
+        secrets.erase().await;
+        return result.map(Termination::pass_to_caller);
     };
-    let ended = tokio::select! {
-        ended = running => ended,
-        never = copies.confirm_continually() => match never {},
+
+    let result = tokio::select! {
+        result = execution => result,
+        never = rendered_copies.confirm_continually() => match never {},
     };
-    copies.confirm_now().await;
-    lent.remove().await;
-    // Nothing was rendered, or it was removed, so the versions that the task has had until now are in no file either.
-    if copies.are_absent() {
-        copies.confirm_now().await;
+    rendered_copies.confirm_now().await;
+    secrets.erase().await;
+    // If no rendered file exists, the versions that the task had until just now can be confirmed as erased, too.
+    if rendered_copies.are_absent() {
+        rendered_copies.confirm_now().await;
     }
-    ended.map(Termination::pass_to_caller)
+    result.map(Termination::pass_to_caller)
 }
 
-/// What is prepared for a program before its secrets are requested.
-struct Program<'a> {
+/// Returns the image of a container, or otherwise the program as the user has typed it.
+fn program_name(arguments: &Run) -> &str {
+    match (&arguments.image, arguments.command.first()) {
+        (Some(image), _) => image,
+        (None, Some(program)) => program,
+        (None, None) => "",
+    }
+}
+
+/// The parts of a run that are prepared before its secrets are requested.
+struct RunSetup<'a> {
     container: Option<Container>,
     user: user::User,
     outcomes: OutcomeServer,
     rendering: &'a Rendering,
 }
 
-async fn with_secrets(
+/// Waits for the secret files, and then runs the container or program until it exits.
+async fn execute(
     arguments: &Run,
-    Program { container, user, mut outcomes, rendering }: Program<'_>,
-    wanted: &RequiredSecrets,
-    lent: &mut ProvidedSecrets<'_>,
+    RunSetup { container, user, mut outcomes, rendering }: RunSetup<'_>,
+    required: &RequiredSecrets,
+    secrets: &mut ProvidedSecrets<'_>,
     signals: &mut Signals,
 ) -> Result<Termination, Report> {
     let files = tokio::select! {
-        files = lent.files() => files?,
+        files = secrets.wait_for_files() => files?,
         number = signals.next_fatal() => return Ok(Termination::Signalled(number)),
     };
-    if wanted.exposes_env() {
-        warn(wanted);
-    }
-    // `env import prod` names its secrets `prod.NAME`.
-    if let Some(prefix) = &arguments.env_prefix
-        && wanted.variables.iter().any(|variable| variable.name.starts_with('.'))
-    {
-        note(&format!("the names of the variables keep the dot; did you mean --env-prefix {}.?", sanitize(prefix)));
-    }
+    warn_about_variables(arguments, required);
     if let Some(container) = container {
-        let variables = grants::variables(wanted, &files, true)?;
+        let variables = grants::read_variables(required, &files, Recipient::Container)?;
         return container.run(files.dir, variables, signals).await;
     }
-    let command = &arguments.command;
-    let builds = arguments.builds.as_ref();
-    let begun = builds.map(|ssh| build::begin(command, &wanted.grants, ssh.as_deref(), &files));
-    let (words, building) = match begun.transpose()? {
-        Some((words, building)) => (words, Some(building)),
-        None => (command.clone(), None),
+
+    let (command, image_build) = match &arguments.builds {
+        Some(ssh_target) => {
+            let (command, build) = build::prepare(&arguments.command, &required.grants, ssh_target.as_deref(), &files)?;
+            (command, Some(build))
+        }
+        None => (arguments.command.clone(), None),
     };
     outcomes.serve(&files.dir);
     let launch = ProgramLaunch {
@@ -127,40 +143,70 @@ async fn with_secrets(
         is_mounted: files.is_mounted,
         user,
         dir: arguments.workdir.clone(),
-        // A shell cannot trap a signal that is ignored at its start, as `nohup` leaves SIGHUP.
-        ignored_signals: signals
-            .ignored
-            .iter()
-            .copied()
-            .filter(|it| arguments.on_change != Some(OnChange::Signal(*it)))
-            .collect(),
+        ignored_signals: signals_to_keep_ignored(signals, arguments.on_change),
     };
-    let start = |more: Option<EnvVariable>| {
-        let mut variables = grants::variables(wanted, &files, false)?;
-        variables.extend(more);
-        Child::start(&launch, &words, &variables)
-    };
+    let program = Program { launch, command, required, files: &files };
+
     let status = if let Some(on_change) = arguments.on_change {
-        Supervisor::new(on_change, wanted, &files, signals, &outcomes)?.run(|| start(None)).await?
+        Supervisor::new(on_change, required, &files, signals, &outcomes)?.run(|| program.start(None)).await?
     } else if rendering.watches {
-        let reader = OutcomeReader::new()?;
-        let child = start(Some(reader.variable()))?;
-        tokio::select! {
-            status = child.wait(signals) => status?,
-            never = reader.pass_on(&outcomes, &files, wanted) => match never {},
-        }
+        program.run_and_forward_outcomes(&outcomes, signals).await?
     } else {
-        start(building.as_ref().and_then(|_| build::variable()))?.wait(signals).await?
+        let extra_variable = if image_build.is_some() { build::buildkit_variable() } else { None };
+        program.start(extra_variable)?.wait(signals).await?
     };
-    let secrets: Vec<PathBuf> = wanted.grants.iter().map(|grant| files.path(&grant.target)).collect();
-    unread_output::wait(&[stdout(), stderr()], &secrets, signals).await;
-    if let Some(building) = building.filter(|_| status == Termination::Exited(0)) {
-        building.check(command, &wanted.grants, &files, arguments.allow_unsearched)?;
+
+    let secret_paths: Vec<PathBuf> = required.grants.iter().map(|grant| files.path(&grant.target)).collect();
+    unread_output::wait_until_read(&[stdout(), stderr()], &secret_paths, signals).await;
+    if let Some(image_build) = image_build
+        && status == Termination::Exited(0)
+    {
+        image_build.check_for_leaks(&arguments.command, &required.grants, &files, arguments.allow_unsearched)?;
     }
     Ok(status)
 }
 
-fn check(arguments: &Run) -> Result<(), Report> {
+/// Returns the ignored signals of this process, except the signal of `--on-change`. A shell script cannot trap a signal
+/// that was ignored when it started, so under `nohup` it would never notice `--on-change signal:HUP`.
+fn signals_to_keep_ignored(signals: &Signals, on_change: Option<OnChange>) -> Vec<i32> {
+    signals.ignored.iter().copied().filter(|number| on_change != Some(OnChange::Signal(*number))).collect()
+}
+
+/// Everything that is needed to start the program, or to start it again with new secrets.
+struct Program<'a> {
+    launch: ProgramLaunch,
+    command: Vec<String>,
+    required: &'a RequiredSecrets,
+    files: &'a SecretFiles,
+}
+
+impl Program<'_> {
+    /// Starts the program. Its variables get the values that the secret files have at this moment.
+    fn start(&self, extra_variable: Option<EnvVariable>) -> Result<Child, Report> {
+        let mut variables = grants::read_variables(self.required, self.files, Recipient::Process)?;
+        if let Some(variable) = extra_variable {
+            variables.push(variable);
+        }
+        Child::start(&self.launch, &self.command, &variables)
+    }
+
+    /// Runs the program, which is `render --watch`, and forwards the outcome of each change from it to the worker.
+    async fn run_and_forward_outcomes(
+        &self,
+        outcomes: &OutcomeServer,
+        signals: &mut Signals,
+    ) -> Result<Termination, Report> {
+        let reader = OutcomeReader::new()?;
+        let child = self.start(Some(reader.pipe_variable()))?;
+        tokio::select! {
+            status = child.wait(signals) => status,
+            never = reader.forward(outcomes, self.files, self.required) => match never {},
+        }
+    }
+}
+
+/// Refuses a run without a program or without secrets, and `--on-change` for a container.
+fn check_arguments(arguments: &Run) -> Result<(), Report> {
     if arguments.command.is_empty() && arguments.image.is_none() {
         return Err(Report::usage("a command is required").hint("usage: wardroom run --secret NAME -- CMD [ARG...]"));
     }
@@ -168,59 +214,45 @@ fn check(arguments: &Run) -> Result<(), Report> {
         return Err(Report::usage("--on-change applies only to programs, not to containers")
             .hint("use a service, which can restart its containers: see `wardroom help rotations`"));
     }
-    let names_none = arguments.secrets.is_empty() && arguments.env.is_empty() && arguments.env_path.is_empty();
-    if names_none && arguments.env_prefix.is_none() {
-        let next = if arguments.container.plain_env.is_empty() {
+
+    let has_no_secrets = arguments.secrets.is_empty()
+        && arguments.env.is_empty()
+        && arguments.env_path.is_empty()
+        && arguments.env_prefix.is_none();
+    if has_no_secrets {
+        let hint = if arguments.container.plain_env.is_empty() {
             "put --secret NAME or --env VAR=NAME before the command, or start the command without wardroom"
         } else {
             "-e sets only plain variables; use --env VAR=NAME for a secret, or --secret NAME for a file"
         };
-        return Err(Report::usage("a secret is required").hint(next));
+        return Err(Report::usage("a secret is required").hint(hint));
     }
     Ok(())
 }
 
-/// Prints a note. Errors are ignored, because a note must not stop the program.
+/// Prints a note on standard error. Write errors are ignored, because a note must not stop the program.
 fn note(text: &str) {
     let _ = writeln!(std::io::stderr(), "note: {text}");
 }
 
-fn warn(wanted: &RequiredSecrets) {
-    let variables = wanted.variables.iter().filter(|variable| !variable.is_path);
-    let names: Vec<&str> = variables.map(|variable| variable.name.as_str()).collect();
-    // Errors are ignored, as for a note.
-    let _ = writeln!(
-        std::io::stderr(),
-        "warning: environment variables can leak: {} can be read by every child process, in /proc, and in the \
-         program's logs; a file is safer",
-        names.join(", ")
-    );
-}
-
-impl SecretFiles {
-    fn path(&self, target: &str) -> PathBuf {
-        self.dir.join(target.trim_start_matches('/'))
+/// Warns about variables that contain secret values, and about an `--env-prefix` that probably lacks its final dot.
+fn warn_about_variables(arguments: &Run, required: &RequiredSecrets) {
+    if required.exposes_env() {
+        let value_variables = required.variables.iter().filter(|variable| !variable.is_path);
+        let names: Vec<&str> = value_variables.map(|variable| variable.name.as_str()).collect();
+        // Write errors are ignored, because a warning must not stop the program.
+        let _ = writeln!(
+            std::io::stderr(),
+            "warning: environment variables can leak: {} can be read by every child process, in /proc, and in the \
+             program's logs; a file is safer",
+            names.join(", ")
+        );
     }
 
-    /// Opens a file for the program, which then counts as using that version.
-    fn open(&self, target: &str) -> std::io::Result<File> {
-        let file = File::open(self.path(target))?;
-        if let Some(reads) = &self.reads {
-            reads.opened_for_program(file.as_fd());
-        }
-        Ok(file)
-    }
-
-    /// Lets the present versions count as those in use, unless a process still has another one.
-    fn mark_as_read(&self, wanted: &RequiredSecrets) {
-        for grant in &wanted.grants {
-            // After an error, the earlier version keeps counting as in use, which is safe.
-            let _ = self.open(&grant.target);
-        }
-    }
-
-    /// The path of the same file as the program sees it. Containers find their files at `/run/secrets`.
-    fn path_for_program(&self, target: &str, is_container: bool) -> PathBuf {
-        if is_container || self.is_mounted { Path::new("/run/secrets").join(target) } else { self.path(target) }
+    // `env import prod` names its secrets `prod.NAME`, so `--env-prefix prod` results in variables named `.NAME`.
+    if let Some(prefix) = &arguments.env_prefix
+        && required.variables.iter().any(|variable| variable.name.starts_with('.'))
+    {
+        note(&format!("the names of the variables keep the dot; did you mean --env-prefix {}.?", sanitize(prefix)));
     }
 }

@@ -1,5 +1,5 @@
-//! Tells the worker what has come of each change of the files, so that a rotation waits for the program, and is rolled
-//! back if the program fails. [`wardroom_agent::executor::feedback`] has the worker's side.
+//! Tells the worker whether the program works with each new set of secret files. This lets a rotation wait for the
+//! program, and roll back if the program fails. The worker's side is in [`wardroom_agent::executor::feedback`].
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -14,62 +14,82 @@ use wardroom_agent::executor::feedback::{self, Outcome};
 use super::temporary_service::process_identity;
 use super::watch_secrets::{FileSet, current_file_set};
 
-type Last = Option<(FileSet, Outcome)>;
+/// The outcome of one set of secret files.
+struct FileSetOutcome {
+    file_set: FileSet,
+    outcome: Outcome,
+}
 
+/// Answers the worker's queries for outcomes on a Unix socket. The default value has no socket, and answers nothing.
 #[derive(Default)]
 pub struct OutcomeServer {
     listener: Option<UnixListener>,
-    last: watch::Sender<Last>,
+    latest: watch::Sender<Option<FileSetOutcome>>,
     has_worker: Arc<AtomicBool>,
 }
 
 impl OutcomeServer {
-    /// Call this before the secrets are requested, because the worker looks for the socket when it starts the task.
-    /// Without a socket, the program runs unwatched.
+    /// Opens the socket. Call this before the secrets are requested, because the worker looks for the socket when it
+    /// starts the task. If the socket cannot be opened, the program runs without being monitored by the worker.
     pub fn listen() -> Self {
-        let listener = process_identity().ok().and_then(|process| UnixListener::bind(feedback::address(&process)).ok());
+        let Ok(process) = process_identity() else { return Self::default() };
+        let listener = UnixListener::bind(feedback::address(&process)).ok();
         Self { listener, ..Self::default() }
     }
 
-    /// Answers the worker that holds the files in `dir` from now on.
-    pub fn serve(&mut self, dir: &Path) {
+    /// Starts a background task that answers the queries of the worker that owns `secrets_dir`.
+    pub fn serve(&mut self, secrets_dir: &Path) {
         let Some(listener) = self.listener.take() else { return };
-        let worker = std::fs::metadata(dir).map_or(0, |dir| dir.uid());
-        let (dir, last, has_worker) = (dir.to_owned(), self.last.subscribe(), Arc::clone(&self.has_worker));
+        let worker_uid = match std::fs::metadata(secrets_dir) {
+            Ok(metadata) => metadata.uid(),
+            Err(_) => 0,
+        };
+
+        let secrets_dir = secrets_dir.to_owned();
+        let latest = self.latest.subscribe();
+        let has_worker = Arc::clone(&self.has_worker);
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                // Every user can connect to an abstract socket.
-                if stream.peer_cred().is_ok_and(|peer| peer.uid() == worker) {
+                // Any user can connect to an abstract socket, so check that the peer is the worker.
+                if stream.peer_cred().is_ok_and(|peer| peer.uid() == worker_uid) {
                     has_worker.store(true, Ordering::Relaxed);
-                    tokio::spawn(answer(stream, dir.clone(), last.clone()));
+                    tokio::spawn(answer_worker(stream, secrets_dir.clone(), latest.clone()));
                 }
             }
         });
     }
 
-    /// Whether a worker asks. One of an earlier release does not, and one in another network namespace cannot.
+    /// Whether the worker has connected. It never does if it is of an older release or in another network namespace.
     pub fn has_worker(&self) -> bool {
         self.has_worker.load(Ordering::Relaxed)
     }
 
-    pub fn report(&self, set: FileSet, outcome: Outcome) {
-        self.last.send_replace(Some((set, outcome)));
+    /// Publishes the outcome of `file_set`, which answers all queries that are waiting for it.
+    pub fn report(&self, file_set: FileSet, outcome: Outcome) {
+        self.latest.send_replace(Some(FileSetOutcome { file_set, outcome }));
     }
 }
 
-async fn answer(mut stream: UnixStream, dir: PathBuf, mut last: watch::Receiver<Last>) {
-    let asked = current_file_set(&dir);
-    let known = async {
-        let last = last.wait_for(|last| last.as_ref().is_some_and(|(set, _)| *set == asked)).await.ok()?;
-        last.as_ref().map(|(_, outcome)| outcome.encode())
-    };
-    let text = tokio::select! {
-        text = known => text,
-        // The worker sends nothing, so it has closed the connection.
+/// Waits for the outcome of the files that are currently in `secrets_dir`, and sends it to the worker.
+async fn answer_worker(
+    mut stream: UnixStream,
+    secrets_dir: PathBuf,
+    mut latest: watch::Receiver<Option<FileSetOutcome>>,
+) {
+    let file_set = current_file_set(&secrets_dir);
+    let answer = tokio::select! {
+        answer = wait_for_outcome(&mut latest, &file_set) => answer,
+        // The worker never sends data, so a read returns only when the worker has closed the connection.
         _ = stream.read_u8() => None,
     };
-    if let Some(text) = text {
-        // An error means the same.
-        let _ = stream.write_all(text.as_bytes()).await;
+    if let Some(answer) = answer {
+        // A write error means that the worker has closed the connection and no longer needs the answer.
+        let _ = stream.write_all(answer.as_bytes()).await;
     }
+}
+
+/// Waits until the outcome of `file_set` is reported, and returns it encoded. Returns `None` if the server is dropped.
+async fn wait_for_outcome(latest: &mut watch::Receiver<Option<FileSetOutcome>>, file_set: &FileSet) -> Option<String> {
+    let report = latest.wait_for(|report| matches!(report, Some(report) if report.file_set == *file_set)).await.ok()?;
+    report.as_ref().map(|report| report.outcome.encode())
 }

@@ -1,18 +1,17 @@
-//! Lends a program its secrets as files: from the worker of this machine, or from a worker inside this process that a
-//! runner's token has admitted.
+//! Obtains the secret files for a program, either from this machine's worker or from a runner. A runner is a worker
+//! inside this process, which joins the cluster with a runner token.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::Duration;
 
 use wardroom_agent::manager_client::{CallFailure, Obstacle};
-use wardroom_agent::reads::TaskReads;
 use wardroom_agent::runner::{Runner, RunnerError};
 use wardroom_api::v1::{self, Kind};
 use wardroom_api::{CallError, CallKind, Cause, MONITORING_FORMAT, NO_LEADER, RENDERED_FILES_LABEL, RESTARTS_LABEL};
 use wardroom_ca::RunnerToken;
 use wardroom_commands::arguments::{OnChange, RenderedFile, Run, Selection};
 use wardroom_commands::connection::endpoint::Variable;
+use wardroom_commands::session::Session;
 use wardroom_keys::{SecretBytes, saved_text};
 use wardroom_report::sanitize::clean_lines;
 use wardroom_report::{Exit, Report, sanitize};
@@ -20,79 +19,81 @@ use wardroom_report::{Exit, Report, sanitize};
 use super::grants::{self, RequiredSecrets};
 use super::note;
 use super::render::copies::{self, RenderedCopies};
+use super::secret_files::SecretFiles;
 use super::temporary_service::{self, TemporaryService};
 use super::user::User;
-use wardroom_commands::session::Session;
 
-/// The variable with a runner's token. Programs do not inherit it.
+/// The variable that contains a runner token. The program does not inherit it.
 pub const TOKEN_VARIABLE: &str = "WARDROOM_TOKEN";
-/// The variable with the path of a file that contains the token.
+/// The variable that contains the path of a file with a runner token. The program does not inherit it.
 pub const TOKEN_FILE_VARIABLE: &str = "WARDROOM_TOKEN_FILE";
-/// The variable with the identity token of a job that is not on GitHub. Programs do not inherit it.
+/// The variable that contains the identity token of a CI job outside GitHub. The program does not inherit it.
 pub const ID_TOKEN_VARIABLE: &str = "WARDROOM_ID_TOKEN";
-/// The variable with the audience of a GitHub job's identity token, if it is not `wardroom`.
+/// The variable that overrides the audience of a GitHub job's identity token. The default audience is `wardroom`.
 const AUDIENCE_VARIABLE: &str = "WARDROOM_AUDIENCE";
-/// Far more than any token has.
+/// How much of a token file is read at most. Real tokens are far smaller.
 const TOKEN_BYTES_MAX: usize = 64 * 1024;
-/// How long the managers may take to provide the files, an election included.
+/// How long a runner waits for its secret files. This leaves enough time for the managers to elect a new leader.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(30);
 const NEW_TOKEN_HINT: &str =
     "an administrator can create a token with `wardroom operator add NAME --role runner --secret NAME`";
 
+/// The worker that will hold the secret files of the program.
 pub enum SecretProvider<'a> {
-    /// The worker of this machine.
+    /// The worker of this machine, which gets its task through an operator's session.
     LocalWorker(&'a mut Session),
     /// A worker inside this process.
     Runner(RunnerToken),
 }
 
-/// The secrets of one program, until it ends.
+/// The secrets that were requested for one program. They remain available until [`Self::erase`] is called.
 pub enum ProvidedSecrets<'a> {
     LocalWorker(TemporaryService, &'a mut Session),
     Runner(Runner),
 }
 
-pub struct SecretFiles {
-    pub dir: PathBuf,
-    /// Whether programs see it at `/run/secrets`, too.
-    pub is_mounted: bool,
-    /// Set for a runner, whose worker cannot tell the reads of this process from its own.
-    pub reads: Option<Arc<TaskReads>>,
+/// Returns the runner token from `--token-file`, or otherwise from the environment. The environment is ignored if
+/// `--host` or `--context` selects a cluster.
+pub fn find_runner_token(
+    token_file: Option<&Path>,
+    selection: &Selection,
+    read_variable: Variable<'_>,
+) -> Result<Option<RunnerToken>, Report> {
+    if let Some(path) = token_file {
+        return read_token_file(path).map(Some);
+    }
+    if selection.host.is_some() || selection.context.is_some() {
+        return Ok(None);
+    }
+
+    if let Some(path) = read_variable(TOKEN_FILE_VARIABLE)
+        && !path.is_empty()
+    {
+        return read_token_file(Path::new(&path)).map(Some);
+    }
+    let Some(text) = read_variable(TOKEN_VARIABLE) else { return Ok(None) };
+    // An empty value is an error here, so that a CI job whose token is missing does not use its machine's cluster.
+    parse_token(&SecretBytes::new(text.into_encoded_bytes()), TOKEN_VARIABLE).map(Some)
 }
 
-/// The runner's token from `--token-file` or the environment. The cluster that other options name comes before the
-/// environment.
-pub fn token(
-    file: Option<&Path>,
-    selection: &Selection,
-    variable: Variable<'_>,
-) -> Result<Option<RunnerToken>, Report> {
-    let names_cluster = selection.host.is_some() || selection.context.is_some();
-    let set = |name: &str| variable(name).filter(|_| !names_cluster);
-    let named_file = || set(TOKEN_FILE_VARIABLE).filter(|path| !path.is_empty()).map(PathBuf::from);
-    let (source, text) = match file.map(Path::to_owned).or_else(named_file) {
-        Some(path) => {
-            let bytes = wardroom_commands::limited_read::read(&path, TOKEN_BYTES_MAX).map_err(|error| {
-                Report::usage(format!("cannot read the token in {}: {error}", sanitize(&path.display().to_string())))
-            })?;
-            let text = saved_text(&bytes).unwrap_or_else(|| SecretBytes::new(bytes.to_vec()));
-            (sanitize(&path.display().to_string()).into_owned(), text)
-        }
-        // An empty variable is an error: a job that lacks its token must not use the cluster of its machine instead.
-        None => match set(TOKEN_VARIABLE) {
-            Some(text) => (TOKEN_VARIABLE.to_owned(), SecretBytes::new(text.into_encoded_bytes())),
-            None => return Ok(None),
-        },
-    };
-    let token = RunnerToken::parse(text.expose());
-    token
-        .map(Some)
-        .map_err(|error| Report::usage(format!("{source} does not contain a runner token: {error}")).hint(NEW_TOKEN_HINT))
+fn read_token_file(path: &Path) -> Result<RunnerToken, Report> {
+    let display_path = sanitize(&path.display().to_string()).into_owned();
+    let bytes = wardroom_commands::limited_read::read(path, TOKEN_BYTES_MAX)
+        .map_err(|error| Report::usage(format!("cannot read the token in {display_path}: {error}")))?;
+    let text = saved_text(&bytes).unwrap_or_else(|| SecretBytes::new(bytes.to_vec()));
+    parse_token(&text, &display_path)
+}
+
+/// Parses a runner token. `source` is the name of the file or variable that it comes from, for the error message.
+fn parse_token(text: &SecretBytes, source: &str) -> Result<RunnerToken, Report> {
+    RunnerToken::parse(text.expose()).map_err(|error| {
+        Report::usage(format!("{source} does not contain a runner token: {error}")).hint(NEW_TOKEN_HINT)
+    })
 }
 
 impl<'a> SecretProvider<'a> {
-    /// Asks for the secrets of a program. The caller must end this with [`ProvidedSecrets::remove`].
-    pub async fn lend(
+    /// Requests the secrets of a program. The caller must erase them afterwards with [`ProvidedSecrets::erase`].
+    pub async fn request(
         self,
         arguments: &Run,
         user: &User,
@@ -100,41 +101,17 @@ impl<'a> SecretProvider<'a> {
     ) -> Result<(RequiredSecrets, ProvidedSecrets<'a>), Report> {
         match self {
             Self::LocalWorker(session) => {
-                let existing = match arguments.env_prefix {
-                    Some(_) => session.secrets().await?.into_iter().map(|secret| secret.name).collect(),
-                    None => Vec::new(),
-                };
-                let wanted = grants::wanted(arguments, user, &existing)?;
-                if arguments.env_prefix.is_none() {
-                    session.note_granted(&wanted.grants).await;
-                }
-                let node = temporary_service::node(session).await?;
-                let mut spec = temporary_service::spec(program, wanted.grants.clone(), node.as_deref())?;
-                if !arguments.renders.is_empty() && !session.target.is_swarm() {
-                    if session.view(&[Kind::Cluster]).await?.cluster.is_some_and(|it| it.format < MONITORING_FORMAT) {
-                        session.output.warn(
-                            "until all managers are upgraded, the cluster keeps no record of rendered files, and a \
-                             revoke will not list them",
-                        );
-                    }
-                    spec.labels.insert(RENDERED_FILES_LABEL.to_owned(), copies::paths(&arguments.renders));
-                }
-                if restarts(arguments) {
-                    spec.labels.insert(RESTARTS_LABEL.to_owned(), "true".to_owned());
-                }
-                let service = temporary_service::lend(spec, wanted.exposes_env(), session).await?;
-                Ok((wanted, ProvidedSecrets::LocalWorker(service, session)))
+                let (required, service) = request_for_local_worker(session, arguments, user, program).await?;
+                Ok((required, ProvidedSecrets::LocalWorker(service, session)))
             }
             Self::Runner(token) => {
                 if arguments.env_prefix.is_none() {
-                    // Mistakes in the options are reported before anything is sent.
-                    grants::wanted(arguments, user, &[])?;
+                    // Validate the options first, so that a mistake is reported before anything is sent.
+                    grants::required_secrets(arguments, user, &[])?;
                 }
-                let version = env!("CARGO_PKG_VERSION").to_owned();
-                let identity = if token.needs_identity { Some(job_identity().await?) } else { None };
-                let runner = Runner::join(token, identity, hostname(), version).await.map_err(explain)?;
-                match request_secrets(&runner, arguments, user, program).await {
-                    Ok(wanted) => Ok((wanted, ProvidedSecrets::Runner(runner))),
+                let runner = join_as_runner(token).await?;
+                match request_for_runner(&runner, arguments, user, program).await {
+                    Ok(required) => Ok((required, ProvidedSecrets::Runner(runner))),
                     Err(report) => {
                         runner.leave().await;
                         Err(report)
@@ -145,103 +122,156 @@ impl<'a> SecretProvider<'a> {
     }
 }
 
-/// The identity token of this CI job: from its variable, or from GitHub.
-async fn job_identity() -> Result<SecretBytes, Report> {
-    let variable = |name: &str| std::env::var(name).ok().filter(|text| !text.is_empty());
-    if let Some(token) = variable(ID_TOKEN_VARIABLE) {
-        return Ok(SecretBytes::new(token.into_bytes()));
+/// Creates a temporary service that makes this machine's worker hold the secrets that the options ask for.
+async fn request_for_local_worker(
+    session: &mut Session,
+    arguments: &Run,
+    user: &User,
+    program: &str,
+) -> Result<(RequiredSecrets, TemporaryService), Report> {
+    let secret_names = match arguments.env_prefix {
+        Some(_) => session.secrets().await?.into_iter().map(|secret| secret.name).collect(),
+        None => Vec::new(),
+    };
+    let required = grants::required_secrets(arguments, user, &secret_names)?;
+    if arguments.env_prefix.is_none() {
+        session.note_granted(&required.grants).await;
     }
-    let audience = variable(AUDIENCE_VARIABLE).unwrap_or_else(|| "wardroom".to_owned());
-    let own = wardroom_sources::job_identity::own_token(&audience, &variable).await;
-    let own =
-        own.map_err(|error| Report::failure(format!("GitHub did not give this job an identity token: {error}")))?;
-    own.ok_or_else(|| {
-        Report::new(Exit::Permission, "this job has no identity token, which the runner token requires").hint(
-            "in GitHub, give the job `permissions: {contents: read, id-token: write}`; in GitLab, add `id_tokens: \
-             {WARDROOM_ID_TOKEN: {aud: wardroom}}`; for Jenkins and CircleCI, see `wardroom help recipes`",
-        )
-    })
+
+    let node_id = temporary_service::local_node_id(session).await?;
+    let mut spec = temporary_service::service_spec(program, required.grants.clone(), node_id.as_deref())?;
+    if !arguments.renders.is_empty() && !session.target.is_swarm() {
+        let cluster = session.view(&[Kind::Cluster]).await?.cluster;
+        if cluster.is_some_and(|cluster| cluster.format < MONITORING_FORMAT) {
+            session.output.warn(
+                "until all managers are upgraded, the cluster keeps no record of rendered files, and a revoke will \
+                 not list them",
+            );
+        }
+        spec.labels.insert(RENDERED_FILES_LABEL.to_owned(), copies::recorded_paths(&arguments.renders));
+    }
+    if restarts_on_rotation(arguments) {
+        spec.labels.insert(RESTARTS_LABEL.to_owned(), "true".to_owned());
+    }
+
+    let service = TemporaryService::create(spec, required.exposes_env(), session).await?;
+    Ok((required, service))
 }
 
-/// Asks the managers for the secrets that the options name.
-async fn request_secrets(
+async fn join_as_runner(token: RunnerToken) -> Result<Runner, Report> {
+    let version = env!("CARGO_PKG_VERSION").to_owned();
+    let identity = if token.needs_identity { Some(job_identity_token().await?) } else { None };
+    Runner::join(token, identity, runner_hostname(), version).await.map_err(runner_error)
+}
+
+/// Returns the identity token of this CI job. Takes it from the environment, or otherwise requests it from GitHub.
+async fn job_identity_token() -> Result<SecretBytes, Report> {
+    if let Some(token) = non_empty_variable(ID_TOKEN_VARIABLE) {
+        return Ok(SecretBytes::new(token.into_bytes()));
+    }
+
+    let audience = non_empty_variable(AUDIENCE_VARIABLE).unwrap_or_else(|| "wardroom".to_owned());
+    match wardroom_sources::job_identity::own_token(&audience, &non_empty_variable).await {
+        Ok(Some(token)) => Ok(token),
+        Ok(None) => {
+            Err(Report::new(Exit::Permission, "this job has no identity token, which the runner token requires").hint(
+                "in GitHub, give the job `permissions: {contents: read, id-token: write}`; in GitLab, add `id_tokens: \
+                 {WARDROOM_ID_TOKEN: {aud: wardroom}}`; for Jenkins and CircleCI, see `wardroom help recipes`",
+            ))
+        }
+        Err(error) => Err(Report::failure(format!("GitHub did not give this job an identity token: {error}"))),
+    }
+}
+
+fn non_empty_variable(name: &str) -> Option<String> {
+    let value = std::env::var(name).ok()?;
+    if value.is_empty() { None } else { Some(value) }
+}
+
+/// Asks the managers to send the runner the secrets that the options ask for.
+async fn request_for_runner(
     runner: &Runner,
     arguments: &Run,
     user: &User,
     program: &str,
 ) -> Result<RequiredSecrets, Report> {
-    let existing = match &arguments.env_prefix {
+    let secret_names = match &arguments.env_prefix {
         Some(prefix) => {
-            let message = v1::LendSecretsRequest { prefix: Some(prefix.clone()), ..Default::default() };
-            runner.call(&message).await.map_err(refused)?.names
+            let list_request = v1::LendSecretsRequest { prefix: Some(prefix.clone()), ..Default::default() };
+            runner.call(&list_request).await.map_err(call_failure)?.names
         }
         None => Vec::new(),
     };
-    let wanted = grants::wanted(arguments, user, &existing)?;
-    let message = v1::LendSecretsRequest {
-        grants: wanted.grants.clone(),
-        exposes_env: wanted.exposes_env(),
+    let required = grants::required_secrets(arguments, user, &secret_names)?;
+
+    let request = v1::LendSecretsRequest {
+        grants: required.grants.clone(),
+        exposes_env: required.exposes_env(),
         program: program.rsplit('/').next().unwrap_or_default().to_owned(),
         prefix: None,
-        rendered_files: copies::paths(&arguments.renders),
-        restarts: restarts(arguments),
+        rendered_files: copies::recorded_paths(&arguments.renders),
+        restarts: restarts_on_rotation(arguments),
     };
-    runner.call(&message).await.map_err(refused)?;
-    Ok(wanted)
+    runner.call(&request).await.map_err(call_failure)?;
+    Ok(required)
 }
 
-/// Whether no connection of the program outlives a rotation. The command of `render` may only reload its program.
-fn restarts(arguments: &Run) -> bool {
+/// Whether a rotation restarts the program, which closes all connections that use the previous value. This is never
+/// assumed for `render`, because its command may merely tell a server to reload.
+fn restarts_on_rotation(arguments: &Run) -> bool {
     arguments.on_change == Some(OnChange::Restart) && arguments.renders.is_empty()
 }
 
+/// Waits until the runner has written all secret files. Fails after a timeout, or if the cluster stops the runner.
+async fn wait_for_runner_files(runner: &mut Runner) -> Result<SecretFiles, Report> {
+    let removal = runner.removed();
+    let files = tokio::select! {
+        files = runner.files() => files.map_err(|reason| {
+            Report::failure(format!("cannot provide the secrets: {}", clean_lines(&reason.to_string())))
+        })?,
+        () = removal => return Err(Report::failure("the cluster has stopped this runner").hint(NEW_TOKEN_HINT)),
+        () = tokio::time::sleep(DELIVERY_TIMEOUT) => {
+            return Err(Report::new(Exit::Timeout, "the secrets were not provided in time")
+                .hint("check that the managers have a leader, and that /dev/shm on this machine has free space"));
+        }
+    };
+
+    let later_removal = runner.removed();
+    tokio::spawn(async move {
+        later_removal.await;
+        note("the cluster has stopped this runner, so its secrets were erased; the program keeps running");
+    });
+    Ok(SecretFiles { dir: files.dir, is_mounted: false, reads: Some(files.reads) })
+}
+
 impl ProvidedSecrets<'_> {
-    /// Waits until all files are complete.
-    pub async fn files(&mut self) -> Result<SecretFiles, Report> {
+    /// Waits until the worker has written all secret files.
+    pub async fn wait_for_files(&mut self) -> Result<SecretFiles, Report> {
         match self {
             Self::LocalWorker(service, session) => {
-                let dir = service.verified(session).await?.secrets_dir.into();
+                let dir = service.wait_for_delivery(session).await?.secrets_dir.into();
                 Ok(SecretFiles { dir, is_mounted: rustix::process::geteuid().is_root(), reads: None })
             }
-            Self::Runner(runner) => {
-                let removed = runner.removed();
-                let held = tokio::select! {
-                    held = runner.files() => held.map_err(|reason| {
-                        Report::failure(format!("cannot provide the secrets: {}", clean_lines(&reason.to_string())))
-                    })?,
-                    () = removed => return Err(Report::failure("the cluster has stopped this runner").hint(NEW_TOKEN_HINT)),
-                    () = tokio::time::sleep(DELIVERY_TIMEOUT) => {
-                        return Err(Report::new(Exit::Timeout, "the secrets were not provided in time")
-                            .hint("check that the managers have a leader, and that /dev/shm on this machine has free \
-                                   space"));
-                    }
-                };
-                let removed = runner.removed();
-                tokio::spawn(async move {
-                    removed.await;
-                    note("the cluster has stopped this runner, so its secrets were erased; the program keeps running");
-                });
-                Ok(SecretFiles { dir: held.dir, is_mounted: false, reads: Some(held.reads) })
-            }
+            Self::Runner(runner) => wait_for_runner_files(runner).await,
         }
     }
 
-    /// What confirms the erasure of rendered files. `None` without such files, and for a runner, which cannot.
+    /// Returns the tracker that confirms to the managers when values are erased from the rendered `files`. Returns
+    /// `None` if there are no such files, and for a runner, which cannot confirm these erasures.
     pub fn rendered_copies<'f>(
         &self,
         files: &'f [RenderedFile],
-        reloaded: &'f [PathBuf],
+        files_with_command: &'f [PathBuf],
     ) -> Option<RenderedCopies<'f>> {
-        match self {
-            Self::LocalWorker(service, session) if !files.is_empty() => {
-                Some(RenderedCopies::new(files, reloaded, &session.client, service.service_id.clone(), service.index))
-            }
-            _ => None,
+        let Self::LocalWorker(service, session) = self else { return None };
+        if files.is_empty() {
+            return None;
         }
+        Some(RenderedCopies::new(files, files_with_command, &session.client, service.service_id.clone(), service.index))
     }
 
     /// Erases the files, and waits for a limited time until that is confirmed.
-    pub async fn remove(self) {
+    pub async fn erase(self) {
         match self {
             Self::LocalWorker(service, session) => service.remove(session).await,
             Self::Runner(runner) => runner.leave().await,
@@ -249,22 +279,23 @@ impl ProvidedSecrets<'_> {
     }
 }
 
-/// The name of this machine, as the managers accept it.
-fn hostname() -> String {
-    let is_plain = |c: &char| c.is_ascii_alphanumeric() || "-_.".contains(*c);
-    let name: String = wardroom_api::hostname().unwrap_or_default().chars().filter(is_plain).take(63).collect();
+/// Returns the host name of this machine, reduced to the characters and the length that the managers accept.
+fn runner_hostname() -> String {
+    let mut name = wardroom_api::hostname().unwrap_or_default();
+    name.retain(|character| character.is_ascii_alphanumeric() || "-_.".contains(character));
+    name.truncate(63);
     if name.is_empty() { "unknown".to_owned() } else { name }
 }
 
-fn explain(error: RunnerError) -> Report {
+fn runner_error(error: RunnerError) -> Report {
     match error {
-        RunnerError::Call(failure) => refused(failure),
+        RunnerError::Call(failure) => call_failure(failure),
         error => Report::failure(format!("cannot hold the secrets on this machine: {error}")),
     }
 }
 
-/// The answer of the managers, or why there was none.
-fn refused(failure: CallFailure) -> Report {
+/// Explains why the managers have refused a runner's call, or why none of them has answered.
+fn call_failure(failure: CallFailure) -> Report {
     match failure {
         CallFailure::Refused(status) => refused_by_manager(status.into()),
         CallFailure::Unanswered(Obstacle::OtherRoot, _) => Report::new(
@@ -289,9 +320,9 @@ fn refused_by_manager(error: CallError) -> Report {
              renewed",
         )
         .hint(NEW_TOKEN_HINT),
-        // The message says how to get a new one.
+        // This error needs no hint, because its message already says how to get a new token.
         Some(Cause::RunnerTokenExpired) => Report::new(Exit::Permission, message),
-        // The message names the secret or the call.
+        // The manager's message says which secret or call is not allowed.
         _ if error.kind() == CallKind::PermissionDenied => Report::new(Exit::Permission, message).hint(NEW_TOKEN_HINT),
         _ => error.into(),
     }
@@ -303,7 +334,7 @@ mod tests {
 
     #[test]
     fn managers_without_a_leader_are_not_reported_as_unreachable() {
-        let report = |obstacle| refused(CallFailure::Unanswered(obstacle, String::new()));
+        let report = |obstacle| call_failure(CallFailure::Unanswered(obstacle, String::new()));
         assert_eq!(report(Obstacle::NoLeader).exit, Exit::NoQuorum);
         assert_eq!(report(Obstacle::Unreachable).exit, Exit::Failure);
     }

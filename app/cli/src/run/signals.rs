@@ -10,30 +10,33 @@ use tokio::sync::mpsc;
 use wardroom_commands::arguments::FORWARDED_SIGNALS;
 use wardroom_report::Report;
 
-/// The signals with which a user ends a program. SIGHUP may also ask it to reload.
+/// The signals with which a user terminates a program. SIGHUP is not among them, because it can also mean "reload".
 pub const TERMINATING_SIGNALS: [i32; 3] = [SIGINT, SIGQUIT, SIGTERM];
 
 #[derive(Clone, Copy)]
 pub struct CaughtSignal {
     pub number: i32,
-    /// Whether the terminal has sent it, and not a process.
+    /// Whether the signal comes from the terminal, as after Ctrl-C, and not from another process.
     pub is_from_terminal: bool,
 }
 
+/// The signals that this process catches, in the order of their arrival.
 pub struct Signals {
     pub incoming: mpsc::UnboundedReceiver<CaughtSignal>,
-    /// The signals that were ignored when this process started, for example by `nohup`. They end neither this process
-    /// nor its program. They are still forwarded, because the program can set a handler.
+    /// The signals that were ignored when this process started, for example because of `nohup`. They terminate neither
+    /// this process nor its program. They are still forwarded, because the program may install a handler for them.
     pub ignored: Vec<i32>,
 }
 
 impl Signals {
-    /// Starts to catch the signals, so that they no longer end this process.
+    /// Starts to catch the signals, so that they no longer kill this process.
     pub fn catch() -> Result<Self, Report> {
-        let ignored = ignored(&std::fs::read_to_string("/proc/self/status").unwrap_or_default());
-        // While SIGCHLD is ignored, the kernel discards the status of the program.
+        let process_status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+        let ignored = parse_ignored_signals(&process_status);
+        // Catch SIGCHLD, too: if it stayed ignored, the kernel would discard the exit status of the program.
         let mut listener = SignalsInfo::<WithRawSiginfo>::new(FORWARDED_SIGNALS.into_iter().chain([SIGCHLD]))
             .map_err(|error| Report::failure(format!("cannot listen for signals: {error}")))?;
+
         let (sender, incoming) = mpsc::unbounded_channel();
         std::thread::spawn(move || {
             for info in listener.forever().filter(|info| info.si_signo != SIGCHLD) {
@@ -47,7 +50,7 @@ impl Signals {
         Ok(Self { incoming, ignored })
     }
 
-    /// Waits for the next signal that ends a program. Used while no program is running.
+    /// Waits for a signal that would have killed this process if it were not caught. Use this while no program runs.
     pub async fn next_fatal(&mut self) -> i32 {
         loop {
             let number = self.next_not_ignored().await;
@@ -57,7 +60,8 @@ impl Signals {
         }
     }
 
-    /// Waits for a request to end. Used between two runs of a program, for which the other signals are meant.
+    /// Waits for SIGHUP, SIGINT, SIGQUIT or SIGTERM. Use this while the program is being restarted, when all other
+    /// signals are meant for the program and must not end the run.
     pub async fn next_termination_request(&mut self) -> i32 {
         loop {
             let number = self.next_not_ignored().await;
@@ -84,11 +88,13 @@ impl Signals {
     }
 }
 
-/// The ignored signals in a text of `/proc/PID/status`. Rust's runtime ignores SIGPIPE before `main`, so it says
-/// nothing about the caller.
-fn ignored(status: &str) -> Vec<i32> {
+/// Returns the ignored signals from the contents of `/proc/PID/status`. Omits SIGPIPE, because Rust's runtime always
+/// ignores it, whether or not the parent process did.
+fn parse_ignored_signals(status: &str) -> Vec<i32> {
     let mask = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
-    (1..=64).filter(|number| *number != SIGPIPE && mask.unwrap_or(0) >> (number - 1) & 1 == 1).collect()
+    let Some(mask) = mask else { return Vec::new() };
+    // The lowest bit of the mask stands for signal 1.
+    (1..=64).filter(|number| *number != SIGPIPE && (mask >> (number - 1)) & 1 == 1).collect()
 }
 
 /// How a program has ended.
@@ -108,15 +114,15 @@ impl fmt::Display for Termination {
 }
 
 impl Termination {
-    /// Returns the exit code, or ends this process by the same signal. A shell stops a script after ctrl-c only if the
-    /// command has ended by that signal, not if it has exited with 130.
+    /// Returns the program's exit code, or kills this process with the signal that killed the program. The difference
+    /// matters after Ctrl-C: a shell aborts its script if SIGINT killed a command, but not if it exited with 130.
     pub fn pass_to_caller(self) -> u8 {
         match self {
             Self::Exited(code) => code,
             Self::Signalled(number) => {
-                // The first process of a container cannot end by a signal of its own.
+                // PID 1, the first process of a container, cannot be killed by a signal that it sends to itself.
                 if std::process::id() != 1 {
-                    // Fails for a signal that the library does not know. The exit code names it then.
+                    // This fails for a signal that the library does not know. The exit code below then identifies it.
                     let _ = signal_hook::low_level::emulate_default_handler(number);
                 }
                 u8::try_from(128 + number).unwrap_or(u8::MAX)

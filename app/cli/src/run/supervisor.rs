@@ -1,5 +1,5 @@
-//! Passes new versions on to the program of `wardroom run --on-change`, and watches it afterwards, as the leader
-//! watches a service. If the program fails meanwhile, it runs again once the rotation is rolled back.
+//! Implements `wardroom run --on-change`: restarts or signals the program when its secrets change, and then monitors it
+//! as the leader monitors a service. If the program fails in that time, it is restarted after the rotation's rollback.
 
 use std::time::Duration;
 
@@ -12,45 +12,62 @@ use wardroom_report::Report;
 use super::child::Child;
 use super::descendants::{Descendants, GRACE_PERIOD};
 use super::grants::RequiredSecrets;
-use super::provider::SecretFiles;
 use super::note;
 use super::outcomes::OutcomeServer;
-use super::signals::{TERMINATING_SIGNALS, Signals, Termination};
+use super::secret_files::SecretFiles;
+use super::signals::{Signals, TERMINATING_SIGNALS, Termination};
 use super::watch_secrets::SecretWatcher;
 
-/// How long a program must keep running with new files: the default monitor time of a service.
-const MONITOR: Duration = Duration::from_secs(5);
-/// How long to wait for the previous files after a failure. Long enough for an election.
+/// How long a program must keep running with new files before they count as working. Services have the same default.
+const MONITOR_TIME: Duration = Duration::from_secs(5);
+/// How long to wait for a rollback after a failure. This leaves enough time for the managers to elect a new leader.
 const ROLLBACK_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub struct Supervisor<'a> {
     on_change: OnChange,
-    wanted: &'a RequiredSecrets,
+    required: &'a RequiredSecrets,
     files: &'a SecretFiles,
     signals: &'a mut Signals,
     outcomes: &'a OutcomeServer,
     changes: SecretWatcher,
     descendants: Descendants,
-    /// Until when a failure of the program counts as one of its new files.
-    watched_until: Option<Instant>,
-    /// The number of files with which the program has last worked.
-    files_taken: usize,
+    /// Set after a change of the files. If the program fails before this time, the new files are taken to be the cause.
+    monitor_until: Option<Instant>,
+    /// How many secret files existed when the program last worked. If there are fewer, a secret was withdrawn.
+    working_file_count: usize,
 }
 
-/// Why the program and all its descendants have ended.
-enum End {
-    /// It is not to run again.
-    Final(Termination),
-    /// It is to run with newer files.
-    Outdated,
-    /// It has failed with new files.
-    Failed(Termination),
+/// What to do after the program and all its descendants have exited.
+enum NextStep {
+    /// End the run with this status.
+    Exit(Termination),
+    /// Start the program again, because there are newer files.
+    Restart,
+    /// Wait for a rollback, because the program has failed with new files.
+    AwaitRollback(Termination),
+}
+
+/// A program that could not be started with new files, or that has failed soon afterwards.
+struct Failure {
+    reason: String,
+    /// The result of the whole run if the rotation is not rolled back.
+    result: Result<Termination, Report>,
+}
+
+/// How the wait for a rollback has ended.
+enum Rollback {
+    /// The files have changed again, so the program can be restarted.
+    Arrived,
+    /// A rollback is impossible, or has not arrived in time.
+    Unavailable,
+    /// The user has ended the run with this signal.
+    Interrupted(i32),
 }
 
 impl<'a> Supervisor<'a> {
     pub fn new(
         on_change: OnChange,
-        wanted: &'a RequiredSecrets,
+        required: &'a RequiredSecrets,
         files: &'a SecretFiles,
         signals: &'a mut Signals,
         outcomes: &'a OutcomeServer,
@@ -59,150 +76,184 @@ impl<'a> Supervisor<'a> {
         let descendants = Descendants::adopt()?;
         Ok(Self {
             on_change,
-            wanted,
+            required,
             files,
             signals,
             outcomes,
             changes,
             descendants,
-            watched_until: None,
-            files_taken: 0,
+            monitor_until: None,
+            working_file_count: 0,
         })
     }
 
-    /// Runs the program until it ends for good. `start` starts it with the present files.
+    /// Runs the program, and restarts it as often as necessary. Returns its last status. `start` must start the program
+    /// with the current secret files.
     pub async fn run(mut self, start: impl Fn() -> Result<Child, Report>) -> Result<Termination, Report> {
         self.changes.mark_seen();
-        let mut started: Result<Child, Report> = Ok(start()?);
-        self.report(Outcome::Taken);
+        let mut start_result: Result<Child, Report> = Ok(start()?);
+        self.report_outcome(Outcome::Taken);
         loop {
-            let failure = match started {
-                Ok(child) => match self.follow(child).await? {
-                    End::Final(status) => return Ok(status),
-                    End::Outdated => None,
-                    End::Failed(status) => Some((format!("the program {status}"), Ok(status))),
+            let failure = match start_result {
+                Ok(child) => match self.supervise(child).await? {
+                    NextStep::Exit(status) => return Ok(status),
+                    NextStep::Restart => None,
+                    NextStep::AwaitRollback(status) => {
+                        Some(Failure { reason: format!("the program {status}"), result: Ok(status) })
+                    }
                 },
-                Err(report) => Some((report.message.clone(), Err(report))),
+                Err(report) => Some(Failure { reason: report.message.clone(), result: Err(report) }),
             };
-            if let Some((reason, ended)) = failure {
-                // No rollback brings back a secret that was revoked, or whose lease has expired.
-                let has_lost_a_secret = self.count_files() < self.files_taken;
-                self.report(Outcome::Failed(reason.clone()));
-                if has_lost_a_secret || !self.outcomes.has_worker() {
-                    return ended;
-                }
-                note(&format!("{reason} after a secret has changed; waiting for the previous version"));
-                tokio::select! {
-                    biased;
-                    number = self.signals.next_termination_request() => return Ok(Termination::Signalled(number)),
-                    () = self.changes.next() => {}
-                    () = sleep(ROLLBACK_TIMEOUT) => return ended,
+            if let Some(failure) = failure {
+                match self.request_rollback(&failure.reason).await {
+                    Rollback::Arrived => {}
+                    Rollback::Unavailable => return failure.result,
+                    Rollback::Interrupted(number) => return Ok(Termination::Signalled(number)),
                 }
             }
+
             note("a secret has a new version, so the program is being restarted");
             self.changes.mark_seen();
             if self.on_change == OnChange::Restart {
-                // No process has an earlier version now, even if the new ones read their files late or never.
-                self.files.mark_as_read(self.wanted);
+                // All old processes have exited, so the previous versions are out of use, even if the new processes
+                // read their files late or never.
+                self.files.mark_as_read(self.required);
             }
-            started = start();
-            self.begin_watch();
+            start_result = start();
+            self.start_monitoring();
         }
     }
 
-    fn begin_watch(&mut self) {
-        self.watched_until = Some(Instant::now() + MONITOR);
+    /// Reports the program's failure to the worker, and waits until the rotation is rolled back.
+    async fn request_rollback(&mut self, reason: &str) -> Rollback {
+        // A rollback cannot bring back a secret that was revoked, or whose lease has expired.
+        let has_lost_a_secret = self.count_files() < self.working_file_count;
+        self.report_outcome(Outcome::Failed(reason.to_owned()));
+        if has_lost_a_secret || !self.outcomes.has_worker() {
+            return Rollback::Unavailable;
+        }
+
+        note(&format!("{reason} after a secret has changed; waiting for the previous version"));
+        tokio::select! {
+            biased;
+            number = self.signals.next_termination_request() => Rollback::Interrupted(number),
+            () = self.changes.next() => Rollback::Arrived,
+            () = sleep(ROLLBACK_TIMEOUT) => Rollback::Unavailable,
+        }
+    }
+
+    /// Starts the period in which a failure of the program is attributed to its new files.
+    fn start_monitoring(&mut self) {
+        self.monitor_until = Some(Instant::now() + MONITOR_TIME);
         if !self.outcomes.has_worker() {
             note("the worker does not watch this program, so the rotation is not rolled back if the program fails");
         }
     }
 
-    fn report(&mut self, outcome: Outcome) {
-        self.watched_until = None;
+    /// Ends the monitoring period, and tells the worker whether the program works with its latest files.
+    fn report_outcome(&mut self, outcome: Outcome) {
+        self.monitor_until = None;
         if outcome == Outcome::Taken {
-            self.files_taken = self.count_files();
+            self.working_file_count = self.count_files();
         }
-        self.outcomes.report(self.changes.seen(), outcome);
+        self.outcomes.report(self.changes.last_seen(), outcome);
     }
 
     fn count_files(&self) -> usize {
-        self.wanted.grants.iter().filter(|grant| self.files.path(&grant.target).exists()).count()
+        self.required.grants.iter().filter(|grant| self.files.path(&grant.target).exists()).count()
     }
 
-    /// Follows one run of the program, until its last process has ended.
-    async fn follow(&mut self, mut child: Child) -> Result<End, Report> {
-        // Set while the program is being stopped for a restart.
+    /// Supervises one execution of the program until its last process has exited. Forwards signals to it, and signals
+    /// or stops it when its secrets change.
+    async fn supervise(&mut self, mut child: Child) -> Result<NextStep, Report> {
+        // While the program is being stopped for a restart, this is the end of its grace period.
         let mut kill_at = None;
         let mut is_killed = false;
-        let mut is_to_end = false;
+        // Once the user has sent a terminating signal, the program is not restarted, however long it takes to exit.
+        let mut is_exit_requested = false;
         let status = loop {
             tokio::select! {
-                // A signal comes first, because it explains an end at the same time.
+                // Handle signals first, because a signal explains an exit that is noticed at the same time.
                 biased;
                 caught = self.signals.next_any() => {
-                    child.pass_on(caught);
+                    child.forward_signal(caught);
                     if !self.signals.ignored.contains(&caught.number) {
-                        // After a signal that ends the program, the program is not restarted, however long it takes to
-                        // exit.
-                        is_to_end |= TERMINATING_SIGNALS.contains(&caught.number);
-                        if is_to_end || caught.number == SIGHUP {
+                        is_exit_requested |= TERMINATING_SIGNALS.contains(&caught.number);
+                        // The user's signal cancels a restart that is in progress.
+                        if is_exit_requested || caught.number == SIGHUP {
                             kill_at = None;
                         }
                     }
                 }
-                status = child.end() => break status?,
+                status = child.wait_for_exit() => break status?,
                 () = self.changes.next(), if kill_at.is_none() => match self.on_change {
                     OnChange::Signal(number) => {
-                        child.send(number);
-                        self.begin_watch();
+                        child.send_signal(number);
+                        self.start_monitoring();
                     }
-                    OnChange::Restart if is_to_end => self.watched_until = None,
                     OnChange::Restart => {
-                        self.watched_until = None;
-                        self.descendants.terminate();
-                        kill_at = Some(Instant::now() + GRACE_PERIOD);
+                        self.monitor_until = None;
+                        if !is_exit_requested {
+                            self.descendants.terminate();
+                            kill_at = Some(Instant::now() + GRACE_PERIOD);
+                        }
                     }
                 },
-                () = at(kill_at.filter(|_| !is_killed)) => {
+                () = sleep_until_deadline(kill_at), if !is_killed => {
                     self.descendants.kill();
                     is_killed = true;
                 }
-                () = at(self.watched_until) => self.report(Outcome::Taken),
-                () = self.descendants.next_exit() => self.descendants.reap(child.pid()),
+                () = sleep_until_deadline(self.monitor_until) => self.report_outcome(Outcome::Taken),
+                () = self.descendants.next_exit() => self.descendants.reap_orphans(child.pid()),
             }
         };
-        // In the foreground, only the program receives ctrl-c.
-        let is_interrupted = matches!(status, Termination::Signalled(SIGINT | SIGQUIT)) && self.is_intended(status);
-        let end = if is_to_end || is_interrupted {
-            End::Final(status)
-        } else if kill_at.is_some() {
-            End::Outdated
-        } else if self.is_intended(status) {
-            End::Final(status)
-        } else if self.changes.is_pending() {
-            // The program may have read the new files by itself. Its next run shows whether they are the cause.
-            End::Outdated
-        } else if self.watched_until.is_some() {
-            End::Failed(status)
-        } else {
-            End::Final(status)
-        };
-        self.stop_the_rest(end, kill_at).await
+
+        let is_restarting = kill_at.is_some();
+        let next_step =
+            if is_exit_requested { NextStep::Exit(status) } else { self.choose_next_step(status, is_restarting) };
+        self.stop_remaining_processes(next_step, kill_at).await
     }
 
-    /// Whether the program has finished, or its user or the reader of its output has ended it.
-    fn is_intended(&self, status: Termination) -> bool {
-        let number = match status {
+    /// Decides what to do after the program has exited with `status`. `is_restarting` means that the supervisor itself
+    /// was stopping the program because of new files.
+    fn choose_next_step(&self, status: Termination, is_restarting: bool) -> NextStep {
+        // If the program is in the foreground, this process does not receive Ctrl-C, and only the status reveals it.
+        let is_interrupted =
+            matches!(status, Termination::Signalled(SIGINT | SIGQUIT)) && self.is_intended_exit(status);
+        if is_interrupted {
+            return NextStep::Exit(status);
+        }
+        if is_restarting {
+            return NextStep::Restart;
+        }
+        if self.is_intended_exit(status) {
+            return NextStep::Exit(status);
+        }
+        if self.changes.is_pending() {
+            // The program may have read the new files by itself. A restart shows whether they have caused the failure.
+            return NextStep::Restart;
+        }
+        if self.monitor_until.is_some() { NextStep::AwaitRollback(status) } else { NextStep::Exit(status) }
+    }
+
+    /// Whether the exit is not a failure: the program has succeeded, its user has ended it, or its output was closed.
+    fn is_intended_exit(&self, status: Termination) -> bool {
+        let signal = match status {
             Termination::Exited(0) => return true,
-            // As a shell reports a signal.
+            // A shell exits with 128 plus the number of the signal that has killed its command.
             Termination::Exited(code) => i32::from(code) - 128,
             Termination::Signalled(number) => number,
         };
-        [SIGHUP, SIGINT, SIGQUIT, SIGPIPE].contains(&number) && self.on_change != OnChange::Signal(number)
+        [SIGHUP, SIGINT, SIGQUIT, SIGPIPE].contains(&signal) && self.on_change != OnChange::Signal(signal)
     }
 
-    /// Stops the processes that have outlived the program. `kill_at` is set if they were asked to end already.
-    async fn stop_the_rest(&mut self, mut end: End, kill_at: Option<Instant>) -> Result<End, Report> {
+    /// Stops the processes that have outlived the program. `kill_at` is set if they were already sent SIGTERM. Returns
+    /// `next_step`, unless the user ends the run in the meantime.
+    async fn stop_remaining_processes(
+        &mut self,
+        mut next_step: NextStep,
+        kill_at: Option<Instant>,
+    ) -> Result<NextStep, Report> {
         if kill_at.is_none() {
             self.descendants.terminate();
         }
@@ -210,23 +261,27 @@ impl<'a> Supervisor<'a> {
         let are_gone = loop {
             tokio::select! {
                 biased;
-                number = self.signals.next_termination_request() => if !matches!(end, End::Final(_)) {
-                    end = End::Final(Termination::Signalled(number));
-                },
-                are_gone = self.descendants.wait(kill_at) => break are_gone,
+                number = self.signals.next_termination_request() => {
+                    if !matches!(next_step, NextStep::Exit(_)) {
+                        next_step = NextStep::Exit(Termination::Signalled(number));
+                    }
+                }
+                are_gone = self.descendants.wait_until_gone(kill_at) => break are_gone,
             }
         };
-        if are_gone || matches!(end, End::Final(_)) {
-            return Ok(end);
+
+        if are_gone || matches!(next_step, NextStep::Exit(_)) {
+            return Ok(next_step);
         }
         Err(Report::failure("the program was not restarted, because some of its processes cannot be stopped")
             .hint("they may belong to another user; stop them, because they still have the previous secrets"))
     }
 }
 
-async fn at(due: Option<Instant>) {
-    match due {
-        Some(due) => sleep_until(due).await,
+/// Sleeps until the deadline, or forever if there is none.
+async fn sleep_until_deadline(deadline: Option<Instant>) {
+    match deadline {
+        Some(deadline) => sleep_until(deadline).await,
         None => std::future::pending().await,
     }
 }

@@ -10,114 +10,140 @@ use base64::engine::general_purpose::STANDARD;
 use gotmpl::{MissingKey, Template, TemplateError, ToValue, Value};
 use serde_json::Value as Json;
 use serde_json::value::RawValue;
-use wardroom_commands::limited_read;
+use wardroom_commands::{go_template, limited_read};
 use wardroom_report::{lookalike, sanitize};
 use wardroom_template::{Budget, LimitedTemplate, SOURCE_BYTES_MAX, binary, name_in_error};
 use zeroize::Zeroizing;
 
-use wardroom_commands::go_template;
-
-/// The template function that returns a secret, and the suffix of its variant that returns the fields of a JSON value.
+/// The template function that returns the value of a secret as text, as in Docker.
 const SECRET: &str = "secret";
-const FIELDS: &str = "_fields";
-/// The prefix of fields in templates of consul-template.
-const DATA: &str = ".Data";
-/// Docker's `split TEXT SEPARATOR`, and the suffix of consul-template's `split SEPARATOR TEXT`.
+/// The suffix for consul-template's variant of `secret`, which returns the fields of a JSON value.
+const FIELDS_SUFFIX: &str = "_fields";
+/// The prefix with which templates for consul-template access the fields of a secret, as in `.Data.password`.
+const DATA_PREFIX: &str = ".Data";
+/// Docker's template function `split TEXT SEPARATOR`.
 const SPLIT: &str = "split";
-const BY: &str = "_by";
+/// The suffix for consul-template's variant of `split`, which takes the separator first.
+const BY_SUFFIX: &str = "_by";
 /// The text that the template engine writes for a field that does not exist.
 const NO_VALUE: &str = "<no value>";
 
-/// The actions between the braces of a template. The text outside can look the same, but has no meaning.
+/// Returns the actions of a template, which are the texts between `{{` and `}}`.
 fn actions(template: &str) -> impl Iterator<Item = &str> {
-    let actions = template.split("{{").skip(1);
-    actions.map(|action| action.split("}}").next().unwrap_or_default())
+    let after_opening_braces = template.split("{{").skip(1);
+    after_opening_braces.map(|text| text.split("}}").next().unwrap_or_default())
 }
 
-/// The end positions of all calls `secret "NAME"` in an action, with the names.
-fn calls(action: &str) -> impl Iterator<Item = (usize, &str)> {
-    action.match_indices(SECRET).filter_map(|(at, _)| {
-        let end = at + SECRET.len();
-        let (name, _) = literal(action[end..].strip_prefix(char::is_whitespace)?)?;
-        Some((end, name))
+/// A call `secret "NAME"` in an action.
+struct SecretCall<'a> {
+    /// The position in the action directly after the word `secret`.
+    function_end: usize,
+    secret_name: &'a str,
+}
+
+/// Returns the calls of `secret` whose argument is a string literal.
+fn secret_calls(action: &str) -> impl Iterator<Item = SecretCall<'_>> {
+    action.match_indices(SECRET).filter_map(|(start, _)| {
+        let function_end = start + SECRET.len();
+        let arguments = action[function_end..].strip_prefix(char::is_whitespace)?;
+        let (secret_name, _) = split_string_literal(arguments)?;
+        Some(SecretCall { function_end, secret_name })
     })
 }
 
-/// A text in quotes, and what follows it.
-fn literal(text: &str) -> Option<(&str, &str)> {
+/// If `text` starts with a string literal, returns the contents of that literal and the text after it.
+fn split_string_literal(text: &str) -> Option<(&str, &str)> {
     let text = text.trim_start();
-    let quote = text.chars().next().filter(|quote| ['"', '`'].contains(quote))?;
-    Some(text[1..].split_once(quote).unwrap_or((&text[1..], "")))
+    let quote @ ('"' | '`') = text.chars().next()? else { return None };
+    let after_quote = &text[1..];
+    Some(after_quote.split_once(quote).unwrap_or((after_quote, "")))
 }
 
-/// The names of all secrets in a template.
+/// Returns the names of the secrets that a template uses.
+// RENAME: secret_names
 pub fn names(template: &str) -> Vec<String> {
-    let calls = actions(template).flat_map(calls);
-    calls.map(|(_, name)| name.to_owned()).collect()
+    actions(template).flat_map(secret_calls).map(|call| call.secret_name.to_owned()).collect()
 }
 
-/// Names a character after `secret` that only looks like a space or a quote.
-pub fn mistyped_call(template: &str) -> Option<&'static str> {
+/// Finds a call of `secret` that is followed by a character that only looks like a space or a quote, such as a curly
+/// quote. Returns a description of that character.
+pub fn find_mistyped_call(template: &str) -> Option<&'static str> {
     let arguments = actions(template).flat_map(|action| action.split(SECRET).skip(1));
-    arguments.filter_map(|argument| argument.trim_ascii_start().chars().next()).find_map(lookalike::name)
+    let mut first_characters = arguments.filter_map(|argument| argument.trim_ascii_start().chars().next());
+    first_characters.find_map(lookalike::name)
 }
 
-/// Selects the variant of each call of `secret` and `split`. If a template uses both variants, each action decides for
-/// itself.
-fn typed(template: &str) -> String {
-    let uses_fields = actions(template).any(|action| action.contains(DATA));
+/// Renames the calls of `secret` and `split` that are written for consul-template to `secret_fields` and `split_by`.
+/// Docker has functions with the same names that behave differently, and one template may use both kinds.
+fn rename_consul_calls(template: &str) -> String {
+    let template_uses_fields = actions(template).any(|action| action.contains(DATA_PREFIX));
     let mut parts = template.split("{{");
-    let mut typed = parts.next().unwrap_or_default().to_owned();
+    let mut renamed = parts.next().unwrap_or_default().to_owned();
     for part in parts {
-        let (action, text) = part.split_at(part.find("}}").unwrap_or(part.len()));
-        let is_with = action.trim_start_matches('-').trim_start().starts_with("with ");
-        let has_fields = uses_fields && (is_with || action.contains(DATA) || action.contains(":="));
-        // Docker's `secret` returns text, that of consul-template an object with `.Data.FIELD`.
-        let objects = calls(action).filter(|_| has_fields).map(|(end, _)| (end, FIELDS));
-        let mut suffixes: Vec<(usize, &str)> = objects.chain(separator_first(action).map(|end| (end, BY))).collect();
-        suffixes.sort_unstable();
-        typed += "{{";
-        let mut from = 0;
-        for (end, suffix) in suffixes {
-            typed += &action[from..end];
-            typed += suffix;
-            from = end;
+        let (action, following_text) = part.split_at(part.find("}}").unwrap_or(part.len()));
+        renamed += "{{";
+        let mut copied_until = 0;
+        for (position, suffix) in consul_suffixes(action, template_uses_fields) {
+            renamed += &action[copied_until..position];
+            renamed += suffix;
+            copied_until = position;
         }
-        typed += &action[from..];
-        typed += text;
+        renamed += &action[copied_until..];
+        renamed += following_text;
     }
-    typed
+    renamed
 }
 
-/// The end positions of all calls of `split` in consul-template's order: `TEXT | split ","` and `split "," TEXT`.
-fn separator_first(action: &str) -> impl Iterator<Item = usize> {
-    // The quotes are counted once, because an action can have very many calls.
-    let mut quotes = 0;
-    let mut counted_to = 0;
-    action.match_indices(SPLIT).filter_map(move |(at, _)| {
-        quotes += action[counted_to..at].matches('"').count();
-        counted_to = at;
-        let before = action[..at].trim_end();
-        let after = &action[at + SPLIT.len()..];
-        let is_literal_first = || {
-            let (_, text) = literal(after)?;
-            Some(!text.trim_start().is_empty() && literal(text).is_none())
-        };
-        let is_call = after.starts_with(char::is_whitespace) && quotes % 2 == 0;
-        let is_first = before.ends_with('|') || is_literal_first() == Some(true);
-        (is_call && is_first).then_some(at + SPLIT.len())
-    })
+/// Returns the suffixes to append to function names in `action`, each with its position, in ascending order.
+fn consul_suffixes(action: &str, template_uses_fields: bool) -> Vec<(usize, &'static str)> {
+    // `secret` must return an object if the action reads its fields, or binds it with `with` or `:=` for later actions.
+    let is_with = action.trim_start_matches('-').trim_start().starts_with("with ");
+    let needs_fields = template_uses_fields && (is_with || action.contains(DATA_PREFIX) || action.contains(":="));
+
+    let mut suffixes = Vec::new();
+    if needs_fields {
+        suffixes.extend(secret_calls(action).map(|call| (call.function_end, FIELDS_SUFFIX)));
+    }
+    suffixes.extend(find_consul_splits(action).into_iter().map(|function_end| (function_end, BY_SUFFIX)));
+    suffixes.sort_unstable();
+    suffixes
+}
+
+/// Finds the calls of `split` that have consul-template's order of arguments: `TEXT | split ","` and `split "," TEXT`.
+/// Returns the position after the word `split` for each of them.
+fn find_consul_splits(action: &str) -> Vec<usize> {
+    let mut function_ends = Vec::new();
+    // The quotes are counted incrementally, so that an action with very many calls does not take quadratic time.
+    let mut quote_count = 0;
+    let mut counted_until = 0;
+    for (start, _) in action.match_indices(SPLIT) {
+        quote_count += action[counted_until..start].matches('"').count();
+        counted_until = start;
+
+        let function_end = start + SPLIT.len();
+        let arguments = &action[function_end..];
+        let is_outside_string = quote_count % 2 == 0;
+        let is_call = arguments.starts_with(char::is_whitespace) && is_outside_string;
+        let is_piped = action[..start].trim_end().ends_with('|');
+        if is_call && (is_piped || has_literal_then_expression(arguments)) {
+            function_ends.push(function_end);
+        }
+    }
+    function_ends
+}
+
+/// Whether the first argument is a string literal, and is followed by something that is not a string literal.
+fn has_literal_then_expression(arguments: &str) -> bool {
+    let Some((_, remainder)) = split_string_literal(arguments) else { return false };
+    !remainder.trim_start().is_empty() && split_string_literal(remainder).is_none()
 }
 
 #[derive(Debug, thiserror::Error)]
 pub enum ExpandError {
     #[error("{}", first_line(.0))]
     Template(#[source] TemplateError),
-    /// `source` names the field, unless the field exists and is null.
-    #[error(
-        "a field in line {line} of the result has no value: {}",
-        source.as_ref().map_or_else(|| "it is null".to_owned(), first_line)
-    )]
+    /// The template prints a field that is missing or null. For a missing field, `source` contains its name.
+    #[error("a field in line {line} of the result has no value: {}", no_value_reason(source.as_ref()))]
     NoValue { line: usize, source: Option<TemplateError> },
 }
 
@@ -127,32 +153,47 @@ impl ExpandError {
     }
 }
 
-/// Only the first line of an error is shown, because the following ones can quote the template.
+fn no_value_reason(missing_field_error: Option<&TemplateError>) -> String {
+    match missing_field_error {
+        Some(error) => first_line(error),
+        None => "it is null".to_owned(),
+    }
+}
+
+/// Returns only the first line of an error, because the following lines can quote the template.
 fn first_line(error: &TemplateError) -> String {
     sanitize(error.to_string().lines().next().unwrap_or_default()).into_owned()
 }
 
-pub fn expanded(source: &str, dir: &Path) -> Result<Zeroizing<Vec<u8>>, ExpandError> {
-    let execute = |missing_key, result: &mut dyn fmt::Write| {
-        let budget = Budget::default();
-        let functions = prepared(source, dir, &budget).missing_key(missing_key);
-        LimitedTemplate::parse(functions, typed(source).as_bytes(), &budget)?.execute(&Value::Nil, result)
-    };
-    let mut result = TemplateOutput::default();
-    // A condition can ask for a field that does not exist, as in consul-template.
-    let outcome = execute(MissingKey::ZeroValue, &mut result);
-    if !result.lacks_a_value {
-        return outcome
-            .map(|()| Zeroizing::new(binary::decode(&result.text).into_owned()))
-            .map_err(ExpandError::Template);
+/// Expands the template `source` with the secret files in `secrets_dir`.
+// RENAME: expand
+pub fn expanded(source: &str, secrets_dir: &Path) -> Result<Zeroizing<Vec<u8>>, ExpandError> {
+    let mut output = TemplateOutput::default();
+    // As in consul-template, a condition may test a field that does not exist. Only printing such a field is an error.
+    let result = execute(source, secrets_dir, MissingKey::ZeroValue, &mut output);
+    if output.lacks_a_value {
+        let line = output.text.matches('\n').count() + 1;
+        // Run the template again in strict mode, to get an error that contains the name of the first missing field.
+        let strict_result = execute(source, secrets_dir, MissingKey::Error, &mut *Zeroizing::new(String::new()));
+        return Err(ExpandError::NoValue { line, source: strict_result.err() });
     }
-    let line = result.text.matches('\n').count() + 1;
-    // Fails at the first missing field, whose name is in the error.
-    let source = execute(MissingKey::Error, &mut *Zeroizing::new(String::new())).err();
-    Err(ExpandError::NoValue { line, source })
+    result.map_err(ExpandError::Template)?;
+    Ok(Zeroizing::new(binary::decode(&output.text).into_owned()))
 }
 
-/// The result of a template. Refuses a field without a value, which Go would write as `<no value>`.
+/// Parses and executes the template once, and writes the result to `output`.
+fn execute(
+    source: &str,
+    secrets_dir: &Path,
+    missing_key: MissingKey,
+    output: &mut dyn fmt::Write,
+) -> Result<(), TemplateError> {
+    let budget = Budget::default();
+    let functions = template_functions(source, secrets_dir, &budget).missing_key(missing_key);
+    LimitedTemplate::parse(functions, rename_consul_calls(source).as_bytes(), &budget)?.execute(&Value::Nil, output)
+}
+
+/// Collects the output of a template. Fails at the first field without a value, which Go would print as `<no value>`.
 #[derive(Default)]
 struct TemplateOutput {
     text: Zeroizing<String>,
@@ -161,7 +202,7 @@ struct TemplateOutput {
 
 impl fmt::Write for TemplateOutput {
     fn write_str(&mut self, text: &str) -> fmt::Result {
-        // The engine writes each value separately.
+        // The engine writes each value with a separate call, so a comparison of the whole text is enough.
         self.lacks_a_value |= text == NO_VALUE;
         if self.lacks_a_value {
             return Err(fmt::Error);
@@ -171,80 +212,113 @@ impl fmt::Write for TemplateOutput {
     }
 }
 
-fn prepared(source: &str, dir: &Path, budget: &Budget) -> Template {
-    let files = Arc::new(SecretReader { dir: dir.to_owned(), source: source.to_owned(), budget: budget.clone() });
-    let with_fields = Arc::clone(&files);
-    let raw = RawTexts::default();
-    let of_json = raw.clone();
-    let of_pretty = raw.clone();
+/// Returns an empty template with all the functions that `wardroom render` offers.
+fn template_functions(source: &str, secrets_dir: &Path, budget: &Budget) -> Template {
+    let text_reader =
+        Arc::new(SecretReader { dir: secrets_dir.to_owned(), source: source.to_owned(), budget: budget.clone() });
+    let fields_reader = Arc::clone(&text_reader);
+    let raw_json = RawJsonTexts::default();
+    let raw_for_compact = raw_json.clone();
+    let raw_for_pretty = raw_json.clone();
+
     let template = go_template::prepared(budget)
-        .func(SECRET, move |args| Ok(files.value(args)?.as_str().to_value()))
-        .func(&format!("{SECRET}{FIELDS}"), move |args| Ok(fields(&with_fields.value(args)?, &raw)))
-        .func("toJSON", move |args| Ok(of_json.json(one("toJSON", args)?).to_string().to_value()))
-        .func("toJSONPretty", move |args| Ok(format!("{:#}", of_pretty.json(one("toJSONPretty", args)?)).to_value()));
-    with_text_functions(template, budget)
+        .func(SECRET, move |args| Ok(text_reader.read(args)?.as_str().to_value()))
+        .func(&format!("{SECRET}{FIELDS_SUFFIX}"), move |args| {
+            Ok(to_vault_object(&fields_reader.read(args)?, &raw_json))
+        })
+        .func("toJSON", move |args| {
+            let json = raw_for_compact.to_json(single_argument("toJSON", args)?);
+            Ok(json.to_string().to_value())
+        })
+        .func("toJSONPretty", move |args| {
+            let json = raw_for_pretty.to_json(single_argument("toJSONPretty", args)?);
+            Ok(format!("{json:#}").to_value())
+        });
+    add_text_functions(template, budget)
 }
 
-/// Adds the functions of consul-template that change a text. The text is their last argument.
-fn with_text_functions(template: Template, budget: &Budget) -> Template {
-    let for_replace = budget.clone();
-    let for_indent = budget.clone();
-    let for_split = budget.clone();
+/// Adds consul-template's functions for text. Each takes the text as its last argument, so that it works in a pipeline.
+fn add_text_functions(template: Template, budget: &Budget) -> Template {
+    let replace_budget = budget.clone();
+    let indent_budget = budget.clone();
+    let split_budget = budget.clone();
     template
-        .func("env", |args| Ok(std::env::var(&texts::<1>("env", args)?[0]).unwrap_or_default().to_value()))
-        .func("trimSpace", |args| Ok(texts::<1>("trimSpace", args)?[0].trim().to_value()))
-        // A shell interprets nothing between single quotes.
-        .func("shell", |args| Ok(format!("'{}'", texts::<1>("shell", args)?[0].replace('\'', "'\\''")).to_value()))
-        .func("toUpper", |args| Ok(texts::<1>("toUpper", args)?[0].to_uppercase().to_value()))
-        .func("toLower", |args| Ok(texts::<1>("toLower", args)?[0].to_lowercase().to_value()))
+        .func("env", |args| {
+            let [name] = text_arguments("env", args)?;
+            Ok(std::env::var(name).unwrap_or_default().to_value())
+        })
+        .func("trimSpace", |args| {
+            let [text] = text_arguments("trimSpace", args)?;
+            Ok(text.trim().to_value())
+        })
+        .func("shell", |args| {
+            let [text] = text_arguments("shell", args)?;
+            // A shell interprets nothing between single quotes, so only single quotes need to be escaped.
+            Ok(format!("'{}'", text.replace('\'', "'\\''")).to_value())
+        })
+        .func("toUpper", |args| {
+            let [text] = text_arguments("toUpper", args)?;
+            Ok(text.to_uppercase().to_value())
+        })
+        .func("toLower", |args| {
+            let [text] = text_arguments("toLower", args)?;
+            Ok(text.to_lowercase().to_value())
+        })
         .func("base64Encode", |args| {
-            let [text] = texts("base64Encode", args)?;
+            let [text] = text_arguments("base64Encode", args)?;
             Ok(STANDARD.encode(binary::decode(&text)).to_value())
         })
-        .func("base64Decode", |args| {
-            let [text] = texts("base64Decode", args)?;
-            // Go skips line ends, which `base64` writes.
-            let decoded = STANDARD.decode(text.replace(['\r', '\n'], ""));
-            let bytes = decoded.map_err(|_| TemplateError::Exec("base64Decode: the value is not base64".to_owned()))?;
-            Ok(binary::encode(&bytes).to_value())
-        })
+        .func("base64Decode", base64_decode)
         .func("replaceAll", move |args| {
-            let [from, to, text] = texts("replaceAll", args)?;
-            for_replace.check_room(text.matches(&from).count(), to.len())?;
+            let [from, to, text] = text_arguments("replaceAll", args)?;
+            replace_budget.check_room(text.matches(&from).count(), to.len())?;
             Ok(text.replace(&from, &to).to_value())
         })
-        .func("indent", move |args| {
-            let [spaces, text] = texts("indent", args)?;
-            let spaces: usize = spaces
-                .parse()
-                .ok()
-                .filter(|spaces| *spaces <= 1_000)
-                .ok_or_else(|| TemplateError::Exec("indent requires a number of spaces and a string".to_owned()))?;
-            for_indent.check_room(text.lines().count(), spaces)?;
-            let indented = text.split_inclusive('\n').map(|line| match line {
-                "\n" => line.to_owned(),
-                line => " ".repeat(spaces) + line,
-            });
-            Ok(indented.collect::<String>().to_value())
-        })
-        .func(&format!("{SPLIT}{BY}"), move |args| {
-            let [separator, text] = texts(SPLIT, args)?;
+        .func("indent", move |args| indent(args, &indent_budget))
+        .func(&format!("{SPLIT}{BY_SUFFIX}"), move |args| {
+            let [separator, text] = text_arguments(SPLIT, args)?;
             match text.trim() {
                 "" => Ok(Value::List([].into())),
-                text => go_template::split(text, &separator, &for_split),
+                text => go_template::split(text, &separator, &split_budget),
             }
         })
 }
 
-fn one<'a>(function: &str, args: &'a [Value]) -> Result<&'a Value, TemplateError> {
+/// Implements the template function `base64Decode TEXT`.
+fn base64_decode(args: &[Value]) -> Result<Value, TemplateError> {
+    let [text] = text_arguments("base64Decode", args)?;
+    // The `base64` program wraps its output in lines. Go's decoder ignores the line breaks, so do the same here.
+    let Ok(bytes) = STANDARD.decode(text.replace(['\r', '\n'], "")) else {
+        return Err(TemplateError::Exec("base64Decode: the value is not base64".to_owned()));
+    };
+    Ok(binary::encode(&bytes).to_value())
+}
+
+/// Implements the template function `indent SPACES TEXT`, which indents all lines that are not empty.
+fn indent(args: &[Value], budget: &Budget) -> Result<Value, TemplateError> {
+    let [spaces, text] = text_arguments("indent", args)?;
+    let Ok(spaces @ 0..=1_000) = spaces.parse::<usize>() else {
+        return Err(TemplateError::Exec("indent requires a number of spaces and a string".to_owned()));
+    };
+    budget.check_room(text.lines().count(), spaces)?;
+
+    let indented_lines = text.split_inclusive('\n').map(|line| match line {
+        "\n" => line.to_owned(),
+        line => " ".repeat(spaces) + line,
+    });
+    Ok(indented_lines.collect::<String>().to_value())
+}
+
+fn single_argument<'a>(function: &str, args: &'a [Value]) -> Result<&'a Value, TemplateError> {
     match args {
         [value] => Ok(value),
         _ => Err(TemplateError::Exec(format!("{function} requires one argument"))),
     }
 }
 
-/// The arguments as texts. One without a value is refused, because its text would be `<nil>`.
-fn texts<const COUNT: usize>(function: &str, args: &[Value]) -> Result<[String; COUNT], TemplateError> {
+/// Converts the `COUNT` arguments of a template function to text. Refuses an argument without a value, because its text
+/// would be `<nil>`.
+fn text_arguments<const COUNT: usize>(function: &str, args: &[Value]) -> Result<[String; COUNT], TemplateError> {
     if args.iter().any(|value| matches!(value, Value::Nil)) {
         return Err(TemplateError::Exec(format!("{function}: a field has no value")));
     }
@@ -254,54 +328,71 @@ fn texts<const COUNT: usize>(function: &str, args: &[Value]) -> Result<[String; 
         .map_err(|_| TemplateError::Exec(format!("wrong number of arguments for {function}: expected {COUNT}")))
 }
 
-/// Reads the secrets of one template.
+/// Reads the secret files for one template.
 struct SecretReader {
     dir: PathBuf,
+    /// The source of the template. An error quotes a secret's name only if the name appears here, because a computed
+    /// name could contain a secret value.
     source: String,
     budget: Budget,
 }
 
 impl SecretReader {
-    fn value(&self, args: &[Value]) -> Result<Zeroizing<String>, TemplateError> {
-        let [name] = texts(SECRET, args)?;
-        let failed =
-            |reason: &str| TemplateError::Exec(format!("secret {} {reason}", name_in_error(&self.source, &name)));
+    /// Returns the value of the secret whose name is the only argument in `args`.
+    fn read(&self, args: &[Value]) -> Result<Zeroizing<String>, TemplateError> {
+        let [name] = text_arguments(SECRET, args)?;
         if name.split('/').any(|part| part.is_empty() || part == "..") {
-            return Err(failed("is not a valid secret file name"));
+            return Err(self.error(&name, "is not a valid secret file name"));
         }
-        let bytes = limited_read::read(&self.dir.join(&name), SOURCE_BYTES_MAX);
-        let bytes = bytes.map_err(|error| failed(&format!("cannot be read: {error}")))?;
+        let bytes = limited_read::read(&self.dir.join(&name), SOURCE_BYTES_MAX)
+            .map_err(|error| self.error(&name, &format!("cannot be read: {error}")))?;
         if bytes.len() > SOURCE_BYTES_MAX {
-            return Err(failed("is larger than 1 MiB"));
+            return Err(self.error(&name, "is larger than 1 MiB"));
         }
-        // The result of the function can be a small part of what was read.
+        // Charge the whole file to the budget, because the function's result may be only a small part of it.
         self.budget.charge_bytes(bytes.len())?;
         Ok(Zeroizing::new(binary::encode(&bytes).into_owned()))
     }
+
+    fn error(&self, secret_name: &str, reason: &str) -> TemplateError {
+        TemplateError::Exec(format!("secret {} {reason}", name_in_error(&self.source, secret_name)))
+    }
 }
 
-/// The numbers, lists and objects of JSON values. Templates get them as text, which keeps the spelling of numbers, and
-/// `toJSON` recognises them by their address.
+/// Remembers which strings in a template are really JSON numbers, lists or objects. Templates get those as text, so
+/// that a number such as `1.10` keeps its spelling. `toJSON` must not quote them, and recognizes them by their address.
 #[derive(Clone, Default)]
-struct RawTexts(Arc<Mutex<BTreeMap<usize, Arc<str>>>>);
+struct RawJsonTexts {
+    by_address: Arc<Mutex<BTreeMap<usize, Arc<str>>>>,
+}
 
-impl RawTexts {
+impl RawJsonTexts {
+    /// Returns `text` as a template string, and remembers that this string is raw JSON.
     fn add(&self, text: &str) -> Value {
         let text: Arc<str> = text.into();
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(text.as_ptr().addr(), Arc::clone(&text));
+        self.by_address.lock().unwrap_or_else(PoisonError::into_inner).insert(text.as_ptr().addr(), Arc::clone(&text));
         Value::String(text)
     }
 
-    fn json(&self, value: &Value) -> Json {
+    /// Whether this very string, and not merely an equal one, was returned by [`Self::add`].
+    fn contains(&self, text: &str) -> bool {
+        self.by_address.lock().unwrap_or_else(PoisonError::into_inner).contains_key(&text.as_ptr().addr())
+    }
+
+    /// Converts a template value to JSON. Strings that are raw JSON become numbers, lists and objects again.
+    fn to_json(&self, value: &Value) -> Json {
         match value {
             Value::String(text) => {
-                let is_raw = self.0.lock().unwrap_or_else(PoisonError::into_inner).contains_key(&text.as_ptr().addr());
-                let raw = is_raw.then(|| serde_json::from_str(text).ok()).flatten();
-                raw.unwrap_or_else(|| Json::String(text.to_string()))
+                if self.contains(text)
+                    && let Ok(json) = serde_json::from_str(text)
+                {
+                    return json;
+                }
+                Json::String(text.to_string())
             }
-            Value::List(elements) => elements.iter().map(|element| self.json(element)).collect(),
+            Value::List(elements) => elements.iter().map(|element| self.to_json(element)).collect(),
             Value::Map(fields) => {
-                let fields = fields.iter().map(|(name, field)| (name.to_string(), self.json(field)));
+                let fields = fields.iter().map(|(name, field)| (name.to_string(), self.to_json(field)));
                 Json::Object(fields.collect())
             }
             other => go_template::json(other),
@@ -309,26 +400,32 @@ impl RawTexts {
     }
 }
 
-/// The fields of a JSON value, as the KV store of Vault returns them in versions 1 and 2.
-fn fields(value: &str, raw: &RawTexts) -> Value {
-    let map = |fields: BTreeMap<String, Value>| {
-        let fields = fields.into_iter().map(|(name, value)| (name.as_str().into(), value));
-        Value::Map(Arc::new(fields.collect()))
+/// Converts the value of a secret to the object that Vault's KV store would return. Each field is available both as
+/// `.Data.FIELD` (KV version 1) and as `.Data.data.FIELD` (version 2). If the value is not a JSON object, it becomes
+/// the only field, `value`.
+fn to_vault_object(value: &str, raw_json: &RawJsonTexts) -> Value {
+    let fields: BTreeMap<String, Value> = match serde_json::from_str::<BTreeMap<String, Box<RawValue>>>(value) {
+        Ok(object) => object.into_iter().map(|(name, field)| (name, to_template_value(&field, raw_json))).collect(),
+        Err(_) => [("value".to_owned(), value.to_value())].into(),
     };
-    let field = |value: &RawValue| match serde_json::from_str(value.get()) {
+    let mut data = fields.clone();
+    data.insert("data".to_owned(), to_template_map(fields));
+    to_template_map([("Data".to_owned(), to_template_map(data))].into())
+}
+
+/// Converts one JSON field for a template. Numbers, lists and objects stay text, and are added to `raw_json`.
+fn to_template_value(field: &RawValue, raw_json: &RawJsonTexts) -> Value {
+    match serde_json::from_str(field.get()) {
         Ok(Json::String(text)) => text.to_value(),
-        Ok(Json::Bool(is)) => Value::Bool(is),
+        Ok(Json::Bool(boolean)) => Value::Bool(boolean),
         Ok(Json::Null) => Value::Nil,
-        _ => raw.add(value.get()),
-    };
-    let json: Option<BTreeMap<String, Box<RawValue>>> = serde_json::from_str(value).ok();
-    let fields: BTreeMap<String, Value> = match json {
-        None => [("value".to_owned(), value.to_value())].into(),
-        Some(json) => json.into_iter().map(|(name, value)| (name, field(&value))).collect(),
-    };
-    let mut both = fields.clone();
-    both.insert("data".to_owned(), map(fields));
-    map([("Data".to_owned(), map(both))].into())
+        _ => raw_json.add(field.get()),
+    }
+}
+
+fn to_template_map(fields: BTreeMap<String, Value>) -> Value {
+    let entries = fields.into_iter().map(|(name, value)| (name.as_str().into(), value));
+    Value::Map(Arc::new(entries.collect()))
 }
 
 #[cfg(test)]
@@ -342,7 +439,7 @@ mod tests {
     }
 
     /// Expands a template with the secret `app`.
-    fn of(app: &str, template: &str) -> Result<String, String> {
+    fn expand_with_app(app: &str, template: &str) -> Result<String, String> {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join("app"), app).unwrap();
         let template = format!("{{{{ with secret \"app\" }}}}{template}{{{{ end }}}}");
@@ -355,34 +452,36 @@ mod tests {
         std::fs::write(dir.path().join("db"), "it's\"s3cret").unwrap();
         std::fs::create_dir_all(dir.path().join("kv/data")).unwrap();
         std::fs::write(dir.path().join("kv/data/app"), r#"{"pw":"x","ttl":2592000,"ratio":1.10}"#).unwrap();
-        let of =
+        let expand_text =
             |template: &str| expanded(template, dir.path()).map(|bytes| String::from_utf8(bytes.to_vec()).unwrap());
-        assert_eq!(of("pw={{ secret \"db\" }}"), Ok("pw=it's\"s3cret".into()));
+        assert_eq!(expand_text("pw={{ secret \"db\" }}"), Ok("pw=it's\"s3cret".into()));
         assert_eq!(
-            of("{{ secret \"db\" | json }} {{ secret `db` | shell }}"),
+            expand_text("{{ secret \"db\" | json }} {{ secret `db` | shell }}"),
             Ok(r#""it's\"s3cret" 'it'\''s"s3cret'"#.into())
         );
         let ctmpl =
             "{{ with secret \"kv/data/app\" }}{{ .Data.data.pw }} {{ .Data.ttl }} {{ .Data.data.ratio }}{{ end }}";
-        assert_eq!(of(ctmpl), Ok("x 2592000 1.10".into()));
+        assert_eq!(expand_text(ctmpl), Ok("x 2592000 1.10".into()));
         assert_eq!(names(ctmpl), ["kv/data/app"]);
         // Both variants in one template, next to text that looks like them.
         let mixed = "a.Database: secret \"x\" \"{{ secret \"db\" }}\" {{- with secret \"kv/data/app\" }} {{ .Data.pw \
                      }}{{ end }}";
-        assert_eq!(of(mixed), Ok("a.Database: secret \"x\" \"it's\"s3cret\" x".into()));
+        assert_eq!(expand_text(mixed), Ok("a.Database: secret \"x\" \"it's\"s3cret\" x".into()));
         assert_eq!(names(mixed), ["db", "kv/data/app"]);
         assert_eq!(names("{{ secret \"client_secret\" | json }} \"x\""), ["client_secret"]);
-        let missing = of("{{ with secret \"kv/data/app\" }}{{ .Data.data.gone }}{{ end }}").unwrap_err();
+        let missing = expand_text("{{ with secret \"kv/data/app\" }}{{ .Data.data.gone }}{{ end }}").unwrap_err();
         assert!(!missing.contains("2592000"), "{missing}");
         for name in ["gone", "../db", "/etc/passwd"] {
-            assert!(of(&format!("{{{{ secret \"{name}\" }}}}")).is_err(), "{name}");
+            assert!(expand_text(&format!("{{{{ secret \"{name}\" }}}}")).is_err(), "{name}");
         }
     }
 
     #[test]
     fn a_call_with_curly_quotes_is_noticed() {
-        assert!(mistyped_call("{{ secret \u{201c}db\u{201d} }}").is_some_and(|found| found.contains("curly quote")));
-        assert_eq!(mistyped_call("secret \u{201c}db\u{201d} {{ secret \"db\" }}"), None);
+        assert!(
+            find_mistyped_call("{{ secret \u{201c}db\u{201d} }}").is_some_and(|found| found.contains("curly quote"))
+        );
+        assert_eq!(find_mistyped_call("secret \u{201c}db\u{201d} {{ secret \"db\" }}"), None);
     }
 
     #[test]
@@ -399,7 +498,7 @@ mod tests {
             (r#"{{ join (split .Data.data.hosts ",") " " }}"#, "db1 db2"),
             (r#"{{ "a split b" }}"#, "a split b"),
         ] {
-            assert_eq!(of(app, template).as_deref(), Ok(expected), "{template}");
+            assert_eq!(expand_with_app(app, template).as_deref(), Ok(expected), "{template}");
         }
     }
 
@@ -411,14 +510,14 @@ mod tests {
             ("{{ if .Data.data.off }}A{{ else }}B{{ end }}", "B"),
             ("{{ if .Data.data.url }}A={{ .Data.data.url }}{{ end }}", "A=x"),
         ] {
-            assert_eq!(of(app, template).as_deref(), Ok(expected), "{template}");
+            assert_eq!(expand_with_app(app, template).as_deref(), Ok(expected), "{template}");
         }
-        let missing = of(app, "a\n{{ .Data.data.gone }}").unwrap_err();
+        let missing = expand_with_app(app, "a\n{{ .Data.data.gone }}").unwrap_err();
         assert!(missing.contains("line 2") && missing.contains("gone"), "{missing}");
-        let null = of(app, "{{ .Data.data.null }}").unwrap_err();
+        let null = expand_with_app(app, "{{ .Data.data.null }}").unwrap_err();
         assert!(null.ends_with("it is null"), "{null}");
         for function in ["toUpper", "upper", "split \",\"", "shell"] {
-            let outcome = of(app, &format!("{{{{ .Data.data.gone | {function} }}}}"));
+            let outcome = expand_with_app(app, &format!("{{{{ .Data.data.gone | {function} }}}}"));
             assert!(outcome.is_err(), "{function}: {outcome:?}");
         }
     }
@@ -452,7 +551,7 @@ mod tests {
             "range .Data.pw }}{{ end",
             "call .Data.pw",
         ] {
-            let error = of(r#"{"pw":"Kq7Z!"}"#, &format!("{{{{ {action} }}}}")).unwrap_err();
+            let error = expand_with_app(r#"{"pw":"Kq7Z!"}"#, &format!("{{{{ {action} }}}}")).unwrap_err();
             assert!(!error.to_lowercase().contains("kq7"), "{action}: {error}");
         }
     }
@@ -461,7 +560,7 @@ mod tests {
     fn no_function_builds_a_result_beyond_the_limit() {
         let app = "a\n".repeat(200_000);
         for action in ["replaceAll `a` .Data.value .Data.value", "indent 1000 .Data.value"] {
-            let error = of(&app, &format!("{{{{ {action} }}}}")).unwrap_err();
+            let error = expand_with_app(&app, &format!("{{{{ {action} }}}}")).unwrap_err();
             assert!(error.contains("64 MiB"), "{action}: {error}");
         }
     }
@@ -480,9 +579,9 @@ mod tests {
                 r#"{"key":"YTpi","list":["a"],"name":"web","port":5432,"ratio":1.5,"text":"a\n\nb\n","tls":true}"#,
             ),
         ] {
-            assert_eq!(of(app, template).as_deref(), Ok(expected), "{template}");
+            assert_eq!(expand_with_app(app, template).as_deref(), Ok(expected), "{template}");
         }
-        assert_eq!(of(r#"{"a":1}"#, "{{ .Data.data | toJSONPretty }}").as_deref(), Ok("{\n  \"a\": 1\n}"));
-        assert!(of(app, "{{ .Data.data.text | base64Decode }}").is_err());
+        assert_eq!(expand_with_app(r#"{"a":1}"#, "{{ .Data.data | toJSONPretty }}").as_deref(), Ok("{\n  \"a\": 1\n}"));
+        assert!(expand_with_app(app, "{{ .Data.data.text | base64Decode }}").is_err());
     }
 }

@@ -4,7 +4,7 @@
 use wardroom_api::v1;
 use wardroom_report::Exit;
 
-use super::grants::{Variable, wanted};
+use super::grants::{Variable, required_secrets};
 use super::user::User;
 use super::*;
 
@@ -17,43 +17,46 @@ fn arguments(secrets: &[&str], env: &[&str]) -> Run {
 
 #[test]
 fn only_the_caller_can_read_the_files() {
-    let wanted = wanted(&arguments(&["db", "source=api,target=key,uid=5,mode=0440"], &[]), &CALLER, &[]).unwrap();
+    let required =
+        required_secrets(&arguments(&["db", "source=api,target=key,uid=5,mode=0440"], &[]), &CALLER, &[]).unwrap();
     let owners: Vec<_> =
-        wanted.grants.iter().map(|grant| (grant.target.as_str(), grant.uid, grant.gid, grant.mode)).collect();
+        required.grants.iter().map(|grant| (grant.target.as_str(), grant.uid, grant.gid, grant.mode)).collect();
     assert_eq!(owners, [("db", 1000, 100, 0o400), ("key", 5, 100, 0o440)]);
 }
 
 #[test]
 fn an_empty_user_is_refused() {
     for text in ["", ":0"] {
-        assert_eq!(user::find(Some(text)).err().unwrap().exit, Exit::Usage, "{text}");
+        assert_eq!(user::resolve(Some(text)).err().unwrap().exit, Exit::Usage, "{text}");
     }
 }
 
 #[test]
 fn a_secret_with_several_variables_is_granted_once() {
-    let made =
-        wanted(&arguments(&["source=db,target=pw"], &["PASSWORD=db", "KEY=api", "PW=pw"]), &CALLER, &[]).unwrap();
+    let required =
+        required_secrets(&arguments(&["source=db,target=pw"], &["PASSWORD=db", "KEY=api", "PW=pw"]), &CALLER, &[])
+            .unwrap();
     let variable = |name: &str, target: &str| Variable { name: name.into(), target: target.into(), is_path: false };
-    assert_eq!(made.variables, [variable("PASSWORD", "pw"), variable("KEY", "api"), variable("PW", "env-PW")]);
-    let names: Vec<_> = made.grants.iter().map(|grant| grant.secret_name.as_str()).collect();
+    assert_eq!(required.variables, [variable("PASSWORD", "pw"), variable("KEY", "api"), variable("PW", "env-PW")]);
+    let names: Vec<_> = required.grants.iter().map(|grant| grant.secret_name.as_str()).collect();
     assert_eq!(names, ["db", "api", "pw"]);
 }
 
 #[test]
 fn a_prefix_sets_a_variable_for_every_matching_secret() {
-    let there = ["app.db-password", "app.token", "app.TF_VAR_db", "app.KEY", "other"].map(str::to_owned);
+    let secret_names = ["app.db-password", "app.token", "app.TF_VAR_db", "app.KEY", "other"].map(str::to_owned);
     let prefix = |prefix: &str, env: &[&str]| {
-        let asked = Run {
+        let run = Run {
             env_prefix: Some(prefix.into()),
             env_path: vec!["TOKEN_FILE=app.token".into()],
             ..arguments(&[], env)
         };
-        wanted(&asked, &CALLER, &there)
+        required_secrets(&run, &CALLER, &secret_names)
     };
-    let made = prefix("app.", &[]).unwrap();
-    let variables = made.variables.iter();
-    let variables: Vec<_> = variables.map(|it| (it.name.as_str(), it.target.as_str(), it.is_path)).collect();
+    let required = prefix("app.", &[]).unwrap();
+    let variables = required.variables.iter();
+    let variables: Vec<_> =
+        variables.map(|variable| (variable.name.as_str(), variable.target.as_str(), variable.is_path)).collect();
     assert_eq!(
         variables,
         [
@@ -75,8 +78,8 @@ fn a_prefix_sets_a_variable_for_every_matching_secret() {
 #[test]
 fn more_secrets_than_the_managers_accept_are_refused() {
     let run = |count| Run { secrets: (0..count).map(|number| format!("s{number}")).collect(), ..Run::default() };
-    assert!(wanted(&run(1_000), &CALLER, &[]).is_ok());
-    assert!(wanted(&run(1_001), &CALLER, &[]).unwrap_err().message.contains("at most 1,000"));
+    assert!(required_secrets(&run(1_000), &CALLER, &[]).is_ok());
+    assert!(required_secrets(&run(1_001), &CALLER, &[]).unwrap_err().message.contains("at most 1,000"));
 }
 
 #[test]
@@ -90,12 +93,12 @@ fn invalid_arguments_are_refused() {
         (&[], &["A B=db"]),
         (&[], &["A=db", "A=api"]),
     ] {
-        let report = wanted(&arguments(secrets, env), &CALLER, &[]).unwrap_err();
+        let report = required_secrets(&arguments(secrets, env), &CALLER, &[]).unwrap_err();
         assert_eq!(report.exit, Exit::Usage, "{secrets:?} {env:?}");
     }
-    let no_command = check(&arguments(&["db"], &[])).unwrap_err();
+    let no_command = check_arguments(&arguments(&["db"], &[])).unwrap_err();
     assert_eq!(no_command.message, "a command is required");
-    assert!(check(&Run { command: vec!["true".to_owned()], ..Run::default() }).is_err());
+    assert!(check_arguments(&Run { command: vec!["true".to_owned()], ..Run::default() }).is_err());
 }
 
 #[test]
@@ -108,7 +111,7 @@ fn a_process_is_identified_by_its_id_and_start_time() {
 
 #[test]
 fn a_run_creates_a_service_with_one_task_without_a_process() {
-    let spec = temporary_service::spec("/usr/bin/psql", Vec::new(), Some("n1")).unwrap();
+    let spec = temporary_service::service_spec("/usr/bin/psql", Vec::new(), Some("n1")).unwrap();
     assert!(spec.name.starts_with("run-") && spec.one_off, "{}", spec.name);
     assert_eq!(spec.labels["wardroom.run"], "psql");
     assert_eq!(spec.constraints, ["node.id==n1"]);

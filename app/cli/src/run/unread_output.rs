@@ -1,5 +1,5 @@
-//! Waits until a program's output was read, if erasing the secrets would change it: programs such as busybox's `cat`
-//! give a pipe the memory of a file instead of a copy.
+//! Delays the erasure of the secret files while a pipe still contains unread parts of them. Programs such as busybox's
+//! `cat` put a file's own memory pages into a pipe instead of a copy, so erasing the file would change their output.
 
 use std::collections::HashSet;
 use std::fs::{self, File};
@@ -17,59 +17,70 @@ use wardroom_keys::SecretBytes;
 
 use super::signals::Signals;
 
-/// How long the secrets are kept for a slow reader.
+/// How long the erasure is delayed at most for a slow reader.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
-const PAUSE: Duration = Duration::from_millis(10);
-/// The length of the shortest part of a secret that is noticed. Other output often contains shorter ones by chance.
-const PART: usize = 4;
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// How many consecutive bytes of a secret the output must contain. Shorter matches often occur by chance.
+const MATCH_BYTES: usize = 4;
 
-/// Returns once no part of these files is in the unread output, after a limited time, or at a signal that ends
-/// programs.
-pub async fn wait(outputs: &[BorrowedFd<'_>], secrets: &[PathBuf], signals: &mut Signals) {
-    let is_read = async {
-        while outputs.iter().any(|output| has_secret(*output, secrets)) {
-            sleep(PAUSE).await;
+/// Waits until the unread data in `outputs` contains no part of a secret file. Gives up after a timeout or a signal.
+pub async fn wait_until_read(outputs: &[BorrowedFd<'_>], secret_paths: &[PathBuf], signals: &mut Signals) {
+    let poll_until_read = async {
+        while outputs.iter().any(|output| has_unread_secret(*output, secret_paths)) {
+            sleep(POLL_INTERVAL).await;
         }
     };
     tokio::select! {
-        _ = timeout(READ_TIMEOUT, is_read) => {}
+        _ = timeout(READ_TIMEOUT, poll_until_read) => {}
         _ = signals.next_fatal() => {}
     }
 }
 
-/// Whether a part of a file is in the unread output. Also returns true if that is unknown.
-fn has_secret(output: BorrowedFd<'_>, secrets: &[PathBuf]) -> bool {
-    let Ok(unread) = unread(output) else { return true };
-    let unread = unread.expose();
-    if unread.is_empty() {
+/// Whether the unread data in `output` contains a part of a secret file. Also returns `true` if that cannot be checked.
+fn has_unread_secret(output: BorrowedFd<'_>, secret_paths: &[PathBuf]) -> bool {
+    let Ok(unread_data) = peek_pipe(output) else { return true };
+    let unread_data = unread_data.expose();
+    if unread_data.is_empty() {
         return false;
     }
-    let length = PART.min(unread.len());
-    let parts: HashSet<&[u8]> = unread.windows(length).collect();
-    secrets.iter().any(|path| match fs::read(path).map(SecretBytes::new) {
-        Ok(secret) if secret.len() < length => !secret.is_empty(),
-        Ok(secret) => secret.expose().windows(length).any(|part| parts.contains(part)),
+
+    let part_length = MATCH_BYTES.min(unread_data.len());
+    let unread_parts: HashSet<&[u8]> = unread_data.windows(part_length).collect();
+    secret_paths.iter().any(|path| match fs::read(path).map(SecretBytes::new) {
+        // A secret that is too short to be recognized is assumed to be in the output.
+        Ok(secret) if secret.len() < part_length => !secret.is_empty(),
+        Ok(secret) => secret.expose().windows(part_length).any(|part| unread_parts.contains(part)),
         Err(error) => error.kind() != ErrorKind::NotFound,
     })
 }
 
-/// A copy of what is in a pipe; empty if nobody can read it any more.
-fn unread(output: BorrowedFd<'_>) -> io::Result<SecretBytes> {
-    let is_pipe = FileType::from_raw_mode(fstat(output)?.st_mode) == FileType::Fifo;
-    // The kernel reports an error for a pipe without a reader.
-    let mut errors = [PollFd::from_borrowed_fd(output, PollFlags::empty())];
-    let size = if is_pipe && poll(&mut errors, Some(&Timespec::default()))? == 0 { ioctl_fionread(output)? } else { 0 };
-    let mut bytes = vec![0; usize::try_from(size).map_err(io::Error::other)?];
-    if size > 0 {
+/// Returns a copy of the unread data in a pipe, without consuming that data.
+fn peek_pipe(output: BorrowedFd<'_>) -> io::Result<SecretBytes> {
+    let mut bytes = vec![0; count_unread_bytes(output)?];
+    if !bytes.is_empty() {
+        // `output` is the writing end. Opening it through /proc gives a reading end of the same pipe.
         let pipe = File::open(format!("/proc/self/fd/{}", output.as_raw_fd()))?;
-        let (mut copy, into) = io::pipe()?;
-        fcntl_setpipe_size(&into, fcntl_getpipe_size(output)?)?;
-        if tee(&pipe, &into, bytes.len(), SpliceFlags::NONBLOCK)? < bytes.len() {
+        let (mut copy_reader, copy_writer) = io::pipe()?;
+        fcntl_setpipe_size(&copy_writer, fcntl_getpipe_size(output)?)?;
+        if tee(&pipe, &copy_writer, bytes.len(), SpliceFlags::NONBLOCK)? < bytes.len() {
             return Err(ErrorKind::WouldBlock.into());
         }
-        copy.read_exact(&mut bytes)?;
+        copy_reader.read_exact(&mut bytes)?;
     }
     Ok(SecretBytes::new(bytes))
+}
+
+/// Returns the number of unread bytes in `output`. Returns 0 if it is not a pipe, or if its reader has closed it.
+fn count_unread_bytes(output: BorrowedFd<'_>) -> io::Result<usize> {
+    if FileType::from_raw_mode(fstat(output)?.st_mode) != FileType::Fifo {
+        return Ok(0);
+    }
+    // Without any flags, `poll` reports only errors, and the only error of a pipe's writing end is a missing reader.
+    let mut poll_fds = [PollFd::from_borrowed_fd(output, PollFlags::empty())];
+    if poll(&mut poll_fds, Some(&Timespec::default()))? != 0 {
+        return Ok(0);
+    }
+    usize::try_from(ioctl_fionread(output)?).map_err(io::Error::other)
 }
 
 #[cfg(test)]
@@ -93,7 +104,7 @@ mod tests {
         let mut signals = Signals { incoming, ignored: Vec::new() };
         let mut waits = async |writer: &io::PipeWriter| {
             let begun = Instant::now();
-            wait(&[writer.as_fd()], &[secret.path().to_owned()], &mut signals).await;
+            wait_until_read(&[writer.as_fd()], &[secret.path().to_owned()], &mut signals).await;
             begun.elapsed() >= READ_TIMEOUT
         };
         writer.write_all(b"building\n").unwrap();

@@ -3,57 +3,69 @@
 use std::ffi::OsString;
 
 use uzers::Group;
-use wardroom_agent::executor::user::{look_up, number};
+use wardroom_agent::executor::user::{UserError, look_up, number};
 use wardroom_report::Report;
 
-/// The owner of the files and the program.
+/// The user that runs the program and owns its secret files.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct User {
     pub uid: u32,
     pub gid: u32,
-    /// The additional groups if the program runs as another user; `None` for the current user.
+    /// If root switches to this user to start the program, the user's supplementary groups. `None` means that the
+    /// program keeps the user and groups of this process.
     pub switch_groups: Option<Vec<u32>>,
-    /// `HOME`, `USER` and `LOGNAME` of another user.
+    /// The values of `HOME`, `USER` and `LOGNAME` for the program. Empty if it runs as the current user.
     pub variables: Vec<(&'static str, OsString)>,
 }
 
-/// Finds `user`, `uid`, `user:group` or `uid:gid`.
-pub fn find(text: Option<&str>) -> Result<User, Report> {
-    let uid = uzers::get_effective_uid();
-    let gid = uzers::get_effective_gid();
-    let Some(text) = text else {
-        return Ok(User { uid, gid, ..User::default() });
-    };
-    // A variable without a value must not make the program run as root.
+/// Resolves `user`, `uid`, `user:group` or `uid:gid` on this machine. Without `text`, returns the current user.
+pub fn resolve(text: Option<&str>) -> Result<User, Report> {
+    let current = current_user();
+    let Some(text) = text else { return Ok(current) };
+    // An unset variable in `--user "$NAME"` must not make the program run as root.
     if text.is_empty() || text.starts_with(':') {
         return Err(Report::usage("the user name is empty").hint("specify a name, or a numeric uid:gid"));
     }
-    let found = look_up(text, &[]).map_err(|error| {
-        let reason = error.to_string();
-        let (what, next) = reason.rsplit_once("; ").unwrap_or((&reason, "specify a numeric uid:gid"));
-        Report::usage(what).hint(next)
-    })?;
-    if uid != 0 && (found.uid, found.gid) != (uid, gid) {
+    let account = look_up(text, &[]).map_err(|error| lookup_error(&error))?;
+    let is_root = current.uid == 0;
+    if !is_root && (account.uid, account.gid) != (current.uid, current.gid) {
         return Err(Report::usage(format!("only root can run a program as {text}")).hint("remove --user, or use sudo"));
     }
+
     let mut variables = Vec::new();
-    if found.uid != uid {
-        // As in a container, a user without an entry has `/` as home.
-        variables.push(("HOME", found.home.unwrap_or_else(|| "/".into())));
-        let name = found.name.clone().unwrap_or_else(|| found.uid.to_string().into());
+    if account.uid != current.uid {
+        // As in a container, a user without an entry in /etc/passwd has `/` as its home directory.
+        variables.push(("HOME", account.home.unwrap_or_else(|| "/".into())));
+        let name = account.name.clone().unwrap_or_else(|| account.uid.to_string().into());
         variables.extend([("USER", name.clone()), ("LOGNAME", name)]);
     }
-    let groups = found.name.and_then(|name| uzers::get_user_groups(&name, found.gid)).unwrap_or_default();
-    let switch_groups = (uid == 0).then(|| groups.iter().map(Group::gid).collect());
-    Ok(User { uid: found.uid, gid: found.gid, switch_groups, variables })
+
+    let groups = match &account.name {
+        Some(name) => uzers::get_user_groups(name, account.gid).unwrap_or_default(),
+        None => Vec::new(),
+    };
+    let switch_groups = if is_root { Some(groups.iter().map(Group::gid).collect()) } else { None };
+    Ok(User { uid: account.uid, gid: account.gid, switch_groups, variables })
 }
 
-/// The owner of the files for a container. Only numbers are used, because names refer to the users of the image.
-pub fn of_image(text: Option<&str>) -> User {
-    let numbers = text.and_then(|text| {
-        let (who, group) = text.split_once(':').unwrap_or((text, text));
-        Some((number(who)?, number(group)?))
-    });
-    let (uid, gid) = numbers.unwrap_or_else(|| (uzers::get_effective_uid(), uzers::get_effective_gid()));
-    User { uid, gid, ..User::default() }
+/// Converts the error to a report. The advice after the last semicolon of its message becomes the hint.
+fn lookup_error(error: &UserError) -> Report {
+    let message = error.to_string();
+    let (problem, hint) = message.rsplit_once("; ").unwrap_or((&message, "specify a numeric uid:gid"));
+    Report::usage(problem).hint(hint)
+}
+
+/// Returns the owner of a container's secret files: the user in `text` if it is numeric, and otherwise the current
+/// user. Names cannot be resolved here, because they refer to the users of the image.
+pub fn resolve_for_container(text: Option<&str>) -> User {
+    let Some(text) = text else { return current_user() };
+    let (user, group) = text.split_once(':').unwrap_or((text, text));
+    match (number(user), number(group)) {
+        (Some(uid), Some(gid)) => User { uid, gid, ..User::default() },
+        _ => current_user(),
+    }
+}
+
+fn current_user() -> User {
+    User { uid: uzers::get_effective_uid(), gid: uzers::get_effective_gid(), ..User::default() }
 }

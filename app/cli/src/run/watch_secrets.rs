@@ -1,5 +1,5 @@
-//! Watches the secret files of a run, and reports new versions. The worker replaces all files together by changing one
-//! link in their directory. The kernel reports this change.
+//! Watches the secret files of a run for new versions. The worker replaces all files at once by changing one link in
+//! their directory, and inotify reports that change.
 
 use std::mem::MaybeUninit;
 use std::path::{Path, PathBuf};
@@ -13,78 +13,82 @@ use tokio::time::{Instant, sleep_until};
 use wardroom_report::Report;
 
 /// The link whose target identifies the current set of files.
-const SET: &str = "..data";
+const DATA_LINK: &str = "..data";
 /// Secrets that rotate together change shortly after each other. Changes within this time notify the program only once.
 const DEBOUNCE: Duration = Duration::from_secs(1);
 
-/// The name of one set of files. Empty if there is none.
+/// Identifies one set of secret files by the target of the `..data` link. Empty if that link does not exist.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FileSet(pub String);
 
-/// The changes of the files of one run.
+/// Reports when the worker replaces the secret files in a directory.
 pub struct SecretWatcher {
     inotify: AsyncFd<OwnedFd>,
     dir: PathBuf,
-    seen: FileSet,
-    /// When a change that was noticed is reported.
-    due: Option<Instant>,
+    last_seen: FileSet,
+    /// The time at which to report a change that was already noticed, once `DEBOUNCE` has passed.
+    report_at: Option<Instant>,
 }
 
 impl SecretWatcher {
     pub fn watch(dir: &Path) -> Result<Self, Report> {
-        let failed = |error: std::io::Error| {
+        let inotify = open_inotify(dir).map_err(|error| {
             Report::failure(format!("cannot watch the secrets for changes: {error}"))
                 .hint("run the command without --on-change, or raise fs.inotify.max_user_instances")
-        };
-        #[expect(
-            deprecated,
-            reason = "its successor is unsafe; what is deprecated concerns types that close early, an OwnedFd does not"
-        )]
-        let watch = || {
-            let inotify = init(CreateFlags::CLOEXEC | CreateFlags::NONBLOCK)?;
-            add_watch(&inotify, dir, WatchFlags::CREATE | WatchFlags::MOVED_TO)?;
-            AsyncFd::new(inotify)
-        };
-        Ok(Self { inotify: watch().map_err(failed)?, seen: current_file_set(dir), dir: dir.to_owned(), due: None })
+        })?;
+        Ok(Self { inotify, last_seen: current_file_set(dir), dir: dir.to_owned(), report_at: None })
     }
 
-    /// Marks the current files as known, because the program starts with them.
+    /// Marks the current files as seen, so that they are not reported as a change.
     pub fn mark_seen(&mut self) {
-        self.seen = current_file_set(&self.dir);
-        self.due = None;
+        self.last_seen = current_file_set(&self.dir);
+        self.report_at = None;
     }
 
-    /// The last set that was marked or reported.
-    pub fn seen(&self) -> FileSet {
-        self.seen.clone()
+    /// Returns the set of files that was last reported or marked as seen.
+    pub fn last_seen(&self) -> FileSet {
+        self.last_seen.clone()
     }
 
     /// Whether there is a change that was not reported yet.
     pub fn is_pending(&self) -> bool {
-        let now = current_file_set(&self.dir);
-        !now.0.is_empty() && now != self.seen
+        let current = current_file_set(&self.dir);
+        !current.0.is_empty() && current != self.last_seen
     }
 
-    /// Waits for the next change. The future can be dropped: the next call reports the change.
+    /// Waits for the next change. This method is cancel safe: a change is not lost if the future is dropped.
     pub async fn next(&mut self) {
-        loop {
-            if self.is_pending() {
-                sleep_until(*self.due.get_or_insert_with(|| Instant::now() + DEBOUNCE)).await;
-                return self.mark_seen();
-            }
-            let Ok(mut ready) = self.inotify.readable().await else {
+        while !self.is_pending() {
+            let Ok(mut readiness) = self.inotify.readable().await else {
                 return std::future::pending().await;
             };
+            // Discard the events. They only serve to wake this task, which then reads the link again.
             let mut buffer = [MaybeUninit::uninit(); 4096];
             let mut events = Reader::new(self.inotify.get_ref(), &mut buffer);
             while !matches!(events.next(), Err(Errno::AGAIN)) {}
-            ready.clear_ready();
+            readiness.clear_ready();
         }
+
+        let report_at = *self.report_at.get_or_insert_with(|| Instant::now() + DEBOUNCE);
+        sleep_until(report_at).await;
+        self.mark_seen();
     }
 }
 
+/// Returns an inotify descriptor that becomes readable when an entry is created in `dir` or moved into it.
+#[expect(
+    deprecated,
+    reason = "its successor is unsafe; what is deprecated concerns types that close early, an OwnedFd does not"
+)]
+fn open_inotify(dir: &Path) -> std::io::Result<AsyncFd<OwnedFd>> {
+    let inotify = init(CreateFlags::CLOEXEC | CreateFlags::NONBLOCK)?;
+    add_watch(&inotify, dir, WatchFlags::CREATE | WatchFlags::MOVED_TO)?;
+    AsyncFd::new(inotify)
+}
+
 pub fn current_file_set(dir: &Path) -> FileSet {
-    FileSet(std::fs::read_link(dir.join(SET)).unwrap_or_default().display().to_string())
+    let link_target = std::fs::read_link(dir.join(DATA_LINK)).unwrap_or_default();
+    FileSet(link_target.display().to_string())
 }
 
 #[cfg(test)]
@@ -98,17 +102,17 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_new_set_of_files_is_reported_once() {
         let dir = tempfile::tempdir().unwrap();
-        symlink("..one", dir.path().join(SET)).unwrap();
+        symlink("..one", dir.path().join(DATA_LINK)).unwrap();
         let mut changes = SecretWatcher::watch(dir.path()).unwrap();
         for set in ["..two", "..three"] {
             symlink(set, dir.path().join("..new")).unwrap();
-            std::fs::rename(dir.path().join("..new"), dir.path().join(SET)).unwrap();
+            std::fs::rename(dir.path().join("..new"), dir.path().join(DATA_LINK)).unwrap();
         }
         changes.next().await;
         let more = tokio::time::timeout(Duration::from_secs(60), changes.next()).await;
         assert!(more.is_err(), "nothing has changed since");
         symlink("..four", dir.path().join("..new")).unwrap();
-        std::fs::rename(dir.path().join("..new"), dir.path().join(SET)).unwrap();
+        std::fs::rename(dir.path().join("..new"), dir.path().join(DATA_LINK)).unwrap();
         changes.mark_seen();
         let more = tokio::time::timeout(Duration::from_secs(60), changes.next()).await;
         assert!(more.is_err(), "the program started with these files");

@@ -6,8 +6,7 @@ pub(super) mod outcome_pipe;
 mod watch;
 
 use std::cell::Cell;
-use std::fmt::Display;
-use std::fs::{File, Metadata, Permissions};
+use std::fs::{DirEntry, File, FileType, Permissions};
 use std::io::Write;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
@@ -17,7 +16,7 @@ use std::time::SystemTime;
 
 use rustix::fs::{AtFlags, CWD, MemfdFlags, Timespec, Timestamps, UTIME_NOW, memfd_create, utimensat};
 use wardroom_commands::arguments::{Render, RenderedFile, Run};
-use wardroom_commands::limited_read;
+use wardroom_commands::{batch, limited_read};
 use wardroom_keys::saved_text;
 use wardroom_report::{Report, sanitize};
 use wardroom_template::SOURCE_BYTES_MAX;
@@ -29,121 +28,160 @@ use super::signals::Signals;
 use super::template::{expanded, names};
 use super::user::{self, User};
 use super::watch_secrets::SecretWatcher;
-use wardroom_commands::batch;
 
-/// The `statfs` types of file systems in memory: tmpfs and ramfs.
-const IN_MEMORY: [u64; 2] = [0x0102_1994, 0x8584_58f6];
-/// The name prefix of temporary files.
+/// The `statfs` types of the file systems that are stored in memory: tmpfs and ramfs.
+const MEMORY_FILE_SYSTEMS: [u64; 2] = [0x0102_1994, 0x8584_58f6];
+/// The name prefix of the temporary file that is written first, and then renamed to the output file.
 const TEMPORARY_PREFIX: &str = ".wardroom-render-";
 
-/// What `wardroom run` needs to know if its program is `render`.
+/// What `wardroom run` needs to know if its program is `wardroom render`.
 #[derive(Default)]
 pub(super) struct Rendering {
+    /// Whether `render` runs with `--watch`.
     pub(super) watches: bool,
-    /// The rendered files that have a command.
+    /// The output files that have a command to run after each change.
     pub(super) files_with_command: Vec<PathBuf>,
 }
 
-/// A file that was not written, or whose command has not succeeded.
+/// A file that could not be written, or whose command has failed.
 struct Failure<'a> {
     job: &'a Job,
     report: Report,
 }
 
-/// `TEMPLATE:FILE[:COMMAND]`.
+/// One `TEMPLATE:FILE[:COMMAND]` argument: a template, its output file, and a command to run when that file changes.
 struct Job {
     template: PathBuf,
     file: PathBuf,
     command: Option<String>,
-    /// The copy of a template that can be read only once. `template` is then the path of this copy.
-    _copy: Option<File>,
+    /// An in-memory copy of a template that can be read only once, such as a pipe. `template` is then the copy's path.
+    _template_copy: Option<File>,
 }
 
 impl Job {
+    /// Parses `TEMPLATE:FILE[:COMMAND]`. `on_disk` allows an output file that is not stored in memory.
+    fn parse(argument: &str, on_disk: bool) -> Result<Self, Report> {
+        let mut parts = argument.splitn(3, ':');
+        let template = parts.next().unwrap_or_default();
+        let file = parts.next().unwrap_or_default();
+        let command = parts.next();
+        if template.is_empty() || file.is_empty() {
+            return Err(Report::usage(format!("'{}' has no output file", sanitize(argument)))
+                .hint("write TEMPLATE:FILE, e.g. app.conf.tmpl:/run/app/app.conf"));
+        }
+        Self::new(Path::new(template), Path::new(file), command, on_disk)
+    }
+
+    /// Checks the location of the output file, and copies the template if it can be read only once.
     fn new(template: &Path, file: &Path, command: Option<&str>, on_disk: bool) -> Result<Self, Report> {
-        check_kind(file)?;
-        // With the two paths swapped, --on-disk would be the wrong advice.
-        check_place(file, on_disk).map_err(|report| {
-            if template == Path::new("-") || template.exists() {
-                return report;
+        let is_stdin = template == Path::new("-");
+        check_file_type(file)?;
+        if let Err(report) = check_file_system(file, on_disk) {
+            if is_stdin || template.exists() {
+                return Err(report);
             }
-            Report::usage(format!("there is no template {}", template.display()))
-                .hint("the template comes first: write TEMPLATE:FILE, e.g. app.conf.tmpl:/run/app/app.conf")
-        })?;
-        let is_stream = template == Path::new("-") || std::fs::metadata(template).is_ok_and(|found| !found.is_file());
-        let copy = is_stream.then(|| copy_to_memory(template)).transpose()?;
-        let template = match &copy {
+            // The user has probably swapped the two paths, so it would be wrong to suggest --on-disk.
+            return Err(Report::usage(format!("there is no template {}", template.display()))
+                .hint("the template comes first: write TEMPLATE:FILE, e.g. app.conf.tmpl:/run/app/app.conf"));
+        }
+
+        let is_stream = is_stdin || std::fs::metadata(template).is_ok_and(|metadata| !metadata.is_file());
+        let template_copy = if is_stream { Some(copy_to_memory(template)?) } else { None };
+        let template = match &template_copy {
             Some(copy) => format!("/proc/self/fd/{}", copy.as_raw_fd()).into(),
             None => template.to_owned(),
         };
-        Ok(Self { template, file: file.to_owned(), command: command.map(str::to_owned), _copy: copy })
+        Ok(Self { template, file: file.to_owned(), command: command.map(str::to_owned), _template_copy: template_copy })
     }
 
+    /// Returns the template and the canonical path of the output file, so that the managers record the same path
+    /// however the user has typed it.
     fn rendered_file(&self) -> RenderedFile {
-        // One file has one name on record, however it was typed.
-        let folder = std::fs::canonicalize(folder(&self.file)).unwrap_or_else(|_| folder(&self.file).to_owned());
-        RenderedFile { template: self.template.clone(), file: folder.join(self.file.file_name().unwrap_or_default()) }
+        let dir = parent_dir(&self.file);
+        let canonical_dir = std::fs::canonicalize(dir).unwrap_or_else(|_| dir.to_owned());
+        let file = canonical_dir.join(self.file.file_name().unwrap_or_default());
+        RenderedFile { template: self.template.clone(), file }
     }
 
-    /// The paths in `dir` of the secrets that the template names.
-    fn secrets(&self, dir: &Path) -> Vec<PathBuf> {
-        let names = text(&self.template).map(|text| names(&text)).unwrap_or_default();
-        names.iter().map(|name| dir.join(name)).collect()
+    /// Returns the paths of the secret files that the template uses, or nothing if the template cannot be read.
+    fn secret_paths(&self, secrets_dir: &Path) -> Vec<PathBuf> {
+        let Ok(source) = read_template(&self.template) else { return Vec::new() };
+        names(&source).iter().map(|name| secrets_dir.join(name)).collect()
     }
 
-    fn argument(&self) -> String {
-        let command = self.command.as_ref().map(|command| format!(":{command}")).unwrap_or_default();
-        format!("{}:{}{command}", self.template.display(), self.file.display())
+    /// Formats the job as `TEMPLATE:FILE[:COMMAND]`.
+    fn to_argument(&self) -> String {
+        let paths = format!("{}:{}", self.template.display(), self.file.display());
+        match &self.command {
+            Some(command) => format!("{paths}:{command}"),
+            None => paths,
+        }
     }
 }
 
 /// Copies a template from a pipe into a file in memory, which child processes inherit.
 fn copy_to_memory(template: &Path) -> Result<File, Report> {
-    let text = text(template)?;
-    let copy = || {
-        let mut file = File::from(memfd_create("template", MemfdFlags::empty())?);
-        file.write_all(text.as_bytes()).map(|()| file)
-    };
-    copy().map_err(|error| Report::failure(format!("cannot keep the template {}: {error}", template.display())))
+    let source = read_template(template)?;
+    create_memory_file(&source)
+        .map_err(|error| Report::failure(format!("cannot keep the template {}: {error}", template.display())))
 }
 
-fn jobs(render: &Render) -> Result<Vec<Job>, Report> {
-    let job = |text: &String| {
-        let mut parts = text.splitn(3, ':');
-        match (parts.next(), parts.next()) {
-            (Some(template), Some(file)) if !template.is_empty() && !file.is_empty() => {
-                Job::new(template.as_ref(), file.as_ref(), parts.next(), render.on_disk)
-            }
-            _ => Err(Report::usage(format!("'{}' has no output file", sanitize(text)))
-                .hint("write TEMPLATE:FILE, e.g. app.conf.tmpl:/run/app/app.conf")),
-        }
-    };
-    render.files.iter().map(job).collect()
+fn create_memory_file(contents: &str) -> std::io::Result<File> {
+    let mut file = File::from(memfd_create("template", MemfdFlags::empty())?);
+    file.write_all(contents.as_bytes())?;
+    Ok(file)
 }
 
+fn parse_jobs(render: &Render) -> Result<Vec<Job>, Report> {
+    render.files.iter().map(|argument| Job::parse(argument, render.on_disk)).collect()
+}
+
+/// The owner and the permissions of the output files.
 struct Access {
+    /// `None` unless `--owner` was specified.
     owner: Option<User>,
     mode: u32,
 }
 
-fn access(render: &Render) -> Result<Access, Report> {
-    let mode = u32::from_str_radix(&render.mode, 8).ok().filter(|mode| *mode <= 0o777);
-    let mode = mode.ok_or_else(|| {
-        Report::usage(format!("'{}' is not a valid mode", sanitize(&render.mode)))
-            .hint("write an octal mode, such as 0400")
-    })?;
-    Ok(Access { owner: render.owner.as_deref().map(|owner| user::find(Some(owner))).transpose()?, mode })
+/// Parses `--mode` and `--owner`.
+fn parse_access(render: &Render) -> Result<Access, Report> {
+    let Ok(mode @ 0..=0o777) = u32::from_str_radix(&render.mode, 8) else {
+        return Err(Report::usage(format!("'{}' is not a valid mode", sanitize(&render.mode)))
+            .hint("write an octal mode, such as 0400"));
+    };
+    let owner = match &render.owner {
+        Some(owner) => Some(user::resolve(Some(owner))?),
+        None => None,
+    };
+    Ok(Access { owner, mode })
 }
 
-/// Runs this command again below `wardroom run`, with the secrets that the templates name.
-pub async fn lent(render: &Render, provider: SecretProvider<'_>) -> Result<u8, Report> {
+/// Renders the templates with secrets from the cluster. To get them, this process acts as `wardroom run`, and starts a
+/// second `wardroom render` as its program. That process reads the secret files with [`render_from_dir`].
+pub async fn render_from_cluster(render: &Render, provider: SecretProvider<'_>) -> Result<u8, Report> {
+    let jobs = parse_jobs(render)?;
+    let secrets = collect_secrets(render, &jobs)?;
+    let command = child_command(render, &jobs)?;
+    let renders = jobs.iter().map(Job::rendered_file).collect();
+    let run = Run { secrets, renders, command, ..Run::default() };
+
+    let jobs_with_command = jobs.iter().filter(|job| job.command.is_some());
+    let files_with_command = jobs_with_command.map(|job| job.rendered_file().file).collect();
+    let rendering = Rendering { watches: render.watch, files_with_command };
+    Box::pin(super::run_with_rendering(&run, &rendering, provider)).await
+}
+
+/// Returns the grants to request: those from `--secret`, and one for each other secret that a template uses.
+fn collect_secrets(render: &Render, jobs: &[Job]) -> Result<Vec<String>, Report> {
     let mut secrets = render.secrets.clone();
-    let is_given =
-        |name: &str| render.secrets.iter().any(|given| given == name || given.ends_with(&format!("target={name}")));
-    let jobs = jobs(render)?;
-    for job in &jobs {
-        let text = text(&job.template)?;
-        for name in names(&text).into_iter().filter(|name| !is_given(name)) {
+    for job in jobs {
+        let source = read_template(&job.template)?;
+        for name in names(&source) {
+            let has_explicit_grant =
+                render.secrets.iter().any(|grant| *grant == name || grant.ends_with(&format!("target={name}")));
+            if has_explicit_grant {
+                continue;
+            }
             if name.contains('/') {
                 return Err(Report::usage(format!("the template uses {name}, which is not a valid secret name"))
                     .hint(format!("choose the secret with --secret source=NAME,target={name}")));
@@ -151,60 +189,74 @@ pub async fn lent(render: &Render, provider: SecretProvider<'_>) -> Result<u8, R
             secrets.push(name);
         }
     }
+
     secrets.sort_unstable();
     secrets.dedup();
     if secrets.is_empty() {
         return Err(Report::usage("the templates do not use any secret")
             .hint("write {{ secret \"NAME\" }}, with the name in double quotes"));
     }
-    let own = std::env::current_exe()
-        .map_err(|error| Report::failure(format!("cannot find the wardroom binary: {error}")))?;
-    let mut command = vec![own.display().to_string(), "render".to_owned()];
-    command.extend(["--mode".to_owned(), render.mode.clone()]);
-    command.extend(render.owner.iter().flat_map(|owner| ["--owner".to_owned(), owner.clone()]));
-    command.extend(render.watch.then(|| "--watch".to_owned()));
-    command.extend(render.on_disk.then(|| "--on-disk".to_owned()));
-    command.push("--".to_owned());
-    command.extend(jobs.iter().map(Job::argument));
-    let renders = jobs.iter().map(Job::rendered_file).collect();
-    let run = Run { secrets, renders, command, ..Run::default() };
-    let files_with_command = jobs.iter().filter(|job| job.command.is_some()).map(|job| job.rendered_file().file).collect();
-    Box::pin(super::run_for(&run, &Rendering { watches: render.watch, files_with_command }, provider)).await
+    Ok(secrets)
 }
 
-/// Renders the templates with the files in a directory, without a cluster.
-pub async fn from_files(render: &Render, dir: &Path) -> Result<(), Report> {
-    let jobs = jobs(render)?;
-    let access = access(render)?;
+/// Returns the command line of the second `wardroom render`, which has the same jobs and output options as this one.
+fn child_command(render: &Render, jobs: &[Job]) -> Result<Vec<String>, Report> {
+    let executable = std::env::current_exe()
+        .map_err(|error| Report::failure(format!("cannot find the wardroom binary: {error}")))?;
+    let mut command = vec![executable.display().to_string(), "render".to_owned()];
+    command.extend(["--mode".to_owned(), render.mode.clone()]);
+    if let Some(owner) = &render.owner {
+        command.extend(["--owner".to_owned(), owner.clone()]);
+    }
+    if render.watch {
+        command.push("--watch".to_owned());
+    }
+    if render.on_disk {
+        command.push("--on-disk".to_owned());
+    }
+    command.push("--".to_owned());
+    command.extend(jobs.iter().map(Job::to_argument));
+    Ok(command)
+}
+
+/// Renders the templates with the secret files in `secrets_dir`, without a cluster.
+pub async fn render_from_dir(render: &Render, secrets_dir: &Path) -> Result<(), Report> {
+    let jobs = parse_jobs(render)?;
+    let access = parse_access(render)?;
     if !render.watch {
-        let mut failures = write_all(&jobs, &access, dir);
-        failures.extend(run_commands(&jobs, &Cell::new(false)).await);
+        let mut failures = write_changed_files(&jobs, &access, secrets_dir);
+        let has_newer_files = Cell::new(false);
+        failures.extend(run_pending_commands(&jobs, &has_newer_files).await);
         return batch::combine_errors(failures.into_iter().map(|failure| failure.report).collect());
     }
-    // Signals are handled explicitly, because the first process of a container receives only those.
+
+    // Catch signals explicitly, because PID 1 of a container receives only the signals for which it has a handler.
     let mut signals = Signals::catch()?;
-    let changes = SecretWatcher::watch(dir)?;
+    let changes = SecretWatcher::watch(secrets_dir)?;
     tokio::select! {
-        () = watch::keep_up_to_date(&jobs, &access, dir, changes) => {}
+        () = watch::keep_up_to_date(&jobs, &access, secrets_dir, changes) => {}
         _ = signals.next_fatal() => {}
     }
     Ok(())
 }
 
-/// Writes the files that have changed. A failure does not stop the others.
-fn write_all<'a>(jobs: &'a [Job], access: &Access, dir: &Path) -> Vec<Failure<'a>> {
-    let failures = jobs.iter().filter_map(|job| {
-        let report = write(job, access, dir).err()?.after(format!("{} was not changed", job.file.display()));
-        Some(Failure { job, report })
-    });
-    failures.collect()
+/// Writes each output file that is out of date, and returns the failures. One failure does not stop the other jobs.
+fn write_changed_files<'a>(jobs: &'a [Job], access: &Access, secrets_dir: &Path) -> Vec<Failure<'a>> {
+    let mut failures = Vec::new();
+    for job in jobs {
+        if let Err(report) = write_if_changed(job, access, secrets_dir) {
+            let report = report.after(format!("{} was not changed", job.file.display()));
+            failures.push(Failure { job, report });
+        }
+    }
+    failures
 }
 
-/// Expands the template with the secrets in the folder.
-fn contents(template: &Path, dir: &Path) -> Result<Zeroizing<Vec<u8>>, Report> {
-    expanded(&text(template)?, dir).map_err(|reason| {
-        let report = Report::failure(format!("cannot expand {}: {reason}", template.display()));
-        if reason.is_syntax() {
+/// Reads a template, and expands it with the secret files in `secrets_dir`.
+fn expand_template_file(template: &Path, secrets_dir: &Path) -> Result<Zeroizing<Vec<u8>>, Report> {
+    expanded(&read_template(template)?, secrets_dir).map_err(|error| {
+        let report = Report::failure(format!("cannot expand {}: {error}", template.display()));
+        if error.is_syntax() {
             report.hint("correct the template at that line and column; a value is written as {{ secret \"NAME\" }}")
         } else {
             report
@@ -212,121 +264,141 @@ fn contents(template: &Path, dir: &Path) -> Result<Zeroizing<Vec<u8>>, Report> {
     })
 }
 
-/// Writes the file if its contents, owner or mode differ. Its modification time is 1970 until its command has
-/// succeeded, so that the command is also run after a crash.
-fn write(job: &Job, access: &Access, dir: &Path) -> Result<(), Report> {
-    // Again, because the path can change during a watch.
-    check_kind(&job.file)?;
-    remove_leftovers(folder(&job.file));
-    let file = job.file.display();
-    let text = contents(&job.template, dir)?;
-    let Access { owner, mode } = access;
-    let is_right = |existing: &Metadata| {
-        let is_theirs = owner.as_ref().is_none_or(|owner| (owner.uid, owner.gid) == (existing.uid(), existing.gid()));
-        is_theirs && existing.mode() & 0o777 == *mode
-    };
-    let is_same = || std::fs::read(&job.file).map(Zeroizing::new).is_ok_and(|existing| existing == text);
-    if std::fs::metadata(&job.file).is_ok_and(|existing| is_right(&existing) && existing.len() == text.len() as u64)
-        && is_same()
-    {
+/// Writes the job's output file, unless it already has the right contents, owner and mode.
+fn write_if_changed(job: &Job, access: &Access, secrets_dir: &Path) -> Result<(), Report> {
+    // `Job::new` has checked the type, too, but the file can be replaced while `--watch` is running.
+    check_file_type(&job.file)?;
+    remove_stale_temporary_files(parent_dir(&job.file));
+    let contents = expand_template_file(&job.template, secrets_dir)?;
+    if is_up_to_date(&job.file, &contents, access) {
         return Ok(());
     }
-    let replace = || {
-        let mut new = tempfile::Builder::new().prefix(TEMPORARY_PREFIX).tempfile_in(folder(&job.file))?;
-        new.as_file().lock()?;
-        new.write_all(&text)?;
-        if let Some(owner) = owner {
-            std::os::unix::fs::chown(new.path(), Some(owner.uid), Some(owner.gid))?;
-        }
-        new.as_file().set_permissions(Permissions::from_mode(*mode))?;
-        if job.command.is_some() {
-            new.as_file().set_modified(SystemTime::UNIX_EPOCH)?;
-        }
-        new.persist(&job.file).map(drop).map_err(|error| error.error)
-    };
-    replace().map_err(|error: std::io::Error| {
-        let report = Report::failure(format!("cannot write {file}: {error}"));
-        match error.kind() {
-            std::io::ErrorKind::ResourceBusy => {
-                report.hint("the file itself is a mount point; mount its directory instead")
-            }
-            _ => report.hint("check that the directory exists and belongs to this user"),
-        }
+
+    replace_file(job, &contents, access).map_err(|error| {
+        let hint = match error.kind() {
+            std::io::ErrorKind::ResourceBusy => "the file itself is a mount point; mount its directory instead",
+            _ => "check that the directory exists and belongs to this user",
+        };
+        Report::failure(format!("cannot write {}: {error}", job.file.display())).hint(hint)
     })
 }
 
-/// Removes temporary files of processes that were killed, and so no longer hold the lock of their file.
-fn remove_leftovers(folder: &Path) {
-    for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
-        let is_unfinished = entry.file_name().as_encoded_bytes().starts_with(TEMPORARY_PREFIX.as_bytes());
-        let is_file = || entry.file_type().is_ok_and(|kind| kind.is_file());
-        if is_unfinished && is_file() && File::open(entry.path()).is_ok_and(|file| file.try_lock().is_ok()) {
+/// Whether the file exists with these contents, and with the owner and mode of `access`.
+fn is_up_to_date(file: &Path, contents: &[u8], access: &Access) -> bool {
+    let Ok(metadata) = std::fs::metadata(file) else { return false };
+    if let Some(owner) = &access.owner
+        && (owner.uid, owner.gid) != (metadata.uid(), metadata.gid())
+    {
+        return false;
+    }
+    if metadata.mode() & 0o777 != access.mode || metadata.len() != contents.len() as u64 {
+        return false;
+    }
+    let Ok(existing_contents) = std::fs::read(file).map(Zeroizing::new) else { return false };
+    existing_contents.as_slice() == contents
+}
+
+/// Replaces the job's output file atomically, by writing a temporary file and renaming it.
+fn replace_file(job: &Job, contents: &[u8], access: &Access) -> std::io::Result<()> {
+    let mut temporary = tempfile::Builder::new().prefix(TEMPORARY_PREFIX).tempfile_in(parent_dir(&job.file))?;
+    // The lock keeps other `render` processes from removing this file as stale.
+    temporary.as_file().lock()?;
+    temporary.write_all(contents)?;
+    if let Some(owner) = &access.owner {
+        std::os::unix::fs::chown(temporary.path(), Some(owner.uid), Some(owner.gid))?;
+    }
+    temporary.as_file().set_permissions(Permissions::from_mode(access.mode))?;
+    if job.command.is_some() {
+        // This modification time marks the command as pending: see `has_pending_command`.
+        temporary.as_file().set_modified(SystemTime::UNIX_EPOCH)?;
+    }
+    temporary.persist(&job.file).map_err(|failure| failure.error)?;
+    Ok(())
+}
+
+/// Removes the temporary files that killed `render` processes have left in `dir`.
+fn remove_stale_temporary_files(dir: &Path) {
+    let Ok(entries) = std::fs::read_dir(dir) else { return };
+    for entry in entries.flatten() {
+        // A running process holds the lock of its temporary file, so a file that can be locked is stale.
+        if is_temporary_file(&entry) && File::open(entry.path()).is_ok_and(|file| file.try_lock().is_ok()) {
             // Ignore errors: another process may have removed the file.
             let _ = std::fs::remove_file(entry.path());
         }
     }
 }
 
-/// Runs the commands of the files that have changed. Returns the failures. Once `has_newer_files` is set, the files
-/// have changed again, and the command that runs has not seen that.
-async fn run_commands<'a>(jobs: &'a [Job], has_newer_files: &Cell<bool>) -> Vec<Failure<'a>> {
-    let mut failed = Vec::new();
+fn is_temporary_file(entry: &DirEntry) -> bool {
+    let has_prefix = entry.file_name().as_encoded_bytes().starts_with(TEMPORARY_PREFIX.as_bytes());
+    has_prefix && entry.file_type().is_ok_and(|file_type| file_type.is_file())
+}
+
+/// Runs the commands of the files that have changed, and returns the failures.
+///
+/// The caller sets `has_newer_files` if it rewrites the files in the meantime. The command that was running may have
+/// seen the older contents, so it stays pending, and the remaining commands are left for the next call.
+async fn run_pending_commands<'a>(jobs: &'a [Job], has_newer_files: &Cell<bool>) -> Vec<Failure<'a>> {
+    let mut failures = Vec::new();
     for job in jobs {
         let Some(command) = &job.command else { continue };
-        if !is_pending(&job.file) {
+        if !has_pending_command(&job.file) {
             continue;
         }
-        let ended = run_command(command).await;
+        let result = run_shell_command(command).await;
         if has_newer_files.get() {
             break;
         }
-        let reason = match ended {
-            Ok(status) if status.success() => match touch(&job.file) {
+
+        let reason = match result {
+            Ok(status) if status.success() => match clear_pending_command(&job.file) {
                 Ok(()) => continue,
                 Err(error) => format!("was written, but its modification time cannot be set: {error}"),
             },
             Ok(status) => format!("was written, but `{}` failed with {status}", sanitize(command)),
             Err(error) => format!("was written, but its command cannot be run: {error}"),
         };
-        failed.push(Failure { job, report: Report::failure(format!("{} {reason}", job.file.display())) });
+        failures.push(Failure { job, report: Report::failure(format!("{} {reason}", job.file.display())) });
     }
-    failed
+    failures
 }
 
-async fn run_command(command: &str) -> std::io::Result<ExitStatus> {
-    let shell = tokio::process::Command::new("sh").args(["-c", command]).env_remove(outcome_pipe::PIPE_VARIABLE).spawn()?;
-    RunningCommand(shell).0.wait().await
+/// Runs the command with `sh`. If the future is dropped, the command is terminated.
+async fn run_shell_command(command: &str) -> std::io::Result<ExitStatus> {
+    let shell =
+        tokio::process::Command::new("sh").args(["-c", command]).env_remove(outcome_pipe::PIPE_VARIABLE).spawn()?;
+    RunningCommand(shell).wait().await
 }
 
-/// Whether the command of the file has not succeeded since the file was written.
-fn is_pending(file: &Path) -> bool {
-    std::fs::metadata(file).and_then(|file| file.modified()).is_ok_and(|at| at == SystemTime::UNIX_EPOCH)
+/// Whether the file's command has not succeeded since the file was written. Such a file has a modification time of
+/// 1970. Because this mark is stored with the file, the command also runs after a crash.
+fn has_pending_command(file: &Path) -> bool {
+    let Ok(metadata) = std::fs::metadata(file) else { return false };
+    metadata.modified().is_ok_and(|time| time == SystemTime::UNIX_EPOCH)
 }
 
-fn touch(file: &Path) -> rustix::io::Result<()> {
+/// Records that the file's command has succeeded, by setting the file's timestamps to the current time.
+fn clear_pending_command(file: &Path) -> rustix::io::Result<()> {
     let now = Timespec { tv_sec: 0, tv_nsec: UTIME_NOW };
     let times = Timestamps { last_access: now, last_modification: now };
     utimensat(CWD, file, &times, AtFlags::empty())
 }
 
-fn folder(file: &Path) -> &Path {
+fn parent_dir(file: &Path) -> &Path {
     match file.parent() {
-        Some(folder) if !folder.as_os_str().is_empty() => folder,
+        Some(dir) if !dir.as_os_str().is_empty() => dir,
         _ => Path::new("."),
     }
 }
 
-/// Refuses a path at which there is something else than a file, because the new file would replace it. A link is not
-/// followed, because another user can put one into a folder such as `/dev/shm`.
-fn check_kind(file: &Path) -> Result<(), Report> {
-    let kind = match std::fs::symlink_metadata(file).map(|found| found.file_type()) {
-        Ok(kind) if kind.is_symlink() => "a link",
-        Ok(kind) if kind.is_dir() => "a directory",
-        Ok(kind) if kind.is_fifo() => "a pipe",
-        Ok(kind) if kind.is_socket() => "a socket",
-        Ok(kind) if !kind.is_file() => "a device",
-        _ => return Ok(()),
-    };
+/// Fails if the path exists and is not a regular file, because the output file would replace it. A link is not
+/// followed, because another user can create one in a shared directory such as `/dev/shm`.
+fn check_file_type(file: &Path) -> Result<(), Report> {
+    let Ok(metadata) = std::fs::symlink_metadata(file) else { return Ok(()) };
+    if metadata.is_file() {
+        return Ok(());
+    }
+
+    let kind = describe_special_file(metadata.file_type());
     let report = Report::usage(format!("{} is {kind}, and render writes only regular files", file.display()));
     match std::fs::canonicalize(file) {
         Ok(target) if target.is_file() && !file.starts_with("/dev/stdout") => {
@@ -336,13 +408,27 @@ fn check_kind(file: &Path) -> Result<(), Report> {
     }
 }
 
-/// Refuses files on a disk unless `--on-disk` is set, because deleted values can remain on a disk.
-fn check_place(file: &Path, on_disk: bool) -> Result<(), Report> {
-    let found = rustix::fs::statfs(folder(file));
-    let found = found.map_err(|error| {
+fn describe_special_file(file_type: FileType) -> &'static str {
+    if file_type.is_symlink() {
+        "a link"
+    } else if file_type.is_dir() {
+        "a directory"
+    } else if file_type.is_fifo() {
+        "a pipe"
+    } else if file_type.is_socket() {
+        "a socket"
+    } else {
+        "a device"
+    }
+}
+
+/// Refuses a file on a disk unless `--on-disk` is set, because deleted values can remain on a disk.
+fn check_file_system(file: &Path, on_disk: bool) -> Result<(), Report> {
+    let file_system = rustix::fs::statfs(parent_dir(file)).map_err(|error| {
         Report::failure(format!("cannot write {}: {error}", file.display())).hint("create its directory first")
     })?;
-    if on_disk || u64::try_from(found.f_type).is_ok_and(|kind| IN_MEMORY.contains(&kind)) {
+    let is_in_memory = u64::try_from(file_system.f_type).is_ok_and(|kind| MEMORY_FILE_SYSTEMS.contains(&kind));
+    if on_disk || is_in_memory {
         return Ok(());
     }
     let name = file.file_name().unwrap_or_default().to_string_lossy().into_owned();
@@ -350,21 +436,30 @@ fn check_place(file: &Path, on_disk: bool) -> Result<(), Report> {
         .hint(format!("write to memory, e.g. /dev/shm/{name}, or add --on-disk")))
 }
 
-fn text(path: &Path) -> Result<String, Report> {
-    let failed =
-        |reason: &dyn Display| Report::failure(format!("cannot read the template {}: {reason}", path.display()));
-    let bytes = limited_read::read(path, SOURCE_BYTES_MAX).map_err(|error| failed(&error))?;
+/// Reads the source of a template. Fails if it is too large, is not text, or has a mistyped call of `secret`.
+fn read_template(path: &Path) -> Result<String, Report> {
+    let bytes =
+        limited_read::read(path, SOURCE_BYTES_MAX).map_err(|error| unreadable_template(path, &error.to_string()))?;
     if bytes.len() > SOURCE_BYTES_MAX {
-        return Err(failed(&"it is larger than 1 MiB").hint("check that it is the right file"));
+        return Err(unreadable_template(path, "it is larger than 1 MiB").hint("check that it is the right file"));
     }
-    let text = saved_text(&bytes).and_then(|text| String::from_utf8(text.expose().to_vec()).ok());
-    let text = text.ok_or_else(|| failed(&"it is not UTF-8 text").hint("save the file as UTF-8"))?;
-    match super::template::mistyped_call(&text) {
-        Some(found) => {
-            Err(Report::usage(format!("in the template {}, `secret` is followed by {found}", path.display())))
-        }
-        None => Ok(text),
+    let Some(source) = decode_text(&bytes) else {
+        return Err(unreadable_template(path, "it is not UTF-8 text").hint("save the file as UTF-8"));
+    };
+    if let Some(character) = super::template::find_mistyped_call(&source) {
+        return Err(Report::usage(format!("in the template {}, `secret` is followed by {character}", path.display())));
     }
+    Ok(source)
+}
+
+/// Decodes the contents of a text file, which may start with a byte order mark.
+fn decode_text(bytes: &[u8]) -> Option<String> {
+    let text = saved_text(bytes)?;
+    String::from_utf8(text.expose().to_vec()).ok()
+}
+
+fn unreadable_template(path: &Path, reason: &str) -> Report {
+    Report::failure(format!("cannot read the template {}: {reason}", path.display()))
 }
 
 #[cfg(test)]
@@ -388,7 +483,7 @@ mod tests {
         std::fs::write(at("b.tmpl"), "{{ secret \"gone\" }}").unwrap();
         let files = ["a", "b", "c"].map(|name| format!("{0}.tmpl:{0}", at(name).display()));
         let once = render(files.to_vec(), "0400");
-        let report = from_files(&once, dir.path()).await.unwrap_err();
+        let report = render_from_dir(&once, dir.path()).await.unwrap_err();
         assert!(report.message.contains("/b was not changed") && at("a").exists() && at("c").exists(), "{report:?}");
 
         std::fs::remove_file(at("c")).unwrap();
@@ -404,7 +499,7 @@ mod tests {
             written("b").await;
         };
         tokio::select! {
-            ended = from_files(&watching, dir.path()) => panic!("the watch ended: {ended:?}"),
+            ended = render_from_dir(&watching, dir.path()) => panic!("the watch ended: {ended:?}"),
             () = corrected => {}
         }
     }
@@ -422,27 +517,27 @@ mod tests {
         let _listener = std::os::unix::net::UnixListener::bind(at("socket")).unwrap();
         for name in ["link", "dangling link", "directory", "pipe", "socket"] {
             let files = ["first", name].map(|name| format!("{}:{}", at("app.tmpl").display(), at(name).display()));
-            let report = from_files(&render(files.to_vec(), "0400"), dir.path()).await.unwrap_err();
+            let report = render_from_dir(&render(files.to_vec(), "0400"), dir.path()).await.unwrap_err();
             assert!(report.message.contains(&format!("is a {}", name.replace("dangling ", ""))), "{report:?}");
             assert!(!at(name).symlink_metadata().unwrap().is_file() && !at("first").exists(), "{name}");
         }
-        assert!(check_kind(Path::new("/dev/null")).unwrap_err().message.contains("is a device"));
+        assert!(check_file_type(Path::new("/dev/null")).unwrap_err().message.contains("is a device"));
     }
 
     #[test]
     fn an_endless_template_is_refused() {
-        assert!(text(Path::new("/dev/zero")).unwrap_err().message.ends_with("it is larger than 1 MiB"));
+        assert!(read_template(Path::new("/dev/zero")).unwrap_err().message.ends_with("it is larger than 1 MiB"));
     }
 
     #[test]
     fn the_byte_order_mark_of_a_template_is_left_out() {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), "\u{feff}[client]\r\n").unwrap();
-        assert_eq!(text(file.path()).unwrap(), "[client]\r\n");
+        assert_eq!(read_template(file.path()).unwrap(), "[client]\r\n");
         std::fs::write(file.path(), b"\xff\xfea\0b\0").unwrap();
-        assert_eq!(text(file.path()).unwrap(), "ab");
+        assert_eq!(read_template(file.path()).unwrap(), "ab");
         std::fs::write(file.path(), b"a\xe4").unwrap();
-        assert!(text(file.path()).unwrap_err().message.ends_with("it is not UTF-8 text"));
+        assert!(read_template(file.path()).unwrap_err().message.ends_with("it is not UTF-8 text"));
     }
 
     #[tokio::test]
@@ -458,7 +553,7 @@ mod tests {
         let command_log = at("commands");
         let run = async |mode: &str, command: &str| {
             let files = vec![format!("{}:{}:{command}", template.display(), out.display())];
-            from_files(&render(files, mode), dir.path()).await.is_ok()
+            render_from_dir(&render(files, mode), dir.path()).await.is_ok()
         };
         let command = format!("echo >> {}", command_log.display());
         assert!(!run("0400", "false").await);

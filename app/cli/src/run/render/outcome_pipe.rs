@@ -11,60 +11,76 @@ use wardroom_agent::executor::feedback::Outcome;
 use wardroom_report::Report;
 
 use crate::run::grants::{EnvVariable, RequiredSecrets};
-use crate::run::provider::SecretFiles;
 use crate::run::outcomes::OutcomeServer;
+use crate::run::secret_files::SecretFiles;
 use crate::run::watch_secrets::FileSet;
 
-/// The variable with the path of the pipe.
+/// The environment variable that tells `render --watch` the path of the pipe.
 pub const PIPE_VARIABLE: &str = "WARDROOM_RENDER_PIPE";
 
+/// The reading end of the pipe, in `wardroom run`. Each line contains the name of a file set, a space and an outcome.
 pub struct OutcomeReader {
     receiver: Receiver,
-    /// The other end, which child processes inherit.
-    inherited: OwnedFd,
+    /// The writing end of the pipe, which child processes inherit.
+    write_end: OwnedFd,
 }
 
 impl OutcomeReader {
     pub fn new() -> Result<Self, Report> {
-        let make = || -> io::Result<Self> {
-            let (reader, writer) = io::pipe()?;
-            Ok(Self { receiver: Receiver::from_owned_fd(reader.into())?, inherited: rustix::io::dup(writer)? })
-        };
-        make().map_err(|error| Report::failure(format!("cannot make a pipe: {error}")))
+        Self::open_pipe().map_err(|error| Report::failure(format!("cannot make a pipe: {error}")))
     }
 
-    pub fn variable(&self) -> EnvVariable {
-        EnvVariable { name: PIPE_VARIABLE.to_owned(), value: format!("/proc/self/fd/{}", self.inherited.as_raw_fd()).into() }
+    fn open_pipe() -> io::Result<Self> {
+        let (reader, writer) = io::pipe()?;
+        let receiver = Receiver::from_owned_fd(reader.into())?;
+        // Unlike the original descriptor, the duplicate stays open across `exec`.
+        let write_end = rustix::io::dup(writer)?;
+        Ok(Self { receiver, write_end })
     }
 
-    pub async fn pass_on(self, outcomes: &OutcomeServer, files: &SecretFiles, wanted: &RequiredSecrets) -> Infallible {
+    /// Returns the environment variable with which a child process finds the writing end of the pipe.
+    pub fn pipe_variable(&self) -> EnvVariable {
+        let path = format!("/proc/self/fd/{}", self.write_end.as_raw_fd());
+        EnvVariable { name: PIPE_VARIABLE.to_owned(), value: path.into() }
+    }
+
+    /// Reads outcomes from the pipe, and reports them to the worker. Never returns.
+    pub async fn forward(
+        self,
+        outcomes: &OutcomeServer,
+        files: &SecretFiles,
+        required: &RequiredSecrets,
+    ) -> Infallible {
         let mut lines = BufReader::new(self.receiver).lines();
         while let Ok(Some(line)) = lines.next_line().await {
-            let Some((set, outcome)) = line.split_once(' ') else { continue };
+            let Some((file_set, outcome)) = line.split_once(' ') else { continue };
             let Some(outcome) = Outcome::decode(outcome) else { continue };
-            let set = FileSet(set.to_owned());
             if outcome == Outcome::Taken {
-                // This process may have read an earlier version to check the files, and would count as its user.
-                files.mark_as_read(wanted);
+                // This process reads secrets to check the rendered files. Unless it also opens the new versions, the
+                // worker would still count it as a user of the previous ones.
+                files.mark_as_read(required);
             }
-            outcomes.report(set, outcome);
+            outcomes.report(FileSet(file_set.to_owned()), outcome);
         }
         std::future::pending().await
     }
 }
 
-/// Does nothing if `render` reads a directory that somebody else provides.
-pub struct OutcomeWriter(Option<File>);
+/// The writing end of the pipe, in `render --watch`. It discards all outcomes if `wardroom run` did not start `render`.
+pub struct OutcomeWriter {
+    pipe: Option<File>,
+}
 
 impl OutcomeWriter {
     pub fn from_environment() -> Self {
-        Self(std::env::var_os(PIPE_VARIABLE).and_then(|path| File::options().write(true).open(path).ok()))
+        let Some(path) = std::env::var_os(PIPE_VARIABLE) else { return Self { pipe: None } };
+        Self { pipe: File::options().write(true).open(path).ok() }
     }
 
-    pub fn report(&mut self, set: &FileSet, outcome: &Outcome) {
-        if let Some(pipe) = &mut self.0 {
-            // An error means that the reader has ended, and this process ends with it.
-            let _ = pipe.write_all(format!("{} {}\n", set.0, outcome.encode()).as_bytes());
+    pub fn report(&mut self, FileSet(set_name): &FileSet, outcome: &Outcome) {
+        if let Some(pipe) = &mut self.pipe {
+            // A write error means that `wardroom run` has exited, in which case this process is about to be killed.
+            let _ = pipe.write_all(format!("{set_name} {}\n", outcome.encode()).as_bytes());
         }
     }
 }

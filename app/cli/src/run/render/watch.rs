@@ -1,4 +1,4 @@
-//! `render --watch`: writes the files again whenever a secret changes, and says what has come of each change.
+//! `render --watch`: rewrites the files whenever a secret changes, and reports whether each change has succeeded.
 
 use std::cell::Cell;
 use std::io::Write;
@@ -9,51 +9,47 @@ use wardroom_agent::executor::feedback::Outcome;
 use wardroom_api::Backoff;
 
 use super::outcome_pipe::OutcomeWriter;
-use super::{Access, Failure, Job, contents, run_commands, write_all};
+use super::{Access, Failure, Job, expand_template_file, run_pending_commands, write_changed_files};
 use crate::run::note;
 use crate::run::watch_secrets::SecretWatcher;
 
-/// The pauses before a failed command is run again.
+/// The pauses before a failed template or command is retried.
 pub(super) const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
 
-/// Never returns. Failed files and commands are retried until they succeed.
-pub(super) async fn keep_up_to_date(jobs: &[Job], access: &Access, dir: &Path, mut changes: SecretWatcher) {
+/// Rewrites the files and runs their commands after each change of the secrets. Never returns. Failed templates and
+/// commands are retried until they succeed.
+pub(super) async fn keep_up_to_date(jobs: &[Job], access: &Access, secrets_dir: &Path, mut changes: SecretWatcher) {
     let mut outcomes = OutcomeWriter::from_environment();
     let mut backoff = BACKOFF;
-    // For each job, the secrets that its file may contain.
-    let mut used: Vec<Vec<PathBuf>> = jobs.iter().map(|_| Vec::new()).collect();
-    let mut update_files = || {
-        for (job, used) in jobs.iter().zip(&mut used) {
-            remove_if_revoked(job, used, dir);
-            *used = job.secrets(dir);
-            used.retain(|secret| secret.exists());
-        }
-        write_all(jobs, access, dir)
-    };
+    let mut files = OutputFiles { jobs, access, secrets_dir, used_secrets: vec![Vec::new(); jobs.len()] };
     loop {
-        let mut failures = update_files();
+        let mut failures = files.update();
+
         let has_newer_files = Cell::new(false);
-        let mut commands = std::pin::pin!(run_commands(jobs, &has_newer_files));
-        loop {
+        let mut commands = std::pin::pin!(run_pending_commands(jobs, &has_newer_files));
+        let command_failures = loop {
             tokio::select! {
-                failed = &mut commands => break failures.extend(failed),
-                // A command that hangs must not keep a revoked value in a file.
+                command_failures = &mut commands => break command_failures,
+                // Keep updating the files, so that a command that hangs cannot keep a revoked value in a file.
                 () = changes.next() => {
                     has_newer_files.set(true);
-                    update_files();
+                    files.update();
                 }
             }
-        }
+        };
+        failures.extend(command_failures);
         if has_newer_files.get() {
             backoff.reset();
             continue;
         }
-        outcomes.report(&changes.seen(), &outcome(&failures, dir));
+
+        outcomes.report(&changes.last_seen(), &outcome_of_change(&failures, secrets_dir));
         let pause = backoff.pause();
         for Failure { report, .. } in &failures {
             // Ignore errors: a warning must not end the watch.
             let _ = writeln!(std::io::stderr(), "warning: {}; retrying in {} s", report.message, pause.as_secs());
         }
+
         tokio::select! {
             () = changes.next() => backoff.reset(),
             () = tokio::time::sleep(pause), if !failures.is_empty() => {
@@ -63,19 +59,44 @@ pub(super) async fn keep_up_to_date(jobs: &[Job], access: &Access, dir: &Path, m
     }
 }
 
-/// A file that is gone with one of its secrets does not count, because it would fail the rotations of all others. The
-/// reason leaves out the command and the template, which other users of the cluster may not see.
-fn outcome(failures: &[Failure<'_>], dir: &Path) -> Outcome {
-    let mut jobs = failures.iter().map(|failure| failure.job);
-    match jobs.find(|job| job.file.exists() || job.secrets(dir).iter().all(|secret| secret.exists())) {
-        Some(job) => Outcome::Failed(format!("the template or the command of {} has failed", job.file.display())),
-        None => Outcome::Taken,
+/// The output files that `render --watch` maintains.
+struct OutputFiles<'a> {
+    jobs: &'a [Job],
+    access: &'a Access,
+    secrets_dir: &'a Path,
+    /// For each job, the paths of the secrets that its output file may contain.
+    used_secrets: Vec<Vec<PathBuf>>,
+}
+
+impl<'a> OutputFiles<'a> {
+    /// Removes the files whose secrets were revoked, rewrites those that are out of date, and returns the failures.
+    fn update(&mut self) -> Vec<Failure<'a>> {
+        for (job, used_secrets) in self.jobs.iter().zip(&mut self.used_secrets) {
+            remove_if_revoked(job, used_secrets, self.secrets_dir);
+            *used_secrets = job.secret_paths(self.secrets_dir);
+            used_secrets.retain(|secret| secret.exists());
+        }
+        write_changed_files(self.jobs, self.access, self.secrets_dir)
     }
 }
 
-/// Removes the file if a secret that it has used is gone, and it cannot be written without that secret.
-fn remove_if_revoked(job: &Job, used: &[PathBuf], dir: &Path) {
-    if used.iter().all(|secret| secret.exists()) || contents(&job.template, dir).is_ok() {
+/// Returns the outcome to report to the worker after a change of the secrets.
+fn outcome_of_change(failures: &[Failure<'_>], secrets_dir: &Path) -> Outcome {
+    for Failure { job, .. } in failures {
+        // A job that has lost a secret, and with it its file, fails every time. If that counted, no other secret of
+        // this run could ever be rotated.
+        let has_lost_secret = !job.file.exists() && job.secret_paths(secrets_dir).iter().any(|secret| !secret.exists());
+        if !has_lost_secret {
+            // Other users of the cluster can read this reason, so it quotes neither the command nor the template.
+            return Outcome::Failed(format!("the template or the command of {} has failed", job.file.display()));
+        }
+    }
+    Outcome::Taken
+}
+
+/// Removes the job's file if one of the secrets in it is gone, and the template cannot be expanded without that secret.
+fn remove_if_revoked(job: &Job, used_secrets: &[PathBuf], secrets_dir: &Path) {
+    if used_secrets.iter().all(|secret| secret.exists()) || expand_template_file(&job.template, secrets_dir).is_ok() {
         return;
     }
     let file = job.file.display();
