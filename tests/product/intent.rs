@@ -1,6 +1,6 @@
 //! What the users have asked for: secrets, grants, teams and people, with the values that the steps have typed. From
 //! this follows what the machines should have. The objects come from the leader, and the check `obeyed` compares them
-//! with the test's own model after every step. The cluster's holdings and receipts are never read here.
+//! with the test's own model after every step. The cluster's file records and receipts are never read here.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use wardroom_api::v1::{
     AuditRecord, Executor, Grant, Kind, ListRequest, OperatorRole, Role, RotationPhase, Secret, Service, ServiceSpec,
-    Version, VersionState, object,
+    Team, Version, VersionState, object,
 };
 use wardroom_api::{Client, ClusterView, FeedEvent, WatchFeed};
 
@@ -27,11 +27,11 @@ pub(crate) struct Intent {
     texts: BTreeMap<String, String>,
     /// The latest offer for each secret, by its name.
     offers: BTreeMap<String, Offer>,
-    /// The keys and logins, by the ids of their versions. They stay when their secret is removed.
+    /// The keys and logins, by the ids of their versions. An entry stays when its secret is removed.
     pub credentials: BTreeMap<String, Credential>,
     /// Whether the database or the provider has been down.
     has_had_outage: bool,
-    /// The versions whose steps an admin has given up.
+    /// The ids of the versions whose withdrawal an admin has written off.
     written_off: BTreeSet<String>,
     /// False if `n1` did not answer, so that the view is an earlier one.
     pub is_current: bool,
@@ -53,28 +53,35 @@ impl fmt::Display for Credential {
 }
 
 impl Intent {
-    /// Notes a step whose command has ended.
-    pub(crate) fn take_step(&mut self, step: &Step, exit_code: i32) {
+    /// Records a step whose command has ended.
+    pub(crate) fn record_step(&mut self, step: &Step, exit_code: i32) {
         self.offers.extend(step.offers.iter().cloned());
         if step.is_restore() {
-            // The backup knows nothing of what came after it.
+            // The restored cluster does not know the credentials that were created after the backup.
             self.credentials.clear();
         }
-        if let ([Effect::WriteOff(name)], 0, true) = (&step.effects[..], exit_code, self.has_had_outage) {
-            let current = self.view.secret_named(name).map(|secret| secret.current);
-            for (id, credential) in &mut self.credentials {
-                if credential.secret == *name && Some(credential.number) != current {
-                    credential.is_managed = false;
-                    self.written_off.insert(id.clone());
-                }
+        if let [Effect::WriteOff(name)] = &step.effects[..]
+            && exit_code == 0
+            && self.has_had_outage
+        {
+            self.write_off_old_versions(name);
+        }
+    }
+
+    fn write_off_old_versions(&mut self, name: &str) {
+        let current = self.view.secret_named(name).map(|secret| secret.current);
+        for (id, credential) in &mut self.credentials {
+            if credential.secret == name && Some(credential.number) != current {
+                credential.is_managed = false;
+                self.written_off.insert(id.clone());
             }
         }
     }
 
-    /// Asks `n1`. If it does not answer, the intent stays as it was.
+    /// Reads the cluster's objects from `n1`. If `n1` is unreachable, the intent stays as it was.
     pub(crate) fn refresh(&mut self, lab: &Lab) {
         self.has_had_outage |= lab.servers.is_database_down() || lab.servers.is_provider_down();
-        let view = if self.can_ask(&faults(lab).into_keys().collect()) { snapshot(lab) } else { None };
+        let view = if self.accepts_commands(&faults(lab).into_keys().collect()) { snapshot(lab) } else { None };
         self.is_current = view.is_some();
         if let Some(view) = view {
             self.view = view;
@@ -87,7 +94,7 @@ impl Intent {
         lab.servers.open_sessions();
     }
 
-    /// Whether most managers work while these machines have a fault.
+    /// Whether a majority of the managers works while the machines in `faulty` have a fault.
     pub(crate) fn has_quorum(&self, faulty: &BTreeSet<&str>) -> bool {
         let managers = self.view.nodes.values().filter(|node| node.role() == Role::Manager);
         let (down, up): (Vec<_>, Vec<_>) = managers.partition(|node| faulty.contains(node.hostname.as_str()));
@@ -95,33 +102,43 @@ impl Intent {
     }
 
     /// Whether commands can succeed while these machines have a fault.
-    pub(crate) fn can_ask(&self, faulty: &BTreeSet<&str>) -> bool {
+    pub(crate) fn accepts_commands(&self, faulty: &BTreeSet<&str>) -> bool {
         !faulty.contains("n1") && self.has_quorum(faulty)
     }
 
+    /// Records the text of a version, and the credential that it contains.
     fn learn(&mut self, lab: &Lab, secret: &Secret, version: &Version) {
         let is_new = !self.texts.contains_key(&version.id);
         let is_current = version.number == secret.current;
         if is_new || (is_current && self.text(version).is_empty()) {
-            let text = match &self.offers[&secret.name] {
-                _ if is_login(&secret.name) => fetch_login(lab, secret, version),
-                Offer::Text(text) => Some(text.clone()),
-                Offer::SameAsVersion(number) => secret.version(*number).map(|it| self.text(it).to_owned()),
-                Offer::Login => None,
-            };
+            let text = self.find_text(lab, secret, version);
             self.texts.insert(version.id.clone(), text.unwrap_or_default());
         }
+
         let Some(marker) = self.marker(version).map(str::to_owned) else { return };
-        let was_managed = self.credentials.get(&version.id).is_some_and(|known| known.is_managed);
+        let was_managed = self.credentials.get(&version.id).is_some_and(|credential| credential.is_managed);
         let is_managed = if is_login(&secret.name) {
             !self.written_off.contains(&version.id)
         } else {
             secret.retire_hook.is_some() && (was_managed || is_new || is_current)
         };
-        // The name may have belonged to another secret.
-        self.credentials.retain(|_, known| known.secret != secret.name || known.number != version.number);
+        // A removed secret with the same name may have had a version with the same number.
+        self.credentials.retain(|_, existing| existing.secret != secret.name || existing.number != version.number);
         let credential = Credential { secret: secret.name.clone(), number: version.number, marker, is_managed };
         self.credentials.insert(version.id.clone(), credential);
+    }
+
+    /// The text of a new version: what a step has last offered for its secret, or the login that the managers created.
+    fn find_text(&self, lab: &Lab, secret: &Secret, version: &Version) -> Option<String> {
+        let offer = &self.offers[&secret.name];
+        if is_login(&secret.name) {
+            return fetch_login(lab, secret, version);
+        }
+        match offer {
+            Offer::Text(text) => Some(text.clone()),
+            Offer::SameAsVersion(number) => Some(self.text(secret.version(*number)?).to_owned()),
+            Offer::Login => None,
+        }
     }
 
     pub(crate) fn credential(&self, secret: &str, number: u32) -> Option<&Credential> {
@@ -137,7 +154,7 @@ impl Intent {
         &self.texts[&version.id]
     }
 
-    /// What identifies the value in a file. Configs have none.
+    /// The unique text by which the version's value is recognized in a file. Configs have none.
     pub(crate) fn marker(&self, version: &Version) -> Option<&str> {
         markers(self.text(version)).next()
     }
@@ -163,7 +180,9 @@ impl Intent {
     /// The version that a grant stands for, if it has a value.
     pub(crate) fn version(&self, grant: &Grant) -> Option<&Version> {
         let secret = self.view.secrets.get(&grant.secret_id)?;
-        secret.version(if grant.pinned == 0 { secret.current } else { grant.pinned }).filter(|it| is_stored(it))
+        let number = if grant.pinned == 0 { secret.current } else { grant.pinned };
+        let version = secret.version(number)?;
+        if is_stored(version) { Some(version) } else { None }
     }
 
     /// The target whose value the template of this grant inserts.
@@ -175,7 +194,8 @@ impl Intent {
     pub(crate) fn content(&self, spec: &ServiceSpec, grant: &Grant) -> Option<String> {
         let text = self.text(self.version(grant)?);
         let Some(input) = self.input(grant) else { return Some(text.to_owned()) };
-        let inserted = self.text(self.version(spec.grants.iter().find(|it| it.target == input)?)?);
+        let input_grant = spec.grants.iter().find(|other| other.target == input)?;
+        let inserted = self.text(self.version(input_grant)?);
         Some(text.replace(&format!("{{{{secret \"{input}\"}}}}"), inserted))
     }
 
@@ -184,19 +204,19 @@ impl Intent {
         spec.grants.iter().filter_map(|grant| Some((target(grant), self.content(spec, grant)?))).collect()
     }
 
-    /// All that a file with this marker may contain: a value, or any template with any value inserted.
+    /// Every content that a file with this marker can have: the value, or any template with any value inserted.
     pub(crate) fn contents_with(&self, marker: &str) -> Vec<String> {
         let mut contents = BTreeSet::new();
         for text in self.texts.values() {
             match text.split_once("/{{") {
-                Some((own, _)) => contents.extend(self.texts.values().map(|inserted| format!("{own}/{inserted}"))),
+                Some((head, _)) => contents.extend(self.texts.values().map(|inserted| format!("{head}/{inserted}"))),
                 None => contents.extend([text.clone()]),
             }
         }
         contents.into_iter().filter(|content| content.contains(marker) && !content.contains("{{")).collect()
     }
 
-    /// Whether the users have asked for a file that cannot be made.
+    /// Whether the service has a grant whose file cannot be created, because a value is missing.
     pub(crate) fn is_impossible(&self, spec: &ServiceSpec) -> bool {
         spec.grants.iter().any(|grant| self.content(spec, grant).is_none())
     }
@@ -204,39 +224,52 @@ impl Intent {
     /// Whether the users have asked for a program that exits as soon as it starts.
     pub(crate) fn fails(&self, spec: &ServiceSpec) -> bool {
         let has_program = matches!(spec.executor(), Executor::Process | Executor::Container) || spec.one_off;
-        has_program && (is_told_to_fail(spec) || self.files(spec).values().any(|text| text.contains(BAD)))
+        has_program && (is_set_to_fail(spec) || self.files(spec).values().any(|text| text.contains(BAD)))
     }
 
     /// The ids of the secrets with a rotation that has not ended.
     pub(crate) fn rotating(&self) -> BTreeSet<&str> {
-        let runs = [RotationPhase::Rolling, RotationPhase::Verifying, RotationPhase::RollingBack];
-        let running = self.view.rotations.values().filter(|rotation| runs.contains(&rotation.phase()));
+        let active_phases = [RotationPhase::Rolling, RotationPhase::Verifying, RotationPhase::RollingBack];
+        let running = self.view.rotations.values().filter(|rotation| active_phases.contains(&rotation.phase()));
         running.map(|rotation| rotation.secret_id.as_str()).collect()
     }
 
-    /// The people and runners who can get the value of a version: it is their team's, or a service of theirs has it.
+    /// The members and runners who can get the value of a version. A member can if the member's team owns the secret,
+    /// or a service that is granted this version.
     pub(crate) fn readers(&self, secret: &Secret, version: &Version) -> Vec<&str> {
-        let is_granted = |spec: &ServiceSpec| {
-            spec.grants.iter().any(|grant| self.version(grant).is_some_and(|granted| granted.id == version.id))
-        };
-        let services = self.specs().filter(|(_, spec)| is_granted(spec)).map(|(_, spec)| &spec.name);
-        let ways: Vec<&String> = services.chain([&secret.name]).collect();
-        let teams = self.view.teams.iter().flat_map(|all| &all.teams);
+        if !is_stored(version) {
+            return Vec::new();
+        }
+        let services = self.specs().filter(|(_, spec)| self.is_granted(spec, version)).map(|(_, spec)| &spec.name);
+        let objects_with_value: Vec<&String> = services.chain([&secret.name]).collect();
+
         let mut readers = Vec::new();
         for operator in self.view.operators.values() {
             let can_read = match operator.role() {
                 OperatorRole::Runner => operator.secrets.iter().any(|pattern| matches(pattern, &secret.name)),
-                _ => teams
-                    .clone()
-                    .filter(|team| team.name == operator.team)
-                    .flat_map(|team| &team.patterns)
-                    .any(|pattern| ways.iter().any(|name| matches(pattern, name))),
+                _ => objects_with_value.iter().any(|name| self.team_owns(&operator.team, name)),
             };
-            if can_read && is_stored(version) {
+            if can_read {
                 readers.push(operator.name.as_str());
             }
         }
         readers
+    }
+
+    fn is_granted(&self, spec: &ServiceSpec, version: &Version) -> bool {
+        spec.grants.iter().filter_map(|grant| self.version(grant)).any(|granted| granted.id == version.id)
+    }
+
+    fn team_owns(&self, team_name: &str, object_name: &str) -> bool {
+        let mut teams = self.teams().iter().filter(|team| team.name == team_name);
+        teams.any(|team| team.patterns.iter().any(|pattern| matches(pattern, object_name)))
+    }
+
+    pub(crate) fn teams(&self) -> &[Team] {
+        match &self.view.teams {
+            Some(list) => &list.teams,
+            None => &[],
+        }
     }
 }
 
@@ -249,11 +282,12 @@ pub(crate) fn is_stored(version: &Version) -> bool {
     !matches!(version.state(), VersionState::Revoked | VersionState::Destroyed)
 }
 
-pub(crate) fn is_told_to_fail(spec: &ServiceSpec) -> bool {
-    spec.run.iter().flat_map(|run| &run.env).any(|variable| *variable == format!("FAIL={BAD}"))
+/// Whether the service sets the variable that makes the lab's program exit.
+pub(crate) fn is_set_to_fail(spec: &ServiceSpec) -> bool {
+    spec.run.as_ref().is_some_and(|run| run.env.contains(&format!("FAIL={BAD}")))
 }
 
-/// The managers choose the password, so the test gets it as a user would.
+/// Returns the URL of a database login. The managers choose its password, so the test has to get it as a user would.
 fn fetch_login(lab: &Lab, secret: &Secret, version: &Version) -> Option<String> {
     if !is_stored(version) {
         return None;
@@ -264,12 +298,13 @@ fn fetch_login(lab: &Lab, secret: &Secret, version: &Version) -> Option<String> 
     Some(url.to_owned())
 }
 
-/// The records after this sequence number, oldest first.
+/// The audit records after this sequence number, oldest first.
 pub(crate) fn audit_records(lab: &Lab, after_sequence: u64) -> Vec<AuditRecord> {
     let request = ListRequest { kind: Kind::Audit.into(), after_sequence, ..ListRequest::default() };
-    let answer = ask(async { Client::unix(lab.disks.join("n1/socket")).call(request).await.ok() });
+    let response = block_on_request(async { Client::unix(lab.disks.join("n1/socket")).call(request).await.ok() });
+    let Some(response) = response else { return Vec::new() };
     let mut records = Vec::new();
-    for object in answer.into_iter().flat_map(|answer| answer.objects) {
+    for object in response.objects {
         if let Some(object::Kind::Audit(record)) = object.kind {
             records.push(record);
         }
@@ -278,9 +313,10 @@ pub(crate) fn audit_records(lab: &Lab, after_sequence: u64) -> Vec<AuditRecord> 
     records
 }
 
-fn ask<T>(question: impl Future<Output = Option<T>>) -> Option<T> {
+/// Waits for the result of a request. Returns `None` after ten seconds.
+fn block_on_request<T>(request: impl Future<Output = Option<T>>) -> Option<T> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    runtime.block_on(async { tokio::time::timeout(Duration::from_secs(10), question).await }).ok()?
+    runtime.block_on(async { tokio::time::timeout(Duration::from_secs(10), request).await }).ok()?
 }
 
 fn snapshot(lab: &Lab) -> Option<ClusterView> {
@@ -295,6 +331,6 @@ fn snapshot(lab: &Lab) -> Option<ClusterView> {
         }
     };
     let mut view = ClusterView::default();
-    view.take(ask(first_message)?);
+    view.take(block_on_request(first_message)?);
     Some(view)
 }

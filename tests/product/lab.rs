@@ -1,4 +1,4 @@
-//! Types lines into a shell that has the functions of `lab.sh`.
+//! Runs command lines in a *lab*: a shell with the functions of `lab.sh`, and the machines that it has started.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 use tempfile::NamedTempFile;
 
-use crate::scenario::Powers;
+use crate::scenario::Capabilities;
 use crate::servers::Servers;
 
 const FUNCTIONS: &str = include_str!("lab.sh");
@@ -29,7 +29,8 @@ pub(crate) struct Output {
 }
 
 impl Output {
-    /// The line was wrong, or its object is missing, foreign or in use.
+    /// Whether the command was refused, because its arguments were wrong, or its object is missing, forbidden or in
+    /// use.
     pub(crate) fn is_refusal(&self) -> bool {
         matches!(self.code, 2 | 3 | 4 | 7)
     }
@@ -40,17 +41,18 @@ impl Output {
     }
 
     pub(crate) fn has_word(&self, word: &str) -> bool {
-        self.text.split(|letter: char| !letter.is_alphanumeric() && letter != '_').any(|found| found == word)
+        self.text.split(|letter: char| !letter.is_alphanumeric() && letter != '_').any(|candidate| candidate == word)
     }
 }
 
-/// Programs by their process, each with an old text that its worker believes to be replaced.
+/// The pid and the text of each program that still has an old value, although its worker believes that it has read the
+/// new one. A worker without root mistakes the test's own read of a file for a read by the program.
 pub(crate) type Misread = Rc<RefCell<BTreeSet<(u32, String)>>>;
 
 pub(crate) struct Lab {
-    /// Has a directory for each machine, with its state and its log.
+    /// The directory that contains the state and the log of each machine.
     pub disks: PathBuf,
-    /// Has a directory for each machine, with its files in memory.
+    /// The directory that contains the in-memory files of each machine.
     pub memory: PathBuf,
     pub servers: Servers,
     pub misread: Misread,
@@ -60,43 +62,41 @@ pub(crate) struct Lab {
 }
 
 impl Lab {
-    pub(crate) fn new(setup: &str, powers: Powers) -> Result<Self, Output> {
+    pub(crate) fn new(setup: &str, capabilities: Capabilities) -> Result<Self, Output> {
+        let inherited_variables = ["PATH", "TMPDIR", "DOCKER_HOST"].into_iter();
         let mut shell = Command::new("sh")
             .env_clear()
-            .envs(
-                ["PATH", "TMPDIR", "DOCKER_HOST"]
-                    .map(|name| Some((name, std::env::var_os(name)?)))
-                    .into_iter()
-                    .flatten(),
-            )
+            .envs(inherited_variables.filter_map(|name| Some((name, std::env::var_os(name)?))))
             .env("WARDROOM", harness::process::binary(env!("CARGO_BIN_EXE_wardroom")))
-            .env("IMAGE", powers.image.unwrap_or_default())
-            .env("POSTGRES", powers.postgres.unwrap_or(Path::new("")))
+            .env("IMAGE", capabilities.image.unwrap_or_default())
+            .env("POSTGRES", capabilities.postgres.unwrap_or(Path::new("")))
             .env("DATABASE_CACHE", env!("CARGO_TARGET_TMPDIR"))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
             .unwrap();
         shell.stdin.as_ref().unwrap().write_all(FUNCTIONS.as_bytes()).unwrap();
+
         let (sender, exit_codes) = mpsc::channel();
         let lines = BufReader::new(shell.stdout.take().unwrap()).lines();
         std::thread::spawn(move || lines.map_while(Result::ok).try_for_each(|line| sender.send(line)));
+
         let output = NamedTempFile::new().unwrap();
         let (disks, memory) = (PathBuf::new(), PathBuf::new());
         let mut lab =
             Self { disks, memory, servers: Servers::default(), misread: Misread::default(), shell, exit_codes, output };
-        let started = lab.run(setup);
+        let setup_output = lab.run(setup);
         lab.disks = lab.run("printf %s \"$LAB\"").text.into();
         lab.memory = lab.run("printf %s \"$MEMORY\"").text.into();
         lab.servers = Servers::new(lab.disks.join("provider"), lab.run("printf %s \"$DATABASE\"").text.into());
-        if started.code == 0 { Ok(lab) } else { Err(started) }
+        if setup_output.code == 0 { Ok(lab) } else { Err(setup_output) }
     }
 
     pub(crate) fn run(&self, line: &str) -> Output {
         self.run_watching(line, || {})
     }
 
-    /// Calls `watch` again and again while the line runs.
+    /// Runs a command line, and calls `watch` repeatedly until it has ended.
     pub(crate) fn run_watching(&self, line: &str, mut watch: impl FnMut()) -> Output {
         let path = self.output.path();
         writeln!(self.shell.stdin.as_ref().unwrap(), "{{ {line}\n}} </dev/null >'{}' 2>&1; echo $?", path.display())

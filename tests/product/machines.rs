@@ -9,9 +9,9 @@ use std::path::{Path, PathBuf};
 use crate::lab::{Lab, Misread};
 
 pub(crate) const NODES: [&str; 4] = ["n1", "n2", "n3", "n4"];
-/// Where the jobs of runners run.
+/// The machine on which the jobs of runners run.
 pub(crate) const CI: &str = "ci";
-/// Where the directory of a task has the files that its container sees elsewhere, such as configs.
+/// The subdirectory of a task's directory for files that its container sees at absolute paths, such as configs.
 pub(crate) const ABSOLUTE: &str = "..absolute";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,7 +35,7 @@ pub(crate) struct Program {
     pub task: String,
     pub machine: &'static str,
     /// The contents of its files when it last read them, by target.
-    pub has: BTreeMap<String, String>,
+    pub contents: BTreeMap<String, String>,
 }
 
 pub(crate) struct File {
@@ -46,9 +46,9 @@ pub(crate) struct File {
 
 pub(crate) struct Machines {
     pub faults: BTreeMap<&'static str, Fault>,
-    /// The machine that was removed by force, and still has all that it had.
+    /// The machine that was removed from the cluster by force. It still has all its files.
     pub removed: Option<&'static str>,
-    /// By the id of the task.
+    /// The directory of each task, by the task's id.
     pub tasks: BTreeMap<String, TaskDirectory>,
     disks: PathBuf,
     memory: PathBuf,
@@ -58,7 +58,7 @@ pub(crate) struct Machines {
 }
 
 impl Machines {
-    pub(crate) fn of(lab: &Lab) -> Self {
+    pub(crate) fn read(lab: &Lab) -> Self {
         let mut tasks = BTreeMap::new();
         for machine in NODES.into_iter().chain([CI]) {
             for task in entries(&lab.memory.join(machine).join("wardroom")).flat_map(|root| entries(&root)) {
@@ -80,22 +80,28 @@ impl Machines {
         }
     }
 
-    /// Whether a machine is in order. Jobs depend on the manager at which they were started.
+    /// Whether a machine has no fault. The machine of the jobs depends on `n1`, the manager that they connect to.
     pub(crate) fn works(&self, machine: &str) -> bool {
         !self.faults.contains_key(if machine == CI { "n1" } else { machine })
     }
 
     pub(crate) fn programs(&self) -> &[Program] {
-        self.programs.get_or_init(|| entries(Path::new("/proc")).filter_map(|it| program(&it, self)).collect())
+        self.programs
+            .get_or_init(|| entries(Path::new("/proc")).filter_map(|process| read_program(&process, self)).collect())
     }
 
     /// Every file in the memory of a machine. They are read only when a check asks for them: a worker without root
-    /// takes every reader for the program, and would not restart one that still has the old value.
+    /// mistakes every reader for the program, and would then not restart a program that still has the old value.
     pub(crate) fn files(&self) -> &[File] {
         self.files.get_or_init(|| {
-            let of = |machine| files_below(&self.memory.join(machine)).into_iter().map(move |path| (machine, path));
-            let read = |(machine, path)| Some(File { machine, text: fs::read_to_string(&path).ok()?, path });
-            let files = NODES.into_iter().chain([CI]).flat_map(of).filter_map(read).collect();
+            let mut files = Vec::new();
+            for machine in NODES.into_iter().chain([CI]) {
+                for path in files_below(&self.memory.join(machine)) {
+                    if let Ok(text) = fs::read_to_string(&path) {
+                        files.push(File { machine, path, text });
+                    }
+                }
+            }
             if !rustix::process::geteuid().is_root() {
                 self.note_misread();
             }
@@ -103,11 +109,11 @@ impl Machines {
         })
     }
 
-    /// Notes the programs for which the test has just read a new value. A rotation need not have ended by then, if a
-    /// machine has a fault.
+    /// Records the programs that have an old value while the test has just read the new one from their file. That can
+    /// happen if a fault of a machine delays a rotation.
     fn note_misread(&self) {
         for program in self.programs() {
-            for (target, text) in &program.has {
+            for (target, text) in &program.contents {
                 let file = fs::read_to_string(self.tasks[&program.task].path.join(target));
                 if file.is_ok_and(|content| !content.contains(text)) {
                     self.misread.borrow_mut().insert((program.pid, text.clone()));
@@ -123,9 +129,9 @@ impl Machines {
 
 impl TaskDirectory {
     pub(crate) fn targets(&self) -> Vec<String> {
-        let is_target = |path: &PathBuf| path.is_file() && !file_name(path).starts_with("..");
+        let files = entries(&self.path).filter(|path| path.is_file()).map(|path| file_name(&path));
         let absolute = entries(&self.path.join(ABSOLUTE)).map(|path| format!("{ABSOLUTE}/{}", file_name(&path)));
-        entries(&self.path).filter(is_target).map(|path| file_name(&path)).chain(absolute).collect()
+        files.filter(|name| !name.starts_with("..")).chain(absolute).collect()
     }
 }
 
@@ -137,34 +143,52 @@ impl File {
 }
 
 pub(crate) fn faults(lab: &Lab) -> BTreeMap<&'static str, Fault> {
-    let fault = |node| match fs::read_to_string(lab.disks.join(node).join("fault")).ok()?.trim() {
-        "stopped" => Some((node, Fault::Stopped)),
-        "crashed" => Some((node, Fault::Crashed)),
-        "locked" => Some((node, Fault::Locked)),
-        _ => Some((node, Fault::Cut)),
-    };
-    NODES.into_iter().filter_map(fault).collect()
+    NODES.into_iter().filter_map(|node| Some((node, read_fault(lab, node)?))).collect()
 }
 
-/// The program whose child is this process.
-fn program(process: &Path, machines: &Machines) -> Option<Program> {
+fn read_fault(lab: &Lab, node: &str) -> Option<Fault> {
+    match fs::read_to_string(lab.disks.join(node).join("fault")).ok()?.trim() {
+        "stopped" => Some(Fault::Stopped),
+        "crashed" => Some(Fault::Crashed),
+        "locked" => Some(Fault::Locked),
+        _ => Some(Fault::Cut),
+    }
+}
+
+/// The value of a variable in the text of `/proc/PID/environ`.
+pub(crate) fn variable<'a>(environment: &'a str, name: &str) -> Option<&'a str> {
+    environment.split('\0').find_map(|entry| entry.strip_prefix(name)?.strip_prefix('='))
+}
+
+/// The device and inode numbers, which identify a file independently of its path.
+fn inode(path: &Path) -> Option<(u64, u64)> {
+    let metadata = path.metadata().ok()?;
+    Some((metadata.dev(), metadata.ino()))
+}
+
+/// Returns the program of this lab whose `sleep` child is `process`, a directory in `/proc`. The program passes what it
+/// has read to that child, in the variable `HAS`.
+fn read_program(process: &Path, machines: &Machines) -> Option<Program> {
     if fs::read(process.join("cmdline")).ok()? != b"sleep\09999\0" {
         return None;
     }
     let environment = fs::read_to_string(process.join("environ")).ok()?;
-    let variable = |name: &str| environment.split('\0').find_map(|entry| entry.strip_prefix(name)?.strip_prefix('='));
-    if Path::new(variable("LAB")?) != machines.disks {
+    if Path::new(variable(&environment, "LAB")?) != machines.disks {
         return None;
     }
+
     let status = fs::read_to_string(process.join("status")).ok()?;
     let pid = status.lines().find_map(|line| line.strip_prefix("PPid:"))?.trim().parse().ok()?;
-    let has = variable("HAS")?.lines().filter_map(|line| line.split_once(':'));
-    let has = has.map(|(target, text)| (target.to_owned(), text.to_owned())).collect();
-    // It works in the directory of its task, which may have another path there.
-    let inode = |path: &Path| path.metadata().ok().map(|found| (found.dev(), found.ino()));
+    let pairs = variable(&environment, "HAS")?.lines().filter_map(|line| line.split_once(':'));
+    let contents = pairs.map(|(target, text)| (target.to_owned(), text.to_owned())).collect();
+
+    // The program runs in the directory of its task, which has another path inside a container.
     let directory = inode(&process.join("cwd"))?;
     let (id, task) = machines.tasks.iter().find(|(_, task)| inode(&task.path) == Some(directory))?;
-    is_running(pid).then(|| Program { pid, task: id.clone(), machine: task.machine, has })
+    if !is_running(pid) {
+        return None;
+    }
+    Some(Program { pid, task: id.clone(), machine: task.machine, contents })
 }
 
 /// Whether this process is still a `$PROGRAM`.
@@ -172,13 +196,13 @@ pub(crate) fn is_running(pid: u32) -> bool {
     fs::read_to_string(format!("/proc/{pid}/cmdline")).is_ok_and(|arguments| arguments.contains("sleep 9999"))
 }
 
-/// Links are not followed.
+/// All regular files below a directory. Symbolic links are not followed.
 pub(crate) fn files_below(directory: &Path) -> Vec<PathBuf> {
     let mut files = Vec::new();
     for path in entries(directory) {
         match path.symlink_metadata() {
-            Ok(found) if found.is_dir() => files.extend(files_below(&path)),
-            Ok(found) if found.is_file() => files.push(path),
+            Ok(metadata) if metadata.is_dir() => files.extend(files_below(&path)),
+            Ok(metadata) if metadata.is_file() => files.push(path),
             _ => {}
         }
     }

@@ -36,7 +36,7 @@ use std::time::Duration;
 use crate::actions::credentials::has_retire_hook;
 use crate::actions::services::{new_service, plain_grant, regrant};
 use crate::lab::Lab;
-use crate::scenario::{Powers, Scenario};
+use crate::scenario::{Capabilities, Scenario};
 use crate::step::{Disturbs, Effect, Step};
 
 const FIXED: Campaign = Campaign { seeds: 1..5, steps: 30, jobs: 4, shrinks_for: Duration::from_secs(60) };
@@ -46,29 +46,32 @@ fn fixed_seeds_keep_every_promise() {
     FIXED.run();
 }
 
-/// A new action changes what the seeds draw.
+/// A new action changes the steps of every seed, so the fixed seeds could stop using these features unnoticed.
 #[test]
 fn the_fixed_seeds_use_a_docker_swarm_a_database_and_a_retire_hook() {
     let postgres = Some(Path::new("any"));
-    let powers = Powers { cuts_networks: true, image: Some("any"), starts_engines: true, postgres };
-    let steps = FIXED.seeds.flat_map(|seed| Scenario::draw(seed, FIXED.steps, powers).steps);
+    let capabilities = Capabilities { cuts_networks: true, image: Some("any"), starts_engines: true, postgres };
+    let steps = FIXED.seeds.flat_map(|seed| Scenario::draw(seed, FIXED.steps, capabilities).steps);
     let script: String = steps.map(|step| step.line()).collect();
-    for words in ["deploy_in_swarm", "secret rotate x_login", "--retire-hook", "read_again"] {
-        assert!(script.contains(words), "no fixed seed has `{words}`");
+    for command in ["deploy_in_swarm", "secret rotate x_login", "--retire-hook", "read_again"] {
+        assert!(script.contains(command), "no fixed seed has `{command}`");
     }
 }
 
 /// Few seeds restart a daemon that has a container, a service of the files executor and a template.
 #[test]
 fn programs_survive_restarts_of_their_daemons() {
-    let Some(powers) = Powers::of_this_machine() else { return };
+    let Some(capabilities) = Capabilities::of_this_machine() else { return };
     let value =
         |verb: &str, name: &str, text: &str| Step::wardroom(format!("secret {verb} {name} -")).with_value(name, text);
     let mut steps = vec![
         value("create", "x_pw", "canary0001Qz"),
         value("create --template-driver golang", "x_url", "canary0002Qz/{{secret \"x_pw\"}}"),
     ];
-    let executors = ["files", "process"].into_iter().chain(powers.image.map(|_| "container"));
+    let mut executors = vec!["files", "process"];
+    if capabilities.image.is_some() {
+        executors.push("container");
+    }
     for executor in executors {
         let grants = vec![plain_grant("x_pw", "auto"), plain_grant("x_url", "auto")];
         steps.push(new_service(executor, &format!("x_{executor}"), 1, " --constraint node.hostname==n2", grants));
@@ -77,14 +80,16 @@ fn programs_survive_restarts_of_their_daemons() {
         steps.push(actions::faults::restart_of("n2", signal));
         steps.push(value("rotate", "x_pw", next).confirmed());
     }
-    let violations = run::run(&Scenario { powers, managers: 1, has_swarm: false, has_database: false, steps });
+    let violations = run::run(&Scenario { capabilities, managers: 1, has_swarm: false, has_database: false, steps });
     assert!(violations.is_empty(), "{}", violations[0]);
 }
 
 /// The programs of the seeds stop at once, which leaves no time for two of them to overlap.
 #[test]
 fn a_pinned_service_that_is_updated_during_a_cut_never_runs_twice() {
-    let Some(powers) = Powers::of_this_machine().filter(|powers| powers.cuts_networks) else { return };
+    let Some(capabilities) = Capabilities::of_this_machine().filter(|capabilities| capabilities.cuts_networks) else {
+        return;
+    };
     let options = " --constraint node.hostname==n2 --env LINGER=4";
     let steps = vec![
         Step::wardroom("secret create x_pw -").with_value("x_pw", "canary0001Qz"),
@@ -95,15 +100,17 @@ fn a_pinned_service_that_is_updated_during_a_cut_never_runs_twice() {
             .disturbing(Disturbs::Node("n2"))
             .with_effect(Effect::Restart("x_db".into())),
     ];
-    let violations = run::run(&Scenario { powers, managers: 1, has_swarm: false, has_database: false, steps });
+    let violations = run::run(&Scenario { capabilities, managers: 1, has_swarm: false, has_database: false, steps });
     assert!(violations.is_empty(), "{}", violations[0]);
 }
 
 /// The restored cluster gives the number of the lost version to a new value, while the worker is still away.
 #[test]
 fn the_first_rotation_after_a_restore_replaces_a_lost_version() {
-    let Some(powers) = Powers::of_this_machine().filter(|powers| powers.cuts_networks) else { return };
-    let lab = Lab::new("new_lab 1", powers).unwrap();
+    let Some(capabilities) = Capabilities::of_this_machine().filter(|capabilities| capabilities.cuts_networks) else {
+        return;
+    };
+    let lab = Lab::new("new_lab 1", capabilities).unwrap();
     let output = lab.run(
         "printf one | w secret create x_pw - && service_of files admin --name x_app --secret x_pw \
            --constraint node.hostname==n2 && backup && printf lost | w secret rotate x_pw - --yes &&
@@ -116,8 +123,8 @@ fn the_first_rotation_after_a_restore_replaces_a_lost_version() {
 /// No program can have read a file that was never written, although its worker reports nothing about its readers.
 #[test]
 fn a_template_that_was_never_expanded_is_retired() {
-    let Some(powers) = Powers::of_this_machine() else { return };
-    let template = |own: &str| format!("{own}/{{{{secret \"x_missing\"}}}}");
+    let Some(capabilities) = Capabilities::of_this_machine() else { return };
+    let template = |marker: &str| format!("{marker}/{{{{secret \"x_missing\"}}}}");
     let steps = vec![
         Step::wardroom("secret create x_pw -").with_value("x_pw", "canary0001Qz"),
         Step::wardroom("secret create --template-driver golang --retire-hook retire x_url -")
@@ -128,23 +135,29 @@ fn a_template_that_was_never_expanded_is_retired() {
         regrant("x_app", Some("x_url"), Vec::new()),
         Step::wardroom("secret rotate x_url -").with_value("x_url", &template("canary0003Qz")).confirmed(),
     ];
-    let violations = run::run(&Scenario { powers, managers: 1, has_swarm: false, has_database: false, steps });
+    let violations = run::run(&Scenario { capabilities, managers: 1, has_swarm: false, has_database: false, steps });
     assert!(violations.is_empty(), "{}", violations[0]);
 }
 
-/// `tests/README.md` has the variables.
+/// Runs many seeds. `tests/README.md` describes the environment variables.
 #[test]
 #[ignore = "takes an hour"]
 fn campaign() {
-    let number = |name, default| std::env::var(name).map_or(default, |text: String| text.parse().unwrap());
-    let first = number("FIRST_SEED", 1);
+    let first = number_from_env("FIRST_SEED", 1);
     Campaign {
-        seeds: first..first + number("SEEDS", 300),
-        steps: number("STEPS", 60),
-        jobs: number("JOBS", 8),
-        shrinks_for: Duration::from_secs(number("SHRINK_SECONDS", 300)),
+        seeds: first..first + number_from_env("SEEDS", 300),
+        steps: number_from_env("STEPS", 60),
+        jobs: number_from_env("JOBS", 8),
+        shrinks_for: Duration::from_secs(number_from_env("SHRINK_SECONDS", 300)),
     }
     .run();
+}
+
+fn number_from_env(name: &str, default: u64) -> u64 {
+    match std::env::var(name) {
+        Ok(text) => text.parse().unwrap(),
+        Err(_) => default,
+    }
 }
 
 struct Campaign {
@@ -157,7 +170,7 @@ struct Campaign {
 
 impl Campaign {
     fn run(&self) {
-        let Some(powers) = Powers::of_this_machine() else { return };
+        let Some(capabilities) = Capabilities::of_this_machine() else { return };
         let seeds = Mutex::new(self.seeds.clone());
         let next_seed = || seeds.lock().unwrap().next();
         let failed = Mutex::new(Vec::new());
@@ -165,7 +178,7 @@ impl Campaign {
             for _ in 0..self.jobs {
                 scope.spawn(|| {
                     while let Some(seed) = next_seed() {
-                        if !self.passes(seed, powers) {
+                        if !self.passes(seed, capabilities) {
                             failed.lock().unwrap().push(seed);
                         }
                     }
@@ -176,18 +189,19 @@ impl Campaign {
         assert!(failed.is_empty(), "these seeds break a promise: {failed:?}; their scripts are above");
     }
 
-    fn passes(&self, seed: u64, powers: Powers) -> bool {
-        let scenario = Scenario::draw(seed, self.steps, powers);
+    fn passes(&self, seed: u64, capabilities: Capabilities) -> bool {
+        let scenario = Scenario::draw(seed, self.steps, capabilities);
         let violations = run::run(&scenario);
         let report = match violations.first() {
             None => format!("seed {seed}: ok\n"),
             Some(first) => {
                 let (short, violation) = shrink::shrink(&scenario, first, self.shrinks_for);
-                let all: Vec<String> = violations.iter().map(|it| format!("seed {seed}: {it}")).collect();
-                format!("{}\n\n{}\n", all.join("\n"), short.script(&violation))
+                let lines: Vec<String> =
+                    violations.iter().map(|violation| format!("seed {seed}: {violation}")).collect();
+                format!("{}\n\n{}\n", lines.join("\n"), short.script(&violation))
             }
         };
-        // Unlike `eprintln!`, this shows while a campaign runs.
+        // The test runner captures `eprintln!` until the test ends, but a direct write appears at once.
         std::io::stderr().write_all(report.as_bytes()).unwrap();
         violations.is_empty()
     }

@@ -7,7 +7,7 @@ use std::path::Path;
 use harness::until::DEADLINE;
 
 const PROTOCOL_3: u32 = 0x0003_0000;
-/// The body of the message with which the server asks for the password as it is.
+/// The body of the message with which the server asks for the password in plain text.
 const WANTS_PASSWORD: [u8; 4] = [0, 0, 0, 3];
 
 pub(crate) struct Session(UnixStream);
@@ -28,7 +28,7 @@ impl Session {
         Ok(session)
     }
 
-    /// Uses a privilege that only the members of a role have.
+    /// Inserts a row. That needs a privilege that an account has only as a member of its role.
     pub(crate) fn write_row(&mut self) -> io::Result<()> {
         self.send(b"Q", b"INSERT INTO orders DEFAULT VALUES\0")?;
         self.wait_until_ready()

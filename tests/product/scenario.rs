@@ -13,9 +13,9 @@ use crate::run::Violation;
 use crate::step::Step;
 use crate::values::{MARKER, is_login};
 
-/// What the machine of the test allows.
+/// The features that this machine lets the test use.
 #[derive(Clone, Copy)]
-pub(crate) struct Powers {
+pub(crate) struct Capabilities {
     pub cuts_networks: bool,
     pub image: Option<&'static str>,
     pub starts_engines: bool,
@@ -23,7 +23,7 @@ pub(crate) struct Powers {
     pub postgres: Option<&'static Path>,
 }
 
-impl Powers {
+impl Capabilities {
     /// `None` if the test is skipped: as root, the machines of a lab must have networks of their own.
     pub(crate) fn of_this_machine() -> Option<Self> {
         static POSTGRES: LazyLock<Option<PathBuf>> = LazyLock::new(servers::postgres_programs);
@@ -44,7 +44,8 @@ impl Powers {
     }
 }
 
-/// What a seed does most. The life of a credential takes several steps, which rarely meet if all are equally likely.
+/// The kind of step that a seed prefers. Testing the withdrawal of a credential takes several related steps, which
+/// rarely occur together if all steps are equally likely.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Focus {
     Everything,
@@ -56,7 +57,7 @@ pub(crate) enum Focus {
 
 #[derive(Clone)]
 pub(crate) struct Scenario {
-    pub powers: Powers,
+    pub capabilities: Capabilities,
     pub managers: u32,
     pub has_swarm: bool,
     pub has_database: bool,
@@ -64,18 +65,18 @@ pub(crate) struct Scenario {
 }
 
 impl Scenario {
-    pub(crate) fn draw(seed: u64, length: u64, powers: Powers) -> Self {
+    pub(crate) fn draw(seed: u64, length: u64, capabilities: Capabilities) -> Self {
         let dice = Dice::new(seed, "product");
         let managers = if seed.is_multiple_of(3) { 3 } else { 1 };
-        let has_swarm = powers.starts_engines && seed.is_multiple_of(4);
+        let has_swarm = capabilities.starts_engines && seed.is_multiple_of(4);
         let focus = match seed % 5 {
             1 => Focus::Keys,
             2 => Focus::Logins,
             3 => Focus::Imports,
             _ => Focus::Everything,
         };
-        let has_database = powers.postgres.is_some() && matches!(focus, Focus::Everything | Focus::Logins);
-        let mut scenario = Self { powers, managers, has_swarm, has_database, steps: Vec::new() };
+        let has_database = capabilities.postgres.is_some() && matches!(focus, Focus::Everything | Focus::Logins);
+        let mut scenario = Self { capabilities, managers, has_swarm, has_database, steps: Vec::new() };
         let mut sketch = Sketch::new(&scenario, focus);
         let mut steps = Vec::new();
         while (steps.len() as u64) < length {
@@ -83,10 +84,15 @@ impl Scenario {
             let Some(mut step) = actions::draw(&dice, &mut changed) else { continue };
             sketch.values = changed.values;
             if step.is_command() && dice.one_in(15) {
-                // Probably the wrong one, who is refused.
+                // A random member is probably refused, so the sketch stays unchanged.
                 step.member = Some(*dice.pick(&["ann", "bob"]));
             } else {
-                step.member = step.member.or_else(|| owner(&step).filter(|_| dice.one_in(2)));
+                if step.member.is_none()
+                    && let Some(member) = owner(&step)
+                    && dice.one_in(2)
+                {
+                    step.member = Some(member);
+                }
                 sketch = changed;
             }
             steps.push(step);
@@ -115,16 +121,20 @@ impl Scenario {
     }
 }
 
-/// The member whose team owns all that a command names.
+/// The member who may run the step's command, because the member's team owns every object that it names.
 fn owner(step: &Step) -> Option<&'static str> {
-    let owns = |team| !step.names.is_empty() && step.names.iter().all(|name| team_of(name) == team);
-    [("a", "ann"), ("b", "bob")]
-        .into_iter()
-        .find(|(team, _)| step.is_command() && !step.needs_admin && owns(*team))
-        .map(|(_, name)| name)
+    if !step.is_command() || step.needs_admin || step.names.is_empty() {
+        return None;
+    }
+    for (team, member) in [("a", "ann"), ("b", "bob")] {
+        if step.names.iter().all(|name| team_of(name) == team) {
+            return Some(member);
+        }
+    }
+    None
 }
 
-/// `a`, `b`, or `x` for what no team owns.
+/// The team that owns an object, which is the first letter of its name: `a`, `b`, or `x` for no team.
 pub(crate) fn team_of(name: &str) -> &str {
     &name.trim_start_matches(wardroom_api::CONFIG)[..1]
 }
@@ -134,7 +144,7 @@ pub(crate) fn team_of(name: &str) -> &str {
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct Sketch {
     pub focus: Focus,
-    pub powers: Powers,
+    pub capabilities: Capabilities,
     pub managers: u32,
     pub has_swarm: bool,
     pub has_database: bool,
@@ -150,7 +160,7 @@ pub(crate) struct Sketch {
 
 #[derive(Clone, Default)]
 pub(crate) struct Objects {
-    /// With configs, by the name that the API has for them.
+    /// The secrets and configs, by their names in the API.
     pub secrets: BTreeMap<String, SketchedSecret>,
     /// The names of each service's secrets and configs.
     pub services: BTreeMap<String, Vec<String>>,
@@ -163,7 +173,7 @@ pub(crate) struct Objects {
 
 #[derive(Clone, Default)]
 pub(crate) struct SketchedSecret {
-    /// Of all versions, oldest first.
+    /// The values of all versions, oldest first.
     pub values: Vec<String>,
     /// The secret that its template inserts.
     pub input: Option<String>,
@@ -175,7 +185,7 @@ impl Sketch {
     fn new(scenario: &Scenario, focus: Focus) -> Self {
         Self {
             focus,
-            powers: scenario.powers,
+            capabilities: scenario.capabilities,
             managers: scenario.managers,
             has_swarm: scenario.has_swarm,
             has_database: scenario.has_database,
@@ -204,15 +214,15 @@ impl Sketch {
         format!("{MARKER}{:04}Qz", self.number())
     }
 
-    /// A secret or config that `fits`. Those that a service has are more likely, and so are keys and logins.
+    /// Picks a secret or config that `fits`. Granted secrets, keys and logins are more likely than the others.
     pub(crate) fn secret(&self, dice: &Dice, fits: impl Fn(&str, &SketchedSecret) -> bool) -> Option<String> {
         let granted = self.objects.services.values().flatten();
         let managed = self.objects.secrets.iter().filter(|(name, secret)| secret.has_retire_hook || is_login(name));
         let weight = if self.focus == Focus::Everything { 1 } else { 8 };
         let managed = managed.flat_map(|(name, _)| std::iter::repeat_n(name, weight));
         let names = self.objects.secrets.keys().chain(granted.clone()).chain(granted).chain(managed);
-        let is_fit = |name: &&String| self.objects.secrets.get(*name).is_some_and(|secret| fits(name, secret));
-        pick(dice, names.filter(is_fit)).cloned()
+        let fitting = names.filter(|name| self.objects.secrets.get(*name).is_some_and(|secret| fits(name, secret)));
+        pick(dice, fitting).cloned()
     }
 
     pub(crate) fn service(&self, dice: &Dice) -> Option<String> {
@@ -220,7 +230,8 @@ impl Sketch {
     }
 }
 
+/// Picks one of the choices. If there is none, it draws no random number.
 pub(crate) fn pick<T: Clone>(dice: &Dice, choices: impl IntoIterator<Item = T>) -> Option<T> {
     let choices: Vec<T> = choices.into_iter().collect();
-    (!choices.is_empty()).then(|| dice.pick(&choices).clone())
+    if choices.is_empty() { None } else { Some(dice.pick(&choices).clone()) }
 }

@@ -11,9 +11,9 @@ use crate::values::{is_password, markers};
 #[derive(Default)]
 pub(crate) struct Servers {
     provider: PathBuf,
-    /// Is empty in a lab without a database.
+    /// The directory of the database. The path is empty in a lab without a database.
     database: PathBuf,
-    /// By password.
+    /// The logins that the test has seen, by their passwords.
     logins: RefCell<BTreeMap<String, Login>>,
 }
 
@@ -50,7 +50,7 @@ impl Servers {
         self.provider.join("down").exists()
     }
 
-    /// Grows whenever a key is revoked or an account is changed.
+    /// A counter that grows whenever a key is revoked or an account is changed.
     pub(crate) fn changes(&self) -> usize {
         let log = fs::read(self.database.join("log")).unwrap_or_default();
         self.revocations().len() + memchr::memmem::find_iter(&log, "LOG:").count()
@@ -85,7 +85,8 @@ impl Servers {
         }
     }
 
-    /// Uses a key, or logs in anew. The error is the reason of the refusal. `None` if that cannot be tried now.
+    /// Uses a key, or logs in with a new session. The error is the reason of the refusal. Returns `None` if the login
+    /// is unknown or the database is down.
     pub(crate) fn log_in(&self, marker: &str) -> Option<Result<(), String>> {
         if !is_password(marker) {
             let is_revoked = self.revocations().iter().any(|run| markers(&run.text).next() == Some(marker));
@@ -100,7 +101,10 @@ impl Servers {
     /// Writes a row in the session of a login. `None` if it has no session, or the database is down.
     pub(crate) fn use_session(&self, marker: &str) -> Option<Result<(), String>> {
         let answer = self.logins.borrow_mut().get_mut(marker)?.session.as_mut()?.write_row();
-        if self.is_database_down() { None } else { Some(answer.map_err(|error| format!("its session ends: {error}"))) }
+        if self.is_database_down() {
+            return None;
+        }
+        Some(answer.map_err(|error| format!("its session ends: {error}")))
     }
 
     /// How a value can still be used, if it can.

@@ -12,15 +12,15 @@ pub(crate) fn shrink(scenario: &Scenario, violation: &Violation, limit: Duration
     short.steps.truncate(violation.step + 1);
     let mut group = short.steps.len() / 2;
     while group > 0 {
-        // From the end, because later steps need the objects of earlier ones. The last step always stays.
+        // Start at the end, because later steps need the objects of earlier ones. The last step always stays.
         let mut end = short.steps.len() - 1;
         while end > 0 && started.elapsed() < limit {
             let start = end.saturating_sub(group);
             let mut shorter = short.clone();
             shorter.steps.drain(start..end);
-            if let Some(same) = run(&shorter).into_iter().find(|found| found.check == violation.check) {
-                shorter.steps.truncate(same.step + 1);
-                (short, violation) = (shorter, same);
+            if let Some(repeated) = run(&shorter).into_iter().find(|other| other.check == violation.check) {
+                shorter.steps.truncate(repeated.step + 1);
+                (short, violation) = (shorter, repeated);
             }
             end = start.min(short.steps.len() - 1);
         }

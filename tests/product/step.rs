@@ -14,21 +14,21 @@ pub(crate) enum Offer {
 pub(crate) enum Effect {
     /// The secret gets the value of its [`Offer`].
     Value(String),
-    /// The same, unless the file has not changed since its last import.
+    /// Like `Value`, but nothing changes if the file has not changed since its last import.
     ValueFromFile(String),
     /// The secret keeps its value, unless the cancellation comes too late.
     CancelledValue(String),
-    /// An object, a property, and its value.
+    /// Sets a property of an object to a value, or unsets it with `None`.
     Set(String, &'static str, Option<String>),
     Remove(String),
     /// No command decides the next state of this object.
     Unknown(String),
     Grant(String, Granted),
-    /// A service, and the secret that it loses.
+    /// A service loses its grant of a secret. The service comes first.
     Ungrant(String, String),
     RollBack(String),
     Restart(String),
-    /// A secret, or one of its versions.
+    /// Revokes a whole secret, or only the version with this number.
     Revoke(String, Option<u32>),
     WriteOff(String),
     Backup,
@@ -39,7 +39,7 @@ pub(crate) enum Effect {
 pub(crate) struct Granted {
     pub secret: String,
     pub target: String,
-    /// 0 follows the current version.
+    /// The number of the pinned version, or 0 if the grant follows the current version.
     pub pinned: u32,
     pub on_change: &'static str,
     /// Whether its mode is 0440.
@@ -51,11 +51,11 @@ pub(crate) struct Granted {
 pub(crate) enum Erases {
     All,
     Version(u32),
-    /// The one that was current before the command.
+    /// The version that was current before the command.
     Current,
 }
 
-/// Whose programs a step may restart, besides those that depend on its names.
+/// The nodes whose programs a step may restart, in addition to the programs that depend on the objects that it names.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Disturbs {
     #[default]
@@ -82,19 +82,19 @@ pub(crate) struct Step {
     line: Line,
     /// What the line begins with, such as a pipe.
     input: String,
-    /// `None` is the admin.
+    /// The team member who runs the command, or `None` for the admin.
     pub member: Option<&'static str>,
     /// The secrets, configs and services that the line is about. A name that ends with `*` is a pattern.
     pub names: Vec<String>,
     pub offers: Vec<(String, Offer)>,
-    /// Of the first name.
+    /// The versions of the secret `names[0]` that the command erases.
     pub erases: Option<Erases>,
     pub disturbs: Disturbs,
     pub effects: Vec<Effect>,
-    /// No member may type this.
+    /// Whether only the admin may run the command.
     pub needs_admin: bool,
     has_plan: bool,
-    asks: bool,
+    needs_yes: bool,
 }
 
 impl Step {
@@ -151,14 +151,14 @@ impl Step {
         Self { input: format!("{line}; "), ..self }
     }
 
-    /// The command has `--plan`.
+    /// Marks the command as one that supports `--plan`, so that its plan is checked first.
     pub(crate) fn planned(self) -> Self {
         Self { has_plan: true, ..self }
     }
 
-    /// The command has `--plan`, and needs `--yes`.
+    /// Like [`Self::planned`], for a command that also needs `--yes`.
     pub(crate) fn confirmed(self) -> Self {
-        Self { asks: true, ..self.planned() }
+        Self { needs_yes: true, ..self.planned() }
     }
 
     pub(crate) fn erasing(self, erases: Erases) -> Self {
@@ -179,7 +179,8 @@ impl Step {
     }
 
     pub(crate) fn offer(&self, name: &str) -> &Offer {
-        &self.offers.iter().find(|(offered, _)| offered == name).unwrap().1
+        let (_, offer) = self.offers.iter().find(|(secret, _)| secret == name).unwrap();
+        offer
     }
 
     pub(crate) fn is_about(&self, name: &str) -> bool {
@@ -187,11 +188,11 @@ impl Step {
     }
 
     pub(crate) fn line(&self) -> String {
-        self.line_with(if self.asks { " --yes" } else { "" })
+        self.line_with(if self.needs_yes { " --yes" } else { "" })
     }
 
     pub(crate) fn plan_line(&self) -> Option<String> {
-        self.has_plan.then(|| self.line_with(" --plan"))
+        if self.has_plan { Some(self.line_with(" --plan")) } else { None }
     }
 
     fn line_with(&self, flag: &str) -> String {
@@ -208,7 +209,10 @@ impl Step {
     }
 }
 
-/// All patterns of this test have their `*` at the end.
+/// Whether a name matches a pattern. All patterns of this test have their `*` at the end.
 pub(crate) fn matches(pattern: &str, name: &str) -> bool {
-    pattern.strip_suffix('*').map_or(pattern == name, |prefix| name.starts_with(prefix))
+    match pattern.strip_suffix('*') {
+        Some(prefix) => name.starts_with(prefix),
+        None => name == pattern,
+    }
 }

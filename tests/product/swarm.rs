@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use serde_json::{Value, json};
 
 use crate::lab::Lab;
-use crate::machines::{entries, file_name};
+use crate::machines::{entries, file_name, variable};
 
 /// The lab's one service of the swarm executor.
 pub(crate) const SYNC: &str = "x_sync";
@@ -19,11 +19,11 @@ pub(crate) const SYNC: &str = "x_sync";
 pub(crate) struct Container {
     pub pid: String,
     pub service: String,
-    /// The contents of its secrets and configs, by their first names.
+    /// The contents of its secrets and configs, by the names of their files.
     pub files: BTreeMap<String, String>,
 }
 
-/// Is empty in a lab without a Docker Swarm.
+/// The Docker Swarm of a lab. In a lab without one, it has no socket and no containers.
 #[derive(Default)]
 pub(crate) struct Swarm {
     socket: Option<PathBuf>,
@@ -31,12 +31,12 @@ pub(crate) struct Swarm {
 }
 
 impl Swarm {
-    pub(crate) fn of(lab: &Lab) -> Self {
+    pub(crate) fn read(lab: &Lab) -> Self {
         let socket = lab.disks.join("swarm/socket");
         if !socket.exists() {
             return Self::default();
         }
-        let containers = entries(Path::new("/proc")).filter_map(|process| container(&process, lab)).collect();
+        let containers = entries(Path::new("/proc")).filter_map(|process| read_container(&process, lab)).collect();
         Self { socket: Some(socket), containers }
     }
 
@@ -46,8 +46,8 @@ impl Swarm {
 
     /// Docker's `services`, `tasks`, `secrets` or `configs`.
     pub(crate) fn list(&self, collection: &str) -> Vec<Value> {
-        let answer = self.call(&format!("GET /{collection}"), "");
-        answer.map(|body| serde_json::from_str(&body).unwrap()).unwrap_or_default()
+        let Some(body) = self.call(&format!("GET /{collection}"), "") else { return Vec::new() };
+        serde_json::from_str(&body).unwrap()
     }
 
     /// The name of a secret or config that has one of these contents. Docker returns no secret's value, but accepts an
@@ -76,7 +76,7 @@ impl Swarm {
         let mut answer = String::new();
         stream.read_to_string(&mut answer).unwrap();
         let (head, body) = answer.split_once("\r\n\r\n").unwrap();
-        head.starts_with("HTTP/1.0 200").then(|| body.to_owned())
+        if head.starts_with("HTTP/1.0 200") { Some(body.to_owned()) } else { None }
     }
 }
 
@@ -84,16 +84,18 @@ pub(crate) fn is_running(container: &Container) -> bool {
     fs::read(format!("/proc/{}/cmdline", container.pid)).is_ok_and(|arguments| !arguments.is_empty())
 }
 
-fn container(process: &Path, lab: &Lab) -> Option<Container> {
+/// Returns the container of this lab whose program is `process`, a directory in `/proc`.
+fn read_container(process: &Path, lab: &Lab) -> Option<Container> {
     if fs::read(process.join("cmdline")).ok()? != b"sleep\09998\0" {
         return None;
     }
     let environment = fs::read_to_string(process.join("environ")).ok()?;
-    let variable = |name: &str| environment.split('\0').find_map(|entry| entry.strip_prefix(name));
-    if Path::new(variable("LAB=")?) != lab.disks {
+    if Path::new(variable(&environment, "LAB")?) != lab.disks {
         return None;
     }
-    let read = |path: PathBuf| Some((file_name(&path), fs::read_to_string(&path).ok()?));
-    let files = entries(&process.join("root/run/secrets")).map(read).collect::<Option<_>>()?;
-    Some(Container { pid: file_name(process), service: variable("SERVICE=")?.to_owned(), files })
+    let mut files = BTreeMap::new();
+    for path in entries(&process.join("root/run/secrets")) {
+        files.insert(file_name(&path), fs::read_to_string(&path).ok()?);
+    }
+    Some(Container { pid: file_name(process), service: variable(&environment, "SERVICE")?.to_owned(), files })
 }

@@ -1,4 +1,4 @@
-//! One look at a lab: what should be, and what is.
+//! Combines what the users have asked for with what is really on the machines of a lab, at one moment.
 
 use wardroom_api::v1::{Availability, NodeState, Service, ServiceSpec, Task, TaskState, UpdateState};
 
@@ -22,9 +22,9 @@ pub(crate) struct RunningTask<'a> {
 }
 
 impl World {
-    pub(crate) fn of(lab: &Lab, intent: &mut Intent) -> Self {
+    pub(crate) fn read(lab: &Lab, intent: &mut Intent) -> Self {
         intent.refresh(lab);
-        Self { intent: intent.clone(), machines: Machines::of(lab), swarm: Swarm::of(lab) }
+        Self { intent: intent.clone(), machines: Machines::read(lab), swarm: Swarm::read(lab) }
     }
 
     pub(crate) fn hostname(&self, task: &Task) -> &str {
@@ -42,8 +42,8 @@ impl World {
     }
 
     pub(crate) fn running(&self) -> impl Iterator<Item = RunningTask<'_>> {
-        let runs = |task: &&Task| task.state() == TaskState::Running && self.is_reachable(task);
-        self.intent.view.tasks.values().filter(runs).filter_map(|task| {
+        let running = self.intent.view.tasks.values().filter(|task| task.state() == TaskState::Running);
+        running.filter(|task| self.is_reachable(task)).filter_map(|task| {
             let service = self.intent.view.services.get(&task.service_id)?;
             let directory = self.machines.tasks.get(&task.id);
             Some(RunningTask { task, service, spec: service.spec.as_ref()?, directory })
@@ -77,7 +77,7 @@ impl World {
 
     /// Whether `n1` works and has a leader.
     pub(crate) fn takes_commands(&self) -> bool {
-        self.intent.can_ask(&self.machines.faults.keys().copied().collect())
+        self.intent.accepts_commands(&self.machines.faults.keys().copied().collect())
     }
 
     /// Whether the service has a secret whose rotation has not ended.
@@ -91,24 +91,24 @@ impl World {
         self.intent.is_current && !is_updating(service) && !self.is_stuck(service) && !self.is_rotating(spec)
     }
 
-    /// The spec of the service that syncs the Docker Swarm, if nothing keeps it from that.
+    /// The spec of the service that syncs the Docker Swarm, if it runs and nothing prevents it from syncing.
     pub(crate) fn syncing(&self) -> Option<&ServiceSpec> {
-        let running = self.running().find(|it| it.spec.name == SYNC && self.must_be_exact(it.service))?;
-        self.machines.works("n1").then_some(running.spec)
+        let sync = self.running().find(|running| running.spec.name == SYNC && self.must_be_exact(running.service))?;
+        if self.machines.works("n1") { Some(sync.spec) } else { None }
     }
 
-    /// No machine has a fault, and the service is neither stuck nor being changed.
+    /// Whether no machine has a fault, and the service is neither stuck nor being changed.
     pub(crate) fn is_calm(&self, service: &Service) -> bool {
         self.machines.faults.is_empty() && self.must_be_exact(service)
     }
 }
 
 pub(crate) fn is_paused(service: &Service) -> bool {
-    update_state(service).is_some_and(|state| matches!(state, UpdateState::Paused | UpdateState::RollbackPaused))
+    matches!(update_state(service), Some(UpdateState::Paused | UpdateState::RollbackPaused))
 }
 
 pub(crate) fn is_updating(service: &Service) -> bool {
-    update_state(service).is_some_and(|state| matches!(state, UpdateState::Updating | UpdateState::RollbackStarted))
+    matches!(update_state(service), Some(UpdateState::Updating | UpdateState::RollbackStarted))
 }
 
 fn update_state(service: &Service) -> Option<UpdateState> {

@@ -8,7 +8,7 @@ use crate::step::{Disturbs, Effect, Step};
 pub(super) const ACTIONS: &[(usize, Action)] = &[(2, back_up), (2, restore)];
 
 fn back_up(_: &Dice, sketch: &mut Sketch) -> Option<Step> {
-    // A machine that is removed now will join as a new node.
+    // A machine with a fault may be removed and join again as a new node, which the backup would not know.
     if !sketch.faults.is_empty() {
         return None;
     }
@@ -17,10 +17,14 @@ fn back_up(_: &Dice, sketch: &mut Sketch) -> Option<Step> {
 }
 
 fn restore(_: &Dice, sketch: &mut Sketch) -> Option<Step> {
-    // The restored cluster has to try its logins.
+    // The restored cluster needs the database, to try its logins.
     if sketch.is_database_down {
         return None;
     }
-    sketch.objects = sketch.backup.take().filter(|_| sketch.managers == 1)?;
+    let backup = sketch.backup.take()?;
+    if sketch.managers != 1 {
+        return None;
+    }
+    sketch.objects = backup;
     Some(Step::shell("restore").about("*").disturbing(Disturbs::Everybody).with_effect(Effect::Restore))
 }

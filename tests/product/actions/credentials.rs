@@ -11,8 +11,8 @@ use crate::values::is_login;
 pub(super) const ACTIONS: &[(usize, Action)] =
     &[(2, create_key), (4, create_login), (1, stop_provider), (1, stop_database), (20, repair), (2, read_again)];
 
-/// More of what happens to keys, for the seeds that concentrate on them.
-pub(super) const OF_KEYS: &[(usize, Action)] = &[
+/// Additional actions for the seeds that concentrate on keys.
+pub(super) const FOR_KEYS: &[(usize, Action)] = &[
     (100, create_key),
     (60, rotations::rotate),
     (100, services::create_long_lived),
@@ -23,8 +23,8 @@ pub(super) const OF_KEYS: &[(usize, Action)] = &[
     (50, repair),
 ];
 
-/// The same for keys from files.
-pub(super) const OF_IMPORTS: &[(usize, Action)] = &[
+/// Additional actions for the seeds that concentrate on keys from files.
+pub(super) const FOR_IMPORTS: &[(usize, Action)] = &[
     (25, imports::deploy),
     (40, imports::import),
     (50, rotations::set_retire_hook),
@@ -34,8 +34,8 @@ pub(super) const OF_IMPORTS: &[(usize, Action)] = &[
     (30, repair),
 ];
 
-/// The same for logins.
-pub(super) const OF_LOGINS: &[(usize, Action)] = &[
+/// Additional actions for the seeds that concentrate on logins.
+pub(super) const FOR_LOGINS: &[(usize, Action)] = &[
     (150, create_login),
     (30, rotations::rotate),
     (8, services::restart),
@@ -56,8 +56,9 @@ fn create_key(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
     Some(step.with_effect(has_retire_hook(&name, true)).by_admin())
 }
 
-pub(crate) fn has_retire_hook(name: &str, has: bool) -> Effect {
-    Effect::Set(secret_object(name), "retire hook", has.then(|| "retire".to_owned()))
+pub(crate) fn has_retire_hook(name: &str, has_hook: bool) -> Effect {
+    let hook = if has_hook { Some("retire".to_owned()) } else { None };
+    Effect::Set(secret_object(name), "retire hook", hook)
 }
 
 fn create_login(_: &Dice, sketch: &mut Sketch) -> Option<Step> {
@@ -87,17 +88,21 @@ fn stop_database(_: &Dice, sketch: &mut Sketch) -> Option<Step> {
     Some(Step::shell("stop_database"))
 }
 
-/// Outages are short, and would otherwise meet few steps that need the server.
+/// Revokes a secret while the database is down. Outages are short, so this would rarely happen by chance.
 fn revoke_during_outage(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
     if sketch.is_database_down && dice.one_in(4) { secrets::revoke(dice, sketch) } else { None }
 }
 
 fn repair(_: &Dice, sketch: &mut Sketch) -> Option<Step> {
-    let is_needed = std::mem::take(&mut sketch.is_database_down) | std::mem::take(&mut sketch.is_provider_down);
-    is_needed.then(|| Step::shell("repair_servers"))
+    if !sketch.is_database_down && !sketch.is_provider_down {
+        return None;
+    }
+    sketch.is_database_down = false;
+    sketch.is_provider_down = false;
+    Some(Step::shell("repair_servers"))
 }
 
-/// As programs do on a timer.
+/// Makes the programs read their files again, as real programs do on a timer.
 fn read_again(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
     sketch.service(dice)?;
     Some(Step::shell("read_again"))

@@ -11,6 +11,7 @@ pub(super) const ACTIONS: &[(usize, Action)] =
 
 const FAULTS_MAX: usize = 2;
 
+/// Begins a fault on a node that has none. `fault` is a function of `lab.sh`.
 fn begin(sketch: &mut Sketch, fault: &str, node: &'static str) -> Option<Step> {
     if sketch.faults.len() >= FAULTS_MAX || sketch.objects.services.is_empty() || !sketch.faults.insert(node) {
         return None;
@@ -20,7 +21,7 @@ fn begin(sketch: &mut Sketch, fault: &str, node: &'static str) -> Option<Step> {
 
 pub(super) fn fail(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
     let node = *dice.pick(&["n1", "n1", "n2", "n2", "n3", "n3", "n4"]);
-    let can_be_cut = sketch.powers.cuts_networks && node != "n1";
+    let can_be_cut = sketch.capabilities.cuts_networks && node != "n1";
     let fault = if can_be_cut && dice.one_in(2) { "cut_off" } else { dice.pick(&["stop", "crash"]) };
     begin(sketch, fault, node)
 }
@@ -34,11 +35,13 @@ pub(super) fn restart_daemon(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
     if !sketch.faults.is_empty() || sketch.objects.services.is_empty() {
         return None;
     }
-    let (node, signal) = (*dice.pick(&["n2", "n2", "n3", "n3", "n4"]), *dice.pick(&["HUP", "KILL"]));
-    Some(restart_of(node, &format!("{signal}{}", if dice.one_in(4) { "" } else { " read_again" })))
+    let node = *dice.pick(&["n2", "n2", "n3", "n3", "n4"]);
+    let signal = *dice.pick(&["HUP", "KILL"]);
+    let while_down = if dice.one_in(4) { "" } else { " read_again" };
+    Some(restart_of(node, &format!("{signal}{while_down}")))
 }
 
-/// `how` is the signal, and perhaps what happens while the daemon is down.
+/// Restarts a node's daemon. `how` is the signal, optionally followed by a command that runs while the daemon is down.
 pub(crate) fn restart_of(node: &'static str, how: &str) -> Step {
     Step::shell(format!("restart_daemon {node} {how}")).disturbing(Disturbs::Daemon(node))
 }
@@ -65,13 +68,13 @@ pub(crate) fn healing() -> Step {
     ending_faults("repair_servers && heal").about("*").disturbing(Disturbs::Everybody)
 }
 
-/// A machine that was removed joins as a new node.
+/// A step that ends faults. A removed machine then joins as a new node, so the model cannot predict `n2` and `n3`.
 fn ending_faults(line: &str) -> Step {
     let step = Step::shell(line).with_effect(Effect::Unknown("node n2".to_owned()));
     step.with_effect(Effect::Unknown("node n3".to_owned()))
 }
 
-/// Only `n2`, so that the services can still run.
+/// Drains or activates `n2`. The other nodes stay active, so that the services can still run.
 fn drain(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
     sketch.service(dice)?;
     let availability = *dice.pick(&["drain", "active"]);

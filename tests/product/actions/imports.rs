@@ -20,20 +20,22 @@ fn value_in_file(dice: &Dice, sketch: &mut Sketch, name: &str) -> String {
     new
 }
 
+/// The effect of granting the stack's secret `x_TARGET` to the stack's service.
+fn stack_grant(target: &str, on_change: &'static str) -> Effect {
+    let (secret, target) = (format!("x_{target}"), target.to_owned());
+    Effect::Grant("x_web".to_owned(), Granted { secret, target, pinned: 0, on_change, is_for_group: false })
+}
+
 pub(super) fn deploy(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
     let value = value_in_file(dice, sketch, "x_db");
     let on_change = *dice.pick(ON_CHANGE);
-    let grant = |target: &str, on_change| {
-        let (secret, target) = (format!("x_{target}"), target.to_owned());
-        Effect::Grant("x_web".to_owned(), Granted { secret, target, pinned: 0, on_change, is_for_group: false })
-    };
     let mut step = Step::wardroom("stack deploy -c stack.yml --detach=false x").about("x_web").planned();
-    step.effects = vec![Effect::Remove(service_object("x_web")), replicas("x_web", 2), grant("db", on_change)];
+    step.effects = vec![Effect::Remove(service_object("x_web")), replicas("x_web", 2), stack_grant("db", on_change)];
     let mut file = format!("stack_file {on_change} {value}");
     if dice.one_in(2) {
         let template = next_text(sketch, "x_url", Some("db"));
         file = format!("{file} '{template}'");
-        step = step.importing("x_url", template).with_effect(grant("url", "auto"));
+        step = step.importing("x_url", template).with_effect(stack_grant("url", "auto"));
     }
     sketch.objects.services.insert("x_web".to_owned(), vec!["x_db".to_owned()]);
     Some(step.after(&file).importing("x_db", value))
@@ -42,15 +44,16 @@ pub(super) fn deploy(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
 fn remove_stack(_: &Dice, sketch: &mut Sketch) -> Option<Step> {
     sketch.objects.services.remove("x_web")?;
     sketch.objects.secrets.remove("x_db");
-    // It is several changes, and one may be refused when others are made.
+    // The command makes several changes, and may be refused after some of them. As a shell line, it is exempt from the
+    // check that a refused command changes nothing.
     let mut step = Step::shell("w stack rm x").about("x_web").about("x_db").about("x_url");
     step.effects = [service_object("x_web"), secret_object("x_db"), secret_object("x_url")].map(Effect::Remove).into();
     Some(step)
 }
 
 pub(super) fn import(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
-    let known = sketch.secret(dice, |name, _: &SketchedSecret| name.contains(".KEY"));
-    let name = known.unwrap_or_else(|| format!("{}.KEY", any_team(dice)));
+    let existing = sketch.secret(dice, |name, _: &SketchedSecret| name.contains(".KEY"));
+    let name = existing.unwrap_or_else(|| format!("{}.KEY", any_team(dice)));
     let value = value_in_file(dice, sketch, &name);
     let step = Step::wardroom(format!("env import {} app.env", &name[..1])).confirmed();
     Some(step.after(&format!("echo KEY={value} >app.env")).importing(&name, value))

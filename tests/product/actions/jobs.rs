@@ -37,7 +37,8 @@ pub(super) fn render_and_watch(dice: &Dice, sketch: &mut Sketch) -> Option<Step>
     Some(Step::shell(line).after(&format!("end_job TERM 1; {}", template(&name, "job1"))))
 }
 
-/// Without `--node`, it also gives up other copies, and steps that fail.
+/// Erases a secret's rendered files and writes their copies off. Without `--node`, that also writes off its other
+/// unconfirmed copies, and withdrawals that keep failing.
 fn write_off(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
     let name = sketch.secret(dice, is_plain_secret)?;
     let line = format!("erase_rendered {name}{}", if dice.one_in(3) { "" } else { " --node n1" });

@@ -1,4 +1,5 @@
-//! What users and faults do. Each file has a list `ACTIONS` with how often each is drawn; a new file goes into [`ALL`].
+//! Draws what users and faults do. Each file has a list `ACTIONS` of its actions with their weights. Add the list of a
+//! new file to [`ALL`].
 #![expect(clippy::unnecessary_wraps, reason = "all actions have one type")]
 
 mod backups;
@@ -36,29 +37,38 @@ const ALL: &[&[(usize, Action)]] = &[
 const ON_CHANGE: &[&str] = &["auto", "auto", "swap", "restart", "signal:HUP"];
 
 pub(crate) fn draw(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
-    // No other step would do anything.
+    // Without a working manager, only a fault or a repair can have an effect.
     if !sketch.takes_commands() {
         return if dice.one_in(4) { faults::fail(dice, sketch) } else { faults::heal(dice, sketch) };
     }
-    let more = match sketch.focus {
+    let focused = match sketch.focus {
         Focus::Everything => &[],
-        Focus::Keys => credentials::OF_KEYS,
-        Focus::Imports => credentials::OF_IMPORTS,
-        Focus::Logins => credentials::OF_LOGINS,
+        Focus::Keys => credentials::FOR_KEYS,
+        Focus::Imports => credentials::FOR_IMPORTS,
+        Focus::Logins => credentials::FOR_LOGINS,
     };
-    let lists = ALL.iter().copied().chain([more]).chain(sketch.has_swarm.then_some(swarms::ACTIONS));
-    let lots = lists.flatten().flat_map(|(weight, action)| std::iter::repeat_n(*action, *weight));
-    dice.pick(&lots.collect::<Vec<_>>())(dice, sketch)
+    let mut actions = ALL.concat();
+    actions.extend_from_slice(focused);
+    if sketch.has_swarm {
+        actions.extend_from_slice(swarms::ACTIONS);
+    }
+    let weighted: Vec<Action> =
+        actions.into_iter().flat_map(|(weight, action)| std::iter::repeat_n(action, weight)).collect();
+    let action = dice.pick(&weighted);
+    action(dice, sketch)
 }
 
-/// `x` is no team.
+/// Picks the first letter of a new name: the team `a` or `b`, or `x` for no team.
 fn any_team(dice: &Dice) -> &'static str {
     dice.pick::<&str>(&["x", "x", "a", "a", "b"])
 }
 
-/// `("config", "x_conf")` for `config/x_conf`.
+/// Splits a name of the API into the command line's noun and name, such as `("config", "x_conf")` for `config/x_conf`.
 fn noun_and_name(name: &str) -> (&'static str, &str) {
-    name.strip_prefix(CONFIG).map_or(("secret", name), |name| ("config", name))
+    match name.strip_prefix(CONFIG) {
+        Some(config) => ("config", config),
+        None => ("secret", name),
+    }
 }
 
 fn is_secret(name: &str, _: &SketchedSecret) -> bool {
@@ -69,12 +79,12 @@ fn is_plain_secret(name: &str, secret: &SketchedSecret) -> bool {
     is_secret(name, secret) && secret.input.is_none()
 }
 
-/// A new value for a secret or config that inserts this input, or none.
+/// A new value for a secret or config. With an `input`, it is a template that inserts that secret.
 fn next_text(sketch: &mut Sketch, name: &str, input: Option<&str>) -> String {
-    let own = if name.starts_with(CONFIG) { format!("setting{}", sketch.number()) } else { sketch.new_value() };
+    let unique = if name.starts_with(CONFIG) { format!("setting{}", sketch.number()) } else { sketch.new_value() };
     match input {
-        Some(input) => format!("{own}/{{{{secret \"{input}\"}}}}"),
-        None => own,
+        Some(input) => format!("{unique}/{{{{secret \"{input}\"}}}}"),
+        None => unique,
     }
 }
 

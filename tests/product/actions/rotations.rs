@@ -3,7 +3,7 @@
 use super::credentials::has_retire_hook;
 use super::{Action, any_version, is_plain_secret, is_secret, next_text, noun_and_name};
 use crate::random_choices::Dice;
-use crate::scenario::{Sketch, SketchedSecret};
+use crate::scenario::Sketch;
 use crate::step::{Effect, Erases, Offer, Step};
 use crate::values::{BAD, is_login};
 
@@ -11,16 +11,16 @@ pub(super) const ACTIONS: &[(usize, Action)] = &[(16, rotate), (7, roll_back), (
 
 pub(super) fn rotate(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
     let name = sketch.secret(dice, |_, _| true)?;
-    let known = sketch.objects.secrets[&name].clone();
-    let is_plain = is_plain_secret(&name, &known);
+    let sketched = sketch.objects.secrets[&name].clone();
+    let is_plain = is_plain_secret(&name, &sketched);
     let text = match dice.below(12) {
-        0 => dice.pick(&known.values).clone(),
-        1 if is_plain => known.values.last()?.clone(),
+        0 => dice.pick(&sketched.values).clone(),
+        1 if is_plain => sketched.values.last()?.clone(),
         2 if is_plain => sketch.new_value() + BAD,
-        _ => next_text(sketch, &name, known.input.as_deref()),
+        _ => next_text(sketch, &name, sketched.input.as_deref()),
     };
     sketch.objects.secrets.get_mut(&name)?.values.push(text.clone());
-    let erases_old = is_secret(&name, &known) && dice.one_in(3);
+    let erases_old = is_secret(&name, &sketched) && dice.one_in(3);
     let option = match erases_old {
         true => " --erase-old",
         false if dice.one_in(6) => " --detach",
@@ -29,10 +29,10 @@ pub(super) fn rotate(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
     let (noun, short) = noun_and_name(&name);
     let step = if is_login(&name) {
         Step::wardroom(format!("secret rotate {name}{option}")).offering(&name, Offer::Login)
-    } else if known.follows_source {
+    } else if sketched.follows_source {
         let step = Step::wardroom(format!("secret rotate {name}{option}"));
         step.after(&format!("printf %s {text} >source/{name}")).offering(&name, Offer::Text(text))
-    } else if is_plain && dice.one_in(if known.values.contains(&text) { 2 } else { 6 }) {
+    } else if is_plain && dice.one_in(if sketched.values.contains(&text) { 2 } else { 6 }) {
         let trims = dice.one_in(3);
         let trim = if trims { " --trim" } else { "" };
         Step::wardroom(format!("secret rotate {name} -{trim}{option}")).with_line(&name, &text, trims)
@@ -52,7 +52,7 @@ fn roll_back(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
     Some(step.offering(&name, Offer::SameAsVersion(to)).confirmed())
 }
 
-/// The cancellation may come too late, so the line has no exit code to check.
+/// Starts a rotation and cancels it. The cancellation may come too late, so the exit code is not checked.
 fn cancel(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
     let name = sketch.secret(dice, |name, secret| is_secret(name, secret) && !secret.follows_source)?;
     let input = sketch.objects.secrets[&name].input.clone();
@@ -70,8 +70,9 @@ fn cancel(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
 
 pub(super) fn set_retire_hook(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
     let turns_on = !dice.one_in(12);
-    let fits = |name: &str, secret: &SketchedSecret| is_secret(name, secret) && !is_login(name);
-    let name = sketch.secret(dice, |name, secret| fits(name, secret) && secret.has_retire_hook != turns_on)?;
+    let name = sketch.secret(dice, |name, secret| {
+        is_secret(name, secret) && !is_login(name) && secret.has_retire_hook != turns_on
+    })?;
     sketch.objects.secrets.get_mut(&name)?.has_retire_hook = turns_on;
     let option = if turns_on { "--retire-hook retire" } else { "--retire-off" };
     let step = Step::wardroom(format!("secret update {option} {name}")).about(&name);

@@ -20,14 +20,15 @@ pub(super) const ACTIONS: &[(usize, Action)] = &[
     (1, remove),
 ];
 
-/// With few objects, steps often meet at the same one.
+/// The limit is low, so that many steps concern the same secret.
 const SECRETS_MAX: usize = 6;
 
+/// Adds a secret to the sketch, and returns its first value. Returns `None` if there are too many secrets then.
 pub(super) fn add(sketch: &mut Sketch, name: &str, mut secret: SketchedSecret) -> Option<String> {
     let text = next_text(sketch, name, secret.input.as_deref());
     secret.values.push(text.clone());
     sketch.objects.secrets.insert(name.to_owned(), secret);
-    (sketch.objects.secrets.len() <= SECRETS_MAX).then_some(text)
+    if sketch.objects.secrets.len() <= SECRETS_MAX { Some(text) } else { None }
 }
 
 fn create(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
@@ -60,7 +61,8 @@ fn create_from_source(_: &Dice, sketch: &mut Sketch) -> Option<Step> {
 fn set_lease(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
     let name = sketch.secret(dice, is_secret)?;
     let lease = *dice.pick(&["10s", "10s", "10s", "3600s", "0"]);
-    let effect = Effect::Set(secret_object(&name), "lease", (lease != "0").then(|| lease.to_owned()));
+    let setting = if lease == "0" { None } else { Some(lease.to_owned()) };
+    let effect = Effect::Set(secret_object(&name), "lease", setting);
     Some(Step::wardroom(format!("secret update --lease {lease} {name}")).about(&name).with_effect(effect))
 }
 
@@ -73,9 +75,11 @@ fn set_retention(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
 
 pub(super) fn revoke(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
     let name = sketch.secret(dice, is_secret)?;
-    sketch.objects.services.values_mut().for_each(|grants| grants.retain(|granted| *granted != name));
+    for grants in sketch.objects.services.values_mut() {
+        grants.retain(|granted| *granted != name);
+    }
     if !dice.one_in(4) {
-        sketch.objects.secrets.retain(|known, secret| *known != name && secret.input.as_ref() != Some(&name));
+        sketch.objects.secrets.retain(|other, secret| *other != name && secret.input.as_ref() != Some(&name));
     }
     let shred = if dice.one_in(4) { " --shred" } else { "" };
     let step = Step::wardroom(format!("secret revoke {name}{shred}")).about(&name);

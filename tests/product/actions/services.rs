@@ -44,7 +44,7 @@ pub(super) fn grants(dice: &Dice, sketch: &Sketch, service: &str, names: &[Strin
     names.iter().map(|name| grant(dice, sketch, service, name)).collect()
 }
 
-/// `--secret source=...`, or with `-add` as `suffix` the option of an update.
+/// The option for a grant, such as `--secret source=...`. For an update, `suffix` is `-add`.
 fn option(grant: &Granted, suffix: &str) -> String {
     let (noun, short) = noun_and_name(&grant.secret);
     let pin = if grant.pinned > 0 { format!("@{}", grant.pinned) } else { String::new() };
@@ -56,12 +56,13 @@ pub(super) fn replicas(service: &str, count: u64) -> Effect {
     Effect::Set(service_object(service), "replicas", Some(count.to_string()))
 }
 
-/// `more` are further options, each after a space.
+/// A step that creates a service. `more` contains further options, each after a space.
 pub(crate) fn new_service(executor: &'static str, name: &str, count: u64, more: &str, grants: Vec<Granted>) -> Step {
     let granting: String = grants.iter().map(|grant| option(grant, "")).collect();
     let mut step = Step::new_service(executor, format!("--name {name} --replicas {count}{more}{granting}")).about(name);
     // A secret of another team is shared, which no member may do.
-    step.names.extend(grants.iter().map(|it| it.secret.clone()).filter(|secret| team_of(secret) != team_of(name)));
+    let secrets = grants.iter().map(|grant| grant.secret.clone());
+    step.names.extend(secrets.filter(|secret| team_of(secret) != team_of(name)));
     step.effects.extend(grants.into_iter().map(|grant| Effect::Grant(name.to_owned(), grant)));
     step.with_effect(replicas(name, count))
 }
@@ -82,24 +83,34 @@ pub(crate) fn regrant(name: &str, removed: Option<&str>, added: Vec<Granted>) ->
     effects.into_iter().fold(update(name, &options), Step::with_effect)
 }
 
-/// The name, and the input that it needs if it is a template.
-pub(super) fn with_input(sketch: &Sketch, name: String) -> Vec<String> {
-    let input = sketch.objects.secrets[&name].input.clone();
-    input.into_iter().filter(|input| sketch.objects.secrets.contains_key(input)).chain([name]).collect()
+/// The secrets that a service needs in order to use `name`: the input of its template if that exists, then `name`.
+fn with_input(sketch: &Sketch, name: String) -> Vec<String> {
+    match &sketch.objects.secrets[&name].input {
+        Some(input) if sketch.objects.secrets.contains_key(input) => vec![input.clone(), name],
+        _ => vec![name],
+    }
+}
+
+/// Picks the secrets of a new service. If a template exists, it is chosen at least half of the time.
+pub(super) fn pick_secrets(dice: &Dice, sketch: &Sketch) -> Option<Vec<String>> {
+    let name = match sketch.secret(dice, |_, secret| secret.input.is_some()) {
+        Some(template) if dice.one_in(2) => template,
+        _ => sketch.secret(dice, |_, _| true)?,
+    };
+    Some(with_input(sketch, name))
 }
 
 fn create(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
     if sketch.objects.services.len() >= SERVICES_MAX {
         return None;
     }
-    let template = sketch.secret(dice, |_, secret| secret.input.is_some()).filter(|_| dice.one_in(2));
-    let granted = with_input(sketch, template.or_else(|| sketch.secret(dice, |_, _| true))?);
-    // A service of another team is a share.
+    let granted = pick_secrets(dice, sketch)?;
+    // Granting a secret to a service of another team shares it with that team.
     let team = if dice.one_in(4) { any_team(dice) } else { team_of(&granted[0]) };
     let name = format!("{team}_app{}", sketch.number());
     let executor = match dice.below(6) {
         0 => "files",
-        1 if sketch.powers.image.is_some() => "container",
+        1 if sketch.capabilities.image.is_some() => "container",
         _ => "process",
     };
     let mut options = String::new();
@@ -114,9 +125,9 @@ fn create(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
     Some(step)
 }
 
-/// A program that outlives rotations and restarts of its daemon, and reads its file when it likes.
+/// Creates a service whose program survives rotations and restarts of its daemon, and reads its file at any time.
 pub(super) fn create_long_lived(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
-    sketch.powers.image?;
+    sketch.capabilities.image?;
     if sketch.objects.services.keys().any(|name| name.starts_with("x_old")) {
         return None;
     }
@@ -133,9 +144,10 @@ fn update(name: &str, options: &str) -> Step {
 
 fn add_grant(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
     let name = sketch.service(dice)?;
-    let has = sketch.objects.services[&name].clone();
-    let mut added = with_input(sketch, sketch.secret(dice, |secret, _| !has.iter().any(|it| it == secret))?);
-    added.retain(|secret| !has.contains(secret));
+    let granted = sketch.objects.services[&name].clone();
+    let secret = sketch.secret(dice, |candidate, _| !granted.iter().any(|secret| secret == candidate))?;
+    let mut added = with_input(sketch, secret);
+    added.retain(|secret| !granted.contains(secret));
     let step = regrant(&name, None, grants(dice, sketch, &name, &added));
     sketch.objects.services.get_mut(&name)?.extend(added);
     Some(step)
@@ -152,7 +164,8 @@ fn remove_grant(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
 /// Grants the same secret with another `on-change`, mode or pinned version.
 fn change_grant(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
     let name = sketch.service(dice)?;
-    let secret = sketch.secret(dice, |secret, _| sketch.objects.services[&name].iter().any(|it| it == secret))?;
+    let granted = &sketch.objects.services[&name];
+    let secret = sketch.secret(dice, |candidate, _| granted.iter().any(|secret| secret == candidate))?;
     Some(regrant(&name, Some(&secret), vec![grant(dice, sketch, &name, &secret)]))
 }
 
@@ -163,7 +176,10 @@ pub(super) fn restart(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
 
 /// Makes the program of a service exit whenever it starts.
 fn break_program(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
-    let name = sketch.service(dice).filter(|name| name != SYNC)?;
+    let name = sketch.service(dice)?;
+    if name == SYNC {
+        return None;
+    }
     let effect = Effect::Set(service_object(&name), "FAIL", Some(BAD.to_owned()));
     sketch.objects.broken.insert(name.clone());
     Some(update(&name, &format!(" --env-add FAIL={BAD}")).with_effect(effect))
@@ -190,7 +206,7 @@ fn remove(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
     Some(Step::wardroom(format!("service rm {name}")).about(&name).with_effect(Effect::Remove(service_object(&name))))
 }
 
-/// The programs print all their files.
+/// Reads the logs of a service. The programs print all their files, so this tests that logs reveal no value.
 fn read_logs(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
     Some(Step::wardroom(format!("service logs {}", sketch.service(dice)?)))
 }

@@ -1,4 +1,4 @@
-//! Lets people come and go, and changes what their teams own.
+//! Adds, moves and removes team members, and changes what their teams own.
 
 use super::Action;
 use crate::random_choices::Dice;
@@ -8,7 +8,7 @@ use crate::step::{Effect, Step};
 pub(super) const ACTIONS: &[(usize, Action)] =
     &[(2, add_person), (2, remove_person), (1, move_person), (1, change_team)];
 
-/// They type nothing, so `ann` and `bob` stay to do that.
+/// The members that are added and removed. They run no commands; `ann` and `bob` do that, and are never removed.
 const GUESTS: &[&str] = &["dana", "emil"];
 const TEAMS: &[&str] = &["a", "b"];
 
@@ -35,5 +35,6 @@ fn move_person(dice: &Dice, _: &mut Sketch) -> Option<Step> {
 fn change_team(dice: &Dice, _: &mut Sketch) -> Option<Step> {
     let adds = dice.one_in(2);
     let step = Step::wardroom(format!("team update b --{} 'x_pw*'", if adds { "add" } else { "rm" }));
-    Some(step.with_effect(Effect::Set("team b".to_owned(), "x_pw*", adds.then(|| "owned".to_owned()))))
+    let ownership = if adds { Some("owned".to_owned()) } else { None };
+    Some(step.with_effect(Effect::Set("team b".to_owned(), "x_pw*", ownership)))
 }

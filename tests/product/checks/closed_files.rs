@@ -1,4 +1,4 @@
-//! Knowing the path of a task, as every viewer does, gives a user of the machine none of its files.
+//! Other users of a machine cannot read a task's files, even if they know its path, as every viewer does.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -12,7 +12,6 @@ pub(super) struct ClosedFiles;
 
 impl Check for ClosedFiles {
     fn when_settled(&mut self, turn: &Turn<'_>) -> Verdict {
-        let allows = |path: &Path, bit: u32| path.metadata().is_ok_and(|found| found.mode() & bit != 0);
         for task in turn.now.machines.tasks.values() {
             if !task.path.ancestors().take(2).all(|directory| allows(directory, OTHERS_ENTER)) {
                 continue;
@@ -23,4 +22,8 @@ impl Check for ClosedFiles {
         }
         Ok(())
     }
+}
+
+fn allows(path: &Path, permission: u32) -> bool {
+    path.metadata().is_ok_and(|metadata| metadata.mode() & permission != 0)
 }

@@ -6,7 +6,7 @@ use wardroom_api::v1::{Executor, NodeState, Service, ServiceSpec, TaskState};
 
 use super::{Check, Turn, Verdict};
 use crate::machines::NODES;
-use crate::world::{World, is_updating};
+use crate::world::{RunningTask, World, is_updating};
 
 pub(super) struct Converged;
 
@@ -19,15 +19,16 @@ impl Check for Converged {
         if !world.intent.is_current {
             return Err("n1 does not answer".to_owned());
         }
-        nodes(world)?;
+        check_nodes(world)?;
         for (service, spec) in world.intent.specs().filter(|(service, _)| !world.is_stuck(service)) {
-            tasks(world, service, spec)?;
+            check_tasks(world, service, spec)?;
         }
-        rotations(world)
+        check_rotations(world)
     }
 }
 
-fn nodes(world: &World) -> Verdict {
+/// Checks that exactly the machines without a fault are ready, and that no runner remains after its job.
+fn check_nodes(world: &World) -> Verdict {
     for name in NODES {
         let mut nodes = world.intent.view.nodes.values().filter(|node| node.hostname == name);
         let is_ready = nodes.any(|node| node.state() == NodeState::Ready);
@@ -35,14 +36,17 @@ fn nodes(world: &World) -> Verdict {
             return Err(format!("{name} is {}ready", if is_ready { "still " } else { "not " }));
         }
     }
-    let has_job = |id: &str| world.running().any(|it| it.task.node_id == id && it.directory.is_some());
-    match world.intent.view.nodes.values().find(|node| node.runner && !has_job(&node.id)) {
-        Some(node) => Err(format!("the runner {} is still a node, although its job has ended", node.hostname)),
-        None => Ok(()),
+    for node in world.intent.view.nodes.values().filter(|node| node.runner) {
+        let has_job = world.running().any(|running| running.task.node_id == node.id && running.directory.is_some());
+        if !has_job {
+            return Err(format!("the runner {} is still a node, although its job has ended", node.hostname));
+        }
     }
+    Ok(())
 }
 
-fn tasks(world: &World, service: &Service, spec: &ServiceSpec) -> Verdict {
+/// Checks that a service's update and its old tasks have ended, and that each replica has a task with a program.
+fn check_tasks(world: &World, service: &Service, spec: &ServiceSpec) -> Verdict {
     let name = &spec.name;
     if is_updating(service) && world.machines.faults.is_empty() {
         return Err(format!("the update of {name} does not end"));
@@ -53,29 +57,34 @@ fn tasks(world: &World, service: &Service, spec: &ServiceSpec) -> Verdict {
             return Err(format!("{} does not end", task.name));
         }
     }
-    let running: Vec<_> = world.running().filter(|it| it.service.id == service.id).collect();
+    let running: Vec<_> = world.running().filter(|running| running.service.id == service.id).collect();
     if running.len() != spec.replicas as usize {
         return Err(format!("{name} has {} of {} tasks", running.len(), spec.replicas));
     }
-    // `render` is wardroom's own program.
-    let has_program = spec.executor() != Executor::Files && spec.command().iter().any(|word| word.contains("sleep"));
-    let lacks_program = |id: &str| world.machines.programs().iter().all(|program| program.task != id);
-    match running.iter().find(|it| has_program && lacks_program(&it.task.id)) {
-        Some(it) => Err(format!("{} is said to run, but has no program", it.task.name)),
-        None => Ok(()),
+    // Only the lab's own program can be found on the machines. `render` is a program of wardroom.
+    let has_program = spec.executor() != Executor::Files && spec.command().iter().any(|arg| arg.contains("sleep"));
+    if !has_program {
+        return Ok(());
     }
+    for RunningTask { task, .. } in running {
+        if world.machines.programs().iter().all(|program| program.task != task.id) {
+            return Err(format!("{} is said to run, but has no program", task.name));
+        }
+    }
+    Ok(())
 }
 
-/// A service runs its rotations in order, so one that is stuck holds up those of the other services with its secrets.
-fn rotations(world: &World) -> Verdict {
+/// Checks that every rotation has ended, unless it is blocked. A service runs its rotations in order, so a stuck
+/// service also blocks the rotations of other services that share one of its secrets.
+fn check_rotations(world: &World) -> Verdict {
     let rotating = world.intent.rotating();
     let mut blocked = BTreeSet::new();
-    // Each round finds at least one more, as long as there is one.
+    // Each round adds at least one blocked rotation until all are found, so one round per rotation is enough.
     for _ in &rotating {
         for (service, spec) in world.intent.specs() {
-            let own: BTreeSet<&str> = rotating.iter().copied().filter(|id| spec.grants_secret(id)).collect();
-            if world.is_stuck(service) || !own.is_disjoint(&blocked) {
-                blocked.extend(own);
+            let granted: BTreeSet<&str> = rotating.iter().copied().filter(|id| spec.grants_secret(id)).collect();
+            if world.is_stuck(service) || !granted.is_disjoint(&blocked) {
+                blocked.extend(granted);
             }
         }
     }

@@ -19,17 +19,18 @@ impl Check for Erased {
         for machine in turn.now.machines.faults.keys().filter(|machine| turn.before.machines.works(machine)) {
             let mut stored = BTreeSet::new();
             if intent.view.nodes.values().any(|node| node.hostname == *machine && node.role() == Role::Manager) {
-                stored.extend(intent.view.secrets.values().flat_map(|it| intent.stored_markers(it)).map(str::to_owned));
+                let markers = intent.view.secrets.values().flat_map(|secret| intent.stored_markers(secret));
+                stored.extend(markers.map(str::to_owned));
             }
             self.on_disk.insert(machine, stored);
         }
         let mut reported = turn.erased_versions().into_iter().filter_map(|version| intent.marker(version));
-        reported.try_for_each(|marker| self.is_gone(turn, marker))
+        reported.try_for_each(|marker| self.check_gone(turn, marker))
     }
 }
 
 impl Erased {
-    fn is_gone(&self, turn: &Turn<'_>, marker: &str) -> Verdict {
+    fn check_gone(&self, turn: &Turn<'_>, marker: &str) -> Verdict {
         let world = turn.now;
         if let Some(file) = world.machines.files_with(marker).next() {
             return Err(format!("{marker} is said to be erased, but is in {}", file.path.display()));
@@ -40,7 +41,9 @@ impl Erased {
         if let Some(name) = world.swarm.stored_as(&world.intent.contents_with(marker)) {
             return Err(format!("{marker} is said to be erased, but Docker stores it as {name}"));
         }
-        if let Some(machine) = world.machines.removed.filter(|machine| self.on_disk[machine].contains(marker)) {
+        if let Some(machine) = world.machines.removed
+            && self.on_disk[machine].contains(marker)
+        {
             return Err(format!("{marker} is said to be erased, but is in the state of the former manager {machine}"));
         }
         if world.intent.stores(marker) {

@@ -18,30 +18,35 @@ impl Check for ExactFiles {
             return Ok(());
         }
         for running in world.running().filter(|running| world.must_be_exact(running.service)) {
-            exact(world, &running)?;
+            check_task_files(world, &running)?;
         }
-        let files = world.machines.files().iter();
-        files
-            .filter(|file| !file.is_rendered() && world.machines.works(file.machine))
-            .try_for_each(|it| granted(world, it))
+        for file in world.machines.files() {
+            if !file.is_rendered() && world.machines.works(file.machine) {
+                check_granted(world, file)?;
+            }
+        }
+        Ok(())
     }
 }
 
-fn exact(world: &World, running: &RunningTask<'_>) -> Verdict {
-    let mut found = BTreeMap::new();
+fn check_task_files(world: &World, running: &RunningTask<'_>) -> Verdict {
+    let mut actual = BTreeMap::new();
     if let Some(directory) = running.directory {
         for target in directory.targets() {
-            found.insert(target.clone(), std::fs::read_to_string(directory.path.join(target)).unwrap_or_default());
+            actual.insert(target.clone(), std::fs::read_to_string(directory.path.join(target)).unwrap_or_default());
         }
     }
-    let wanted = world.intent.files(running.spec);
-    if found == wanted { Ok(()) } else { Err(format!("{} has {found:?} in place of {wanted:?}", running.task.name)) }
+    let expected = world.intent.files(running.spec);
+    if actual != expected {
+        return Err(format!("{} has {actual:?} in place of {expected:?}", running.task.name));
+    }
+    Ok(())
 }
 
-/// This holds for a service that is stuck, too. It may have another version, but no revoked one and no other secret.
-fn granted(world: &World, file: &File) -> Verdict {
-    let mut tasks = world.machines.tasks.iter();
-    let task = tasks.find(|(_, directory)| file.path.starts_with(&directory.path));
+/// Checks that a file contains only values of secrets that its task is granted. This holds for a stuck service too: it
+/// may have an old version, but not a revoked one.
+fn check_granted(world: &World, file: &File) -> Verdict {
+    let task = world.machines.tasks.iter().find(|(_, directory)| file.path.starts_with(&directory.path));
     let ids = task.map(|(id, _)| secrets_of(world, id)).unwrap_or_default();
     let secrets = ids.into_iter().filter_map(|id| world.intent.view.secrets.get(id));
     let allowed: BTreeSet<&str> = secrets.flat_map(|secret| world.intent.stored_markers(secret)).collect();
@@ -54,7 +59,10 @@ fn granted(world: &World, file: &File) -> Verdict {
 /// The ids of the secrets that a task may have. Until an update has replaced it, it keeps those of an earlier spec.
 fn secrets_of<'a>(world: &'a World, task: &str) -> Vec<&'a String> {
     let view = &world.intent.view;
-    let Some(task) = view.tasks.get(task).filter(|it| it.state() <= TaskState::Running) else { return Vec::new() };
+    let Some(task) = view.tasks.get(task) else { return Vec::new() };
+    if task.state() > TaskState::Running {
+        return Vec::new();
+    }
     let Some(service) = view.services.get(&task.service_id) else { return Vec::new() };
     let mut ids: Vec<_> = service.spec.iter().flat_map(|spec| &spec.grants).map(|grant| &grant.secret_id).collect();
     if is_paused(service) || is_updating(service) {

@@ -34,7 +34,7 @@ impl Check for KeptFiles {
     }
 
     fn watch(&mut self, _: &Lab) {
-        // In this order, because the files of a program that has ended are gone with good reason.
+        // The file is checked before the process, because a program may end, and rightly lose its files, in between.
         for file in self.watched.iter_mut().filter(|file| !file.path.exists() && is_running(file.pid)) {
             file.was_missing = true;
         }

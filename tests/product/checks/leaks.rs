@@ -1,7 +1,6 @@
 //! No value is in the output of a command, in a log, in a state directory or in a backup.
 
 use std::fs;
-use std::path::PathBuf;
 
 use super::{Check, Turn, Verdict};
 use crate::machines::{CI, NODES, files_below};
@@ -24,8 +23,8 @@ impl Check for Leaks {
             return Ok(());
         }
         let disks = NODES.into_iter().chain([CI]).flat_map(|machine| files_below(&turn.lab.disks.join(machine)));
-        let leaks = |path: &PathBuf| fs::read(path).is_ok_and(|bytes| has_value(&bytes));
-        match disks.chain([turn.lab.disks.join("backup.age")]).find(leaks) {
+        let mut paths = disks.chain([turn.lab.disks.join("backup.age")]);
+        match paths.find(|path| fs::read(path).is_ok_and(|bytes| has_value(&bytes))) {
             Some(path) => Err(format!("a value is in {}", path.display())),
             None => Ok(()),
         }

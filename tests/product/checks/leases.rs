@@ -11,13 +11,12 @@ pub(super) struct Leases;
 
 impl Check for Leases {
     fn eventually(&mut self, turn: &Turn<'_>) -> Verdict {
-        // A lease that is set later does not reach the worker.
-        let has_become_alone = |machine| !is_alone(turn.before, machine) && is_alone(turn.now, machine);
+        // Only leases from before the step count, because a later one does not reach a worker that is cut off.
         let intent = &turn.before.intent;
         for secret in intent.view.secrets.values().filter(|secret| secret.lease_ms == SHORT_LEASE_MS) {
             for marker in intent.stored_markers(secret) {
                 let mut files = turn.now.machines.files_with(marker);
-                if let Some(file) = files.find(|file| !file.is_rendered() && has_become_alone(file.machine)) {
+                if let Some(file) = files.find(|file| !file.is_rendered() && has_become_alone(turn, file.machine)) {
                     return Err(format!(
                         "the lease of {} has expired, but {} has it",
                         secret.name,
@@ -28,6 +27,10 @@ impl Check for Leases {
         }
         Ok(())
     }
+}
+
+fn has_become_alone(turn: &Turn<'_>, machine: &str) -> bool {
+    !is_alone(turn.before, machine) && is_alone(turn.now, machine)
 }
 
 /// Whether the machine's daemon runs and reaches no leader.

@@ -1,4 +1,4 @@
-//! The promises. Each file has one; a new file goes into [`all`].
+//! Checks wardroom's guarantees, one in each file. Add the check of a new file to [`all`].
 
 mod closed_files;
 mod converged;
@@ -20,21 +20,21 @@ mod status;
 mod survivors;
 mod synced;
 
-use wardroom_api::v1::{Secret, Service, ServiceSpec, Version};
+use wardroom_api::v1::{Secret, Service, ServiceSpec, Task, Version};
 
 use self::credentials::{logins, retired, unfinished, withdrawn};
 use crate::lab::{Lab, Output};
-use crate::step::{Effect, Erases, Step};
+use crate::step::{Disturbs, Effect, Erases, Step};
 use crate::world::World;
 
-/// The error says what is wrong.
+/// The result of a check. The error describes the violation.
 pub(crate) type Verdict = Result<(), String>;
 
 /// A step whose command has ended.
 pub(crate) struct Turn<'a> {
     pub lab: &'a Lab,
     pub step: &'a Step,
-    /// Of the same line with `--plan`, just before.
+    /// The output of the same command with `--plan`, which ran just before.
     pub plan: Option<&'a Output>,
     pub output: &'a Output,
     pub before: &'a World,
@@ -46,24 +46,44 @@ impl<'a> Turn<'a> {
     fn erased_versions(&self) -> Vec<&'a Version> {
         // A source without a new value begins no rotation, and the command says so.
         let has_erased = self.output.code == 0 && !self.output.text.contains("nothing was erased");
-        let (Some(erases), true) = (self.step.erases, has_erased) else { return Vec::new() };
+        if !has_erased {
+            return Vec::new();
+        }
+        let Some(erases) = self.step.erases else { return Vec::new() };
         let Some(secret) = self.before.intent.view.secret_named(&self.step.names[0]) else { return Vec::new() };
-        let is_meant = |version: &&Version| match erases {
+        let versions = secret.versions.iter().filter(|version| match erases {
             Erases::All => true,
-            Erases::Version(named) => version.number == named,
+            Erases::Version(number) => version.number == number,
             Erases::Current => version.number == secret.current,
-        };
-        secret.versions.iter().filter(is_meant).collect()
+        });
+        versions.collect()
+    }
+
+    /// The name of the secret whose copies the step has successfully written off.
+    fn written_off_secret(&self) -> Option<&'a str> {
+        match &self.step.effects[..] {
+            [Effect::WriteOff(name)] if self.output.code == 0 => Some(name),
+            _ => None,
+        }
     }
 
     /// The markers of a secret that the step has written off while it was not synced. The Docker Swarm may keep them.
     fn written_off_in_swarm(&self) -> Vec<String> {
-        let ([Effect::WriteOff(name)], 0) = (&self.step.effects[..], self.output.code) else { return Vec::new() };
-        if self.before.syncing().is_some_and(|spec| spec.grants.iter().any(|grant| grant.secret_name == *name)) {
+        let Some(name) = self.written_off_secret() else { return Vec::new() };
+        if self.before.syncing().is_some_and(|spec| spec.grants.iter().any(|grant| grant.secret_name == name)) {
             return Vec::new();
         }
-        let credentials = self.before.intent.credentials.values().filter(|it| it.secret == *name);
+        let credentials = self.before.intent.credentials.values().filter(|credential| credential.secret == name);
         credentials.map(|credential| credential.marker.clone()).collect()
+    }
+
+    /// Whether the step disturbs the node on which the task ran.
+    fn disturbs(&self, task: &Task) -> bool {
+        match self.step.disturbs {
+            Disturbs::Nobody => false,
+            Disturbs::Node(node) | Disturbs::Daemon(node) => self.before.hostname(task) == node,
+            Disturbs::Everybody => true,
+        }
     }
 
     /// Whether the step names the service or one of its secrets, or is about machines.
@@ -81,17 +101,17 @@ impl<'a> Turn<'a> {
         versions.any(|version| intent.is_bad(version) && !self.before.intent.credentials.contains_key(&version.id))
     }
 
-    /// The secrets that the step names, and those of the services that it names. No configs.
+    /// The secrets that the step names, and those of the services that it names. Configs are left out.
     fn secrets(&self) -> impl Iterator<Item = &Secret> {
         let intent = &self.now.intent;
         intent.view.secrets.values().filter(|secret| {
             let is_of_service =
-                intent.specs().any(|(_, it)| self.step.is_about(&it.name) && it.grants_secret(&secret.id));
+                intent.specs().any(|(_, spec)| self.step.is_about(&spec.name) && spec.grants_secret(&secret.id));
             !secret.name.starts_with(wardroom_api::CONFIG) && (self.step.is_about(&secret.name) || is_of_service)
         })
     }
 
-    /// Whether the managers took a node for dead, or for alive again. On a busy machine that needs no fault.
+    /// Whether the state of a node has changed during the step. On a busy machine, that can happen without a fault.
     fn has_node_changed(&self) -> bool {
         let nodes = &self.now.intent.view.nodes;
         self.before.intent.view.nodes.values().any(|before| {
@@ -100,7 +120,7 @@ impl<'a> Turn<'a> {
     }
 }
 
-/// The methods are called in this order for each step.
+/// One guarantee. For each step, the methods are called in the order in which they are declared.
 pub(crate) trait Check {
     fn begin(&mut self, _step: &Step, _before: &World) {}
 
@@ -117,7 +137,7 @@ pub(crate) trait Check {
         Ok(())
     }
 
-    /// Whether the later steps are left out if [`Self::eventually`] never holds. If not, only this check is.
+    /// Whether the run must end if [`Self::eventually`] never holds. Otherwise it continues without this check.
     fn is_needed_by_others(&self) -> bool {
         true
     }
@@ -127,7 +147,8 @@ pub(crate) trait Check {
     }
 }
 
-/// Those that read files come after `new values`, which a read could mislead.
+/// All checks, with their names. Those that read files come after `new values`, because a worker can mistake the test's
+/// read for one by the program.
 pub(crate) fn all() -> Vec<(&'static str, Box<dyn Check>)> {
     vec![
         ("logins", Box::<logins::Logins>::default()),

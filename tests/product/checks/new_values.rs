@@ -10,29 +10,34 @@ use crate::world::World;
 
 #[derive(Default)]
 pub(super) struct NewValues {
-    /// The process and the old text of programs that had a right to keep it.
+    /// The pid and the old text of each program that was allowed to keep an old value.
     allowed: BTreeSet<(u32, String)>,
 }
 
+/// A program that has an old value.
 struct Outdated {
-    held: (u32, String),
+    pid_and_text: (u32, String),
     is_allowed: bool,
-    text: String,
+    description: String,
 }
 
 impl Check for NewValues {
     fn eventually(&mut self, turn: &Turn<'_>) -> Verdict {
-        let mut outdated = outdated(turn.now).into_iter();
-        outdated.find(|it| !it.is_allowed && !self.allowed.contains(&it.held)).map_or(Ok(()), |it| Err(it.text))
+        for program in outdated(turn.now) {
+            if !program.is_allowed && !self.allowed.contains(&program.pid_and_text) {
+                return Err(program.description);
+            }
+        }
+        Ok(())
     }
 
     fn when_settled(&mut self, turn: &Turn<'_>) -> Verdict {
-        self.allowed.extend(outdated(turn.now).into_iter().map(|it| it.held));
+        self.allowed.extend(outdated(turn.now).into_iter().map(|program| program.pid_and_text));
         if turn.step.is_restore() {
             // The backup does not know that a program has read a file which it got and lost afterwards.
             for program in turn.now.machines.programs() {
                 let targets = turn.now.machines.tasks[&program.task].targets();
-                let lost = program.has.iter().filter(|(target, _)| !targets.contains(target));
+                let lost = program.contents.iter().filter(|(target, _)| !targets.contains(target));
                 self.allowed.extend(lost.map(|(_, text)| (program.pid, text.clone())));
             }
         }
@@ -45,16 +50,16 @@ fn outdated(world: &World) -> Vec<Outdated> {
     for running in world.running() {
         for program in world.machines.programs().iter().filter(|program| program.task == running.task.id) {
             for grant in &running.spec.grants {
-                let Some(has) = program.has.get(&target(grant)) else { continue };
-                let Some(wanted) = world.intent.content(running.spec, grant) else { continue };
-                // A program keeps no newline at the end of a value.
-                if wanted.trim_end() == has {
+                let Some(actual) = program.contents.get(&target(grant)) else { continue };
+                let Some(expected) = world.intent.content(running.spec, grant) else { continue };
+                // The lab's program drops newlines at the end of a value.
+                if expected.trim_end() == actual {
                     continue;
                 }
                 outdated.push(Outdated {
-                    held: (program.pid, has.clone()),
+                    pid_and_text: (program.pid, actual.clone()),
                     is_allowed: grant.on_change() == OnChange::Swap || !world.must_be_exact(running.service),
-                    text: format!("the program of {} has {has} in place of {wanted}", running.task.name),
+                    description: format!("the program of {} has {actual} in place of {expected}", running.task.name),
                 });
             }
         }

@@ -21,7 +21,7 @@ impl Check for Obeyed {
     fn eventually(&mut self, turn: &Turn<'_>) -> Verdict {
         match self.model.as_ref().unwrap().difference(&turn.now.intent) {
             Some(difference) if turn.now.intent.is_current => Err(difference),
-            _ => has_restarted(turn),
+            _ => check_restart(turn),
         }
     }
 
@@ -33,8 +33,8 @@ impl Check for Obeyed {
     }
 }
 
-/// A restart changes no setting, so only the programs show it.
-fn has_restarted(turn: &Turn<'_>) -> Verdict {
+/// Checks that a forced update has ended the service's programs. It changes no setting, so the model cannot show it.
+fn check_restart(turn: &Turn<'_>) -> Verdict {
     let [Effect::Restart(name)] = &turn.step.effects[..] else { return Ok(()) };
     for running in turn.before.running().filter(|running| running.spec.name == *name) {
         let mut programs = turn.before.machines.programs().iter();

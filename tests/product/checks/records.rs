@@ -15,7 +15,7 @@ pub(super) struct Records {
     history: BTreeMap<String, BTreeSet<String>>,
     /// See [`Turn::written_off_in_swarm`].
     written_off: BTreeSet<String>,
-    /// Which version is asked about next.
+    /// Counts the checked steps, to take turns between the commands and between the versions.
     turns: usize,
 }
 
@@ -24,7 +24,7 @@ impl Check for Records {
         let world = turn.now;
         self.written_off.extend(turn.written_off_in_swarm());
         if turn.step.is_restore() {
-            // The backup knows nothing of what came after it.
+            // The restored cluster has no records of what happened after the backup.
             self.history.clear();
         }
         if !world.intent.is_current || turn.output.is_refusal() {
@@ -35,17 +35,20 @@ impl Check for Records {
         let mut secrets: Vec<&Secret> = turn.secrets().collect();
         if secrets.is_empty() {
             // The step is about people or machines, so any secret may show it.
-            let all = world.intent.view.secrets.values().filter(|it| !it.name.starts_with(wardroom_api::CONFIG));
-            secrets.extend(all.cycle().nth(self.turns));
+            let secrets_and_configs = world.intent.view.secrets.values();
+            let candidates = secrets_and_configs.filter(|secret| !secret.name.starts_with(wardroom_api::CONFIG));
+            if let Some(secret) = candidates.cycle().nth(self.turns) {
+                secrets.push(secret);
+            }
         }
         for secret in secrets {
-            // In turns, because each command takes as long as a step.
+            // The commands take turns, because each of them takes as long as a whole step.
             match self.turns % 3 {
-                0 => holders(turn, secret)?,
-                1 => access(turn, secret)?,
+                0 => check_holders(turn, secret)?,
+                1 => check_access(turn, secret)?,
                 _ => {}
             }
-            self.exposure(turn, secret, &secret.versions[self.turns % secret.versions.len()])?;
+            self.check_exposure(turn, secret, &secret.versions[self.turns % secret.versions.len()])?;
         }
         Ok(())
     }
@@ -56,14 +59,14 @@ impl Records {
         for secret in world.intent.view.secrets.values() {
             for version in &secret.versions {
                 let Some(marker) = world.intent.marker(version) else { continue };
-                let known = self.history.entry(version.id.clone()).or_default();
-                known.extend(world.intent.readers(secret, version).into_iter().map(str::to_owned));
-                known.extend(machines_with(world, marker).map(str::to_owned));
+                let names = self.history.entry(version.id.clone()).or_default();
+                names.extend(world.intent.readers(secret, version).into_iter().map(str::to_owned));
+                names.extend(machines_with(world, marker).map(str::to_owned));
             }
         }
     }
 
-    fn exposure(&self, turn: &Turn<'_>, secret: &Secret, version: &Version) -> Verdict {
+    fn check_exposure(&self, turn: &Turn<'_>, secret: &Secret, version: &Version) -> Verdict {
         let line = format!("w secret exposure {}@{} --format json", secret.name, version.number);
         let report = turn.lab.run(&line);
         if let Some(missing) = self.history[&version.id].iter().find(|name| !report.has_word(name)) {
@@ -86,14 +89,14 @@ impl Records {
     }
 }
 
-/// A job is known by the name of its runner.
+/// The machines that have a file with this value. For jobs, that is the name of their runner, as wardroom reports it.
 fn machines_with<'a>(world: &'a World, marker: &'a str) -> impl Iterator<Item = &'static str> {
     // A replaced file is erased after a short while, which may have passed during the command.
     let files = world.machines.files_with(marker).filter(|file| file.path.exists());
     files.map(|file| if file.machine == CI { "cid" } else { file.machine })
 }
 
-fn holders(turn: &Turn<'_>, secret: &Secret) -> Verdict {
+fn check_holders(turn: &Turn<'_>, secret: &Secret) -> Verdict {
     let line = format!("w secret holders {}", secret.name);
     let mut table = turn.lab.run(&line);
     let whole = table.text.clone();
@@ -105,7 +108,7 @@ fn holders(turn: &Turn<'_>, secret: &Secret) -> Verdict {
     }
 }
 
-fn access(turn: &Turn<'_>, secret: &Secret) -> Verdict {
+fn check_access(turn: &Turn<'_>, secret: &Secret) -> Verdict {
     let Some(current) = secret.current_version() else { return Ok(()) };
     let line = format!("w secret access {}", secret.name);
     let table = turn.lab.run(&line);

@@ -28,10 +28,10 @@ impl Check for Refusals {
     }
 }
 
-/// All that commands change, one object in each line.
+/// Describes everything that commands can change, one line for each object. `left_out` has the ids of secrets to skip.
 fn settings(intent: &Intent, left_out: &BTreeSet<&str>) -> BTreeSet<String> {
     let view = &intent.view;
-    let mut lines = BTreeSet::from([format!("{:?}", view.teams.as_ref().map(|all| &all.teams))]);
+    let mut lines = BTreeSet::from([format!("{:?}", view.teams.as_ref().map(|list| &list.teams))]);
     for secret in view.secrets.values().filter(|secret| !left_out.contains(secret.id.as_str())) {
         let current = secret.current_version().filter(|version| is_stored(version)).map(|version| version.number);
         let newest = secret.versions.last().map(|version| version.number);

@@ -17,8 +17,9 @@ impl Check for Setbacks {
         }
         for (service, spec) in now.intent.specs().filter(|(service, _)| is_paused(service)) {
             let status = service.update_status.as_ref().unwrap();
-            let earlier = before.intent.view.services.get(&service.id).filter(|earlier| is_paused(earlier));
-            let is_old = earlier.is_some_and(|earlier| earlier.update_status == service.update_status);
+            let earlier = before.intent.view.services.get(&service.id);
+            let is_old =
+                earlier.is_some_and(|earlier| is_paused(earlier) && earlier.update_status == service.update_status);
             if !is_old && !could_not_run(turn, service) {
                 return Err(format!("the update of {} is paused without a reason: {}", spec.name, status.message));
             }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use super::{Check, Turn, Verdict};
 use crate::lab::Lab;
-use crate::machines::entries;
+use crate::machines::{entries, variable};
 
 #[derive(Default)]
 pub(super) struct SingleCopies {
@@ -30,17 +30,21 @@ impl Check for SingleCopies {
     }
 
     fn when_settled(&mut self, _turn: &Turn<'_>) -> Verdict {
-        self.overlap.take().map_or(Ok(()), Err)
+        match self.overlap.take() {
+            Some(overlap) => Err(overlap),
+            None => Ok(()),
+        }
     }
 }
 
-/// `None` unless the process is a `$PROGRAM` of this lab that has `$SLOT`.
+/// The slot and the task of a process, if it is a `$PROGRAM` of this lab that has `$SLOT`.
 fn slot_and_task(process: &Path, lab: &Lab) -> Option<(String, String)> {
     if !fs::read(process.join("cmdline")).ok()?.starts_with(b"sh\0-c\0trap") {
         return None;
     }
     let environment = fs::read_to_string(process.join("environ")).ok()?;
-    let variable = |name: &str| environment.split('\0').find_map(|entry| entry.strip_prefix(name)?.strip_prefix('='));
-    let found = (variable("SLOT")?.to_owned(), variable("TASK")?.to_owned());
-    (Path::new(variable("LAB")?) == lab.disks).then_some(found)
+    if Path::new(variable(&environment, "LAB")?) != lab.disks {
+        return None;
+    }
+    Some((variable(&environment, "SLOT")?.to_owned(), variable(&environment, "TASK")?.to_owned()))
 }

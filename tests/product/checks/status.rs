@@ -2,7 +2,6 @@
 
 use serde_json::Value;
 use wardroom_api::CONFIG;
-use wardroom_api::v1::ServiceSpec;
 
 use super::{Check, Turn, Verdict};
 use crate::lab::Output;
@@ -22,43 +21,46 @@ impl Check for Status {
         }
         let status = turn.lab.run("w status --format json").json();
         let findings = status["findings"].as_array().ok_or("`status` has failed")?;
-        let serious = findings.iter().filter(|it| it["severity"] == "failure" || it["severity"] == "warning");
+        let serious =
+            findings.iter().filter(|finding| finding["severity"] == "failure" || finding["severity"] == "warning");
         let reported = Output { code: 0, text: serious.clone().map(ToString::to_string).collect() };
-        if let Some(wrong) = wrong(turn.now).into_iter().find(|name| !reported.has_word(name)) {
-            return Err(format!("`status` does not name {wrong}: {}", reported.text));
+        if let Some(name) = broken_objects(turn.now).into_iter().find(|name| !reported.has_word(name)) {
+            return Err(format!("`status` does not name {name}: {}", reported.text));
         }
         let mut trouble = serious.filter(|finding| TROUBLE.iter().any(|check| finding["check"] == *check));
         if let Some(finding) = trouble.find(|finding| !has_cause(turn.now, finding)) {
             return Err(format!("all is well, but `status` says: {finding}"));
         }
-        why(turn)
+        check_why(turn)
     }
 }
 
 /// Whether a machine has a fault, or the finding names a service that is not in order or one of its secrets.
 fn has_cause(world: &World, finding: &Value) -> bool {
+    if !world.machines.faults.is_empty() {
+        return true;
+    }
     let text = finding.to_string();
     let mut unsettled = world.intent.specs().filter(|(service, _)| !world.must_be_exact(service));
-    let is_named = |spec: &ServiceSpec| {
-        text.contains(&spec.name) || spec.grants.iter().any(|grant| text.contains(&grant.secret_name))
-    };
-    !world.machines.faults.is_empty() || unsettled.any(|(_, spec)| is_named(spec))
+    unsettled
+        .any(|(_, spec)| text.contains(&spec.name) || spec.grants.iter().any(|grant| text.contains(&grant.secret_name)))
 }
 
-/// The machines and services that do not work.
-fn wrong(world: &World) -> Vec<&str> {
-    let is_down = |name: &&str| !world.machines.works(name) && world.machines.removed != Some(*name);
-    let mut wrong: Vec<&str> = NODES.into_iter().filter(is_down).collect();
+/// The names of the machines and services that do not work.
+fn broken_objects(world: &World) -> Vec<&str> {
+    let members = NODES.into_iter().filter(|node| world.machines.removed != Some(*node));
+    let mut names: Vec<&str> = members.filter(|node| !world.machines.works(node)).collect();
     for (service, spec) in world.intent.specs().filter(|(_, spec)| spec.replicas > 0 && !spec.one_off) {
-        let running = world.running().filter(|it| it.service.id == service.id).count();
+        let running = world.running().filter(|running| running.service.id == service.id).count();
         if is_paused(service) || world.intent.is_impossible(spec) || running < spec.replicas as usize {
-            wrong.push(&spec.name);
+            names.push(&spec.name);
         }
     }
-    wrong
+    names
 }
 
-fn why(turn: &Turn<'_>) -> Verdict {
+/// Checks that `why` succeeds for a grant that is delivered, and fails for one whose value is missing.
+fn check_why(turn: &Turn<'_>) -> Verdict {
     let world = turn.now;
     for (service, spec) in world.intent.specs().filter(|(_, spec)| spec.replicas > 0 && !spec.one_off) {
         let is_named = turn.step.is_about(&spec.name);

@@ -2,7 +2,7 @@
 
 use wardroom_api::v1::{Executor, TaskState};
 
-use super::restarts::ended;
+use super::restarts::ended_tasks;
 use super::{Check, Turn, Verdict};
 use crate::step::Disturbs;
 use crate::world::RunningTask;
@@ -16,13 +16,16 @@ impl Check for Survivors {
         if turn.has_node_changed() {
             return Ok(());
         }
-        let here = turn.before.running().filter(|running| turn.before.hostname(running.task) == node);
-        for RunningTask { task, .. } in
-            here.filter(|running| turn.before.is_calm(running.service) && survives(turn, running))
-        {
+        for running in turn.before.running() {
+            let task = running.task;
+            let must_survive =
+                turn.before.hostname(task) == node && turn.before.is_calm(running.service) && survives(turn, &running);
+            if !must_survive {
+                continue;
+            }
             let now = turn.now.intent.view.tasks.get(&task.id);
             let runs = now.is_some_and(|now| now.state() == TaskState::Running && now.pid == task.pid);
-            if !runs || ended(turn).any(|ended| ended.task.id == task.id) {
+            if !runs || ended_tasks(turn).any(|ended| ended.task.id == task.id) {
                 return Err(format!("{} has not survived the restart of its daemon", task.name));
             }
         }

@@ -23,14 +23,18 @@ pub(crate) struct Logins {
     written_off: BTreeSet<String>,
     /// What the running step withdraws, unless it is refused.
     being_withdrawn: BTreeSet<String>,
-    /// The values that have logged in since the servers had this many changes.
+    /// The values that the servers have accepted since their counter of changes became `changes`.
     accepted: BTreeSet<String>,
     changes: usize,
     refusal: Option<String>,
 }
 
-/// Who has a value, and its marker.
-type Holder = (String, String);
+/// A program that has a value.
+#[derive(PartialEq)]
+struct Holder {
+    description: String,
+    marker: String,
+}
 
 impl Check for Logins {
     fn begin(&mut self, step: &Step, before: &World) {
@@ -50,7 +54,7 @@ impl Check for Logins {
 
     fn watch(&mut self, lab: &Lab) {
         if lab.servers.changes() != self.changes {
-            self.log_in_for_programs(lab, &Machines::of(lab));
+            self.log_in_for_programs(lab, &Machines::read(lab));
         }
     }
 
@@ -72,35 +76,44 @@ impl Check for Logins {
         self.withdrawn.extend(withdrawn);
         self.written_off.extend(turn.written_off_in_swarm());
         self.log_in_for_programs(turn.lab, &turn.now.machines);
-        self.refusal.take().map_or(Ok(()), Err)
+        self.take_refusal()
     }
 
-    /// A refusal does not pass, so there is nothing to wait for.
+    /// Only records refusals for [`Self::when_settled`]. Waiting could not undo one.
     fn eventually(&mut self, turn: &Turn<'_>) -> Verdict {
         self.log_in_for_programs(turn.lab, &turn.now.machines);
         Ok(())
     }
 
     fn when_settled(&mut self, turn: &Turn<'_>) -> Verdict {
-        self.refusal.take().map_or(Ok(()), Err)?;
-        self.current_values(turn)?;
-        self.files(turn)?;
-        self.swarm(turn)
+        self.take_refusal()?;
+        self.check_current_values(turn)?;
+        self.check_files(turn)?;
+        self.check_swarm(turn)
     }
 }
 
 impl Logins {
+    fn take_refusal(&mut self) -> Verdict {
+        match self.refusal.take() {
+            Some(refusal) => Err(refusal),
+            None => Ok(()),
+        }
+    }
+
     fn log_in_for_programs(&mut self, lab: &Lab, machines: &Machines) {
         for holder in holders(lab, machines) {
-            let Err(reason) = self.log_in(lab, &holder.1) else { continue };
+            let Err(reason) = self.log_in(lab, &holder.marker) else { continue };
             // The program may have ended, or read another value, just before its value was withdrawn.
-            if holders(lab, &Machines::of(lab)).contains(&holder) {
-                self.refusal.get_or_insert(format!("{} is refused with {}: {reason}", holder.0, holder.1));
+            if holders(lab, &Machines::read(lab)).contains(&holder) {
+                let Holder { description, marker } = holder;
+                self.refusal.get_or_insert(format!("{description} is refused with {marker}: {reason}"));
             }
         }
         self.notice_changes(lab);
     }
 
+    /// Forgets which values were accepted if a server has changed since.
     fn notice_changes(&mut self, lab: &Lab) {
         let changes = lab.servers.changes();
         if std::mem::replace(&mut self.changes, changes) != changes {
@@ -108,6 +121,7 @@ impl Logins {
         }
     }
 
+    /// Checks that a value works, unless a user has withdrawn it.
     fn log_in(&mut self, lab: &Lab, marker: &str) -> Verdict {
         if self.withdrawn.contains(marker) || self.being_withdrawn.contains(marker) {
             return Ok(());
@@ -126,9 +140,12 @@ impl Logins {
     }
 
     /// The next program to start gets the current value, so that must work even if it was once revoked.
-    fn current_values(&mut self, turn: &Turn<'_>) -> Verdict {
+    fn check_current_values(&mut self, turn: &Turn<'_>) -> Verdict {
         let intent = &turn.now.intent;
-        for secret in intent.view.secrets.values().filter(|_| intent.is_current) {
+        if !intent.is_current {
+            return Ok(());
+        }
+        for secret in intent.view.secrets.values() {
             let Some(marker) = secret.current_version().and_then(|version| intent.marker(version)) else { continue };
             let is_replaced_if_dead = turn.step.is_restore() && is_login(&secret.name);
             if self.forgotten.contains(marker) && !is_replaced_if_dead {
@@ -141,8 +158,8 @@ impl Logins {
         Ok(())
     }
 
-    /// A program may read its file at any time.
-    fn files(&mut self, turn: &Turn<'_>) -> Verdict {
+    /// Checks that the value in every file works, because a program may read its file at any time.
+    fn check_files(&mut self, turn: &Turn<'_>) -> Verdict {
         let machines = &turn.now.machines;
         for file in machines.files().iter().filter(|file| machines.removed != Some(file.machine)) {
             for marker in markers(&file.text) {
@@ -155,8 +172,10 @@ impl Logins {
         Ok(())
     }
 
-    /// Without a sync, wardroom cannot know what the Swarm uses. Docker's own client can also deploy a dead value.
-    fn swarm(&mut self, turn: &Turn<'_>) -> Verdict {
+    /// Checks that the values in the containers of a synced Docker Swarm work. Without a sync, wardroom cannot know
+    /// what the Swarm uses. Values that the managers no longer store are exempt, because Docker's own client can
+    /// deploy them.
+    fn check_swarm(&mut self, turn: &Turn<'_>) -> Verdict {
         if turn.before.syncing().is_none() || turn.now.syncing().is_none() {
             return Ok(());
         }
@@ -176,19 +195,26 @@ impl Logins {
 }
 
 /// The programs of tasks and jobs, and those that use rendered files. Reads no file of a task, which a worker would
-/// notice. A machine that was removed by force has been given up. Values that the test's own read has hidden from a
-/// worker without root are left out.
+/// notice. Leaves out a machine that was removed by force, and the values in [`Lab::misread`].
 fn holders(lab: &Lab, machines: &Machines) -> Vec<Holder> {
     let mut holders = Vec::new();
     for program in machines.programs().iter().filter(|program| machines.removed != Some(program.machine)) {
-        let name = format!("the program {} of task {} on {}", program.pid, program.task, program.machine);
-        let is_known = |text: &&String| !lab.misread.borrow().contains(&(program.pid, (*text).clone()));
-        let values = program.has.values().filter(is_known).flat_map(|text| markers(text));
-        holders.extend(values.map(|marker| (name.clone(), marker.to_owned())));
+        let description = format!("the program {} of task {} on {}", program.pid, program.task, program.machine);
+        for text in program.contents.values() {
+            if lab.misread.borrow().contains(&(program.pid, text.clone())) {
+                continue;
+            }
+            for marker in markers(text) {
+                holders.push(Holder { description: description.clone(), marker: marker.to_owned() });
+            }
+        }
     }
     for path in entries(&lab.memory.join("n1/rendered")).chain(entries(&lab.disks.join("loaded"))) {
         let text = fs::read_to_string(&path).unwrap_or_default();
-        holders.extend(markers(&text).map(|marker| (format!("the program of {}", path.display()), marker.to_owned())));
+        for marker in markers(&text) {
+            let description = format!("the program of {}", path.display());
+            holders.push(Holder { description, marker: marker.to_owned() });
+        }
     }
     holders
 }

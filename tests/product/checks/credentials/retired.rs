@@ -4,12 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use wardroom_api::v1::{Executor, RotationPhase, Secret, ServiceSpec, Version};
+use wardroom_api::v1::{Executor, RotationPhase, Secret, Version};
 
 use crate::checks::{Check, Turn, Verdict};
 use crate::lab::Lab;
 use crate::machines::CI;
-use crate::step::{Disturbs, Effect};
 use crate::values::{is_login, is_password, markers};
 use crate::world::{RunningTask, World};
 
@@ -20,12 +19,12 @@ const FIRST_RETRY: Duration = Duration::from_secs(5);
 pub(crate) struct Retired {
     /// How many runs of the hook were checked.
     checked: usize,
-    /// The values that were refused.
+    /// The values that their servers have refused, so that they need no further check.
     done: BTreeSet<String>,
-    /// The tasks that were given a version, with the id of that version.
-    given: BTreeSet<(String, String)>,
-    /// The tasks whose programs were seen with a value, with its marker and the target that it came from.
-    readers: BTreeSet<(String, String, String)>,
+    /// The id of a task and the id of a version, for each version that a task was assigned.
+    assigned: BTreeSet<(String, String)>,
+    /// Every value that a task's program was seen with.
+    reads: BTreeSet<Read>,
     /// The tasks whose programs may have read their files while no daemon watched.
     unwatched: BTreeSet<String>,
     /// The values that may be left in places where nobody can confirm an erasure.
@@ -36,11 +35,19 @@ pub(crate) struct Retired {
     provider: Outage,
 }
 
+/// The program of `task` has read the value with `marker` from its file `target`.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Read {
+    task: String,
+    marker: String,
+    target: String,
+}
+
 /// The last time that a server was down.
 #[derive(Default)]
 struct Outage {
     began: Option<Instant>,
-    /// When every step that has failed in it has been tried again.
+    /// The time by which wardroom has retried every step that failed during the outage.
     retried_at: Option<Instant>,
 }
 
@@ -71,17 +78,13 @@ impl Check for Retired {
         self.remember_tasks(turn.now);
         self.remember_late_jobs(turn);
         for task in turn.before.intent.view.tasks.values() {
-            let is_disturbed = match turn.step.disturbs {
-                Disturbs::Nobody => false,
-                Disturbs::Node(node) | Disturbs::Daemon(node) => turn.before.hostname(task) == node,
-                Disturbs::Everybody => true,
-            };
-            if is_disturbed {
+            if turn.disturbs(task) {
                 self.unwatched.insert(task.id.clone());
             }
         }
         if turn.step.is_restore() {
-            self.unconfirmed.extend(turn.before.intent.credentials.values().map(|it| it.marker.clone()));
+            self.unconfirmed
+                .extend(turn.before.intent.credentials.values().map(|credential| credential.marker.clone()));
         }
         Ok(())
     }
@@ -94,7 +97,7 @@ impl Check for Retired {
         if !world.intent.is_current || !world.machines.faults.is_empty() {
             return Ok(());
         }
-        for (id, credential) in world.intent.credentials.iter().filter(|(_, it)| it.is_managed) {
+        for (id, credential) in world.intent.credentials.iter().filter(|(_, credential)| credential.is_managed) {
             let marker = &credential.marker;
             let outage = if is_password(marker) { &self.database } else { &self.provider };
             if self.done.contains(marker) || outage.delays_steps() || self.may_wait(world, id, marker) {
@@ -114,16 +117,20 @@ impl Check for Retired {
 
     fn when_settled(&mut self, turn: &Turn<'_>) -> Verdict {
         let intent = &turn.now.intent;
-        if let ([Effect::WriteOff(name)], 0) = (&turn.step.effects[..], turn.output.code) {
-            let is_written_off = |text: &str| {
-                intent.credentials.values().any(|it| it.secret == *name && text.contains(it.marker.as_str()))
-            };
-            self.rendered.retain(|path, text| path.exists() || !is_written_off(text));
+        if let Some(name) = turn.written_off_secret() {
+            for credential in intent.credentials.values().filter(|credential| credential.secret == name) {
+                self.rendered.retain(|path, text| path.exists() || !text.contains(&credential.marker));
+            }
         }
+
         let runs = turn.lab.servers.revocations();
-        let new = &runs[std::mem::replace(&mut self.checked, runs.len())..];
-        for run in new.iter().filter(|_| intent.is_current && !turn.step.is_restore()) {
-            let expected = intent.credential(&run.secret, run.number).map(|it| it.marker.as_str());
+        let new_runs = &runs[self.checked..];
+        self.checked = runs.len();
+        if !intent.is_current || turn.step.is_restore() {
+            return Ok(());
+        }
+        for run in new_runs {
+            let expected = intent.credential(&run.secret, run.number).map(|credential| credential.marker.as_str());
             if markers(&run.text).next() != expected {
                 return Err(format!("the hook got {} for {} v{}", run.text, run.secret, run.number));
             }
@@ -137,26 +144,31 @@ impl Retired {
         let view = &world.intent.view;
         for task in view.tasks.values() {
             for file in &task.files {
-                let version = view.secrets.get(&file.secret_id).and_then(|secret| secret.version(file.version));
-                self.given.extend(version.map(|version| (task.id.clone(), version.id.clone())));
+                if let Some(secret) = view.secrets.get(&file.secret_id)
+                    && let Some(version) = secret.version(file.version)
+                {
+                    self.assigned.insert((task.id.clone(), version.id.clone()));
+                }
             }
         }
         for program in world.machines.programs() {
-            for (target, text) in &program.has {
-                self.readers
-                    .extend(markers(text).map(|marker| (program.task.clone(), marker.to_owned(), target.clone())));
+            for (target, text) in &program.contents {
+                for marker in markers(text) {
+                    let read = Read { task: program.task.clone(), marker: marker.to_owned(), target: target.clone() };
+                    self.reads.insert(read);
+                }
             }
         }
     }
 
-    /// A `render` whose file exists seems to have begun before it has a task. That task may appear only during the next
-    /// step, and still get the version from before that step.
+    /// Counts a new job as assigned the versions from before the step. A `render` whose file already exists looks
+    /// started before it has a task, so its task may appear only during the next step, and still get the old version.
     fn remember_late_jobs(&mut self, turn: &Turn<'_>) {
         let (before, now) = (&turn.before.intent.view, &turn.now.intent.view);
         for (service, spec) in turn.now.intent.specs().filter(|(_, spec)| spec.one_off) {
             for task in now.tasks_of_service(&service.id).filter(|task| !before.tasks.contains_key(&task.id)) {
                 let versions = spec.grants.iter().filter_map(|grant| turn.before.intent.version(grant));
-                self.given.extend(versions.map(|version| (task.id.clone(), version.id.clone())));
+                self.assigned.extend(versions.map(|version| (task.id.clone(), version.id.clone())));
             }
         }
     }
@@ -185,11 +197,8 @@ impl Retired {
         let Some(current) = secret.current_version() else { return true };
         let phase = intent.view.rotation_of_secret(&secret.id).map(wardroom_api::v1::Rotation::phase);
         let is_settled = matches!(phase, Some(RotationPhase::Done | RotationPhase::RolledBack));
-        let same: Vec<&Version> = secret.versions.iter().filter(|it| intent.marker(it) == Some(marker)).collect();
-        let pins = |spec: &ServiceSpec| {
-            let mut grants = spec.grants.iter().filter(|grant| grant.secret_id == secret.id);
-            grants.any(|grant| same.iter().any(|version| version.number == grant.pinned))
-        };
+        let versions: Vec<&Version> =
+            secret.versions.iter().filter(|version| intent.marker(version) == Some(marker)).collect();
         // Without a sync, nobody learns that the Swarm's services have ended.
         let may_be_in_swarm = match world.syncing() {
             Some(_) => world.swarm.container_with(marker).is_some(),
@@ -197,33 +206,43 @@ impl Retired {
         };
         !is_settled
             || intent.marker(current) == Some(marker)
-            || intent.view.services.values().any(|it| it.spec.iter().chain(&it.previous_spec).any(pins))
+            || is_pinned(world, secret, &versions)
             || intent.view.services_granted(&secret.id).any(|service| world.is_stuck(service))
             || world.machines.files_with(marker).next().is_some()
             || self.rendered.values().any(|text| text.contains(marker))
             || self.unconfirmed.contains(marker)
-            || world.running().any(|running| self.may_use(world, &running, secret, &same))
+            || world.running().any(|running| self.may_use(world, &running, secret, &versions))
             || may_be_in_swarm
     }
 
-    /// Whether the program of a task has the value of these versions, as far as wardroom can know.
-    fn may_use(&self, world: &World, running: &RunningTask<'_>, secret: &Secret, same: &[&Version]) -> bool {
+    /// Whether the program of a task may still use the value that these versions share, as far as wardroom can know.
+    fn may_use(&self, world: &World, running: &RunningTask<'_>, secret: &Secret, versions: &[&Version]) -> bool {
         let task = &running.task.id;
-        let marker = world.intent.marker(same[0]).unwrap();
-        let was_given = same.iter().any(|version| self.given.contains(&(task.clone(), version.id.clone())));
-        let reads = self.readers.iter().filter(|(reader, read, _)| reader == task && read == marker);
-        let targets: Vec<&String> = reads.map(|(.., target)| target).collect();
-        if !was_given && targets.is_empty() {
+        let marker = world.intent.marker(versions[0]).unwrap();
+        let was_assigned = versions.iter().any(|version| self.assigned.contains(&(task.clone(), version.id.clone())));
+        let reads: Vec<&Read> = self.reads.iter().filter(|read| read.task == *task && read.marker == marker).collect();
+        if !was_assigned && reads.is_empty() {
             return false;
         }
-        // The test cannot see what these have read.
+
+        // The test cannot see what jobs and services of the files executor have read.
         let is_unknown = running.spec.one_off || running.spec.executor() == Executor::Files;
         // Other processes of the task may keep a login for hours.
         let lingers = is_login(&secret.name) && running.spec.executor() != Executor::Swarm;
-        // Only a later read of the same file shows that a program has let go of a value.
+        // Only a later read of the same file shows that a program no longer uses a value.
         let program = world.machines.programs().iter().find(|program| program.task == *task);
-        let has_replaced =
-            |target: &String| program.and_then(|it| it.has.get(target)).is_some_and(|text| !text.contains(marker));
-        is_unknown || lingers || self.unwatched.contains(task) || !targets.into_iter().all(has_replaced)
+        let has_replaced_value = reads.iter().all(|read| {
+            let latest = program.and_then(|program| program.contents.get(&read.target));
+            latest.is_some_and(|text| !text.contains(marker))
+        });
+        is_unknown || lingers || self.unwatched.contains(task) || !has_replaced_value
     }
+}
+
+/// Whether the current or the previous spec of any service pins one of these versions of a secret.
+fn is_pinned(world: &World, secret: &Secret, versions: &[&Version]) -> bool {
+    let services = world.intent.view.services.values();
+    let specs = services.flat_map(|service| service.spec.iter().chain(&service.previous_spec));
+    let mut grants = specs.flat_map(|spec| &spec.grants).filter(|grant| grant.secret_id == secret.id);
+    grants.any(|grant| versions.iter().any(|version| version.number == grant.pinned))
 }

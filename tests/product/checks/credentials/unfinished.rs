@@ -1,4 +1,4 @@
-//! While a key or login works although wardroom has given up its version, `status` reports the step that is left.
+//! While a key or login still works although its version is gone, `status` reports the unfinished withdrawal.
 
 use crate::checks::{Check, Turn, Verdict};
 
@@ -7,8 +7,11 @@ pub(crate) struct Unfinished;
 impl Check for Unfinished {
     fn when_settled(&mut self, turn: &Turn<'_>) -> Verdict {
         let (intent, servers) = (&turn.now.intent, &turn.lab.servers);
+        if !intent.is_current {
+            return Ok(());
+        }
         let mut status = None;
-        for credential in intent.credentials.values().filter(|it| it.is_managed && intent.is_current) {
+        for credential in intent.credentials.values().filter(|credential| credential.is_managed) {
             let marker = &credential.marker;
             if intent.stores(marker) || servers.remaining_access(marker).is_none() {
                 continue;

@@ -11,21 +11,23 @@ use crate::step::Effect;
 
 #[derive(Default)]
 pub(crate) struct Withdrawn {
-    /// Who has said of each value that it logs in no more.
+    /// For each value that wardroom has reported as withdrawn, a description of that report.
     claims: BTreeMap<String, String>,
-    /// The claims that have held since the servers had this many changes.
+    /// The values that were tried and refused since the servers' counter of changes became `changes`.
     confirmed: BTreeSet<String>,
     changes: usize,
     /// The sequence number of the last audit record that was read.
-    read: u64,
+    last_sequence: u64,
 }
 
 impl Check for Withdrawn {
     fn at_once(&mut self, turn: &Turn<'_>) -> Verdict {
         let erased = turn.erased_versions();
-        for (id, credential) in turn.before.intent.credentials.iter().filter(|(_, it)| it.is_managed) {
+        let intent = &turn.before.intent;
+        for (id, credential) in intent.credentials.iter().filter(|(_, credential)| credential.is_managed) {
+            let mut existing_versions = intent.view.secrets.values().flat_map(|secret| &secret.versions);
             let is_removed = turn.output.code == 0
-                && turn.before.intent.view.secrets.values().any(|secret| secret.versions.iter().any(|it| it.id == *id))
+                && existing_versions.any(|version| version.id == *id)
                 && turn.step.effects.contains(&Effect::Remove(secret_object(&credential.secret)));
             if is_removed || erased.iter().any(|version| version.id == *id) {
                 self.claim(turn, credential, "the command has succeeded")?;
@@ -35,12 +37,12 @@ impl Check for Withdrawn {
     }
 
     fn when_settled(&mut self, turn: &Turn<'_>) -> Verdict {
-        self.earlier_claims(turn)?;
+        self.check_earlier_claims(turn)?;
         if !turn.now.intent.is_current {
             return Ok(());
         }
-        self.audit_log(turn)?;
-        self.reports(turn)
+        self.check_audit_log(turn)?;
+        self.check_exposure_reports(turn)
     }
 }
 
@@ -54,8 +56,9 @@ impl Withdrawn {
         Ok(())
     }
 
-    /// An account is used again with another password. The old one must not come back with it.
-    fn earlier_claims(&mut self, turn: &Turn<'_>) -> Verdict {
+    /// Checks that withdrawn values stay refused. wardroom reuses an account with another password, and the old
+    /// password must not work again then.
+    fn check_earlier_claims(&mut self, turn: &Turn<'_>) -> Verdict {
         let changes = turn.lab.servers.changes();
         if std::mem::replace(&mut self.changes, changes) != changes {
             self.confirmed.clear();
@@ -69,11 +72,17 @@ impl Withdrawn {
         Ok(())
     }
 
-    fn audit_log(&mut self, turn: &Turn<'_>) -> Verdict {
-        let records = audit_records(turn.lab, if turn.step.is_restore() { 0 } else { self.read });
-        self.read = records.last().map_or(self.read, |record| record.sequence);
+    /// Checks each new audit record that reports a withdrawal.
+    fn check_audit_log(&mut self, turn: &Turn<'_>) -> Verdict {
+        let records = audit_records(turn.lab, if turn.step.is_restore() { 0 } else { self.last_sequence });
+        if let Some(record) = records.last() {
+            self.last_sequence = record.sequence;
+        }
         // The records of a backup were checked when they were written.
-        for record in records.iter().filter(|record| record.outcome == "ok" && !turn.step.is_restore()) {
+        if turn.step.is_restore() {
+            return Ok(());
+        }
+        for record in records.iter().filter(|record| record.outcome == "ok") {
             let Some(credential) = subject(turn, record) else { continue };
             let claim = format!("the audit log has {} {} {}", record.action, record.object, record.detail);
             match record.action.as_str() {
@@ -87,15 +96,16 @@ impl Withdrawn {
         Ok(())
     }
 
-    /// Asks only about old values that work, because no report about the others can be wrong in this way.
-    fn reports(&mut self, turn: &Turn<'_>) -> Verdict {
+    /// Checks that `secret exposure` does not call a leak closed while its value works. Only old values that still
+    /// work can be reported wrongly, so the command runs only for them.
+    fn check_exposure_reports(&mut self, turn: &Turn<'_>) -> Verdict {
         let intent = &turn.now.intent;
         for secret in intent.view.secrets.values() {
             for version in secret.versions.iter().filter(|version| version.number != secret.current) {
-                let Some(credential) = intent.credentials.get(&version.id).filter(|it| it.is_managed) else { continue };
+                let Some(credential) = intent.credentials.get(&version.id) else { continue };
                 let marker = &credential.marker;
                 let is_worth_asking = !intent.stores(marker) || turn.step.erases.is_some();
-                if !is_worth_asking || self.claims.contains_key(marker) {
+                if !credential.is_managed || !is_worth_asking || self.claims.contains_key(marker) {
                     continue;
                 }
                 if turn.lab.servers.remaining_access(marker).is_some() {
