@@ -15,7 +15,7 @@ use crate::summary::{self, Counts};
 /// The number of progress reports in a long campaign.
 const REPORTS: u64 = 20;
 /// A planted bug must be detected within these seeds.
-const FOUND_WITHIN: std::ops::RangeInclusive<u64> = 1..=10;
+const DETECTING_SEEDS: std::ops::RangeInclusive<u64> = 1..=10;
 
 /// The result of one process.
 struct Seed {
@@ -25,16 +25,17 @@ struct Seed {
 
 impl Seed {
     fn simulate(seed: u64, scenario: Scenario, bug: Option<&str>, drill: Option<Drill>) -> io::Result<Self> {
-        let plant = bug.into_iter().flat_map(|bug| ["--plant", bug]);
-        let drill = drill.into_iter().flat_map(|drill| ["--drill", drill.name()]);
-        let mut child = Command::new(std::env::current_exe()?);
-        let child = child
-            .args(["--seed", &seed.to_string(), "--scenario", scenario.name()])
-            .args(plant)
-            .args(drill)
-            .output()?;
-        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        Ok(Self { ok: child.status.success(), output: text(&child.stdout) + &text(&child.stderr) })
+        let mut command = Command::new(std::env::current_exe()?);
+        command.args(["--seed", &seed.to_string(), "--scenario", scenario.name()]);
+        if let Some(bug) = bug {
+            command.args(["--plant", bug]);
+        }
+        if let Some(drill) = drill {
+            command.args(["--drill", drill.name()]);
+        }
+        let result = command.output()?;
+        let output = format!("{}{}", String::from_utf8_lossy(&result.stdout), String::from_utf8_lossy(&result.stderr));
+        Ok(Self { ok: result.status.success(), output })
     }
 
     /// The violated invariants, and other faults.
@@ -64,15 +65,15 @@ pub(crate) fn run(seeds: &[u64], scenario: Option<Scenario>, jobs: usize) -> io:
     println!("commit {commit}, {count} seeds from {first}, {jobs} at once");
     let began = uptime()?;
     let results = Mutex::new(Results::default());
-    each(seeds.iter().copied(), jobs, |seed| {
-        let ran = Seed::simulate(seed, scenario.unwrap_or_else(|| Scenario::of(seed)), None, None)?;
+    for_each_in_parallel(seeds.iter().copied(), jobs, |seed| {
+        let result = Seed::simulate(seed, scenario.unwrap_or_else(|| Scenario::of(seed)), None, None)?;
         let mut results = results.lock().expect("no code panics while it holds this lock");
         results.done += 1;
-        if let Some(line) = ran.output.lines().rfind(|line| line.contains(": trace ")) {
+        if let Some(line) = result.output.lines().rfind(|line| line.contains(": trace ")) {
             summary::add(line, &mut results.sums);
         }
-        if !ran.ok {
-            let finding = ran.first_finding().to_owned();
+        if !result.ok {
+            let finding = result.first_finding().to_owned();
             println!("seed {seed} failed: {finding}");
             results.failed.push((seed, finding));
         }
@@ -81,13 +82,13 @@ pub(crate) fn run(seeds: &[u64], scenario: Option<Scenario>, jobs: usize) -> io:
                 "{} of {count} seeds, {} failed, {}",
                 results.done,
                 results.failed.len(),
-                times(began, results.done)?
+                describe_times(began, results.done)?
             );
         }
         Ok(())
     })?;
     let Results { done, sums, mut failed } = results.into_inner().expect("no code panics while it holds this lock");
-    println!("\ncommit {commit}: {done} seeds, {} failed, {}", failed.len(), times(began, done)?);
+    println!("\ncommit {commit}: {done} seeds, {} failed, {}", failed.len(), describe_times(began, done)?);
     for section in ["calls", "faults", "changes", "simulated"] {
         println!("{}", summary::sum(&sums, section));
     }
@@ -107,18 +108,18 @@ pub(crate) fn run(seeds: &[u64], scenario: Option<Scenario>, jobs: usize) -> io:
 pub(crate) fn plant_all(jobs: usize) -> io::Result<ExitCode> {
     let began = uptime()?;
     let detections = Mutex::new(Vec::new());
-    each(PlantedBug::ALL.into_iter(), jobs, |(bug, name, expected)| {
-        let others = FOUND_WITHIN.filter(|seed| *seed != bug.known_seed());
+    for_each_in_parallel(PlantedBug::ALL.into_iter(), jobs, |(bug, name, expected)| {
+        let others = DETECTING_SEEDS.filter(|seed| *seed != bug.known_seed());
         for seed in std::iter::once(bug.known_seed()).chain(others) {
-            let ran = Seed::simulate(seed, bug.scenario(), Some(name), None)?;
-            let mut findings = ran.findings();
-            if let Some(finding) = findings.find(|finding| expected.iter().any(|begins| finding.starts_with(begins))) {
+            let result = Seed::simulate(seed, bug.scenario(), Some(name), None)?;
+            let mut findings = result.findings();
+            if let Some(finding) = findings.find(|finding| expected.iter().any(|prefix| finding.starts_with(prefix))) {
                 println!("{name}: detected with seed {seed}: {finding}");
                 detections.lock().expect("no code panics while it holds this lock").push((seed, bug));
                 return Ok(());
             }
         }
-        println!("{name}: NOT DETECTED with the seeds {FOUND_WITHIN:?}");
+        println!("{name}: NOT DETECTED with the seeds {DETECTING_SEEDS:?}");
         Ok(())
     })?;
     let detections = detections.into_inner().expect("no code panics while it holds this lock");
@@ -136,14 +137,14 @@ pub(crate) fn plant_all(jobs: usize) -> io::Result<ExitCode> {
 fn run_without_bugs(detections: &[(u64, PlantedBug)], jobs: usize) -> io::Result<usize> {
     let runs: BTreeSet<_> = detections.iter().map(|(seed, bug)| (*seed, bug.scenario(), bug.drill())).collect();
     let failed = AtomicUsize::new(0);
-    each(runs.into_iter(), jobs, |(seed, scenario, drill)| {
-        let ran = Seed::simulate(seed, scenario, None, drill)?;
-        if !ran.ok {
+    for_each_in_parallel(runs.into_iter(), jobs, |(seed, scenario, drill)| {
+        let result = Seed::simulate(seed, scenario, None, drill)?;
+        if !result.ok {
             let drill = drill.map(|drill| format!(" --drill {}", drill.name())).unwrap_or_default();
             println!(
                 "FAILED: cargo sim --seed {seed} --scenario {}{drill}  # {}",
                 scenario.name(),
-                ran.first_finding()
+                result.first_finding()
             );
             failed.fetch_add(1, Ordering::Relaxed);
         }
@@ -153,7 +154,7 @@ fn run_without_bugs(detections: &[(u64, PlantedBug)], jobs: usize) -> io::Result
 }
 
 /// Calls `work` for each item, on that many threads. Returns the first error of each thread.
-fn each<T: Send>(
+fn for_each_in_parallel<T: Send>(
     items: impl Iterator<Item = T> + Send,
     threads: usize,
     work: impl Fn(T) -> io::Result<()> + Sync,
@@ -167,13 +168,14 @@ fn each<T: Send>(
     })
 }
 
+/// The output of a git command in this repository, or `None` if it fails.
+fn git(arguments: &[&str]) -> Option<String> {
+    let output = Command::new("git").arg("-C").arg(env!("CARGO_MANIFEST_DIR")).args(arguments).output().ok()?;
+    if output.status.success() { Some(String::from_utf8_lossy(&output.stdout).trim().to_owned()) } else { None }
+}
+
 /// The commit of the source, and whether the source has changed since.
 fn commit() -> String {
-    let git = |arguments: &[&str]| {
-        let run = Command::new("git").arg("-C").arg(env!("CARGO_MANIFEST_DIR")).args(arguments).output();
-        let output = run.ok().filter(|output| output.status.success())?;
-        Some(String::from_utf8_lossy(&output.stdout).trim().to_owned())
-    };
     match (git(&["rev-parse", "--short", "HEAD"]), git(&["status", "--porcelain"])) {
         (Some(commit), Some(changes)) if changes.is_empty() => commit,
         (Some(commit), _) => format!("{commit} with local changes"),
@@ -181,10 +183,10 @@ fn commit() -> String {
     }
 }
 
-/// The first of the seeds that no earlier campaign has used: the time in milliseconds, because a seed takes longer than
-/// that. The time is that of a new file, as the standard library's clocks stand still here.
+/// A first seed that no earlier campaign has used: the current time in milliseconds, because each seed takes longer
+/// than a millisecond. The time comes from `/proc/self`, because the standard library's clocks stand still here.
 pub(crate) fn unused_seed() -> Option<u64> {
-    let created = std::fs::metadata("/proc/self/").and_then(|process| process.modified()).ok()?;
+    let created = std::fs::metadata("/proc/self/").ok()?.modified().ok()?;
     created.duration_since(std::time::UNIX_EPOCH).ok()?.as_millis().try_into().ok()
 }
 
@@ -196,12 +198,12 @@ fn uptime() -> io::Result<f64> {
     seconds.ok_or_else(|| io::Error::other("cannot read /proc/uptime"))
 }
 
-/// The time since `began`, and the processor time of one seed.
-fn times(began: f64, seeds: u64) -> io::Result<String> {
+/// Describes the time that has passed since the uptime `began`, and the average CPU time of a seed.
+fn describe_times(began: f64, seeds: u64) -> io::Result<String> {
     // The sums of all ended children are in the fields 16 and 17, in hundredths of a second.
     let stat = std::fs::read_to_string("/proc/self/stat")?;
     let fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace().skip(13).take(2);
     let hundredths: u64 = fields.filter_map(|field| field.parse::<u64>().ok()).sum();
-    let each = hundredths / seeds.max(1);
-    Ok(format!("{:.0} s, {}.{:02} CPU seconds a seed", uptime()? - began, each / 100, each % 100))
+    let per_seed = hundredths / seeds.max(1);
+    Ok(format!("{:.0} s, {}.{:02} CPU seconds a seed", uptime()? - began, per_seed / 100, per_seed % 100))
 }

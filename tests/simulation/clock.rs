@@ -26,7 +26,7 @@ impl SimClock {
         self.ahead_ms.store(0, Ordering::Relaxed);
     }
 
-    /// The clock's error.
+    /// How far the clock is ahead of simulated time. Negative if it is behind.
     pub(crate) fn ahead_ms(&self) -> i64 {
         self.ahead_ms.load(Ordering::Relaxed)
     }

@@ -23,14 +23,15 @@ const USUAL_SYNC_MS: u64 = 2;
 #[derive(Clone)]
 pub(crate) struct SimDisk {
     pub(crate) memory: MemDisk,
-    knobs: Arc<DiskFaults>,
+    faults: Arc<DiskFaults>,
 }
 
 #[derive(Default)]
 struct DiskFaults {
-    fails: AtomicBool,
-    struck: AtomicU64,
-    /// Which read from now on fails: 1 is the next one, and 0 none.
+    /// Whether the next sync of a file fails.
+    fails_next_sync: AtomicBool,
+    failed_syncs: AtomicU64,
+    /// Counts down to a failing read: at 1 the next read fails, and at 0 none does.
     failing_read: AtomicU64,
     /// Whether a read has failed since the machine has started.
     has_failed_read: AtomicBool,
@@ -54,67 +55,72 @@ impl SimDisk {
     /// With [`PlantedBug::LyingDisk`], the disk reports the newest write of each file as durable but loses it in a
     /// crash. The remaining data is consistent, so only a comparison with the acknowledged writes can detect the loss.
     pub(crate) fn new(bug: PlantedBug) -> Self {
-        let held = (bug == PlantedBug::LyingDisk).then(Mutex::default);
+        let held = if bug == PlantedBug::LyingDisk { Some(Mutex::default()) } else { None };
         let forgets_names = bug == PlantedBug::UnsyncedNames;
-        Self { memory: MemDisk::new(), knobs: Arc::new(DiskFaults { forgets_names, held, ..DiskFaults::default() }) }
+        Self { memory: MemDisk::new(), faults: Arc::new(DiskFaults { forgets_names, held, ..DiskFaults::default() }) }
     }
 
-    /// Leaves no space for growing files, or as much as they need.
+    /// Limits the disk's capacity to what its files use now, or with `false` removes the limit.
     pub(crate) fn set_full(&self, full: bool) -> io::Result<()> {
+        let capacity = if full { Some(self.used_bytes()?) } else { None };
+        self.memory.set_capacity(capacity);
+        Ok(())
+    }
+
+    fn used_bytes(&self) -> io::Result<u64> {
         let mut used = 0;
-        for dir in ["log", "snapshots"].into_iter().filter(|_| full) {
+        for dir in ["log", "snapshots"] {
             for name in self.memory.list(dir)? {
                 used += self.memory.open(&format!("{dir}/{name}"))?.size()?;
             }
         }
-        self.memory.set_capacity(full.then_some(used));
-        Ok(())
+        Ok(used)
     }
 
     /// Makes the next sync of a file fail.
     pub(crate) fn fail_next_sync(&self) {
-        self.knobs.fails.store(true, Ordering::Relaxed);
+        self.faults.fails_next_sync.store(true, Ordering::Relaxed);
     }
 
     /// Cancels [`Self::fail_next_sync`].
     pub(crate) fn cancel_sync_failure(&self) {
-        self.knobs.fails.store(false, Ordering::Relaxed);
+        self.faults.fails_next_sync.store(false, Ordering::Relaxed);
     }
 
-    /// Makes one read fail, after that many others. Listing a folder and opening a file are reads, too.
+    /// Makes one read fail, after that many others. Listing a directory and opening a file are reads, too.
     pub(crate) fn fail_read(&self, after: u64) {
-        self.knobs.failing_read.store(after + 1, Ordering::Relaxed);
+        self.faults.failing_read.store(after + 1, Ordering::Relaxed);
     }
 
     /// Cancels [`Self::fail_read`].
     pub(crate) fn cancel_read_failure(&self) {
-        self.knobs.failing_read.store(0, Ordering::Relaxed);
+        self.faults.failing_read.store(0, Ordering::Relaxed);
     }
 
     /// Whether a read has failed since the last crash.
     pub(crate) fn has_failed_read(&self) -> bool {
-        self.knobs.has_failed_read.load(Ordering::Relaxed)
+        self.faults.has_failed_read.load(Ordering::Relaxed)
     }
 
     /// The number of failed reads so far.
     pub(crate) fn failed_reads(&self) -> u32 {
-        self.knobs.failed_reads.load(Ordering::Relaxed)
+        self.faults.failed_reads.load(Ordering::Relaxed)
     }
 
-    /// Makes each sync of a file take that long, or as usual. In a simulation a call cannot block, so the manager's log
-    /// waits instead, half of the time before the data is durable.
+    /// Makes each sync of a file take `ms`, or the usual time for 0. A call cannot block in a simulation, so the
+    /// manager's log waits instead. It spends half of that time before the data is durable.
     pub(crate) fn set_sync_time(&self, ms: u64) {
-        self.knobs.sync_ms.store(ms, Ordering::Relaxed);
+        self.faults.sync_ms.store(ms, Ordering::Relaxed);
     }
 
     /// The number of failed syncs so far.
     pub(crate) fn failed_syncs(&self) -> u64 {
-        self.knobs.struck.load(Ordering::Relaxed)
+        self.faults.failed_syncs.load(Ordering::Relaxed)
     }
 
-    /// Deletes all files and folders, as a daemon does with those of a previous Raft id.
+    /// Deletes all files and directories, as a daemon does with those of a previous Raft id.
     pub(crate) fn wipe(&self) {
-        if let Some(mut held) = self.knobs.held() {
+        if let Some(mut held) = self.faults.held() {
             held.clear();
         }
         self.memory.wipe();
@@ -122,17 +128,17 @@ impl SimDisk {
 
     /// Simulates a power failure.
     pub(crate) fn crash(&self, seed: u64) {
-        self.knobs.fails.store(false, Ordering::Relaxed);
-        self.knobs.has_failed_read.store(false, Ordering::Relaxed);
-        self.knobs.delay_ms.store(0, Ordering::Relaxed);
-        if let Some(mut held) = self.knobs.held() {
+        self.faults.fails_next_sync.store(false, Ordering::Relaxed);
+        self.faults.has_failed_read.store(false, Ordering::Relaxed);
+        self.faults.delay_ms.store(0, Ordering::Relaxed);
+        if let Some(mut held) = self.faults.held() {
             held.clear();
         }
         self.memory.crash(seed);
     }
 
     fn wrap(&self, path: &str, inner: Arc<dyn DiskFile>) -> Arc<dyn DiskFile> {
-        Arc::new(SimFile { path: path.to_owned(), inner, knobs: Arc::clone(&self.knobs) })
+        Arc::new(SimFile { path: path.to_owned(), inner, faults: Arc::clone(&self.faults) })
     }
 }
 
@@ -160,7 +166,7 @@ impl Disk for SimDisk {
     }
 
     fn list(&self, dir: &str) -> io::Result<Vec<String>> {
-        self.knobs.read()?;
+        self.faults.read()?;
         self.memory.list(dir)
     }
 
@@ -169,7 +175,7 @@ impl Disk for SimDisk {
     }
 
     fn open(&self, path: &str) -> io::Result<Arc<dyn DiskFile>> {
-        self.knobs.read()?;
+        self.faults.read()?;
         self.memory.open(path).map(|file| self.wrap(path, file))
     }
 
@@ -182,31 +188,31 @@ impl Disk for SimDisk {
     }
 
     fn unlink(&self, path: &str) -> io::Result<()> {
-        if let Some(mut held) = self.knobs.held() {
+        if let Some(mut held) = self.faults.held() {
             held.remove(path);
         }
         self.memory.unlink(path)
     }
 
     fn sync_dir(&self, dir: &str) -> io::Result<()> {
-        if self.knobs.forgets_names { Ok(()) } else { self.memory.sync_dir(dir) }
+        if self.faults.forgets_names { Ok(()) } else { self.memory.sync_dir(dir) }
     }
 
     fn simulated_delay(&self) -> Duration {
-        Duration::from_millis(self.knobs.delay_ms.swap(0, Ordering::Relaxed))
+        Duration::from_millis(self.faults.delay_ms.swap(0, Ordering::Relaxed))
     }
 }
 
 struct SimFile {
     path: String,
     inner: Arc<dyn DiskFile>,
-    knobs: Arc<DiskFaults>,
+    faults: Arc<DiskFaults>,
 }
 
 impl SimFile {
     /// Whether the file contains only zeros so far, such as the log's next segment. A manager goes on without it.
     fn only_reserves_space(&self) -> io::Result<bool> {
-        let mut first = [0; 8]; // every other file begins with a name of its format
+        let mut first = [0; 8]; // all other files begin with the name of their format
         self.inner.read_at(0, &mut first)?;
         Ok(first == [0; 8])
     }
@@ -224,15 +230,17 @@ impl DiskFile for SimFile {
     }
 
     fn read_at(&self, offset: u64, out: &mut [u8]) -> io::Result<usize> {
-        self.knobs.read()?;
+        self.faults.read()?;
         let count = self.inner.read_at(offset, out)?;
-        if let Some(held) = self.knobs.held()
+        if let Some(held) = self.faults.held()
             && let Some(write) = held.get(&self.path)
         {
-            for (at, byte) in (write.offset..).zip(&write.bytes) {
-                let place = at.checked_sub(offset).and_then(|place| usize::try_from(place).ok());
-                if let Some(seen) = place.and_then(|place| out[..count].get_mut(place)) {
-                    *seen = *byte;
+            for (position, byte) in (write.offset..).zip(&write.bytes) {
+                if let Some(distance) = position.checked_sub(offset)
+                    && let Ok(index) = usize::try_from(distance)
+                    && index < count
+                {
+                    out[index] = *byte;
                 }
             }
         }
@@ -240,11 +248,11 @@ impl DiskFile for SimFile {
     }
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        let Some(mut held) = self.knobs.held() else {
+        let Some(mut held) = self.faults.held() else {
             return self.inner.write_at(offset, bytes);
         };
-        if let Some(late) = held.remove(&self.path) {
-            self.inner.write_at(late.offset, &late.bytes)?;
+        if let Some(previous) = held.remove(&self.path) {
+            self.inner.write_at(previous.offset, &previous.bytes)?;
             self.inner.sync()?;
         }
         if !self.can_be_held(offset, bytes.len())? {
@@ -255,12 +263,12 @@ impl DiskFile for SimFile {
     }
 
     fn sync(&self) -> io::Result<()> {
-        if !self.only_reserves_space()? && self.knobs.fails.swap(false, Ordering::Relaxed) {
-            self.knobs.struck.fetch_add(1, Ordering::Relaxed);
+        if !self.only_reserves_space()? && self.faults.fails_next_sync.swap(false, Ordering::Relaxed) {
+            self.faults.failed_syncs.fetch_add(1, Ordering::Relaxed);
             return Err(io::Error::from_raw_os_error(EIO));
         }
-        let takes_ms = self.knobs.sync_ms.load(Ordering::Relaxed).max(USUAL_SYNC_MS);
-        self.knobs.delay_ms.fetch_add(takes_ms, Ordering::Relaxed);
+        let takes_ms = self.faults.sync_ms.load(Ordering::Relaxed).max(USUAL_SYNC_MS);
+        self.faults.delay_ms.fetch_add(takes_ms, Ordering::Relaxed);
         self.inner.sync()
     }
 }

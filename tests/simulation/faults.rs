@@ -19,7 +19,7 @@ pub(crate) const LATENCY: Duration = Duration::from_millis(6);
 const STOPS_WITHIN_MS: u64 = 1_000;
 /// The pause before a manager is started again that has stopped after a failed read.
 const RESTART_MS: u64 = 100;
-/// A clock that is more than this wrong is set right with the other repairs. With such a clock, a manager refuses the
+/// A clock that is wrong by more than this is corrected with the other repairs, because its manager would refuse the
 /// others' certificates.
 const CLOCK_REPAIRED_MS: u64 = 3_000_000;
 
@@ -30,9 +30,9 @@ enum Event {
     StartManager(usize),
     StartWorker(usize),
     Rejoin(Host, Host),
-    Quicken(usize),
+    RestoreLatency(usize),
     FreeDisk(usize),
-    QuickenDisk(usize),
+    RestoreSyncTime(usize),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,13 +43,13 @@ enum Host {
 
 impl Host {
     fn all(run: &Run) -> Vec<Self> {
-        run.places().map(Self::Manager).chain((0..WORKERS).map(Self::Worker)).collect()
+        run.manager_numbers().map(Self::Manager).chain((0..WORKERS).map(Self::Worker)).collect()
     }
 
     fn name(self) -> String {
         match self {
-            Self::Manager(place) => format!("m{}", place + 1),
-            Self::Worker(place) => format!("w{}", place + 1),
+            Self::Manager(number) => format!("m{}", number + 1),
+            Self::Worker(number) => format!("w{}", number + 1),
         }
     }
 }
@@ -69,8 +69,9 @@ pub(crate) struct Faults {
 }
 
 struct Failing {
-    struck_before: u64,
-    struck_at_ms: Option<u64>,
+    /// The disk's number of failed syncs before this fault.
+    earlier_failed_syncs: u64,
+    failed_at_ms: Option<u64>,
     down_ms: u64,
 }
 
@@ -93,9 +94,11 @@ impl Faults {
     /// Applies the events that are due, and handles managers with failed disks.
     pub(crate) fn strike(&mut self, run: &mut Run) {
         self.watch_disks(run);
-        while let Some(entry) = self.agenda.first_entry().filter(|entry| *entry.key() <= run.now_ms) {
+        while let Some(entry) = self.agenda.first_entry()
+            && *entry.key() <= run.now_ms
+        {
             for event in entry.remove() {
-                self.happen(run, event);
+                self.apply_event(run, event);
             }
         }
     }
@@ -107,7 +110,9 @@ impl Faults {
         for (one, other) in pairs(run) {
             run.sim.repair(one.name(), other.name());
         }
-        run.places().for_each(|place| restore_latency(run, place));
+        for number in run.manager_numbers() {
+            restore_latency(run, number);
+        }
         for machine in &run.world.cluster.managers {
             set_full(machine, false);
             machine.disk.set_sync_time(0);
@@ -122,45 +127,51 @@ impl Faults {
             machine.files.fail_publish(0);
             machine.files.fail_erase(0);
         }
-        run.places().for_each(|place| self.happen(run, Event::StartManager(place)));
-        (0..WORKERS).for_each(|place| self.happen(run, Event::StartWorker(place)));
+        for number in run.manager_numbers() {
+            self.start_manager(run, number);
+        }
+        for number in 0..WORKERS {
+            self.start(run, Host::Worker(number));
+        }
         run.note("all", "healed");
     }
 
     pub(crate) fn cut_power(&mut self, run: &mut Run) {
-        run.places().for_each(|place| {
-            self.kill_manager(run, place);
-        });
+        for number in run.manager_numbers() {
+            self.kill_manager(run, number);
+        }
     }
 
-    fn happen(&mut self, run: &mut Run, event: Event) {
+    fn apply_event(&mut self, run: &mut Run, event: Event) {
         match event {
             Event::Strike(fault) => {
                 run.note("all", &fault.to_string());
-                if self.hit(run, fault) {
+                if self.apply_fault(run, fault) {
                     self.count(fault.kind());
                 }
             }
-            Event::StartManager(place) => self.start_manager(run, place),
-            Event::StartWorker(place) => self.start(run, Host::Worker(place)),
+            Event::StartManager(number) => self.start_manager(run, number),
+            Event::StartWorker(number) => self.start(run, Host::Worker(number)),
             Event::Rejoin(one, other) => run.sim.repair(one.name(), other.name()),
-            Event::Quicken(place) => restore_latency(run, place),
-            Event::QuickenDisk(place) => run.world.cluster.managers[place].disk.set_sync_time(0),
-            Event::FreeDisk(place) => {
-                set_full(&run.world.cluster.managers[place], false);
+            Event::RestoreLatency(number) => restore_latency(run, number),
+            Event::RestoreSyncTime(number) => run.world.cluster.managers[number].disk.set_sync_time(0),
+            Event::FreeDisk(number) => {
+                set_full(&run.world.cluster.managers[number], false);
             }
         }
     }
 
     /// Applies a fault. Returns whether it took effect: a host that is down cannot crash.
-    fn hit(&mut self, run: &mut Run, fault: Fault) -> bool {
+    fn apply_fault(&mut self, run: &mut Run, fault: Fault) -> bool {
         match fault {
             Fault::Crash { manager, down_ms } => {
-                self.later(run, down_ms, Event::StartManager(manager));
+                self.schedule_after(run, down_ms, Event::StartManager(manager));
                 self.kill_manager(run, manager)
             }
             Fault::PowerCut { down_ms } => {
-                run.places().for_each(|place| self.later(run, down_ms, Event::StartManager(place)));
+                for number in run.manager_numbers() {
+                    self.schedule_after(run, down_ms, Event::StartManager(number));
+                }
                 self.cut_power(run);
                 true
             }
@@ -170,11 +181,11 @@ impl Faults {
                 let from = Host::Manager(from);
                 let to = Host::Manager(to);
                 run.sim.partition_oneway(from.name(), to.name());
-                self.later(run, for_ms, Event::Rejoin(from, to));
+                self.schedule_after(run, for_ms, Event::Rejoin(from, to));
                 true
             }
             Fault::CrashWorker { worker, down_ms } => {
-                self.later(run, down_ms, Event::StartWorker(worker));
+                self.schedule_after(run, down_ms, Event::StartWorker(worker));
                 self.kill_worker(run, worker)
             }
             Fault::FailedSync { manager, down_ms } => {
@@ -186,7 +197,7 @@ impl Faults {
                     let latency = Duration::from_millis(latency_ms);
                     run.sim.set_link_max_message_latency(one.name(), other.name(), latency);
                 }
-                self.later(run, for_ms, Event::Quicken(manager));
+                self.schedule_after(run, for_ms, Event::RestoreLatency(manager));
                 true
             }
             Fault::FullWorker { worker, times } => {
@@ -206,12 +217,12 @@ impl Faults {
                 true
             }
             Fault::SlowDisk { manager, sync_ms, for_ms } => {
-                self.later(run, for_ms, Event::QuickenDisk(manager));
+                self.schedule_after(run, for_ms, Event::RestoreSyncTime(manager));
                 run.world.cluster.managers[manager].disk.set_sync_time(sync_ms);
                 true
             }
             Fault::FullDisk { manager, for_ms } => {
-                self.later(run, for_ms, Event::FreeDisk(manager));
+                self.schedule_after(run, for_ms, Event::FreeDisk(manager));
                 set_full(&run.world.cluster.managers[manager], true)
             }
             Fault::FailedRead { manager, after } => {
@@ -220,7 +231,7 @@ impl Faults {
             }
             Fault::CutLink { one, other, for_ms } => {
                 run.cut_link(one, other);
-                self.later(run, for_ms, Event::Rejoin(Host::Manager(one), Host::Manager(other)));
+                self.schedule_after(run, for_ms, Event::Rejoin(Host::Manager(one), Host::Manager(other)));
                 true
             }
             Fault::CopyDisk { manager } => {
@@ -243,37 +254,39 @@ impl Faults {
         *self.hits.entry(kind).or_default() += 1;
     }
 
-    fn later(&mut self, run: &Run, after_ms: u64, event: Event) {
+    fn schedule_after(&mut self, run: &Run, after_ms: u64, event: Event) {
         self.agenda.entry(run.now_ms + after_ms).or_default().push(event);
     }
 
     fn isolate(&mut self, run: &mut Run, host: Host, for_ms: u64) -> bool {
         for (one, other) in pairs_of(run, host) {
             run.sim.partition(one.name(), other.name());
-            self.later(run, for_ms, Event::Rejoin(one, other));
+            self.schedule_after(run, for_ms, Event::Rejoin(one, other));
         }
         true
     }
 
     /// Cuts off all workers until everything is repaired.
     pub(crate) fn isolate_workers(run: &mut Run) {
-        for (one, other) in (0..WORKERS).flat_map(|place| pairs_of(run, Host::Worker(place))).collect::<Vec<_>>() {
-            run.sim.partition(one.name(), other.name());
+        for worker in 0..WORKERS {
+            for (one, other) in pairs_of(run, Host::Worker(worker)) {
+                run.sim.partition(one.name(), other.name());
+            }
         }
     }
 
     /// Cuts the power of a manager's machine. Returns `false` if the machine was already off.
-    pub(crate) fn kill_manager(&mut self, run: &mut Run, place: usize) -> bool {
-        let name = Host::Manager(place).name();
+    pub(crate) fn kill_manager(&mut self, run: &mut Run, number: usize) -> bool {
+        let name = Host::Manager(number).name();
         if !self.down.insert(name.clone()) {
             return false;
         }
-        self.failing.remove(&place);
-        run.world.refused_starts.borrow_mut().remove(&place);
-        run.forget(place);
+        self.failing.remove(&number);
+        run.world.refused_starts.borrow_mut().remove(&number);
+        run.forget(number);
         run.sim.crash(name.as_str());
         let seed = run.dice.seed();
-        let machine = &run.world.cluster.managers[place];
+        let machine = &run.world.cluster.managers[number];
         machine.disk.crash(seed);
         change_disk(run.world.cluster.plant, machine, seed);
         run.note(&name, "down");
@@ -281,8 +294,8 @@ impl Faults {
     }
 
     /// Kills a worker's process, which leaves its files. Returns `false` if it was not running.
-    pub(crate) fn kill_worker(&mut self, run: &mut Run, place: usize) -> bool {
-        let name = Host::Worker(place).name();
+    pub(crate) fn kill_worker(&mut self, run: &mut Run, number: usize) -> bool {
+        let name = Host::Worker(number).name();
         let was_running = self.down.insert(name.clone());
         if was_running {
             run.sim.crash(name);
@@ -291,9 +304,9 @@ impl Faults {
     }
 
     /// Starts a manager's machine if it is off, unless the node was removed.
-    pub(crate) fn start_manager(&mut self, run: &mut Run, place: usize) {
-        if !run.world.cluster.managers[place].is_removed.get() {
-            self.start(run, Host::Manager(place));
+    pub(crate) fn start_manager(&mut self, run: &mut Run, number: usize) {
+        if !run.world.cluster.managers[number].is_removed.get() {
+            self.start(run, Host::Manager(number));
         }
     }
 
@@ -304,69 +317,74 @@ impl Faults {
         }
     }
 
-    fn fail_sync(&mut self, run: &mut Run, place: usize, down_ms: u64) {
+    fn fail_sync(&mut self, run: &mut Run, number: usize, down_ms: u64) {
         // A node that is down or is not a manager now does not sync anything.
-        if !run.world.lives.borrow().contains_key(&place) {
+        if !run.world.running_managers.borrow().contains_key(&number) {
             return;
         }
-        let disk = &run.world.cluster.managers[place].disk;
+        let disk = &run.world.cluster.managers[number].disk;
         disk.fail_next_sync();
-        self.failing.insert(place, Failing { struck_before: disk.failed_syncs(), struck_at_ms: None, down_ms });
+        self.failing.insert(number, Failing { earlier_failed_syncs: disk.failed_syncs(), failed_at_ms: None, down_ms });
     }
 
-    /// Starts a manager again that has ended after a failed read, as a supervisor does. It must then find its disk
-    /// whole.
-    fn restart_after_failed_read(&mut self, run: &mut Run, place: usize) {
+    /// Restarts a manager that has exited after a failed read, as a supervisor does. Its disk must then be undamaged.
+    fn restart_after_failed_read(&mut self, run: &mut Run, number: usize) {
         self.count("ended-by-read");
-        run.note(&Host::Manager(place).name(), "ended after a failed read");
-        self.kill_manager(run, place);
-        self.later(run, RESTART_MS, Event::StartManager(place));
+        run.note(&Host::Manager(number).name(), "ended after a failed read");
+        self.kill_manager(run, number);
+        self.schedule_after(run, RESTART_MS, Event::StartManager(number));
     }
 
     /// Whether the manager has a disk that was put back, and rightly gives that as its reason to end.
-    fn is_lost_entries(&self, place: usize, reason: &str) -> bool {
-        self.restored == Some(place) && reason == LostEntries::EarlierCopy.to_string()
+    fn is_lost_entries(&self, number: usize, reason: &str) -> bool {
+        self.restored == Some(number) && reason == LostEntries::EarlierCopy.to_string()
     }
 
     /// Checks that a disk opens again after a crash. A refusal would mean that data is lost.
-    fn watch_start(&mut self, run: &mut Run, place: usize) {
-        let Some(reason) = run.world.refused_starts.borrow().get(&place).cloned() else { return };
-        if run.world.cluster.managers[place].disk.has_failed_read() {
-            self.restart_after_failed_read(run, place);
-        } else if !self.is_lost_entries(place, &reason) {
-            run.add_finding(format!("I1 {} did not start: {reason}", Host::Manager(place).name()));
+    fn watch_start(&mut self, run: &mut Run, number: usize) {
+        let Some(reason) = run.world.refused_starts.borrow().get(&number).cloned() else { return };
+        if run.world.cluster.managers[number].disk.has_failed_read() {
+            self.restart_after_failed_read(run, number);
+        } else if !self.is_lost_entries(number, &reason) {
+            run.add_finding(format!("I1 {} did not start: {reason}", Host::Manager(number).name()));
         }
     }
 
     /// Checks that a manager stops after a failed sync. It may stop after a failed read or with lost entries, and for
     /// no other reason.
     fn watch_disks(&mut self, run: &mut Run) {
-        for place in run.places() {
-            self.watch_start(run, place);
-            let stopped = run.world.lives.borrow().get(&place).and_then(RunningManager::failure);
-            let stopped = stopped.filter(|reason| !self.is_lost_entries(place, reason));
-            let struck = run.world.cluster.managers[place].disk.failed_syncs();
-            let failing = self.failing.get_mut(&place).filter(|failing| struck > failing.struck_before);
-            match (stopped, failing) {
+        for number in run.manager_numbers() {
+            self.watch_start(run, number);
+            let failure = run.world.running_managers.borrow().get(&number).and_then(RunningManager::failure);
+            let stop_reason = match failure {
+                Some(reason) if self.is_lost_entries(number, &reason) => None,
+                failure => failure,
+            };
+            let failed_syncs = run.world.cluster.managers[number].disk.failed_syncs();
+            let failed_sync = match self.failing.get_mut(&number) {
+                Some(failing) if failed_syncs > failing.earlier_failed_syncs => Some(failing),
+                _ => None,
+            };
+            match (stop_reason, failed_sync) {
                 (Some(_), Some(failing)) => {
                     let down_ms = failing.down_ms;
                     self.count("failed-sync");
-                    run.note(&Host::Manager(place).name(), "stopped after a failed sync");
-                    self.kill_manager(run, place);
-                    self.later(run, down_ms, Event::StartManager(place));
+                    run.note(&Host::Manager(number).name(), "stopped after a failed sync");
+                    self.kill_manager(run, number);
+                    self.schedule_after(run, down_ms, Event::StartManager(number));
                 }
-                (Some(_), None) if run.world.cluster.managers[place].disk.has_failed_read() => {
-                    self.restart_after_failed_read(run, place);
+                (Some(_), None) if run.world.cluster.managers[number].disk.has_failed_read() => {
+                    self.restart_after_failed_read(run, number);
                 }
                 (Some(reason), None) => {
-                    run.add_finding(format!("N {} stopped by itself: {reason}", Host::Manager(place).name()));
+                    run.add_finding(format!("N {} stopped by itself: {reason}", Host::Manager(number).name()));
                 }
                 (None, Some(failing)) => {
-                    let since = *failing.struck_at_ms.get_or_insert(run.now_ms);
+                    let since = *failing.failed_at_ms.get_or_insert(run.now_ms);
                     if run.now_ms - since > STOPS_WITHIN_MS {
                         run.add_finding(format!(
                             "I1 {} keeps running after a failed sync",
-                            Host::Manager(place).name()
+                            Host::Manager(number).name()
                         ));
                     }
                 }
@@ -381,17 +399,19 @@ fn set_full(machine: &ManagerMachine, full: bool) -> bool {
     machine.disk.set_full(full).is_ok()
 }
 
-fn restore_latency(run: &mut Run, place: usize) {
-    for (one, other) in pairs_of(run, Host::Manager(place)) {
+fn restore_latency(run: &mut Run, number: usize) {
+    for (one, other) in pairs_of(run, Host::Manager(number)) {
         run.sim.set_link_max_message_latency(one.name(), other.name(), LATENCY);
     }
 }
 
+/// The links from a host to every other host.
 fn pairs_of(run: &Run, host: Host) -> Vec<(Host, Host)> {
     Host::all(run).into_iter().filter(|other| *other != host).map(|other| (host, other)).collect()
 }
 
+/// Every link between two hosts, each once.
 fn pairs(run: &Run) -> Vec<(Host, Host)> {
-    let all = Host::all(run).into_iter().flat_map(|host| pairs_of(run, host));
-    all.filter(|(one, other)| one.name() < other.name()).collect()
+    let links = Host::all(run).into_iter().flat_map(|host| pairs_of(run, host));
+    links.filter(|(one, other)| one.name() < other.name()).collect()
 }

@@ -28,23 +28,31 @@ impl ClientRequest {
             Self::CreateSecret { .. } | Self::CreateService { .. } | Self::RemoveService { .. } => None,
         }
     }
+
+    /// The new value that the request gives to a secret.
+    pub(crate) fn value(&self) -> Option<&str> {
+        match self {
+            Self::CreateSecret { value, .. } | Self::RotateSecret { value, .. } => Some(value),
+            _ => None,
+        }
+    }
 }
 
 /// A client's list of all secrets.
 pub(crate) struct ListedSecrets {
     /// The process of the manager that has answered, as in [`Call`].
     pub(crate) process: String,
-    pub(crate) asked_ms: u64,
+    pub(crate) sent_ms: u64,
     pub(crate) answered_ms: u64,
     /// The Raft index of the state that it shows.
     pub(crate) index: u64,
-    /// By name.
+    /// The secrets by name.
     pub(crate) secrets: BTreeMap<String, SecretView>,
 }
 
 impl fmt::Display for ListedSecrets {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "list at {}, {} to {} ms", self.process, self.asked_ms, self.answered_ms)
+        write!(f, "list at {}, {} to {} ms", self.process, self.sent_ms, self.answered_ms)
     }
 }
 
@@ -73,17 +81,17 @@ pub(crate) struct Call {
     pub(crate) number: usize,
     /// The process of the manager that the client has called, such as `m1/2`.
     pub(crate) process: String,
-    pub(crate) ask: ClientRequest,
+    pub(crate) request: ClientRequest,
     /// The time of the request, in simulated milliseconds.
-    pub(crate) asked_ms: u64,
+    pub(crate) sent_ms: u64,
     pub(crate) answered_ms: Option<u64>,
     pub(crate) outcome: Outcome,
 }
 
 impl fmt::Display for Call {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { number, process, ask, asked_ms, .. } = self;
-        write!(f, "call {number} at {process}, {asked_ms} ms, {ask:?}: ")?;
+        let Self { number, process, request, sent_ms, .. } = self;
+        write!(f, "call {number} at {process}, {sent_ms} ms, {request:?}: ")?;
         match (&self.outcome, self.answered_ms) {
             (Outcome::Ok(answer), Some(at)) => write!(f, "{answer:?} at {at} ms"),
             (Outcome::Refused(why), Some(at)) => write!(f, "refused at {at} ms: {why}"),
@@ -101,10 +109,23 @@ impl Call {
         }
     }
 
+    /// The Raft index of the change, if the call was confirmed.
+    pub(crate) fn index(&self) -> Option<u64> {
+        self.answer().map(|answer| answer.index)
+    }
+
     /// Whether the call has taken effect, or may have.
     pub(crate) fn may_be_done(&self) -> bool {
         !matches!(self.outcome, Outcome::Refused(_))
     }
+}
+
+/// How many calls had each outcome.
+#[derive(Default)]
+pub(crate) struct CallCounts {
+    pub(crate) confirmed: usize,
+    pub(crate) refused: usize,
+    pub(crate) unknown: usize,
 }
 
 /// All calls of a run.
@@ -118,21 +139,21 @@ pub(crate) struct History {
 
 impl History {
     /// Records a call before it is sent. Its outcome is unknown until the answer arrives.
-    pub(crate) fn ask(&mut self, process: &str, ask: ClientRequest, now_ms: u64) -> usize {
+    pub(crate) fn record_request(&mut self, process: &str, request: ClientRequest, now_ms: u64) -> usize {
         let number = self.calls.len();
         let outcome = Outcome::Unknown("the client's host crashed".to_owned());
         self.calls.push(Call {
             number,
             process: process.to_owned(),
-            ask,
-            asked_ms: now_ms,
+            request,
+            sent_ms: now_ms,
             answered_ms: None,
             outcome,
         });
         number
     }
 
-    pub(crate) fn answered(&mut self, number: usize, answer: Result<Answer, CallError>, now_ms: u64) {
+    pub(crate) fn record_answer(&mut self, number: usize, answer: Result<Answer, CallError>, now_ms: u64) {
         let call = &mut self.calls[number];
         call.answered_ms = Some(now_ms);
         call.outcome = match answer {
@@ -144,20 +165,21 @@ impl History {
 
     /// Secrets whose creation was confirmed and whose removal was not. Maps ids to names.
     pub(crate) fn secrets(&self) -> BTreeMap<&str, &str> {
-        let removed = |id: &str| {
-            let mut confirmed = self.calls.iter().filter(|call| call.answer().is_some());
-            confirmed.any(|call| matches!(&call.ask, ClientRequest::RemoveSecret { secret } if secret == id))
-        };
-        let created = self.calls.iter().filter_map(|call| match (&call.ask, call.answer()) {
+        let created = self.calls.iter().filter_map(|call| match (&call.request, call.answer()) {
             (ClientRequest::CreateSecret { name, .. }, Some(answer)) => Some((answer.id.as_str(), name.as_str())),
             _ => None,
         });
-        created.filter(|(id, _)| !removed(id)).collect()
+        created.filter(|(id, _)| !self.is_removal_confirmed(id)).collect()
+    }
+
+    fn is_removal_confirmed(&self, secret_id: &str) -> bool {
+        let mut confirmed = self.calls.iter().filter(|call| call.answer().is_some());
+        confirmed.any(|call| matches!(&call.request, ClientRequest::RemoveSecret { secret } if secret == secret_id))
     }
 
     /// The ids of services whose creation was confirmed and whose removal was not requested.
     pub(crate) fn services(&self) -> Vec<&str> {
-        let created = self.calls.iter().filter_map(|call| match (&call.ask, call.answer()) {
+        let created = self.calls.iter().filter_map(|call| match (&call.request, call.answer()) {
             (ClientRequest::CreateService { .. }, Some(answer)) => Some(answer.id.as_str()),
             _ => None,
         });
@@ -165,29 +187,32 @@ impl History {
     }
 
     pub(crate) fn asked_to_remove_service(&self, id: &str) -> bool {
-        self.asked(|ask| matches!(ask, ClientRequest::RemoveService { service } if service == id))
+        self.was_requested(|request| matches!(request, ClientRequest::RemoveService { service } if service == id))
     }
 
     pub(crate) fn asked_to_remove_secret(&self, id: &str) -> bool {
-        self.asked(|ask| matches!(ask, ClientRequest::RemoveSecret { secret } if secret == id))
+        self.was_requested(|request| matches!(request, ClientRequest::RemoveSecret { secret } if secret == id))
     }
 
     pub(crate) fn asked_to_revoke(&self, id: &str) -> bool {
-        self.asked(|ask| matches!(ask, ClientRequest::RevokeSecret { secret } if secret == id))
+        self.was_requested(|request| matches!(request, ClientRequest::RevokeSecret { secret } if secret == id))
     }
 
     /// Whether a call of this kind was made and may have taken effect.
-    fn asked(&self, kind: impl Fn(&ClientRequest) -> bool) -> bool {
-        self.calls.iter().any(|call| call.may_be_done() && kind(&call.ask))
+    fn was_requested(&self, kind: impl Fn(&ClientRequest) -> bool) -> bool {
+        self.calls.iter().any(|call| call.may_be_done() && kind(&call.request))
     }
 
-    /// The numbers of confirmed, refused and unknown calls.
-    pub(crate) fn counts(&self) -> (usize, usize, usize) {
-        self.calls.iter().fold((0, 0, 0), |(ok, refused, unknown), call| match call.outcome {
-            Outcome::Ok(_) => (ok + 1, refused, unknown),
-            Outcome::Refused(_) => (ok, refused + 1, unknown),
-            Outcome::Unknown(_) => (ok, refused, unknown + 1),
-        })
+    pub(crate) fn counts(&self) -> CallCounts {
+        let mut counts = CallCounts::default();
+        for call in &self.calls {
+            match call.outcome {
+                Outcome::Ok(_) => counts.confirmed += 1,
+                Outcome::Refused(_) => counts.refused += 1,
+                Outcome::Unknown(_) => counts.unknown += 1,
+            }
+        }
+        counts
     }
 }
 

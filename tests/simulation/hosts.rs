@@ -34,27 +34,27 @@ pub(crate) const SNAPSHOT_EVERY: u64 = 40;
 const STARTS_MAX: u32 = 20;
 
 /// Runs a manager's process until its host crashes.
-pub(crate) async fn manager(place: usize, world: Rc<World>) -> turmoil::Result {
-    let machine = Rc::clone(&world.cluster.managers[place]);
-    let life = world.next_life(&machine.name);
+pub(crate) async fn manager(number: usize, world: Rc<World>) -> turmoil::Result {
+    let machine = Rc::clone(&world.cluster.managers[number]);
+    let process_name = world.next_process_name(&machine.name);
     if machine.raft_id.get() == 0 {
         let raft_id = spare_node::wait_for_promotion(&machine, &world).await;
-        spare_node::take_raft_id(&machine, raft_id, &life, &world);
+        spare_node::take_raft_id(&machine, raft_id, &process_name, &world);
     }
-    let manager = start(place, &life, &world).await;
+    let manager = start(number, &process_name, &world).await;
     let (client, incoming) = Client::in_memory(machine.name.clone());
     manager.serve_local(ReceiverStream::new(incoming).map(|stream| LocalConnection::trusted(Box::new(stream), "root")));
-    if place == 0 && !world.begun.get() {
-        begin(&manager, &world).await;
+    if number == 0 && !world.is_created.get() {
+        create_cluster(&manager, &world).await;
     }
     tokio::task::spawn_local(watcher::run(client.clone(), Rc::clone(&world)));
-    workload::run(&life, place, &client, &world).await;
+    workload::run(&process_name, number, &client, &world).await;
     std::future::pending().await
 }
 
 /// Starts a manager. If it refuses, this records the reason and never returns.
-pub(crate) async fn start(place: usize, life: &str, world: &Rc<World>) -> Manager {
-    let machine = &world.cluster.managers[place];
+pub(crate) async fn start(number: usize, process_name: &str, world: &Rc<World>) -> Manager {
+    let machine = &world.cluster.managers[number];
     let config = ManagerConfig {
         cluster_id: machine.cluster_id.clone(),
         node_id: machine.node_id.clone(),
@@ -68,7 +68,7 @@ pub(crate) async fn start(place: usize, life: &str, world: &Rc<World>) -> Manage
     };
     let dependencies = Dependencies {
         clock: Arc::<SimClock>::clone(&machine.clock),
-        random: Arc::new(SeededRandom::new(world.seed).derive(life)),
+        random: Arc::new(SeededRandom::new(world.seed).derive(process_name)),
         net: Arc::new(SimNet),
         disk: Arc::new(machine.disk.clone()) as Arc<dyn Disk>,
         spawn: Spawn::Task,
@@ -79,22 +79,23 @@ pub(crate) async fn start(place: usize, life: &str, world: &Rc<World>) -> Manage
     let manager = match Manager::start(config, keyring, tls.clone(), dependencies).await {
         Ok(manager) => manager,
         Err(error) => {
-            world.refused_starts.borrow_mut().insert(place, error.to_string());
+            world.refused_starts.borrow_mut().insert(number, error.to_string());
             return std::future::pending().await;
         }
     };
-    world.begins(place, RunningManager::new(manager.clone()));
+    world.add_manager(number, RunningManager::new(manager.clone()));
     if world.cluster.scenario == Scenario::ClockAhead {
-        let kept = own_certificate::keep_valid(place, life.to_owned(), manager.clone(), tls, Rc::clone(world));
-        tokio::task::spawn_local(kept);
+        let renewal =
+            own_certificate::keep_valid(number, process_name.to_owned(), manager.clone(), tls, Rc::clone(world));
+        tokio::task::spawn_local(renewal);
     }
     manager
 }
 
-async fn begin(manager: &Manager, world: &World) {
+async fn create_cluster(manager: &Manager, world: &World) {
     let actor = Actor { name: "system".to_owned(), from: "local".to_owned() };
     match manager.initialize(world.cluster.members(), actor, world.cluster.bootstrap.clone()).await {
-        Ok(_) => world.begun.set(true),
+        Ok(_) => world.is_created.set(true),
         Err(error) => world.add_finding(format!("the cluster could not be created: {error}")),
     }
 }
@@ -103,34 +104,34 @@ async fn begin(manager: &Manager, world: &World) {
 pub(crate) const ADOPTING_WORKER: usize = 1;
 
 /// Runs a worker's process until its host crashes.
-pub(crate) async fn worker(place: usize, world: Rc<World>) -> turmoil::Result {
-    let machine = Rc::clone(&world.cluster.workers[place]);
-    let life = world.next_life(&machine.name);
+pub(crate) async fn worker(number: usize, world: Rc<World>) -> turmoil::Result {
+    let machine = Rc::clone(&world.cluster.workers[number]);
+    let process_name = world.next_process_name(&machine.name);
     for _ in 0..STARTS_MAX {
-        let random = SeededRandom::new(world.seed).derive(&life);
-        let mut dependencies = simulated(Arc::new(random), Arc::new(SimNet), files(place, &world));
-        dependencies.executors.process = Arc::new(Programs::new(place == ADOPTING_WORKER, world.overlaps.clone()));
+        let random = SeededRandom::new(world.seed).derive(&process_name);
+        let mut dependencies = simulated(Arc::new(random), Arc::new(SimNet), files(number, &world));
+        dependencies.executors.process = Arc::new(Programs::new(number == ADOPTING_WORKER, world.overlaps.clone()));
         let tls = machine.credentials.tls(Arc::clone(&machine.clock) as Arc<dyn Clock>);
         match Agent::start(config(&machine, &world), tls, dependencies) {
             Ok(running) => {
                 let process = RunningWorker { served_by: running.served_by(), instructions: running.instructions() };
-                world.workers.borrow_mut().insert(place, process);
+                world.workers.borrow_mut().insert(number, process);
                 return std::future::pending().await;
             }
             // The worker must not start while files of its previous process remain. As a supervisor would, start it
             // again.
             Err(StartError::Files(_)) => {}
-            Err(error) => world.add_finding(format!("{life} did not start: {error}")),
+            Err(error) => world.add_finding(format!("{process_name} did not start: {error}")),
         }
     }
-    world.add_finding(format!("{life} did not start in {STARTS_MAX} tries"));
+    world.add_finding(format!("{process_name} did not start in {STARTS_MAX} tries"));
     std::future::pending().await
 }
 
-fn files(place: usize, world: &World) -> Arc<dyn Files> {
+fn files(number: usize, world: &World) -> Arc<dyn Files> {
     let workers = &world.cluster.workers;
-    let own = &workers[place].files;
-    let other = &workers[(place + 1) % workers.len()].files;
+    let own = &workers[number].files;
+    let other = &workers[(number + 1) % workers.len()].files;
     match world.cluster.plant {
         PlantedBug::NothingPlanted => Arc::<SimulatedFiles>::clone(own),
         bug => Arc::new(PlantedFiles::new(bug, Arc::clone(own), Arc::clone(other))),

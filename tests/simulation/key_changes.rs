@@ -20,27 +20,37 @@ const DEADLINE: Duration = Duration::from_secs(3);
 /// that is missing here.
 pub(crate) type StoredUnlockKeys = RefCell<BTreeMap<u32, UnlockKey>>;
 
-/// Makes a random change.
-pub(crate) async fn turn(client: &Client, dice: &Dice, world: &World) {
-    let (kind, done) = match dice.below(4) {
-        0 => ("autolock-off", lock(client, false).await),
-        1 => ("autolock-on", keep(client, world, lock(client, true).await).await),
-        2 => ("unlock-key", keep(client, world, rotate(client).await).await),
+/// Makes a random change to the keys.
+pub(crate) async fn change_keys(client: &Client, dice: &Dice, world: &World) {
+    let (kind, result) = match dice.below(4) {
+        0 => ("autolock-off", set_autolock(client, false).await),
+        1 => ("autolock-on", enable_autolock(client, world).await),
+        2 => ("unlock-key", rotate_unlock_key(client, world).await),
         _ => ("dek", rotate_deks(client).await),
     };
-    match done {
+    match result {
         Ok(()) => world.count(kind),
         Err(error) => tracing::debug!(kind, %error, "changing the keys failed"),
     }
 }
 
-async fn lock(client: &Client, on: bool) -> Result<(), CallError> {
+async fn enable_autolock(client: &Client, world: &World) -> Result<(), CallError> {
+    set_autolock(client, true).await?;
+    store_unlock_key(client, world).await
+}
+
+async fn rotate_unlock_key(client: &Client, world: &World) -> Result<(), CallError> {
+    begin_unlock_key_rotation(client).await?;
+    store_unlock_key(client, world).await
+}
+
+async fn set_autolock(client: &Client, on: bool) -> Result<(), CallError> {
     let message = v1::UpdateClusterRequest { autolock: Some(on), ..Default::default() };
     let mut control = client.control();
     within(DEADLINE, control.update_cluster(request(message, DEADLINE))).await.map(drop)
 }
 
-async fn rotate(client: &Client) -> Result<(), CallError> {
+async fn begin_unlock_key_rotation(client: &Client) -> Result<(), CallError> {
     let message = v1::RotateUnlockKeyRequest::default();
     let mut control = client.control();
     within(DEADLINE, control.rotate_unlock_key(request(message, DEADLINE))).await.map(drop)
@@ -52,13 +62,12 @@ pub(crate) async fn rotate_deks(client: &Client) -> Result<(), CallError> {
     within(DEADLINE, control.rotate_dek(request(message, DEADLINE))).await.map(drop)
 }
 
-/// Reads the new unlock key, stores it and confirms it, if the change succeeded.
-async fn keep(client: &Client, world: &World, made: Result<(), CallError>) -> Result<(), CallError> {
-    made?;
+/// Reads the new unlock key, stores it, and confirms that to the cluster.
+async fn store_unlock_key(client: &Client, world: &World) -> Result<(), CallError> {
     let mut control = client.control();
-    let asked = request(v1::GetUnlockKeyRequest::default(), DEADLINE);
-    let mut shown = within(DEADLINE, control.get_unlock_key(asked)).await?;
-    let Some(mut text) = shown.key.take() else {
+    let key_request = request(v1::GetUnlockKeyRequest::default(), DEADLINE);
+    let mut response = within(DEADLINE, control.get_unlock_key(key_request)).await?;
+    let Some(mut text) = response.key.take() else {
         return Ok(()); // another client has turned autolock off meanwhile
     };
     let text = text.take();
@@ -67,9 +76,9 @@ async fn keep(client: &Client, world: &World, made: Result<(), CallError>) -> Re
         world.add_finding("the cluster returned an invalid unlock key".to_owned());
         return Ok(());
     };
-    world.cluster.key_store.borrow_mut().insert(shown.epoch, key);
-    let keep = request(v1::KeepUnlockKeyRequest { epoch: shown.epoch }, DEADLINE);
-    within(DEADLINE, control.keep_unlock_key(keep)).await.map(drop)
+    world.cluster.key_store.borrow_mut().insert(response.epoch, key);
+    let confirmation = request(v1::KeepUnlockKeyRequest { epoch: response.epoch }, DEADLINE);
+    within(DEADLINE, control.keep_unlock_key(confirmation)).await.map(drop)
 }
 
 /// The reason why a DEK rotation or a change of the unlock key is not complete on all managers, or `None` if it is.
@@ -79,5 +88,5 @@ pub(crate) fn unsettled(state: &State) -> Option<String> {
         return Some(format!("DEK order {} is owed by {:?}", order.number, state.owing(order.number)));
     }
     let behind = state.on_earlier_unlock_key();
-    (!behind.is_empty()).then(|| format!("{behind:?} open with an earlier unlock key"))
+    if behind.is_empty() { None } else { Some(format!("{behind:?} open with an earlier unlock key")) }
 }

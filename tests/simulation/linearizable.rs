@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 /// A call on the object.
 pub(crate) struct Operation<E> {
     pub(crate) effect: E,
-    pub(crate) asked_ms: u64,
+    pub(crate) sent_ms: u64,
     /// `None` if the outcome is unknown. The call may then take effect at any later time, or never.
     pub(crate) answered_ms: Option<u64>,
 }
@@ -30,7 +30,7 @@ pub(crate) fn first_impossible<S: Clone + Ord, E>(
     operations: &[Operation<E>],
     step: impl Fn(S, &E) -> Option<S>,
 ) -> Option<usize> {
-    let requests = operations.iter().enumerate().map(|(number, call)| (call.asked_ms, false, number));
+    let requests = operations.iter().enumerate().map(|(number, call)| (call.sent_ms, false, number));
     let answers = operations.iter().enumerate().filter_map(|(number, call)| Some((call.answered_ms?, true, number)));
     // A request comes before an answer of the same millisecond, because their order is unknown.
     let events: BTreeSet<(u64, bool, usize)> = requests.chain(answers).collect();
@@ -89,7 +89,7 @@ mod tests {
     use Effect::{Read, Write};
 
     fn impossible(calls: &[(Effect, u64, Option<u64>)]) -> Option<usize> {
-        let operation = |&(effect, asked_ms, answered_ms)| Operation { effect, asked_ms, answered_ms };
+        let operation = |&(effect, sent_ms, answered_ms)| Operation { effect, sent_ms, answered_ms };
         let operations: Vec<_> = calls.iter().map(operation).collect();
         first_impossible(0, &operations, |before, effect| match effect {
             Write(written) => Some(*written),

@@ -6,11 +6,11 @@ use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Metadata, Subscriber};
 
-const ASKED_FOR: &str = "WARDROOM_SIM_LOG";
+const LOG_VARIABLE: &str = "WARDROOM_SIM_LOG";
 
 /// Starts printing log events, if `WARDROOM_SIM_LOG` is set.
 pub(crate) fn begin() {
-    if std::env::var_os(ASKED_FOR).is_some() {
+    if std::env::var_os(LOG_VARIABLE).is_some() {
         tracing::subscriber::set_global_default(Log).expect("no other subscriber is set in this process");
     }
 }
@@ -31,7 +31,7 @@ impl Subscriber for Log {
     fn record_follows_from(&self, _span: &Id, _follows: &Id) {}
 
     fn event(&self, event: &Event<'_>) {
-        let at_ms = turmoil::sim_elapsed().map_or(0, |elapsed| elapsed.as_millis());
+        let at_ms = turmoil::sim_elapsed().unwrap_or_default().as_millis();
         let mut line = Line(String::new());
         event.record(&mut line);
         eprintln!("{at_ms} {}{}", event.metadata().target(), line.0);

@@ -41,10 +41,11 @@ pub(crate) struct NodeCredentials {
 impl NodeCredentials {
     /// Issues a certificate for a new key, as a manager does whose state has that index.
     fn issue(root: &Root, random: &dyn Random, node_id: &str, role: Role, state_index: u64) -> Self {
-        let own = KeyRequest::generate(random);
+        let key_request = KeyRequest::generate(random);
         let request = IssueRequest { node_id, role, lifetime: NODE_LIFETIME, now_ms: BEGIN_MS };
-        let signed = root.sign(&own.csr_pem, &request, "", state_index).expect("the ids fit a certificate");
-        Self { root_pem: root.certificate_pem().to_owned(), certificate_pem: signed.certificate_pem, key: own.key }
+        let signed = root.sign(&key_request.csr_pem, &request, "", state_index).expect("the ids fit a certificate");
+        let root_pem = root.certificate_pem().to_owned();
+        Self { root_pem, certificate_pem: signed.certificate_pem, key: key_request.key }
     }
 
     pub(crate) fn tls(&self, clock: Arc<dyn Clock>) -> NodeTls {
@@ -85,7 +86,8 @@ impl ManagerMachine {
         DiskCopy { disk: self.disk.memory.copy(), keyring }
     }
 
-    /// Call this while the machine is off. `seed` decides which of the copy's unsynced writes are lost.
+    /// Reverts the disk and the keyring to a copy. Call this while the machine is off. `seed` decides which of the
+    /// copy's unsynced writes are lost.
     pub(crate) fn put_back(&self, copy: &DiskCopy, seed: u64) {
         self.disk.memory.put_back(&copy.disk);
         self.disk.memory.set_capacity(None);
@@ -152,9 +154,12 @@ pub(crate) struct SimulatedCluster {
 
 impl SimulatedCluster {
     pub(crate) fn members(&self) -> BTreeMap<u64, Peer> {
-        let peer = |machine: &Rc<ManagerMachine>| Peer { address: machine.address(), node_id: machine.node_id.clone() };
-        let founders = self.managers.iter().filter(|machine| machine.raft_id.get() != 0);
-        founders.map(|machine| (machine.raft_id.get(), peer(machine))).collect()
+        let mut members = BTreeMap::new();
+        for machine in self.managers.iter().filter(|machine| machine.raft_id.get() != 0) {
+            let peer = Peer { address: machine.address(), node_id: machine.node_id.clone() };
+            members.insert(machine.raft_id.get(), peer);
+        }
+        members
     }
 
     /// Gives a promoted node a manager's certificate, from a state that lists the promotion. By its index, managers
@@ -172,44 +177,45 @@ impl SimulatedCluster {
 
 /// Creates a cluster with the nodes of the scenario. The same seed gives the same cluster. `plant` is the bug that is
 /// planted in it.
-pub(crate) fn found(seed: u64, scenario: Scenario, plant: PlantedBug) -> SimulatedCluster {
-    let maker = ClusterBuilder::new(seed);
-    let master_key = MasterKey::generate(&maker.random);
+pub(crate) fn create_cluster(seed: u64, scenario: Scenario, plant: PlantedBug) -> SimulatedCluster {
+    let builder = ClusterBuilder::new(seed);
+    let master_key = MasterKey::generate(&builder.random);
     let mut nodes = Vec::new();
-    let managers = (1..=scenario.managers())
-        .map(|number| {
-            let machine = maker.manager(number, &master_key, plant);
-            let mut node = node(&machine.name, &machine.tls(), node::Role::Manager);
-            if number <= scenario.founders() {
-                machine.raft_id.set(number as u64);
-                node.address = machine.address();
-                node.raft_id = machine.raft_id.get();
-            } else {
-                node.role = node::Role::Worker;
-                node.desired_role = node::Role::Worker;
-            }
-            nodes.push(node);
-            Rc::new(machine)
-        })
-        .collect();
-    let workers = (1..=WORKERS)
-        .map(|number| {
-            let machine = maker.worker(number);
-            let tls = machine.credentials.tls(Arc::clone(&machine.clock) as Arc<dyn Clock>);
-            nodes.push(node(&machine.name, &tls, node::Role::Worker));
-            Rc::new(machine)
-        })
-        .collect();
-    let cluster = maker.cluster(&master_key);
+
+    let mut managers = Vec::new();
+    for number in 1..=scenario.managers() {
+        let machine = builder.manager(number, &master_key, plant);
+        let mut node = node(&machine.name, &machine.tls(), node::Role::Manager);
+        if number <= scenario.initial_managers() {
+            machine.raft_id.set(number as u64);
+            node.address = machine.address();
+            node.raft_id = machine.raft_id.get();
+        } else {
+            node.role = node::Role::Worker;
+            node.desired_role = node::Role::Worker;
+        }
+        nodes.push(node);
+        managers.push(Rc::new(machine));
+    }
+
+    let mut workers = Vec::new();
+    for number in 1..=WORKERS {
+        let machine = builder.worker(number);
+        let tls = machine.credentials.tls(Arc::clone(&machine.clock) as Arc<dyn Clock>);
+        nodes.push(node(&machine.name, &tls, node::Role::Worker));
+        workers.push(Rc::new(machine));
+    }
+
+    let cluster = builder.cluster(&master_key);
     let bootstrap = Command::Bootstrap { cluster, nodes };
     SimulatedCluster {
-        cluster_id: maker.cluster_id,
+        cluster_id: builder.cluster_id,
         managers,
         workers,
-        root: maker.root,
+        root: builder.root,
         master_key,
         bootstrap,
-        key_store: maker.key_store,
+        key_store: builder.key_store,
         plant,
         scenario,
     }
@@ -293,7 +299,7 @@ impl ClusterBuilder {
 }
 
 fn node(name: &str, tls: &NodeTls, role: node::Role) -> Node {
-    let facts = tls.facts();
+    let info = tls.facts();
     Node {
         id: NodeId::new(tls.identity().node_id),
         hostname: name.to_owned(),
@@ -309,11 +315,11 @@ fn node(name: &str, tls: &NodeTls, role: node::Role) -> Node {
         version: String::new(),
         labels: BTreeMap::new(),
         certificate: Certificate {
-            fingerprint: facts.fingerprint,
+            fingerprint: info.fingerprint,
             key_fingerprint: tls.key_fingerprint(),
-            issuer: facts.issuer,
-            not_before_ms: facts.not_before_ms,
-            not_after_ms: facts.not_after_ms,
+            issuer: info.issuer,
+            not_before_ms: info.not_before_ms,
+            not_after_ms: info.not_after_ms,
         },
         created_at_ms: BEGIN_MS,
         version_index: 0,

@@ -8,7 +8,7 @@ use crate::workload::send;
 use crate::world::World;
 use crate::{key_changes, manager_changes, service_changes};
 
-/// Managers and workers are numbered from 0.
+/// A call that a fault or a drill needs. Managers and workers are numbered from 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum OrderedCall {
     RotateDeks,
@@ -24,31 +24,31 @@ pub(crate) enum OrderedCall {
 
 impl OrderedCall {
     /// Makes the call. If it fails, another client tries again.
-    pub(crate) async fn make(self, life: &str, client: &Client, dice: &Dice, world: &World) {
+    pub(crate) async fn make(self, process_name: &str, client: &Client, dice: &Dice, world: &World) {
         let managers = &world.cluster.managers;
-        let made = match self {
+        let result = match self {
             Self::RotateDeks => key_changes::rotate_deks(client).await,
             Self::UpdateToFailingProgram => service_changes::update_to_failing_program(client).await,
             Self::StepDown => manager_changes::step_down(client).await,
-            Self::SetRole(place, role) => manager_changes::set_role(client, &managers[place].name, role).await,
-            Self::RemoveManager(place) => remove(client, &managers[place].name, "remove-manager", world).await,
-            Self::RemoveWorker(place) => {
+            Self::SetRole(number, role) => manager_changes::set_role(client, &managers[number].name, role).await,
+            Self::RemoveManager(number) => remove(client, &managers[number].name, "remove-manager", world).await,
+            Self::RemoveWorker(number) => {
                 let revokes_first = dice.one_in(3);
                 if revokes_first {
-                    revoke_on(place, life, client, dice, world).await;
+                    revoke_on(number, process_name, client, dice, world).await;
                 }
-                let removed = remove(client, &world.cluster.workers[place].name, "remove-worker", world).await;
+                let removed = remove(client, &world.cluster.workers[number].name, "remove-worker", world).await;
                 if !revokes_first && removed.is_ok() {
-                    revoke_on(place, life, client, dice, world).await;
+                    revoke_on(number, process_name, client, dice, world).await;
                 }
                 removed
             }
-            Self::RevokeOn(place) => {
-                revoke_on(place, life, client, dice, world).await;
+            Self::RevokeOn(number) => {
+                revoke_on(number, process_name, client, dice, world).await;
                 Ok(())
             }
         };
-        match made {
+        match result {
             Ok(()) => world.confirmed_calls.borrow_mut().push(self),
             Err(_) => world.order(self),
         }
@@ -68,15 +68,14 @@ async fn remove(client: &Client, node: &str, kind: &'static str, world: &World) 
 }
 
 /// Revokes a secret of which the worker has a value, if there is one.
-async fn revoke_on(worker: usize, life: &str, client: &Client, dice: &Dice, world: &World) {
+async fn revoke_on(worker: usize, process_name: &str, client: &Client, dice: &Dice, world: &World) {
     let files = &world.cluster.workers[worker].files;
-    let secret = world.history.borrow().calls.iter().find_map(|call| match &call.ask {
-        ClientRequest::CreateSecret { value, .. } | ClientRequest::RotateSecret { value, .. } => {
-            call.answer().filter(|_| files.contains(value.as_bytes())).map(|answer| answer.id.clone())
-        }
-        _ => None,
+    let secret = world.history.borrow().calls.iter().find_map(|call| {
+        let value = call.request.value()?;
+        let answer = call.answer()?;
+        if files.contains(value.as_bytes()) { Some(answer.id.clone()) } else { None }
     });
     if let Some(secret) = secret {
-        send(life, ClientRequest::RevokeSecret { secret }, client, dice, world).await;
+        send(process_name, ClientRequest::RevokeSecret { secret }, client, dice, world).await;
     }
 }

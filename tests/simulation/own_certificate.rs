@@ -1,5 +1,5 @@
-//! Lets a manager replace its own certificate when that is not valid by its clock. The decision is the product's. The
-//! times at which it is asked stand in for those of the daemon, which is not simulated.
+//! Lets a manager replace its own certificate when that is not valid by its clock. wardroom's own code makes the
+//! decision. The daemon that normally calls that code is not simulated, so a timer calls it here.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -10,13 +10,14 @@ use wardroom_manager::{Manager, issuer};
 
 use crate::world::World;
 
-/// Shorter than in a daemon, because waiting costs processor time here.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+/// The interval between two checks of the certificate. It is shorter than in a daemon, because waiting costs CPU time
+/// in a simulation.
+const CHECK_EVERY: Duration = Duration::from_millis(250);
 
 /// Looks at the certificate at the manager's start, and from then on until the manager has stopped.
-pub(crate) async fn keep_valid(place: usize, life: String, manager: Manager, tls: NodeTls, world: Rc<World>) {
-    let machine = &world.cluster.managers[place];
-    let random = SeededRandom::new(world.seed).derive(&format!("own certificates {life}"));
+pub(crate) async fn keep_valid(number: usize, process_name: String, manager: Manager, tls: NodeTls, world: Rc<World>) {
+    let machine = &world.cluster.managers[number];
+    let random = SeededRandom::new(world.seed).derive(&format!("own certificates {process_name}"));
     while !manager.problems().is_closed() {
         let now_ms = machine.clock.now_ms();
         match issuer::replacement(&manager, &machine.node_id, Role::Manager, Some(&tls.facts()), now_ms, &random) {
@@ -26,8 +27,8 @@ pub(crate) async fn keep_valid(place: usize, life: String, manager: Manager, tls
                 world.count("own-certificate");
             }
             Ok(_) => {}
-            Err(error) => world.add_finding(format!("N {life} cannot issue its own certificate: {error}")),
+            Err(error) => world.add_finding(format!("N {process_name} cannot issue its own certificate: {error}")),
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(CHECK_EVERY).await;
     }
 }

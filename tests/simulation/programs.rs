@@ -74,10 +74,13 @@ impl Executor for Programs {
 
     async fn start(&self, job: &Job, absolute: &[String]) -> Result<Box<dyn Running>, ExecutorError> {
         let fails = job.run.command.first().is_some_and(|command| command == FAILS);
-        let workload = if fails { &self.failing } else { &self.running }.start(job, absolute).await?;
+        let executor = if fails { &self.failing } else { &self.running };
+        let workload = executor.start(job, absolute).await?;
         let task: Arc<str> = job.task.to_string().into();
         let mut slots = self.slots.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(other) = slots.insert(job.name.clone(), Arc::downgrade(&task)).and_then(|last| last.upgrade()) {
+        if let Some(previous) = slots.insert(job.name.clone(), Arc::downgrade(&task))
+            && let Some(other) = previous.upgrade()
+        {
             self.overlaps.add(format!("S task {task} has started in {}, where task {other} still runs", job.name));
         }
         Ok(Box::new(Program { workload, _task: task }))
@@ -86,7 +89,7 @@ impl Executor for Programs {
 
 struct Program {
     workload: Box<dyn Running>,
-    /// Occupies the slot.
+    /// While this exists, the task's entry in [`Programs::slots`] counts as running.
     _task: Arc<str>,
 }
 

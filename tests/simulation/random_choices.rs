@@ -16,6 +16,7 @@ impl Dice {
         self.0.next_u64() % bound.max(1)
     }
 
+    /// A number from `from` to `to - 1`.
     pub(crate) fn between(&self, from: u64, to: u64) -> u64 {
         from + self.below(to - from)
     }

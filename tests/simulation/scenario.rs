@@ -73,16 +73,16 @@ impl Scenario {
 
     /// Parses the scenario's name. Returns `None` for an unknown one.
     pub(crate) fn named(name: &str) -> Option<Self> {
-        Self::ALL.iter().find(|(_, known, _)| *known == name).map(|(scenario, ..)| *scenario)
+        Self::ALL.iter().find(|(_, scenario_name, _)| *scenario_name == name).map(|(scenario, ..)| *scenario)
     }
 
     /// The number of initial managers.
-    pub(crate) fn founders(self) -> usize {
+    pub(crate) fn initial_managers(self) -> usize {
         if self == Self::FiveManagers { 5 } else { 3 }
     }
 
     /// The number of nodes that are managers or may become one.
     pub(crate) fn managers(self) -> usize {
-        self.founders() + SPARES
+        self.initial_managers() + SPARES
     }
 }

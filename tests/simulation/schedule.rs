@@ -17,9 +17,9 @@ pub(crate) const FAULTS_UNTIL_MS: u64 = 2_800;
 pub(crate) const SYNC_MS_MAX: u64 = 300;
 const SECOND_MS: u64 = 1_000;
 /// The largest jumps of a clock: a minute, an hour, and 100 days. All but the first are longer than the leader's
-/// timeouts, and the last one is longer than the life of a certificate.
+/// timeouts, and the last one is longer than the lifetime of a certificate.
 const JUMPS_MS: [u64; 4] = [60 * SECOND_MS, 60 * SECOND_MS, 3_600 * SECOND_MS, 100 * 86_400 * SECOND_MS];
-/// The clock's errors at a start: two hours, and two that are longer than the life of a certificate.
+/// How far a clock can be ahead at a start: two hours, or longer than the lifetime of a certificate.
 const AHEAD_AT_START_MS: [i64; 3] = [2 * 3_600_000, 100 * 86_400_000, 400 * 86_400_000];
 /// About the number of reads in a manager's start.
 const READS_IN_START: u64 = 30;
@@ -106,17 +106,17 @@ pub(crate) fn schedule(seed: u64, scenario: Scenario) -> Vec<(u64, Fault)> {
     let mut faults = Vec::new();
     let mut at = FAULTS_FROM_MS + dice.below(FAULTS_FROM_MS / 3);
     while at < FAULTS_UNTIL_MS {
-        faults.push((at, fault(&dice, scenario.managers(), WORKERS)));
+        faults.push((at, random_fault(&dice, scenario.managers(), WORKERS)));
         at += dice.between(120, 600);
     }
     let dice = Dice::new(seed, "scenario's faults");
-    let founders = scenario.founders();
+    let initial_managers = scenario.initial_managers();
     faults.extend(match scenario {
         Scenario::Plain => Vec::new(),
         Scenario::FailedReads => (0..5).flat_map(|_| failed_read(&dice, scenario.managers())).collect(),
-        Scenario::FiveManagers => (0..6).map(|_| (any_time(&dice), cut_link(&dice, founders))).collect(),
-        Scenario::RestoredDisk => vec![(any_time(&dice), Fault::CopyDisk { manager: dice.index(founders) })],
-        Scenario::ClockAhead => start_ahead(&dice, founders),
+        Scenario::FiveManagers => (0..6).map(|_| (any_time(&dice), cut_link(&dice, initial_managers))).collect(),
+        Scenario::RestoredDisk => vec![(any_time(&dice), Fault::CopyDisk { manager: dice.index(initial_managers) })],
+        Scenario::ClockAhead => start_ahead(&dice, initial_managers),
         Scenario::ForcedRemoval => forced_removal(&dice),
     });
     faults.sort_by_key(|(at, _)| *at);
@@ -127,7 +127,8 @@ fn any_time(dice: &Dice) -> u64 {
     dice.between(FAULTS_FROM_MS, FAULTS_UNTIL_MS)
 }
 
-/// A manager reads most at its start. While it runs, it reads only to take or send a snapshot, or to change a segment.
+/// A failing read, sometimes right after a restart. A manager reads most at its start; while it runs, it reads only to
+/// take or send a snapshot, or to change a segment.
 fn failed_read(dice: &Dice, managers: usize) -> Vec<(u64, Fault)> {
     let at = any_time(dice);
     let manager = dice.index(managers);
@@ -169,10 +170,15 @@ fn forced_removal(dice: &Dice) -> Vec<(u64, Fault)> {
         1 => Some(Fault::CrashWorker { worker, down_ms: FAULTS_UNTIL_MS }),
         _ => Some(Fault::CutWorker { worker, for_ms: FAULTS_UNTIL_MS }),
     };
-    absence.into_iter().chain([Fault::RemoveWorker { worker }]).map(|fault| (at, fault)).collect()
+    let mut faults = Vec::new();
+    if let Some(absence) = absence {
+        faults.push((at, absence));
+    }
+    faults.push((at, Fault::RemoveWorker { worker }));
+    faults
 }
 
-fn fault(dice: &Dice, managers: usize, workers: usize) -> Fault {
+fn random_fault(dice: &Dice, managers: usize, workers: usize) -> Fault {
     let manager = dice.index(managers);
     let worker = dice.index(workers);
     let other = (manager + 1 + dice.index(managers - 1)) % managers;
@@ -186,22 +192,22 @@ fn fault(dice: &Dice, managers: usize, workers: usize) -> Fault {
         13..=14 => Fault::CrashWorker { worker, down_ms: for_ms },
         15..=16 => Fault::FailedSync { manager, down_ms: dice.between(50, 800) },
         17..=18 => Fault::Slow { manager, latency_ms: dice.between(20, 200), for_ms },
-        19 => Fault::FullWorker { worker, times: few(dice) },
-        20 => Fault::StuckWorker { worker, times: few(dice) },
-        21 => Fault::ClocksJump { by_ms: jump(dice) },
+        19 => Fault::FullWorker { worker, times: one_to_three(dice) },
+        20 => Fault::StuckWorker { worker, times: one_to_three(dice) },
+        21 => Fault::ClocksJump { by_ms: random_jump_ms(dice) },
         22..=23 => Fault::FullDisk { manager, for_ms },
         24..=25 => Fault::SlowDisk { manager, sync_ms: dice.between(20, SYNC_MS_MAX), for_ms },
-        _ => Fault::ClockJump { manager, by_ms: jump(dice) },
+        _ => Fault::ClockJump { manager, by_ms: random_jump_ms(dice) },
     }
 }
 
 /// A jump of at least a second, forwards or backwards.
-fn jump(dice: &Dice) -> i64 {
+fn random_jump_ms(dice: &Dice) -> i64 {
     let by_ms = dice.between(SECOND_MS, *dice.pick(&JUMPS_MS));
     let by_ms = i64::try_from(by_ms).expect("100 days in milliseconds fit");
     if dice.below(2) == 0 { by_ms } else { -by_ms }
 }
 
-fn few(dice: &Dice) -> u32 {
+fn one_to_three(dice: &Dice) -> u32 {
     u32::try_from(dice.between(1, 4)).expect("three at most")
 }

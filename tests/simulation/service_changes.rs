@@ -21,7 +21,7 @@ pub(crate) const FAILING_SERVICE: &str = "failing";
 const WATCHED_MS: u64 = 1_000;
 
 /// Makes a random change to a service or secret whose creation was confirmed.
-pub(crate) async fn roll(client: &Client, dice: &Dice, world: &World) {
+pub(crate) async fn change_services(client: &Client, dice: &Dice, world: &World) {
     let (secrets, services) = {
         let history = world.history.borrow();
         let secrets: Vec<String> = history.secrets().into_keys().map(str::to_owned).collect();
@@ -43,16 +43,14 @@ pub(crate) async fn roll(client: &Client, dice: &Dice, world: &World) {
 /// Forces an update of a service, which replaces its tasks.
 async fn update(client: &Client, service: &str) -> Result<(), CallError> {
     let mut control = client.control();
-    let asked =
+    let list_request =
         v1::ListRequest { kind: v1::Kind::Service.into(), references: vec![service.to_owned()], ..Default::default() };
-    let listed = within(DEADLINE, control.list(request(asked, DEADLINE))).await?;
-    let found = listed.objects.into_iter().find_map(|object| match object.kind {
-        Some(v1::object::Kind::Service(found)) => Some(found),
+    let response = within(DEADLINE, control.list(request(list_request, DEADLINE))).await?;
+    let current = response.objects.into_iter().find_map(|object| match object.kind {
+        Some(v1::object::Kind::Service(current)) => Some(*current),
         _ => None,
     });
-    let Some((mut spec, version_index)) = found.and_then(|found| Some((found.spec?, found.version_index))) else {
-        return Ok(());
-    };
+    let Some(v1::Service { spec: Some(mut spec), version_index, .. }) = current else { return Ok(()) };
     spec.run.get_or_insert_default().force += 1;
     let message = v1::UpdateServiceRequest {
         reference: service.to_owned(),
@@ -72,18 +70,17 @@ async fn roll_back(client: &Client, service: &str) -> Result<(), CallError> {
 /// Cancels or resumes a rotation. It never pauses one, because the cluster would then never become stable.
 async fn steer(client: &Client, dice: &Dice, secret: &str) -> Result<(), CallError> {
     let mut control = client.control();
-    let message =
-        |action: v1::RotationAction| v1::SteerRotationRequest { reference: secret.to_owned(), action: action.into() };
     let action = match dice.below(2) {
         0 => v1::RotationAction::Cancel,
         _ => v1::RotationAction::Resume,
     };
-    within(DEADLINE, control.steer_rotation(request(message(action), DEADLINE))).await.map(drop)
+    let message = v1::SteerRotationRequest { reference: secret.to_owned(), action: action.into() };
+    within(DEADLINE, control.steer_rotation(request(message, DEADLINE))).await.map(drop)
 }
 
-/// Creates a service, and updates it to a program that fails. The cluster must roll the update back.
-pub(crate) async fn update_to_failing_program(client: &Client) -> Result<(), CallError> {
-    let spec = |command: &str| v1::ServiceSpec {
+/// The spec of [`FAILING_SERVICE`] with this command. A failed update of it is rolled back.
+fn failing_service_spec(command: &str) -> v1::ServiceSpec {
+    v1::ServiceSpec {
         name: FAILING_SERVICE.to_owned(),
         run: Some(v1::RunSpec {
             executor: v1::Executor::Process.into(),
@@ -98,16 +95,20 @@ pub(crate) async fn update_to_failing_program(client: &Client) -> Result<(), Cal
             ..Default::default()
         }),
         ..Default::default()
-    };
+    }
+}
+
+/// Creates a service, and updates it to a program that fails. The cluster must roll the update back.
+pub(crate) async fn update_to_failing_program(client: &Client) -> Result<(), CallError> {
     let mut control = client.control();
-    let message = v1::CreateServiceRequest { spec: Some(spec(RUNS)), ..Default::default() };
+    let message = v1::CreateServiceRequest { spec: Some(failing_service_spec(RUNS)), ..Default::default() };
     match within(DEADLINE, control.create_service(request(message, DEADLINE))).await {
         Err(error) if !matches!(error.kind(), CallKind::AlreadyExists) => return Err(error),
         _ => {}
     }
     let message = v1::UpdateServiceRequest {
         reference: FAILING_SERVICE.to_owned(),
-        spec: Some(spec(FAILS)),
+        spec: Some(failing_service_spec(FAILS)),
         ..Default::default()
     };
     within(DEADLINE, control.update_service(request(message, DEADLINE))).await.map(drop)
@@ -115,29 +116,33 @@ pub(crate) async fn update_to_failing_program(client: &Client) -> Result<(), Cal
 
 /// The reason why a service's update is not finished, or `None` if all are.
 pub(crate) fn unsettled(state: &State) -> Option<String> {
-    state.services().values().find_map(|service| {
-        let status = service.update_status.as_ref()?;
-        let runs = matches!(status.state, UpdateState::Updating | UpdateState::RollbackStarted);
-        runs.then(|| format!("service {} is {:?}", service.spec.name, status.state))
-    })
+    for service in state.services().values() {
+        if let Some(status) = &service.update_status
+            && matches!(status.state, UpdateState::Updating | UpdateState::RollbackStarted)
+        {
+            return Some(format!("service {} is {:?}", service.spec.name, status.state));
+        }
+    }
+    None
 }
 
 /// Checks a stable cluster: no task uses a failed version, and all tasks of a service run its current generation unless
 /// its update is paused.
-pub(crate) fn check(who: &str, state: &State) -> Vec<String> {
+pub(crate) fn check(manager: &str, state: &State) -> Vec<String> {
     let mut findings = Vec::new();
     for task in state.tasks().values().filter(|task| task.is_live()) {
         let Some(service) = state.services().get(&task.service) else {
             continue;
         };
         if task.generation != service.generation && !service.is_paused() {
-            findings.push(format!("{who}: task {} runs the old generation {}", task.name, task.generation));
+            findings.push(format!("{manager}: task {} runs the old generation {}", task.name, task.generation));
         }
         for file in &task.files {
-            let secret = state.secrets().get(&file.secret);
-            let version = secret.and_then(|secret| secret.versions.get(&file.version));
-            if version.is_some_and(|version| version.state == VersionState::Failed) {
-                findings.push(format!("{who}: task {} has the failed version {}", task.name, file.version));
+            if let Some(secret) = state.secrets().get(&file.secret)
+                && let Some(version) = secret.versions.get(&file.version)
+                && version.state == VersionState::Failed
+            {
+                findings.push(format!("{manager}: task {} has the failed version {}", task.name, file.version));
             }
         }
     }

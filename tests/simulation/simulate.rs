@@ -11,7 +11,6 @@ mod checks;
 mod clock;
 mod disk;
 mod drill;
-mod endings;
 mod faults;
 mod history;
 mod hosts;
@@ -28,6 +27,7 @@ mod programs;
 mod random_choices;
 mod run;
 mod scenario;
+mod scenario_endings;
 mod schedule;
 mod service_changes;
 #[path = "../../agent/tests/simulated/mod.rs"]
@@ -41,6 +41,7 @@ mod workload;
 mod world;
 
 use std::backtrace::Backtrace;
+use std::num::NonZeroUsize;
 use std::panic::PanicHookInfo;
 use std::process::ExitCode;
 
@@ -53,10 +54,10 @@ use run::{Setup, run};
 use scenario::Scenario;
 
 /// The number of findings to print. Later ones usually follow from the first.
-const SHOWN: usize = 12;
+const FINDINGS_PRINTED: usize = 12;
 
-/// The seeds that run without `--seeds`.
-const USUAL: u64 = 12;
+/// The number of seeds that run without `--seeds`.
+const DEFAULT_SEED_COUNT: u64 = 12;
 
 const USAGE: &str = "\
 usage: cargo sim [--seeds COUNT] [--from SEED] [--scenario SCENARIO] [--jobs COUNT]
@@ -99,7 +100,7 @@ fn parse(mut arguments: impl Iterator<Item = String>) -> Option<Task> {
             "--scenario" => options.scenario = Some(Scenario::named(&value)?),
             "--plant" => options.plant = Some(value),
             "--drill" => options.drill = Some(Drill::named(&value)?),
-            "--jobs" => options.jobs = Some(value.parse().ok().filter(|jobs| *jobs > 0)?),
+            "--jobs" => options.jobs = Some(value.parse::<NonZeroUsize>().ok()?.get()),
             _ => return None,
         }
     }
@@ -133,13 +134,22 @@ impl Options {
                 Some(Task::One(Setup { seed, scenario, plant: PlantedBug::NothingPlanted, drill }))
             }
             (None, None, Some(seed), plant, drill) => {
-                let plant = plant.map_or(Some(PlantedBug::NothingPlanted), PlantedBug::named)?;
+                let plant = match plant {
+                    Some(name) => PlantedBug::named(name)?,
+                    None => PlantedBug::NothingPlanted,
+                };
                 let scenario = scenario.unwrap_or(plant.scenario());
                 Some(Task::One(Setup { seed, scenario, plant, drill: drill.or(plant.drill()) }))
             }
             (count, first, None, None, None) => {
-                let count = count.map_or(Ok(USUAL), str::parse).ok()?;
-                let first = first.or_else(campaign::unused_seed)?;
+                let count = match count {
+                    Some(text) => text.parse().ok()?,
+                    None => DEFAULT_SEED_COUNT,
+                };
+                let first = match first {
+                    Some(first) => first,
+                    None => campaign::unused_seed()?,
+                };
                 Some(Task::Campaign { seeds: (first..first.saturating_add(count)).collect(), scenario, jobs })
             }
             _ => None,
@@ -156,14 +166,14 @@ fn simulate(setup: Setup) -> ExitCode {
     let _clocks = mad_turmoil::time::SimClocksGuard::init();
 
     #[cfg(debug_assertions)]
-    let _brought_back = plant.bring_back();
+    let _failpoint = plant.arm_failpoint();
     log::begin();
     println!("seed {seed}, scenario {}, {plant:?}", scenario.name());
     for (at_ms, fault) in schedule::schedule(seed, scenario) {
         println!("  {at_ms:>5} ms {fault}");
     }
     let report = run(setup);
-    for finding in report.findings.iter().take(SHOWN) {
+    for finding in report.findings.iter().take(FINDINGS_PRINTED) {
         println!("BROKEN {finding}");
     }
     println!("{}", summary::line(seed, &report));

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::history::CallCounts;
 use crate::run::Report;
 
 /// Counts by section and kind, such as `calls` and `refused`.
@@ -9,16 +10,17 @@ pub(crate) type Counts = BTreeMap<(String, String), u64>;
 
 /// The line of a seed. It is the same in every run of the seed.
 pub(crate) fn line(seed: u64, report: &Report) -> String {
-    let (ok, refused, unknown) = report.calls;
-    let calls = [("confirmed", ok), ("refused", refused), ("unknown", unknown), ("lists", report.lists)];
-    let calls = counted("calls", calls.into_iter().map(|(kind, count)| (kind, count as u64)));
-    let faults = counted("faults", report.hits.iter().map(|(kind, count)| (*kind, u64::from(*count))));
-    let changes = counted("changes", report.moves.iter().map(|(kind, count)| (*kind, u64::from(*count))));
-    let time = counted("simulated", [("ms", report.simulated_ms)].into_iter());
+    let CallCounts { confirmed, refused, unknown } = report.calls;
+    let calls = [("confirmed", confirmed), ("refused", refused), ("unknown", unknown), ("lists", report.lists)];
+    let calls = format_section("calls", calls.into_iter().map(|(kind, count)| (kind, count as u64)));
+    let faults = format_section("faults", report.hits.iter().map(|(kind, count)| (*kind, u64::from(*count))));
+    let changes =
+        format_section("changes", report.confirmed_changes.iter().map(|(kind, count)| (*kind, u64::from(*count))));
+    let time = format_section("simulated", [("ms", report.simulated_ms)].into_iter());
     format!("seed {seed}: trace {} | index {} | {calls} | {faults} | {changes} | {time}", report.trace, report.index)
 }
 
-fn counted<'a>(section: &str, counts: impl Iterator<Item = (&'a str, u64)>) -> String {
+fn format_section<'a>(section: &str, counts: impl Iterator<Item = (&'a str, u64)>) -> String {
     let counts: Vec<String> = counts.map(|(kind, count)| format!("{kind} {count}")).collect();
     format!("{section}: {}", counts.join(", "))
 }
@@ -37,6 +39,6 @@ pub(crate) fn add(line: &str, sums: &mut Counts) {
 
 /// The counts of a section, such as `faults: crash 12, isolate 3`.
 pub(crate) fn sum(sums: &Counts, section: &str) -> String {
-    let counts = sums.iter().filter(|((known, _), _)| known == section);
-    counted(section, counts.map(|((_, kind), count)| (kind.as_str(), *count)))
+    let counts = sums.iter().filter(|((name, _), _)| name == section);
+    format_section(section, counts.map(|((_, kind), count)| (kind.as_str(), *count)))
 }

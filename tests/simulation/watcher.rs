@@ -1,5 +1,5 @@
-//! Watches secrets and holdings on a manager, as the console and `secret revoke` do, and records each version that its
-//! answers show as erased.
+//! Watches secrets and file records on a manager, as the console and `secret revoke` do, and records each version that
+//! its answers show as erased.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -40,7 +40,7 @@ pub(crate) async fn run(client: Client, world: Rc<World>) {
         for (id, version) in &mut listed {
             if !version.is_erased && version.is_erased_in(&view) {
                 version.is_erased = true;
-                world.said_erased.borrow_mut().push((id.clone(), version.name.clone()));
+                world.reported_erased.borrow_mut().push((id.clone(), version.name.clone()));
             }
         }
     }
@@ -51,10 +51,14 @@ impl Listed {
         Self { secret_id: secret.id.clone(), number: version.number, name: version.name.clone(), is_erased: false }
     }
 
-    /// Whether the version is revoked, destroyed or removed, and no copy of it is open.
+    /// Whether the version is revoked, destroyed or removed, and the view shows no remaining copy of it.
     fn is_erased_in(&self, view: &ClusterView) -> bool {
-        let mut versions = view.secrets.get(&self.secret_id).into_iter().flat_map(|secret| &secret.versions);
-        let state = versions.find(|version| version.number == self.number).map(v1::Version::state);
+        let state = match view.secrets.get(&self.secret_id) {
+            Some(secret) => {
+                secret.versions.iter().find(|version| version.number == self.number).map(v1::Version::state)
+            }
+            None => None,
+        };
         matches!(state, None | Some(VersionState::Revoked | VersionState::Destroyed))
             && Copies::of(view, &self.secret_id, self.number).is_empty()
     }

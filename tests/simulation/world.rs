@@ -21,14 +21,15 @@ pub(crate) struct World {
     pub(crate) seed: u64,
     pub(crate) cluster: SimulatedCluster,
     pub(crate) history: RefCell<History>,
-    /// The running managers, by number. Changed by [`World::begins`], [`World::ends`] and [`World::all_end`].
-    pub(crate) lives: RefCell<BTreeMap<usize, RunningManager>>,
+    /// The running managers, by number. Changed by [`World::add_manager`], [`World::remove_manager`] and
+    /// [`World::remove_all_managers`].
+    pub(crate) running_managers: RefCell<BTreeMap<usize, RunningManager>>,
     /// Why managers have refused to start, by number, until [`crate::faults`] has judged that.
     pub(crate) refused_starts: RefCell<BTreeMap<usize, String>>,
     /// The latest process of each worker, by number.
     pub(crate) workers: RefCell<BTreeMap<usize, RunningWorker>>,
     /// The versions that a manager's answers have shown as erased since the last step: their ids and names.
-    pub(crate) said_erased: RefCell<Vec<(String, String)>>,
+    pub(crate) reported_erased: RefCell<Vec<(String, String)>>,
     /// Counts the starts and ends of managers.
     changes: watch::Sender<u64>,
     /// For each manager, the signal that its client may send the next call.
@@ -36,19 +37,19 @@ pub(crate) struct World {
     /// The number of starts of each host. Each process draws from its own random stream.
     starts: RefCell<BTreeMap<String, u64>>,
     /// Whether the cluster's first change was confirmed.
-    pub(crate) begun: Cell<bool>,
+    pub(crate) is_created: Cell<bool>,
     /// The time at which clients stop sending new calls, in simulated milliseconds.
     pub(crate) work_until_ms: Cell<u64>,
     /// Whether clients leave the managers and the leader as they are.
     pub(crate) managers_stay: Cell<bool>,
     /// The calls that the next clients make in place of random ones.
     pub(crate) ordered_calls: RefCell<VecDeque<OrderedCall>>,
-    /// Those of them that were confirmed.
+    /// The ordered calls that were confirmed.
     pub(crate) confirmed_calls: RefCell<Vec<OrderedCall>>,
-    /// Managers that have shut down in order since the last step.
-    pub(crate) left: RefCell<Vec<usize>>,
+    /// The numbers of the managers that have shut down cleanly since the last step.
+    pub(crate) shut_down: RefCell<Vec<usize>>,
     /// The numbers of confirmed changes to members, keys and services, by kind.
-    pub(crate) moves: RefCell<BTreeMap<&'static str, u32>>,
+    pub(crate) confirmed_changes: RefCell<BTreeMap<&'static str, u32>>,
     /// Errors that the hosts have reported.
     pub(crate) host_findings: RefCell<Vec<String>>,
     pub(crate) overlaps: Overlaps,
@@ -84,7 +85,10 @@ impl RunningManager {
     /// The leadership and the status, if one of them has changed since the last call.
     pub(crate) fn changes(&mut self) -> Option<(Leadership, ManagerStatus)> {
         let is_new = self.leadership.has_changed().unwrap_or(false) || self.status.has_changed().unwrap_or(false);
-        is_new.then(|| (self.leadership.borrow_and_update().clone(), self.status.borrow_and_update().clone()))
+        if !is_new {
+            return None;
+        }
+        Some((self.leadership.borrow_and_update().clone(), self.status.borrow_and_update().clone()))
     }
 
     /// The reason why the manager has stopped, if it has failed.
@@ -109,70 +113,70 @@ impl World {
             seed,
             cluster,
             history: RefCell::default(),
-            lives: RefCell::default(),
+            running_managers: RefCell::default(),
             refused_starts: RefCell::default(),
             workers: RefCell::default(),
-            said_erased: RefCell::default(),
+            reported_erased: RefCell::default(),
             starts: RefCell::default(),
-            begun: Cell::new(false),
+            is_created: Cell::new(false),
             work_until_ms: Cell::new(u64::MAX),
             managers_stay: Cell::new(false),
             ordered_calls: RefCell::default(),
             confirmed_calls: RefCell::default(),
-            left: RefCell::default(),
-            moves: RefCell::default(),
+            shut_down: RefCell::default(),
+            confirmed_changes: RefCell::default(),
             overlaps: Overlaps::default(),
             host_findings: RefCell::default(),
         }
     }
 
     /// Returns the name of a host's next process, such as `m1/3`.
-    pub(crate) fn next_life(&self, host: &str) -> String {
+    pub(crate) fn next_process_name(&self, host: &str) -> String {
         let mut starts = self.starts.borrow_mut();
         let start = starts.entry(host.to_owned()).or_default();
         *start += 1;
         format!("{host}/{start}")
     }
 
-    pub(crate) fn begins(&self, place: usize, life: RunningManager) {
-        self.lives.borrow_mut().insert(place, life);
+    pub(crate) fn add_manager(&self, number: usize, process: RunningManager) {
+        self.running_managers.borrow_mut().insert(number, process);
         self.changes.send_modify(|count| *count += 1);
     }
 
-    pub(crate) fn ends(&self, place: usize) {
-        self.lives.borrow_mut().remove(&place);
+    pub(crate) fn remove_manager(&self, number: usize) {
+        self.running_managers.borrow_mut().remove(&number);
         self.changes.send_modify(|count| *count += 1);
     }
 
-    pub(crate) fn all_end(&self) {
-        self.lives.borrow_mut().clear();
+    pub(crate) fn remove_all_managers(&self) {
+        self.running_managers.borrow_mut().clear();
         self.changes.send_modify(|count| *count += 1);
     }
 
     /// Lets the client on that manager send its next call.
-    pub(crate) fn give_turn(&self, place: usize) {
-        self.turns[place].notify_one();
+    pub(crate) fn give_turn(&self, number: usize) {
+        self.turns[number].notify_one();
     }
 
     /// Waits for the next turn of the client on that manager.
-    pub(crate) async fn turn(&self, place: usize) {
-        self.turns[place].notified().await;
+    pub(crate) async fn wait_for_turn(&self, number: usize) {
+        self.turns[number].notified().await;
     }
 
     /// Watches for changes from now on. Call this before you read the state, and wait afterwards, so that no change is
     /// missed.
     pub(crate) fn changes(&self) -> ChangeWatch {
-        let lives = self.lives.borrow();
+        let running_managers = self.running_managers.borrow();
         ChangeWatch {
             changes: self.changes.subscribe(),
-            indices: lives.values().map(|life| life.manager.replica().indices()).collect(),
+            indices: running_managers.values().map(|process| process.manager.replica().indices()).collect(),
         }
     }
 
-    /// Records that a manager has shut down in order.
-    pub(crate) fn leave(&self, place: usize) {
-        self.ends(place);
-        self.left.borrow_mut().push(place);
+    /// Records that a manager has shut down cleanly.
+    pub(crate) fn leave(&self, number: usize) {
+        self.remove_manager(number);
+        self.shut_down.borrow_mut().push(number);
     }
 
     /// The current Raft id of a node, or 0 if it is not a manager.
@@ -186,9 +190,13 @@ impl World {
         self.ordered_calls.borrow_mut().push_back(call);
     }
 
+    pub(crate) fn is_confirmed(&self, call: OrderedCall) -> bool {
+        self.confirmed_calls.borrow().contains(&call)
+    }
+
     /// Counts a confirmed change.
     pub(crate) fn count(&self, kind: &'static str) {
-        *self.moves.borrow_mut().entry(kind).or_default() += 1;
+        *self.confirmed_changes.borrow_mut().entry(kind).or_default() += 1;
     }
 
     pub(crate) fn add_finding(&self, text: String) {
@@ -203,14 +211,14 @@ pub(crate) struct ChangeWatch {
 }
 
 impl ChangeWatch {
-    pub(crate) async fn come(mut self) {
-        let moves = self.indices.iter_mut().map(|index| Box::pin(index.changed()));
+    pub(crate) async fn wait(mut self) {
+        let index_changes = self.indices.iter_mut().map(|index| Box::pin(index.changed()));
         let some_index = async {
-            if moves.len() == 0 {
+            if index_changes.len() == 0 {
                 return std::future::pending().await;
             }
             // The end of a manager counts as a change, too.
-            drop(select_all(moves).await);
+            drop(select_all(index_changes).await);
         };
         tokio::select! {
             biased;

@@ -11,14 +11,18 @@ use super::Findings;
 pub(crate) struct Committed(BTreeMap<String, (u64, u64)>);
 
 impl Committed {
-    pub(crate) fn observe(&mut self, who: &str, status: &ManagerStatus) -> Findings {
-        let now = (status.committed, status.applied);
-        let before = self.0.insert(who.to_owned(), now).unwrap_or_default();
-        let back = now.0 < before.0 || now.1 < before.1;
-        back.then(|| format!("O {who} went back from {before:?} to {now:?} (committed, applied)")).into_iter().collect()
+    pub(crate) fn observe(&mut self, manager: &str, status: &ManagerStatus) -> Findings {
+        let Some((committed, applied)) = self.0.insert(manager.to_owned(), (status.committed, status.applied)) else {
+            return Findings::new();
+        };
+        if status.committed >= committed && status.applied >= applied {
+            return Findings::new();
+        }
+        let (before, now) = ((committed, applied), (status.committed, status.applied));
+        vec![format!("O {manager} went back from {before:?} to {now:?} (committed, applied)")]
     }
 
-    pub(crate) fn forget(&mut self, who: &str) {
-        self.0.remove(who);
+    pub(crate) fn forget(&mut self, manager: &str) {
+        self.0.remove(manager);
     }
 }

@@ -4,26 +4,30 @@
 
 use wardroom_state::State;
 use wardroom_state::model::ids::{SecretId, ServiceId};
-use wardroom_state::model::secret::{Secret, VersionState};
+use wardroom_state::model::secret::{Secret, Version, VersionState};
 
 use super::Findings;
-use super::values::open;
+use super::values::decrypt;
 use crate::history::{Answer, Call, ClientRequest, History, Outcome};
 use crate::world::World;
 
-pub(crate) fn check(who: &str, history: &History, state: &State, world: &World) -> Findings {
+pub(crate) fn check(manager: &str, history: &History, state: &State, world: &World) -> Findings {
     let case = Case { history, state, world };
-    let lost = history.calls.iter().filter_map(|call| {
-        let (finding, why) = match &call.outcome {
-            Outcome::Ok(answer) => ("I1", case.confirmed(call, answer)),
-            Outcome::Refused(_) => ("L", case.refused(call)),
-            Outcome::Unknown(_) => return None,
+    let mut findings = Findings::new();
+    for call in &history.calls {
+        let (invariant, problem) = match &call.outcome {
+            Outcome::Ok(answer) => ("I1", case.check_confirmed(call, answer)),
+            Outcome::Refused(_) => ("L", case.check_refused(call)),
+            Outcome::Unknown(_) => continue,
         };
-        why.map(|why| format!("{finding} {who} at {}: {why}; {call}", state.index()))
-    });
-    lost.collect()
+        if let Some(problem) = problem {
+            findings.push(format!("{invariant} {manager} at {}: {problem}; {call}", state.index()));
+        }
+    }
+    findings
 }
 
+/// Compares calls with the state of one manager. Each `check_` method returns the problem that it finds, if any.
 struct Case<'a> {
     history: &'a History,
     state: &'a State,
@@ -31,28 +35,34 @@ struct Case<'a> {
 }
 
 impl Case<'_> {
-    fn confirmed(&self, call: &Call, answer: &Answer) -> Option<String> {
+    fn check_confirmed(&self, call: &Call, answer: &Answer) -> Option<String> {
         if answer.index > self.state.index() {
             return Some(format!("index {} was acknowledged but not applied", answer.index));
         }
-        match &call.ask {
+        match &call.request {
             ClientRequest::CreateSecret { value, .. } | ClientRequest::RotateSecret { value, .. } => {
-                self.version(answer, value)
+                self.check_version(answer, value)
             }
-            ClientRequest::RevokeSecret { secret } => self.revoked(answer, secret),
-            ClientRequest::RemoveSecret { .. } => {
-                self.secret(&answer.id).map(|_| "the secret was removed but exists again".to_owned())
+            ClientRequest::RevokeSecret { secret } => self.check_revoked(answer, secret),
+            ClientRequest::RemoveSecret { .. } if self.secret(&answer.id).is_some() => {
+                Some("the secret was removed but exists again".to_owned())
             }
-            ClientRequest::CreateService { .. } => {
-                let gone = !self.state.services().contains_key(&ServiceId::new(&answer.id));
-                let excused = self.history.asked_to_remove_service(&answer.id);
-                (gone && !excused).then(|| "the service is lost".to_owned())
+            ClientRequest::CreateService { .. }
+                if !self.has_service(&answer.id) && !self.history.asked_to_remove_service(&answer.id) =>
+            {
+                Some("the service is lost".to_owned())
             }
-            ClientRequest::RemoveService { service } => {
-                let there = self.state.services().contains_key(&ServiceId::new(service));
-                there.then(|| "the service was removed but exists again".to_owned())
+            ClientRequest::RemoveService { service } if self.has_service(service) => {
+                Some("the service was removed but exists again".to_owned())
             }
+            ClientRequest::RemoveSecret { .. }
+            | ClientRequest::CreateService { .. }
+            | ClientRequest::RemoveService { .. } => None,
         }
+    }
+
+    fn has_service(&self, id: &str) -> bool {
+        self.state.services().contains_key(&ServiceId::new(id))
     }
 
     fn secret(&self, id: &str) -> Option<&Secret> {
@@ -60,43 +70,49 @@ impl Case<'_> {
     }
 
     /// The version must exist with the given value, unless a client asked to revoke or remove it.
-    fn version(&self, answer: &Answer, value: &str) -> Option<String> {
+    fn check_version(&self, answer: &Answer, value: &str) -> Option<String> {
         let Some(secret) = self.secret(&answer.id) else {
             let excused = self.history.asked_to_remove_secret(&answer.id);
-            return (!excused).then(|| "the secret is lost".to_owned());
+            return if excused { None } else { Some("the secret is lost".to_owned()) };
         };
         let Some(version) = secret.versions.get(&answer.version) else {
             return Some(format!("version {} is lost", answer.version));
         };
         if version.encrypted.is_none() {
             let newest = secret.versions.keys().next_back().copied().unwrap_or(0);
-            let old = version.state == VersionState::Destroyed && newest > answer.version + secret.keep_versions;
-            let excused = old || self.history.asked_to_revoke(&answer.id);
-            return (!excused).then(|| format!("the value of version {} is missing", answer.version));
+            let is_pruned = version.state == VersionState::Destroyed && newest > answer.version + secret.keep_versions;
+            let excused = is_pruned || self.history.asked_to_revoke(&answer.id);
+            return if excused { None } else { Some(format!("the value of version {} is missing", answer.version)) };
         }
-        let same = open(self.world, secret, version).is_some_and(|opened| opened == value.as_bytes());
-        (!same).then(|| format!("version {} has another value", answer.version))
+        if !self.has_value(secret, version, value) {
+            return Some(format!("version {} has another value", answer.version));
+        }
+        None
+    }
+
+    fn has_value(&self, secret: &Secret, version: &Version, value: &str) -> bool {
+        decrypt(self.world, secret, version).as_deref() == Some(value.as_bytes())
     }
 
     /// Every version that was certainly created before the revoke must stay revoked.
-    fn revoked(&self, revoke: &Answer, id: &str) -> Option<String> {
+    fn check_revoked(&self, revoke: &Answer, id: &str) -> Option<String> {
         let secret = self.secret(id)?;
-        let made_before = self.history.calls.iter().filter_map(|call| match (&call.ask, call.answer()) {
-            (ClientRequest::CreateSecret { .. } | ClientRequest::RotateSecret { .. }, Some(answer)) => Some(answer),
-            _ => None,
-        });
-        let mut made_before = made_before.filter(|made| made.id == id && made.index < revoke.index);
-        let alive = made_before.find(|made| {
-            secret.versions.get(&made.version).is_none_or(|version| {
-                !matches!(version.state, VersionState::Revoked | VersionState::Destroyed) || version.encrypted.is_some()
-            })
-        });
-        alive.map(|made| format!("version {} was revoked but is valid again", made.version))
+        let creations =
+            self.history.calls.iter().filter(|call| call.request.value().is_some()).filter_map(Call::answer);
+        for creation in creations.filter(|creation| creation.id == id && creation.index < revoke.index) {
+            let is_revoked = secret.versions.get(&creation.version).is_some_and(|version| {
+                matches!(version.state, VersionState::Revoked | VersionState::Destroyed) && version.encrypted.is_none()
+            });
+            if !is_revoked {
+                return Some(format!("version {} was revoked but is valid again", creation.version));
+            }
+        }
+        None
     }
 
-    /// A refused call must change nothing. Only this call used its name, so no object may have that name.
-    fn refused(&self, call: &Call) -> Option<String> {
-        let there = match &call.ask {
+    /// A refused call must change nothing. Only this call used its name or value, so no object may have it.
+    fn check_refused(&self, call: &Call) -> Option<String> {
+        let took_effect = match &call.request {
             ClientRequest::CreateSecret { name, .. } => {
                 self.state.secrets().values().any(|secret| secret.name == *name)
             }
@@ -105,11 +121,11 @@ impl Case<'_> {
             }
             ClientRequest::RotateSecret { secret, value } => self.secret(secret).is_some_and(|secret| {
                 let mut versions = secret.versions.values();
-                versions.any(|version| open(self.world, secret, version).as_deref() == Some(value.as_bytes()))
+                versions.any(|version| self.has_value(secret, version, value))
             }),
             _ => false,
         };
-        there.then(|| "the call was refused but took effect".to_owned())
+        if took_effect { Some("the call was refused but took effect".to_owned()) } else { None }
     }
 }
 
@@ -122,7 +138,7 @@ pub(crate) fn order(history: &History) -> Findings {
             let Some(earlier_answer) = earlier.answer() else {
                 continue;
             };
-            let before = earlier.answered_ms.is_some_and(|answered| answered < later.asked_ms);
+            let before = earlier.answered_ms.is_some_and(|answered| answered < later.sent_ms);
             if before && earlier_answer.index >= later_answer.index {
                 findings.push(format!("L order: {earlier} came before {later}"));
             }

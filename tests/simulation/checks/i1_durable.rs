@@ -13,7 +13,7 @@ use crate::world::World;
 
 /// The log on one disk.
 struct Scan {
-    who: String,
+    manager: String,
     /// The last index that was purged from the log because a snapshot covers it.
     purged: u64,
     last: u64,
@@ -24,20 +24,20 @@ struct Scan {
 pub(crate) fn check(world: &World) -> Findings {
     let mut findings = Findings::new();
     let mut scans = Vec::new();
-    let voters = || world.cluster.managers.iter().filter(|machine| machine.votes.get());
-    for machine in voters() {
+    let voters: Vec<_> = world.cluster.managers.iter().filter(|machine| machine.votes.get()).collect();
+    for machine in &voters {
         match scan(machine, world.seed) {
             Ok(scan) => scans.push(scan),
             Err(error) => findings.push(format!("I1 the log of {} does not open: {error}", machine.name)),
         }
     }
     let acknowledged =
-        world.history.borrow().calls.iter().filter_map(|call| call.answer()).map(|made| made.index).max();
+        world.history.borrow().calls.iter().filter_map(|call| call.answer()).map(|answer| answer.index).max();
     let acknowledged = acknowledged.unwrap_or(0);
-    let majority = voters().count() / 2 + 1;
+    let majority = voters.len() / 2 + 1;
     let holders = scans.iter().filter(|scan| scan.last >= acknowledged).count();
     if holders < majority {
-        let reached: Vec<_> = scans.iter().map(|scan| (&scan.who, scan.last)).collect();
+        let reached: Vec<_> = scans.iter().map(|scan| (&scan.manager, scan.last)).collect();
         findings
             .push(format!("I1 index {acknowledged} was acknowledged and only {holders} disks have it: {reached:?}"));
     }
@@ -49,13 +49,13 @@ pub(crate) fn check(world: &World) -> Findings {
 /// acknowledged.
 fn disagreements(scans: &[Scan], committed: u64) -> Findings {
     let mut findings = Findings::new();
-    for (place, one) in scans.iter().enumerate() {
-        for other in &scans[place + 1..] {
+    for (position, one) in scans.iter().enumerate() {
+        for other in &scans[position + 1..] {
             let differs = one.entries.range(..=committed).find(|(index, entry)| {
                 **index > other.purged && other.entries.get(*index).is_some_and(|theirs| theirs != *entry)
             });
             if let Some((index, _)) = differs {
-                findings.push(format!("I1 the logs of {} and {} differ at {index}", one.who, other.who));
+                findings.push(format!("I1 the logs of {} and {} differ at {index}", one.manager, other.manager));
             }
         }
     }
@@ -70,7 +70,7 @@ fn scan(machine: &ManagerMachine, seed: u64) -> Result<Scan, Box<dyn std::error:
     let entries = log.reader().read(..)?;
     let purged = log.reader().purged().map_or(0, |purged| purged.index);
     Ok(Scan {
-        who: machine.name.clone(),
+        manager: machine.name.clone(),
         purged,
         last: entries.last().map_or(purged, |entry| entry.index),
         entries: entries.into_iter().map(|entry| (entry.index, (entry.term, entry.payload))).collect(),

@@ -18,24 +18,27 @@ pub(crate) struct Agreement {
 
 impl Agreement {
     /// Compares the effects of single entries.
-    pub(crate) fn observe(&mut self, who: &str, applied: &[Arc<Applied>]) -> Findings {
+    pub(crate) fn observe(&mut self, manager: &str, applied: &[Arc<Applied>]) -> Findings {
         let mut findings = Findings::new();
         for applied in applied.iter().filter(|applied| !applied.replaced) {
             let events = format!("{:?}", applied.events);
-            let (first, known) = self.events.entry(applied.index).or_insert_with(|| (who.to_owned(), events.clone()));
-            if *known != events {
-                findings.push(format!("I2 {who} and {first} applied different entries at {}", applied.index));
+            let (first, expected) =
+                self.events.entry(applied.index).or_insert_with(|| (manager.to_owned(), events.clone()));
+            if *expected != events {
+                findings.push(format!("I2 {manager} and {first} applied different entries at {}", applied.index));
             }
         }
         findings
     }
 
     /// Compares the whole state. That takes much longer than applying an entry, so it is not done for each.
-    pub(crate) fn compare(&mut self, who: &str, state: &State) -> Findings {
+    pub(crate) fn compare(&mut self, manager: &str, state: &State) -> Findings {
         let index = state.index();
         let digest = state.digest();
-        let (first, known) = self.digests.entry(index).or_insert_with(|| (who.to_owned(), digest));
-        let differs = *known != digest;
-        differs.then(|| format!("I2 {who} and {first} have different states at {index}")).into_iter().collect()
+        let (first, expected) = self.digests.entry(index).or_insert_with(|| (manager.to_owned(), digest));
+        if *expected == digest {
+            return Findings::new();
+        }
+        vec![format!("I2 {manager} and {first} have different states at {index}")]
     }
 }

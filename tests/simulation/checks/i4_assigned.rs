@@ -16,22 +16,29 @@ use super::values::Held;
 pub(crate) struct Assigned {
     /// Node and version of every file that any task was assigned.
     files: BTreeSet<(String, String)>,
+    /// The id of each version, by its secret and number.
     versions: BTreeMap<(SecretId, u32), String>,
 }
 
 impl Assigned {
     pub(crate) fn learn(&mut self, applied: &[Arc<Applied>], state: &State) {
-        let keys = || applied.iter().flat_map(|applied| &applied.events).map(Event::key);
-        for key in keys() {
-            let ObjectKey::Secret(id) = key else { continue };
-            let versions = state.secrets().get(id).into_iter().flat_map(|secret| secret.versions.values());
-            self.versions.extend(versions.map(|version| ((id.clone(), version.number), version.id.to_string())));
+        let keys: Vec<_> = applied.iter().flat_map(|applied| &applied.events).map(Event::key).collect();
+        for key in &keys {
+            if let ObjectKey::Secret(id) = key
+                && let Some(secret) = state.secrets().get(id)
+            {
+                for version in secret.versions.values() {
+                    self.versions.insert((id.clone(), version.number), version.id.to_string());
+                }
+            }
         }
-        // Each assignment has a holding, and the events name it even if the state does not have it any more.
-        for key in keys() {
-            let ObjectKey::FileRecord(key) = key else { continue };
-            let version = self.versions.get(&(key.secret.clone(), key.version));
-            self.files.extend(version.map(|version| (key.node.to_string(), version.clone())));
+        // Each assignment has a file record, and the events name it even if the state does not have it any more.
+        for key in &keys {
+            if let ObjectKey::FileRecord(key) = key
+                && let Some(version) = self.versions.get(&(key.secret.clone(), key.version))
+            {
+                self.files.insert((key.node.to_string(), version.clone()));
+            }
         }
         if applied.iter().any(|applied| applied.replaced) {
             for task in state.tasks().values() {
@@ -42,10 +49,14 @@ impl Assigned {
     }
 
     pub(crate) fn check(&self, held: &Held) -> Findings {
-        let pairs = held.iter().flat_map(|(node, versions)| versions.iter().map(move |version| (node, version)));
-        let strangers = pairs.filter(|(node, version)| !self.files.contains(&((*node).clone(), (*version).clone())));
-        strangers
-            .map(|(node, version)| format!("I4 worker {node} has version {version} without a task that uses it"))
-            .collect()
+        let mut findings = Findings::new();
+        for (node, versions) in held {
+            for version in versions {
+                if !self.files.contains(&(node.clone(), version.clone())) {
+                    findings.push(format!("I4 worker {node} has version {version} without a task that uses it"));
+                }
+            }
+        }
+        findings
     }
 }

@@ -9,57 +9,61 @@ use wardroom_state::State;
 use wardroom_state::model::file_record::{FileRecord, FileRecordKey, FileRecordState};
 
 use super::Findings;
-use super::values::open;
+use super::values::decrypt;
 use crate::node_setup::WorkerMachine;
 use crate::world::World;
 
-pub(crate) fn check(who: &str, state: &State, world: &World) -> Findings {
+pub(crate) fn check(manager: &str, state: &State, world: &World) -> Findings {
     let mut findings = Findings::new();
     for machine in &world.cluster.workers {
         let here = state.file_records().iter().filter(|(key, _)| key.node.as_str() == machine.node_id);
         for (key, _) in here.filter(|(_, file_record)| is_verified(file_record)) {
-            if let Some(why) = missing(state, world, machine, key) {
-                findings.push(format!("I5 {who}: {why} although a receipt confirms it: {key:?}"));
+            if let Some(why) = file_problem(state, world, machine, key) {
+                findings.push(format!("I5 {manager}: {why} although a receipt confirms it: {key:?}"));
             }
         }
-        findings
-            .extend(beyond(state, machine).into_iter().map(|file| format!("I5 {who}: {} holds {file}", machine.name)));
+        for file in unrecorded_files(state, machine) {
+            findings.push(format!("I5 {manager}: {} holds {file}", machine.name));
+        }
     }
     findings
 }
 
-fn is_verified(file_record: &FileRecord) -> bool {
+/// Whether a receipt has confirmed that the file exists with the right value.
+pub(super) fn is_verified(file_record: &FileRecord) -> bool {
     file_record.state == FileRecordState::Present && file_record.verified
 }
 
-fn missing(state: &State, world: &World, machine: &WorkerMachine, key: &FileRecordKey) -> Option<String> {
+/// Describes why the file of a record is unreadable or wrong, or returns `None` if it is correct.
+fn file_problem(state: &State, world: &World, machine: &WorkerMachine, key: &FileRecordKey) -> Option<String> {
     let target = Target::parse(&key.target).expect("the state accepts only valid targets");
     let read = match machine.files.read(&TaskId::new(key.task.as_str()), &target) {
         Ok(read) => read,
         Err(error) => return Some(format!("the file cannot be read ({error})")),
     };
     let secret = state.secrets().get(&key.secret)?;
-    let value = open(world, secret, secret.versions.get(&key.version)?)?;
-    (read.expose() != value).then(|| "the file has another value".to_owned())
+    let value = decrypt(world, secret, secret.versions.get(&key.version)?)?;
+    if read.expose() == value { None } else { Some("the file has another value".to_owned()) }
 }
 
-/// Visible files, of any task that ever ran on the worker, that are not recorded as holdings.
-fn beyond(state: &State, machine: &WorkerMachine) -> Vec<String> {
-    let on_it = |key: &&FileRecordKey| key.node.as_str() == machine.node_id;
-    let live: BTreeSet<(&str, &str)> = state
-        .file_records()
-        .iter()
-        .filter(|(_, file_record)| file_record.is_live())
-        .map(|(key, _)| key)
-        .filter(on_it)
-        .map(|key| (key.task.as_str(), key.target.as_str()))
-        .collect();
-    let tasks: BTreeSet<&str> = state.file_records().keys().filter(on_it).map(|key| key.task.as_str()).collect();
-    let mut beyond = Vec::new();
-    for task in tasks {
-        let visible = machine.files.targets(&TaskId::new(task));
-        let unknown = visible.into_iter().filter(|target| !live.contains(&(task, target.as_str())));
-        beyond.extend(unknown.map(|target| format!("{target} of task {task}")));
+/// The visible files, of any task that ever ran on the worker, that have no live file record.
+fn unrecorded_files(state: &State, machine: &WorkerMachine) -> Vec<String> {
+    let mut tasks = BTreeSet::new();
+    let mut recorded = BTreeSet::new();
+    for (key, file_record) in state.file_records().iter().filter(|(key, _)| key.node.as_str() == machine.node_id) {
+        tasks.insert(key.task.as_str());
+        if file_record.is_live() {
+            recorded.insert((key.task.as_str(), key.target.as_str()));
+        }
     }
-    beyond
+
+    let mut unrecorded = Vec::new();
+    for task in tasks {
+        for target in machine.files.targets(&TaskId::new(task)) {
+            if !recorded.contains(&(task, target.as_str())) {
+                unrecorded.push(format!("{target} of task {task}"));
+            }
+        }
+    }
+    unrecorded
 }

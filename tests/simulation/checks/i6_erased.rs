@@ -1,5 +1,6 @@
 //! I6: checks that a destroyed version is erased everywhere. A version is destroyed when its last receipt has arrived.
-//! From then on, no worker may hold its value. A removed worker sends no receipt, so [`super::said_erased`] covers it.
+//! From then on, no worker may hold its value. A removed worker sends no receipt, so [`super::reported_erased`] covers
+//! it.
 
 use wardroom_state::State;
 use wardroom_state::model::ids::NodeId;
@@ -13,11 +14,12 @@ pub(crate) fn check(state: &State, held: &Held) -> Findings {
     let destroyed = versions.filter(|version| version.state == VersionState::Destroyed);
     let mut findings = Findings::new();
     for version in destroyed {
-        let members = held.iter().filter(|(node, _)| state.nodes().contains_key(&NodeId::new(*node)));
-        let holders = members.filter(|(_, versions)| versions.contains(version.id.as_str()));
-        findings.extend(
-            holders.map(|(node, _)| format!("I6 {} is destroyed but worker {node} still has it", version.name)),
-        );
+        for (node, versions) in held {
+            let is_member = state.nodes().contains_key(&NodeId::new(node));
+            if is_member && versions.contains(version.id.as_str()) {
+                findings.push(format!("I6 {} is destroyed but worker {node} still has it", version.name));
+            }
+        }
     }
     findings
 }

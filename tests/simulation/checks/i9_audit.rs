@@ -7,10 +7,10 @@ use wardroom_state::{State, verify_chain};
 use super::Findings;
 use crate::history::{ClientRequest, History};
 
-pub(crate) fn check(who: &str, history: &History, state: &State) -> Findings {
+pub(crate) fn check(manager: &str, history: &History, state: &State) -> Findings {
     let mut findings = Findings::new();
     if let Err(sequence) = verify_chain(state.audit()) {
-        findings.push(format!("I9 {who}: the chain is broken at record {sequence}"));
+        findings.push(format!("I9 {manager}: the chain is broken at record {sequence}"));
     }
     let complete = state.audit().next().is_none_or(|first| first.sequence == 1);
     if !complete {
@@ -19,16 +19,16 @@ pub(crate) fn check(who: &str, history: &History, state: &State) -> Findings {
     let recorded: BTreeSet<(u64, String)> = state.audit().map(|record| (record.index, record.action)).collect();
     for call in &history.calls {
         let Some(answer) = call.answer() else { continue };
-        if !recorded.contains(&(answer.index, action(&call.ask).to_owned())) {
-            findings.push(format!("I9 {who}: no record of {call}"));
+        if !recorded.contains(&(answer.index, action(&call.request).to_owned())) {
+            findings.push(format!("I9 {manager}: no record of {call}"));
         }
     }
     findings
 }
 
 /// The name of the call's action in the audit.
-fn action(ask: &ClientRequest) -> &'static str {
-    match ask {
+fn action(request: &ClientRequest) -> &'static str {
+    match request {
         ClientRequest::CreateSecret { .. } => "secret.create",
         ClientRequest::RotateSecret { .. } => "secret.rotate",
         ClientRequest::RevokeSecret { .. } => "secret.revoke",

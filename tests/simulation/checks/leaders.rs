@@ -21,7 +21,7 @@ pub(crate) struct Leaders {
 impl Leaders {
     pub(crate) fn observe(
         &mut self,
-        who: &str,
+        manager: &str,
         leadership: &Leadership,
         status: &ManagerStatus,
         world: &World,
@@ -30,13 +30,13 @@ impl Leaders {
         let recorded: Vec<_> = recorded.map(|election| self.leader(election.term, &election.leader, world)).collect();
         let mut findings = Findings::new();
         if !recorded.is_sorted() {
-            findings.push(format!("O {who} recorded leaders out of order: {recorded:?} (term, raft id)"));
+            findings.push(format!("O {manager} recorded leaders out of order: {recorded:?} (term, raft id)"));
         }
         if let Some(leader) = &leadership.leader {
             let now = self.leader(leadership.term, &leader.node_id, world);
-            let before = self.followed.insert(who.to_owned(), now).unwrap_or_default();
+            let before = self.followed.insert(manager.to_owned(), now).unwrap_or_default();
             if now < before {
-                findings.push(format!("O {who} followed {before:?} and now follows {now:?} (term, raft id)"));
+                findings.push(format!("O {manager} followed {before:?} and now follows {now:?} (term, raft id)"));
             }
         }
         findings
@@ -48,7 +48,7 @@ impl Leaders {
     }
 
     /// Forgets the manager's leader, because a restart may begin with a state from before the crash.
-    pub(crate) fn forget(&mut self, who: &str) {
-        self.followed.remove(who);
+    pub(crate) fn forget(&mut self, manager: &str) {
+        self.followed.remove(manager);
     }
 }

@@ -11,7 +11,7 @@ mod i5_file_records;
 mod i6_erased;
 mod i9_audit;
 mod leaders;
-mod said_erased;
+mod reported_erased;
 mod secret_calls;
 mod settled;
 mod time;
@@ -28,7 +28,7 @@ use crate::service_changes;
 use crate::world::{RunningManager, World};
 use values::Values;
 
-pub(crate) use secret_calls::{SecretView, listed};
+pub(crate) use secret_calls::{SecretView, secret_views};
 pub(crate) use settled::{describe, unsettled};
 
 /// Violated invariants. Each text begins with the number of its invariant.
@@ -43,17 +43,17 @@ pub(crate) struct Checks {
     votes: votes::Votes,
     clocks: time::ClocksAhead,
     assigned: i4_assigned::Assigned,
-    said_erased: said_erased::SaidErased,
+    reported_erased: reported_erased::ReportedErased,
     values: Values,
     /// The index at which each manager's state was last checked, by the manager's number.
-    looked_at: BTreeMap<usize, u64>,
+    checked_indexes: BTreeMap<usize, u64>,
 }
 
 impl Checks {
     /// Runs after each step, on the entries that a manager applied in it.
-    pub(crate) fn applied(
+    pub(crate) fn check_entries(
         &mut self,
-        who: &str,
+        manager: &str,
         applied: &[Arc<Applied>],
         state: &State,
         world: &World,
@@ -61,57 +61,57 @@ impl Checks {
     ) -> Findings {
         self.values.learn(applied, state, world);
         self.assigned.learn(applied, state);
-        let mut findings = self.agreement.observe(who, applied);
-        findings.extend(self.clocks.check(who, state, now_ms));
+        let mut findings = self.agreement.observe(manager, applied);
+        findings.extend(self.clocks.check(manager, state, now_ms));
         findings
     }
 
     /// Runs after each step, on the clocks.
-    pub(crate) fn clocks(&mut self, world: &World) {
+    pub(crate) fn observe_clocks(&mut self, world: &World) {
         self.clocks.observe(world);
     }
 
     /// Runs after each step, on a manager's status if it has changed.
-    pub(crate) fn status(&mut self, place: usize, world: &World) -> Findings {
-        let changes = world.lives.borrow_mut().get_mut(&place).and_then(RunningManager::changes);
+    pub(crate) fn check_status(&mut self, number: usize, world: &World) -> Findings {
+        let changes = world.running_managers.borrow_mut().get_mut(&number).and_then(RunningManager::changes);
         let Some((leadership, status)) = changes else {
             return Vec::new();
         };
-        let who = &world.cluster.managers[place].name;
-        let mut findings = self.leaders.observe(who, &leadership, &status, world);
-        findings.extend(self.committed.observe(who, &status));
-        findings.extend(self.votes.observe(who, &status, world));
+        let manager = &world.cluster.managers[number].name;
+        let mut findings = self.leaders.observe(manager, &leadership, &status, world);
+        findings.extend(self.committed.observe(manager, &status));
+        findings.extend(self.votes.observe(manager, &status, world));
         findings
     }
 
     /// Runs when a manager's process has ended. After its restart, its state may begin further back.
-    pub(crate) fn died(&mut self, place: usize, world: &World) {
-        let who = &world.cluster.managers[place].name;
-        self.committed.forget(who);
-        self.leaders.forget(who);
-        self.looked_at.remove(&place);
+    pub(crate) fn forget_process(&mut self, number: usize, world: &World) {
+        let manager = &world.cluster.managers[number].name;
+        self.committed.forget(manager);
+        self.leaders.forget(manager);
+        self.checked_indexes.remove(&number);
     }
 
     /// Runs when a manager's disk was put back to an earlier copy, which has an earlier vote.
-    pub(crate) fn restored(&mut self, place: usize, world: &World) {
-        self.votes.forget(world.cluster.managers[place].raft_id.get());
+    pub(crate) fn forget_vote(&mut self, number: usize, world: &World) {
+        self.votes.forget(world.cluster.managers[number].raft_id.get());
     }
 
     /// Runs after each step. Searches the files at once if an answer has said "erased" in it.
-    pub(crate) fn answers(&mut self, world: &World) -> Findings {
-        if self.said_erased.learn(world) { self.files(world) } else { Findings::new() }
+    pub(crate) fn check_answers(&mut self, world: &World) -> Findings {
+        if self.reported_erased.learn(world) { self.check_files(world) } else { Findings::new() }
     }
 
     /// Checks and compares the managers' whole states, at intervals.
-    pub(crate) fn states(&mut self, world: &World) -> Findings {
+    pub(crate) fn check_states(&mut self, world: &World) -> Findings {
         let mut findings = Findings::new();
-        let lives = world.lives.borrow();
-        for (place, life) in lives.iter() {
-            let who = &world.cluster.managers[*place].name;
-            life.manager.replica().read(|state| {
-                if self.looked_at.insert(*place, state.index()) != Some(state.index()) {
-                    findings.extend(state.check().into_iter().map(|broken| format!("I2 {who}: {broken}")));
-                    findings.extend(self.agreement.compare(who, state));
+        let running_managers = world.running_managers.borrow();
+        for (number, process) in running_managers.iter() {
+            let manager = &world.cluster.managers[*number].name;
+            process.manager.replica().read(|state| {
+                if self.checked_indexes.insert(*number, state.index()) != Some(state.index()) {
+                    findings.extend(state.check().into_iter().map(|broken| format!("I2 {manager}: {broken}")));
+                    findings.extend(self.agreement.compare(manager, state));
                 }
             });
         }
@@ -119,30 +119,30 @@ impl Checks {
     }
 
     /// Searches the files of all workers, at intervals.
-    pub(crate) fn files(&mut self, world: &World) -> Findings {
+    pub(crate) fn check_files(&mut self, world: &World) -> Findings {
         let held = self.values.held(world);
         let mut findings = self.assigned.check(&held);
-        let lives = world.lives.borrow();
-        let newest = lives.values().max_by_key(|life| life.manager.replica().index());
-        if let Some(life) = newest {
-            findings.extend(life.manager.replica().read(|state| i6_erased::check(state, &held)));
+        let running_managers = world.running_managers.borrow();
+        let newest = running_managers.values().max_by_key(|process| process.manager.replica().index());
+        if let Some(process) = newest {
+            findings.extend(process.manager.replica().read(|state| i6_erased::check(state, &held)));
         }
-        findings.extend(self.said_erased.check(&held));
+        findings.extend(self.reported_erased.check(&held));
         findings
     }
 
     /// Runs when all faults are over and the cluster is stable.
-    pub(crate) fn at_rest(&mut self, world: &World) -> Findings {
-        let mut findings = self.states(world);
-        findings.extend(self.files(world));
+    pub(crate) fn check_stable_cluster(&mut self, world: &World) -> Findings {
+        let mut findings = self.check_states(world);
+        findings.extend(self.check_files(world));
         let history = world.history.borrow();
-        for (place, life) in world.lives.borrow().iter() {
-            let who = &world.cluster.managers[*place].name;
-            life.manager.replica().read(|state| {
-                findings.extend(i1_acknowledged::check(who, &history, state, world));
-                findings.extend(i5_file_records::check(who, state, world));
-                findings.extend(i9_audit::check(who, &history, state));
-                findings.extend(service_changes::check(who, state));
+        for (number, process) in world.running_managers.borrow().iter() {
+            let manager = &world.cluster.managers[*number].name;
+            process.manager.replica().read(|state| {
+                findings.extend(i1_acknowledged::check(manager, &history, state, world));
+                findings.extend(i5_file_records::check(manager, state, world));
+                findings.extend(i9_audit::check(manager, &history, state));
+                findings.extend(service_changes::check(manager, state));
             });
         }
         findings.extend(i1_acknowledged::order(&history));
@@ -152,7 +152,7 @@ impl Checks {
 }
 
 /// Checks the disks alone, after the last power failure.
-pub(crate) fn on_disk(world: &World) -> Findings {
+pub(crate) fn check_disks(world: &World) -> Findings {
     let mut findings = i3_plaintext::check(world);
     findings.extend(i1_durable::check(world));
     findings

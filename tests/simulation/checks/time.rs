@@ -1,5 +1,5 @@
-//! T: checks that one wrong clock does not move the cluster's time. Whatever waits or expires counts from that time, so
-//! a time in the future would end no wait.
+//! T: checks that one wrong clock does not move the cluster's time. All waits and expiry dates count from that time, so
+//! a wait that begins far in the future would not end.
 
 use wardroom_state::State;
 
@@ -23,10 +23,11 @@ impl ClocksAhead {
         self.0 = self.0.max(second);
     }
 
-    pub(crate) fn check(&self, who: &str, state: &State, now_ms: u64) -> Findings {
+    pub(crate) fn check(&self, manager: &str, state: &State, now_ms: u64) -> Findings {
         let ahead_ms = state.at_ms() - BEGIN_MS - i64::try_from(now_ms).expect("a simulation lasts seconds");
-        let wrong = ahead_ms > self.0 + TOLERANCE_MS;
-        let finding = || format!("T {who}: the cluster's time is {ahead_ms} ms ahead, and only one clock ever was");
-        wrong.then(finding).into_iter().collect()
+        if ahead_ms <= self.0 + TOLERANCE_MS {
+            return Findings::new();
+        }
+        vec![format!("T {manager}: the cluster's time is {ahead_ms} ms ahead, and only one clock ever was")]
     }
 }

@@ -28,7 +28,7 @@ impl Values {
         for secret in changed {
             for version in secret.versions.values() {
                 if !self.0.contains_key(version.id.as_str())
-                    && let Some(value) = open(world, secret, version)
+                    && let Some(value) = decrypt(world, secret, version)
                 {
                     self.0.insert(version.id.to_string(), value);
                 }
@@ -38,19 +38,20 @@ impl Values {
 
     /// Finds the versions whose plaintext is in each worker's files.
     pub(crate) fn held(&self, world: &World) -> Held {
-        let on = |machine: &crate::node_setup::WorkerMachine| {
-            let found = self.0.iter().filter(|(_, value)| machine.files.contains(value));
-            found.map(|(version, _)| version.clone()).collect()
-        };
-        world.cluster.workers.iter().map(|machine| (machine.node_id.clone(), on(machine))).collect()
+        let mut held = Held::new();
+        for machine in &world.cluster.workers {
+            let versions = self.0.iter().filter(|(_, value)| machine.files.contains(value));
+            held.insert(machine.node_id.clone(), versions.map(|(version, _)| version.clone()).collect());
+        }
+        held
     }
 }
 
 /// The plaintext of a version, or `None` if its encrypted value was deleted or cannot be decrypted.
-pub(crate) fn open(world: &World, secret: &Secret, version: &Version) -> Option<Vec<u8>> {
+pub(crate) fn decrypt(world: &World, secret: &Secret, version: &Version) -> Option<Vec<u8>> {
     let encrypted = version.encrypted.as_ref()?;
     let context =
         ValueContext { cluster: &world.cluster.cluster_id, secret: secret.id.as_str(), version: version.id.as_str() };
-    let opened = world.cluster.master_key.open(&context, encrypted.wrapped_key(), encrypted.ciphertext());
-    opened.ok().map(|opened| opened.value.expose().to_vec())
+    let decrypted = world.cluster.master_key.open(&context, encrypted.wrapped_key(), encrypted.ciphertext()).ok()?;
+    Some(decrypted.value.expose().to_vec())
 }

@@ -13,14 +13,17 @@ use crate::world::World;
 pub(crate) struct Votes(BTreeMap<u64, (u64, u64)>);
 
 impl Votes {
-    pub(crate) fn observe(&mut self, who: &str, status: &ManagerStatus, world: &World) -> Findings {
+    pub(crate) fn observe(&mut self, manager: &str, status: &ManagerStatus, world: &World) -> Findings {
         // The candidate is 0 if it is no longer a member.
         let term = status.term;
         let candidate = world.raft_id(&status.voted_for);
-        let before = self.0.insert(status.raft_id, (term, candidate)).unwrap_or_default();
-        let back = term < before.0 || (term == before.0 && candidate > 0 && candidate < before.1);
-        let finding = || format!("O {who} voted {before:?} and now {:?} (term, raft id)", (term, candidate));
-        back.then(finding).into_iter().collect()
+        let Some(before) = self.0.insert(status.raft_id, (term, candidate)) else { return Findings::new() };
+        let (earlier_term, earlier_candidate) = before;
+        let went_back = term < earlier_term || (term == earlier_term && candidate > 0 && candidate < earlier_candidate);
+        if !went_back {
+            return Findings::new();
+        }
+        vec![format!("O {manager} voted {before:?} and now {:?} (term, raft id)", (term, candidate))]
     }
 
     pub(crate) fn forget(&mut self, raft_id: u64) {

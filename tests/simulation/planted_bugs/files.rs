@@ -36,11 +36,12 @@ impl PlantedFiles {
     /// Writes the erased files again, for a task that does not exist.
     fn write_again(&self, set: &SetName, targets: &[Target]) -> Result<(), FilesError> {
         let written = self.written.lock().expect("no code panics while it holds this lock");
-        let file = |target| {
-            let value = written.get(&(set.clone(), Target::clone(target)))?;
-            Some(NewFile { target, uid: 0, gid: 0, mode: 0o444, value, kept_in: None })
-        };
-        let files: Vec<NewFile<'_>> = targets.iter().filter_map(file).collect();
+        let mut files = Vec::new();
+        for target in targets {
+            if let Some(value) = written.get(&(set.clone(), target.clone())) {
+                files.push(NewFile { target, uid: 0, gid: 0, mode: 0o444, value, kept_in: None });
+            }
+        }
         self.own.publish(&TaskId::new("returned"), Reach::Task, &files).map(drop)
     }
 }

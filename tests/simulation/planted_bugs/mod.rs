@@ -1,8 +1,8 @@
 //! Plants a known bug in a simulated cluster, to test that the checks detect it. A normal run has none. Most bugs are
-//! in wrappers around disk, files and calls. The others are at points of the product, most of which once had that bug.
+//! in wrappers around disk, files and calls. The others are switched on by failpoints in wardroom's own code.
 
+mod disk_changes;
 mod files;
-mod off_line;
 
 #[cfg(debug_assertions)]
 use wardroom_keys::failpoint::{Armed, arm};
@@ -10,8 +10,8 @@ use wardroom_keys::failpoint::{Armed, arm};
 use crate::drill::Drill;
 use crate::scenario::Scenario;
 
+pub(crate) use disk_changes::change_disk;
 pub(crate) use files::PlantedFiles;
-pub(crate) use off_line::change_disk;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PlantedBug {
@@ -63,7 +63,7 @@ pub(crate) enum PlantedBug {
 }
 
 impl PlantedBug {
-    /// Every bug with its name, and the beginnings of the findings that it should cause.
+    /// Every bug with its name, and the prefixes of the findings that it should cause.
     pub(crate) const ALL: [(Self, &'static str, &'static [&'static str]); 22] = [
         (Self::LyingDisk, "lying-disk", &["I1", "I2"]),
         (Self::UnsyncedNames, "unsynced-names", &["I1", "I2"]),
@@ -92,10 +92,10 @@ impl PlantedBug {
 
     /// Parses the bug's name. Returns `None` for an unknown one.
     pub(crate) fn named(name: &str) -> Option<Self> {
-        Self::ALL.iter().find(|(_, known, _)| *known == name).map(|(bug, ..)| *bug)
+        Self::ALL.iter().find(|(_, bug_name, _)| *bug_name == name).map(|(bug, ..)| *bug)
     }
 
-    /// The seed that showed the bug when this was written. A change of the product may change that.
+    /// The seed that is tried first, because it is known to detect the bug. A change to wardroom may change that.
     pub(crate) fn known_seed(self) -> u64 {
         match self {
             Self::KeepingWorker | Self::UnsyncedLeader | Self::HiddenFailure | Self::FutureCertificate => 2,
@@ -130,9 +130,9 @@ impl PlantedBug {
         }
     }
 
-    /// Brings the bug into the product, until the result is dropped, if it has a point for it.
+    /// Arms the bug's failpoint until the result is dropped. Returns `None` if the bug has no failpoint.
     #[cfg(debug_assertions)]
-    pub(crate) fn bring_back(self) -> Option<Armed> {
+    pub(crate) fn arm_failpoint(self) -> Option<Armed> {
         let point = match self {
             Self::OwnClock => "time.own-clock",
             Self::TwoTimes => "reconcile.own-clock",
