@@ -17,9 +17,9 @@ const NEWCOMERS: usize = 10;
 const BYTES: &[u8] = b"a value of the bench";
 
 pub(crate) fn report() {
-    let folder = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
+    let directory = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
     let runtime = Runtime::new().unwrap();
-    let daemons = three(folder.path());
+    let daemons = three(directory.path());
     let mut gaps: Vec<Duration> = (0..HANDOVERS).map(|number| hand_over(&runtime, &daemons, number)).collect();
     row(
         &format!("step-down: longest write across it, median of {HANDOVERS}"),
@@ -27,7 +27,7 @@ pub(crate) fn report() {
         &format!("worst {}; goal 250 ms", ms(percentile(&mut gaps, 1.0))),
     );
     let (mut called, mut joined): (Vec<_>, Vec<_>) =
-        (0..NEWCOMERS).map(|number| newcomer(&daemons, folder.path(), number)).unzip();
+        (0..NEWCOMERS).map(|number| newcomer(&daemons, directory.path(), number)).unzip();
     row(
         &format!("a new worker's files, after its join returned, median of {NEWCOMERS}"),
         &ms(percentile(&mut joined, 0.5)),
@@ -41,9 +41,9 @@ pub(crate) fn report() {
 }
 
 /// Starts a cluster of three managers on loopback.
-pub(crate) fn three(folder: &Path) -> Vec<Daemon> {
+pub(crate) fn three(directory: &Path) -> Vec<Daemon> {
     let binary = binary();
-    let start = |number: usize| Daemon::local(&binary, folder, &format!("m{number}"));
+    let start = |number: usize| Daemon::local(&binary, directory, &format!("m{number}"));
     let daemons: Vec<Daemon> = (1..=3).map(start).collect();
     let first = &daemons[0];
     first.run(&["swarm", "init", "--advertise-addr", &first.address, "--listen-addr", &first.address]).ok();
@@ -54,8 +54,8 @@ pub(crate) fn three(folder: &Path) -> Vec<Daemon> {
 }
 
 /// Adds an administrator, who may call every manager over the network.
-pub(crate) fn operator(manager: &Daemon, folder: &Path) -> NodeTls {
-    let bundle = folder.join("operator.bundle");
+pub(crate) fn operator(manager: &Daemon, directory: &Path) -> NodeTls {
+    let bundle = directory.join("operator.bundle");
     manager.run(&["operator", "add", "bench", "--role", "admin", "--out", bundle.to_str().unwrap()]).ok();
     let bundle = Bundle::read(&bundle).unwrap();
     NodeTls::new(&bundle.roots_pem, &bundle.certificate_pem, &bundle.key, Arc::new(SystemClock)).unwrap()
@@ -124,7 +124,7 @@ fn hand_over(runtime: &Runtime, daemons: &[Daemon], number: usize) -> Duration {
 }
 
 /// Measures the time until the task of a new worker has its file, from the start and from the end of `swarm join`.
-fn newcomer(daemons: &[Daemon], folder: &Path, number: usize) -> (Duration, Duration) {
+fn newcomer(daemons: &[Daemon], directory: &Path, number: usize) -> (Duration, Duration) {
     let manager = &daemons[0];
     let secret = format!("new-{number}");
     let service = format!("for-w{number}");
@@ -134,7 +134,7 @@ fn newcomer(daemons: &[Daemon], folder: &Path, number: usize) -> (Duration, Dura
     let grant = format!("source={secret},target=it");
     let create = ["service", "create", "--detach", "--name", &service, "--secret", &grant, "--constraint", &constraint];
     manager.run(&[&create[..], &["--", "sleep", "1000"]].concat()).ok();
-    let daemon = Daemon::local(&binary(), folder, &name);
+    let daemon = Daemon::local(&binary(), directory, &name);
     let token = manager.run(&["swarm", "join-token", "-q", "worker"]).ok();
     let own = daemon.address.as_str();
     let join = ["swarm", "join", "--token-file", "-", "--advertise-addr", own, "--listen-addr", own, &manager.address];

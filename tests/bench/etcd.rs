@@ -53,12 +53,12 @@ pub(crate) fn is_installed() -> bool {
 
 impl Etcd {
     /// Starts a cluster, and waits until it has a leader.
-    pub(crate) fn start(runtime: &Runtime, folder: &Path, members: usize) -> Self {
-        std::fs::create_dir_all(folder).unwrap();
+    pub(crate) fn start(runtime: &Runtime, dir: &Path, members: usize) -> Self {
+        std::fs::create_dir_all(dir).unwrap();
         // One self-signed certificate is the root and the identity of all members and clients.
         let CertifiedKey { cert, signing_key } = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
-        let certificate = folder.join("certificate.pem");
-        let key = folder.join("key.pem");
+        let certificate = dir.join("certificate.pem");
+        let key = dir.join("key.pem");
         std::fs::write(&certificate, cert.pem()).unwrap();
         std::fs::write(&key, signing_key.serialize_pem()).unwrap();
         let mut roots = RootCertStore::empty();
@@ -78,7 +78,7 @@ impl Etcd {
         let key = key.display();
         let members = peers.iter().enumerate().map(|(number, peer)| {
             let address = reserved_address();
-            let data = folder.join(format!("m{number}"));
+            let data = dir.join(format!("m{number}"));
             let arguments = vec![
                 format!("--name=m{number}"),
                 format!("--data-dir={}", data.display()),
@@ -126,8 +126,10 @@ impl Etcd {
             let statuses = asked.collect::<Option<Vec<StatusAnswer>>>()?;
             let leader = statuses.first()?.leader;
             let agree = statuses.iter().all(|member| member.leader == leader);
-            let is_it = |member: &StatusAnswer| member.header.as_ref().is_some_and(|own| own.member_id == leader);
-            statuses.iter().position(is_it).filter(|_| agree)
+            if !agree {
+                return None;
+            }
+            statuses.iter().position(|member| member.header.as_ref().is_some_and(|header| header.member_id == leader))
         })
     }
 
@@ -146,7 +148,7 @@ impl Etcd {
     }
 
     /// The process and the data directory of a member.
-    pub(crate) fn place(&self, member: usize) -> (u32, PathBuf) {
+    pub(crate) fn pid_and_dir(&self, member: usize) -> (u32, PathBuf) {
         (self.members[member].process.id(), self.members[member].data.clone())
     }
 }

@@ -19,11 +19,11 @@ const SEARCHED: usize = 3_000;
 const SEARCHES: u32 = 20;
 
 pub(crate) fn report() {
-    let folder = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
+    let dir = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
     let runtime = Runtime::new().unwrap();
     let _inside = runtime.enter();
     let start = |name: &str| {
-        let daemon = Daemon::local(&binary(), folder.path(), name);
+        let daemon = Daemon::local(&binary(), dir.path(), name);
         daemon.run(&["swarm", "init", "--listen-addr", &daemon.address]).ok();
         daemon
     };

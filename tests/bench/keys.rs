@@ -21,8 +21,8 @@ const IDLE: Duration = Duration::from_secs(3);
 
 pub(crate) fn report() {
     let runtime = Runtime::new().unwrap();
-    let folder = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
-    let daemons = three(folder.path());
+    let dir = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
+    let daemons = three(dir.path());
     leader(&runtime, &daemons);
     let client = client(&runtime, &daemons[0].socket);
     runtime.block_on(autolock(&client));
@@ -62,8 +62,8 @@ pub(crate) struct FullManager {
 
 impl FullManager {
     /// Creates and removes `removed` other secrets first.
-    pub(crate) fn new(runtime: &Runtime, folder: &Path, secrets: usize, removed: usize) -> Self {
-        let daemon = Daemon::local(&binary(), folder, "full");
+    pub(crate) fn new(runtime: &Runtime, dir: &Path, secrets: usize, removed: usize) -> Self {
+        let daemon = Daemon::local(&binary(), dir, "full");
         daemon.run(&["swarm", "init", "--listen-addr", &daemon.address]).ok();
         let client = client(runtime, &daemon.socket);
         let writers = vec![Store::Wardroom(client.clone()); WRITERS];
@@ -113,10 +113,10 @@ async fn autolock(client: &Client) -> Vec<u8> {
 /// Reads the newest unlock key and confirms it.
 async fn keep(client: &Client) -> Vec<u8> {
     let mut control = client.control();
-    let shown = control.get_unlock_key(v1::GetUnlockKeyRequest::default()).await.unwrap().into_inner();
-    let keep = v1::KeepUnlockKeyRequest { epoch: shown.epoch };
+    let response = control.get_unlock_key(v1::GetUnlockKeyRequest::default()).await.unwrap().into_inner();
+    let keep = v1::KeepUnlockKeyRequest { epoch: response.epoch };
     control.keep_unlock_key(keep).await.unwrap();
-    shown.key.unwrap().take()
+    response.key.unwrap().take()
 }
 
 /// Polls the cluster until its keys have the expected status.
@@ -157,8 +157,8 @@ async fn unlock_and_ask(client: &Client, key: &[u8]) {
 /// Measures the time until all three disks can be unlocked with the new key only.
 async fn rotate_unlock_key(client: &Client) -> Duration {
     let started = Instant::now();
-    let made = client.control().rotate_unlock_key(v1::RotateUnlockKeyRequest::default()).await;
-    let epoch = made.unwrap().into_inner().epoch;
+    let result = client.control().rotate_unlock_key(v1::RotateUnlockKeyRequest::default()).await;
+    let epoch = result.unwrap().into_inner().epoch;
     keep(client).await;
     follow(client, |keys| keys.managers.iter().all(|manager| manager.unlock_key_epoch == epoch)).await;
     started.elapsed()

@@ -82,8 +82,8 @@ fn main() -> ExitCode {
 /// Runs these parts, or all if there are none.
 fn report(names: &[&str]) {
     for name in names {
-        let known = PARTS.map(|(known, ..)| known);
-        assert!(known.contains(name), "there is no part {name}; choose from {}", known.join(", "));
+        let part_names = PARTS.map(|(part, ..)| part);
+        assert!(part_names.contains(name), "there is no part {name}; choose from {}", part_names.join(", "));
     }
     println!("wardroom figures ({} cores)\n", std::thread::available_parallelism().map_or(0, usize::from));
     let anchors = anchor::measure();

@@ -27,7 +27,7 @@ const CLIENTS: [usize; 4] = [1, 8, 32, 64];
 const STABLE: Duration = Duration::from_secs(3);
 
 /// How much work the race contains.
-struct Extent {
+struct RunSize {
     rounds: usize,
     /// The secrets that all clients create in one turn.
     creates: usize,
@@ -43,7 +43,7 @@ struct Extent {
     stored: usize,
 }
 
-const FULL: Extent = Extent {
+const FULL: RunSize = RunSize {
     rounds: 5,
     creates: 400,
     full: 20_000,
@@ -52,14 +52,14 @@ const FULL: Extent = Extent {
     kills: [20, 5, 20],
     stored: 10_000,
 };
-const QUICK: Extent =
-    Extent { rounds: 3, creates: 100, full: 3_000, services: &[(10, 1)], replaced: 2, kills: [3, 2, 3], stored: 1_000 };
+const QUICK: RunSize =
+    RunSize { rounds: 3, creates: 100, full: 3_000, services: &[(10, 1)], replaced: 2, kills: [3, 2, 3], stored: 1_000 };
 
 /// The running systems.
 struct Race<'a> {
     runtime: &'a Runtime,
-    extent: &'static Extent,
-    folder: &'a Path,
+    size_of_run: &'static RunSize,
+    dir: &'a Path,
     daemons: Vec<Daemon>,
     /// The identity of an operator.
     tls: NodeTls,
@@ -68,18 +68,18 @@ struct Race<'a> {
 }
 
 pub(crate) fn run(arguments: &[String]) {
-    let extent = if arguments.iter().any(|argument| argument == QUICK_OPTION) { &QUICK } else { &FULL };
+    let size_of_run = if arguments.iter().any(|argument| argument == QUICK_OPTION) { &QUICK } else { &FULL };
     let started = Instant::now();
-    let folder = std::env::temp_dir();
+    let dir = std::env::temp_dir();
     let runtime = Runtime::new().unwrap();
     let _inside = runtime.enter();
-    let mut race = Race::start(&runtime, extent, &folder);
+    let mut race = Race::start(&runtime, size_of_run, &dir);
     section("Size of the leader");
     let empty = race.sizes("without secrets");
     section(&format!("Secrets of {BYTES} bytes created a second"));
     race.creates("few", "almost empty store");
     race.fill();
-    race.creates("many", &format!("{} secrets or more", extent.full));
+    race.creates("many", &format!("{} secrets or more", size_of_run.full));
     section("Size of the leader");
     race.growth(empty);
     println!("  Docker Swarm and etcd reserve their logs in files of 64 MB.");
@@ -94,13 +94,13 @@ pub(crate) fn run(arguments: &[String]) {
 
 impl<'a> Race<'a> {
     /// Starts the systems, and prints what is compared.
-    fn start(runtime: &'a Runtime, extent: &'static Extent, folder: &'a Path) -> Self {
+    fn start(runtime: &'a Runtime, size_of_run: &'static RunSize, dir: &'a Path) -> Self {
         let anchors = anchor::measure();
         let fdatasync = ms(anchors.fdatasync);
         let round_trip = ms(anchors.round_trip);
         println!("This machine: fdatasync {fdatasync}, round trip {round_trip}. All systems and clients share it.\n");
         println!("wardroom      three managers, called by gRPC over mutual TLS; values are encrypted on the disks");
-        let swarm = Swarm::start(folder, 3);
+        let swarm = Swarm::start(dir, 3);
         match &swarm {
             Ok(swarm) => println!(
                 "Docker Swarm  {}, three managers with an engine each, called by HTTP over their sockets, for \
@@ -109,7 +109,7 @@ impl<'a> Race<'a> {
             ),
             Err(reason) => println!("Docker Swarm  left out, as are containers of wardroom: {reason}"),
         }
-        let etcd = etcd::is_installed().then(|| Etcd::start(runtime, &folder.join("etcd"), 3));
+        let etcd = etcd::is_installed().then(|| Etcd::start(runtime, &dir.join("etcd"), 3));
         match &etcd {
             Some(etcd) => println!(
                 "etcd          {}, three members, called by gRPC over mutual TLS; values are not encrypted on the \
@@ -122,9 +122,9 @@ impl<'a> Race<'a> {
             "\nEach figure is the median of several turns (lowest-highest). `x` is how many times better wardroom is: \
              the median of the rounds."
         );
-        let daemons = cluster::three(folder);
-        let tls = cluster::operator(&daemons[0], folder);
-        Self { runtime, extent, folder, daemons, tls, swarm: swarm.ok(), etcd }
+        let daemons = cluster::three(dir);
+        let tls = cluster::operator(&daemons[0], dir);
+        Self { runtime, size_of_run, dir, daemons, tls, swarm: swarm.ok(), etcd }
     }
 
     /// The number of turns for each system that runs.
@@ -168,11 +168,11 @@ impl<'a> Race<'a> {
     fn creates(&self, prefix: &str, store: &str) {
         for number in CLIENTS {
             let what = format!("{number} client{}, {store}", plural(number));
-            turns(self.rounds(self.extent.rounds), Better::Higher, &[what], |system, round| {
+            turns(self.rounds(self.size_of_run.rounds), Better::Higher, &[what], |system, round| {
                 let prefix = format!("{prefix}-{number}-{round}");
                 let clients = self.clients(system, number, &prefix);
                 let started = Instant::now();
-                let create = create_all(clients, &prefix, BYTES, self.extent.creates.div_ceil(number));
+                let create = create_all(clients, &prefix, BYTES, self.size_of_run.creates.div_ceil(number));
                 let created = self.runtime.block_on(create).len();
                 vec![count(created) / started.elapsed().as_secs_f64()]
             });
@@ -183,7 +183,7 @@ impl<'a> Race<'a> {
         turns(self.rounds(1), Better::Higher, &[], |system, _| {
             let clients = self.clients(system, WRITERS, "fill");
             let there = self.runtime.block_on(clients[0].list());
-            let missing = self.extent.full.saturating_sub(there);
+            let missing = self.size_of_run.full.saturating_sub(there);
             self.runtime.block_on(create_all(clients, "fill", BYTES, missing.div_ceil(WRITERS)));
             Vec::new()
         });
@@ -194,8 +194,8 @@ impl<'a> Race<'a> {
         let leader = self.leader(system);
         let (process, data) = match system {
             System::Wardroom => (self.daemons[leader].pid(), self.daemons[leader].state_dir.clone()),
-            System::Swarm => self.swarm().place(leader),
-            System::Etcd => self.etcd().place(leader),
+            System::Swarm => self.swarm().pid_and_dir(leader),
+            System::Etcd => self.etcd().pid_and_dir(leader),
         };
         let mut last = rss_mib(process);
         let mut since = Instant::now();
@@ -239,7 +239,7 @@ impl<'a> Race<'a> {
 
     fn list(&self) {
         let row = format!("list all {} secrets, without values", self.stored());
-        turns(self.rounds(self.extent.rounds), Better::Lower, &[row], |system, round| {
+        turns(self.rounds(self.size_of_run.rounds), Better::Lower, &[row], |system, round| {
             let client = self.clients(system, 1, &format!("list-{round}")).remove(0);
             let started = Instant::now();
             self.runtime.block_on(client.list());
@@ -265,10 +265,10 @@ impl<'a> Race<'a> {
         ];
         let rows = rows.map(str::to_owned);
         section("A service of 10 processes, milliseconds");
-        turns([self.extent.rounds, 0, 0], Better::Lower, &rows, |_, _| of(workloads::process, 10));
+        turns([self.size_of_run.rounds, 0, 0], Better::Lower, &rows, |_, _| of(workloads::process, 10));
         let Some(swarm) = &self.swarm else { return };
         image_or_skip("the race").expect("containers need a static busybox (Debian's package is busybox-static)");
-        for &(tasks, rounds) in self.extent.services {
+        for &(tasks, rounds) in self.size_of_run.services {
             section(&format!("A service of {tasks} container{}, milliseconds", plural(tasks)));
             turns([rounds, rounds, 0], Better::Lower, &rows, |system, _| match system {
                 System::Wardroom => of(workloads::container, tasks),
@@ -282,7 +282,7 @@ impl<'a> Race<'a> {
     /// Measures an update that replaces the containers of a service one by one, with the same command line for both.
     fn replaced(&self) {
         let Some(swarm) = &self.swarm else { return };
-        let replicas = self.extent.replaced.to_string();
+        let replicas = self.size_of_run.replaced.to_string();
         let row = format!("replace {replicas} containers one by one");
         turns([1, 1, 0], Better::Lower, &[row], |system, _| {
             let run = |arguments: &[&str]| match system {
@@ -291,8 +291,8 @@ impl<'a> Race<'a> {
             };
             let create =
                 ["service", "create", "--quiet", "--no-resolve-image", "--name", "web", "--replicas", &replicas];
-            let place = swarm.first_only();
-            let only_there: &[&str] = if matches!(system, System::Swarm) { &["--constraint", &place] } else { &[] };
+            let constraint = swarm.first_only();
+            let only_there: &[&str] = if matches!(system, System::Swarm) { &["--constraint", &constraint] } else { &[] };
             run(&[&create[..], only_there, &["--stop-signal", "SIGKILL", &IMAGE, "sleep", "100000"]].concat());
             let started = Instant::now();
             run(&["service", "update", "--quiet", "--no-resolve-image", "--force", "web"]);
@@ -305,7 +305,7 @@ impl<'a> Race<'a> {
     fn kills(&mut self) {
         let row = "leader killed until the next write".to_owned();
         let runs = self.rounds(1);
-        let kills = std::array::from_fn(|system| runs[system] * self.extent.kills[system]);
+        let kills = std::array::from_fn(|system| runs[system] * self.size_of_run.kills[system]);
         turns(kills, Better::Lower, &[row], |system, round| {
             let leader = self.leader(system);
             // The client of another manager.
@@ -329,26 +329,26 @@ impl<'a> Race<'a> {
     /// Measures the start of a single manager until it finds a secret. Those of wardroom and Docker Swarm are locked.
     fn starts(self) {
         const SOUGHT: &str = "secret-7-7";
-        let rounds = self.rounds(self.extent.rounds);
-        let Self { runtime, extent, folder, daemons, swarm, etcd, .. } = self;
+        let rounds = self.rounds(self.size_of_run.rounds);
+        let Self { runtime, size_of_run, dir, daemons, swarm, etcd, .. } = self;
         drop((daemons, swarm, etcd));
-        let folder = folder.join("full");
-        std::fs::create_dir(&folder).unwrap();
-        let store = |clients| runtime.block_on(create_all(clients, "secret", BYTES, extent.stored.div_ceil(WRITERS)));
-        let mut full = FullManager::new(runtime, &folder, extent.stored, 0);
+        let dir = dir.join("full");
+        std::fs::create_dir(&dir).unwrap();
+        let store = |clients| runtime.block_on(create_all(clients, "secret", BYTES, size_of_run.stored.div_ceil(WRITERS)));
+        let mut full = FullManager::new(runtime, &dir, size_of_run.stored, 0);
         full.daemon.stop();
         let mut swarm = (rounds[1] > 0).then(|| {
-            let swarm = Swarm::start(&folder, 1).unwrap();
+            let swarm = Swarm::start(&dir, 1).unwrap();
             store((0..WRITERS).map(|_| Store::Swarm(swarm.client(0))).collect());
             let key = swarm.autolock();
             (swarm, key)
         });
         let mut etcd = (rounds[2] > 0).then(|| {
-            let etcd = Etcd::start(runtime, &folder.join("etcd"), 1);
+            let etcd = Etcd::start(runtime, &dir.join("etcd"), 1);
             store((0..WRITERS).map(|_| Store::Etcd(etcd.client(0))).collect());
             etcd
         });
-        let row = format!("start and unlock with {} secrets", extent.stored);
+        let row = format!("start and unlock with {} secrets", size_of_run.stored);
         turns(rounds, Better::Lower, &[row], |system, _| {
             vec![in_ms(match (system, &mut swarm, &mut etcd) {
                 (System::Swarm, Some((swarm, key)), _) => swarm.start_locked(runtime, key, SOUGHT),
@@ -387,8 +387,8 @@ fn in_ms(duration: Duration) -> f64 {
     duration.as_secs_f64() * 1000.0
 }
 
-fn disk_mib(folder: &Path) -> f64 {
-    let output = Command::new("du").arg("-sk").arg(folder).output().unwrap();
+fn disk_mib(dir: &Path) -> f64 {
+    let output = Command::new("du").arg("-sk").arg(dir).output().unwrap();
     let text = String::from_utf8(output.stdout).unwrap();
     text.split_whitespace().next().unwrap().parse::<f64>().unwrap() / 1024.0
 }

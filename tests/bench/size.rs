@@ -57,9 +57,9 @@ const RESTART_GOAL: &str = "with 100,000 no longer than etcd with 10,000";
 pub(crate) fn report() {
     let many = many();
     let runtime = Runtime::new().unwrap();
-    let folders = [FEW, many].map(|secrets| (secrets, tempfile::Builder::new().prefix("wr-").tempdir().unwrap()));
+    let dirs = [FEW, many].map(|secrets| (secrets, tempfile::Builder::new().prefix("wr-").tempdir().unwrap()));
     let mut managers =
-        folders.each_ref().map(|(secrets, folder)| FullManager::new(&runtime, folder.path(), *secrets, many - secrets));
+        dirs.each_ref().map(|(secrets, dir)| FullManager::new(&runtime, dir.path(), *secrets, many - secrets));
     for ((what, work), goal) in WORK.map(|work| (work, "x1.2")).into_iter().chain([(RESTART, RESTART_GOAL)]) {
         // They take turns, because the speed of a machine changes.
         let rounds: Vec<_> =
@@ -70,7 +70,7 @@ pub(crate) fn report() {
         row(
             what,
             &format!("x{ratio:.2}"),
-            &format!("{} with {FEW}, {} with {}; goal {goal}", ms(few), ms(many), folders[1].0),
+            &format!("{} with {FEW}, {} with {}; goal {goal}", ms(few), ms(many), dirs[1].0),
         );
     }
 }
@@ -81,8 +81,8 @@ fn many() -> usize {
 
 pub(crate) fn report_screens() {
     let runtime = Runtime::new().unwrap();
-    let folder = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
-    let manager = FullManager::new(&runtime, folder.path(), many(), 0);
+    let dir = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
+    let manager = FullManager::new(&runtime, dir.path(), many(), 0);
     report_every_screen(&manager.daemon, &format!("{} secrets", manager.secrets));
 }
 

@@ -12,9 +12,9 @@ const MANY: usize = 500;
 
 pub(crate) fn report() {
     let demo = Demo::empty(&binary());
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let [few, many] = [FEW, MANY].map(|count| {
-        let file = folder.path().join(format!("{count}.yml"));
+        let file = dir.path().join(format!("{count}.yml"));
         let services = (0..count).fold(String::from("services:\n"), |mut text, number| {
             writeln!(text, "  s{number}: {{x-wardroom: {{executor: files}}}}").unwrap();
             text

@@ -25,7 +25,7 @@ const INTERVAL: Duration = Duration::from_millis(50);
 
 /// Starts this program again with `OPTION`, waits for it and cleans up.
 pub(crate) fn run(arguments: &[String]) -> ExitCode {
-    let folder = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
+    let dir = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
     // A server whose parent has ended becomes a child of this process.
     set_child_subreaper(Some(getpid())).unwrap();
     let code = Runtime::new().unwrap().block_on(async {
@@ -35,9 +35,9 @@ pub(crate) fn run(arguments: &[String]) -> ExitCode {
         let child = Command::new(std::env::current_exe().unwrap())
             .args(arguments)
             .arg(OPTION)
-            .env("TMPDIR", folder.path())
+            .env("TMPDIR", dir.path())
             // Containers run on an engine that the measurements start, never on this machine's own.
-            .env("DOCKER_HOST", format!("unix://{}", swarm::socket(folder.path(), 0).display()))
+            .env("DOCKER_HOST", format!("unix://{}", swarm::socket(dir.path(), 0).display()))
             .stdin(Stdio::null())
             // Ctrl-C must not reach the servers, because they end in order.
             .process_group(0)
@@ -66,7 +66,7 @@ pub(crate) fn run(arguments: &[String]) -> ExitCode {
         remove_networks(measuring);
         code
     });
-    unmount_below(folder.path());
+    unmount_below(dir.path());
     ExitCode::from(code.and_then(|code| u8::try_from(code).ok()).unwrap_or(1))
 }
 
@@ -137,10 +137,10 @@ fn remove_networks(process: Pid) {
 }
 
 /// Docker Engines that were killed leave mounts behind, and their folders cannot be removed.
-fn unmount_below(folder: &Path) {
+fn unmount_below(dir: &Path) {
     let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap();
     let points = mounts.lines().rev().filter_map(|line| line.split(' ').nth(4));
-    for point in points.filter(|point| Path::new(point).starts_with(folder)) {
+    for point in points.filter(|point| Path::new(point).starts_with(dir)) {
         unmount(point, UnmountFlags::DETACH).unwrap();
     }
 }

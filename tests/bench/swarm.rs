@@ -24,18 +24,18 @@ pub(crate) struct Swarm {
 }
 
 /// The socket of a manager of the swarm in this folder.
-pub(crate) fn socket(folder: &Path, manager: usize) -> PathBuf {
-    folder.join(format!("docker{manager}")).join("socket")
+pub(crate) fn socket(dir: &Path, manager: usize) -> PathBuf {
+    dir.join(format!("docker{manager}")).join("socket")
 }
 
 impl Swarm {
     /// Starts a swarm. Returns why that is not possible.
-    pub(crate) fn start(folder: &Path, managers: usize) -> Result<Self, String> {
+    pub(crate) fn start(dir: &Path, managers: usize) -> Result<Self, String> {
         if !own_engine_or_skip("the comparison with Docker Swarm") {
             return Err("this machine cannot run an engine of its own".to_owned());
         }
         let namespaces = Namespaces::new(managers);
-        let start = |number| OwnEngine::start(folder.join(format!("docker{number}")), namespaces.host(number).clone());
+        let start = |number| OwnEngine::start(dir.join(format!("docker{number}")), namespaces.host(number).clone());
         let managers = (0..managers).map(start);
         let mut swarm = Self { managers: managers.collect(), _lab: namespaces };
         for manager in &mut swarm.managers {
@@ -68,14 +68,14 @@ impl Swarm {
             let listed = listed?;
             let are_there = |list: &String| list.matches("Leader").count() + list.matches("Reachable").count();
             let all_there = listed.iter().all(|list| are_there(list) == self.managers.len());
-            listed.iter().position(|list| list.contains("true Leader")).filter(|_| all_there)
+            if all_there { listed.iter().position(|list| list.contains("true Leader")) } else { None }
         })
     }
 
     /// The process and the directory of a manager's data.
-    pub(crate) fn place(&self, manager: usize) -> (u32, PathBuf) {
+    pub(crate) fn pid_and_dir(&self, manager: usize) -> (u32, PathBuf) {
         let manager = &self.managers[manager];
-        (manager.process.id(), manager.folder.join("data/swarm"))
+        (manager.process.id(), manager.dir.join("data/swarm"))
     }
 
     pub(crate) fn kill(&mut self, manager: usize) {
@@ -98,20 +98,20 @@ impl Swarm {
     /// Measures the time until the containers of a new service have read their secret, until they have been replaced
     /// and have read the next one, and until they are removed.
     pub(crate) fn tasks(&self, tasks: usize, reader: Reader) -> [Duration; 3] {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         for (name, value) in [("bench_v1", "one"), ("bench_v2", "two")] {
-            let file = folder.path().join("value");
+            let file = dir.path().join("value");
             std::fs::write(&file, value).unwrap();
             self.docker(&["secret", "create", name, file.to_str().unwrap()]);
             std::fs::remove_file(file).unwrap();
         }
-        let taken = [self.created(folder.path(), tasks, reader), self.rotated(folder.path(), tasks), self.removed()];
+        let taken = [self.created(dir.path(), tasks, reader), self.rotated(dir.path(), tasks), self.removed()];
         self.docker(&["secret", "rm", "bench_v1", "bench_v2"]);
         taken
     }
 
-    fn created(&self, folder: &Path, tasks: usize, reader: Reader) -> Duration {
-        let mount = format!("type=bind,source={},target=/out", folder.display());
+    fn created(&self, dir: &Path, tasks: usize, reader: Reader) -> Duration {
+        let mount = format!("type=bind,source={},target=/out", dir.display());
         let script = reader.container_script();
         let create = ["service", "create", "--detach", "--quiet", "--no-resolve-image", "--name", SERVICE];
         let shape = ["--replicas", &tasks.to_string(), "--secret", "source=bench_v1,target=bench", "--mount", &mount];
@@ -120,26 +120,26 @@ impl Swarm {
         let rest = ["--constraint", &self.first_only(), "--stop-signal", "SIGKILL", &IMAGE, "sh", "-c", &script];
         let started = Instant::now();
         self.docker(&[&create[..], &shape, &rest].concat());
-        wait("all containers have read it", || marked(folder, "one") >= tasks);
+        wait("all containers have read it", || marked(dir, "one") >= tasks);
         started.elapsed()
     }
 
-    fn rotated(&self, folder: &Path, tasks: usize) -> Duration {
+    fn rotated(&self, dir: &Path, tasks: usize) -> Duration {
         let update = ["service", "update", "--detach", "--quiet", "--no-resolve-image"];
         let at_once = ["--update-parallelism", "0", "--update-delay", "0s"];
         let secrets = ["--secret-rm", "bench_v1", "--secret-add", "source=bench_v2,target=bench"];
         let started = Instant::now();
         self.docker(&[&update[..], &at_once, &secrets, &[SERVICE]].concat());
-        wait("all containers have read the next version", || marked(folder, "two") >= tasks);
+        wait("all containers have read the next version", || marked(dir, "two") >= tasks);
         started.elapsed()
     }
 
     /// Measures the time until the service's containers and their mounted secrets are gone.
     fn removed(&self) -> Duration {
-        let folder = self.managers[0].folder.to_str().unwrap();
+        let dir = self.managers[0].dir.to_str().unwrap();
         let has_secrets = || {
             let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap();
-            mounts.lines().any(|mount| mount.contains(folder) && mount.contains("/mounts/secrets"))
+            mounts.lines().any(|mount| mount.contains(dir) && mount.contains("/mounts/secrets"))
         };
         assert!(has_secrets(), "the secrets of running containers are mounted");
         let started = Instant::now();

@@ -18,8 +18,8 @@ const CALLS: usize = 25;
 
 pub(crate) fn report() {
     let runtime = Runtime::new().unwrap();
-    let folder = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
-    let managers = [0, TEAMS].map(|teams| manager(&runtime, folder.path(), teams));
+    let dir = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
+    let managers = [0, TEAMS].map(|teams| manager(&runtime, dir.path(), teams));
     let mut times: [Vec<Duration>; 2] = Default::default();
     // They take turns, because the speed of a machine changes.
     for round in 0..ROUNDS {
@@ -36,14 +36,14 @@ pub(crate) fn report() {
 }
 
 /// A manager with so many teams, and an operator's client, which is in the first team if there is one.
-fn manager(runtime: &Runtime, folder: &Path, teams: usize) -> (Daemon, Store) {
-    let daemon = Daemon::local(&binary(), folder, &format!("m{teams}"));
+fn manager(runtime: &Runtime, dir: &Path, teams: usize) -> (Daemon, Store) {
+    let daemon = Daemon::local(&binary(), dir, &format!("m{teams}"));
     daemon.run(&["swarm", "init", "--listen-addr", &daemon.address]).ok();
     until("the cluster can have teams", || daemon.ask(&["team", "ls"]));
     for team in (0..teams).map(|number| format!("t{number}")) {
         daemon.run(&["team", "create", &team, &format!("{team}_*"), &format!("{team}.*")]).ok();
     }
-    let bundle = folder.join(format!("{teams}.bundle"));
+    let bundle = dir.join(format!("{teams}.bundle"));
     let add = ["operator", "add", "ada", "--role", "operator", "--out", bundle.to_str().unwrap()];
     let team: &[&str] = if teams > 0 { &["--team", "t0"] } else { &[] };
     daemon.run(&[&add, team].concat()).ok();

@@ -34,9 +34,9 @@ const HEARTBEAT: Duration = Duration::from_secs(5);
 pub(crate) fn report() {
     let workers = worker_count();
     raise_descriptors();
-    let folder = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
+    let dir = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
     let runtime = Runtime::new().unwrap();
-    let daemons = cluster::three(folder.path());
+    let daemons = cluster::three(dir.path());
     let leading = cluster::leader(&runtime, &daemons);
     let leader = &daemons[leading];
     let follower = &daemons[(leading + 1) % daemons.len()];
@@ -75,9 +75,9 @@ pub(crate) fn report() {
 pub(crate) fn report_screens() {
     let workers = worker_count();
     raise_descriptors();
-    let folder = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
+    let dir = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
     let runtime = Runtime::new().unwrap();
-    let daemons = cluster::three(folder.path());
+    let daemons = cluster::three(dir.path());
     let leader = &daemons[cluster::leader(&runtime, &daemons)];
     let _inside = runtime.enter();
     let client = &Client::unix(&leader.socket);

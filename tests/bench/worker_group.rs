@@ -241,7 +241,7 @@ async fn join(
         async move { stream.ok_or_else(|| std::io::Error::other("one connection only")) }
     };
     let channel = channel::connected(connector).await.unwrap();
-    let asked = v1::AdmitRequest {
+    let admit_request = v1::AdmitRequest {
         token: Some(v1::Confidential::new(token.text().expose().to_vec())),
         csr_pem: own.csr_pem,
         hostname: hostname.clone(),
@@ -251,7 +251,7 @@ async fn join(
         version: env!("CARGO_PKG_VERSION").to_owned(),
         identity: None,
     };
-    let admitted = channel::join(channel).admit(request(asked, CALL_DEADLINE)).await.unwrap();
+    let admitted = channel::join(channel).admit(request(admit_request, CALL_DEADLINE)).await.unwrap();
     let admitted = admitted.into_inner();
     let tls = NodeTls::new(&admitted.roots_pem, &admitted.certificate_pem, &own.key, clock).unwrap();
     let config = AgentConfig {

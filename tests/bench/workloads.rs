@@ -44,10 +44,10 @@ pub(crate) type Run = fn(&Path, Reader) -> v1::RunSpec;
 /// Measures the time from the creation of a service until its programs have read a new secret, a rotation until all
 /// have read the next value, and a revocation until all workers have confirmed the erasure. Then removes the service.
 pub(crate) fn tasks(runtime: &Runtime, client: &Client, tasks: usize, run: Run, reader: Reader) -> [Duration; 3] {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     // The tasks may run as any user, and must be able to write here.
-    open_to_all(folder.path());
-    let mut spec = service(run(folder.path(), reader), tasks);
+    open_to_all(dir.path());
+    let mut spec = service(run(dir.path(), reader), tasks);
     // All tasks change at once, as those of Docker Swarm do.
     spec.update = Some(v1::RollSettings::default());
     match reader {
@@ -61,11 +61,11 @@ pub(crate) fn tasks(runtime: &Runtime, client: &Client, tasks: usize, run: Run, 
     runtime.block_on(create_secret(client));
     let started = Instant::now();
     runtime.block_on(create_service(client, spec));
-    wait("all programs have read it", || marked(folder.path(), "0") >= tasks);
+    wait("all programs have read it", || marked(dir.path(), "0") >= tasks);
     let created = started.elapsed();
     let started = Instant::now();
     runtime.block_on(start_rotation(client, 2));
-    wait("all programs have read the next value", || marked(folder.path(), "2") >= tasks);
+    wait("all programs have read the next value", || marked(dir.path(), "2") >= tasks);
     let rotated = started.elapsed();
     runtime.block_on(seen.all("every task has the next version", tasks, held(2, v1::FileRecordState::Present)));
     let revoked = runtime.block_on(revoke(client, &mut seen, tasks));
@@ -151,23 +151,23 @@ pub(crate) fn service(run: v1::RunSpec, replicas: usize) -> v1::ServiceSpec {
     }
 }
 
-pub(crate) fn process(folder: &Path, reader: Reader) -> v1::RunSpec {
+pub(crate) fn process(dir: &Path, reader: Reader) -> v1::RunSpec {
     v1::RunSpec {
         executor: v1::Executor::Process.into(),
         command: ["sh", "-c", &reader.script("$WARDROOM_SECRETS_DIR", "$OUT/$$")].map(str::to_owned).into(),
-        env: vec![format!("OUT={}", folder.display())],
+        env: vec![format!("OUT={}", dir.display())],
         ..Default::default()
     }
 }
 
-pub(crate) fn container(folder: &Path, reader: Reader) -> v1::RunSpec {
+pub(crate) fn container(dir: &Path, reader: Reader) -> v1::RunSpec {
     v1::RunSpec {
         executor: v1::Executor::Container.into(),
         image: IMAGE.clone(),
         command: ["sh", "-c", &reader.container_script()].map(str::to_owned).into(),
         mounts: vec![v1::Mount {
             kind: v1::MountKind::Bind.into(),
-            source: folder.display().to_string(),
+            source: dir.display().to_string(),
             target: "/out".into(),
             ..Default::default()
         }],
@@ -177,14 +177,14 @@ pub(crate) fn container(folder: &Path, reader: Reader) -> v1::RunSpec {
     }
 }
 
-fn open_to_all(folder: &Path) {
+fn open_to_all(dir: &Path) {
     use std::os::unix::fs::PermissionsExt;
-    std::fs::set_permissions(folder, std::fs::Permissions::from_mode(0o777)).unwrap();
+    std::fs::set_permissions(dir, std::fs::Permissions::from_mode(0o777)).unwrap();
 }
 
 /// Counts the tasks that have written down that they have read `content`.
-pub(crate) fn marked(folder: &Path, content: &str) -> usize {
-    let read: BTreeSet<String> = std::fs::read_dir(folder)
+pub(crate) fn marked(dir: &Path, content: &str) -> usize {
+    let read: BTreeSet<String> = std::fs::read_dir(dir)
         .unwrap()
         .filter_map(|entry| {
             let entry = entry.ok()?;

@@ -13,11 +13,11 @@ const CLIENTS: [usize; 4] = [1, 8, 32, 64];
 const CREATES: usize = 6_400;
 
 pub(crate) fn report() {
-    let folder = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
+    let dir = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
     let runtime = Runtime::new().unwrap();
     let _inside = runtime.enter();
-    let daemons = cluster::three(folder.path());
-    let tls = cluster::operator(&daemons[0], folder.path());
+    let daemons = cluster::three(dir.path());
+    let tls = cluster::operator(&daemons[0], dir.path());
     for number in CLIENTS {
         let leader = cluster::leader(&runtime, &daemons);
         let manager = |client: usize| &daemons[(leader + client) % daemons.len()];

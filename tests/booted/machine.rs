@@ -44,7 +44,7 @@ pub(crate) struct Machine {
     pub(crate) name: &'static str,
     host: Host,
     debian: PathBuf,
-    folder: PathBuf,
+    dir: PathBuf,
     shared: PathBuf,
     nspawn: Option<Child>,
 }
@@ -52,14 +52,14 @@ pub(crate) struct Machine {
 impl Machine {
     /// The machine is off. It keeps its disk in `scratch`, beside the folder `shared`.
     pub(crate) fn new(name: &'static str, host: &Host, debian: &Path, scratch: &Path) -> Self {
-        let folder = scratch.join(name);
+        let dir = scratch.join(name);
         for part in ["work", "root"] {
-            fs::create_dir_all(folder.join(part)).unwrap();
+            fs::create_dir_all(dir.join(part)).unwrap();
         }
         let hosts = format!("127.0.0.1 localhost {name}\n");
         let identity = [("etc/hostname", name), ("etc/hosts", &hosts), ("etc/resolv.conf", ""), ("etc/machine-id", "")];
         for (path, text) in ENGINE_FILES.into_iter().chain(identity) {
-            let path = folder.join("upper").join(path);
+            let path = dir.join("upper").join(path);
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(path, text).unwrap();
         }
@@ -67,7 +67,7 @@ impl Machine {
             name,
             host: host.clone(),
             debian: debian.to_owned(),
-            folder,
+            dir,
             shared: scratch.join("shared"),
             nspawn: None,
         }
@@ -84,9 +84,9 @@ impl Machine {
 
     /// Returns at once. Commands wait until the machine has a systemd.
     pub(crate) fn power_on(&mut self) {
-        let log = fs::File::create(self.folder.join("console")).unwrap();
+        let log = fs::File::create(self.dir.join("console")).unwrap();
         let mut boot = Command::new("unshare");
-        boot.args(["--mount", "sh", "-ec", BOOT]).current_dir(&self.folder);
+        boot.args(["--mount", "sh", "-ec", BOOT]).current_dir(&self.dir);
         boot.env("CGROUPS", self.cgroups().join(" "))
             .env("DEBIAN", &self.debian)
             .env("NAMESPACE", &self.host.namespace);
@@ -158,7 +158,7 @@ impl Drop for Machine {
             let journal = self.systemd().map(|_| {
                 self.run("journalctl --no-pager | grep -v \"dockerd\\|containerd\\|skipped\" | tail -n 40").out
             });
-            let console = || fs::read_to_string(self.folder.join("console")).unwrap_or_default();
+            let console = || fs::read_to_string(self.dir.join("console")).unwrap_or_default();
             eprintln!("--- {}\n{}", self.name, journal.unwrap_or_else(console));
         }
         self.power_off();

@@ -132,8 +132,8 @@ fn use_read_only_socket(m1: &Machine) {
     m1.ok("useradd --groups wardroom-readonly proxy-user");
     m1.ok("wardroom service update --detach --env-add TOKEN=Zq8vT2mB --label-add route=shop container");
     let docker = |line: &str| m1.run(&format!("sudo -u proxy-user docker -H unix://{READ_ONLY_SOCKET} {line}"));
-    let shown = docker("service inspect container").ok();
-    assert!(shown.contains("route") && !shown.contains("Zq8vT2mB"), "{shown}");
+    let inspected = docker("service inspect container").ok();
+    assert!(inspected.contains("route") && !inspected.contains("Zq8vT2mB"), "{inspected}");
     for line in ["service rm container", "swarm join-token manager", "service logs container", "secret ls"] {
         docker(line).refused(1, &["read-only"]);
     }
@@ -143,12 +143,12 @@ fn use_read_only_socket(m1: &Machine) {
 /// The steps of an upgrade. A restart leaves the files of other programs alone.
 fn restart_daemon(m1: &Machine, w1: &Machine) {
     let page = Manual::open("upgrade");
-    let folder_of_socket = "stat -c %i /run/wardroom/readonly";
-    let before = m1.ok(folder_of_socket);
+    let dir_of_socket = "stat -c %i /run/wardroom/readonly";
+    let before = m1.ok(dir_of_socket);
     m1.ok("echo other > /run/secrets/other");
     m1.ok("apt install --yes --reinstall ./wardroom_*.deb; systemctl restart wardroom");
     m1.ok("test -e /run/secrets/other; rm /run/secrets/other");
-    assert_eq!(m1.ok(folder_of_socket), before, "a container that has mounted the folder finds the new socket");
+    assert_eq!(m1.ok(dir_of_socket), before, "a container that has mounted the folder finds the new socket");
     m1.wait_until(&format!("docker -H unix://{READ_ONLY_SOCKET} service ls"));
     readers::all_have_the_current_value(m1, w1);
     page.follow(m1, "wardroom status");

@@ -84,7 +84,7 @@ impl Manual {
 }
 
 fn as_typed(line: &str) -> String {
-    let line = REPLACED.iter().fold(line.to_owned(), |line, (said, typed)| line.replace(said, typed));
+    let line = REPLACED.iter().fold(line.to_owned(), |line, (output, typed)| line.replace(output, typed));
     if line.contains("--update-monitor") {
         return line;
     }

@@ -18,7 +18,7 @@ pub(crate) fn a_unit_gets_variables(m1: &Machine) {
     page.close();
     let variable = |name: &str| {
         let all = m1.ok("cat /proc/$(systemctl show -P MainPID api)/environ");
-        all.split('\0').find_map(|it| it.strip_prefix(name)?.strip_prefix('=')).unwrap().to_owned()
+        all.split('\0').find_map(|variable| variable.strip_prefix(name)?.strip_prefix('=')).unwrap().to_owned()
     };
     assert_eq!(variable("API_KEY"), key);
 

@@ -37,7 +37,7 @@ impl Person {
         self.command(arguments).output().unwrap().into()
     }
 
-    fn folder(&self) -> PathBuf {
+    fn dir(&self) -> PathBuf {
         self.config.path().join("wardroom")
     }
 }
@@ -59,8 +59,8 @@ fn managers(demo: &Demo) -> String {
     format!("wardroom://{}", addresses.join(","))
 }
 
-fn add(demo: &Demo, folder: &Path, name: &str, role: &str) -> String {
-    let out = folder.join(format!("{name}.bundle"));
+fn add(demo: &Demo, dir: &Path, name: &str, role: &str) -> String {
+    let out = dir.join(format!("{name}.bundle"));
     let out = out.to_str().unwrap().to_owned();
     demo.run(&["operator", "add", name, "--role", role, "--out", &out]).ok();
     out
@@ -69,11 +69,11 @@ fn add(demo: &Demo, folder: &Path, name: &str, role: &str) -> String {
 #[test]
 fn operators_connect_with_a_certificate_and_have_its_role() {
     let demo = Demo::empty(&binary());
-    let folder = tempfile::tempdir().unwrap();
-    let vera = add(&demo, folder.path(), "vera", "viewer");
+    let dir = tempfile::tempdir().unwrap();
+    let vera = add(&demo, dir.path(), "vera", "viewer");
     assert_eq!(mode(Path::new(&vera)), 0o600);
     demo.run(&["operator", "add", "vic", "--role", "admin", "--out", &vera]).refused(7, &["already exists", "--out"]);
-    let other = folder.path().join("other");
+    let other = dir.path().join("other");
     demo.run(&["operator", "add", "VERA", "--role", "admin", "--out", other.to_str().unwrap()])
         .refused(7, &["already exists"]);
     assert!(!other.exists(), "a refused command writes no file");
@@ -91,7 +91,7 @@ fn operators_connect_with_a_certificate_and_have_its_role() {
     person.run(&["swarm", "leave", "--force"]).refused(2, &["works only on this machine's daemon", "wardroom://"]);
 
     // Connects as an administrator, with `--host` and `--bundle`.
-    let ada = add(&demo, folder.path(), "ada", "admin");
+    let ada = add(&demo, dir.path(), "ada", "admin");
     let host = managers(&demo);
     let by_ada = |arguments: &[&str]| person.run(&[arguments, &["--host", &host, "--bundle", &ada]].concat());
     by_ada(&["secret", "create", "made_by_ada", &vera]).ok();
@@ -109,8 +109,8 @@ fn operators_connect_with_a_certificate_and_have_its_role() {
 #[test]
 fn a_renewal_replaces_a_certificate_or_token_and_keeps_the_limits() {
     let demo = Demo::empty(&binary());
-    let folder = tempfile::tempdir().unwrap();
-    let [old, new] = ["old", "new"].map(|name| folder.path().join(name).to_str().unwrap().to_owned());
+    let dir = tempfile::tempdir().unwrap();
+    let [old, new] = ["old", "new"].map(|name| dir.path().join(name).to_str().unwrap().to_owned());
     let named = |name: &str| {
         let all = demo.line("operator ls --format json").json();
         all.as_array().unwrap().iter().find(|operator| operator["name"] == name).unwrap().clone()
@@ -152,7 +152,7 @@ fn a_renewal_replaces_a_certificate_or_token_and_keeps_the_limits() {
     job(&first).refused(4, &["token"]);
 
     demo.line("operator renew ci").refused(2, &["--yes"]);
-    let ada = add(&demo, folder.path(), "ada", "admin");
+    let ada = add(&demo, dir.path(), "ada", "admin");
     person.run(&["context", "create", "own", "--bundle", &ada]).ok();
     person.run(&["--context", "own", "operator", "renew", "-y", "ada", "--out", &format!("{ada}2")]).ok();
     person.run(&["--context", "own", "secret", "ls"]).ok();
@@ -166,9 +166,9 @@ fn a_renewal_replaces_a_certificate_or_token_and_keeps_the_limits() {
 fn a_connection_needs_a_bundle_and_the_right_cluster() {
     let ours = Demo::empty(&binary());
     let theirs = Demo::empty(&binary());
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let person = Person::new();
-    let vera = add(&ours, folder.path(), "vera", "viewer");
+    let vera = add(&ours, dir.path(), "vera", "viewer");
     let host = managers(&ours);
     let elsewhere = managers(&theirs);
     let ask = |host: &str, bundle: &str| person.run(&["secret", "ls", "--host", host, "--bundle", bundle]);
@@ -181,7 +181,7 @@ fn a_connection_needs_a_bundle_and_the_right_cluster() {
 
     std::fs::set_permissions(&vera, std::fs::Permissions::from_mode(0o644)).unwrap();
     ask(&host, &vera).refused(1, &["other users can read", "chmod 600"]);
-    let rubbish = folder.path().join("rubbish");
+    let rubbish = dir.path().join("rubbish");
     std::fs::write(&rubbish, "rubbish").unwrap();
     std::fs::set_permissions(&rubbish, std::fs::Permissions::from_mode(0o600)).unwrap();
     ask(&host, rubbish.to_str().unwrap()).refused(1, &["not an operator bundle"]);
@@ -191,9 +191,9 @@ fn a_connection_needs_a_bundle_and_the_right_cluster() {
 #[test]
 fn a_console_attaches_through_a_context() {
     let demo = Demo::empty(&binary());
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let person = Person::new();
-    let vera = add(&demo, folder.path(), "vera", "viewer");
+    let vera = add(&demo, dir.path(), "vera", "viewer");
     person.run(&["context", "create", "far-away", "--bundle", &vera]).ok();
     let config = person.config.path().to_str().unwrap();
     let environment = [("XDG_CONFIG_HOME", config), ("XDG_STATE_HOME", config), ("WARDROOM_HOST", "")];
@@ -206,10 +206,10 @@ fn a_console_attaches_through_a_context() {
 #[test]
 fn contexts_are_created_used_and_removed() {
     let person = Person::new();
-    let made = person.run(&["context", "create", "lab", "--host", "unix:///nonexistent/w.sock"]);
-    assert_eq!((made.out.as_str(), made.code), ("lab\n", 0), "{}", made.err);
-    assert!(made.err.contains("Successfully created context \"lab\""));
-    assert_eq!((mode(&person.folder()), mode(&person.folder().join("contexts.json"))), (0o700, 0o600));
+    let created = person.run(&["context", "create", "lab", "--host", "unix:///nonexistent/w.sock"]);
+    assert_eq!((created.out.as_str(), created.code), ("lab\n", 0), "{}", created.err);
+    assert!(created.err.contains("Successfully created context \"lab\""));
+    assert_eq!((mode(&person.dir()), mode(&person.dir().join("contexts.json"))), (0o700, 0o600));
     person.run(&["context", "create", "lab", "--host", "unix:///x"]).refused(7, &["already exists"]);
     person.run(&["context", "create", "bare"]).refused(2, &["--host"]);
     person.run(&["context", "create", "far", "--host", "wardroom://a"]).refused(2, &["--bundle"]);
@@ -228,7 +228,7 @@ fn contexts_are_created_used_and_removed() {
 
     // A file that other users can write is refused.
     person.run(&["context", "create", "lab", "--host", "unix:///x"]).ok();
-    let file = person.folder().join("contexts.json");
+    let file = person.dir().join("contexts.json");
     std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o666)).unwrap();
     person.run(&["secret", "ls"]).refused(1, &["writable by other users", "chmod"]);
     until("the file is private again", || std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o600)).ok());
@@ -238,14 +238,14 @@ fn contexts_are_created_used_and_removed() {
 #[test]
 fn an_operator_changes_no_source_and_every_refusal_is_recorded() {
     let demo = Demo::empty(&binary());
-    let folder = tempfile::tempdir().unwrap();
-    let bundle = add(&demo, folder.path(), "op", "operator");
+    let dir = tempfile::tempdir().unwrap();
+    let bundle = add(&demo, dir.path(), "op", "operator");
     let host = managers(&demo);
     let person = Person::new();
     demo.line("source add ca certificate").ok();
     for line in ["secret revoke source/ca --yes", "source rm ca", "secret update --label-add a=b source/ca"] {
-        let words: Vec<&str> = ["--host", &host, "--bundle", &bundle].into_iter().chain(line.split(' ')).collect();
-        person.run(&words).refused(4, &["may not change or remove a source"]);
+        let args: Vec<&str> = ["--host", &host, "--bundle", &bundle].into_iter().chain(line.split(' ')).collect();
+        person.run(&args).refused(4, &["may not change or remove a source"]);
     }
     demo.line("secret revoke source/ca --yes").refused(7, &["holds the credentials of source ca", "source rm ca"]);
     demo.line("secret create tls --max-age 30d --from ca:a.example.org").ok();

@@ -15,13 +15,13 @@ pub(crate) const RECIPIENT: &str = "age1t7rxyev2z3rw82stdlrrepyc39nvn86l5078zqkf
 #[test]
 fn a_backup_is_complete_and_encrypted_and_is_not_overwritten() {
     let demo = Demo::empty(&binary());
-    let folder = tempfile::tempdir().unwrap();
-    let path = |name: &str| folder.path().join(name).to_str().unwrap().to_owned();
+    let dir = tempfile::tempdir().unwrap();
+    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
     demo.feed(&["secret", "create", "db", "-"], VALUE).ok();
     let file = path("b.age");
     let create = ["backup", "create", "--passphrase-file", "-", &file];
-    let said = demo.feed(&create, PASSPHRASE).ok();
-    assert!(said.contains("b.age: backup as of index"), "{said}");
+    let output = demo.feed(&create, PASSPHRASE).ok();
+    assert!(output.contains("b.age: backup as of index"), "{output}");
     let bytes = std::fs::read(&file).unwrap();
     assert!(bytes.starts_with(b"age-encryption.org/v1\n"));
     assert_eq!(Canary::new(VALUE).found_in(&bytes), None);
@@ -30,8 +30,8 @@ fn a_backup_is_complete_and_encrypted_and_is_not_overwritten() {
 
     let verify =
         |file: &str, passphrase: &[u8]| demo.feed(&["backup", "verify", "--passphrase-file", "-", file], passphrase);
-    let said = verify(&file, PASSPHRASE).ok();
-    assert!(said.contains("1 secret, 0 services, 5 nodes"), "{said}");
+    let output = verify(&file, PASSPHRASE).ok();
+    assert!(output.contains("1 secret, 0 services, 5 nodes"), "{output}");
     verify(&file, b"another horse battery\n").refused(1, &["b.age"]);
     let mut damaged = bytes.clone();
     let last = damaged.len() - 20;
@@ -49,22 +49,22 @@ fn a_backup_is_complete_and_encrypted_and_is_not_overwritten() {
     demo.feed(&["backup", "create", "--passphrase-file", "-", &short], b"\n").refused(2, &["empty"]);
     demo.run(&["backup", "create", &short]).refused(2, &["--recipient"]);
     demo.run(&["backup", "create", "--recipient", "age1rubbish", &short]).refused(2, &["is not an age recipient"]);
-    let left: Vec<_> = std::fs::read_dir(folder.path()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
+    let left: Vec<_> = std::fs::read_dir(dir.path()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
     assert!(!left.iter().any(|name| name.to_string_lossy().starts_with("short")), "{left:?}");
 }
 
 #[test]
 fn a_backup_for_a_recipient_opens_only_with_its_identity() {
     let demo = Demo::reused(&binary());
-    let folder = tempfile::tempdir().unwrap();
-    let path = |name: &str| folder.path().join(name).to_str().unwrap().to_owned();
+    let dir = tempfile::tempdir().unwrap();
+    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
     demo.feed(&["secret", "create", "db", "-"], VALUE).ok();
     let file = path("b.age");
     let identity = path("key.txt");
     demo.run(&["backup", "create", "--recipient", RECIPIENT, &file]).ok();
     std::fs::write(&identity, format!("# created: some day\n# public key: {RECIPIENT}\n{IDENTITY}\n")).unwrap();
-    let facts = demo.run(&["backup", "verify", "--identity-file", &identity, &file, "--format", "json"]).json();
-    assert_eq!((&facts["secrets"], &facts["nodes"]), (&1.into(), &5.into()));
+    let info = demo.run(&["backup", "verify", "--identity-file", &identity, &file, "--format", "json"]).json();
+    assert_eq!((&info["secrets"], &info["nodes"]), (&1.into(), &5.into()));
     demo.run(&["backup", "verify", &file]).refused(2, &["--identity-file"]);
     demo.feed(&["backup", "verify", "--passphrase-file", "-", &file], PASSPHRASE).refused(2, &["--identity-file"]);
     std::fs::write(&identity, "rubbish\n").unwrap();
@@ -74,8 +74,8 @@ fn a_backup_for_a_recipient_opens_only_with_its_identity() {
 #[test]
 fn a_passphrase_is_typed_twice_and_never_echoed() {
     let demo = Demo::reused(&binary());
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("b.age").to_str().unwrap().to_owned();
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("b.age").to_str().unwrap().to_owned();
     let host = demo.host();
     let open = || Terminal::open(&binary(), &["backup", "create", &file], &[("WARDROOM_HOST", &host)], 24, 100);
     let secret = "a long passphrase";

@@ -67,9 +67,9 @@ fn values_of_any_bytes_up_to_the_largest_size_are_accepted() {
     let demo = Demo::reused(&binary());
     demo.feed(&["secret", "create", "largest", "-"], &vec![b'x'; 511_999]).ok();
     demo.feed(&["secret", "create", "bytes", "-"], &[0xff, 0xfe, 0, 0x80]).ok();
-    let said = demo.feed(&["secret", "create", "newline", "-"], b"password\n");
-    assert_eq!(said.code, 0);
-    assert!(said.err.contains("newline"), "no warning about the newline: {}", said.err);
+    let output = demo.feed(&["secret", "create", "newline", "-"], b"password\n");
+    assert_eq!(output.code, 0);
+    assert!(output.err.contains("newline"), "no warning about the newline: {}", output.err);
     let inspected = demo.run(&["secret", "inspect", "newline"]).ok();
     assert!(inspected.contains('9'), "the newline was removed: {inspected}");
 }
@@ -100,10 +100,10 @@ fn a_unique_id_prefix_is_accepted_and_an_ambiguous_one_refused() {
     ] {
         demo.line(&line).refused(3, &["not found"]);
     }
-    let said = demo.run(&["secret", "revoke", long, "--yes"]);
-    assert!(said.out.starts_with("s0: revoked"), "{}{}", said.out, said.err);
-    let said = demo.run(&["secret", "rm", long]);
-    assert_eq!((said.code, said.err), (0, format!("note: {long} is an id prefix of secret s0\n")));
+    let output = demo.run(&["secret", "revoke", long, "--yes"]);
+    assert!(output.out.starts_with("s0: revoked"), "{}{}", output.out, output.err);
+    let output = demo.run(&["secret", "rm", long]);
+    assert_eq!((output.code, output.err), (0, format!("note: {long} is an id prefix of secret s0\n")));
 }
 
 #[test]
@@ -124,9 +124,9 @@ fn the_error_for_a_missing_socket_names_the_socket() {
 fn an_unlock_key_as_an_argument_is_refused_and_not_printed() {
     let demo = Demo::reused(&binary());
     let key = "SWMKEY-1-AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA";
-    let said = demo.run(&["swarm", "unlock", key]);
-    assert!(!said.err.contains("AAAA") && said.out.is_empty(), "{}", said.err);
-    said.refused(2, &["an unlock key cannot be passed as an argument", "--key-file"]);
+    let output = demo.run(&["swarm", "unlock", key]);
+    assert!(!output.err.contains("AAAA") && output.out.is_empty(), "{}", output.err);
+    output.refused(2, &["an unlock key cannot be passed as an argument", "--key-file"]);
     demo.run(&["swarm", "unlock", "--key-file", "a", "--key-fd", "3"]).refused(2, &["--key-fd"]);
     demo.run(&["swarm", "unlock", "--key-file", "/nonexistent/file"]).refused(1, &["/nonexistent/file"]);
     for line in [
@@ -242,13 +242,13 @@ fn a_placeholder_replaces_a_value_only_once_it_is_allowed() {
     const REFERENCE: &str = "op://shop/db/password";
     const SOPS: &str = "pw: ENC[AES256_GCM,data:MDAw,type:str]\nsops: {}\n";
     let demo = Demo::reused(&binary());
-    let folder = tempfile::tempdir().unwrap();
-    let stack = folder.path().join("stack.yml");
+    let dir = tempfile::tempdir().unwrap();
+    let stack = dir.path().join("stack.yml");
     let text = "services: {a: {command: ['true'], deploy: {replicas: 0}, x-wardroom: {executor: process}}}\n\
                 secrets: {db: {file: db.txt}}\n";
     std::fs::write(&stack, text).unwrap();
     let deploy = |value: &str| {
-        std::fs::write(folder.path().join("db.txt"), value).unwrap();
+        std::fs::write(dir.path().join("db.txt"), value).unwrap();
         demo.run(&["stack", "deploy", "-c", stack.to_str().unwrap(), "shop"])
     };
     let import = |value: &str| demo.feed(&["env", "import", "e", "-", "-y"], format!("A=1\nDB={value}\n").as_bytes());

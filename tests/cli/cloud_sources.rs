@@ -6,19 +6,19 @@ use std::process::Command;
 
 use harness::ports::reserved_port;
 use harness::process::{CommandOutput, Demo};
-use harness::servers::{aws_or_skip, judge, started};
+use harness::servers::{aws_or_skip, cloud_mock, start_server};
 
 use crate::binary;
 
-fn said(mut command: Command) -> String {
+fn printed(mut command: Command) -> String {
     let output = command.output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).unwrap().trim().to_owned()
 }
 
 /// Creates a certificate for a server on loopback. Returns the files with the certificate and its CA.
-pub(crate) fn loopback_certificate(demo: &Demo, folder: &Path) -> [String; 2] {
-    let [pem, root] = ["server.pem", "ca.pem"].map(|name| folder.join(name).display().to_string());
+pub(crate) fn loopback_certificate(demo: &Demo, dir: &Path) -> [String; 2] {
+    let [pem, root] = ["server.pem", "ca.pem"].map(|name| dir.join(name).display().to_string());
     demo.run(&["source", "add", "services", "certificate"]).ok();
     std::fs::write(&root, demo.run(&["source", "ca", "services"]).ok()).unwrap();
     demo.run(&["secret", "create", "tls", "--from", "services:127.0.0.1", "--max-age", "1d"]).ok();
@@ -43,15 +43,15 @@ fn secrets_follow_aws_and_azure() {
         command.env("AWS_ACCESS_KEY_ID", id).env("AWS_SECRET_ACCESS_KEY", key);
         command
     };
-    let keys = said(login("any", "any", judge("aws_store", &[&url, "login"])));
+    let keys = printed(login("any", "any", cloud_mock("aws_store", &[&url, "login"])));
     let (id, key) = keys.split_once(' ').unwrap();
     let put =
-        |deed: &str, name: &str, value: &str| said(login(id, key, judge("aws_store", &[&url, deed, name, value])));
+        |deed: &str, name: &str, value: &str| printed(login(id, key, cloud_mock("aws_store", &[&url, deed, name, value])));
     put("secret", "shop/db", r#"{"password":"one","port":5432}"#);
     put("parameter", "/shop/token", "t0ken");
     let add = |name: &str, kind: &str, key: &str| {
-        let words = ["source", "add", name, kind, "--endpoint", &url, "--region", "eu-west-1"];
-        CommandOutput::from(login(id, key, demo.command(&words)).output().unwrap())
+        let args = ["source", "add", name, kind, "--endpoint", &url, "--region", "eu-west-1"];
+        CommandOutput::from(login(id, key, demo.command(&args)).output().unwrap())
     };
     add("aws", "aws-sm", "wrong").refused(4, &["the credentials were rejected", "the source was not added"]);
     add("aws", "aws-sm", key).ok();
@@ -66,16 +66,16 @@ fn secrets_follow_aws_and_azure() {
     demo.run(&["source", "test", "aws:shop/none"]).refused(3, &["shop/none does not exist"]);
 
     // Azure's library requires TLS, so the vault gets a certificate of the cluster's CA for services.
-    let folder = tempfile::tempdir().unwrap();
-    let [pem, root] = loopback_certificate(&demo, folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let [pem, root] = loopback_certificate(&demo, dir.path());
     let port = reserved_port();
-    let azure = started(judge("key_vault", &[&port.to_string(), &pem]), port);
-    let read = judge("key_vault", &[&port.to_string(), &root, "db-password"]);
-    assert_eq!(said(read), "one db-password other");
+    let azure = start_server(cloud_mock("key_vault", &[&port.to_string(), &pem]), port);
+    let read = cloud_mock("key_vault", &[&port.to_string(), &root, "db-password"]);
+    assert_eq!(printed(read), "one db-password other");
     let url = format!("https://{}", azure.address());
     let add = |secret: &str| {
-        let words = ["source", "add", "azure", "azure-kv", "--endpoint", &url, "--ca-file", &root];
-        let mut command = demo.command(&words);
+        let args = ["source", "add", "azure", "azure-kv", "--endpoint", &url, "--ca-file", &root];
+        let mut command = demo.command(&args);
         command.env("AZURE_TENANT_ID", "tenant").env("AZURE_CLIENT_ID", "app");
         command.env("AZURE_CLIENT_SECRET", secret).env("AZURE_AUTHORITY_HOST", &url);
         CommandOutput::from(command.output().unwrap())

@@ -52,10 +52,10 @@ impl Developer {
     /// The staged files with a value, after this script.
     #[track_caller]
     fn leaks_after(&self, script: &str) -> Vec<String> {
-        let said = self.run(&format!("{script}\nwardroom scan --staged --format json"));
-        let found: Value = serde_json::from_str(&said.out).expect(&said.err);
-        let leaks = found["leaks"].as_array().expect(&said.err);
-        assert_eq!(said.code, i32::from(!leaks.is_empty()), "{}", said.err);
+        let output = self.run(&format!("{script}\nwardroom scan --staged --format json"));
+        let found: Value = serde_json::from_str(&output.out).expect(&output.err);
+        let leaks = found["leaks"].as_array().expect(&output.err);
+        assert_eq!(output.code, i32::from(!leaks.is_empty()), "{}", output.err);
         leaks.iter().map(|leak| leak["place"].as_str().unwrap().to_owned()).collect()
     }
 }
@@ -126,9 +126,9 @@ fn odd_names_and_files_that_cannot_be_searched() {
     }
     let (_demo, developer) = with_cluster();
     developer.run("printf 'PK\\3\\4' > a.zip; git add .").ok();
-    let said = developer.run("wardroom scan --staged");
-    assert!(!said.err.contains("no secret value found"), "{}", said.err);
-    said.refused(0, &["cannot search a.zip"]);
+    let output = developer.run("wardroom scan --staged");
+    assert!(!output.err.contains("no secret value found"), "{}", output.err);
+    output.refused(0, &["cannot search a.zip"]);
 
     let names: [&[u8]; 5] = [b"-n", b":1:a b", b"HEAD", b"line\nbreak\x1b[2J", b"not utf-8 \xff"];
     let home = developer.home.path();
@@ -151,10 +151,10 @@ fn without_a_cluster_the_commit_passes_with_a_warning() {
     developer.run("cp ~/leak.env .; git add .").ok();
     let _never_answers = UnixListener::bind(developer.home.path().join("silent")).unwrap();
     for (socket, reason) in [("none", "cannot connect"), ("silent", "")] {
-        let said =
+        let output =
             developer.run(&format!("timeout 9 wardroom scan --staged --format json --host unix://$HOME/{socket}"));
-        assert!(said.err.contains(NOT_SCANNED) && said.err.contains(reason), "{}", said.err);
-        let answer = said.json();
+        assert!(output.err.contains(NOT_SCANNED) && output.err.contains(reason), "{}", output.err);
+        let answer = output.json();
         assert!(answer["skipped"].is_string() && answer.get("leaks").is_none(), "{answer}");
     }
     developer.run("wardroom scan --host unix://$HOME/none .").refused(1, &["cannot connect"]);
@@ -168,9 +168,9 @@ fn env_import_warns_of_a_file_that_can_be_committed() {
     }
     let (_demo, developer) = with_cluster();
     let warning = |script: &str, file: &str| {
-        let said = developer.run(&format!("{script}\nwardroom env import prod {file} --plan"));
-        assert_eq!(said.code, 0, "{}", said.err);
-        said.err.lines().find(|line| line.contains(".gitignore")).unwrap_or_default().to_owned()
+        let output = developer.run(&format!("{script}\nwardroom env import prod {file} --plan"));
+        assert_eq!(output.code, 0, "{}", output.err);
+        output.err.lines().find(|line| line.contains(".gitignore")).unwrap_or_default().to_owned()
     };
     assert_eq!(warning("", "~/leak.env"), "");
     assert!(warning("mkdir sub; cp ~/leak.env sub/.env; cd ..", "app/sub/.env").contains("is not ignored"));

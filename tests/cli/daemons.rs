@@ -17,8 +17,8 @@ pub(crate) fn scratch() -> tempfile::TempDir {
     tempfile::Builder::new().prefix("wr-").tempdir().unwrap()
 }
 
-pub(crate) fn daemon(folder: &Path, name: &str) -> Daemon {
-    Daemon::local(&binary(), folder, name)
+pub(crate) fn daemon(dir: &Path, name: &str) -> Daemon {
+    Daemon::local(&binary(), dir, name)
 }
 
 fn init(daemon: &Daemon) {
@@ -40,10 +40,10 @@ fn hostnames(manager: &Daemon, wanted: impl Fn(&serde_json::Value) -> bool) -> V
 
 #[test]
 fn machines_join_with_a_token_and_leave() {
-    let folder = scratch();
-    let manager = daemon(folder.path(), "m1");
-    let second = daemon(folder.path(), "m2");
-    let worker = daemon(folder.path(), "w1");
+    let dir = scratch();
+    let manager = daemon(dir.path(), "m1");
+    let second = daemon(dir.path(), "m2");
+    let worker = daemon(dir.path(), "w1");
     manager.run(&["secret", "ls"]).refused(7, &["This node is not a swarm manager. Use \"wardroom swarm init\""]);
     init(&manager);
     let audit = manager.ask(&["audit", "ls"]).unwrap().to_string();
@@ -63,8 +63,8 @@ fn machines_join_with_a_token_and_leave() {
 
 #[test]
 fn a_node_keeps_its_identity_after_a_stop_and_after_a_kill() {
-    let folder = scratch();
-    let mut manager = daemon(folder.path(), "m1");
+    let dir = scratch();
+    let mut manager = daemon(dir.path(), "m1");
     init(&manager);
     manager.feed(&["secret", "create", "db", "-"], b"value").ok();
     let id = manager.ask(&["node", "ls"]).unwrap()[0]["id"].clone();
@@ -86,9 +86,9 @@ fn a_daemon_that_was_started_on_a_full_disk_works_once_there_is_room() {
     if !root_or_skip("a_daemon_that_was_started_on_a_full_disk_works_once_there_is_room") {
         return;
     }
-    let folder = scratch();
-    let disk = SmallDisk::mount(folder.path().join("m1"));
-    let mut manager = daemon(folder.path(), "m1");
+    let dir = scratch();
+    let disk = SmallDisk::mount(dir.path().join("m1"));
+    let mut manager = daemon(dir.path(), "m1");
     init(&manager);
     manager.feed(&["secret", "create", "db", "-"], b"value").ok();
     assert_eq!(manager.stop(), 0);
@@ -108,23 +108,23 @@ fn a_daemon_that_was_started_on_a_full_disk_works_once_there_is_room() {
 
 #[test]
 fn a_second_daemon_for_a_directory_or_socket_is_refused() {
-    let folder = scratch();
-    let first = daemon(folder.path(), "m1");
+    let dir = scratch();
+    let first = daemon(dir.path(), "m1");
     let second = |state: &Path, socket: &Path| {
         let mut command = Command::new(binary());
         command.args(["daemon", "--state-dir"]).arg(state).arg("--socket").arg(socket);
         CommandOutput::from(command.stdin(Stdio::null()).output().unwrap())
     };
-    let other = folder.path().join("other.sock");
+    let other = dir.path().join("other.sock");
     second(&first.state_dir, &other).refused(7, &[&first.pid().to_string(), "--state-dir"]);
-    second(&folder.path().join("m2"), &first.socket).refused(1, &["another process is listening", "--socket"]);
+    second(&dir.path().join("m2"), &first.socket).refused(1, &["another process is listening", "--socket"]);
     first.run(&["swarm", "info"]).ok();
 }
 
 #[test]
 fn the_daemon_notifies_systemd_when_it_is_ready_and_when_it_stops() {
-    let folder = scratch();
-    let notified = folder.path().join("notify.sock");
+    let dir = scratch();
+    let notified = dir.path().join("notify.sock");
     let listener = UnixDatagram::bind(&notified).unwrap();
     listener.set_read_timeout(Some(DEADLINE)).unwrap();
     let heard = |wanted: &str| {
@@ -138,9 +138,9 @@ fn the_daemon_notifies_systemd_when_it_is_ready_and_when_it_stops() {
     };
     let mut child = Command::new(binary())
         .args(["daemon", "--state-dir"])
-        .arg(folder.path().join("m1"))
+        .arg(dir.path().join("m1"))
         .arg("--socket")
-        .arg(folder.path().join("m1.sock"))
+        .arg(dir.path().join("m1.sock"))
         .env("NOTIFY_SOCKET", &notified)
         .stdin(Stdio::null())
         .stderr(Stdio::null())
@@ -164,9 +164,9 @@ fn the_systemd_unit_restricts_the_daemon() {
     let Ok(judged) = judge.arg(unit).output() else {
         return skip("systemd-analyze");
     };
-    let said = CommandOutput::from(judged);
-    if said.err.contains("unrecognized option") {
+    let output = CommandOutput::from(judged);
+    if output.err.contains("unrecognized option") {
         return skip("a newer systemd-analyze");
     }
-    assert_eq!(said.code, 0, "{}{}", said.out, said.err);
+    assert_eq!(output.code, 0, "{}{}", output.out, output.err);
 }

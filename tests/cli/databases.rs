@@ -63,12 +63,12 @@ fn passwords_of_postgresql_change_without_a_failed_query() {
     demo.line("secret create other --from PG:app --max-age 30d")
         .refused(7, &["secret db already holds the credentials from PG:app"]);
 
-    let folder = tempfile::tempdir().unwrap();
-    let out = folder.path().display();
+    let dir = tempfile::tempdir().unwrap();
+    let out = dir.path().display();
     let psql = server.program("psql");
     let load = |number: u32| {
         // The file is in the temporary folder, so that the load also ends when this test fails.
-        std::fs::write(folder.path().join(format!("go.{number}")), "").unwrap();
+        std::fs::write(dir.path().join(format!("go.{number}")), "").unwrap();
         let script = format!(
             "export PGSERVICEFILE=$WARDROOM_SECRETS_DIR/pg_service.conf; for n in 1 2 3; do
                while [ -e {out}/go.{number} ]; do
@@ -81,12 +81,12 @@ fn passwords_of_postgresql_change_without_a_failed_query() {
         let secret = ["run", "--secret", "source=db,target=pg_service.conf"];
         let run = [&secret[..], &["--", "sh", "-c", &script]].concat();
         let load = demo.command(&run).stdin(Stdio::null()).spawn().unwrap();
-        let rows = folder.path().join(format!("rows.{number}"));
+        let rows = dir.path().join(format!("rows.{number}"));
         until("queries succeed", || std::fs::read(&rows).is_ok_and(|rows| rows.len() > 8).then_some(()));
         load
     };
     let end = |number: u32, mut load: Child| {
-        std::fs::remove_file(folder.path().join(format!("go.{number}"))).unwrap();
+        std::fs::remove_file(dir.path().join(format!("go.{number}"))).unwrap();
         assert!(load.wait().unwrap().success());
     };
     let open = "SELECT rolname FROM pg_roles WHERE rolname LIKE 'app_%' AND rolcanlogin";
@@ -102,12 +102,12 @@ fn passwords_of_postgresql_change_without_a_failed_query() {
     // This program reads the new login, but may keep connections with the old one.
     rotate(&demo);
     until("the previous login is still in use", || {
-        let said = demo.run(&["secret", "rotate", "db", "--yes"]);
-        said.err.contains("has not restarted, so it may use the account until").then_some(())
+        let output = demo.run(&["secret", "rotate", "db", "--yes"]);
+        output.err.contains("has not restarted, so it may use the account until").then_some(())
     });
     end(ROTATIONS, before);
-    let errors = std::fs::read_to_string(folder.path().join("errors")).unwrap();
-    assert!(!folder.path().join("failed").exists(), "{errors}");
+    let errors = std::fs::read_to_string(dir.path().join("errors")).unwrap();
+    assert!(!dir.path().join("failed").exists(), "{errors}");
 
     // The previous login is disabled once no program uses it.
     until("one account is open", || (server.sql(open).lines().count() == 1).then_some(()));
@@ -142,12 +142,12 @@ fn a_restored_cluster_changes_no_login_while_the_old_one_may_run() {
     add(&demo, "pg", "postgres", &server);
     server.sql("CREATE ROLE app");
     demo.run(&["secret", "create", "db", "--from", "pg:app", "--max-age", "30d"]).ok();
-    let folder = scratch();
-    let file = folder.path().join("b.age").display().to_string();
+    let dir = scratch();
+    let file = dir.path().join("b.age").display().to_string();
     let passphrase = b"correct horse battery staple\n";
     demo.feed(&["backup", "create", "--passphrase-file", "-", &file], passphrase).ok();
 
-    let restored = daemon(folder.path(), "m1");
+    let restored = daemon(dir.path(), "m1");
     let restore = ["backup", "restore", "--passphrase-file", "-", "--listen-addr", &restored.address, &file];
     restored.feed(&restore, passphrase).ok();
     let accounts = || server.sql("SELECT rolname, rolcanlogin, rolpassword FROM pg_authid WHERE rolname LIKE 'app_%'");
@@ -185,8 +185,8 @@ fn a_restored_cluster_does_not_issue_the_password_that_the_old_one_has_issued_si
     demo.line("secret create db --from pg:app#url --max-age 30d").ok();
     // The pin keeps the first account enabled.
     demo.line("service create --name old --replicas 0 --secret source=db@1 -- sleep 1000").ok();
-    let folder = scratch();
-    let file = folder.path().join("b.age").display().to_string();
+    let dir = scratch();
+    let file = dir.path().join("b.age").display().to_string();
     let passphrase = b"correct horse battery staple\n";
     demo.feed(&["backup", "create", "--passphrase-file", "-", &file], passphrase).ok();
     rotate(&demo);
@@ -195,7 +195,7 @@ fn a_restored_cluster_does_not_issue_the_password_that_the_old_one_has_issued_si
         || Command::new(server.program("psql")).args([&url, "-c", "SELECT 1"]).output().unwrap().status.success();
     assert!(logs_in());
 
-    let restored = daemon(folder.path(), "m1");
+    let restored = daemon(dir.path(), "m1");
     restored
         .feed(&["backup", "restore", "--passphrase-file", "-", "--listen-addr", &restored.address, &file], passphrase)
         .ok();
@@ -212,11 +212,11 @@ fn a_postgresql_on_loopback_can_require_tls() {
     };
     let demo = Demo::empty(&binary());
     let password = server.password_file();
-    let folder = password.parent().unwrap();
-    let [pem, root] = loopback_certificate(&demo, folder);
+    let dir = password.parent().unwrap();
+    let [pem, root] = loopback_certificate(&demo, dir);
     // The server refuses a key that other users can read.
     std::fs::set_permissions(&pem, Permissions::from_mode(0o600)).unwrap();
-    let owner = std::fs::metadata(folder).unwrap();
+    let owner = std::fs::metadata(dir).unwrap();
     chown(&pem, Some(owner.uid()), Some(owner.gid())).unwrap();
     for setting in [&format!("ssl_cert_file = '{pem}'"), &format!("ssl_key_file = '{pem}'"), "ssl = on"] {
         server.sql(&format!("ALTER SYSTEM SET {setting}"));

@@ -29,11 +29,11 @@ fn a_rotated_dek_encrypts_all_files_of_every_manager() {
     assert!(plan.contains("ACTION") && plan.contains("new disk key"), "{plan}");
     assert_eq!(epochs(&demo), before, "a plan changes nothing");
 
-    let said = demo.run(&["swarm", "dek", "--rotate"]);
+    let output = demo.run(&["swarm", "dek", "--rotate"]);
     for manager in ["manager-1", "manager-2", "manager-3"] {
-        assert!(said.err.contains(&format!("{manager}: DEK epoch ")), "{}", said.err);
+        assert!(output.err.contains(&format!("{manager}: DEK epoch ")), "{}", output.err);
     }
-    assert_eq!(said.ok(), "Successfully rotated the DEK of 3 managers.\n");
+    assert_eq!(output.ok(), "Successfully rotated the DEK of 3 managers.\n");
     // The leader's report can arrive before this manager has received the others' reports.
     let have_said_so = until("every manager reports the rotation as done", || {
         let managers = managers(&demo);
@@ -56,11 +56,11 @@ fn a_shredded_secret_is_reported_as_unreadable_at_every_manager() {
     demo.line("service create --name web --update-monitor 0s --secret db -- sleep 1000").ok();
     let plan = demo.run(&["secret", "revoke", "--shred", "--plan", "db"]).ok();
     assert!(plan.contains("manager-1, manager-2, manager-3"), "{plan}");
-    let said = demo.run(&["secret", "revoke", "--shred", "--yes", "db"]).ok();
-    assert!(said.starts_with("db: revoked and destroyed, 1 erasure receipt"), "{said}");
+    let output = demo.run(&["secret", "revoke", "--shred", "--yes", "db"]).ok();
+    assert!(output.starts_with("db: revoked and destroyed, 1 erasure receipt"), "{output}");
     for manager in ["manager-1", "manager-2", "manager-3"] {
         let line = format!("{manager}: old records have been unreadable since 20");
-        assert!(said.contains(&line), "{said}");
+        assert!(output.contains(&line), "{output}");
     }
     let orders = demo.run(&["swarm", "dek", "--format", "json"]).json()["orders"].clone();
     assert_eq!(orders[0]["reason"], "db v1 shredded");

@@ -87,17 +87,17 @@ secrets:
 fn dockers_client_deploys_a_stack_and_runs_commands_in_it() {
     let Some(image) = harness::engine::image_or_skip("a stack at our socket") else { return };
     let demo = Demo::empty(&binary());
-    let folder = tempfile::tempdir().unwrap();
-    std::fs::write(folder.path().join("app.yml"), STACK.replace("IMAGE", image)).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("app.yml"), STACK.replace("IMAGE", image)).unwrap();
     let socket = format!("unix://{}", demo.dir.join("docker.sock").display());
     let docker = |line: &str| -> CommandOutput {
         let mut command = Command::new("sh");
         command.args(["-c", line]).env("DOCKER_HOST", &socket);
-        command.current_dir(&folder).stdin(Stdio::null()).output().unwrap().into()
+        command.current_dir(&dir).stdin(Stdio::null()).output().unwrap().into()
     };
     let container = |service: &str| format!("$(docker ps -q --filter label=com.docker.swarm.service.name={service})");
     for page in ["one", "two"] {
-        std::fs::write(folder.path().join("page"), page).unwrap();
+        std::fs::write(dir.path().join("page"), page).unwrap();
         docker("docker stack deploy --resolve-image never -c app.yml kiosk").ok();
         // Services reach each other by name, and a changed file becomes a new version of the secret.
         let read = format!("docker exec {} wget -q -O - http://web/page", container("kiosk_look"));
@@ -122,11 +122,11 @@ fn dockers_client_creates_joins_locks_and_leaves_a_swarm() {
     if harness::engine::image_or_skip("a swarm by Docker's client").is_none() {
         return;
     }
-    let folder = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
-    let mut first = Daemon::local(&binary(), folder.path(), "m1");
-    let second = Daemon::local(&binary(), folder.path(), "w1");
+    let dir = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
+    let mut first = Daemon::local(&binary(), dir.path(), "m1");
+    let second = Daemon::local(&binary(), dir.path(), "w1");
     let docker = |name: &str, line: &str| -> CommandOutput {
-        let socket = folder.path().join(format!("{name}.docker.sock"));
+        let socket = dir.path().join(format!("{name}.docker.sock"));
         let mut command = Command::new("sh");
         command.args(["-c", line]).env("DOCKER_HOST", format!("unix://{}", socket.display()));
         command.stdin(Stdio::null()).output().unwrap().into()

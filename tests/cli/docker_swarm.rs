@@ -22,7 +22,7 @@ const IMAGE: &str = "wardroom-test";
 pub(crate) struct Swarm {
     pub engine: OwnEngine,
     _network: Namespaces,
-    _folder: TempDir,
+    _dir: TempDir,
 }
 
 impl Swarm {
@@ -35,15 +35,15 @@ impl Swarm {
 
     /// Returns what is lacking if it fails.
     fn start() -> Result<Self, String> {
-        let folder = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
+        let dir = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
         let network = Namespaces::new(1);
-        let mut engine = OwnEngine::start(folder.path().to_owned(), network.host(0).clone());
+        let mut engine = OwnEngine::start(dir.path().to_owned(), network.host(0).clone());
         engine.answers().map_err(|error| format!("a Docker Engine that starts ({error})"))?;
         if !busybox_image_with(engine.client(), IMAGE, |_| {}) {
             return Err("a static busybox".to_owned());
         }
         engine.enter_swarm("init", &[]);
-        Ok(Self { engine, _network: network, _folder: folder })
+        Ok(Self { engine, _network: network, _dir: dir })
     }
 
     fn host(&self) -> String {
@@ -107,8 +107,8 @@ impl Swarm {
     }
 }
 
-fn file(folder: &Path, value: &str) -> String {
-    let path = folder.join(value);
+fn file(dir: &Path, value: &str) -> String {
+    let path = dir.join(value);
     std::fs::write(&path, value).unwrap();
     path.display().to_string()
 }
@@ -118,8 +118,8 @@ fn a_rotation_in_a_docker_swarm_changes_all_services_or_none() {
     let Some(swarm) = Swarm::or_skip("a Docker Swarm that rotates") else {
         return;
     };
-    let folder = tempfile::tempdir().unwrap();
-    swarm.docker(&["secret", "create", "db", &file(folder.path(), "one")]).ok();
+    let dir = tempfile::tempdir().unwrap();
+    swarm.docker(&["secret", "create", "db", &file(dir.path(), "one")]).ok();
     let picky = "case $(cat /run/secrets/pw) in bad) exit 3;; esac; exec sleep 100000";
     let needy = "test -s /run/secrets/pw && exec sleep 100000";
     for (name, replicas, script) in [("web", "2", picky), ("api", "1", needy)] {
@@ -127,22 +127,22 @@ fn a_rotation_in_a_docker_swarm_changes_all_services_or_none() {
     }
     until("every task runs", || (swarm.held() == ["one"; 3]).then_some(()));
 
-    let plan = swarm.run(&["secret", "rotate", "db", &file(folder.path(), "two"), "--plan"]).ok();
+    let plan = swarm.run(&["secret", "rotate", "db", &file(dir.path(), "two"), "--plan"]).ok();
     assert!(plan.contains("service web") && plan.contains("no health check"), "{plan}");
-    let rotated = swarm.run(&["secret", "rotate", "db", &file(folder.path(), "two"), "--yes"]).ok();
+    let rotated = swarm.run(&["secret", "rotate", "db", &file(dir.path(), "two"), "--yes"]).ok();
     assert!(rotated.contains("version 2 is current (db_v2), present in 3 tasks"), "{rotated}");
     assert_eq!(swarm.held(), ["two"; 3]);
 
     // One service fails with the new value, so both return to the old one.
     swarm
-        .run(&["secret", "rotate", "db", &file(folder.path(), "bad"), "--yes"])
+        .run(&["secret", "rotate", "db", &file(dir.path(), "bad"), "--yes"])
         .refused(1, &["the tasks of web fail with this version", "non-zero exit (3)"]);
     assert_eq!(swarm.held(), ["two"; 3]);
 
     // Kills the command during a rotation. The first rotation is then resumed, the second one cancelled.
     for (action, phase, value) in [("resume", "done", "three"), ("cancel", "rolled back", "three")] {
         let new = if action == "resume" { "three" } else { "four" };
-        let path = file(folder.path(), new);
+        let path = file(dir.path(), new);
         let mut killed =
             swarm.command(&["secret", "rotate", "db", &path, "--yes"]).stdout(Stdio::null()).spawn().unwrap();
         until("the rotation has begun", || (swarm.rotation().0 == "rolling").then_some(()));
@@ -160,9 +160,9 @@ fn a_rotation_in_a_docker_swarm_changes_all_services_or_none() {
     let back = ["--secret-rm", "db_v4", "--secret-add", "source=db_v2,target=pw,mode=0400"];
     swarm.docker(&[&["service", "update", "-d", "-q", "--no-resolve-image"], &back[..], &["api"]].concat()).ok();
     until("a container has the old version", || swarm.held().contains(&"two".to_owned()).then_some(()));
-    swarm.run(&["secret", "rotate", "db", &file(folder.path(), "five"), "--yes"]).ok();
+    swarm.run(&["secret", "rotate", "db", &file(dir.path(), "five"), "--yes"]).ok();
     assert_eq!(swarm.held(), ["five"; 3]);
-    swarm.run(&["secret", "create", "db", &file(folder.path(), "six")]).refused(7, &["secret db already exists"]);
+    swarm.run(&["secret", "create", "db", &file(dir.path(), "six")]).refused(7, &["secret db already exists"]);
     swarm.run(&["secret", "rm", "db"]).refused(7, &["secret 'db' is in use by the following services"]);
 
     // Revoking an old version does not affect the tasks, which use the current one.
@@ -194,8 +194,8 @@ fn a_rotation_waits_for_a_paused_deployment() {
     let Some(swarm) = Swarm::or_skip("a paused deployment in a Docker Swarm") else {
         return;
     };
-    let folder = tempfile::tempdir().unwrap();
-    swarm.docker(&["secret", "create", "db", &file(folder.path(), "one")]).ok();
+    let dir = tempfile::tempdir().unwrap();
+    swarm.docker(&["secret", "create", "db", &file(dir.path(), "one")]).ok();
     for name in ["web", "api"] {
         swarm.service(name, "1", "exec sleep 100000");
     }
@@ -203,7 +203,7 @@ fn a_rotation_waits_for_a_paused_deployment() {
     swarm.pause_deployment("web");
     let before = swarm.version_of("web");
 
-    let rotate = ["secret", "rotate", "db", &file(folder.path(), "two")];
+    let rotate = ["secret", "rotate", "db", &file(dir.path(), "two")];
     let plan = swarm.run(&[&rotate[..], &["--plan"]].concat()).ok();
     assert!(plan.contains("waits for web, which has a paused deployment"), "{plan}");
     let start = |line: &[&str]| swarm.command(line).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
@@ -249,15 +249,15 @@ fn a_stack_gets_changed_secrets_which_can_be_moved_to_wardroom() {
     let Some(swarm) = Swarm::or_skip("a stack of a Docker Swarm") else {
         return;
     };
-    let folder = tempfile::tempdir().unwrap();
-    let page = folder.path().join("page");
-    let stack = folder.path().join("app.yml");
+    let dir = tempfile::tempdir().unwrap();
+    let page = dir.path().join("page");
+    let stack = dir.path().join("app.yml");
     std::fs::write(&stack, STACK).unwrap();
     let deploy = |more: &[&str]| {
         let stack = stack.display().to_string();
-        let said = swarm.run(&[&["stack", "deploy", "--resolve-image", "never", "-c", &stack, "app"], more].concat());
-        assert_eq!(said.code, 0, "{}{}", said.out, said.err);
-        said
+        let output = swarm.run(&[&["stack", "deploy", "--resolve-image", "never", "-c", &stack, "app"], more].concat());
+        assert_eq!(output.code, 0, "{}{}", output.out, output.err);
+        output
     };
     let read = || {
         let id = swarm.docker(&["ps", "-q", "--filter", "label=com.docker.swarm.service.name=app_web"]).out;
@@ -279,12 +279,12 @@ fn a_stack_gets_changed_secrets_which_can_be_moved_to_wardroom() {
     swarm.run(&["secret", "rotate", "app_page", "--generate", "8", "--yes"]).ok();
     let rotated = read();
     assert!(rotated.len() == 11 && rotated.ends_with("two"), "{rotated}");
-    let said = deploy(&[]).err;
-    assert!(said.contains("the file still has the value of version 2, which has since been replaced"), "{said}");
+    let output = deploy(&[]).err;
+    assert!(output.contains("the file still has the value of version 2, which has since been replaced"), "{output}");
     assert_eq!(read(), rotated);
     swarm.docker(&["secret", "rm", "app_page_v2"]).ok();
-    let said = deploy(&[]).err;
-    assert!(said.contains("version 2, which had the file's value, was deleted"), "{said}");
+    let output = deploy(&[]).err;
+    assert!(output.contains("version 2, which had the file's value, was deleted"), "{output}");
     assert_eq!(read(), rotated);
     swarm.run(&["secret", "rotate", "app_page", &file, "--yes"]).ok();
     assert_eq!(read(), "twotwo");
@@ -296,11 +296,11 @@ fn a_stack_gets_changed_secrets_which_can_be_moved_to_wardroom() {
     let demo = Demo::empty(&binary());
     let there = |arguments: &[&str]| -> CommandOutput {
         let mut command = demo.command(arguments);
-        command.env("XDG_CONFIG_HOME", folder.path()).output().unwrap().into()
+        command.env("XDG_CONFIG_HOME", dir.path()).output().unwrap().into()
     };
     let mut context = Command::new(binary());
     context.args(["context", "create", "swarm", "--host", &swarm.host()]);
-    CommandOutput::from(context.env("XDG_CONFIG_HOME", folder.path()).output().unwrap()).ok();
+    CommandOutput::from(context.env("XDG_CONFIG_HOME", dir.path()).output().unwrap()).ok();
     let plan = there(&["context", "import", "swarm", "--plan"]).ok();
     assert!(plan.contains("has no known value"), "{plan}");
     there(&["context", "import", "swarm", "--read-values", "--image", IMAGE]).ok();
@@ -310,8 +310,8 @@ fn a_stack_gets_changed_secrets_which_can_be_moved_to_wardroom() {
         swarm.docker(&["service", "ls", "--format", "{{.Name}}"]).ok() == "app_web\n",
         "the reading service was not removed"
     );
-    let said = swarm.run(&["stack", "rm", "app"]).ok();
-    assert!(said.ends_with("Removing network app_default\n"), "{said}");
+    let output = swarm.run(&["stack", "rm", "app"]).ok();
+    assert!(output.ends_with("Removing network app_default\n"), "{output}");
     let networks = || swarm.docker(&["network", "ls", "--format", "{{.Name}}"]).ok();
     until("the engine has removed the network", || (!networks().contains("app_default")).then_some(()));
 }
@@ -330,9 +330,9 @@ fn no_deployment_brings_back_a_rotated_or_revoked_value() {
     let Some(swarm) = Swarm::or_skip("a leak in a Docker Swarm") else {
         return;
     };
-    let folder = tempfile::tempdir().unwrap();
-    swarm.docker(&["secret", "create", "ext", &file(folder.path(), "leaked")]).ok();
-    let stack = folder.path().join("app.yml").display().to_string();
+    let dir = tempfile::tempdir().unwrap();
+    swarm.docker(&["secret", "create", "ext", &file(dir.path(), "leaked")]).ok();
+    let stack = dir.path().join("app.yml").display().to_string();
     std::fs::write(&stack, LEAKED).unwrap();
     let deploy = |more: &[&str]| {
         swarm.run(&[&["stack", "deploy", "--resolve-image", "never", "-c", &stack, "app"], more].concat())
@@ -368,8 +368,8 @@ fn containers_with_a_revoked_secret_are_listed_until_they_stop() {
     let Some(swarm) = Swarm::or_skip("a revoked secret of a Docker Swarm") else {
         return;
     };
-    let folder = tempfile::tempdir().unwrap();
-    swarm.docker(&["secret", "create", "leak", &file(folder.path(), "value")]).ok();
+    let dir = tempfile::tempdir().unwrap();
+    swarm.docker(&["secret", "create", "leak", &file(dir.path(), "value")]).ok();
     let options = ["service", "create", "-d", "-q", "--no-resolve-image", "--stop-signal", "SIGKILL"];
     let shape = ["--name", "needy", "--replicas", "2", "--secret", "leak", "--restart-delay", "1s"];
     let health = ["--health-cmd", "test -s /run/secrets/leak", "--health-interval", "1s", "--health-retries", "1"];
@@ -408,14 +408,14 @@ fn a_command_logs_in_once_over_ssh() {
     let Some(swarm) = Swarm::or_skip("a Docker Swarm over ssh") else {
         return;
     };
-    let folder = tempfile::tempdir().unwrap();
-    let ssh = folder.path().join("ssh");
-    let logins = folder.path().join("logins");
+    let dir = tempfile::tempdir().unwrap();
+    let ssh = dir.path().join("ssh");
+    let logins = dir.path().join("logins");
     let dial = format!("docker --host unix://{} system dial-stdio", swarm.engine.socket().display());
     let script = format!("#!/bin/sh\necho \"$@\" >> {}\nexec {dial}\n", logins.display());
     std::fs::write(&ssh, script).unwrap();
     std::fs::set_permissions(&ssh, std::fs::Permissions::from_mode(0o755)).unwrap();
-    let path = format!("{}:{}", folder.path().display(), std::env::var("PATH").unwrap());
+    let path = format!("{}:{}", dir.path().display(), std::env::var("PATH").unwrap());
     let mut command = Command::new(binary());
     command.args(["--host", "ssh://ops@manager", "node", "ls"]).env("PATH", path).env_remove("WARDROOM_HOST");
     assert!(CommandOutput::from(command.output().unwrap()).ok().contains("Leader"));
@@ -428,9 +428,9 @@ fn a_placeholder_replaces_a_value_in_a_docker_swarm_only_once_it_is_allowed() {
     let Some(swarm) = Swarm::or_skip("a placeholder in a Docker Swarm") else {
         return;
     };
-    let folder = tempfile::tempdir().unwrap();
-    swarm.docker(&["secret", "create", "db", &file(folder.path(), "one")]).ok();
-    let rotate = ["secret", "rotate", "db", &file(folder.path(), "vault:db#password"), "--yes"];
+    let dir = tempfile::tempdir().unwrap();
+    swarm.docker(&["secret", "create", "db", &file(dir.path(), "one")]).ok();
+    let rotate = ["secret", "rotate", "db", &file(dir.path(), "vault:db#password"), "--yes"];
     swarm.run(&rotate).refused(7, &["--label-add wardroom.allow-placeholder=true db`"]);
     swarm.run(&["secret", "update", "--label-add", "wardroom.allow-placeholder=true", "db"]).ok();
     swarm.run(&rotate).refused(0, &["a reference to Vault"]);

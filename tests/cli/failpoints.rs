@@ -32,8 +32,8 @@ fn unlock(daemon: &Daemon, key: &str) -> CommandOutput {
 /// Waits until the node leads, and returns the number of its secrets.
 fn secrets(daemon: &Daemon) -> usize {
     until("the manager leads again", || {
-        let said = daemon.run(&["secret", "ls", "-q"]);
-        (said.code == 0).then(|| said.out.lines().count())
+        let output = daemon.run(&["secret", "ls", "-q"]);
+        (output.code == 0).then(|| output.out.lines().count())
     })
 }
 
@@ -64,8 +64,8 @@ fn restart(manager: &mut Daemon, failpoint: Option<&'static str>, replaced: Opti
 
 #[test]
 fn a_manager_killed_during_a_rotation_opens_with_exactly_one_key_and_loses_nothing() {
-    let folder = scratch();
-    let mut manager = daemon(folder.path(), "m1");
+    let dir = scratch();
+    let mut manager = daemon(dir.path(), "m1");
     let init = ["swarm", "init", "--autolock", "--listen-addr", &manager.address.clone()];
     let mut current = key(&manager.run(&init).ok());
     let mut replaced: Option<String> = None;
@@ -93,8 +93,8 @@ fn a_manager_killed_during_a_rotation_opens_with_exactly_one_key_and_loses_nothi
 
 #[test]
 fn a_panic_in_any_task_of_a_manager_ends_the_daemon() {
-    let folder = scratch();
-    let mut manager = daemon(folder.path(), "m1");
+    let dir = scratch();
+    let mut manager = daemon(dir.path(), "m1");
     manager.run(&["swarm", "init", "--listen-addr", &manager.address.clone()]).ok();
     assert_eq!(manager.stop(), 0);
     // One of the manager's own loops, and a task of Raft's library.

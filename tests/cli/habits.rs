@@ -33,17 +33,17 @@ fn habits_work_or_point_to_the_right_command() {
 
 struct Site {
     demo: Demo,
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
     receiver: Receiver,
 }
 
 impl Site {
     fn start() -> Self {
-        let folder = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
-        let demo = Demo::at(&binary(), &folder.path().join("d"), &["--empty", "--managers", "1", "--workers", "2"]);
-        fs::write(folder.path().join("data.txt"), "data").unwrap();
-        fs::write(folder.path().join("new.txt"), "new data").unwrap();
-        let site = Self { demo, folder, receiver: Receiver::start() };
+        let dir = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
+        let demo = Demo::at(&binary(), &dir.path().join("d"), &["--empty", "--managers", "1", "--workers", "2"]);
+        fs::write(dir.path().join("data.txt"), "data").unwrap();
+        fs::write(dir.path().join("new.txt"), "new data").unwrap();
+        let site = Self { demo, dir, receiver: Receiver::start() };
         for line in [
             "secret create db --generate 16",
             "config create page data.txt",
@@ -67,17 +67,17 @@ impl Site {
 
     fn line(&self, line: &str) -> CommandOutput {
         let mut command = self.demo.command(&line.split(' ').collect::<Vec<_>>());
-        let folder = self.folder.path();
-        command.current_dir(folder).env("XDG_CONFIG_HOME", folder.join("config")).output().unwrap().into()
+        let dir = self.dir.path();
+        command.current_dir(dir).env("XDG_CONFIG_HOME", dir.join("config")).output().unwrap().into()
     }
 
     /// Asserts that the line is refused with this command as its next step.
     #[track_caller]
     fn points_to(&self, line: &str, code: i32, command: &str) {
-        let said = self.line(line);
-        let next = said.err.split_once("\nNext: ").map_or("", |(_, next)| next);
-        assert!(next.contains(&format!("`wardroom {command}`")), "{line}: {}", said.err);
-        assert_eq!(said.code, code, "{line}: {}", said.err);
+        let output = self.line(line);
+        let next = output.err.split_once("\nNext: ").map_or("", |(_, next)| next);
+        assert!(next.contains(&format!("`wardroom {command}`")), "{line}: {}", output.err);
+        assert_eq!(output.code, code, "{line}: {}", output.err);
     }
 }
 
@@ -125,14 +125,14 @@ fn each_kind_of_object_has_a_next_step_that_works() {
     site.line("stack rm data.txt").refused(2, &["not its file"]);
     site.line("render /dev/shm/none.conf:/etc/app.tmpl").refused(2, &["the template comes first"]);
     site.line("service update web --secret-add source=tls,target=db").refused(2, &["also give --secret-rm"]);
-    fs::write(site.folder.path().join("pass"), "a long enough passphrase").unwrap();
+    fs::write(site.dir.path().join("pass"), "a long enough passphrase").unwrap();
     site.line("backup create --passphrase-file pass d/").refused(7, &["such as d/cluster.age"]);
     site.demo.feed(&["secret", "create", "db", "-"], b"new").refused(7, &["`wardroom secret rotate db - --yes`"]);
     let bundle = "operator add NAME --role ROLE --out FILE";
     site.points_to("context create stage --host wardroom://127.0.0.1:1", 2, bundle);
     let relative = site.line("service create --plan --name w -- cat data.txt").err;
     assert!(relative.contains("tasks do not start in this directory"), "{relative}");
-    fs::write(site.folder.path().join("app.tmpl"), r#"{{ secret "db" }"#).unwrap();
+    fs::write(site.dir.path().join("app.tmpl"), r#"{{ secret "db" }"#).unwrap();
     site.line("render --on-disk app.tmpl:app.conf").refused(1, &["1:16", "correct the template at that line"]);
     site.line("team rm shpo").refused(3, &["did you mean shop?"]);
     site.points_to("secret create data.txt key", 1, "secret create NAME data.txt");

@@ -67,10 +67,10 @@ fn the_report_outlasts_the_secret_and_names_those_who_have_left() {
 fn the_next_step_of_a_current_value_says_what_to_add() {
     let demo = Demo::empty(&binary());
     demo.feed(&["secret", "create", "db", "-"], b"first value").ok();
-    let said = demo.line("secret exposure db").ok();
-    let (_, next) = said.split_once("Next: wardroom ").expect(&said);
+    let output = demo.line("secret exposure db").ok();
+    let (_, next) = output.split_once("Next: wardroom ").expect(&output);
     let (command, advice) = next.split_once('\n').unwrap();
-    assert!(advice.lines().next().unwrap().contains("--generate 32"), "{said}");
+    assert!(advice.lines().next().unwrap().contains("--generate 32"), "{output}");
     demo.line(&format!("{command} --generate 32 --yes")).ok();
     assert!(!demo.line("secret exposure db@1").ok().contains("Add the new value"));
 }

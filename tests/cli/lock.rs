@@ -29,12 +29,12 @@ impl Scene {
         let scratch = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
         let demo = Demo::at(&binary(), &scratch.path().join("d"), &["--empty"]);
         demo.feed(&["secret", "create", "db", "-"], b"value").ok();
-        let said = demo.run(&["swarm", "update", "--autolock=true"]).ok();
-        let key = key(&said);
+        let output = demo.run(&["swarm", "update", "--autolock=true"]).ok();
+        let key = key(&output);
         let text = "Swarm updated.\nTo unlock a swarm manager after it restarts, run the `wardroom swarm unlock`\n\
                     command and provide the following key:\n\n    KEY\n\nRemember to store this key in a password \
                     manager, since without it you\nwill not be able to restart the manager.\n";
-        assert_eq!(said, text.replace("KEY", &key));
+        assert_eq!(output, text.replace("KEY", &key));
         let mut scene = Self { demo, key: String::new(), canaries: Vec::new(), _scratch: scratch };
         scene.take(key);
         scene
@@ -105,13 +105,13 @@ fn a_restarted_cluster_is_locked_until_the_unlock_key_is_given() {
     }
     // Each further wrong key doubles the delay, so that the next attempt falls into it even on a busy machine.
     until("wrong keys are delayed", || {
-        let said = scene.unlock(&other);
-        (said.code != 4).then(|| said.refused(7, &["too many wrong keys"]))
+        let output = scene.unlock(&other);
+        (output.code != 4).then(|| output.refused(7, &["too many wrong keys"]))
     });
     // The delay ends without further action.
     until("the right key is accepted", || {
-        let said = scene.unlock(&format!(" {}\r\n", scene.key));
-        (said.code == 0).then(|| assert_eq!(said.out, ""))
+        let output = scene.unlock(&format!(" {}\r\n", scene.key));
+        (output.code == 0).then(|| assert_eq!(output.out, ""))
     });
     scene.is_open();
     scene.assert_no_leaked_keys();
@@ -121,17 +121,17 @@ fn a_restarted_cluster_is_locked_until_the_unlock_key_is_given() {
 fn the_refusal_of_an_old_unlock_key_names_the_current_epoch() {
     let mut scene = Scene::new();
     let before = scene.key.clone();
-    let said = scene.demo.run(&["swarm", "unlock-key", "--rotate"]);
+    let output = scene.demo.run(&["swarm", "unlock-key", "--rotate"]);
     for manager in ["manager-1", "manager-2", "manager-3"] {
         let line = format!("{manager}: DEK epoch ");
-        assert!(said.err.contains(&line), "{}", said.err);
+        assert!(output.err.contains(&line), "{}", output.err);
     }
-    assert!(said.err.contains("requires the unlock key of epoch 3"), "{}", said.err);
-    let said = said.ok();
-    let key = key(&said);
+    assert!(output.err.contains("requires the unlock key of epoch 3"), "{}", output.err);
+    let output = output.ok();
+    let key = key(&output);
     assert!(
-        said.starts_with("Successfully rotated manager unlock key.\n\nTo unlock a swarm manager after it restarts"),
-        "{said}"
+        output.starts_with("Successfully rotated manager unlock key.\n\nTo unlock a swarm manager after it restarts"),
+        "{output}"
     );
     assert_ne!(key, before);
     scene.take(key);
@@ -146,10 +146,10 @@ fn the_refusal_of_an_old_unlock_key_names_the_current_epoch() {
     let audit = scene.demo.run(&["audit", "ls"]).ok();
     assert!(audit.contains("unlock-key.read"), "{audit}");
     let verified = scene.demo.run(&["audit", "verify"]).ok();
-    for words in
+    for args in
         ["chain: unbroken, 1 to ", "complete since the cluster was created", "newest 10000", "wardroom audit forward"]
     {
-        assert!(verified.contains(words), "{verified}");
+        assert!(verified.contains(args), "{verified}");
     }
     for canary in &scene.canaries {
         assert_eq!(canary.found_in(audit.as_bytes()), None);
@@ -159,8 +159,8 @@ fn the_refusal_of_an_old_unlock_key_names_the_current_epoch() {
 #[test]
 fn shares_given_one_by_one_unlock_the_cluster() {
     let mut scene = Scene::new();
-    let said = scene.demo.run(&["swarm", "unlock-key", "-q", "--shares", "5", "--threshold", "3"]).ok();
-    let shares: Vec<&str> = said.lines().collect();
+    let output = scene.demo.run(&["swarm", "unlock-key", "-q", "--shares", "5", "--threshold", "3"]).ok();
+    let shares: Vec<&str> = output.lines().collect();
     assert_eq!(shares.len(), 5);
     assert!(shares.iter().all(|share| share.starts_with("SWMSHARE-1-")));
     scene.canaries.extend(shares.iter().map(|share| Canary::new(share.as_bytes())));
@@ -183,8 +183,8 @@ fn shares_given_one_by_one_unlock_the_cluster() {
 #[test]
 fn shares_typed_at_the_prompt_are_not_echoed() {
     let mut scene = Scene::new();
-    let said = scene.demo.run(&["swarm", "unlock-key", "-q", "--shares", "2", "--threshold", "2"]).ok();
-    let shares: Vec<&str> = said.lines().collect();
+    let output = scene.demo.run(&["swarm", "unlock-key", "-q", "--shares", "2", "--threshold", "2"]).ok();
+    let shares: Vec<&str> = output.lines().collect();
     scene.restart();
     let host = scene.demo.host();
     let ask = || {
@@ -216,11 +216,11 @@ fn shares_typed_at_the_prompt_are_not_echoed() {
 #[test]
 fn an_operator_can_lock_the_cluster() {
     let mut scene = Scene::new();
-    let said = scene.demo.run(&["swarm", "lock"]).ok();
+    let output = scene.demo.run(&["swarm", "lock"]).ok();
     assert!(
-        said.starts_with("Swarm locked.\n")
-            && said.contains("manager-1, manager-2, manager-3 wait for the unlock key of epoch 2"),
-        "{said}"
+        output.starts_with("Swarm locked.\n")
+            && output.contains("manager-1, manager-2, manager-3 wait for the unlock key of epoch 2"),
+        "{output}"
     );
     scene.demo.run(&["status"]).refused(5, &[LOCKED]);
     assert_eq!(scene.unlock(&scene.key).ok(), "");
@@ -230,9 +230,9 @@ fn an_operator_can_lock_the_cluster() {
 #[test]
 fn a_cluster_without_autolock_opens_after_a_restart() {
     let mut scene = Scene::new();
-    let said = scene.demo.run(&["swarm", "update", "--autolock=false"]);
-    assert!(said.err.contains("manager-1: DEK epoch 2, requires no unlock key"), "{}", said.err);
-    assert_eq!(said.ok(), "Swarm updated.\n");
+    let output = scene.demo.run(&["swarm", "update", "--autolock=false"]);
+    assert!(output.err.contains("manager-1: DEK epoch 2, requires no unlock key"), "{}", output.err);
+    assert_eq!(output.ok(), "Swarm updated.\n");
     scene.demo.run(&["swarm", "unlock-key"]).refused(7, &["no unlock key is set"]);
     scene.demo.line("swarm unlock-key --rotate").refused(7, &["cannot rotate because autolock is not turned on"]);
     scene.demo.run(&["swarm", "lock"]).refused(7, &["autolock is off"]);
@@ -248,12 +248,12 @@ fn a_cluster_without_autolock_opens_after_a_restart() {
 /// Checks the search that the other tests rely on.
 #[test]
 fn the_search_finds_a_key_in_a_file() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let base64 = format!("{}Bwc", "BwcH".repeat(10));
     let key = format!("SWMKEY-1-{base64}");
-    std::fs::write(folder.path().join("keyring"), format!("unlock_key={key}\n")).unwrap();
-    std::fs::write(folder.path().join("core"), [&[0; 9][..], &[7; 32], &[0; 9]].concat()).unwrap();
+    std::fs::write(dir.path().join("keyring"), format!("unlock_key={key}\n")).unwrap();
+    std::fs::write(dir.path().join("core"), [&[0; 9][..], &[7; 32], &[0; 9]].concat()).unwrap();
     let found = |canary: &Canary, path: &Path| canary.found_below(path).len();
-    assert_eq!(found(&Canary::of_base64(&base64), folder.path()), 2, "raw, and base64 in text");
-    assert_eq!(found(&Canary::new(key.as_bytes()), folder.path()), 1);
+    assert_eq!(found(&Canary::of_base64(&base64), dir.path()), 2, "raw, and base64 in text");
+    assert_eq!(found(&Canary::new(key.as_bytes()), dir.path()), 1);
 }

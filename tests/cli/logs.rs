@@ -26,11 +26,11 @@ fn log_lines_are_shown_with_their_task_and_node() {
         "echo out; echo err >&2; exec sleep 1000",
     ])
     .ok();
-    let said = until("the lines of both tasks have arrived", || {
-        let said = demo.run(&["service", "logs", "web"]);
-        (said.out.lines().count() == 2 && said.err.lines().count() == 2).then_some(said)
+    let output = until("the lines of both tasks have arrived", || {
+        let output = demo.run(&["service", "logs", "web"]);
+        (output.out.lines().count() == 2 && output.err.lines().count() == 2).then_some(output)
     });
-    for line in said.out.lines() {
+    for line in output.out.lines() {
         let (prefix, text) = line.split_once("| ").unwrap();
         assert_eq!(text, "out");
         assert!(prefix.starts_with("web.") && prefix.contains("@worker-"), "{line}");
@@ -49,12 +49,12 @@ fn a_long_line_continues_in_further_lines_without_its_secrets() {
     let script = "printf '%016380d' 0; cat $WARDROOM_SECRETS_DIR/pw; printf '%023600d\\n' 0; exec sleep 1000";
     demo.run(&["service", "create", "--name", "web", "--detach", "--secret", "pw", "--", "sh", "-c", script]).ok();
     let logs = ["service", "logs", "--raw", "web"];
-    let said = until("the line has arrived", || {
-        let said = demo.run(&logs).ok();
-        (said.len() > 39_000).then_some(said)
+    let output = until("the line has arrived", || {
+        let output = demo.run(&logs).ok();
+        (output.len() > 39_000).then_some(output)
     });
-    assert_eq!(said.lines().count(), 3);
-    assert_eq!(said.replace('\n', ""), format!("{}•••••{}", "0".repeat(16_380), "0".repeat(23_600)));
+    assert_eq!(output.lines().count(), 3);
+    assert_eq!(output.replace('\n', ""), format!("{}•••••{}", "0".repeat(16_380), "0".repeat(23_600)));
 }
 
 /// Kills the command on drop, so also after a failed test.

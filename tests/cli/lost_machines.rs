@@ -11,8 +11,8 @@ use crate::cli::daemons::{daemon, join, scratch};
 const PASSPHRASE: &[u8] = b"correct horse battery staple\n";
 
 /// The manager `m1` with the secret `pw`, and the worker `w1`.
-fn manager_and_worker(folder: &Path) -> (Daemon, Daemon) {
-    let (manager, worker) = (daemon(folder, "m1"), daemon(folder, "w1"));
+fn manager_and_worker(dir: &Path) -> (Daemon, Daemon) {
+    let (manager, worker) = (daemon(dir, "m1"), daemon(dir, "w1"));
     manager.run(&["swarm", "init", "--listen-addr", &manager.address]).ok();
     join(&worker, &manager, "worker").ok();
     manager.feed(&["secret", "create", "pw", "-"], b"one").ok();
@@ -33,8 +33,8 @@ fn node(manager: &Daemon, hostname: &str) -> Option<serde_json::Value> {
 
 #[test]
 fn a_lease_that_is_set_after_the_grant_erases_the_file() {
-    let folder = scratch();
-    let (mut manager, _worker) = manager_and_worker(folder.path());
+    let dir = scratch();
+    let (mut manager, _worker) = manager_and_worker(dir.path());
     let file = grant(&manager);
     manager.run(&["secret", "update", "--lease", "10s", "pw"]).ok();
     // The worker gets its assignments in order, so it has the lease once it has this later one.
@@ -47,9 +47,9 @@ fn a_lease_that_is_set_after_the_grant_erases_the_file() {
 
 #[test]
 fn a_manager_that_is_removed_by_force_counts_as_a_copy_of_the_values_of_its_time() {
-    let folder = scratch();
-    let (manager, _worker) = manager_and_worker(folder.path());
-    let mut others = ["m2", "m3"].map(|name| daemon(folder.path(), name));
+    let dir = scratch();
+    let (manager, _worker) = manager_and_worker(dir.path());
+    let mut others = ["m2", "m3"].map(|name| daemon(dir.path(), name));
     for other in &others {
         join(other, &manager, "manager").ok();
         until("it is a manager", || (node(&manager, &other.name)?["manager_status"] == "reachable").then_some(()));
@@ -59,29 +59,29 @@ fn a_manager_that_is_removed_by_force_counts_as_a_copy_of_the_values_of_its_time
     manager.run(&["node", "demote", "m3"]).ok();
     until("it is removed", || (manager.run(&["node", "rm", "--force", "m3"]).code == 0).then_some(()));
 
-    let place = "the disk of the former manager m3";
-    manager.run(&["secret", "revoke", "pw", "--shred", "--yes"]).refused(1, &[place, "write-off"]);
-    manager.run(&["secret", "rm", "unused"]).refused(0, &[place]);
-    assert!(manager.run(&["status"]).out.contains(place));
+    let location = "the disk of the former manager m3";
+    manager.run(&["secret", "revoke", "pw", "--shred", "--yes"]).refused(1, &[location, "write-off"]);
+    manager.run(&["secret", "rm", "unused"]).refused(0, &[location]);
+    assert!(manager.run(&["status"]).out.contains(location));
     manager.feed(&["secret", "create", "later", "-"], b"three").ok();
     manager.run(&["secret", "revoke", "later", "--yes"]).ok();
 
     manager.run(&["secret", "write-off", "--node", "m3", "--reason", "disk shredded", "--yes"]).ok();
-    assert!(!manager.run(&["status"]).out.contains(place));
+    assert!(!manager.run(&["status"]).out.contains(location));
 }
 
 #[test]
 fn a_restored_cluster_names_the_machines_that_have_not_reported() {
-    let folder = scratch();
-    let (manager, _worker) = manager_and_worker(folder.path());
-    let backup = folder.path().join("cluster.age").display().to_string();
+    let dir = scratch();
+    let (manager, _worker) = manager_and_worker(dir.path());
+    let backup = dir.path().join("cluster.age").display().to_string();
     manager.feed(&["backup", "create", "--passphrase-file", "-", &backup], PASSPHRASE).ok();
     let file = grant(&manager);
 
-    let restored = daemon(folder.path(), "m2");
+    let restored = daemon(dir.path(), "m2");
     let restore = ["backup", "restore", "--passphrase-file", "-", "--listen-addr", &restored.address, &backup];
     restored.feed(&restore, PASSPHRASE).ok();
-    let places = ["w1, which has not reported since the cluster was restored", "the disk of the former manager m1"];
-    restored.run(&["secret", "revoke", "pw", "--yes"]).refused(124, &places);
+    let locations = ["w1, which has not reported since the cluster was restored", "the disk of the former manager m1"];
+    restored.run(&["secret", "revoke", "pw", "--yes"]).refused(124, &locations);
     assert!(file.exists());
 }

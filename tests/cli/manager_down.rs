@@ -26,8 +26,8 @@ fn wait_for_unlock_key_epoch(daemon: &Daemon, epoch: u64) {
 
 #[test]
 fn a_manager_that_was_down_gets_the_new_keys_after_its_return() {
-    let folder = scratch();
-    let [first, second, mut third] = ["m1", "m2", "m3"].map(|name| daemon(folder.path(), name));
+    let dir = scratch();
+    let [first, second, mut third] = ["m1", "m2", "m3"].map(|name| daemon(dir.path(), name));
     let init = ["swarm", "init", "--autolock", "--listen-addr", &first.address];
     let old = key(&first.run(&init).ok());
     join(&second, &first, "manager").ok();
@@ -69,9 +69,9 @@ fn a_manager_that_was_down_gets_the_new_keys_after_its_return() {
         "{info}"
     );
     third.feed(&["swarm", "unlock"], new.as_bytes()).refused(4, &["invalid key provided", "epoch 2"]);
-    let shown = first.run(&["swarm", "unlock-key", "-q", "--epoch", "2"]).ok();
-    assert_eq!(shown, format!("{old}\n"));
-    third.feed(&["swarm", "unlock"], shown.as_bytes()).ok();
+    let printed_key = first.run(&["swarm", "unlock-key", "-q", "--epoch", "2"]).ok();
+    assert_eq!(printed_key, format!("{old}\n"));
+    third.feed(&["swarm", "unlock"], printed_key.as_bytes()).ok();
     wait_for_unlock_key_epoch(&first, 3);
     first.run(&["swarm", "unlock-key", "--epoch", "2"]).refused(3, &["there is no unlock key of epoch 2"]);
 }

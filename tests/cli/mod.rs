@@ -40,8 +40,8 @@ mod why;
 mod withdrawals;
 
 /// The last unlock key in a command's output.
-fn key(said: &str) -> String {
-    let mut words = said.split_whitespace();
+fn key(output: &str) -> String {
+    let mut words = output.split_whitespace();
     let key = words.rfind(|word| word.starts_with("SWMKEY-1-"));
-    key.unwrap_or_else(|| panic!("no key in: {said}")).to_owned()
+    key.unwrap_or_else(|| panic!("no key in: {output}")).to_owned()
 }

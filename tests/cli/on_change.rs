@@ -24,7 +24,7 @@ enum Worker {
 /// A cluster with the secret `key`, whose retire hook adds each value to the file `retired`.
 struct Site {
     demo: Demo,
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
     token: Option<String>,
 }
 
@@ -49,18 +49,18 @@ impl Drop for Job {
 impl Site {
     fn new(worker: Worker) -> Self {
         let demo = Demo::empty(&binary());
-        let folder = tempfile::tempdir_in("/dev/shm").unwrap();
+        let dir = tempfile::tempdir_in("/dev/shm").unwrap();
         let hook = demo.dir.join("hooks/drop");
         fs::create_dir_all(hook.parent().unwrap()).unwrap();
-        fs::write(&hook, format!("#!/bin/sh\necho \"$(cat)\" >>{}/retired\n", folder.path().display())).unwrap();
+        fs::write(&hook, format!("#!/bin/sh\necho \"$(cat)\" >>{}/retired\n", dir.path().display())).unwrap();
         fs::set_permissions(&hook, fs::Permissions::from_mode(0o700)).unwrap();
-        fs::write(folder.path().join("template"), r#"{{ secret "key" }}"#).unwrap();
+        fs::write(dir.path().join("template"), r#"{{ secret "key" }}"#).unwrap();
         demo.feed(&["secret", "create", "--retire-hook", "drop", "key", "-"], b"one").ok();
         let token = match worker {
             Worker::Daemon => None,
             Worker::Runner => Some(demo.line("operator add ci --role runner --secret key").ok()),
         };
-        Self { demo, folder, token }
+        Self { demo, dir, token }
     }
 
     fn command(&self, arguments: &[&str]) -> Command {
@@ -68,7 +68,7 @@ impl Site {
         if let Some(token) = &self.token {
             command.env_remove("WARDROOM_HOST").env("WARDROOM_TOKEN", token.trim());
         }
-        command.current_dir(&self.folder).stdin(Stdio::null());
+        command.current_dir(&self.dir).stdin(Stdio::null());
         command
     }
 
@@ -91,7 +91,7 @@ impl Site {
     }
 
     fn path(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
+        self.dir.path().join(name)
     }
 
     fn words(&self, name: &str) -> Vec<String> {
@@ -141,7 +141,7 @@ fn a_restart_and_the_end_stop_all_descendants() {
     let start = r#"sleep 100 >&- 2>&- & echo $! >other; exec "$0" run --env KEY=key --on-change restart -- sh -c "$1""#;
     let mut shell = Command::new("sh");
     shell.args(["-c", start]).arg(binary()).arg(script).env("WARDROOM_HOST", site.demo.host());
-    let mut job = Job(shell.current_dir(&site.folder).stdin(Stdio::null()).spawn().unwrap());
+    let mut job = Job(shell.current_dir(&site.dir).stdin(Stdio::null()).spawn().unwrap());
     site.await_words("started", &["one"]);
 
     site.rotate("two").ok();
@@ -243,7 +243,7 @@ fn the_terminal_works_as_before_after_a_restart() {
         let environment = [("WARDROOM_HOST", &*site.demo.host()), ("PS1", "$ "), ("HISTFILE", "/dev/null")];
         let mut terminal = Terminal::open(Path::new("bash"), &["--norc", "-i"], &environment, 60, 250);
         let run = format!("{} run --env KEY=key --on-change restart -- sh program {pipe}", binary().display());
-        terminal.keys(&format!("cd {}; {run}\n", site.folder.path().display()));
+        terminal.keys(&format!("cd {}; {run}\n", site.dir.path().display()));
         terminal.shows("up:one");
         terminal.keys("a\n");
         terminal.shows("one:a");

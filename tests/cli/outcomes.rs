@@ -10,10 +10,10 @@ use crate::binary;
 
 /// `service create --name NAME OPTIONS -- sh -c SCRIPT`
 fn create(demo: &Demo, name: &str, options: &str, script: &str) -> CommandOutput {
-    let mut words = vec!["service", "create", "--name", name];
-    words.extend(options.split(' ').filter(|word| !word.is_empty()));
-    words.extend(["--", "sh", "-c", script]);
-    demo.run(&words)
+    let mut args = vec!["service", "create", "--name", name];
+    args.extend(options.split(' ').filter(|word| !word.is_empty()));
+    args.extend(["--", "sh", "-c", script]);
+    demo.run(&args)
 }
 
 #[test]
@@ -26,8 +26,8 @@ fn a_service_that_does_not_run_is_reported_with_the_reason() {
         1,
         &["service lost: 0 of 1 task running; lost.1: no suitable node (scheduling constraints not satisfied"],
     );
-    let shown = demo.line("service ps --no-trunc lost").ok();
-    assert!(shown.contains("\"no suitable node (scheduling constraints not satisfied"), "{shown}");
+    let table = demo.line("service ps --no-trunc lost").ok();
+    assert!(table.contains("\"no suitable node (scheduling constraints not satisfied"), "{table}");
     let listed = demo.line("service ls --format json").json();
     assert_eq!(listed[1]["name"], "lost");
     assert_eq!(listed[1]["state"], "failed");
@@ -39,9 +39,9 @@ fn a_service_that_does_not_run_is_reported_with_the_reason() {
 #[test]
 fn a_finished_job_is_not_reported_as_a_problem() {
     let demo = Demo::reused(&binary());
-    let said = create(&demo, "job", "--restart-condition none", "true");
-    assert!(said.err.contains("its job is done"), "{}", said.err);
-    said.ok();
+    let output = create(&demo, "job", "--restart-condition none", "true");
+    assert!(output.err.contains("its job is done"), "{}", output.err);
+    output.ok();
     let listed = demo.line("service ls").ok();
     assert!(listed.contains("0/1 (1/1 completed)"), "{listed}");
     let status = demo.line("status").ok();
@@ -58,9 +58,9 @@ fn an_update_that_repairs_a_service_converges() {
     let demo = Demo::reused(&binary());
     create(&demo, "api", "-d --update-monitor 1s", "exit 3").ok();
     until("the task has failed", || demo.line("service ps api").ok().contains("Failed").then_some(()));
-    let said = demo.run(&["service", "update", "--args", "sleep 1000", "api"]);
-    assert!(said.err.contains("converged"), "{}", said.err);
-    said.ok();
+    let output = demo.run(&["service", "update", "--args", "sleep 1000", "api"]);
+    assert!(output.err.contains("converged"), "{}", output.err);
+    output.ok();
 }
 
 /// Waits as long as the health check's start period allows, without a fixed limit.
@@ -70,13 +70,13 @@ fn the_command_waits_until_a_slow_task_is_healthy() {
     let file = demo.dir.with_extension("up");
     let check = format!("test -e {}", file.display());
     let script = format!("sleep 12; touch {}; exec sleep 1000", file.display());
-    let mut words = vec!["service", "create", "--name", "slow", "--health-cmd", &check];
+    let mut args = vec!["service", "create", "--name", "slow", "--health-cmd", &check];
     let options = "--update-monitor 1s --health-interval 1s --health-retries 3 --health-start-period 20s";
-    words.extend(options.split(' '));
-    words.extend(["--", "sh", "-c", &script]);
-    let said = demo.run(&words);
-    assert!(said.err.contains("converged"), "{}", said.err);
-    said.ok();
+    args.extend(options.split(' '));
+    args.extend(["--", "sh", "-c", &script]);
+    let output = demo.run(&args);
+    assert!(output.err.contains("converged"), "{}", output.err);
+    output.ok();
 }
 
 #[test]
@@ -97,6 +97,6 @@ fn an_interrupted_command_reports_that_the_change_continues() {
         demo.line("service ps slow").out.contains("Starting").then_some(())
     });
     kill_process(Pid::from_child(&child), Signal::INT).unwrap();
-    let said: CommandOutput = child.wait_with_output().unwrap().into();
-    said.refused(130, &["interrupted; the change was accepted and continues", "wardroom service ps"]);
+    let output: CommandOutput = child.wait_with_output().unwrap().into();
+    output.refused(130, &["interrupted; the change was accepted and continues", "wardroom service ps"]);
 }

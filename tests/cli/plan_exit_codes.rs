@@ -153,11 +153,11 @@ fn lines() -> impl Iterator<Item = (Vec<i32>, &'static str)> {
 }
 
 /// Runs a line with `option` after its noun and verb.
-fn run(demo: &Demo, folder: &Path, person: &str, line: &str, option: &str) -> CommandOutput {
-    let mut words: Vec<&str> = line.split(' ').collect();
-    words.insert(2, option);
-    let mut command = demo.command(&words);
-    command.current_dir(folder).env("XDG_CONFIG_HOME", folder).stdin(Stdio::null());
+fn run(demo: &Demo, dir: &Path, person: &str, line: &str, option: &str) -> CommandOutput {
+    let mut args: Vec<&str> = line.split(' ').collect();
+    args.insert(2, option);
+    let mut command = demo.command(&args);
+    command.current_dir(dir).env("XDG_CONFIG_HOME", dir).stdin(Stdio::null());
     if person != "admin" {
         command.env_remove("WARDROOM_HOST").env("WARDROOM_CONTEXT", person);
     }
@@ -168,7 +168,7 @@ fn run(demo: &Demo, folder: &Path, person: &str, line: &str, option: &str) -> Co
 fn every_command_that_changes_something_has_a_line() {
     let path = |line: &str| line.split(' ').take(2).collect::<Vec<_>>().join(" ");
     let covered: BTreeSet<String> = lines().map(|(_, line)| path(line)).chain(WITHOUT_PLAN.map(String::from)).collect();
-    let changing = COMMANDS.iter().filter(|it| it.changes != Changes::Never || it.review != Review::None);
+    let changing = COMMANDS.iter().filter(|command| command.changes != Changes::Never || command.review != Review::None);
     assert_eq!(covered, changing.map(Command::path).collect());
     let mut excused = COMMANDS.iter().filter(|command| WITHOUT_PLAN.contains(&command.path().as_str()));
     assert!(excused.all(|command| command.review == Review::None));
@@ -177,15 +177,15 @@ fn every_command_that_changes_something_has_a_line() {
 #[test]
 fn every_plan_has_the_exit_code_of_its_command_for_every_role() {
     let directory = tempfile::tempdir().unwrap();
-    let folder = directory.path();
+    let dir = directory.path();
     for (name, text) in FILES {
-        std::fs::write(folder.join(name), text).unwrap();
+        std::fs::write(dir.join(name), text).unwrap();
     }
-    std::fs::write(folder.join("small.yml"), STACK.replace("  old: {x-wardroom: {executor: files}}\n", "")).unwrap();
+    std::fs::write(dir.join("small.yml"), STACK.replace("  old: {x-wardroom: {executor: files}}\n", "")).unwrap();
     let receiver = Receiver::start();
     let demo = Demo::empty(&binary());
     for line in PREPARATION {
-        run(&demo, folder, "admin", line, "--yes").ok();
+        run(&demo, dir, "admin", line, "--yes").ok();
     }
     until("web has its file", || demo.line("secret holders slow").out.contains("digest matches").then_some(()));
     demo.line("secret rotate --yes --detach slow --generate 8").ok();
@@ -194,8 +194,8 @@ fn every_plan_has_the_exit_code_of_its_command_for_every_role() {
     for (codes, line) in lines() {
         let line = line.replace("RECIPIENT", RECIPIENT).replace("RECEIVER", &format!("http://{}", receiver.address));
         for (person, code) in PEOPLE.into_iter().zip(codes) {
-            let plan = run(&demo, folder, person, &line, "--plan");
-            let change = run(&demo, folder, person, &line, "--yes");
+            let plan = run(&demo, dir, person, &line, "--plan");
+            let change = run(&demo, dir, person, &line, "--yes");
             let is_false_promise = code != 0 && plan.out.contains("no problem found");
             if plan.code != code || change.code != code || is_false_promise {
                 wrong.push(format!(

@@ -43,8 +43,8 @@ fn an_import_warns_of_a_revoked_value() {
     import(b"A=first").ok();
     import(b"A=second").ok();
     demo.line("secret revoke p.A@1 --yes").ok();
-    let said = import(b"A=first").err;
-    assert!(said.contains("set back to the value of version 1, which was revoked"), "{said}");
+    let output = import(b"A=first").err;
+    assert!(output.contains("set back to the value of version 1, which was revoked"), "{output}");
 }
 
 #[test]
@@ -63,9 +63,9 @@ fn a_certificate_can_be_renewed_while_a_program_uses_an_earlier_one() {
 #[test]
 fn only_a_checked_plan_finds_no_problem_and_none_acts_outside_the_cluster() {
     let demo = Demo::empty(&binary());
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     assert!(demo.line("secret create db --generate 8 --plan").ok().starts_with("Plan: no problem found"));
-    let backups = folder.path().join("backups");
+    let backups = dir.path().join("backups");
     for line in [
         // Nothing listens there, so a test message would fail the plan.
         "alert add ops webhook --url http://127.0.0.1:9".to_owned(),

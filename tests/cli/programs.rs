@@ -13,9 +13,9 @@ use crate::binary;
 #[test]
 fn a_program_gets_the_variables_of_an_imported_env_file() {
     let demo = Demo::reused(&binary());
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let file = |name: &str, text: &str| {
-        let path = folder.path().join(name);
+        let path = dir.path().join(name);
         std::fs::write(&path, text).unwrap();
         path.display().to_string()
     };
@@ -25,8 +25,8 @@ fn a_program_gets_the_variables_of_an_imported_env_file() {
     let plan = demo.run(&["env", "import", "prod", &app, "--plan"]).ok();
     assert!(plan.contains("prod.DB_PASSWORD") && plan.contains("12 ") && !plan.contains("vT2mB"), "{plan}");
     assert_eq!(demo.run(&["secret", "ls", "-q"]).ok(), "");
-    let made = demo.run(&["env", "import", "prod", &app, "--yes"]).ok();
-    assert_eq!(made, "prod.DB_PASSWORD\nprod.API_TOKEN\n");
+    let new_names = demo.run(&["env", "import", "prod", &app, "--yes"]).ok();
+    assert_eq!(new_names, "prod.DB_PASSWORD\nprod.API_TOKEN\n");
     let changed = file("app.env", "DB_PASSWORD='Zq8-vT2mB x4'\nAPI_TOKEN=longer-than-before\n");
     let imported = demo.run(&["env", "import", "prod", &changed, "--yes"]);
     assert!(imported.err.contains("1 of these had another value"), "{}", imported.err);
@@ -40,13 +40,13 @@ fn a_program_gets_the_variables_of_an_imported_env_file() {
     let differing = demo.run(&["env", "ls", "--differing", "--format", "json"]).json();
     assert_eq!(differing, serde_json::json!({ "API_TOKEN": { "prod": 2 } }));
     let show = "printf '%s|%s' \"$DB_PASSWORD\" \"$API_TOKEN\"";
-    let said = demo.run(&["run", "--env-prefix", "prod.", "--", "sh", "-c", show]);
-    assert_eq!((said.out.as_str(), said.code), ("Zq8-vT2mB x4|longer-than-before", 0));
-    let said = demo.run(&["run", "--env-prefix", "prod", "--", "true"]);
-    assert!(said.err.contains("did you mean --env-prefix prod.?"), "{}", said.err);
+    let printed = demo.run(&["run", "--env-prefix", "prod.", "--", "sh", "-c", show]);
+    assert_eq!((printed.out.as_str(), printed.code), ("Zq8-vT2mB x4|longer-than-before", 0));
+    let printed = demo.run(&["run", "--env-prefix", "prod", "--", "true"]);
+    assert!(printed.err.contains("did you mean --env-prefix prod.?"), "{}", printed.err);
     let path = ["run", "--env-path", "PW_FILE=prod.DB_PASSWORD", "--", "sh", "-c", "cat $PW_FILE"];
-    let said = demo.run(&path);
-    assert_eq!((said.out.as_str(), said.err.as_str()), ("Zq8-vT2mB x4", ""));
+    let printed = demo.run(&path);
+    assert_eq!((printed.out.as_str(), printed.err.as_str()), ("Zq8-vT2mB x4", ""));
 
     // The same file does not undo a rotation.
     demo.run(&["secret", "rotate", "prod.API_TOKEN", "--generate", "9", "--yes"]).ok();
@@ -64,7 +64,7 @@ fn a_rendered_configuration_follows_a_rotation() {
     std::fs::write(&template, "pw={{ secret \"db\" | json }}\n").unwrap();
     let template = template.display();
     let out = in_memory.path().join("app.conf");
-    let to = |folder: &tempfile::TempDir, then: &str| format!("{template}:{}/app.conf{then}", folder.path().display());
+    let to = |dir: &tempfile::TempDir, then: &str| format!("{template}:{}/app.conf{then}", dir.path().display());
     demo.run(&["render", &to(&on_disk, "")]).refused(2, &["is on a disk", "/dev/shm/app.conf"]);
     demo.run(&["render", &to(&in_memory, "")]).ok();
     assert_eq!(std::fs::read_to_string(&out).unwrap(), "pw=\"one\"\n");
@@ -113,8 +113,8 @@ fn a_worker_refuses_a_template_beyond_the_limits_and_goes_on() {
 #[test]
 fn audit_records_are_forwarded_once_and_sent_later_after_a_failure() {
     let demo = Demo::empty(&binary());
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("audit.jsonl");
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("audit.jsonl");
     let sequences = || -> Vec<u64> {
         let text = std::fs::read_to_string(&file).unwrap_or_default();
         let records = text.lines().map(|line| serde_json::from_str::<serde_json::Value>(line).unwrap());
@@ -139,9 +139,9 @@ fn audit_records_are_forwarded_once_and_sent_later_after_a_failure() {
     // While the server does not run, the records wait and the command reports them.
     let address = harness::ports::reserved_address();
     let url = format!("http://{address}/hook");
-    let position = folder.path().join("position");
-    let words = ["audit", "forward", &url, "--position", position.to_str().unwrap()];
-    let mut forward = demo.command(&words).stderr(Stdio::piped()).spawn().unwrap();
+    let position = dir.path().join("position");
+    let args = ["audit", "forward", &url, "--position", position.to_str().unwrap()];
+    let mut forward = demo.command(&args).stderr(Stdio::piped()).spawn().unwrap();
     let mut stderr = String::new();
     BufReader::new(forward.stderr.take().unwrap()).read_line(&mut stderr).unwrap();
     assert!(stderr.contains("are waiting"), "{stderr}");
@@ -161,13 +161,13 @@ fn audit_records_are_forwarded_once_and_sent_later_after_a_failure() {
 fn a_record_that_the_receiver_refuses_is_kept_in_a_file() {
     let demo = Demo::empty(&binary());
     demo.feed(&["secret", "create", "db", "-"], b"x").ok();
-    let folder = tempfile::tempdir().unwrap();
-    let position = folder.path().join("position");
+    let dir = tempfile::tempdir().unwrap();
+    let position = dir.path().join("position");
     let bind = || TcpListener::bind("127.0.0.1:0").unwrap();
     let start = |receiver: &TcpListener| {
         let url = format!("http://{}/", receiver.local_addr().unwrap());
-        let words = ["audit", "forward", &url, "--position", position.to_str().unwrap()];
-        demo.command(&words).stderr(Stdio::piped()).spawn().unwrap()
+        let args = ["audit", "forward", &url, "--position", position.to_str().unwrap()];
+        demo.command(&args).stderr(Stdio::piped()).spawn().unwrap()
     };
     let answer = |receiver: &TcpListener, status: u16| {
         let (mut stream, _) = receiver.accept().unwrap();
@@ -183,7 +183,7 @@ fn a_record_that_the_receiver_refuses_is_kept_in_a_file() {
     });
     forward.kill().unwrap();
     exit_of(&mut forward);
-    let kept = std::fs::read_to_string(folder.path().join("position.refused")).unwrap();
+    let kept = std::fs::read_to_string(dir.path().join("position.refused")).unwrap();
     let kept: serde_json::Value = serde_json::from_str(&kept).unwrap();
     assert_eq!(kept["sequence"], 1);
 

@@ -96,15 +96,15 @@ while True:
     start("web", "2s");
     demo.feed(&["secret", "rotate", "pw", "-", "--yes"], b"two").ok();
     until("the program is restarted", || logs(&demo, "web").contains(&"two two".to_owned()).then_some(()));
-    let said = logs(&demo, "web");
-    assert_eq!(said.iter().find(|line| *line != "one one" && *line != "two two"), None);
+    let output = logs(&demo, "web");
+    assert_eq!(output.iter().find(|line| *line != "one one" && *line != "two two"), None);
     demo.run(&["service", "rm", "web"]).ok();
 
     // A revocation does not wait for the restart. This program crashes, and starts again with v3.
     start("slow", "1h");
     demo.feed(&["secret", "rotate", "pw", "-", "--yes", "--detach"], b"six").ok();
     until("v3 is there", || {
-        demo.files("slow", "pw").iter().any(|file| std::fs::read(file).is_ok_and(|it| it == b"six")).then_some(())
+        demo.files("slow", "pw").iter().any(|file| std::fs::read(file).is_ok_and(|content| content == b"six")).then_some(())
     });
     demo.run(&["secret", "revoke", "pw@2", "--yes"]).ok();
     until("the program uses v3", || logs(&demo, "slow").contains(&"six six".to_owned()).then_some(()));

@@ -43,8 +43,8 @@ fn listed(demo: &Demo) -> Vec<Value> {
 fn a_finished_rotation_can_be_listed_and_inspected() {
     let demo = Demo::reused(&binary());
     create_strict_service(&demo);
-    let said = demo.feed(&["secret", "rotate", "db", "-", "--yes"], b"better").ok();
-    assert!(said.contains("version 2 is current") && said.contains("verified in 2 tasks"), "{said}");
+    let output = demo.feed(&["secret", "rotate", "db", "-", "--yes"], b"better").ok();
+    assert!(output.contains("version 2 is current") && output.contains("verified in 2 tasks"), "{output}");
     let done = &listed(&demo)[0];
     assert_eq!((&done["phase"], &done["from"], &done["to"]), (&"done".into(), &1.into(), &2.into()));
     assert_eq!(done["services"][0]["proven"], 2);
@@ -111,8 +111,8 @@ fn a_rotation_can_be_paused_resumed_and_cancelled() {
         listed(&demo).iter().any(|rotation| rotation["phase"] == "rolling").then_some(())
     });
     demo.run(&["rotation", "pause", "db"]).ok();
-    let said: CommandOutput = rotate.wait_with_output().unwrap().into();
-    said.refused(1, &["is paused", "wardroom rotation resume db", "wardroom rotation cancel db"]);
+    let output: CommandOutput = rotate.wait_with_output().unwrap().into();
+    output.refused(1, &["is paused", "wardroom rotation resume db", "wardroom rotation cancel db"]);
     assert_eq!(listed(&demo)[0]["paused"], true);
     demo.run(&["rotation", "resume", "db"]).ok();
     assert_eq!(listed(&demo)[0]["paused"], false);

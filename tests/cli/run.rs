@@ -42,8 +42,8 @@ fn nothing_left(demo: &Demo) {
 #[test]
 fn a_program_gets_its_secret_and_its_exit_status_is_returned() {
     let demo = demo();
-    let said = demo.run(&["run", "--secret", "db", "--", "sh", "-c", SHOW]);
-    assert_eq!((said.out.as_bytes(), said.err.as_str(), said.code), (VALUE, "", 0));
+    let output = demo.run(&["run", "--secret", "db", "--", "sh", "-c", SHOW]);
+    assert_eq!((output.out.as_bytes(), output.err.as_str(), output.code), (VALUE, "", 0));
     nothing_left(&demo);
     assert_eq!(demo.run(&["run", "--secret", "db", "--", "sh", "-c", "exit 42"]).code, 42);
     for signal in [Signal::KILL, Signal::INT, Signal::TERM, Signal::PIPE].map(Signal::as_raw) {
@@ -69,8 +69,8 @@ fn a_program_gets_its_secret_and_its_exit_status_is_returned() {
 #[test]
 fn standard_input_and_output_are_passed_to_the_program() {
     let demo = demo();
-    let said = demo.feed(&["run", "--secret", "db", "--", "tr", "a-z", "A-Z"], b"through the pipe");
-    assert_eq!(said.ok(), "THROUGH THE PIPE");
+    let output = demo.feed(&["run", "--secret", "db", "--", "tr", "a-z", "A-Z"], b"through the pipe");
+    assert_eq!(output.ok(), "THROUGH THE PIPE");
 }
 
 /// A bash script in which `$0` is the program, connected to the demo.
@@ -147,11 +147,11 @@ fn a_missing_program_returns_the_exit_code_of_a_shell() {
         .output()
         .unwrap();
     CommandOutput::from(missing).refused(127, &["cannot run no-such-program", "--image no-such-program"]);
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     for (name, text, cause) in
         [("a", "#!/bin/sh\r\n", "has a Windows line ending"), ("b", "#!/no/sh\n", "specifies /no/sh")]
     {
-        let script = folder.path().join(name);
+        let script = dir.path().join(name);
         std::fs::write(&script, text).unwrap();
         std::fs::set_permissions(&script, PermissionsExt::from_mode(0o700)).unwrap();
         demo.run(&["run", "--secret", "db", "--", script.to_str().unwrap()]).refused(127, &[cause]);
@@ -168,10 +168,10 @@ fn a_missing_program_returns_the_exit_code_of_a_shell() {
 fn secrets_in_variables_cause_a_warning_and_can_be_forbidden() {
     let demo = demo();
     let show = ["run", "--env", "PASSWORD=db", "--", "sh", "-c", "printf %s \"$PASSWORD\""];
-    let said = demo.run(&show);
-    assert_eq!((said.out.as_bytes(), said.code), (VALUE, 0));
-    assert_eq!(said.err.lines().count(), 1, "{}", said.err);
-    assert!(said.err.starts_with("warning: environment variables can leak: PASSWORD"), "{}", said.err);
+    let output = demo.run(&show);
+    assert_eq!((output.out.as_bytes(), output.code), (VALUE, 0));
+    assert_eq!(output.err.lines().count(), 1, "{}", output.err);
+    assert!(output.err.starts_with("warning: environment variables can leak: PASSWORD"), "{}", output.err);
     demo.run(&["swarm", "update", "--refuse-env=true"]).ok();
     demo.run(&show).refused(7, &["does not allow secrets in environment variables", "--refuse-env=false"]);
     demo.run(&["run", "--secret", "db", "--", "true"]).ok();
@@ -186,8 +186,8 @@ fn a_container_without_a_service_gets_secrets() {
         return;
     };
     let demo = demo();
-    let said = demo.run(&["run", "--secret", "db", "--image", image, "cat", "/run/secrets/db"]);
-    assert_eq!((said.out.as_bytes(), said.err.as_str(), said.code), (VALUE, "", 0));
+    let output = demo.run(&["run", "--secret", "db", "--image", image, "cat", "/run/secrets/db"]);
+    assert_eq!((output.out.as_bytes(), output.err.as_str(), output.code), (VALUE, "", 0));
     assert_eq!(demo.run(&["run", "--secret", "db", "--image", image, "sh", "-c", "exit 9"]).code, 9);
     demo.line("run --secret db --image 127.0.0.1:1/no-such:1 true")
         .refused(126, &["image 127.0.0.1:1/no-such:1 is not on this node"]);
@@ -225,8 +225,8 @@ fn variables_of_a_container_are_wiped_once_it_is_created() {
         return;
     }
     let demo = demo();
-    let folder = tempfile::tempdir().unwrap();
-    let socket = folder.path().join("engine.sock");
+    let dir = tempfile::tempdir().unwrap();
+    let socket = dir.path().join("engine.sock");
     let listener = UnixListener::bind(&socket).unwrap();
     let (sender, requests) = sync_channel(0);
     std::thread::spawn(move || {
@@ -336,8 +336,8 @@ fn output_around_rotation(on_change: &str, script: &str) -> Vec<String> {
 #[test]
 fn a_program_that_reads_variables_is_restarted_by_a_rotation() {
     let script = "trap 'exit 5' TERM; echo $PW; while :; do sleep 0.1; done";
-    let said = output_around_rotation("restart", script);
-    assert_eq!(said, [String::from_utf8(VALUE.to_vec()).unwrap(), "newer".into()]);
+    let output = output_around_rotation("restart", script);
+    assert_eq!(output, [String::from_utf8(VALUE.to_vec()).unwrap(), "newer".into()]);
 }
 
 #[test]
@@ -365,14 +365,14 @@ fn a_build_secret_is_in_no_layer_of_the_image() {
     let Some(image) = image else { return };
     let Some(docker) = builder() else { return skipped("a build with secrets", "buildkit", "BuildKit") };
     let demo = demo();
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let build = |step: &str| {
         let text = format!("FROM {image}\nRUN --mount=type=secret,id=db,required=true {step}\n");
-        std::fs::write(folder.path().join("Dockerfile"), text).unwrap();
+        std::fs::write(dir.path().join("Dockerfile"), text).unwrap();
         let tag = format!("{image}-built");
         let mut build = demo.command(&["build", "--secret", "db", "--", docker, "build", "--no-cache", "--tag", &tag]);
         // The client writes an id of its own into its configuration.
-        let output = build.arg(folder.path()).env("DOCKER_CONFIG", folder.path().join("client")).output().unwrap();
+        let output = build.arg(dir.path()).env("DOCKER_CONFIG", dir.path().join("client")).output().unwrap();
         std::process::Command::new(docker).args(["image", "rm", &tag]).output().unwrap();
         harness::process::CommandOutput::from(output)
     };

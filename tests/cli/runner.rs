@@ -24,10 +24,10 @@ fn demo() -> Demo {
 }
 
 fn add(demo: &Demo, name: &str, options: &[&str]) -> String {
-    let words = ["operator", "add", name, "--role", "runner", "--secret", "prod.*"];
-    let said = demo.run(&[&words[..], options].concat());
-    assert!(said.err.contains("only once"), "{}", said.err);
-    said.ok().trim().to_owned()
+    let args = ["operator", "add", name, "--role", "runner", "--secret", "prod.*"];
+    let output = demo.run(&[&args[..], options].concat());
+    assert!(output.err.contains("only once"), "{}", output.err);
+    output.ok().trim().to_owned()
 }
 
 /// A command on a machine without a daemon, with nothing but the token.
@@ -147,8 +147,8 @@ fn a_job_proves_its_identity_instead_of_a_stored_secret() {
     };
     let get = |identity: &str| get_with(&token, identity);
     let job_of = |repository: &str| serde_json::json!({ "aud": "wardroom", "repository": repository });
-    let said = get(&issuer.token(job_of("org/app")));
-    assert!(said.out.ends_with("runner-canary-51c0") && !said.out.contains("ID_TOKEN"), "{}{}", said.out, said.err);
+    let output = get(&issuer.token(job_of("org/app")));
+    assert!(output.out.ends_with("runner-canary-51c0") && !output.out.contains("ID_TOKEN"), "{}{}", output.out, output.err);
     get(&issuer.token(job_of("other/app"))).refused(4, &["may not use runner ci: its claim repository does not match"]);
     get(&Issuer::start().token(job_of("org/app"))).refused(4, &["no key of http://127.0.0.1"]);
     get("").refused(4, &["this job has no identity token", "id-token: write", "id_tokens"]);

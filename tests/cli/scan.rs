@@ -19,9 +19,9 @@ fn demo() -> Demo {
     demo
 }
 
-fn git(folder: &Path, arguments: &[&str]) {
+fn git(dir: &Path, arguments: &[&str]) {
     let identity = ["-c", "user.name=t", "-c", "user.email=t@example.org", "-c", "commit.gpgsign=false"];
-    let done = Command::new("git").args(identity).args(arguments).current_dir(folder).output().unwrap();
+    let done = Command::new("git").args(identity).args(arguments).current_dir(dir).output().unwrap();
     assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
 }
 
@@ -32,8 +32,8 @@ fn a_value_is_found_in_a_git_history_and_in_a_log() {
     }
     let demo = demo();
     demo.feed(&["secret", "create", "plain", "-"], b"docker").ok();
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path();
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path();
     git(path, &["init", "-q"]);
     let origin = format!("https://app:{VALUE}@example.org/app.git");
     git(path, &["config", "remote.origin.url", &origin]);
@@ -44,20 +44,20 @@ fn a_value_is_found_in_a_git_history_and_in_a_log() {
     std::fs::write(path.join("app.env"), "HOST=x\n").unwrap();
     git(path, &["commit", "-qam", "Take it out"]);
     let all = path.to_str().unwrap();
-    let said = demo.run(&["scan", all]);
-    assert_eq!(said.code, 1, "{}{}", said.out, said.err);
+    let output = demo.run(&["scan", all]);
+    assert_eq!(output.code, 1, "{}{}", output.out, output.err);
     assert!(
-        said.out.contains("db") && said.out.contains(", app.env") && said.out.contains(".git/config"),
+        output.out.contains("db") && output.out.contains(", app.env") && output.out.contains(".git/config"),
         "{}",
-        said.out
+        output.out
     );
-    assert!(!said.out.contains(VALUE) && said.err.contains("too short or too simple: plain"), "{}", said.err);
+    assert!(!output.out.contains(VALUE) && output.err.contains("too short or too simple: plain"), "{}", output.err);
 
     let encoded = base64(format!("user:{VALUE}").as_bytes());
     let log = format!("{}\nGET / Authorization: Basic {encoded}\n", "an innocent line\n".repeat(100_000));
-    let said = demo.feed(&["scan", "--format", "json", "-"], log.as_bytes());
-    let found = serde_json::from_str::<serde_json::Value>(&said.out).unwrap();
-    assert_eq!((said.code, &found["leaks"][0]["place"]), (1, &"standard input (base64)".into()));
+    let output = demo.feed(&["scan", "--format", "json", "-"], log.as_bytes());
+    let found = serde_json::from_str::<serde_json::Value>(&output.out).unwrap();
+    assert_eq!((output.code, &found["leaks"][0]["place"]), (1, &"standard input (base64)".into()));
     demo.feed(&["secret", "create", "dollar", "-"], b"Wq81$xZm4Lk9pT7vRb4M").ok();
     assert_eq!(demo.feed(&["scan", "-"], b"PW: Wq81$$xZm4Lk9pT7vRb4M").code, 1, "as a compose file has it");
     // Old values are searched for, too, because they may still be in use.
@@ -76,9 +76,9 @@ fn a_value_is_found_in_two_encodings_and_with_doubled_quotes() {
     for (name, value) in [("url", "Kp7/Qw2+Zr9xVn4Lb8Tm"), ("quotes", "Wq8'1xZ\"m4Lk9pT7")] {
         demo.feed(&["secret", "create", name, "-"], value.as_bytes()).ok();
     }
-    let places = |text: &str| {
-        let said = demo.feed(&["scan", "--format", "json", "-"], text.as_bytes());
-        let found = serde_json::from_str::<serde_json::Value>(&said.out).expect(&said.err);
+    let locations = |text: &str| {
+        let output = demo.feed(&["scan", "--format", "json", "-"], text.as_bytes());
+        let found = serde_json::from_str::<serde_json::Value>(&output.out).expect(&output.err);
         found["leaks"].as_array().unwrap().iter().map(|leak| leak["place"].to_string()).collect::<Vec<_>>().concat()
     };
     let config = format!(r#"{{"auths":{{"r":{{"auth":"{}"}}}}}}"#, base64(b"app:Kp7/Qw2+Zr9xVn4Lb8Tm"));
@@ -90,18 +90,18 @@ fn a_value_is_found_in_two_encodings_and_with_doubled_quotes() {
         (r#"app,"Wq8'1xZ""m4Lk9pT7""#.to_owned(), " (doubled quotes)"),
         (r#"a="" b=%20 pw=Kp7/Qw2+Zr9xVn4Lb8Tm\n"#.to_owned(), ""),
     ] {
-        assert_eq!(places(&text), format!("\"standard input{form}\""), "{text}");
+        assert_eq!(locations(&text), format!("\"standard input{form}\""), "{text}");
     }
     // Until now, only passages of ASCII had to be checked.
     demo.feed(&["secret", "create", "cyrillic", "-"], "жЯ7фЩ2юБ9".as_bytes()).ok();
-    assert_eq!(places(&base64("pw=жЯ7фЩ2юБ9".as_bytes())), "\"standard input (base64)\"");
+    assert_eq!(locations(&base64("pw=жЯ7фЩ2юБ9".as_bytes())), "\"standard input (base64)\"");
 }
 
 #[test]
 fn a_terminal_shows_the_progress_until_the_search_ends() {
     let demo = demo();
-    let folder = tempfile::tempdir().unwrap();
-    let pipe = folder.path().join("pipe");
+    let dir = tempfile::tempdir().unwrap();
+    let pipe = dir.path().join("pipe");
     assert!(Command::new("mkfifo").arg(&pipe).status().unwrap().success());
     // With both ends, opening the pipe does not wait for a reader.
     let mut writer = std::fs::File::options().read(true).write(true).open(&pipe).unwrap();
@@ -133,29 +133,29 @@ fn what_was_left_out_is_named() {
         return;
     }
     let demo = demo();
-    let folder = tempfile::tempdir().unwrap();
-    let at = |name: &str| folder.path().join(name).display().to_string();
-    git(folder.path(), &["init", "-q", "origin"]);
+    let dir = tempfile::tempdir().unwrap();
+    let at = |name: &str| dir.path().join(name).display().to_string();
+    git(dir.path(), &["init", "-q", "origin"]);
     for message in [VALUE, "Later"] {
-        git(folder.path(), &["-C", "origin", "commit", "-q", "--allow-empty", "-m", message]);
+        git(dir.path(), &["-C", "origin", "commit", "-q", "--allow-empty", "-m", message]);
     }
-    git(folder.path(), &["clone", "-q", "--depth=1", &format!("file://{}", at("origin")), "clone"]);
+    git(dir.path(), &["clone", "-q", "--depth=1", &format!("file://{}", at("origin")), "clone"]);
     std::os::unix::fs::symlink("../origin", at("clone/outside")).unwrap();
     std::os::unix::fs::symlink(".git", at("clone/inside")).unwrap();
-    let said = demo.run(&["scan", &at("clone")]);
-    assert!(said.code == 0 && said.err.contains("a shallow clone"), "{}", said.err);
-    assert!(said.err.contains("outside: this is a symbolic link") && !said.err.contains("inside"), "{}", said.err);
+    let output = demo.run(&["scan", &at("clone")]);
+    assert!(output.code == 0 && output.err.contains("a shallow clone"), "{}", output.err);
+    assert!(output.err.contains("outside: this is a symbolic link") && !output.err.contains("inside"), "{}", output.err);
     demo.run(&["scan", &at("clnoe")]).refused(1, &["clnoe: no such file or directory", "check the name"]);
 }
 
 #[test]
 fn a_file_that_cannot_be_searched_is_an_error() {
     let demo = demo();
-    let folder = tempfile::tempdir().unwrap();
-    let closed = folder.path().join("app.zip");
+    let dir = tempfile::tempdir().unwrap();
+    let closed = dir.path().join("app.zip");
     std::fs::write(&closed, b"PK\x03\x04").unwrap();
     demo.run(&["scan", closed.to_str().unwrap()]).refused(1, &["cannot search ", "app.zip"]);
-    demo.run(&["scan", folder.path().to_str().unwrap()]).refused(1, &["cannot search ", "app.zip"]);
+    demo.run(&["scan", dir.path().to_str().unwrap()]).refused(1, &["cannot search ", "app.zip"]);
 }
 
 /// Encodes with the system's `base64`, so that the program does not test its own encoder.
@@ -172,16 +172,16 @@ fn a_value_is_found_in_a_layer_although_a_later_one_deletes_it() {
         return;
     };
     let demo = demo();
-    let folder = tempfile::tempdir().unwrap();
-    std::fs::write(folder.path().join("app.env"), format!("PW={VALUE}\n")).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("app.env"), format!("PW={VALUE}\n")).unwrap();
     let text = format!("FROM {image}\nCOPY app.env /app.env\nRUN rm /app.env\n");
-    std::fs::write(folder.path().join("Dockerfile"), text).unwrap();
+    std::fs::write(dir.path().join("Dockerfile"), text).unwrap();
     let name = &format!("{image}-leak");
-    let built = Command::new("docker").args(["build", "-q", "-t", name]).arg(folder.path()).output().unwrap();
+    let built = Command::new("docker").args(["build", "-q", "-t", name]).arg(dir.path()).output().unwrap();
     assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
-    let said = demo.run(&["scan", name]);
+    let output = demo.run(&["scan", name]);
     let removed = Command::new("docker").args(["rmi", "-f", name]).output().unwrap();
     assert!(removed.status.success());
-    assert!(said.code == 1 && said.out.contains(": app.env"), "{}{}", said.out, said.err);
+    assert!(output.code == 1 && output.out.contains(": app.env"), "{}{}", output.out, output.err);
     assert_eq!(demo.run(&["scan", image]).code, 0);
 }

@@ -37,8 +37,8 @@ fn a_directory_in_use_is_refused_with_the_socket_of_its_cluster() {
 
 #[test]
 fn others_can_watch_a_shared_demo_until_it_ends() {
-    let folder = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
-    let mut demo = Demo::at(&binary(), &folder.path().join("d"), &["--empty", "--share"]);
+    let dir = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
+    let mut demo = Demo::at(&binary(), &dir.path().join("d"), &["--empty", "--share"]);
     until("the demo tells others how to watch", || demo.output().contains("wardroom is ready").then_some(()));
     let output = demo.output();
     let path = output.lines().find_map(|line| line.strip_prefix("install -m 600 ")?.strip_suffix(" ~/watcher.bundle"));

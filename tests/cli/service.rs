@@ -32,10 +32,10 @@ fn dockers_commands_rotate_a_secret() {
         assert_eq!(std::fs::read(path).unwrap(), FIRST);
     }
     demo.feed(&["secret", "create", "db_v2", "-"], SECOND).ok();
-    let said =
+    let output =
         demo.run(&["service", "update", "--secret-rm", "db_v1", "--secret-add", "source=db_v2,target=db", "web"]);
-    assert!(said.err.contains("converged"), "{}", said.err);
-    assert_eq!(said.ok().trim(), "web");
+    assert!(output.err.contains("converged"), "{}", output.err);
+    assert_eq!(output.ok().trim(), "web");
     let after = demo.files("web", "db");
     assert_eq!(after.len(), 2);
     for path in &after {

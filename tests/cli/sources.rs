@@ -11,11 +11,11 @@ use serde_json::Value;
 use crate::binary;
 
 /// Adds a source whose program prints the file with the secret's name.
-fn store(demo: &Demo, folder: &Path) {
+fn store(demo: &Demo, dir: &Path) {
     let hooks = demo.dir.join("hooks");
     std::fs::create_dir_all(&hooks).unwrap();
     let program = hooks.join("ask");
-    let text = format!("#!/bin/sh\nexec cat \"{}/$WARDROOM_SECRET\" >&3\n", folder.display());
+    let text = format!("#!/bin/sh\nexec cat \"{}/$WARDROOM_SECRET\" >&3\n", dir.display());
     std::fs::write(&program, text).unwrap();
     std::fs::set_permissions(&program, std::fs::Permissions::from_mode(0o700)).unwrap();
     demo.run(&["source", "add", "store", "exec", "--program", "ask"]).ok();
@@ -28,10 +28,10 @@ fn secret(demo: &Demo) -> Value {
 #[test]
 fn a_secret_follows_its_source() {
     let demo = Demo::empty(&binary());
-    let folder = tempfile::tempdir().unwrap();
-    let there = folder.path().join("db");
+    let dir = tempfile::tempdir().unwrap();
+    let there = dir.path().join("db");
     std::fs::write(&there, "good").unwrap();
-    store(&demo, folder.path());
+    store(&demo, dir.path());
     let create = ["secret", "create", "db", "--from", "store:db", "--check-every", "10s"];
     demo.run(&create).ok();
     let script = "case $(cat $WARDROOM_SECRETS_DIR/db) in good|better) exec sleep 1000;; esac; exit 3";
@@ -74,13 +74,13 @@ fn a_secret_follows_its_source() {
 #[test]
 fn a_secret_with_a_source_can_only_be_changed_at_the_source() {
     let demo = Demo::empty(&binary());
-    let folder = tempfile::tempdir().unwrap();
-    std::fs::write(folder.path().join("db"), "there").unwrap();
-    store(&demo, folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("db"), "there").unwrap();
+    store(&demo, dir.path());
     demo.run(&["secret", "create", "db", "--from", "store:db"]).ok();
     let tested = demo.run(&["source", "test", "store", "store:db"]).ok();
     assert_eq!(tested, "store: the credentials work\nstore:db: 5 bytes\n");
-    std::fs::write(folder.path().join("line"), "\u{feff}there\r\n").unwrap();
+    std::fs::write(dir.path().join("line"), "\u{feff}there\r\n").unwrap();
     demo.run(&["secret", "create", "line", "--trim", "--from", "store:line"]).ok();
     let follows = demo.run(&["secret", "inspect", "line"]).json()[0]["Schedule"].to_string();
     assert!(follows.contains("store:line|trim"), "{follows}");
@@ -186,11 +186,11 @@ fn a_changed_value_in_openbao_reaches_a_running_task() {
 #[test]
 fn a_placeholder_from_a_source_replaces_no_value() {
     let demo = Demo::empty(&binary());
-    let folder = tempfile::tempdir().unwrap();
-    std::fs::write(folder.path().join("db"), "good").unwrap();
-    store(&demo, folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("db"), "good").unwrap();
+    store(&demo, dir.path());
     demo.line("secret create db --from store:db --check-every 10s").ok();
-    std::fs::write(folder.path().join("db"), "$ANSIBLE_VAULT;1.1;AES256\n6231").unwrap();
+    std::fs::write(dir.path().join("db"), "$ANSIBLE_VAULT;1.1;AES256\n6231").unwrap();
     let error = until("the sync has failed", || {
         secret(&demo)["Schedule"]["Error"].as_str().filter(|error| error.contains("the new value")).map(str::to_owned)
     });

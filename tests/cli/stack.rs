@@ -19,7 +19,7 @@ const SESSION: &str = "session-canary-77aa01fe42";
 /// A cluster, and a folder with the sample compose file and its secret's file.
 struct Shop {
     demo: Demo,
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
 }
 
 impl Shop {
@@ -28,14 +28,14 @@ impl Shop {
     }
 
     fn on(demo: Demo) -> Self {
-        let shop = Self { demo, folder: tempfile::tempdir().unwrap() };
+        let shop = Self { demo, dir: tempfile::tempdir().unwrap() };
         shop.write("compose.yml", &sample());
         shop.write("db_password.txt", FIRST);
         shop
     }
 
     fn write(&self, name: &str, text: &str) {
-        std::fs::write(self.folder.path().join(name), text).unwrap();
+        std::fs::write(self.dir.path().join(name), text).unwrap();
     }
 
     /// Runs a command in that folder, and checks that its output contains no value.
@@ -43,17 +43,17 @@ impl Shop {
         let output = self
             .demo
             .command(arguments)
-            .current_dir(self.folder.path())
+            .current_dir(self.dir.path())
             .env("SESSION_KEY", SESSION)
             .env_remove("GREETING")
             .stdin(Stdio::null())
             .output()
             .unwrap();
-        let said = CommandOutput::from(output);
+        let printed = CommandOutput::from(output);
         for value in [FIRST, SECOND, SESSION] {
-            assert!(!said.out.contains(value) && !said.err.contains(value), "{}{}", said.out, said.err);
+            assert!(!printed.out.contains(value) && !printed.err.contains(value), "{}{}", printed.out, printed.err);
         }
-        said
+        printed
     }
 
     fn deploy(&self, more: &[&str]) -> CommandOutput {
@@ -76,8 +76,8 @@ impl Shop {
             .iter()
             .filter(|task| task["state"].as_str().unwrap().eq_ignore_ascii_case("running"))
             .map(|task| {
-                let folder = Path::new(task["secrets_dir"].as_str().unwrap());
-                (folder.join(target), task["pid"].as_u64().unwrap())
+                let dir = Path::new(task["secrets_dir"].as_str().unwrap());
+                (dir.join(target), task["pid"].as_u64().unwrap())
             })
             .collect()
     }
@@ -85,8 +85,8 @@ impl Shop {
     fn shows(&self, service: &str, count: usize, target: &str, value: &str) {
         until("every task shows the value", || {
             let tasks = self.tasks(service, target);
-            let shown = tasks.iter().filter(|(file, _)| std::fs::read_to_string(file).is_ok_and(|text| text == value));
-            (tasks.len() == count && shown.count() == count).then_some(())
+            let with_value = tasks.iter().filter(|(file, _)| std::fs::read_to_string(file).is_ok_and(|text| text == value));
+            (tasks.len() == count && with_value.count() == count).then_some(())
         });
     }
 
@@ -115,8 +115,8 @@ fn a_stack_is_deployed_changed_pruned_and_removed() {
     }
     assert_eq!(shop.json(&["secret", "ls"]), serde_json::json!([]), "a plan changes nothing");
 
-    let said = shop.deploy(&["--detach=false"]).ok();
-    let lines: Vec<&str> = said.lines().collect();
+    let printed = shop.deploy(&["--detach=false"]).ok();
+    let lines: Vec<&str> = printed.lines().collect();
     assert_eq!(
         lines,
         [
@@ -132,15 +132,15 @@ fn a_stack_is_deployed_changed_pruned_and_removed() {
     let before = shop.tasks("shop_web", "db_password");
 
     // An unchanged file changes nothing.
-    let said = shop.deploy(&[]).ok();
-    assert_eq!(said, "Service shop_db is up to date\nService shop_web is up to date\n");
+    let printed = shop.deploy(&[]).ok();
+    assert_eq!(printed, "Service shop_db is up to date\nService shop_web is up to date\n");
     assert_eq!(shop.versions("shop_db_password"), 1);
 
     // A changed value becomes a new version at the same path. Programs that read their secret only at their start are
     // replaced.
     shop.write("db_password.txt", SECOND);
-    let said = shop.deploy(&["--detach=false"]).ok();
-    assert!(said.starts_with("Updating secret shop_db_password (version 2)\n"), "{said}");
+    let printed = shop.deploy(&["--detach=false"]).ok();
+    assert!(printed.starts_with("Updating secret shop_db_password (version 2)\n"), "{printed}");
     shop.shows("shop_web", 2, "db_password", SECOND);
     shop.shows("shop_db", 1, "db_password", SECOND);
     let after = shop.tasks("shop_web", "db_password");
@@ -149,8 +149,8 @@ fn a_stack_is_deployed_changed_pruned_and_removed() {
 
     // A changed number of tasks updates only that service.
     shop.write("compose.yml", &sample().replace("replicas: 2", "replicas: 3"));
-    let said = shop.deploy(&["--detach=false"]).ok();
-    assert!(said.contains("Service shop_db is up to date\nUpdating service shop_web (id: "), "{said}");
+    let printed = shop.deploy(&["--detach=false"]).ok();
+    assert!(printed.contains("Service shop_db is up to date\nUpdating service shop_web (id: "), "{printed}");
     shop.shows("shop_web", 3, "db_password", SECOND);
 
     let stacks = shop.run(&["stack", "ls"]).ok();
@@ -175,17 +175,17 @@ fn a_stack_is_deployed_changed_pruned_and_removed() {
         2,
         "nothing is removed without --prune"
     );
-    let said = shop.deploy(&["--prune"]).ok();
-    assert!(said.ends_with("Removing service shop_web\nRemoving secret shop_session_key\n"), "{said}");
+    let printed = shop.deploy(&["--prune"]).ok();
+    assert!(printed.ends_with("Removing service shop_web\nRemoving secret shop_session_key\n"), "{printed}");
 
-    let said = shop.run(&["stack", "rm", "shop"]).ok();
-    assert_eq!(said, "Removing service shop_db\nRemoving secret shop_db_password\n");
+    let printed = shop.run(&["stack", "rm", "shop"]).ok();
+    assert_eq!(printed, "Removing service shop_db\nRemoving secret shop_db_password\n");
     assert_eq!(shop.json(&["secret", "ls"]), serde_json::json!([]));
     assert_eq!(shop.json(&["service", "ls"]), serde_json::json!([]));
     assert_eq!(shop.json(&["stack", "ls"]), serde_json::json!([]));
     until("no file of a task is left", || before.iter().all(|(file, _)| !file.exists()).then_some(()));
-    let said = shop.run(&["stack", "rm", "shop"]);
-    assert_eq!((said.code, said.err.lines().next()), (0, Some("Nothing found in stack: shop")));
+    let printed = shop.run(&["stack", "rm", "shop"]);
+    assert_eq!((printed.code, printed.err.lines().next()), (0, Some("Nothing found in stack: shop")));
 }
 
 #[test]
@@ -204,7 +204,7 @@ fn a_refused_file_changes_nothing_and_all_its_errors_are_reported() {
             "compose.yml:31:15: service web: secret.mode must be permission bits like 0440",
         ],
     );
-    std::fs::remove_file(shop.folder.path().join("db_password.txt")).unwrap();
+    std::fs::remove_file(shop.dir.path().join("db_password.txt")).unwrap();
     shop.write("compose.yml", &sample());
     shop.deploy(&[]).refused(2, &["compose.yml:43:11: secret shop_db_password: open "]);
     assert_eq!(shop.json(&["secret", "ls"]), serde_json::json!([]));
@@ -212,10 +212,10 @@ fn a_refused_file_changes_nothing_and_all_its_errors_are_reported() {
     let keys: Vec<String> = (0..1000).map(|number| format!("    nonsense{number}: 1")).collect();
     let bad = format!("services:\n  web:\n    image: x\n{}\n", keys.join("\n"));
     shop.write("compose.yml", &bad);
-    let said = shop.deploy(&[]);
-    assert_eq!(said.code, 2);
-    assert!(said.err.contains("\nand 980 more\n"), "{}", said.err);
-    assert_eq!(said.err.lines().count(), 23, "{}", said.err);
+    let printed = shop.deploy(&[]);
+    assert_eq!(printed.code, 2);
+    assert!(printed.err.contains("\nand 980 more\n"), "{}", printed.err);
+    assert_eq!(printed.err.lines().count(), 23, "{}", printed.err);
 }
 
 /// A secret that exists outside the stack is neither adopted nor rotated.
@@ -251,8 +251,8 @@ fn the_plan_and_the_deployment_refuse_the_same_before_the_first_step() {
 
     // A removed secret leaves nothing to compare the file with.
     shop.run(&["stack", "rm", "shop"]).ok();
-    let said = shop.deploy(&["--plan"]).err;
-    assert!(said.contains("shop_db_password was rotated at") && !said.contains("shop_session_key was"), "{said}");
+    let printed = shop.deploy(&["--plan"]).err;
+    assert!(printed.contains("shop_db_password was rotated at") && !printed.contains("shop_session_key was"), "{printed}");
 }
 
 #[test]
@@ -263,22 +263,22 @@ fn config_prints_several_files_merged() {
         "services:\n  web:\n    environment: [GREETING=servus]\n    secrets: !override [db_password]\n    deploy: \
          {replicas: 5}\n",
     );
-    let said = shop.run(&["stack", "config", "-c", "compose.yml", "-c", "more.yml"]).ok();
-    let file = format!("    file: {}/db_password.txt", shop.folder.path().display());
+    let printed = shop.run(&["stack", "config", "-c", "compose.yml", "-c", "more.yml"]).ok();
+    let file = format!("    file: {}/db_password.txt", shop.dir.path().display());
     for line in ["      GREETING: servus", "      replicas: 5", "    environment: SESSION_KEY", &file] {
-        assert!(said.lines().any(|shown| shown == line), "{line:?} is not in:\n{said}");
+        assert!(printed.lines().any(|candidate| candidate == line), "{line:?} is not in:\n{printed}");
     }
-    assert!(said.contains("      - db_password\n    x-wardroom:"), "{said}");
-    shop.write("again.yml", &said);
+    assert!(printed.contains("      - db_password\n    x-wardroom:"), "{printed}");
+    shop.write("again.yml", &printed);
     assert_eq!(
         shop.run(&["stack", "config", "-c", "again.yml"]).ok(),
-        said,
+        printed,
         "the printed file gives the same output again"
     );
     let raw = shop.run(&["stack", "config", "--skip-interpolation", "-c", "compose.yml"]).ok();
     assert!(raw.contains("${GREETING:-hello}"), "{raw}");
-    let said = shop.run(&["stack", "config", "-c", "nothing.yml"]);
-    said.refused(1, &["cannot read the compose file nothing.yml: No such file or directory"]);
+    let printed = shop.run(&["stack", "config", "-c", "nothing.yml"]);
+    printed.refused(1, &["cannot read the compose file nothing.yml: No such file or directory"]);
 }
 
 #[test]
@@ -293,8 +293,8 @@ fn a_rotation_is_undone_only_by_a_changed_file() {
     shop.run(&["secret", "rotate", "shop_db_password", "--generate", "32", "--erase-old", "--yes"]).ok();
     let text = "the file still has the value of version 1, which has since been replaced; version 2 remains current";
     assert!(shop.deploy(&["--plan"]).ok().contains(text));
-    let said = shop.deploy(&[]);
-    assert!(said.code == 0 && said.err.contains(text), "{}{}", said.out, said.err);
+    let printed = shop.deploy(&[]);
+    assert!(printed.code == 0 && printed.err.contains(text), "{}{}", printed.out, printed.err);
     assert_eq!(current(), Some(2.into()), "the leaked value stays erased");
 
     shop.write("db_password.txt", SECOND);
@@ -302,8 +302,8 @@ fn a_rotation_is_undone_only_by_a_changed_file() {
     shop.shows("shop_db", 1, "db_password", SECOND);
     // The file was changed back on purpose.
     shop.write("db_password.txt", FIRST);
-    let said = shop.deploy(&["--detach=false"]);
-    assert!(said.code == 0 && said.err.contains("the file has the value of version 1 again"), "{}", said.err);
+    let printed = shop.deploy(&["--detach=false"]);
+    assert!(printed.code == 0 && printed.err.contains("the file has the value of version 1 again"), "{}", printed.err);
     shop.shows("shop_db", 1, "db_password", FIRST);
 }
 
@@ -313,9 +313,9 @@ fn an_unknown_external_network_is_noted_and_a_created_one_outlives_a_restart() {
     // No node fits, so no engine is needed.
     let web = "image: 'app:1', networks: [edge], deploy: {placement: {constraints: [node.hostname == nowhere]}}";
     shop.write("compose.yml", &format!("services: {{web: {{{web}}}}}\nnetworks: {{edge: {{external: true}}}}\n"));
-    let is_noted = |said: CommandOutput| {
-        assert_eq!(said.code, 0, "{}", said.err);
-        said.err.contains("the cluster has no network edge")
+    let is_noted = |printed: CommandOutput| {
+        assert_eq!(printed.code, 0, "{}", printed.err);
+        printed.err.contains("the cluster has no network edge")
     };
     // The engine of a worker may have it.
     assert!(is_noted(shop.deploy(&["--resolve-image", "never"])));
@@ -331,8 +331,8 @@ fn an_unknown_external_network_is_noted_and_a_created_one_outlives_a_restart() {
     shop.demo.stop();
     shop.demo.start(&[]);
     assert!(!is_noted(shop.deploy(&["--resolve-image", "never"])));
-    let said = shop.deploy(&["--resolve-image", "never"]).ok();
-    assert_eq!(said, "Service shop_web is up to date\n");
+    let printed = shop.deploy(&["--resolve-image", "never"]).ok();
+    assert_eq!(printed, "Service shop_web is up to date\n");
 }
 
 /// Each client finds and keeps the networks that the other one has created.
@@ -353,7 +353,7 @@ fn a_stack_is_deployed_by_wardroom_and_by_dockers_client() {
     let socket = format!("unix://{}", shop.demo.dir.join("docker.sock").display());
     let docker = |arguments: &[&str]| -> CommandOutput {
         let mut command = std::process::Command::new("docker");
-        command.args(arguments).env("DOCKER_HOST", &socket).current_dir(shop.folder.path()).output().unwrap().into()
+        command.args(arguments).env("DOCKER_HOST", &socket).current_dir(shop.dir.path()).output().unwrap().into()
     };
     let networks = || docker(&["network", "ls", "--filter", "label=com.docker.stack.namespace=shop", "-q"]).ok();
     docker(&["network", "create", "--driver", "overlay", "--attachable", "edge"]).ok();

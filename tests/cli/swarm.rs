@@ -35,21 +35,21 @@ fn join_tokens_are_shown_and_replaced() {
     assert!(first.starts_with("SWMTKN-1-") && first.len() == 86, "{}", first.len());
     assert_eq!(token("worker"), first, "reading the token does not change it");
     assert_ne!(token("manager"), first);
-    let said = demo.run(&["swarm", "join-token", "worker"]).ok();
+    let output = demo.run(&["swarm", "join-token", "worker"]).ok();
     let line = format!("    wardroom swarm join --token {} 127.0.0.", first.trim());
     assert!(
-        said.starts_with("To add a worker to this swarm, run the following command:\n\n") && said.contains(&line),
-        "{said}"
+        output.starts_with("To add a worker to this swarm, run the following command:\n\n") && output.contains(&line),
+        "{output}"
     );
-    let said = demo.run(&["swarm", "join-token", "--rotate", "worker"]).ok();
-    assert!(said.starts_with("Successfully rotated worker join token.\n\nTo add a worker"), "{said}");
-    assert!(!said.contains(first.trim()) && token("worker") != first);
+    let output = demo.run(&["swarm", "join-token", "--rotate", "worker"]).ok();
+    assert!(output.starts_with("Successfully rotated worker join token.\n\nTo add a worker"), "{output}");
+    assert!(!output.contains(first.trim()) && token("worker") != first);
 
     let limited = demo.run(&["swarm", "join-token", "--rotate", "--ttl", "1h", "--max-uses", "2", "worker"]);
     assert!(limited.err.contains("is valid for 2 more nodes"), "{}", limited.err);
-    let facts = demo.run(&["swarm", "join-token", "worker", "--format", "json"]).json();
-    assert_eq!((&facts["max_uses"], &facts["uses"]), (&2.into(), &0.into()));
-    assert!(facts["expires"].as_str().unwrap().ends_with('Z'), "{facts}");
+    let info = demo.run(&["swarm", "join-token", "worker", "--format", "json"]).json();
+    assert_eq!((&info["max_uses"], &info["uses"]), (&2.into(), &0.into()));
+    assert!(info["expires"].as_str().unwrap().ends_with('Z'), "{info}");
 
     demo.run(&["swarm", "join-token", "boss"]).refused(2, &["unknown role boss"]);
     demo.run(&["swarm", "join-token", "--ttl", "1h", "worker"]).refused(2, &["--rotate"]);
@@ -103,8 +103,8 @@ fn settings_can_be_changed_and_the_leader_can_step_down() {
     demo.run(&["swarm", "update"]).refused(2, &["nothing to change"]);
     let before = leader(&demo);
     let other = ["manager-1", "manager-2"].into_iter().find(|name| *name != before).unwrap();
-    let said = demo.run(&["swarm", "step-down", other]).ok();
-    assert!(said.starts_with(&format!("Manager {other} is now the leader")), "{said}");
+    let output = demo.run(&["swarm", "step-down", other]).ok();
+    assert!(output.starts_with(&format!("Manager {other} is now the leader")), "{output}");
     assert_eq!(leader(&demo), other);
     demo.run(&["swarm", "step-down", "worker-1"]).refused(7, &["not a manager"]);
     demo.feed(&["secret", "create", "afterwards", "-"], b"v").ok();
@@ -124,10 +124,10 @@ fn the_root_certificate_of_a_running_cluster_is_replaced() {
     assert!(plan.contains("ACTION"), "{plan}");
     assert_eq!(root(&demo), before, "a plan changes nothing");
 
-    let said = demo.run(&["swarm", "ca", "--rotate"]);
-    assert!(said.err.contains("rotated TLS certificates: 5/5 nodes"), "{}", said.err);
+    let output = demo.run(&["swarm", "ca", "--rotate"]);
+    assert!(output.err.contains("rotated TLS certificates: 5/5 nodes"), "{}", output.err);
     let after = root(&demo);
-    assert_eq!(said.ok(), after["certificate"].as_str().unwrap());
+    assert_eq!(output.ok(), after["certificate"].as_str().unwrap());
     assert_ne!(after["fingerprint"], before["fingerprint"]);
     assert_ne!(
         demo.run(&["swarm", "join-token", "-q", "worker"]).ok(),
@@ -224,11 +224,11 @@ fn prometheus_reads_the_state_of_the_cluster() {
     assert!(fetched(address, "/healthz").starts_with("HTTP/1.1 200"));
     assert!(fetched(address, "/").starts_with("HTTP/1.1 404"));
     // A socket file that a killed process has left.
-    let folder = tempfile::tempdir().unwrap();
-    let socket = folder.path().join("metrics.sock");
+    let dir = tempfile::tempdir().unwrap();
+    let socket = dir.path().join("metrics.sock");
     drop(UnixListener::bind(&socket).unwrap());
-    let place = socket.display().to_string();
-    let mut second = demo.command(&["metrics", "--listen", &place]).spawn().unwrap();
+    let socket_path = socket.display().to_string();
+    let mut second = demo.command(&["metrics", "--listen", &socket_path]).spawn().unwrap();
     let mut stream = until("the metrics are served on a Unix socket", || UnixStream::connect(&socket).ok());
     stream.write_all(b"GET /healthz HTTP/1.0\r\n\r\n").unwrap();
     let mut answer = String::new();

@@ -24,7 +24,7 @@ const PLUGINS: &str = "/run/docker/plugins";
 struct Site {
     daemon: Daemon,
     swarm: Swarm,
-    folder: TempDir,
+    dir: TempDir,
 }
 
 /// A secret driver that only says what it is. Docker creates no secret for a driver that it cannot find.
@@ -49,33 +49,33 @@ impl Driver {
     }
 }
 
-fn words(line: &str) -> Vec<&str> {
+fn split_args(line: &str) -> Vec<&str> {
     line.split(' ').collect()
 }
 
 impl Site {
     fn or_skip(test: &str) -> Option<Self> {
         let swarm = Swarm::or_skip(test)?;
-        let folder = scratch();
-        let daemon = Daemon::with_engine(&binary(), folder.path(), "m1", swarm.engine.socket());
+        let dir = scratch();
+        let daemon = Daemon::with_engine(&binary(), dir.path(), "m1", swarm.engine.socket());
         daemon.run(&["swarm", "init", "--listen-addr", &daemon.address]).ok();
-        Some(Self { daemon, swarm, folder })
+        Some(Self { daemon, swarm, dir })
     }
 
     fn line(&self, line: &str) -> CommandOutput {
-        self.daemon.run(&words(line))
+        self.daemon.run(&split_args(line))
     }
 
     fn feed(&self, line: &str, value: &str) -> CommandOutput {
-        self.daemon.feed(&words(line), value.as_bytes())
+        self.daemon.feed(&split_args(line), value.as_bytes())
     }
 
     fn docker(&self, line: &str) -> String {
-        self.swarm.engine.docker(&words(line))
+        self.swarm.engine.docker(&split_args(line))
     }
 
     fn path(&self, name: &str) -> String {
-        self.folder.path().join(name).display().to_string()
+        self.dir.path().join(name).display().to_string()
     }
 
     /// The names of Docker's secrets.
@@ -190,7 +190,7 @@ fn an_overtaken_rotation_leaves_a_service_its_only_running_task() {
         site.path("")
     );
     let program = ["--health-cmd", "test -e /ready", "wardroom-test", "sh", "-c", script];
-    site.swarm.docker(&[&words(&options)[..], &program].concat()).ok();
+    site.swarm.docker(&[&split_args(&options)[..], &program].concat()).ok();
     site.feed("secret rotate db - --yes --detach", "two").ok();
     site.await_held(&["two"; 2]);
 
@@ -218,14 +218,14 @@ fn a_synced_swarm_keeps_the_current_version_until_a_revoke() {
     assert_eq!(site.state_of_swarm(), before);
 
     for change in ["rotate db --generate 8", "revoke db"] {
-        site.swarm.run(&words(&format!("secret {change} --yes"))).refused(7, &["is synced by service sync"]);
+        site.swarm.run(&split_args(&format!("secret {change} --yes"))).refused(7, &["is synced by service sync"]);
     }
 
     // `docker stack deploy` uses the first name. That has the current value, unless a job still names it.
     let deploy = |from: &str| {
         let change = format!("--secret-rm {from} --secret-add source=db,target=pw");
         until("api is deployed", || {
-            site.swarm.engine.ask(&words(&format!("service update -q --no-resolve-image {change} api"))).ok()
+            site.swarm.engine.ask(&split_args(&format!("service update -q --no-resolve-image {change} api"))).ok()
         });
     };
     deploy("db_v2");
@@ -347,7 +347,7 @@ fn a_restored_cluster_syncs_its_template_once_the_old_one_is_gone() {
     assert_eq!(site.swarm.held(), ["pg://two@db"]);
 
     site.daemon.stop();
-    site.daemon = Daemon::with_engine(&binary(), site.folder.path(), "m2", site.swarm.engine.socket());
+    site.daemon = Daemon::with_engine(&binary(), site.dir.path(), "m2", site.swarm.engine.socket());
     let before = site.state_of_swarm();
     site.feed(&format!("backup restore -i - --listen-addr {} {backup}", site.daemon.address), IDENTITY).ok();
     site.await_output("service ps --no-trunc sync", "a restored cluster does not change a Docker Swarm");

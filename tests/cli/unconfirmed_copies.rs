@@ -17,17 +17,17 @@ fn a_copy_on_a_removed_node_is_named_until_an_admin_writes_it_off() {
     demo.run(&["node", "rm", "--force", "worker-1"]).ok();
     demo.run(&["service", "rm", "web"]).ok();
 
-    let place = "web.1 on the removed node worker-1";
-    demo.feed(&["secret", "rotate", "db", "-", "--erase-old", "--yes"], b"two").refused(1, &[place, "write-off db@1"]);
-    demo.run(&["secret", "revoke", "db", "--yes"]).refused(1, &[place]);
+    let location = "web.1 on the removed node worker-1";
+    demo.feed(&["secret", "rotate", "db", "-", "--erase-old", "--yes"], b"two").refused(1, &[location, "write-off db@1"]);
+    demo.run(&["secret", "revoke", "db", "--yes"]).refused(1, &[location]);
     let removed = demo.run(&["secret", "rm", "db"]);
-    assert!(removed.code == 0 && removed.err.contains(place), "{}", removed.err);
-    assert!(demo.run(&["secret", "holders", "db"]).ok().contains(place));
-    assert!(demo.run(&["status"]).ok().contains(place));
+    assert!(removed.code == 0 && removed.err.contains(location), "{}", removed.err);
+    assert!(demo.run(&["secret", "holders", "db"]).ok().contains(location));
+    assert!(demo.run(&["status"]).ok().contains(location));
 
     let written_off = demo.run(&["secret", "write-off", "db", "--reason", "disk shredded", "--yes"]).ok();
-    assert_eq!(written_off, format!("written off: db v1: {place}\n"));
-    assert!(!demo.run(&["status"]).ok().contains(place));
+    assert_eq!(written_off, format!("written off: db v1: {location}\n"));
+    assert!(!demo.run(&["status"]).ok().contains(location));
     assert!(demo.run(&["audit", "ls"]).ok().contains("secret.write-off"));
     demo.run(&["secret", "holders", "db"]).refused(3, &["db"]);
 }
@@ -35,12 +35,12 @@ fn a_copy_on_a_removed_node_is_named_until_an_admin_writes_it_off() {
 #[test]
 fn a_rendered_file_is_erased_while_it_is_watched_and_named_otherwise() {
     let demo = Demo::empty(&binary());
-    let folder = tempfile::tempdir_in("/dev/shm").unwrap();
+    let dir = tempfile::tempdir_in("/dev/shm").unwrap();
     let job = |secret: &str| {
-        let template = folder.path().join(format!("{secret}.tmpl"));
+        let template = dir.path().join(format!("{secret}.tmpl"));
         std::fs::write(&template, format!("{{{{ secret \"{secret}\" }}}}")).unwrap();
         demo.feed(&["secret", "create", secret, "-"], b"one").ok();
-        let file = folder.path().join(secret);
+        let file = dir.path().join(secret);
         (format!("{}:{}", template.display(), file.display()), file)
     };
 
@@ -90,8 +90,8 @@ fn a_value_is_not_erased_while_another_version_has_it() {
 #[test]
 fn the_removal_of_a_stack_warns_of_a_rendered_file() {
     let demo = Demo::empty(&binary());
-    let folder = tempfile::tempdir_in("/dev/shm").unwrap();
-    let path = |name: &str| folder.path().join(name).display().to_string();
+    let dir = tempfile::tempdir_in("/dev/shm").unwrap();
+    let path = |name: &str| dir.path().join(name).display().to_string();
     demo.feed(&["secret", "create", "--label", "com.docker.stack.namespace=shop", "shop_db", "-"], b"one").ok();
     std::fs::write(path("template"), r#"{{ secret "shop_db" }}"#).unwrap();
     demo.run(&["render", &format!("{}:{}", path("template"), path("rendered"))]).ok();

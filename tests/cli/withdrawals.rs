@@ -70,7 +70,7 @@ impl Site {
             .as_array()
             .unwrap()
             .iter()
-            .find(|it| it["name"] == "retire/db/v1")
+            .find(|finding| finding["name"] == "retire/db/v1")
             .cloned()
             .unwrap_or_default()
     }

@@ -145,8 +145,8 @@ fn the_port_refuses_connections_without_tls() {
     if !namespaces_or_skip("the_port_refuses_connections_without_tls") {
         return;
     }
-    let folder = tempfile::tempdir().unwrap();
-    let daemon = harness::daemon::Daemon::local(&crate::binary(), folder.path(), "m1");
+    let dir = tempfile::tempdir().unwrap();
+    let daemon = harness::daemon::Daemon::local(&crate::binary(), dir.path(), "m1");
     let address = &daemon.address;
     daemon.run(&["swarm", "init", "--advertise-addr", address, "--listen-addr", address]).ok();
     let mut stream = TcpStream::connect(address).unwrap();

@@ -15,8 +15,8 @@ fn a_cluster_runs_beside_a_docker_swarm() {
     }
     let mut machines = Machines::alone(&["m1", "w1"]);
     let mut engines = [0, 1].map(|number| {
-        let folder = machines.folder.path().join(format!("engine{number}"));
-        OwnEngine::start(folder, machines.namespaces.host(number).clone())
+        let dir = machines.dir.path().join(format!("engine{number}"));
+        OwnEngine::start(dir, machines.namespaces.host(number).clone())
     });
     if let Err(error) = engines.iter_mut().try_for_each(OwnEngine::answers) {
         return skip::skipped(NAME, "docker", &format!("a Docker Engine that starts ({error})"));
@@ -29,17 +29,17 @@ fn a_cluster_runs_beside_a_docker_swarm() {
     let checks = CommandOutput::from(m1.command(&["doctor"]).env("DOCKER_HOST", engine).output().unwrap()).out;
     assert!(checks.contains("this machine's Docker Swarm") && checks.contains("2378"), "{checks}");
     m1.run(&["swarm", "init", "--advertise-addr", "10.77.0.1:2377"]).refused(2, &["2377 is in use", "--listen-addr"]);
-    let said = m1.run(&["swarm", "init", "--advertise-addr", "10.77.0.1"]);
-    assert_eq!(said.err, "note: port 2377 is in use, so this node uses port 2378\n");
-    assert!(said.ok().contains(" 10.77.0.1:2378\n"));
+    let output = m1.run(&["swarm", "init", "--advertise-addr", "10.77.0.1"]);
+    assert_eq!(output.err, "note: port 2377 is in use, so this node uses port 2378\n");
+    assert!(output.ok().contains(" 10.77.0.1:2378\n"));
 
     let token = machines.token("worker");
     let join = |token: &str, to| w1.run(&["swarm", "join", "--token", token, to]);
     join(&token, "10.77.0.1").refused(7, &["this address belongs to a Docker Swarm"]);
     join(&dockers_token, "10.77.0.1:2377").refused(7, &["this address belongs to a Docker Swarm"]);
     join(&dockers_token, "10.77.0.1:2378").refused(7, &["A Docker Swarm token looks the same"]);
-    let said = join(&token, "10.77.0.1:2378");
-    assert_eq!((said.code, said.err.as_str()), (0, ""));
+    let output = join(&token, "10.77.0.1:2378");
+    assert_eq!((output.code, output.err.as_str()), (0, ""));
 
     // Docker takes the worker's port only after it has joined.
     engines[1].enter_swarm("join", &["--token", &dockers_token, "10.77.0.1"]);

@@ -26,33 +26,33 @@ const VALUE: &[u8] = b"Xw3mTz8QbLk5RvYc2NsHd7Gf9JpAe4UoKi6ZqMn1VxCtBhEyWjSrDlPgF
 
 /// A folder for core files. An unprotected process first shows that core files are written there and that the value is
 /// found in them.
-fn core_folder_or_skip(test: &str) -> Option<(CoreFiles, tempfile::TempDir)> {
+fn core_dir_or_skip(test: &str) -> Option<(CoreFiles, tempfile::TempDir)> {
     if !root_or_skip(test) {
         return None;
     }
     let files = CoreFiles::to_working_directory(test)?;
-    let folder = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
-    let mut holder = Holder::in_folder(VALUE, folder.path());
+    let dir = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
+    let mut holder = Holder::in_dir(VALUE, dir.path());
     let is_unlimited = abort_with_core(holder.pid());
     holder.ended();
     if !is_unlimited {
         skipped(test, "root", "the right to write core files of any size");
         return None;
     }
-    let cores = found_in(folder.path());
+    let cores = found_in(dir.path());
     assert_eq!(cores.len(), 1, "the unprotected process leaves a core file");
-    assert_eq!(Canary::new(VALUE).found_below(folder.path()).len(), 1, "the core file contains the value");
+    assert_eq!(Canary::new(VALUE).found_below(dir.path()).len(), 1, "the core file contains the value");
     std::fs::remove_file(&cores[0]).unwrap();
-    Some((files, folder))
+    Some((files, dir))
 }
 
 /// Removes the process's limit on core files if possible, aborts the process, and checks that it leaves no core file.
-fn check_no_core(folder: &Path, pid: u32, ended: impl FnOnce() -> ExitStatus) {
+fn check_no_core(dir: &Path, pid: u32, ended: impl FnOnce() -> ExitStatus) {
     abort_with_core(pid);
     let status = ended();
     assert_eq!(status.signal(), Some(6), "the process was ended by SIGABRT");
     assert!(!status.core_dumped(), "the kernel reports a core dump");
-    assert_eq!(found_in(folder), Vec::<PathBuf>::new());
+    assert_eq!(found_in(dir), Vec::<PathBuf>::new());
 }
 
 /// Names the protection that a child process of this test uses before it aborts.
@@ -68,7 +68,7 @@ fn each_protection_alone_prevents_core_files() {
         }
         std::process::abort();
     }
-    let Some((_files, folder)) = core_folder_or_skip("each_protection_alone_prevents_core_files") else {
+    let Some((_files, dir)) = core_dir_or_skip("each_protection_alone_prevents_core_files") else {
         return;
     };
     for (way, dumps) in [("nothing", true), ("core files", false), ("tracing", false)] {
@@ -78,7 +78,7 @@ fn each_protection_alone_prevents_core_files() {
             .arg(myself)
             .args(["--exact", "cluster::cores::each_protection_alone_prevents_core_files"])
             .env(FORBIDS, way)
-            .current_dir(folder.path())
+            .current_dir(dir.path())
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .spawn()
@@ -92,14 +92,14 @@ fn a_worker_that_holds_a_value_leaves_no_core_file() {
     if !namespaces_or_skip("a_worker_that_holds_a_value_leaves_no_core_file") {
         return;
     }
-    let Some((_files, _folder)) = core_folder_or_skip("a_worker_that_holds_a_value_leaves_no_core_file") else {
+    let Some((_files, _dir)) = core_dir_or_skip("a_worker_that_holds_a_value_leaves_no_core_file") else {
         return;
     };
     let mut machines = Machines::cluster(&["m1", "w1"]);
     machines.manager().feed(&["secret", "create", "db", "-"], VALUE).ok();
     machines.serve("web", "db", 1, &["--constraint", "node.role==worker"]);
     machines.wait_files("web", "db", 1, VALUE);
-    let folder = machines.folder.path().to_owned();
+    let dir = machines.dir.path().to_owned();
     for name in ["w1", "m1"] {
         let daemon = machines.named_mut(name);
         let pid = daemon.pid_to_kill();
@@ -108,19 +108,19 @@ fn a_worker_that_holds_a_value_leaves_no_core_file() {
             assert!(!scan.hits.is_empty(), "the worker holds the value");
             assert_eq!(scan.can_be_swapped().count(), 0, "the value is only in locked memory: {:#?}", scan.hits);
         }
-        check_no_core(&folder, pid, || daemon.died());
+        check_no_core(&dir, pid, || daemon.died());
     }
 }
 
 #[test]
 fn an_embedded_cluster_leaves_no_core_file() {
-    let Some((_files, folder)) = core_folder_or_skip("an_embedded_cluster_leaves_no_core_file") else {
+    let Some((_files, dir)) = core_dir_or_skip("an_embedded_cluster_leaves_no_core_file") else {
         return;
     };
-    let mut demo = Demo::at(&binary(), &folder.path().join("d"), &["--empty"]);
+    let mut demo = Demo::at(&binary(), &dir.path().join("d"), &["--empty"]);
     demo.feed(&["secret", "create", "db", "-"], VALUE).ok();
     let pid = demo.pid();
-    check_no_core(folder.path(), pid, || demo.died());
+    check_no_core(dir.path(), pid, || demo.died());
     demo.start(&[]);
     assert_eq!(demo.stop(), 0, "the demo removes the files of the crashed one");
 }
@@ -128,22 +128,22 @@ fn an_embedded_cluster_leaves_no_core_file() {
 /// The command has read a part of a value and waits for the rest.
 #[test]
 fn a_command_that_holds_a_value_leaves_no_core_file() {
-    let Some((_files, folder)) = core_folder_or_skip("a_command_that_holds_a_value_leaves_no_core_file") else {
+    let Some((_files, dir)) = core_dir_or_skip("a_command_that_holds_a_value_leaves_no_core_file") else {
         return;
     };
-    let mut command = halfway(folder.path());
+    let mut command = halfway(dir.path());
     let pid = command.id();
     until("the command has read its input so far", || {
         let scan = scan(pid, &Canary::new(VALUE)).unwrap();
         (!scan.hits.is_empty()).then_some(())
     });
-    check_no_core(folder.path(), pid, || command.wait().unwrap());
+    check_no_core(dir.path(), pid, || command.wait().unwrap());
 }
 
-fn halfway(folder: &Path) -> Child {
+fn halfway(dir: &Path) -> Child {
     let mut command = Command::new(binary())
         .args(["--host", "unix:///nowhere", "secret", "create", "db", "-"])
-        .current_dir(folder)
+        .current_dir(dir)
         .stdin(Stdio::piped())
         .spawn()
         .unwrap();
@@ -158,7 +158,7 @@ fn a_user_cannot_trace_their_own_wardroom_processes() {
         return;
     }
     let scratch = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
-    let folder = scratch.path().join("d");
+    let dir = scratch.path().join("d");
     std::fs::set_permissions(scratch.path(), Permissions::from_mode(0o777)).unwrap();
     let program = scratch.path().join("wardroom");
     std::fs::copy(binary(), &program).unwrap();
@@ -170,7 +170,7 @@ fn a_user_cannot_trace_their_own_wardroom_processes() {
     for arguments in [&["demo", "--headless", "--empty", "--dir"][..], &["daemon", "--state-dir"]] {
         let mut process = Command::new(&program)
             .args(arguments)
-            .arg(&folder)
+            .arg(&dir)
             .uid(NOBODY)
             .gid(NOBODY)
             .env_clear()

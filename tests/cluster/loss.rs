@@ -38,11 +38,11 @@ fn a_killed_leader_is_replaced_and_can_return() {
     assert_eq!(tasks[0]["pid"], after[0]["pid"], "the task keeps running");
     machines.named_mut(&leader).start();
     machines.wait_node(&leader, |node| node["manager_status"] == "reachable");
-    let known = until("the restarted manager has caught up", || {
-        let known = machines.named(&leader).ask(&["secret", "ls"])?.to_string();
-        known.contains("after-the-kill").then_some(known)
+    let secret_names = until("the restarted manager has caught up", || {
+        let secret_names = machines.named(&leader).ask(&["secret", "ls"])?.to_string();
+        secret_names.contains("after-the-kill").then_some(secret_names)
     });
-    assert!(known.contains("\"db\""));
+    assert!(secret_names.contains("\"db\""));
 }
 
 #[test]
@@ -75,8 +75,8 @@ fn only_the_majority_side_of_a_partition_accepts_writes() {
 
     machines.namespaces.heal(&alone, &others);
     until("the reconnected manager has caught up", || {
-        let known = machines.named(&leader).ask(&["secret", "ls"])?.to_string();
-        (known.contains("on-the-majority") && !known.contains("on-the-minority")).then_some(())
+        let secret_names = machines.named(&leader).ask(&["secret", "ls"])?.to_string();
+        (secret_names.contains("on-the-majority") && !secret_names.contains("on-the-minority")).then_some(())
     });
     assert!(majority.ask(&["audit", "ls"]).unwrap()["chain"] == "unbroken");
 }
@@ -101,9 +101,9 @@ fn a_surviving_manager_creates_a_new_cluster_with_all_data() {
     });
     let address = machines.named("m1").address.clone();
     machines.named("m1").run(&["swarm", "init", "--force-new-cluster", "--advertise-addr", &address]).ok();
-    let known = names(&machines);
+    let secret_names = names(&machines);
     for name in (0..20).map(|number| format!("\"s{number}\"")) {
-        assert!(known.contains(&name), "{name} was acknowledged but is missing");
+        assert!(secret_names.contains(&name), "{name} was acknowledged but is missing");
     }
     let tasks = machines.wait_files("web", "db", 1, VALUE);
     assert!(machines.file(&tasks[0], "db").unwrap().exists());

@@ -36,23 +36,23 @@ fn nodes_can_join_change_roles_and_leave() {
     let tasks = machines.wait_files("web", "db", 2, VALUE);
     promote_and_demote(&machines);
     let after = machines.wait_files("web", "db", 2, VALUE);
-    let places = |tasks: &[serde_json::Value]| {
-        let place = |task: &serde_json::Value| (task["node"].to_string(), task["pid"].to_string());
-        tasks.iter().map(place).collect::<BTreeSet<_>>()
+    let locations = |tasks: &[serde_json::Value]| {
+        let location = |task: &serde_json::Value| (task["node"].to_string(), task["pid"].to_string());
+        tasks.iter().map(location).collect::<BTreeSet<_>>()
     };
-    assert_eq!(places(&tasks), places(&after), "all tasks keep running");
+    assert_eq!(locations(&tasks), locations(&after), "all tasks keep running");
 
     drain_and_remove(&machines);
 }
 
 fn promote_and_demote(machines: &Machines) {
     let leader = machines.manager();
-    let said = leader.run(&["node", "promote", "w1"]).ok();
-    assert_eq!(said, "Node w1 promoted to a manager in the swarm.\n");
+    let output = leader.run(&["node", "promote", "w1"]).ok();
+    assert_eq!(output, "Node w1 promoted to a manager in the swarm.\n");
     machines.wait_node("w1", |node| node["manager_status"] == "reachable");
     until("w1 is a manager", || machines.named("w1").ask(&["node", "ls"]));
-    let said = leader.run(&["node", "demote", "-y", "w1"]).ok();
-    assert_eq!(said, "Manager w1 demoted in the swarm.\n");
+    let output = leader.run(&["node", "demote", "-y", "w1"]).ok();
+    assert_eq!(output, "Manager w1 demoted in the swarm.\n");
     until("w1 is a worker again", || {
         let refused = machines.named("w1").run(&["node", "ls"]);
         refused.err.contains("Worker nodes can't be used").then_some(())
@@ -135,8 +135,8 @@ fn a_leader_can_step_down_but_the_last_manager_cannot_be_demoted() {
 }
 
 /// All files below a folder, except the lock file of the running daemon.
-fn files_below(folder: &Path) -> Vec<PathBuf> {
-    let entries = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
+fn files_below(dir: &Path) -> Vec<PathBuf> {
+    let entries = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
     let below = |path: PathBuf| if path.is_dir() { files_below(&path) } else { vec![path] };
     entries.flat_map(below).filter(|path| path.file_name().is_none_or(|name| name != "wardroom.lock")).collect()
 }

@@ -14,7 +14,7 @@ use crate::binary;
 pub(crate) struct Machines {
     pub(crate) all: Vec<Daemon>,
     pub(crate) namespaces: Namespaces,
-    pub(crate) folder: tempfile::TempDir,
+    pub(crate) dir: tempfile::TempDir,
 }
 
 impl Machines {
@@ -24,11 +24,11 @@ impl Machines {
     }
 
     fn alone_with(program: &Path, names: &[&str]) -> Self {
-        let folder = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
+        let dir = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
         let namespaces = Namespaces::new(names.len());
-        let start = |(number, name): (usize, &&str)| Daemon::on(program, folder.path(), name, namespaces.host(number));
+        let start = |(number, name): (usize, &&str)| Daemon::on(program, dir.path(), name, namespaces.host(number));
         let all = names.iter().enumerate().map(start).collect();
-        Self { all, namespaces, folder }
+        Self { all, namespaces, dir }
     }
 
     /// Creates a cluster and waits until all nodes are ready. Names that begin with `m` become managers, the others
@@ -49,16 +49,16 @@ impl Machines {
 
     pub(crate) fn init(&self, number: usize) {
         let daemon = &self.all[number];
-        let said = daemon.run(&["swarm", "init", "--advertise-addr", &daemon.address]).ok();
-        assert!(said.contains("Swarm initialized: current node ("), "{said}");
+        let output = daemon.run(&["swarm", "init", "--advertise-addr", &daemon.address]).ok();
+        assert!(output.contains("Swarm initialized: current node ("), "{output}");
     }
 
     /// Joins the first machine's cluster in the role that the name selects, and waits until the node is ready.
     pub(crate) fn join(&self, number: usize) {
         let daemon = &self.all[number];
         let role = if daemon.name.starts_with('m') { "manager" } else { "worker" };
-        let said = self.try_join(number, &self.token(role)).ok();
-        assert_eq!(said, format!("This node joined a swarm as a {role}.\n"));
+        let output = self.try_join(number, &self.token(role)).ok();
+        assert_eq!(output, format!("This node joined a swarm as a {role}.\n"));
         self.wait_node(&daemon.name, |node| node["status"] == "ready");
         if role == "manager" {
             self.wait_node(&daemon.name, |node| node["manager_status"] == "reachable");

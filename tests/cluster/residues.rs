@@ -47,7 +47,7 @@ fn a_revoked_value_is_erased_from_all_memory_and_disks() {
     }
     machines.named(&leader).feed(&["secret", "rotate", "db", "-", "--yes"], SECOND).ok();
     machines.wait_files("web", "db", 2, SECOND);
-    let backup = machines.folder.path().join("cluster.age");
+    let backup = machines.dir.path().join("cluster.age");
     let to = backup.to_str().unwrap();
     machines.named(follower).feed(&["backup", "create", "--passphrase-file", "-", to], PASSPHRASE).ok();
 
@@ -56,7 +56,7 @@ fn a_revoked_value_is_erased_from_all_memory_and_disks() {
         check_memory(daemon, &both);
         check_process_texts(daemon, &both);
     }
-    check_disks(machines.folder.path(), &both);
+    check_disks(machines.dir.path(), &both);
 }
 
 pub(crate) fn managers(machines: &Machines) -> impl Iterator<Item = &Daemon> {
@@ -95,19 +95,19 @@ pub(crate) fn check_memory(daemon: &Daemon, values: &Canary) {
 fn check_process_texts(daemon: &Daemon, values: &Canary) {
     let pid = daemon.pid();
     let read = |file: &str| std::fs::read(format!("/proc/{pid}/{file}")).unwrap();
-    for (place, bytes) in
+    for (location, bytes) in
         [("log", daemon.log().into_bytes()), ("arguments", read("cmdline")), ("environment", read("environ"))]
     {
-        assert!(!bytes.is_empty(), "{place} of {}", daemon.name);
-        assert_eq!(values.traces_in(&bytes), [], "{place} of {}", daemon.name);
+        assert!(!bytes.is_empty(), "{location} of {}", daemon.name);
+        assert_eq!(values.traces_in(&bytes), [], "{location} of {}", daemon.name);
     }
 }
 
 /// Checks all files of the test, which include the state and logs of all machines and the backup.
-fn check_disks(folder: &Path, values: &Canary) {
-    let control = folder.join("control");
+fn check_disks(dir: &Path, values: &Canary) {
+    let control = dir.join("control");
     std::fs::write(&control, FIRST).unwrap();
-    assert_eq!(values.found_below(folder), [format!("{} (raw)", control.display())]);
+    assert_eq!(values.found_below(dir), [format!("{} (raw)", control.display())]);
     std::fs::remove_file(control).unwrap();
-    assert_eq!(values.found_below(folder), [""; 0]);
+    assert_eq!(values.found_below(dir), [""; 0]);
 }

@@ -22,7 +22,7 @@ fn a_backup_taken_under_load_restores_everything_acknowledged() {
     machines.manager().feed(&["secret", "create", "db", "-"], VALUE).ok();
     let acknowledged = Arc::new(Mutex::new(vec!["db".to_owned()]));
     let stop = AtomicBool::new(false);
-    let file = machines.folder.path().join("backup.age");
+    let file = machines.dir.path().join("backup.age");
     let path = file.to_str().unwrap();
     let before_the_backup = std::thread::scope(|scope| {
         let load = StopOnDrop(&stop);
@@ -45,7 +45,7 @@ fn a_backup_taken_under_load_restores_everything_acknowledged() {
             .collect();
         let count = || acknowledged.lock().unwrap().len();
         until("the load has started", || (count() > 15).then_some(()));
-        let known = acknowledged.lock().unwrap().clone();
+        let secret_names = acknowledged.lock().unwrap().clone();
         machines.all[1].feed(&["backup", "create", "--passphrase-file", "-", path], PASSPHRASE).ok();
         let now = count();
         until("writes continue during the backup", || (count() > now + 3).then_some(()));
@@ -53,7 +53,7 @@ fn a_backup_taken_under_load_restores_everything_acknowledged() {
         for writer in writers {
             writer.join().unwrap();
         }
-        known
+        secret_names
     });
     let bytes = std::fs::read(&file).unwrap();
     assert!(bytes.starts_with(b"age-encryption.org/v1"), "the backup is an age file");
@@ -66,7 +66,7 @@ fn a_backup_taken_under_load_restores_everything_acknowledged() {
     let mut damaged = bytes.clone();
     let last = damaged.len() - 20;
     damaged[last] ^= 1;
-    let spoilt = machines.folder.path().join("spoilt.age");
+    let spoilt = machines.dir.path().join("spoilt.age");
     std::fs::write(&spoilt, damaged).unwrap();
     let refused = manager.feed(&["backup", "verify", "--passphrase-file", "-", spoilt.to_str().unwrap()], PASSPHRASE);
     assert_ne!(refused.code, 0, "a damaged backup is refused");
@@ -77,9 +77,9 @@ fn a_backup_taken_under_load_restores_everything_acknowledged() {
     let address = fresh.all[0].address.clone();
     let arguments = ["backup", "restore", "--passphrase-file", "-", "--advertise-addr", &address, path];
     fresh.all[0].feed(&arguments, PASSPHRASE).ok();
-    let known = until("the restored manager leads", || fresh.all[0].ask(&["secret", "ls"])).to_string();
+    let secret_names = until("the restored manager leads", || fresh.all[0].ask(&["secret", "ls"])).to_string();
     for name in &before_the_backup {
-        assert!(known.contains(&format!("\"{name}\"")), "{name} was acknowledged before the backup but is missing");
+        assert!(secret_names.contains(&format!("\"{name}\"")), "{name} was acknowledged before the backup but is missing");
     }
     // Machines can join the restored cluster, and its tasks can read their secrets.
     fresh.join(1);

@@ -28,9 +28,9 @@ fn a_root_rotation_disconnects_no_node() {
     machines.named_mut("w2").kill();
 
     // A node that is down does not block the others. The command returns and names that node.
-    let said = machines.manager().run(&["swarm", "ca", "--rotate", "--yes"]);
-    assert!(said.out.contains("w2") || said.err.contains("w2"), "{}{}", said.out, said.err);
-    assert_eq!(said.code, 0, "{}", said.err);
+    let output = machines.manager().run(&["swarm", "ca", "--rotate", "--yes"]);
+    assert!(output.out.contains("w2") || output.err.contains("w2"), "{}{}", output.out, output.err);
+    assert_eq!(output.code, 0, "{}", output.err);
     assert_ne!(fingerprint(&machines), root);
     assert_ne!(machines.token("worker"), token, "new tokens contain the new root");
 
@@ -54,7 +54,7 @@ fn an_operators_certificate_grants_the_rights_of_its_role() {
         return;
     }
     let machines = Machines::cluster(&["m1", "m2"]);
-    let bundle = |name: &str| machines.folder.path().join(format!("{name}.pem"));
+    let bundle = |name: &str| machines.dir.path().join(format!("{name}.pem"));
     for (name, role) in [("vera", "viewer"), ("otto", "operator"), ("ada", "admin")] {
         let out = bundle(name);
         machines.all[0].run(&["operator", "add", name, "--role", role, "--out", out.to_str().unwrap()]).ok();

@@ -91,7 +91,7 @@ impl Scene {
         ];
         expected.extend(list(&status["attention"]).iter().map(|finding| text(finding).to_owned()));
         for group in GROUPS {
-            let files: Vec<u64> = files.iter().filter(|(name, _)| name.starts_with(group)).map(|it| *it.1).collect();
+            let files: Vec<u64> = files.iter().filter(|(name, _)| name.starts_with(group)).map(|(_, count)| *count).collect();
             expected.push(format!("{group}.* {} ● {} ", files.len(), files.iter().sum::<u64>()));
         }
         expected
@@ -180,8 +180,8 @@ fn agrees(terminal: &Terminal, landmark: &str, expected: impl Fn(&str) -> Vec<St
 fn the_numbers_on_home_grants_and_audit_are_those_of_the_command_line() {
     let seed = std::env::var("FIRST_SEED").map_or(1, |seed| seed.parse().unwrap());
     let mut scene = Scene { demo: Demo::empty(&binary()), random: seed, used: 0 };
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("values.env");
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("values.env");
     let values: Vec<String> = (1..=SECRETS_PER_GROUP).map(|number| format!("KEY_{number}={number}")).collect();
     std::fs::write(&file, values.join("\n")).unwrap();
     for group in GROUPS {

@@ -16,8 +16,8 @@ fn age(record: &Value) -> SignedDuration {
 
 #[test]
 fn a_new_demo_has_a_past_and_is_healthy_in_the_present() {
-    let folder = tempfile::tempdir().unwrap();
-    let demo = Demo::at(&binary(), &folder.path().join("d"), &[]);
+    let dir = tempfile::tempdir().unwrap();
+    let demo = Demo::at(&binary(), &dir.path().join("d"), &[]);
     until("the samples are there", || demo.output().contains("wardroom is ready").then_some(()));
     assert!(!demo.output().contains("could not be created"), "{}", demo.output());
 

@@ -73,8 +73,8 @@ fn press(terminal: &mut Terminal, steps: &[String]) -> Option<String> {
             });
         }
         let screen = terminal.contents();
-        let shown = screen.split_whitespace().find(|word| word.starts_with("SWMKEY-1-"));
-        key = shown.map(str::to_owned).or(key);
+        let visible_key = screen.split_whitespace().find(|word| word.starts_with("SWMKEY-1-"));
+        key = visible_key.map(str::to_owned).or(key);
     }
     key
 }
@@ -98,9 +98,9 @@ fn learn(terminal: &mut Terminal, number: usize, lesson: &Lesson) {
     let mut last = None;
     for (at, goal) in lesson.goals.iter().enumerate() {
         // Hints are offered as soon as the lesson is prepared. A goal that only waits may be over already.
-        let place = format!("goal {} of {}", at + 1, lesson.goals.len());
+        let goal_label = format!("goal {} of {}", at + 1, lesson.goals.len());
         wait(terminal, &format!("lesson {number}: {}", goal.task), last, |screen| {
-            let is_here = screen.contains(&lesson.title) && screen.contains("F1 hint") && screen.contains(&place);
+            let is_here = screen.contains(&lesson.title) && screen.contains("F1 hint") && screen.contains(&goal_label);
             is_here || goal.keys.is_empty()
         });
         if number == SHOWN {

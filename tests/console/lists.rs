@@ -16,8 +16,8 @@ fn command(terminal: &mut Terminal, line: &str) {
 
 #[test]
 fn the_samples_fill_every_list_and_commands_run() {
-    let folder = tempfile::tempdir().unwrap();
-    let demo = Demo::at(&binary(), folder.path(), &[]);
+    let dir = tempfile::tempdir().unwrap();
+    let demo = Demo::at(&binary(), dir.path(), &[]);
     let mut terminal = Terminal::open(&binary(), &["--host", &demo.host()], &[], 24, 80);
     terminal.shows("3/3 managers");
     for (list, text) in [
@@ -34,7 +34,7 @@ fn the_samples_fill_every_list_and_commands_run() {
         terminal.shows(text);
     }
 
-    let key_file = folder.path().join("zoe.bundle");
+    let key_file = dir.path().join("zoe.bundle");
     command(&mut terminal, "people");
     command(&mut terminal, &format!("operator add zoe --role viewer --out {}", key_file.display()));
     terminal.shows("y add it");

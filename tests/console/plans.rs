@@ -163,8 +163,8 @@ fn confirm_in_vain(terminal: &mut Terminal, key: &str, reason: &str) {
 fn a_file_that_is_edited_after_its_plan_needs_another_confirmation() {
     let demo = Demo::reused(&binary());
     demo.line("secret create db --generate 8").ok();
-    let folder = tempfile::tempdir().unwrap();
-    let dir = folder.path().to_str().unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let dir = directory.path().to_str().unwrap();
     let stack = "services: {web: {x-wardroom: {executor: process}, command: [sleep, '1000'], env_file: app.env}}";
     let files = [("stack.yml", stack), ("app.env", "A=1000"), ("value", "1000")];
     for (line, edited) in [
@@ -175,11 +175,11 @@ fn a_file_that_is_edited_after_its_plan_needs_another_confirmation() {
         ("secret rotate db DIR/value", "value"),
     ] {
         for (name, text) in files {
-            std::fs::write(folder.path().join(name), text).unwrap();
+            std::fs::write(directory.path().join(name), text).unwrap();
         }
         let (mut terminal, _) = plan_shows(&demo, &line.replace("DIR", dir), &["What will happen"]);
         terminal.until("the plan", |screen| !screen.contains("preparing the plan"));
-        let path = folder.path().join(edited);
+        let path = directory.path().join(edited);
         std::fs::write(&path, std::fs::read_to_string(&path).unwrap().replace("1000", "2000")).unwrap();
         confirm_in_vain(&mut terminal, "y", &format!("{edited} has changed: review the new plan"));
     }
@@ -209,13 +209,13 @@ fn none_of_several_changes_is_made_if_one_plan_has_got_another_object() {
 #[test]
 fn the_plan_of_a_grant_names_the_worker_and_the_people_that_it_newly_reaches() {
     let demo = Demo::empty(&binary());
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     for line in [
         "secret create db --generate 8",
         "service create --name api --executor files --constraint node.hostname==worker-1 --secret db",
         "service create --name shop_web --executor files --constraint node.hostname==worker-2",
         "team create shop shop_*",
-        &format!("operator add ben --role operator --team shop --out {}", folder.path().join("ben").display()),
+        &format!("operator add ben --role operator --team shop --out {}", directory.path().join("ben").display()),
     ] {
         demo.line(line).ok();
     }

@@ -171,9 +171,9 @@ fn an_import_from_a_source_sends_the_same_requests() {
 /// Also checks that `--plan` prints something and sends no change.
 fn assert_same_requests(line: &str, demo: &Demo, recorder: &ChangeRecorder) {
     let shell = |flag: Option<&str>| {
-        let mut words: Vec<&str> = line.split(' ').collect();
-        words.splice(2..2, flag);
-        demo.run(&[&["--host", &recorder.host], &words[..]].concat())
+        let mut args: Vec<&str> = line.split(' ').collect();
+        args.splice(2..2, flag);
+        demo.run(&[&["--host", &recorder.host], &args[..]].concat())
     };
     let review = command_of(line).review;
     if review != Review::None {

@@ -23,7 +23,7 @@ fn after<'a>(prefix: &str, output: &'a str) -> Vec<&'a str> {
 }
 
 /// Creates the secrets `one` and `two`, a program that reads both and keeps running, and a backup that contains them.
-fn with_reader_and_backup(folder: &std::path::Path) -> Demo {
+fn with_reader_and_backup(dir: &std::path::Path) -> Demo {
     let demo = Demo::empty(&binary());
     for name in ["one", "two"] {
         demo.line(&format!("secret create {name} --generate 16")).ok();
@@ -35,7 +35,7 @@ fn with_reader_and_backup(folder: &std::path::Path) -> Demo {
     until("the worker has reported the reads", || {
         demo.line("secret revoke two --plan").ok().contains("1 running program has read it").then_some(())
     });
-    let file = folder.join("all.age");
+    let file = dir.join("all.age");
     demo.feed(&["backup", "create", "--passphrase-file", "-", file.to_str().unwrap()], b"a long passphrase for tests")
         .ok();
     demo
@@ -43,8 +43,8 @@ fn with_reader_and_backup(folder: &std::path::Path) -> Demo {
 
 #[test]
 fn a_revocation_has_the_same_warnings_in_its_plan_and_in_its_result() {
-    let folder = tempfile::tempdir().unwrap();
-    let demo = with_reader_and_backup(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let demo = with_reader_and_backup(dir.path());
     let planned = demo.line("secret revoke one --plan").ok();
     let revoked = demo.line("secret revoke one --yes");
     let (foreseen, warnings) = (after("warning: ", &planned), after("warning: ", &revoked.err));
@@ -68,8 +68,8 @@ fn a_revocation_has_the_same_warnings_in_its_plan_and_in_its_result() {
 
 #[test]
 fn an_erasure_that_a_pin_holds_up_ends_with_the_same_words() {
-    let folder = tempfile::tempdir().unwrap();
-    let demo = with_reader_and_backup(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let demo = with_reader_and_backup(dir.path());
     demo.line("service create --name old --executor files --secret source=one@1 --secret source=two@1").ok();
     let rotated = demo.line("secret rotate one --erase-old --generate 16 --yes");
     let (errors, warnings) = (after("Error: ", &rotated.err), after("warning: ", &rotated.err));

@@ -22,8 +22,8 @@ fn services_of_a_stack_share_a_network_that_is_removed_with_them() {
         return;
     };
     let demo = Demo::empty(&binary());
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("shop.yml");
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("shop.yml");
     let text = format!(
         r#"
 services:
@@ -73,20 +73,20 @@ struct Registry {
 }
 
 impl Registry {
-    fn start(folder: &Path) -> Option<Self> {
+    fn start(dir: &Path) -> Option<Self> {
         let address = reserved_address();
-        let shown = folder.display();
+        let dir_text = dir.display();
         let config = format!(
-            "version: 0.1\nstorage: {{filesystem: {{rootdirectory: {shown}/data}}}}\nhttp: {{addr: '{address}'}}\n\
-             auth: {{htpasswd: {{realm: test, path: {shown}/users}}}}\n"
+            "version: 0.1\nstorage: {{filesystem: {{rootdirectory: {dir_text}/data}}}}\nhttp: {{addr: '{address}'}}\n\
+             auth: {{htpasswd: {{realm: test, path: {dir_text}/users}}}}\n"
         );
-        std::fs::write(folder.join("users"), format!("{USER}:{HASH}\n")).unwrap();
-        std::fs::write(folder.join("registry.yml"), config).unwrap();
+        std::fs::write(dir.join("users"), format!("{USER}:{HASH}\n")).unwrap();
+        std::fs::write(dir.join("registry.yml"), config).unwrap();
         let login = STANDARD.encode(format!("{USER}:{PASSWORD}"));
         let logins = serde_json::json!({ "auths": { &address: { "auth": login } } });
-        std::fs::write(folder.join("config.json"), logins.to_string()).unwrap();
+        std::fs::write(dir.join("config.json"), logins.to_string()).unwrap();
         let child = Command::new("docker-registry")
-            .args(["serve", folder.join("registry.yml").to_str().unwrap()])
+            .args(["serve", dir.join("registry.yml").to_str().unwrap()])
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .spawn()
@@ -109,25 +109,25 @@ fn an_image_is_pulled_with_the_callers_login_and_by_its_digest() {
     let Some(local) = root_or_skip(TEST).then(|| image_or_skip(TEST)).flatten() else {
         return;
     };
-    let folder = tempfile::tempdir().unwrap();
-    let Some(registry) = Registry::start(folder.path()) else {
+    let dir = tempfile::tempdir().unwrap();
+    let Some(registry) = Registry::start(dir.path()) else {
         return skipped(TEST, "registry", "the program docker-registry");
     };
     let image = format!("{}/web:1", registry.host);
     docker(&["tag", local, &image]);
-    docker(&["--config", folder.path().to_str().unwrap(), "push", "-q", &image]);
+    docker(&["--config", dir.path().to_str().unwrap(), "push", "-q", &image]);
     docker(&["rmi", &image]);
 
     let demo = Demo::empty(&binary());
     let create = ["service", "create", "--name", "pulled", &image, "sleep", "1000"];
-    let nobody = folder.path().join("nobody");
-    let said: harness::process::CommandOutput =
+    let nobody = dir.path().join("nobody");
+    let output: harness::process::CommandOutput =
         demo.command(&create).env("DOCKER_CONFIG", nobody).output().unwrap().into();
-    said.refused(1, &["cannot be pulled", "no basic auth credentials", "--with-registry-auth"]);
+    output.refused(1, &["cannot be pulled", "no basic auth credentials", "--with-registry-auth"]);
     let update = ["service", "update", "--with-registry-auth", "--image", &image, "pulled"];
-    let said: harness::process::CommandOutput =
-        demo.command(&update).env("DOCKER_CONFIG", folder.path()).output().unwrap().into();
-    said.ok();
+    let output: harness::process::CommandOutput =
+        demo.command(&update).env("DOCKER_CONFIG", dir.path()).output().unwrap().into();
+    output.ok();
     let resolved = demo.run(&["service", "inspect", "-f", "{{.Spec.TaskTemplate.Image}}", "pulled"]).ok();
     assert!(resolved.starts_with(&format!("{image}@sha256:")), "{resolved}");
     demo.run(&["service", "rm", "pulled"]).ok();

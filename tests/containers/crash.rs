@@ -10,10 +10,10 @@ use crate::binary;
 #[test]
 fn a_container_with_a_lease_loses_its_files_and_then_gets_its_grace_period() {
     let Some(image) = image_or_skip("the grace period after a crash") else { return };
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let shared = tempfile::tempdir().unwrap();
     let mut daemon =
-        Daemon::with_engine(&binary(), folder.path(), "m1", LocalEngine::from_environment().socket().unwrap());
+        Daemon::with_engine(&binary(), dir.path(), "m1", LocalEngine::from_environment().socket().unwrap());
     daemon.run(&["swarm", "init", "--listen-addr", &daemon.address]).ok();
     daemon.run(&["secret", "create", "db", "--generate", "20"]).ok();
     daemon.run(&["secret", "update", "--lease", "1h", "db"]).ok();

@@ -12,9 +12,9 @@ use crate::binary;
 #[test]
 fn the_containers_are_stopped_on_the_engine_of_the_daemon() {
     let Some(image) = image_or_skip("the engine of --end-tasks") else { return };
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let engine = LocalEngine::from_environment().socket().unwrap();
-    let mut daemon = Daemon::with_engine(&binary(), folder.path(), "m1", engine);
+    let mut daemon = Daemon::with_engine(&binary(), dir.path(), "m1", engine);
     daemon.run(&["swarm", "init", "--listen-addr", &daemon.address]).ok();
     let name = format!("{image}-left");
     daemon.run(&["service", "create", "--detach", "--name", &name, "--init", image, "sleep", "1000"]).ok();
@@ -24,7 +24,7 @@ fn the_containers_are_stopped_on_the_engine_of_the_daemon() {
 
     let mut end = daemon.command(&["daemon", "--end-tasks", "--state-dir"]);
     end.arg(&daemon.state_dir).arg("--socket").arg(&daemon.socket);
-    end.env("DOCKER_HOST", folder.path().join("other.sock"));
+    end.env("DOCKER_HOST", dir.path().join("other.sock"));
     CommandOutput::from(end.output().unwrap()).ok();
     assert_eq!(docker(&["ps", "--all", "--quiet", "--filter", &of_service]), "");
 }

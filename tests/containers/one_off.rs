@@ -43,7 +43,7 @@ fn a_port_is_published_until_the_container_is_removed() {
         answer.ends_with("Zq8vT2mB").then_some(())
     });
     let listed = docker(&["ps", "--format", "{{.ID}} {{.Ports}}"]);
-    let (id, _) = listed.lines().find(|it| it.contains(&address)).unwrap().split_once(' ').unwrap();
+    let (id, _) = listed.lines().find(|line| line.contains(&address)).unwrap().split_once(' ').unwrap();
     demo.run(&line(&["-p", &format!("{address}:80")], image, "true")).refused(126, &["publish another port"]);
     run.stdin.take().unwrap().write_all(b"\n").unwrap();
     assert!(exit_of(&mut run).success());
@@ -54,19 +54,19 @@ fn a_port_is_published_until_the_container_is_removed() {
 fn directories_and_volumes_are_mounted() {
     let Some(image) = image_or_skip("volumes of run --image") else { return };
     let demo = demo();
-    let folder = tempfile::tempdir().unwrap();
-    std::fs::write(folder.path().join("in"), "given ").unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("in"), "given ").unwrap();
     let named = format!("{image}-data:/data");
     let run = |options: &[&str], script| {
-        let output = demo.command(&line(options, image, script)).current_dir(folder.path()).output();
+        let output = demo.command(&line(options, image, script)).current_dir(dir.path()).output();
         CommandOutput::from(output.unwrap())
     };
     run(&["-v", ".:/here:ro", "--volume", &named, "-v", "/scratch"], "cp /here/in /scratch; cp /scratch/in /data").ok();
     let kept = run(&["-v", &named, "-v", "./new:/new", "-v", "/run"], "cat /data/in /run/secrets/pw");
     docker(&["volume", "rm", &format!("{image}-data")]);
     assert_eq!(kept.ok(), "given Zq8vT2mB");
-    assert!(folder.path().join("new").is_dir());
-    run(&["-v", &format!("{}:/here:ro", folder.path().display())], "rm /here/in").refused(1, &["Read-only"]);
+    assert!(dir.path().join("new").is_dir());
+    run(&["-v", &format!("{}:/here:ro", dir.path().display())], "rm /here/in").refused(1, &["Read-only"]);
 }
 
 #[test]
@@ -118,8 +118,8 @@ fn a_terminal_is_raw_follows_its_size_and_is_restored() {
     let open = |arguments: &[&str]| {
         let script = r#"before=$(stty -g); "$@"; echo "exit $?"; test "$before" = "$(stty -g)" && echo restored"#;
         let program = binary().display().to_string();
-        let words = [&["-c", script, "sh", &program], arguments].concat();
-        Terminal::open(Path::new("/bin/sh"), &words, &[("WARDROOM_HOST", &demo.host())], 30, 100)
+        let args = [&["-c", script, "sh", &program], arguments].concat();
+        Terminal::open(Path::new("/bin/sh"), &args, &[("WARDROOM_HOST", &demo.host())], 30, 100)
     };
     let sizes = "trap 'exit 3' INT; echo ready; while read line; do busybox stty size; done";
     let mut terminal = open(&line(&["-it"], image, sizes));
@@ -160,8 +160,8 @@ fn a_container_ends_when_its_output_cannot_be_written() {
     assert!(!exists(&name));
 
     let mut run = demo.command(&line(&["--name", &name], image, "busybox yes"));
-    let said = run.stdout(File::create("/dev/full").unwrap()).output().unwrap();
-    CommandOutput::from(said).refused(1, &["the container was removed", "No space left"]);
+    let output = run.stdout(File::create("/dev/full").unwrap()).output().unwrap();
+    CommandOutput::from(output).refused(1, &["the container was removed", "No space left"]);
     assert!(!exists(&name));
 }
 

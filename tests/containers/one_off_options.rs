@@ -20,8 +20,8 @@ fn plain_variables_are_set_beside_those_with_secrets() {
     let options = ["-e", "LOG=a=b c", "-eNAME=pw", "-e", "MINE", "-e", "UNSET", "--env", "PW=pw"];
     let demo = demo();
     let script = "echo $LOG,$NAME,$MINE,${UNSET-unset},$PW";
-    let said = demo.command(&line(&options, image, script)).env("MINE", "mine").env_remove("UNSET").output().unwrap();
-    assert_eq!(CommandOutput::from(said).ok(), "a=b c,pw,mine,unset,Zq8vT2mB\n");
+    let output = demo.command(&line(&options, image, script)).env("MINE", "mine").env_remove("UNSET").output().unwrap();
+    assert_eq!(CommandOutput::from(output).ok(), "a=b c,pw,mine,unset,Zq8vT2mB\n");
 }
 
 #[test]
@@ -33,9 +33,9 @@ fn the_entrypoint_is_replaced_or_removed_and_an_init_process_is_added() {
     docker(&["commit", &created, &echoing]);
     docker(&["rm", &created]);
     let run = |rest: &str| demo.line(&format!("run --secret pw --image {echoing} {rest}"));
-    let said = ["id -u", "--entrypoint id -- -u", "--entrypoint= id -u", "--entrypoint echo"].map(run);
+    let output = ["id -u", "--entrypoint id -- -u", "--entrypoint= id -u", "--entrypoint echo"].map(run);
     docker(&["image", "rm", &echoing]);
-    assert_eq!(said.map(CommandOutput::ok), ["id -u\n", "0\n", "0\n", "\n"]);
+    assert_eq!(output.map(CommandOutput::ok), ["id -u\n", "0\n", "0\n", "\n"]);
 
     assert_eq!(demo.run(&line(&[], image, "echo $$")).ok(), "1\n");
     assert_ne!(demo.run(&line(&["--init"], image, "echo $$")).ok(), "1\n");
@@ -72,10 +72,10 @@ fn the_engine_chooses_a_port() {
     let range = format!("{port}-{}", port.parse::<u16>().unwrap() + 1);
     let options = ["-p", &format!("{host}:{range}:80"), "-p", &format!("{host}:0:81")];
     let mut run = start(&demo, &name, &options, image, "echo; read end; exit 7");
-    let asked = docker(&["inspect", "--format", "{{json .HostConfig.PortBindings}}", &name]);
+    let bindings = docker(&["inspect", "--format", "{{json .HostConfig.PortBindings}}", &name]);
     let published = docker(&["port", &name]);
     assert_eq!(exit_of_input(&mut run), Some(7));
-    assert!(asked.contains(&format!("\"{range}\"")), "{asked}");
+    assert!(bindings.contains(&format!("\"{range}\"")), "{bindings}");
     assert!(["80", "81"].iter().all(|port| published.contains(&format!("{port}/tcp -> {host}:"))), "{published}");
 }
 
@@ -105,8 +105,8 @@ fn answer(stream: &UnixStream, created: &Sender<Value>) -> io::Result<()> {
 #[test]
 fn the_secrets_are_labelled_for_an_engine_with_selinux() {
     let demo = demo();
-    let folder = tempfile::tempdir().unwrap();
-    let socket = folder.path().join("engine.sock");
+    let dir = tempfile::tempdir().unwrap();
+    let socket = dir.path().join("engine.sock");
     let listener = UnixListener::bind(&socket).unwrap();
     let (sender, created) = channel();
     std::thread::spawn(move || {
@@ -144,16 +144,16 @@ fn every_option_of_docker_run_is_accepted_or_gets_advice() {
     let own = without_cluster("run --help").ok();
     let of_service = without_cluster("service create --help").ok();
     let of_docker = docker(&["run", "--help"]);
-    let others: Vec<&str> = options(&of_docker).into_iter().filter(|it| !options(&own).contains(it)).collect();
+    let others: Vec<&str> = options(&of_docker).into_iter().filter(|option| !options(&own).contains(option)).collect();
     assert!(others.contains(&"--mount") && others.contains(&"-d"), "{others:?}");
     for option in others {
-        let said = without_cluster(&format!("run --secret pw {option} hunter2 --image any true"));
-        if let Some((_, rest)) = said.err.split_once("`wardroom service create` has ") {
+        let output = without_cluster(&format!("run --secret pw {option} hunter2 --image any true"));
+        if let Some((_, rest)) = output.err.split_once("`wardroom service create` has ") {
             let named = rest.split([' ', ';', '\n']).next().unwrap();
-            assert!(options(&of_service).contains(&named), "{}", said.err);
+            assert!(options(&of_service).contains(&named), "{}", output.err);
         }
-        assert!(!said.err.contains("hunter2"), "{}", said.err);
-        said.refused(2, &[&format!("has no option `{option}`\nNext: ")]);
+        assert!(!output.err.contains("hunter2"), "{}", output.err);
+        output.refused(2, &[&format!("has no option `{option}`\nNext: ")]);
     }
 }
 

@@ -49,23 +49,23 @@ struct Stage {
     manager: Daemon,
     worker: Daemon,
     out: PathBuf,
-    _folder: tempfile::TempDir,
+    _dir: tempfile::TempDir,
 }
 
 impl Stage {
     fn new() -> Self {
-        let folder = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
-        let out = folder.path().join("out");
+        let dir = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
+        let out = dir.path().join("out");
         std::fs::create_dir(&out).unwrap();
-        let manager = Daemon::local(&binary(), folder.path(), "m1");
-        let worker = Daemon::local(&binary(), folder.path(), "w1");
+        let manager = Daemon::local(&binary(), dir.path(), "m1");
+        let worker = Daemon::local(&binary(), dir.path(), "w1");
         let own = manager.address.clone();
         manager
             .run(&["swarm", "init", "--advertise-addr", &own, "--listen-addr", &own, "--availability", "drain"])
             .ok();
         let token = manager.run(&["swarm", "join-token", "-q", "worker"]).ok();
         worker.feed(&["swarm", "join", "--token-file", "-", &own], token.as_bytes()).ok();
-        Self { manager, worker, out, _folder: folder }
+        Self { manager, worker, out, _dir: dir }
     }
 
     /// `monitor` is how long a task must run with a new password before it counts as successful.
@@ -175,9 +175,9 @@ fn a_version_that_breaks_the_program_is_rolled_back() {
         };
         // On a busy machine the program needs some time to read the password.
         stage.server(image, on_change, "5s");
-        let said = stage.rotate("unusable");
-        assert_ne!(said.code, 0, "{on_change}: {}", said.out);
-        assert!(said.err.contains("rolled back"), "{on_change}: {}", said.err);
+        let output = stage.rotate("unusable");
+        assert_ne!(output.code, 0, "{on_change}: {}", output.out);
+        assert!(output.err.contains("rolled back"), "{on_change}: {}", output.err);
         until("every task has confirmed the old password", || {
             let held = stage.held();
             (held.len() == REPLICAS && held.iter().all(|(version, verified)| *version == 1 && *verified)).then_some(())
@@ -229,8 +229,8 @@ fn dockers_commands_rotate_a_secret_of_a_container() {
         return;
     };
     let wardroom = |line: &str, input: &[u8]| {
-        let words: Vec<&str> = line.split_whitespace().map(|word| if word == "IMAGE" { image } else { word }).collect();
-        stage.manager.feed(&words, input)
+        let args: Vec<&str> = line.split_whitespace().map(|word| if word == "IMAGE" { image } else { word }).collect();
+        stage.manager.feed(&args, input)
     };
     wardroom("secret create db_password -", b"first").ok();
     wardroom(
@@ -255,8 +255,8 @@ fn dockers_commands_rotate_a_secret_of_a_container() {
 fn containers(stage: &Stage) -> Vec<String> {
     let node = node_id(stage);
     let filter = format!("label=wardroom.node={node}");
-    let said = docker(&["ps", "--all", "--quiet", "--no-trunc", "--filter", &filter]);
-    let mut ids: Vec<String> = said.lines().map(str::to_owned).collect();
+    let output = docker(&["ps", "--all", "--quiet", "--no-trunc", "--filter", &filter]);
+    let mut ids: Vec<String> = output.lines().map(str::to_owned).collect();
     ids.sort();
     ids
 }

@@ -73,7 +73,7 @@ impl Swarm {
             paused_nodes.retain(|node| node["Spec"]["Availability"] == "pause");
             let is_done = |task: &Value| {
                 let is_current = task["Spec"]["ContainerSpec"] == service.raw["Spec"]["TaskTemplate"]["ContainerSpec"];
-                let stays = service.replicas().is_none() && paused_nodes.iter().any(|it| it["ID"] == task["NodeID"]);
+                let stays = service.replicas().is_none() && paused_nodes.iter().any(|node| node["ID"] == task["NodeID"]);
                 task["Status"]["State"] == "running" && (is_current || stays)
             };
             let is_complete = service.healthy() >= service.replicas().unwrap_or(1) && service.tasks.iter().all(is_done);

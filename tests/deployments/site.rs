@@ -82,16 +82,16 @@ pub(crate) struct Site {
     worker: OwnEngine,
     manager: OwnEngine,
     _network: Namespaces,
-    folder: TempDir,
+    dir: TempDir,
     started: Instant,
     history: RefCell<Vec<String>>,
 }
 
 impl Site {
     pub(crate) fn or_skip() -> Option<Self> {
-        let folder = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
+        let dir = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
         let network = Namespaces::new(2);
-        let start = |host: usize| OwnEngine::start(folder.path().join(format!("e{host}")), network.host(host).clone());
+        let start = |host: usize| OwnEngine::start(dir.path().join(format!("e{host}")), network.host(host).clone());
         let (mut manager, mut worker) = (start(0), start(1));
         if let Err(lacked) = prepare(&mut manager).and_then(|()| prepare(&mut worker)) {
             skipped("deployments on a synced Docker Swarm", "docker", &lacked);
@@ -99,16 +99,16 @@ impl Site {
         }
         manager.enter_swarm("init", &[]);
         let program = binary(env!("CARGO_BIN_EXE_wardroom"));
-        let daemon = Daemon::with_engine(&program, folder.path(), "m1", manager.socket());
+        let daemon = Daemon::with_engine(&program, dir.path(), "m1", manager.socket());
         let (started, history) = (Instant::now(), RefCell::default());
-        let site = Self { daemon, worker, manager, _network: network, folder, started, history };
+        let site = Self { daemon, worker, manager, _network: network, dir, started, history };
         site.join_worker();
         site.sync_secrets();
         Some(site)
     }
 
     fn sync_secrets(&self) {
-        let provider = self.folder.path().join("provider");
+        let provider = self.dir.path().join("provider");
         let hook = self.daemon.state_dir.join("hooks/retire");
         fs::create_dir_all(&provider).unwrap();
         fs::create_dir_all(hook.parent().unwrap()).unwrap();
@@ -125,7 +125,7 @@ impl Site {
     }
 
     fn save(&self, name: &str, content: &str) -> String {
-        let path = self.folder.path().join(name);
+        let path = self.dir.path().join(name);
         fs::write(&path, content).unwrap();
         path.display().to_string()
     }
@@ -164,7 +164,7 @@ impl Site {
         let file = STACK
             .replace("IMAGE", image)
             .replace("NUMBER", &release.to_string())
-            .replace("PROVIDER", &self.folder.path().join("provider").display().to_string())
+            .replace("PROVIDER", &self.dir.path().join("provider").display().to_string())
             .replace("PREFIX", prefix)
             .replace("REPLICAS", replicas);
         let path = self.save(&format!("{image}.yml"), &file);

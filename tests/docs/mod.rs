@@ -44,11 +44,11 @@ fn is_run(line: &str) -> bool {
 fn read(reader: &Reader, host: &str, page: &Page) {
     for block in &page.blocks {
         match block {
-            Block::File { name, text } => std::fs::write(reader.folder.join(name), reader.meant(text)).unwrap(),
+            Block::File { name, text } => std::fs::write(reader.dir.join(name), reader.substitute(text)).unwrap(),
             Block::Lines(lines) => {
                 for line in lines.iter().filter(|line| is_run(line)) {
-                    let said = reader.run(host, line);
-                    assert!(said.code == 0, "{}: {line}\n{}{}", page.name, said.out, said.err);
+                    let output = reader.run(host, line);
+                    assert!(output.code == 0, "{}: {line}\n{}{}", page.name, output.out, output.err);
                 }
             }
         }

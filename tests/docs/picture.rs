@@ -74,8 +74,8 @@ fn leader(demo: &Demo) -> String {
 
 #[test]
 fn the_picture_in_the_readme_matches_the_console() {
-    let folder = tempfile::tempdir().unwrap();
-    let demo = Demo::at(&binary(), folder.path(), &[]);
+    let dir = tempfile::tempdir().unwrap();
+    let demo = Demo::at(&binary(), dir.path(), &[]);
     until("the samples are there", || {
         let services = demo.run(&["service", "ls", "-q"]);
         (services.out.lines().count() == 6).then_some(())

@@ -11,7 +11,7 @@ use harness::page::{Block, Page};
 use harness::ports::{reserved_address, reserved_port};
 use harness::process::{CommandOutput, Demo};
 use harness::reader::Reader;
-use harness::servers::{serve_json, started};
+use harness::servers::{serve_json, start_server};
 use harness::skip::{find, installed_or_skip, skipped};
 use harness::until::until;
 use serde_json::{Value, json};
@@ -38,7 +38,7 @@ impl<'a> Recipe<'a> {
     }
 
     fn path(&self, name: &str) -> String {
-        self.reader.folder.join(name).display().to_string()
+        self.reader.dir.join(name).display().to_string()
     }
 
     fn run(&self, line: &str) -> CommandOutput {
@@ -51,11 +51,11 @@ impl<'a> Recipe<'a> {
         for block in &self.page.blocks {
             match block {
                 Block::File { name, text } => {
-                    let path = self.reader.folder.join(self.reader.meant(name));
-                    let is_ours = path.starts_with(&self.reader.folder) || path.starts_with(&self.demo.dir);
+                    let path = self.reader.dir.join(self.reader.substitute(name));
+                    let is_ours = path.starts_with(&self.reader.dir) || path.starts_with(&self.demo.dir);
                     assert!(is_ours, "{name} needs a replacement");
                     fs::create_dir_all(path.parent().unwrap()).unwrap();
-                    fs::write(path, self.reader.meant(text)).unwrap();
+                    fs::write(path, self.reader.substitute(text)).unwrap();
                 }
                 Block::Lines(lines) => outputs.extend(lines.iter().map(|line| self.run(line).ok())),
             }
@@ -199,10 +199,10 @@ fn certbot_rotates_a_key_with_its_certificate() {
     }});
     fs::write(recipe.path("pebble.json"), settings.to_string()).unwrap();
     let mut pebble = Command::new("pebble");
-    pebble.args(["-config", "pebble.json"]).current_dir(&recipe.reader.folder);
+    pebble.args(["-config", "pebble.json"]).current_dir(&recipe.reader.dir);
     // It issues certificates without connecting to their domains.
     pebble.envs([("PEBBLE_VA_ALWAYS_VALID", "1"), ("PEBBLE_VA_NOSLEEP", "1"), ("PEBBLE_WFE_NONCEREJECT", "0")]);
-    let _pebble = started(pebble, port);
+    let _pebble = start_server(pebble, port);
     let certbot = format!(
         "REQUESTS_CA_BUNDLE=tls.crt certbot --non-interactive --server https://127.0.0.1:{port}/dir \
          --config-dir /etc/letsencrypt --work-dir work --logs-dir logs"

@@ -31,10 +31,10 @@ fn the_script_reads_the_test_vectors() {
     if !skip::python_or_skip("the_script_reads_the_test_vectors") {
         return;
     }
-    for folder in ["two-epochs", "indexed-snapshot", "small-chunks"].map(vectors) {
-        let expected = fs::read_to_string(folder.join("records.txt")).unwrap();
-        assert_eq!(printed(&read(&[&folder])), expected);
-        let by_keyring = read(&[&folder, Path::new("--keyring"), &folder.join("keyring")]);
+    for dir in ["two-epochs", "indexed-snapshot", "small-chunks"].map(vectors) {
+        let expected = fs::read_to_string(dir.join("records.txt")).unwrap();
+        assert_eq!(printed(&read(&[&dir])), expected);
+        let by_keyring = read(&[&dir, Path::new("--keyring"), &dir.join("keyring")]);
         assert_eq!(printed(&by_keyring), expected, "with the keys in the keyring");
     }
 }

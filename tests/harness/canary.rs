@@ -9,7 +9,7 @@ use base64::Engine;
 
 use crate::until::until;
 
-/// A match of this length is no coincidence.
+/// The length of the pieces that are searched for. A match of this many bytes cannot be a coincidence.
 const PIECE: usize = 16;
 
 /// A planted value in every form in which it could be stored.
@@ -21,7 +21,7 @@ pub struct Canary {
     /// a whole piece.
     pieces: AhoCorasick,
     /// The name of the form that each piece belongs to.
-    piece_of: Vec<&'static str>,
+    piece_forms: Vec<&'static str>,
 }
 
 impl Canary {
@@ -29,17 +29,19 @@ impl Canary {
         Self::of_all([value])
     }
 
-    /// Finds each of these values, in one search.
+    /// A canary that finds any of these values in a single search.
     pub fn of_all<'a>(values: impl IntoIterator<Item = &'a [u8]>) -> Self {
         let forms: Vec<_> = values.into_iter().flat_map(Self::forms_of).collect();
-        let cut = |(name, form): &(&'static str, Vec<u8>)| {
-            let whole = form.len().min(PIECE);
-            let pieces = form.chunks_exact(whole).map(<[u8]>::to_vec);
-            pieces.map(|piece| (*name, piece)).collect::<Vec<_>>()
-        };
-        let (piece_of, pieces): (Vec<_>, Vec<_>) = forms.iter().flat_map(cut).unzip();
+        let mut pieces = Vec::new();
+        let mut piece_forms = Vec::new();
+        for (name, form) in &forms {
+            for piece in form.chunks_exact(form.len().min(PIECE)) {
+                pieces.push(piece.to_vec());
+                piece_forms.push(*name);
+            }
+        }
         let whole = AhoCorasick::new(forms.iter().map(|(_, form)| form)).unwrap();
-        Self { forms, whole, pieces: AhoCorasick::new(pieces).unwrap(), piece_of }
+        Self { forms, whole, pieces: AhoCorasick::new(pieces).unwrap(), piece_forms }
     }
 
     fn forms_of(value: &[u8]) -> Vec<(&'static str, Vec<u8>)> {
@@ -62,8 +64,8 @@ impl Canary {
 
     /// Returns the form and offset of every piece of the value in `bytes`. The pieces do not overlap.
     pub fn traces_in(&self, bytes: &[u8]) -> Vec<(&'static str, usize)> {
-        let found = self.pieces.find_iter(bytes);
-        found.map(|piece| (self.piece_of[piece.pattern().as_usize()], piece.start())).collect()
+        let matches = self.pieces.find_iter(bytes);
+        matches.map(|piece| (self.piece_forms[piece.pattern().as_usize()], piece.start())).collect()
     }
 
     /// The length of the longest piece. A search in chunks must let them overlap by one byte less.
@@ -87,28 +89,30 @@ impl Canary {
         self.whole.find(bytes).map(|form| self.forms[form.pattern().as_usize()].0)
     }
 
-    /// Lists every file below `folder` that contains the value, with the form. Starts again if a file is removed or
+    /// Lists every file below `dir` that contains the value, with the form. Starts again if a file is removed or
     /// renamed during the search.
-    pub fn found_below(&self, folder: &Path) -> Vec<String> {
-        assert!(folder.is_dir(), "{} is not a folder", folder.display());
-        until(&format!("files in {} stop changing", folder.display()), || match self.search(folder) {
+    pub fn found_below(&self, dir: &Path) -> Vec<String> {
+        assert!(dir.is_dir(), "{} is not a folder", dir.display());
+        until(&format!("files in {} stop changing", dir.display()), || match self.search(dir) {
             Err(error) if error.kind() == ErrorKind::NotFound => None,
-            found => Some(found.unwrap_or_else(|error| panic!("{}: {error}", folder.display()))),
+            Err(error) => panic!("{}: {error}", dir.display()),
+            Ok(hits) => Some(hits),
         })
     }
 
-    fn search(&self, folder: &Path) -> io::Result<Vec<String>> {
+    fn search(&self, dir: &Path) -> io::Result<Vec<String>> {
         let mut hits = Vec::new();
-        let mut open = vec![folder.to_owned()];
-        while let Some(folder) = open.pop() {
-            for entry in std::fs::read_dir(&folder)? {
+        let mut pending = vec![dir.to_owned()];
+        while let Some(dir) = pending.pop() {
+            for entry in std::fs::read_dir(&dir)? {
                 let path = entry?.path();
                 let kind = path.symlink_metadata()?.file_type();
                 if kind.is_dir() {
-                    open.push(path);
-                } else if kind.is_file() {
-                    let bytes = std::fs::read(&path)?;
-                    hits.extend(self.found_in(&bytes).map(|form| format!("{} ({form})", path.display())));
+                    pending.push(path);
+                } else if kind.is_file()
+                    && let Some(form) = self.found_in(&std::fs::read(&path)?)
+                {
+                    hits.push(format!("{} ({form})", path.display()));
                 }
             }
         }

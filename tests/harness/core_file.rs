@@ -14,7 +14,7 @@ const PATTERN: &str = "/proc/sys/kernel/core_pattern";
 /// Makes the kernel write core files to the working directory of the crashed process. Restores the previous setting
 /// when dropped.
 pub struct CoreFiles {
-    before: Option<String>,
+    previous_pattern: Option<String>,
 }
 
 impl CoreFiles {
@@ -22,21 +22,21 @@ impl CoreFiles {
     pub fn to_working_directory(test: &str) -> Option<Self> {
         let pattern = std::fs::read_to_string(PATTERN).unwrap();
         if is_relative(&pattern) {
-            return Some(Self { before: None });
+            return Some(Self { previous_pattern: None });
         }
         if let Err(error) = std::fs::write(PATTERN, "core") {
             let needs = format!("core files in the working directory, not in {} ({error})", pattern.trim());
             crate::skip::skipped(test, "cores", &needs);
             return None;
         }
-        Some(Self { before: Some(pattern) })
+        Some(Self { previous_pattern: Some(pattern) })
     }
 }
 
 impl Drop for CoreFiles {
     fn drop(&mut self) {
-        if let Some(before) = &self.before {
-            let _ = std::fs::write(PATTERN, before);
+        if let Some(pattern) = &self.previous_pattern {
+            let _ = std::fs::write(PATTERN, pattern);
         }
     }
 }
@@ -50,23 +50,25 @@ fn is_relative(pattern: &str) -> bool {
 /// the limit could be removed. Without that permission, a test can only show that the process's own limit works.
 pub fn abort_with_core(pid: u32) -> bool {
     let pid = Pid::from_raw(i32::try_from(pid).unwrap()).unwrap();
-    let any = Rlimit { current: None, maximum: None };
-    let lifted = prlimit(Some(pid), Resource::Core, any);
+    let unlimited = Rlimit { current: None, maximum: None };
+    let lifted = prlimit(Some(pid), Resource::Core, unlimited);
     assert!(matches!(lifted, Ok(_) | Err(Errno::PERM)), "{lifted:?}");
     kill_process(pid, Signal::ABORT).unwrap();
     lifted.is_ok()
 }
 
 /// The core files in a folder, whatever names the kernel gave them.
-pub fn found_in(folder: &Path) -> Vec<PathBuf> {
-    let entries = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
-    let is_core = |path: &PathBuf| {
-        let mut magic = [0; 18];
-        let read = File::open(path).and_then(|file| file.read_at(&mut magic, 0));
-        // An ELF file of type `ET_CORE`.
-        read.is_ok_and(|length| length == magic.len()) && magic.starts_with(b"\x7fELF") && magic[16] == 4
-    };
-    entries.filter(|path| path.is_file() && is_core(path)).collect()
+pub fn found_in(dir: &Path) -> Vec<PathBuf> {
+    let entries = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
+    entries.filter(|path| path.is_file() && is_core_file(path)).collect()
+}
+
+/// Whether the file is an ELF file of the type `ET_CORE`.
+fn is_core_file(path: &Path) -> bool {
+    const ET_CORE: u8 = 4;
+    let Ok(file) = File::open(path) else { return false };
+    let mut header = [0; 18];
+    file.read_exact_at(&mut header, 0).is_ok() && header.starts_with(b"\x7fELF") && header[16] == ET_CORE
 }
 
 #[cfg(test)]

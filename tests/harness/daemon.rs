@@ -1,5 +1,5 @@
-//! Runs a `wardroom daemon` as one machine of a cluster, on a host of a lab or on loopback, and runs commands against
-//! it.
+//! Runs a `wardroom daemon` as one machine of a cluster, in a network namespace or on loopback, and runs commands
+//! against it.
 
 use std::fs::File;
 use std::io::Write;
@@ -35,29 +35,29 @@ pub struct Daemon {
 }
 
 impl Daemon {
-    /// Starts a daemon on a host of a lab. `folder` is the test's directory.
-    pub fn on(binary: &Path, folder: &Path, name: &str, host: &Host) -> Self {
+    /// Starts a daemon in the network namespace `host`. `dir` is the test's directory.
+    pub fn on(binary: &Path, dir: &Path, name: &str, host: &Host) -> Self {
         let address = format!("{}:2377", host.address);
-        Self::start_new(binary, folder, name, address, Some(host.clone()))
+        Self::start_new(binary, dir, name, address, Some(host.clone()))
     }
 
     /// Starts a daemon on loopback, on its own port (`127.0.0.1:port`).
-    pub fn local(binary: &Path, folder: &Path, name: &str) -> Self {
-        Self::start_new(binary, folder, name, reserved_address(), None)
+    pub fn local(binary: &Path, dir: &Path, name: &str) -> Self {
+        Self::start_new(binary, dir, name, reserved_address(), None)
     }
 
     /// Like [`Self::local`], but with the Docker Engine at this socket.
-    pub fn with_engine(binary: &Path, folder: &Path, name: &str, engine: PathBuf) -> Self {
-        let mut daemon = Self::new(binary, folder, name, reserved_address(), None);
+    pub fn with_engine(binary: &Path, dir: &Path, name: &str, engine: PathBuf) -> Self {
+        let mut daemon = Self::new(binary, dir, name, reserved_address(), None);
         daemon.engine = Some(engine);
         daemon.start();
         daemon
     }
 
     /// Starts a daemon on the host of a test's own Docker Engine, and lets it run containers there.
-    pub fn beside(binary: &Path, folder: &Path, name: &str, engine: &OwnEngine) -> Self {
+    pub fn beside(binary: &Path, dir: &Path, name: &str, engine: &OwnEngine) -> Self {
         let address = format!("{}:2377", engine.host.address);
-        let mut daemon = Self::new(binary, folder, name, address, Some(engine.host.clone()));
+        let mut daemon = Self::new(binary, dir, name, address, Some(engine.host.clone()));
         daemon.engine = Some(engine.socket());
         daemon.start();
         daemon
@@ -65,24 +65,24 @@ impl Daemon {
 
     /// Like [`Self::local`], but `fill` first creates the content of the state directory. It receives the directory and
     /// the address.
-    pub fn filled(binary: &Path, folder: &Path, name: &str, fill: impl FnOnce(&Path, &str)) -> Self {
-        let mut daemon = Self::new(binary, folder, name, reserved_address(), None);
+    pub fn filled(binary: &Path, dir: &Path, name: &str, fill: impl FnOnce(&Path, &str)) -> Self {
+        let mut daemon = Self::new(binary, dir, name, reserved_address(), None);
         fill(&daemon.state_dir, &daemon.address);
         daemon.start();
         daemon
     }
 
-    fn start_new(binary: &Path, folder: &Path, name: &str, address: String, host: Option<Host>) -> Self {
-        let mut daemon = Self::new(binary, folder, name, address, host);
+    fn start_new(binary: &Path, dir: &Path, name: &str, address: String, host: Option<Host>) -> Self {
+        let mut daemon = Self::new(binary, dir, name, address, host);
         daemon.start();
         daemon
     }
 
-    fn new(binary: &Path, folder: &Path, name: &str, address: String, host: Option<Host>) -> Self {
+    fn new(binary: &Path, dir: &Path, name: &str, address: String, host: Option<Host>) -> Self {
         Self {
             name: name.to_owned(),
-            state_dir: folder.join(name),
-            socket: folder.join(format!("{name}.sock")),
+            state_dir: dir.join(name),
+            socket: dir.join(format!("{name}.sock")),
             address,
             failpoint: None,
             binary: binary.to_owned(),
@@ -135,7 +135,8 @@ impl Daemon {
         std::fs::read_to_string(self.log_file()).unwrap_or_default()
     }
 
-    /// The pid for a signal that leaves the process no time to remove its folders.
+    /// The daemon's pid, for a test that kills it. The folders with secret files that a killed daemon leaves behind are
+    /// removed on drop.
     pub fn pid_to_kill(&mut self) -> u32 {
         self.killed.note(self.pid());
         self.pid()
@@ -145,7 +146,7 @@ impl Daemon {
         self.child.as_ref().map(Child::id).expect("the daemon runs")
     }
 
-    /// The path at which this process can read the daemon's `path`. A daemon on a host of a lab has its own mounts,
+    /// The path at which this process can read the daemon's `path`. A daemon in a network namespace has its own mounts,
     /// which only root can reach, and only while it runs.
     pub fn sees(&self, path: &Path) -> PathBuf {
         if self.host.is_none() {
@@ -195,10 +196,8 @@ impl Daemon {
 
     /// The command's JSON output, or `None` if the command is refused.
     pub fn ask(&self, arguments: &[&str]) -> Option<Value> {
-        let mut all = arguments.to_vec();
-        all.extend(["--format", "json"]);
-        let said = self.run(&all);
-        (said.code == 0).then(|| serde_json::from_str(&said.out).unwrap())
+        let output = self.run(&[arguments, &["--format", "json"]].concat());
+        if output.code == 0 { Some(serde_json::from_str(&output.out).unwrap()) } else { None }
     }
 
     /// Sends SIGKILL, so that the daemon ends as in a power failure.
@@ -229,8 +228,8 @@ impl Drop for Daemon {
         if self.child.is_some() {
             if std::thread::panicking() {
                 let log = self.log();
-                let tail = log.lines().rev().take(15).collect::<Vec<_>>();
-                let tail: Vec<&str> = tail.into_iter().rev().collect();
+                let lines: Vec<&str> = log.lines().collect();
+                let tail = &lines[lines.len().saturating_sub(15)..];
                 #[allow(clippy::print_stderr)] // a failed test prints the logs of its machines
                 {
                     eprintln!("-- last log lines of {}:\n{}", self.name, tail.join("\n"));

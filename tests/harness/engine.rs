@@ -9,7 +9,8 @@ use std::sync::LazyLock;
 
 use crate::skip;
 
-/// The image on this machine's engine. Its name has the id of the test program, because another may run beside it.
+/// The name of the image on this machine's engine. It contains the pid of the test program, because several test
+/// programs may run at the same time.
 pub static IMAGE: LazyLock<String> =
     LazyLock::new(|| std::env::var(PARENTS_IMAGE).unwrap_or_else(|_| format!("wardroom-test-{}", std::process::id())));
 /// The variable with which a test that starts itself again passes its image on.
@@ -52,7 +53,8 @@ const APPLETS: [&str; 26] = [
 /// Returns the image's name if an engine and a static busybox are available. Otherwise prints that the test is skipped,
 /// or fails if `WARDROOM_TEST_REQUIRE` contains `docker`.
 pub fn image_or_skip(test: &str) -> Option<&'static str> {
-    static REMOVER: LazyLock<Option<Child>> = LazyLock::new(|| busybox_image(&IMAGE, |_| {}).then(start_remover));
+    static REMOVER: LazyLock<Option<Child>> =
+        LazyLock::new(|| if busybox_image(&IMAGE, |_| {}) { Some(start_remover()) } else { None });
     if has_local_engine() && REMOVER.is_some() {
         return Some(&IMAGE);
     }
@@ -60,14 +62,16 @@ pub fn image_or_skip(test: &str) -> Option<&'static str> {
     None
 }
 
-/// Whether a worker finds an engine. Docker's client also finds those of its contexts and of other machines.
+/// Whether an engine listens on the socket that a worker would use. Asking Docker's client is not enough, because it
+/// also finds the engines of its contexts and of other machines.
 fn has_local_engine() -> bool {
     let host = std::env::var("DOCKER_HOST").unwrap_or_default();
     let socket = if host.is_empty() { "/var/run/docker.sock" } else { host.trim_start_matches("unix://") };
     UnixStream::connect(socket).is_ok()
 }
 
-/// The pipe to this process closes when the test program ends, however it ends.
+/// Starts a process that removes the image when its input closes. That happens when the test program ends, even if it
+/// is killed.
 fn start_remover() -> Child {
     let mut remover = Command::new("sh");
     // In a group of its own, it does not get the ctrl-c that ends the tests.
@@ -81,12 +85,12 @@ pub fn busybox_image(name: &str, add: impl FnOnce(&Path)) -> bool {
     busybox_image_with(Command::new("docker"), name, add)
 }
 
-/// Does the same with this client, which may be for another engine.
+/// Like [`busybox_image`], but uses the client `docker`, which may connect to another engine.
 pub fn busybox_image_with(docker: Command, name: &str, add: impl FnOnce(&Path)) -> bool {
     let Some(busybox) = static_busybox() else { return false };
     let root = tempfile::tempdir().unwrap();
-    for folder in ["bin", "tmp", "run", "etc", "root", "var"] {
-        std::fs::create_dir(root.path().join(folder)).unwrap();
+    for dir in ["bin", "tmp", "run", "etc", "root", "var"] {
+        std::fs::create_dir(root.path().join(dir)).unwrap();
     }
     std::os::unix::fs::symlink("../run", root.path().join("var/run")).unwrap();
     std::fs::copy(&busybox, root.path().join("bin/busybox")).unwrap();
@@ -115,7 +119,7 @@ fn import(mut docker: Command, root: &Path, name: &str) -> bool {
         .stdout(Stdio::null())
         .stderr(Stdio::null())
         .status();
-    // The command still has the end of the pipe. If the client has read nothing, tar would wait for it forever.
+    // The `Command` keeps the reading end of the pipe open. If the client has not read it all, tar would block forever.
     drop(docker);
     let _ = tar.wait();
     import.is_ok_and(|status| status.success())

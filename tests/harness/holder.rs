@@ -14,14 +14,14 @@ pub struct Holder(Child);
 
 impl Holder {
     pub fn of(bytes: &[u8]) -> Self {
-        Self::in_folder(bytes, &std::env::temp_dir())
+        Self::in_dir(bytes, &std::env::temp_dir())
     }
 
-    /// Like [`Self::of`], with `folder` as the working directory, to which its core file goes.
-    pub fn in_folder(bytes: &[u8], folder: &Path) -> Self {
+    /// Like [`Self::of`], with `dir` as the working directory, to which its core file goes.
+    pub fn in_dir(bytes: &[u8], dir: &Path) -> Self {
         let mut child = Command::new("dd")
             .args(["bs=4096", "of=/dev/null", "status=none"])
-            .current_dir(folder)
+            .current_dir(dir)
             .stdin(Stdio::piped())
             .spawn()
             .unwrap();

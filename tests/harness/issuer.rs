@@ -1,7 +1,7 @@
 //! Stands in for a CI system that signs the identity tokens of its jobs (OIDC), and publishes its key on loopback.
 //! Needs `openssl`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -14,7 +14,12 @@ use crate::servers::serve_json;
 
 pub struct Issuer {
     pub url: String,
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
+}
+
+/// Runs `openssl` in a folder, and returns its output.
+fn openssl(dir: &Path, arguments: &[&str]) -> String {
+    CommandOutput::from(Command::new("openssl").args(arguments).current_dir(dir).output().unwrap()).ok()
 }
 
 impl Issuer {
@@ -22,31 +27,29 @@ impl Issuer {
         Self::with_modulus_after(&[])
     }
 
-    /// Jenkins publishes the modulus of its key as Java encodes a number: with a zero byte for the sign.
+    /// An issuer that publishes the modulus of its key as Jenkins does: with a leading zero byte, as Java encodes
+    /// positive numbers.
     pub fn like_jenkins() -> Self {
         Self::with_modulus_after(&[0])
     }
 
     fn with_modulus_after(prefix: &[u8]) -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let openssl = |arguments: &[&str]| {
-            CommandOutput::from(Command::new("openssl").args(arguments).current_dir(&folder).output().unwrap()).ok()
-        };
-        openssl(&["genrsa", "-out", "key.pem", "2048"]);
-        let modulus = openssl(&["rsa", "-in", "key.pem", "-noout", "-modulus"]);
-        let digits = modulus.trim().strip_prefix("Modulus=").unwrap().as_bytes().chunks(2);
-        let bytes = digits.map(|two| u8::from_str_radix(std::str::from_utf8(two).unwrap(), 16).unwrap());
+        let dir = tempfile::tempdir().unwrap();
+        openssl(dir.path(), &["genrsa", "-out", "key.pem", "2048"]);
+        let modulus = openssl(dir.path(), &["rsa", "-in", "key.pem", "-noout", "-modulus"]);
+        let digit_pairs = modulus.trim().strip_prefix("Modulus=").unwrap().as_bytes().chunks(2);
+        let bytes = digit_pairs.map(|pair| u8::from_str_radix(std::str::from_utf8(pair).unwrap(), 16).unwrap());
         let modulus: Vec<u8> = prefix.iter().copied().chain(bytes).collect();
         let key = json!({ "kid": "k1", "kty": "RSA", "n": URL_SAFE_NO_PAD.encode(modulus), "e": "AQAB" });
         let url = serve_json(move |url, path| match path {
             "/keys" => Some(json!({ "keys": [key] })),
             _ => Some(json!({ "issuer": url, "jwks_uri": format!("{url}/keys") })),
         });
-        Self { url, folder }
+        Self { url, dir }
     }
 
     pub fn private_key(&self) -> PathBuf {
-        self.folder.path().join("key.pem")
+        self.dir.path().join("key.pem")
     }
 
     /// A token with these claims, from this issuer and valid for ten minutes.
@@ -55,9 +58,9 @@ impl Issuer {
         claims["exp"] = json!(SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs() + 600);
         let parts = [r#"{"alg":"RS256","kid":"k1"}"#.to_owned(), claims.to_string()];
         let signed = parts.map(|part| URL_SAFE_NO_PAD.encode(part)).join(".");
-        std::fs::write(self.folder.path().join("signed"), &signed).unwrap();
+        std::fs::write(self.dir.path().join("signed"), &signed).unwrap();
         let mut sign = Command::new("openssl");
-        sign.args(["dgst", "-sha256", "-sign", "key.pem", "signed"]).current_dir(&self.folder);
+        sign.args(["dgst", "-sha256", "-sign", "key.pem", "signed"]).current_dir(&self.dir);
         format!("{signed}.{}", URL_SAFE_NO_PAD.encode(sign.output().unwrap().stdout))
     }
 }

@@ -23,28 +23,30 @@ impl Keys {
     /// Reads a keyring in format 2. A locked keyring needs the unlock key's text.
     pub fn read(file: &Path, unlock_key: Option<&str>) -> Self {
         let bytes = std::fs::read(file).unwrap();
-        let mut rest = bytes.as_slice();
-        assert_eq!(take(&mut rest, 10), b"WRDKEYRG\x02\x00");
-        let [autolock, slots] = take(&mut rest, 2) else { unreachable!() };
-        let kek_epoch = take(&mut rest, 4);
-        take(&mut rest, 12);
-        let [cluster, node] = [0, 1].map(|_| {
-            let length = take(&mut rest, 1)[0];
-            take(&mut rest, length.into())
-        });
+        let mut unread = bytes.as_slice();
+        assert_eq!(take(&mut unread, 10), b"WRDKEYRG\x02\x00");
+        let [autolock, slots] = take(&mut unread, 2) else { unreachable!() };
+        let kek_epoch = take(&mut unread, 4);
+        take(&mut unread, 12);
+        let cluster = take_with_length(&mut unread);
+        let node = take_with_length(&mut unread);
+
         let unlock_key: Key = match unlock_key {
-            Some(text) => from_text(text),
+            Some(text) => parse_unlock_key(text),
             None if *autolock == 0 => *bytes.last_chunk().unwrap(),
             None => panic!("{} is locked", file.display()),
         };
-        let wrap = hkdf(&unlock_key, &bind("wardroom/kek-wrap/v1", &[]));
-        let open = |domain, epoch: &[u8], wrapped| unwrap(&wrap, &bind(domain, &[cluster, node, epoch]), wrapped);
-        let master_key = open("wardroom/sealing-root/v1", kek_epoch, take(&mut rest, 72));
-        let deks = (0..*slots).map(|_| {
-            let slot = take(&mut rest, 96);
-            open("wardroom/dek/v1", &slot[..4], &slot[24..])
-        });
-        Self { unlock_key, master_key, deks: deks.collect() }
+        let wrapping_key = hkdf(&unlock_key, &bind("wardroom/kek-wrap/v1", &[]));
+
+        let context = bind("wardroom/sealing-root/v1", &[cluster, node, kek_epoch]);
+        let master_key = unwrap_key(&wrapping_key, &context, take(&mut unread, 72));
+        let mut deks = Vec::new();
+        for _ in 0..*slots {
+            let slot = take(&mut unread, 96);
+            let context = bind("wardroom/dek/v1", &[cluster, node, &slot[..4]]);
+            deks.push(unwrap_key(&wrapping_key, &context, &slot[24..]));
+        }
+        Self { unlock_key, master_key, deks }
     }
 
     /// The unlock key as operators see it: `SWMKEY-1-...`.
@@ -60,21 +62,29 @@ impl Keys {
     }
 }
 
-fn from_text(text: &str) -> Key {
+fn parse_unlock_key(text: &str) -> Key {
     let text = text.trim().strip_prefix("SWMKEY-1-").unwrap();
     let bytes = base64::engine::general_purpose::STANDARD_NO_PAD.decode(text).unwrap();
     bytes.try_into().unwrap()
 }
 
-fn take<'a>(rest: &mut &'a [u8], count: usize) -> &'a [u8] {
-    let (taken, after) = rest.split_at(count);
-    *rest = after;
-    taken
+/// Removes the first `count` bytes from `unread`, and returns them.
+fn take<'a>(unread: &mut &'a [u8], count: usize) -> &'a [u8] {
+    let (head, tail) = unread.split_at(count);
+    *unread = tail;
+    head
 }
 
+/// Takes a field whose first byte is its length.
+fn take_with_length<'a>(unread: &mut &'a [u8]) -> &'a [u8] {
+    let length = take(unread, 1)[0];
+    take(unread, length.into())
+}
+
+/// Concatenates the domain and the parts, each after its length. The specification calls this `bind`.
 fn bind(domain: &str, parts: &[&[u8]]) -> Vec<u8> {
-    let all = std::iter::once(domain.as_bytes()).chain(parts.iter().copied());
-    all.flat_map(|part| [&u32::try_from(part.len()).unwrap().to_le_bytes(), part].concat()).collect()
+    let fields = std::iter::once(domain.as_bytes()).chain(parts.iter().copied());
+    fields.flat_map(|field| [&u32::try_from(field.len()).unwrap().to_le_bytes(), field].concat()).collect()
 }
 
 fn hkdf(key: &Key, info: &[u8]) -> Key {
@@ -83,10 +93,10 @@ fn hkdf(key: &Key, info: &[u8]) -> Key {
     out
 }
 
-fn unwrap(key: &Key, aad: &[u8], wrapped: &[u8]) -> Key {
+fn unwrap_key(key: &Key, aad: &[u8], wrapped: &[u8]) -> Key {
     let (nonce, msg) = wrapped.split_first_chunk::<24>().unwrap();
-    let opened = XChaCha20Poly1305::new(key.into()).decrypt(nonce.into(), Payload { msg, aad });
-    opened.expect("the key decrypts the wrapped key").try_into().unwrap()
+    let decrypted = XChaCha20Poly1305::new(key.into()).decrypt(nonce.into(), Payload { msg, aad });
+    decrypted.expect("the key decrypts the wrapped key").try_into().unwrap()
 }
 
 #[cfg(test)]

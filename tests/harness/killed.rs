@@ -7,12 +7,12 @@ use std::process::{Command, Stdio};
 
 use rustix::fs::{major, minor};
 
-/// The folders are removed on drop, so the workers must have ended for good by then.
+/// The folders of killed workers. They are removed on drop, so no worker may use them any more by then.
 #[derive(Default)]
 pub(crate) struct KilledWorkers(Vec<PathBuf>);
 
 impl KilledWorkers {
-    /// Notes the folders of this process, before it is killed. A worker holds a lock on its own.
+    /// Records the folders of a worker that is about to be killed. They are recognized by the worker's lock on them.
     pub(crate) fn note(&mut self, pid: u32) {
         // A process that forbids tracing shows its descriptors only to root.
         let is_root = rustix::process::geteuid().is_root();
@@ -20,38 +20,49 @@ impl KilledWorkers {
     }
 }
 
-/// This also finds a folder that is mounted only in the namespace of that process.
+/// The folders for secret files that a process has locked, according to its file descriptors. This also finds a folder
+/// that is mounted only in the namespace of that process.
 fn locked_by_descriptors(pid: u32) -> Vec<PathBuf> {
-    let folder = |descriptor: DirEntry| {
-        let facts = fs::read_to_string(format!("/proc/{pid}/fdinfo/{}", descriptor.file_name().display())).ok()?;
-        let path = fs::read_link(descriptor.path()).ok()?;
+    let mut locked = Vec::new();
+    for descriptor in entries(format!("/proc/{pid}/fd")) {
+        let info_path = format!("/proc/{pid}/fdinfo/{}", descriptor.file_name().display());
+        let Ok(info) = fs::read_to_string(info_path) else { continue };
+        let Ok(path) = fs::read_link(descriptor.path()) else { continue };
         let is_for_files = path.starts_with("/run") || path.to_string_lossy().starts_with("/dev/shm/wardroom-");
-        (facts.contains("FLOCK") && is_for_files && descriptor.path().is_dir()).then_some(path)
-    };
-    entries(format!("/proc/{pid}/fd")).filter_map(folder).collect()
+        if info.contains("FLOCK") && is_for_files && descriptor.path().is_dir() {
+            locked.push(path);
+        }
+    }
+    locked
 }
 
-/// Looks in the places that a worker without root uses.
+/// The folders that a process has locked according to `/proc/locks`, among those that a worker without root uses.
 fn locked_by_inodes(pid: u32) -> Vec<PathBuf> {
     let locks = fs::read_to_string("/proc/locks").unwrap_or_default();
-    let is_locked = |folder: &PathBuf| {
-        let Ok(found) = folder.metadata() else { return false };
-        locks.contains(&format!(" {pid} {:02x}:{:02x}:{} ", major(found.dev()), minor(found.dev()), found.ino()))
-    };
-    let shared = entries("/dev/shm").filter(|entry| entry.file_name().to_string_lossy().starts_with("wardroom-"));
-    let runtime = std::env::var_os("XDG_RUNTIME_DIR").map(|runtime| Path::new(&runtime).join("wardroom"));
-    shared.chain(runtime.into_iter().flat_map(entries)).map(|entry| entry.path()).filter(is_locked).collect()
+    let mut candidates: Vec<DirEntry> =
+        entries("/dev/shm").filter(|entry| entry.file_name().to_string_lossy().starts_with("wardroom-")).collect();
+    if let Some(runtime) = std::env::var_os("XDG_RUNTIME_DIR") {
+        candidates.extend(entries(Path::new(&runtime).join("wardroom")));
+    }
+    candidates.iter().map(DirEntry::path).filter(|path| has_lock(&locks, pid, path)).collect()
 }
 
-fn entries(folder: impl AsRef<Path>) -> impl Iterator<Item = DirEntry> {
-    fs::read_dir(folder).into_iter().flatten().flatten()
+/// Whether the text of `/proc/locks` lists a lock of this process on `path`.
+fn has_lock(locks: &str, pid: u32, path: &Path) -> bool {
+    let Ok(metadata) = path.metadata() else { return false };
+    let device = metadata.dev();
+    locks.contains(&format!(" {pid} {:02x}:{:02x}:{} ", major(device), minor(device), metadata.ino()))
+}
+
+fn entries(dir: impl AsRef<Path>) -> impl Iterator<Item = DirEntry> {
+    fs::read_dir(dir).into_iter().flatten().flatten()
 }
 
 impl Drop for KilledWorkers {
     fn drop(&mut self) {
-        for folder in self.0.iter().filter(|folder| folder.exists()) {
-            let _ = Command::new("umount").arg("--lazy").arg(folder).stderr(Stdio::null()).status();
-            let _ = fs::remove_dir_all(folder);
+        for dir in self.0.iter().filter(|dir| dir.exists()) {
+            let _ = Command::new("umount").arg("--lazy").arg(dir).stderr(Stdio::null()).status();
+            let _ = fs::remove_dir_all(dir);
         }
     }
 }

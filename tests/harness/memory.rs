@@ -59,7 +59,7 @@ pub fn scan(pid: u32, canary: &Canary) -> io::Result<Scan> {
     let mappings = mappings(&std::fs::read_to_string(format!("/proc/{pid}/smaps"))?);
     let mut scan = Scan::default();
     for mapping in &mappings {
-        for run in present(&pages, &mapping.range)? {
+        for run in written_ranges(&pages, &mapping.range)? {
             search(&memory, mapping, run, canary, &mut scan);
         }
     }
@@ -76,16 +76,15 @@ struct Mapping {
 fn mappings(smaps: &str) -> Vec<Mapping> {
     let mut mappings: Vec<Mapping> = Vec::new();
     for line in smaps.lines() {
-        let mut words = line.split_ascii_whitespace();
-        let first = words.next().unwrap_or_default();
+        let mut fields = line.split_ascii_whitespace();
+        let first = fields.next().unwrap_or_default();
         if first == "VmFlags:" {
             let mapping = mappings.last_mut().expect("flags follow their mapping");
-            mapping.locked = words.any(|flag| flag == "lo");
-        } else if let Some((from, to)) = first.split_once('-') {
-            let number = |hex: &str| u64::from_str_radix(hex, 16).unwrap();
+            mapping.locked = fields.any(|flag| flag == "lo");
+        } else if let Some((start, end)) = first.split_once('-') {
             mappings.push(Mapping {
-                range: number(from)..number(to),
-                name: words.skip(4).collect::<Vec<_>>().join(" "),
+                range: u64::from_str_radix(start, 16).unwrap()..u64::from_str_radix(end, 16).unwrap(),
+                name: fields.skip(4).collect::<Vec<_>>().join(" "),
                 locked: false,
             });
         }
@@ -96,22 +95,22 @@ fn mappings(smaps: &str) -> Vec<Mapping> {
 }
 
 /// The parts of a mapping that are in memory or in swap. The other pages were never written.
-fn present(pages: &File, range: &Range<u64>) -> io::Result<Vec<Range<u64>>> {
+fn written_ranges(pages: &File, range: &Range<u64>) -> io::Result<Vec<Range<u64>>> {
     let mut runs: Vec<Range<u64>> = Vec::new();
     let mut entries = vec![0; STRIDE];
     let mut page = range.start / PAGE;
     while page < range.end / PAGE {
-        let wanted = usize::try_from((range.end / PAGE - page) * 8).unwrap_or(usize::MAX);
-        let got = pages.read_at(&mut entries[..wanted.min(STRIDE)], page * 8)?;
-        if got < 8 {
+        let remaining = usize::try_from((range.end / PAGE - page) * 8).unwrap_or(usize::MAX);
+        let length = pages.read_at(&mut entries[..remaining.min(STRIDE)], page * 8)?;
+        if length < 8 {
             break;
         }
-        for entry in entries[..got].chunks_exact(8) {
+        for entry in entries[..length].chunks_exact(8) {
             let flags = u64::from_le_bytes(entry.try_into().expect("eight bytes"));
             if flags & (IN_MEMORY | IN_SWAP) != 0 {
-                match runs.last_mut().filter(|run| run.end == page * PAGE) {
-                    Some(run) => run.end += PAGE,
-                    None => runs.push(page * PAGE..(page + 1) * PAGE),
+                match runs.last_mut() {
+                    Some(run) if run.end == page * PAGE => run.end += PAGE,
+                    _ => runs.push(page * PAGE..(page + 1) * PAGE),
                 }
             }
             page += 1;
@@ -120,34 +119,37 @@ fn present(pages: &File, range: &Range<u64>) -> io::Result<Vec<Range<u64>>> {
     Ok(runs)
 }
 
+/// Searches the addresses `run` of a mapping, and adds the results to `scan`. The chunks that are read overlap, so that
+/// a piece on the border between two of them is found.
 fn search(memory: &File, mapping: &Mapping, run: Range<u64>, canary: &Canary, scan: &mut Scan) {
     let overlap = canary.piece_len() as u64 - 1;
-    let mut bytes = vec![0; STRIDE];
-    let mut at = run.start;
-    while at < run.end {
-        let wanted = usize::try_from(run.end - at).unwrap_or(STRIDE).min(STRIDE);
-        let Ok(got @ 1..) = memory.read_at(&mut bytes[..wanted], at) else {
+    let mut buffer = vec![0; STRIDE];
+    let mut address = run.start;
+    while address < run.end {
+        let limit = usize::try_from(run.end - address).unwrap_or(STRIDE).min(STRIDE);
+        let Ok(length @ 1..) = memory.read_at(&mut buffer[..limit], address) else {
             // The page was unmapped meanwhile, or the kernel lets nobody read it.
             scan.hidden += PAGE;
-            at += PAGE;
+            address += PAGE;
             continue;
         };
-        let seen = &bytes[..got];
-        for (form, found) in canary.traces_in(seen) {
+        let chunk = &buffer[..length];
+        for (form, position) in canary.traces_in(chunk) {
             scan.hits.push(Hit {
                 form,
                 mapping: mapping.name.clone(),
-                offset: at + found as u64 - mapping.range.start,
+                offset: address + position as u64 - mapping.range.start,
                 can_be_swapped: !mapping.locked,
-                around: around(seen, found),
+                around: around(chunk, position),
             });
         }
-        scan.bytes += got as u64;
-        let next = at + got as u64;
-        at = if next < run.end { next - overlap.min(got as u64 / 2) } else { next };
+        scan.bytes += length as u64;
+        let next = address + length as u64;
+        address = if next < run.end { next - overlap.min(length as u64 / 2) } else { next };
     }
 }
 
+/// The bytes before and after the position `at`, as printable text.
 fn around(bytes: &[u8], at: usize) -> String {
     let part = &bytes[at.saturating_sub(AROUND)..bytes.len().min(at + 2 * AROUND)];
     part.escape_ascii().to_string()

@@ -29,12 +29,12 @@ pub struct Host {
     hub: String,
 }
 
-/// Numbers the labs, so that labs of the same process get different names.
-static LABS: AtomicU32 = AtomicU32::new(0);
+/// Counts the [`Namespaces`] of this process, so that they get different names.
+static NETWORKS: AtomicU32 = AtomicU32::new(0);
 
 impl Namespaces {
     pub fn new(hosts: usize) -> Self {
-        let number = LABS.fetch_add(1, Ordering::Relaxed);
+        let number = NETWORKS.fetch_add(1, Ordering::Relaxed);
         let name = format!("wr{}-{number}", std::process::id());
         let hub = format!("{name}-hub");
         ip(&["netns", "add", &hub]);
@@ -69,26 +69,28 @@ impl Namespaces {
     }
 
     fn in_hub(&self, arguments: &[&str]) {
-        let mut all = vec!["-n", self.hub.as_str()];
-        all.extend(arguments);
-        ip(&all);
+        ip(&[&["-n", self.hub.as_str()], arguments].concat());
     }
 
     /// Cuts the paths between two groups of hosts by dropping their packets. Neither end receives an error.
     pub fn part(&self, some: &[usize], others: &[usize]) {
-        self.paths(some, others, "add");
+        self.change_blackhole_routes(some, others, "add");
     }
 
     /// Undoes [`Self::part`].
     pub fn heal(&self, some: &[usize], others: &[usize]) {
-        self.paths(some, others, "del");
+        self.change_blackhole_routes(some, others, "del");
     }
 
-    fn paths(&self, some: &[usize], others: &[usize], verb: &str) {
-        let pairs = some.iter().flat_map(|a| others.iter().map(move |b| (*a, *b)));
-        for (a, b) in pairs.flat_map(|(a, b)| [(a, b), (b, a)]) {
-            let target = format!("{}/32", self.hosts[b].address);
-            self.hosts[a].ip(&["route", verb, "blackhole", &target]);
+    /// Runs `ip route VERB blackhole` in both directions between each host in `some` and each host in `others`.
+    fn change_blackhole_routes(&self, some: &[usize], others: &[usize], verb: &str) {
+        for &one in some {
+            for &other in others {
+                for (from, to) in [(one, other), (other, one)] {
+                    let target = format!("{}/32", self.hosts[to].address);
+                    self.hosts[from].ip(&["route", verb, "blackhole", &target]);
+                }
+            }
         }
     }
 }
@@ -127,9 +129,7 @@ impl Host {
     }
 
     fn ip(&self, arguments: &[&str]) {
-        let mut all = vec!["-n", self.namespace.as_str()];
-        all.extend(arguments);
-        ip(&all);
+        ip(&[&["-n", self.namespace.as_str()], arguments].concat());
     }
 }
 

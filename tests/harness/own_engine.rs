@@ -1,5 +1,5 @@
-//! Runs a Docker Engine of a test's own in a network namespace, so that this machine's engine never joins a swarm. Its
-//! containers need this machine's mounts, so only the network is its own. Needs root.
+//! Runs a separate Docker Engine for a test in a network namespace, so that this machine's engine never joins a swarm.
+//! The engine shares this machine's mounts, because its containers need them. Needs root.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -11,9 +11,9 @@ use crate::netns::{Host, namespaces_or_skip};
 use crate::skip::installed_or_skip;
 use crate::until::until;
 
-/// The engine ends when this value is dropped.
+/// A running `dockerd`, which is stopped on drop.
 pub struct OwnEngine {
-    pub folder: PathBuf,
+    pub dir: PathBuf,
     pub host: Host,
     pub process: Child,
 }
@@ -24,32 +24,32 @@ pub fn own_engine_or_skip(test: &str) -> bool {
 }
 
 impl OwnEngine {
-    /// Returns at once. [`Self::answers`] waits for the engine.
-    pub fn start(folder: PathBuf, host: Host) -> Self {
-        std::fs::create_dir_all(&folder).unwrap();
+    /// Starts the engine without waiting for it. Call [`Self::answers`] to wait.
+    pub fn start(dir: PathBuf, host: Host) -> Self {
+        std::fs::create_dir_all(&dir).unwrap();
         // This machine's configuration would apply otherwise.
-        std::fs::write(folder.join("daemon.json"), "{}").unwrap();
-        Self { process: spawn(&folder, &host), folder, host }
+        std::fs::write(dir.join("daemon.json"), "{}").unwrap();
+        Self { process: spawn(&dir, &host), dir, host }
     }
 
     /// Starts an engine again that has ended.
     pub fn restart(&mut self) {
-        self.process = spawn(&self.folder, &self.host);
+        self.process = spawn(&self.dir, &self.host);
     }
 
     /// Waits until the engine answers. Returns its last line of output if it ends.
     pub fn answers(&mut self) -> Result<(), String> {
         until("a Docker Engine answers", || {
             if self.process.try_wait().unwrap().is_some() {
-                let log = std::fs::read_to_string(self.folder.join("log")).unwrap();
+                let log = std::fs::read_to_string(self.dir.join("log")).unwrap();
                 return Some(Err(log.trim().lines().last().unwrap_or("dockerd ended").to_owned()));
             }
-            self.ask(&["version"]).ok().map(|_| Ok(()))
+            if self.ask(&["version"]).is_ok() { Some(Ok(())) } else { None }
         })
     }
 
     pub fn socket(&self) -> PathBuf {
-        self.folder.join("socket")
+        self.dir.join("socket")
     }
 
     /// Docker's client for this engine.
@@ -62,20 +62,22 @@ impl OwnEngine {
     /// Runs a command of Docker's client, and returns its trimmed output or its error.
     pub fn ask(&self, arguments: &[&str]) -> Result<String, String> {
         let output = self.client().args(arguments).output().unwrap();
-        let printed = if output.status.success() { Ok(&output.stdout) } else { Err(&output.stderr) };
-        let text = |bytes: &Vec<u8>| String::from_utf8_lossy(bytes).trim().to_owned();
-        printed.map(text).map_err(text)
+        if output.status.success() {
+            Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
+        } else {
+            Err(String::from_utf8_lossy(&output.stderr).trim().to_owned())
+        }
     }
 
-    /// Does the same with a command that must succeed.
+    /// Like [`Self::ask`], but panics if the command fails.
     pub fn docker(&self, arguments: &[&str]) -> String {
         self.ask(arguments).unwrap_or_else(|error| panic!("docker {}: {error}", arguments.join(" ")))
     }
 
     /// Runs `docker swarm init` or `docker swarm join` with the address of the engine's host.
-    pub fn enter_swarm(&self, verb: &str, rest: &[&str]) {
-        let own = self.host.address.as_str();
-        self.docker(&[&["swarm", verb, "--advertise-addr", own, "--listen-addr", own], rest].concat());
+    pub fn enter_swarm(&self, verb: &str, arguments: &[&str]) {
+        let address = self.host.address.as_str();
+        self.docker(&[&["swarm", verb, "--advertise-addr", address, "--listen-addr", address], arguments].concat());
     }
 
     pub fn end(&mut self) {
@@ -92,19 +94,18 @@ impl Drop for OwnEngine {
         // An engine leaves the namespaces of its networks mounted, and so its folder could not be removed.
         let mounts = std::fs::read_to_string("/proc/self/mounts").unwrap_or_default();
         let points = mounts.lines().rev().filter_map(|mount| mount.split(' ').nth(1));
-        for point in points.filter(|point| Path::new(point).starts_with(&self.folder)) {
+        for point in points.filter(|point| Path::new(point).starts_with(&self.dir)) {
             let _ = Command::new("umount").args(["--lazy", point]).status();
         }
     }
 }
 
-fn spawn(folder: &Path, host: &Host) -> Child {
-    let log = File::options().create(true).append(true).open(folder.join("log")).unwrap();
-    let path = |option: &str, name: &str| format!("--{option}={}", folder.join(name).display());
+fn spawn(dir: &Path, host: &Host) -> Child {
+    let log = File::options().create(true).append(true).open(dir.join("log")).unwrap();
+    let paths = [("config-file", "daemon.json"), ("data-root", "data"), ("exec-root", "exec"), ("pidfile", "pid")];
     host.command_with_shared_mounts("dockerd")
-        .args(["--log-level=error", &format!("--host=unix://{}", folder.join("socket").display())])
-        .args([path("config-file", "daemon.json"), path("data-root", "data"), path("exec-root", "exec")])
-        .arg(path("pidfile", "pid"))
+        .args(["--log-level=error", &format!("--host=unix://{}", dir.join("socket").display())])
+        .args(paths.map(|(option, name)| format!("--{option}={}", dir.join(name).display())))
         .stdin(Stdio::null())
         .stdout(log.try_clone().unwrap())
         .stderr(log)

@@ -50,15 +50,7 @@ impl Page {
         while let Some(line) = lines.next() {
             let Some(kind) = line.strip_prefix("```") else { continue };
             let inside: Vec<&str> = lines.by_ref().take_while(|line| *line != "```").collect();
-            let file_name = match (kind, inside.as_slice()) {
-                ("sh", ["#!/bin/sh", comment, ..])
-                | ("yaml" | "toml" | "ini" | "python" | "dockerfile" | "nginx", [comment, ..]) => {
-                    comment.strip_prefix("# ")
-                }
-                ("groovy", [comment, ..]) => comment.strip_prefix("// "),
-                _ => None,
-            };
-            match (kind, file_name) {
+            match (kind, file_name(kind, &inside)) {
                 (_, Some(name)) => blocks.push(Block::File { name: name.to_owned(), text: inside.join("\n") + "\n" }),
                 ("sh", None) => blocks.push(Block::Lines(joined(&inside))),
                 ("console", None) => {
@@ -71,6 +63,16 @@ impl Page {
             }
         }
         Self { name: name.to_owned(), blocks, transcript }
+    }
+}
+
+/// The name of the file that a code block of this kind shows. It stands in a comment at the top of the block.
+fn file_name<'a>(kind: &str, lines: &[&'a str]) -> Option<&'a str> {
+    match (kind, lines) {
+        ("sh", ["#!/bin/sh", comment, ..])
+        | ("yaml" | "toml" | "ini" | "python" | "dockerfile" | "nginx", [comment, ..]) => comment.strip_prefix("# "),
+        ("groovy", [comment, ..]) => comment.strip_prefix("// "),
+        _ => None,
     }
 }
 
@@ -99,14 +101,14 @@ fn exchanges(lines: &[&str]) -> Vec<Exchange> {
 /// Joins lines that end in a backslash or a pipe with the next one.
 fn joined(lines: &[&str]) -> Vec<String> {
     let mut joined: Vec<String> = Vec::new();
-    let mut goes_on = false;
+    let mut is_continued = false;
     for line in lines.iter().filter(|line| !line.is_empty()) {
         let text = line.strip_suffix('\\').unwrap_or(line);
-        match joined.last_mut().filter(|_| goes_on) {
-            Some(last) => last.push_str(text.trim_start()),
-            None => joined.push(text.to_owned()),
+        match joined.last_mut() {
+            Some(last) if is_continued => last.push_str(text.trim_start()),
+            _ => joined.push(text.to_owned()),
         }
-        goes_on = line.ends_with(['\\', '|']);
+        is_continued = line.ends_with(['\\', '|']);
     }
     joined
 }

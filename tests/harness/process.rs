@@ -12,7 +12,7 @@ use crate::until::{exit_of, until};
 
 /// The binary under test: `WARDROOM_BIN`, or the path that Cargo gave the calling test.
 pub fn binary(from_cargo: &str) -> PathBuf {
-    std::env::var_os("WARDROOM_BIN").map_or_else(|| PathBuf::from(from_cargo), PathBuf::from)
+    PathBuf::from(std::env::var_os("WARDROOM_BIN").unwrap_or_else(|| from_cargo.into()))
 }
 
 /// A `wardroom demo --headless --dir D` as a child process. Stopped on drop.
@@ -82,14 +82,14 @@ impl Demo {
     /// Removing them is faster than starting a cluster.
     pub fn reused(binary: &Path) -> Self {
         let idle = IDLE.lock().unwrap().pop();
-        let mut demo = idle.map_or_else(
-            || Self::empty(binary),
-            |(demo, mut stopper)| {
+        let mut demo = match idle {
+            Some((demo, mut stopper)) => {
                 stopper.kill().unwrap();
                 exit_of(&mut stopper);
                 demo
-            },
-        );
+            }
+            None => Self::empty(binary),
+        };
         demo.is_reusable = true;
         demo
     }
@@ -146,10 +146,14 @@ impl Demo {
     pub fn wait_ready(&mut self) {
         until("the cluster has a leader and its workers are ready", || {
             self.check_running();
-            let nodes = self.run(&["node", "ls", "--format", "json"]);
-            let nodes = (nodes.code == 0).then(|| nodes.json())?;
-            let is_worker = |node: &&serde_json::Value| node["runs_tasks"] == true && node["status"] == "ready";
-            (nodes.as_array()?.iter().filter(is_worker).count() >= 2).then_some(())
+            let output = self.run(&["node", "ls", "--format", "json"]);
+            if output.code != 0 {
+                return None;
+            }
+            let nodes = output.json();
+            let workers = nodes.as_array()?.iter().filter(|node| node["runs_tasks"] == true);
+            let ready_workers = workers.filter(|node| node["status"] == "ready").count();
+            (ready_workers >= 2).then_some(())
         });
     }
 
@@ -180,9 +184,9 @@ impl Demo {
         self.command(arguments).stdin(Stdio::null()).output().unwrap().into()
     }
 
-    /// Runs a command whose words have no spaces.
-    pub fn line(&self, words: &str) -> CommandOutput {
-        self.run(&words.split(' ').collect::<Vec<_>>())
+    /// Splits a command line at its spaces, and runs it. Quotes have no special meaning.
+    pub fn line(&self, line: &str) -> CommandOutput {
+        self.run(&line.split(' ').collect::<Vec<_>>())
     }
 
     /// The paths of the file `target` in all running tasks of a service.
@@ -268,11 +272,9 @@ impl Drop for Demo {
         if self.is_reusable && self.runs() && !std::thread::panicking() && self.clear() {
             return self.keep();
         }
-        if let Some(child) = &self.child {
-            let pid = rustix::process::Pid::from_child(child);
-            let _ = rustix::process::kill_process(pid, rustix::process::Signal::TERM);
-        }
         if let Some(mut child) = self.child.take() {
+            let pid = rustix::process::Pid::from_child(&child);
+            let _ = rustix::process::kill_process(pid, rustix::process::Signal::TERM);
             let _ = child.wait();
         }
     }

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 #[derive(Clone, Debug)]
 pub struct Received {
-    /// By their names in lower case.
+    /// The headers, with their names in lower case.
     pub headers: BTreeMap<String, String>,
     pub body: Value,
 }
@@ -56,8 +56,12 @@ impl Receiver {
 fn answer(mut stream: &TcpStream, status: u16, accepted: &Mutex<Vec<Received>>) -> io::Result<()> {
     let mut reader = BufReader::new(stream);
     let lines = reader.by_ref().lines().map_while(Result::ok).skip(1).take_while(|line| !line.is_empty());
-    let header = |line: String| line.split_once(": ").map(|(name, value)| (name.to_lowercase(), value.to_owned()));
-    let headers: BTreeMap<String, String> = lines.filter_map(header).collect();
+    let mut headers = BTreeMap::new();
+    for line in lines {
+        if let Some((name, value)) = line.split_once(": ") {
+            headers.insert(name.to_lowercase(), value.to_owned());
+        }
+    }
     let length = headers.get("content-length").and_then(|length| length.parse().ok()).unwrap_or(0);
     let body = serde_json::from_reader(reader.take(length))?;
     if status == 200 {

@@ -4,7 +4,7 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::process::Command;
 
-/// It is unmounted when it is dropped.
+/// A tmpfs of 24 MB, which is unmounted on drop.
 pub struct SmallDisk(PathBuf);
 
 impl SmallDisk {

@@ -14,7 +14,7 @@ const FOREGROUND: &str = "#d4d8de";
 
 pub struct Frame {
     pub screen: Screen,
-    /// Stands below the screen.
+    /// The text below the screen.
     pub caption: &'static str,
     pub shown_for: Duration,
 }
@@ -51,7 +51,7 @@ fn colour(colour: Color) -> Option<String> {
     Some(format!("#{red:02x}{green:02x}{blue:02x}"))
 }
 
-/// A viewer without animations shows the last frame.
+/// Returns an SVG image that shows the frames in a loop. A viewer without animations shows the last frame.
 pub fn animation(frames: &[Frame]) -> String {
     let (rows, columns) = frames[0].screen.size();
     let width = columns * WIDTH + 2 * MARGIN;
@@ -62,46 +62,47 @@ pub fn animation(frames: &[Frame]) -> String {
          <style>text {{ white-space: pre }}</style>\n\
          <rect width='{width}' height='{height}' rx='8' fill='{BACKGROUND}'/>\n"
     );
-    let whole: Duration = frames.iter().map(|frame| frame.shown_for).sum();
-    for row in 0..=rows {
-        let mut drawn = Vec::new();
-        for frame in frames {
-            let mut text = String::new();
-            if row < rows {
-                draw_row(&mut text, &frame.screen, row);
-            } else {
-                let (x, y) = (width / 2, height - MARGIN - 2);
-                text = format!("<text x='{x}' y='{y}' text-anchor='middle' fill='#e5c07b'>{}</text>", frame.caption);
-            }
-            drawn.push((text, frame.shown_for));
-        }
-        // A row is written once for all frames in which it stays the same.
-        let mut begin = Duration::ZERO;
-        for same in drawn.chunk_by(|a, b| a.0 == b.0) {
-            let end = begin + same.iter().map(|(_, shown_for)| *shown_for).sum::<Duration>();
-            let [from, until] = [begin, end].map(|time| time.div_duration_f64(whole));
-            begin = end;
-            let at_rest = if end == whole { "visible" } else { "hidden" };
-            let _ = writeln!(
-                svg,
-                "<g visibility='{at_rest}'><animate attributeName='visibility' values='hidden;visible;hidden' \
-                 keyTimes='0;{from:.4};{until:.4}' calcMode='discrete' dur='{}ms' repeatCount='indefinite'/>{}</g>",
-                whole.as_millis(),
-                same[0].0
-            );
-        }
+    for row in 0..rows {
+        animate(&mut svg, frames, |frame| draw_row(&frame.screen, row));
     }
+    let (x, y) = (width / 2, height - MARGIN - 2);
+    animate(&mut svg, frames, |frame| {
+        format!("<text x='{x}' y='{y}' text-anchor='middle' fill='#e5c07b'>{}</text>", frame.caption)
+    });
     svg + "</svg>\n"
 }
 
-fn draw_row(svg: &mut String, screen: &Screen, row: u16) {
+/// Appends what `draw` returns for each frame, visible only during that frame. Consecutive frames with the same result
+/// share one element.
+fn animate(svg: &mut String, frames: &[Frame], draw: impl Fn(&Frame) -> String) {
+    let total: Duration = frames.iter().map(|frame| frame.shown_for).sum();
+    let mut start = Duration::ZERO;
+    for group in frames.chunk_by(|one, next| draw(one) == draw(next)) {
+        let end = start + group.iter().map(|frame| frame.shown_for).sum::<Duration>();
+        let [from, until] = [start, end].map(|time| time.div_duration_f64(total));
+        let without_animation = if end == total { "visible" } else { "hidden" };
+        let _ = writeln!(
+            svg,
+            "<g visibility='{without_animation}'><animate attributeName='visibility' values='hidden;visible;hidden' \
+             keyTimes='0;{from:.4};{until:.4}' calcMode='discrete' dur='{}ms' repeatCount='indefinite'/>{}</g>",
+            total.as_millis(),
+            draw(&group[0])
+        );
+        start = end;
+    }
+}
+
+/// Whether two neighboring cells can be in one text element. A wide character gets its own element, because its width
+/// depends on the font.
+fn can_share_element(left: &Cell, right: &Cell) -> bool {
+    Look::of(left) == Look::of(right) && !right.is_wide() && !left.is_wide_continuation()
+}
+
+fn draw_row(screen: &Screen, row: u16) -> String {
     let cells: Vec<(u16, &Cell)> = (0..).map_while(|column| Some((column, screen.cell(row, column)?))).collect();
     let top = MARGIN + row * HEIGHT;
-    // A wide character stands alone, because its width depends on the font.
-    let belong_together = |(_, left): &(u16, &Cell), (_, right): &(u16, &Cell)| {
-        Look::of(left) == Look::of(right) && !right.is_wide() && !left.is_wide_continuation()
-    };
-    for run in cells.chunk_by(belong_together) {
+    let mut svg = String::new();
+    for run in cells.chunk_by(|(_, left), (_, right)| can_share_element(left, right)) {
         let (first, cell) = run[0];
         let Look { foreground, background, is_bold } = Look::of(cell);
         let x = MARGIN + first * WIDTH;
@@ -119,4 +120,5 @@ fn draw_row(svg: &mut String, screen: &Screen, row: u16) {
         let y = top + HEIGHT - 5;
         let _ = write!(svg, "<text x='{x}' y='{y}' textLength='{length}' fill='{foreground}'{weight}>{text}</text>");
     }
+    svg
 }

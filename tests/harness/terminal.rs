@@ -88,8 +88,7 @@ impl Terminal {
     pub fn writes_within(&self, span: Duration) -> bool {
         let bytes = self.output.bytes.lock().unwrap();
         let before = bytes.len();
-        let more = |bytes: &mut Vec<u8>| bytes.len() == before;
-        let (_bytes, waited) = self.output.more.wait_timeout_while(bytes, span, more).unwrap();
+        let (_bytes, waited) = self.output.more.wait_timeout_while(bytes, span, |bytes| bytes.len() == before).unwrap();
         !waited.timed_out()
     }
 
@@ -130,8 +129,8 @@ impl Terminal {
     pub fn press_until(&mut self, keys: &str, text: &str) {
         for _ in 0..40 {
             self.keys(keys);
-            let asked = Instant::now();
-            while asked.elapsed() < Duration::from_millis(500) {
+            let pressed_at = Instant::now();
+            while pressed_at.elapsed() < Duration::from_millis(500) {
                 if self.contents().contains(text) {
                     return;
                 }
@@ -148,17 +147,18 @@ impl Terminal {
         self.until(&format!("{caller}: the screen shows {text:?}"), |screen| screen.contains(text))
     }
 
-    pub fn until(&self, what: &str, wanted: impl Fn(&str) -> bool) -> String {
-        let last = std::cell::RefCell::new(String::new());
-        let found = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
+    /// Waits until the screen satisfies `is_expected`, and returns its text. After a timeout, panics with the last
+    /// screen.
+    pub fn until(&self, what: &str, is_expected: impl Fn(&str) -> bool) -> String {
+        let mut screen = String::new();
+        let result = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
             until(what, || {
-                let screen = self.contents();
-                let found = wanted(&screen).then(|| screen.clone());
-                *last.borrow_mut() = screen;
-                found
-            })
+                screen = self.contents();
+                is_expected(&screen).then_some(())
+            });
         }));
-        found.unwrap_or_else(|_| panic!("{what}; the screen was:\n{}", last.borrow()))
+        assert!(result.is_ok(), "{what}; the screen was:\n{screen}");
+        screen
     }
 
     pub fn resize(&self, rows: u16, columns: u16) {

@@ -13,15 +13,15 @@ pub const DEADLINE: Duration = Duration::from_secs(60);
 const SHORTEST_PAUSE: Duration = Duration::from_millis(20);
 const LONGEST_PAUSE: Duration = Duration::from_millis(150);
 
-/// Calls `look` until it returns a value. Panics with `what` after [`DEADLINE`].
-pub fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
+/// Calls `attempt` until it returns a value. Panics with `what` after [`DEADLINE`].
+pub fn until<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
     let started = Instant::now();
     loop {
-        if let Some(found) = look() {
-            return found;
+        if let Some(value) = attempt() {
+            return value;
         }
         assert!(started.elapsed() < DEADLINE, "timed out after {DEADLINE:?}: {what}");
-        // Most looks start a command, which takes 30 ms of processor time from the other tests.
+        // The pauses grow, because most attempts start a command, which takes 30 ms of CPU time from the other tests.
         std::thread::park_timeout((started.elapsed() / 5).clamp(SHORTEST_PAUSE, LONGEST_PAUSE));
     }
 }
@@ -32,7 +32,7 @@ pub fn exit_of(child: &mut Child) -> ExitStatus {
     if let Some(status) = child.try_wait().unwrap() {
         return status;
     }
-    // It becomes readable when the process ends.
+    // A pidfd becomes readable when its process ends.
     let process = pidfd_open(Pid::from_child(child), PidfdFlags::empty()).unwrap();
     let deadline = Timespec::try_from(DEADLINE).unwrap();
     if retry_on_intr(|| poll(&mut [PollFd::new(&process, PollFlags::IN)], Some(&deadline))).unwrap() == 0 {

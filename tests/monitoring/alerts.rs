@@ -21,8 +21,8 @@ fn arrives(receiver: &Receiver, kind: &str, name: &str) -> Value {
 
 #[test]
 fn a_message_arrives_although_the_leader_is_killed_before_it() {
-    let folder = scratch();
-    let mut managers = cluster(folder.path(), 3);
+    let dir = scratch();
+    let mut managers = cluster(dir.path(), 3);
     let receiver = Receiver::start();
     line(&managers[0], &format!("alert add pager webhook --url {}", receiver.url("/")));
     receiver.answer_with(503);
@@ -45,10 +45,10 @@ fn a_message_arrives_although_the_leader_is_killed_before_it() {
 #[test]
 fn an_address_is_a_secret_and_is_tested_before_it_is_stored() {
     const TOKEN: &str = "T0Xw8Lk2Qp9Zr5Vb7Nm4";
-    let folder = scratch();
-    let manager = &cluster(folder.path(), 1)[0];
+    let dir = scratch();
+    let manager = &cluster(dir.path(), 1)[0];
     let receiver = Receiver::start();
-    let key = folder.path().join("key");
+    let key = dir.path().join("key");
     std::fs::write(&key, "\u{feff}signing-key\r\n").unwrap();
     let add = |address: &str| {
         let words = ["alert", "add", "pager", "webhook", "--url-file", "-", "--key-file", key.to_str().unwrap()];
@@ -66,15 +66,15 @@ fn an_address_is_a_secret_and_is_tested_before_it_is_stored() {
     let test = &receiver.accepted()[0];
     assert_eq!((&test.body["type"], test.headers["authorization"].as_str()), (&"test".into(), "Basic YWRhOnBAc3M="));
     assert!(test.headers["webhook-signature"].starts_with("v1,"));
-    let shown = ["alert ls --format json", "audit ls", "status --all"].map(|words| line(manager, words)).concat();
-    assert!(shown.contains("127.0.0.1") && !shown.contains(TOKEN) && !manager.log().contains(TOKEN));
-    assert_eq!(Canary::new(TOKEN.as_bytes()).found_below(folder.path()), Vec::<String>::new());
+    let outputs = ["alert ls --format json", "audit ls", "status --all"].map(|words| line(manager, words)).concat();
+    assert!(outputs.contains("127.0.0.1") && !outputs.contains(TOKEN) && !manager.log().contains(TOKEN));
+    assert_eq!(Canary::new(TOKEN.as_bytes()).found_below(dir.path()), Vec::<String>::new());
 }
 
 #[test]
 fn a_replaced_receiver_keeps_its_address_unless_its_kind_changes() {
-    let folder = scratch();
-    let manager = &cluster(folder.path(), 1)[0];
+    let dir = scratch();
+    let manager = &cluster(dir.path(), 1)[0];
     let receiver = Receiver::start();
     line(manager, &format!("alert add pager webhook --heartbeat 0 --url {}", receiver.url("/")));
     let add = |words: &str| manager.run(&["alert", "add"].into_iter().chain(words.split(' ')).collect::<Vec<_>>());
@@ -83,15 +83,15 @@ fn a_replaced_receiver_keeps_its_address_unless_its_kind_changes() {
         add(&format!("{without_address} --replace")).refused(2, &["--url-file"]);
     }
     assert!(line(manager, "alert add pager webhook --replace --heartbeat 1s").contains("at the same address"));
-    until("a heartbeat arrives", || receiver.accepted().iter().any(|it| it.body["type"] == "heartbeat").then_some(()));
+    until("a heartbeat arrives", || receiver.accepted().iter().any(|request| request.body["type"] == "heartbeat").then_some(()));
 }
 
-fn add_hook(manager: &Daemon, folder: &std::path::Path) -> std::path::PathBuf {
-    let told = folder.join("told");
-    let hooks = folder.join("m1/hooks");
+fn add_hook(manager: &Daemon, dir: &std::path::Path) -> std::path::PathBuf {
+    let hook_log = dir.join("told");
+    let hooks = dir.join("m1/hooks");
     std::fs::create_dir_all(&hooks).unwrap();
     // Another thread may fork while this process has the file open, and the hook could then not be run.
-    let script = format!("#!/bin/sh\ncat >> {}\n", told.display());
+    let script = format!("#!/bin/sh\ncat >> {}\n", hook_log.display());
     let written = std::process::Command::new("sh")
         .args(["-c", "printf %s \"$0\" > \"$1\"", &script])
         .arg(hooks.join("page"))
@@ -101,15 +101,15 @@ fn add_hook(manager: &Daemon, folder: &std::path::Path) -> std::path::PathBuf {
         std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o700)).unwrap();
     }
     line(manager, "alert add script hook --program page");
-    told
+    hook_log
 }
 
 #[test]
 fn grave_actions_are_told_at_once() {
-    let folder = scratch();
-    let manager = &cluster(folder.path(), 1)[0];
-    let told = add_hook(manager, folder.path());
-    let path = folder.path().display();
+    let dir = scratch();
+    let manager = &cluster(dir.path(), 1)[0];
+    let hook_log = add_hook(manager, dir.path());
+    let path = dir.path().display();
     line(manager, &format!("operator add cleo --role viewer --out {path}/cleo"));
     line(manager, &format!("operator add ada --role admin --out {path}/ada"));
     line(manager, "operator add ci --role runner --secret a");
@@ -117,9 +117,9 @@ fn grave_actions_are_told_at_once() {
     line(manager, "swarm update --autolock=true -y");
     let expected = ["new-admin", "new-runner", "backup-read", "unlock-key-read"];
     let events = until("the hook has got all events", || {
-        let text = std::fs::read_to_string(&told).ok()?;
+        let text = std::fs::read_to_string(&hook_log).ok()?;
         let messages = text.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
-        let names: Vec<Value> = messages.filter(|it| it["type"] == "event").map(|it| it["name"].clone()).collect();
+        let names: Vec<Value> = messages.filter(|message| message["type"] == "event").map(|message| message["name"].clone()).collect();
         (names.len() >= expected.len()).then_some(names)
     });
     assert_eq!(events[..expected.len()], expected);
@@ -127,8 +127,8 @@ fn grave_actions_are_told_at_once() {
 
 #[test]
 fn a_healthy_cluster_with_rotations_sends_only_heartbeats() {
-    let folder = scratch();
-    let manager = &cluster(folder.path(), 1)[0];
+    let dir = scratch();
+    let manager = &cluster(dir.path(), 1)[0];
     let receiver = Receiver::start();
     line(manager, "secret create --generate 32 db");
     line(manager, "service create --name web --executor files --secret db");
@@ -140,7 +140,7 @@ fn a_healthy_cluster_with_rotations_sends_only_heartbeats() {
     // The disk of a busy test machine may really be slow.
     let is_expected = |body: &Value| body["type"] == "heartbeat" || body["check"] == "slow-disk";
     let others: Vec<Value> =
-        receiver.accepted().into_iter().skip(1).map(|it| it.body).filter(|body| !is_expected(body)).collect();
+        receiver.accepted().into_iter().skip(1).map(|request| request.body).filter(|body| !is_expected(body)).collect();
     assert_eq!(others, Vec::<Value>::new());
 }
 
@@ -149,10 +149,10 @@ fn findings_are_sent_while_the_disk_has_no_room_to_record_them() {
     if !root_or_skip("findings_are_sent_while_the_disk_has_no_room_to_record_them") {
         return;
     }
-    let folder = scratch();
-    let disk = SmallDisk::mount(folder.path().join("m1"));
-    let mut manager = cluster(folder.path(), 1).remove(0);
-    let mut worker = daemon(folder.path(), "w1");
+    let dir = scratch();
+    let disk = SmallDisk::mount(dir.path().join("m1"));
+    let mut manager = cluster(dir.path(), 1).remove(0);
+    let mut worker = daemon(dir.path(), "w1");
     join(&worker, &manager, "worker").ok();
     let receiver = Receiver::start();
     line(&manager, &format!("alert add pager webhook --url {}", receiver.url("/")));
@@ -173,8 +173,8 @@ fn findings_are_sent_while_the_disk_has_no_room_to_record_them() {
 
 #[test]
 fn a_message_that_is_refused_for_good_holds_up_no_other() {
-    let folder = scratch();
-    let manager = &cluster(folder.path(), 1)[0];
+    let dir = scratch();
+    let manager = &cluster(dir.path(), 1)[0];
     let receiver = Receiver::start();
     line(manager, &format!("alert add pager webhook --url {}", receiver.url("/")));
     receiver.answer_with(400);
@@ -188,29 +188,29 @@ fn a_message_that_is_refused_for_good_holds_up_no_other() {
 
 #[test]
 fn a_receiver_is_told_that_it_gets_no_more_alerts() {
-    let folder = scratch();
-    let manager = &cluster(folder.path(), 1)[0];
+    let dir = scratch();
+    let manager = &cluster(dir.path(), 1)[0];
     let [first, second] = [Receiver::start(), Receiver::start()];
-    let was_told = |receiver: &Receiver, words: &str| {
-        receiver.accepted().iter().any(|request| request.body["text"].as_str().is_some_and(|it| it.contains(words)))
+    let has_received = |receiver: &Receiver, words: &str| {
+        receiver.accepted().iter().any(|request| request.body["text"].as_str().is_some_and(|text| text.contains(words)))
     };
     line(manager, &format!("alert add pager webhook --url {}", first.url("/")));
     line(manager, &format!("alert add pager webhook --replace --url {}", second.url("/")));
-    assert!(was_told(&first, "has a new address"));
+    assert!(has_received(&first, "has a new address"));
     line(manager, "alert rm pager");
-    assert!(was_told(&second, "was removed"));
+    assert!(has_received(&second, "was removed"));
 }
 
 #[test]
 fn a_restored_copy_sends_nothing_until_the_old_cluster_is_gone() {
-    let folder = scratch();
-    let mut original = cluster(folder.path(), 1).remove(0);
+    let dir = scratch();
+    let mut original = cluster(dir.path(), 1).remove(0);
     let receiver = Receiver::start();
     line(&original, &format!("alert add pager webhook --heartbeat 1s --url {}", receiver.url("/")));
-    let backup = folder.path().join("b.age").display().to_string();
+    let backup = dir.path().join("b.age").display().to_string();
     line(&original, &format!("backup create -r {RECIPIENT} {backup}"));
     original.kill();
-    let copy = daemon(folder.path(), "spare");
+    let copy = daemon(dir.path(), "spare");
     let restore = ["backup", "restore", "-i", "-", "--listen-addr", &copy.address, &backup];
     let before = receiver.accepted().len();
     copy.feed(&restore, IDENTITY.as_bytes()).ok();

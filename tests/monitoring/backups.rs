@@ -10,8 +10,8 @@ use super::{cluster, line};
 use crate::cli::backup::{IDENTITY, RECIPIENT};
 use crate::cli::daemons::scratch;
 
-fn files(folder: &Path) -> Vec<PathBuf> {
-    let mut files: Vec<PathBuf> = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
+fn files(dir: &Path) -> Vec<PathBuf> {
+    let mut files: Vec<PathBuf> = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()).collect();
     files.sort();
     files
 }
@@ -20,31 +20,31 @@ fn files(folder: &Path) -> Vec<PathBuf> {
 fn only_a_whole_backup_replaces_an_older_one() {
     let scratch = scratch();
     let manager = &cluster(scratch.path(), 1)[0];
-    let folder = scratch.path().join("backups");
-    fs::create_dir(&folder).unwrap();
-    let foreign = folder.join("wardroom-19990101T000000Z-other-1.age");
+    let dir = scratch.path().join("backups");
+    fs::create_dir(&dir).unwrap();
+    let foreign = dir.join("wardroom-19990101T000000Z-other-1.age");
     fs::write(&foreign, "not ours").unwrap();
     let written = |options: &str| {
-        let words = format!("backup schedule {options}");
-        PathBuf::from(manager.ask(&words.split_whitespace().collect::<Vec<_>>()).unwrap()["file"].as_str().unwrap())
+        let args = format!("backup schedule {options}");
+        PathBuf::from(manager.ask(&args.split_whitespace().collect::<Vec<_>>()).unwrap()["file"].as_str().unwrap())
     };
-    let first = written(&format!("-r {RECIPIENT} --keep 2 --folder {}", folder.display()));
+    let first = written(&format!("-r {RECIPIENT} --keep 2 --folder {}", dir.display()));
     assert_eq!(written("--keep 2"), first, "an unchanged schedule writes nothing");
     let mut kept = vec![foreign, written("--every 2h"), written("--every 3h")];
     kept.sort();
     until("the oldest backup is removed", || (!first.exists()).then_some(()));
-    assert_eq!(files(&folder), kept);
+    assert_eq!(files(&dir), kept);
 
     let mistyped = manager.run(&["backup", "schedule", "--keep", "1", "--folder", "/nonexistent"]);
     mistyped.refused(1, &["does not exist", "the schedule has not changed"]);
-    assert!(manager.run(&["backup", "ls"]).err.contains(folder.to_str().unwrap()));
+    assert!(manager.run(&["backup", "ls"]).err.contains(dir.to_str().unwrap()));
 
     let other = scratch.path().join("other");
     fs::create_dir(&other).unwrap();
     let replaced = written(&format!("--keep 1 --folder {}", other.display()));
     let newest = written("--every 4h");
     until("only one backup is kept", || (!replaced.exists()).then_some(()));
-    assert_eq!(files(&folder), kept, "a former folder keeps its backups");
+    assert_eq!(files(&dir), kept, "a former folder keeps its backups");
     assert_eq!(fs::metadata(&newest).unwrap().permissions().mode() & 0o777, 0o600);
     let verify = ["backup", "verify", "--record", "-i", "-", newest.to_str().unwrap()];
     manager.feed(&verify, IDENTITY.as_bytes()).ok();
@@ -74,19 +74,19 @@ fn the_values_of_a_backup_are_exported_without_its_cluster() {
     assert_eq!(manager.ask(&["backup", "ls"]).unwrap()[0]["file"], backup);
     manager.kill();
 
-    let folder = scratch.path().join("values");
+    let dir = scratch.path().join("values");
     let export = |options: &[&str], identity: &str| {
-        let words = [&["backup", "export", "-i", "-", &backup, folder.to_str().unwrap()], options].concat();
-        manager.feed(&words, identity.as_bytes())
+        let args = [&["backup", "export", "-i", "-", &backup, dir.to_str().unwrap()], options].concat();
+        manager.feed(&args, identity.as_bytes())
     };
     export(&[], "").refused(2, &["in plain text", "--yes"]);
     export(&["-y"], "no identity").refused(1, &["not an age identity"]);
-    assert!(!folder.exists());
+    assert!(!dir.exists());
     assert!(export(&["-y"], IDENTITY).ok().contains("1 secret, 1 config, 0 sources"));
-    assert_eq!(files(&folder.join("secrets")), [folder.join("secrets/db")]);
-    assert_eq!(fs::read(folder.join("secrets/db")).unwrap(), b"\0new\xff");
-    assert_eq!(fs::read(folder.join("configs/db")).unwrap(), b"text");
-    assert_eq!(fs::metadata(&folder).unwrap().permissions().mode() & 0o777, 0o700);
+    assert_eq!(files(&dir.join("secrets")), [dir.join("secrets/db")]);
+    assert_eq!(fs::read(dir.join("secrets/db")).unwrap(), b"\0new\xff");
+    assert_eq!(fs::read(dir.join("configs/db")).unwrap(), b"text");
+    assert_eq!(fs::metadata(&dir).unwrap().permissions().mode() & 0o777, 0o700);
     export(&["-y"], "").refused(7, &["already exists"]);
 }
 
@@ -94,12 +94,12 @@ fn the_values_of_a_backup_are_exported_without_its_cluster() {
 fn a_revoke_and_the_leak_report_name_the_backups_that_contain_the_value() {
     let scratch = scratch();
     let manager = &cluster(scratch.path(), 1)[0];
-    let folder = scratch.path().display();
-    let by_hand = |name: &str| line(manager, &format!("backup create -r {RECIPIENT} {folder}/{name}"));
+    let dir = scratch.path().display();
+    let by_hand = |name: &str| line(manager, &format!("backup create -r {RECIPIENT} {dir}/{name}"));
     by_hand("before");
     line(manager, "secret create --generate 32 db");
     by_hand("during");
-    line(manager, &format!("backup schedule -r {RECIPIENT} --folder {folder}"));
+    line(manager, &format!("backup schedule -r {RECIPIENT} --folder {dir}"));
     let revoked = manager.ask(&["secret", "revoke", "-y", "db"]).unwrap();
     by_hand("after");
     let backups = manager.ask(&["secret", "exposure", "db@1"]).unwrap()["backups"].take();

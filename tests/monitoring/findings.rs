@@ -10,8 +10,8 @@ use crate::cli::daemons::scratch;
 
 #[test]
 fn the_end_of_a_value_is_read_set_and_muted() {
-    let folder = scratch();
-    let manager = &cluster(folder.path(), 1)[0];
+    let dir = scratch();
+    let manager = &cluster(dir.path(), 1)[0];
     manager.feed(&["secret", "create", "tls", "-"], &certificate(3)).ok();
     let version = &manager.ask(&["secret", "inspect", "tls"]).unwrap()[0]["Versions"][0];
     assert_eq!(version["CertificateNames"][0], "shop.example");
@@ -39,8 +39,8 @@ fn the_end_of_a_value_is_read_set_and_muted() {
 
 #[test]
 fn a_real_cluster_gets_advice_and_a_demo_does_not() {
-    let folder = scratch();
-    let manager = &cluster(folder.path(), 1)[0];
+    let dir = scratch();
+    let manager = &cluster(dir.path(), 1)[0];
     line(manager, "secret create --generate 32 db");
     let status = line(manager, "status --fail-on warning");
     for advice in [
@@ -59,8 +59,8 @@ fn a_real_cluster_gets_advice_and_a_demo_does_not() {
 #[test]
 fn values_are_found_where_they_do_not_belong() {
     const VALUE: &str = "k3Vq9-zXw71-Lm40p";
-    let folder = scratch();
-    let manager = &cluster(folder.path(), 1)[0];
+    let dir = scratch();
+    let manager = &cluster(dir.path(), 1)[0];
     for (name, value) in [("dev.KEY", VALUE), ("prod.KEY", VALUE), ("dev.PORT", "8080"), ("prod.PORT", "8080")] {
         let label = format!("env={}", name.split('.').next().unwrap());
         manager.feed(&["secret", "create", "--label", &label, name, "-"], value.as_bytes()).ok();
@@ -88,9 +88,9 @@ fn values_are_found_where_they_do_not_belong() {
 
 #[test]
 fn the_values_of_a_removed_operator_are_rotated_in_one_plan() {
-    let folder = scratch();
-    let manager = &cluster(folder.path(), 1)[0];
-    let _ = operator(manager, folder.path(), "dan", "operator");
+    let dir = scratch();
+    let manager = &cluster(dir.path(), 1)[0];
+    let _ = operator(manager, dir.path(), "dan", "operator");
     line(manager, "secret create --generate 32 generated");
     manager.feed(&["secret", "create", "typed", "-"], b"value").ok();
     line(manager, "operator rm dan");
@@ -106,9 +106,9 @@ fn the_values_of_a_removed_operator_are_rotated_in_one_plan() {
 
 #[test]
 fn people_are_noticed_outside_their_hours_and_networks() {
-    let folder = scratch();
-    let manager = &cluster(folder.path(), 1)[0];
-    let ben = operator(manager, folder.path(), "ben", "operator");
+    let dir = scratch();
+    let manager = &cluster(dir.path(), 1)[0];
+    let ben = operator(manager, dir.path(), "ben", "operator");
     let later = jiff::Timestamp::now() + jiff::SignedDuration::from_hours(48);
     let hours = format!("{} 00:00-24:00", later.strftime("%a"));
     manager.run(&["alert", "update", "--hours", &hours, "--networks", "10.0.0.0/8"]).ok();
@@ -127,9 +127,9 @@ fn people_are_noticed_outside_their_hours_and_networks() {
 
 #[test]
 fn a_forwarder_that_has_stopped_is_noticed() {
-    let folder = scratch();
-    let manager = &cluster(folder.path(), 1)[0];
-    let file = folder.path().join("audit.jsonl");
+    let dir = scratch();
+    let manager = &cluster(dir.path(), 1)[0];
+    let file = dir.path().join("audit.jsonl");
     let mut forwarder = manager.command(&["audit", "forward", "--name", "siem"]).arg(file).spawn().unwrap();
     let name = until("the forwarder has reported", || {
         Some(manager.ask(&["alert", "ls"])?["forwarders"][0]["name"].as_str()?.to_owned())
@@ -145,8 +145,8 @@ fn a_forwarder_that_has_stopped_is_noticed() {
 #[test]
 fn a_team_cannot_test_guesses_at_the_values_of_another() {
     const VALUE: &[u8] = b"Bk7Zp3Vx91LmQw8r";
-    let folder = scratch();
-    let manager = &cluster(folder.path(), 1)[0];
+    let dir = scratch();
+    let manager = &cluster(dir.path(), 1)[0];
     for team in ["shop", "bank"] {
         line(manager, &format!("team create {team} {team}_* {team}.*"));
         manager.feed(&["secret", "create", "--label", &format!("env={team}"), &format!("{team}.A"), "-"], VALUE).ok();

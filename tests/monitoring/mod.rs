@@ -15,8 +15,8 @@ use serde_json::Value;
 use crate::cli::daemons::{daemon, join};
 
 /// A cluster of so many managers, whose findings begin and end after a second.
-fn cluster(folder: &Path, managers: usize) -> Vec<Daemon> {
-    let daemons: Vec<Daemon> = (1..=managers).map(|number| daemon(folder, &format!("m{number}"))).collect();
+fn cluster(dir: &Path, managers: usize) -> Vec<Daemon> {
+    let daemons: Vec<Daemon> = (1..=managers).map(|number| daemon(dir, &format!("m{number}"))).collect();
     let first = &daemons[0];
     first.run(&["swarm", "init", "--name", "prod", "--listen-addr", &first.address]).ok();
     for other in &daemons[1..] {
@@ -32,8 +32,8 @@ fn cluster(folder: &Path, managers: usize) -> Vec<Daemon> {
 }
 
 /// Runs a command that must succeed.
-fn line(daemon: &Daemon, words: &str) -> String {
-    daemon.run(&words.split(' ').collect::<Vec<_>>()).ok()
+fn line(daemon: &Daemon, args: &str) -> String {
+    daemon.run(&args.split(' ').collect::<Vec<_>>()).ok()
 }
 
 /// The finding with that name, or `Null`. `None` while the cluster does not answer.
@@ -61,12 +61,12 @@ fn certificate(days_from_now: i32) -> Vec<u8> {
 }
 
 /// Adds an operator, and returns a function that runs a command as that operator.
-fn operator(daemon: &Daemon, folder: &Path, name: &str, role: &str) -> impl Fn(&str) -> std::process::Output + use<> {
-    let bundle = folder.join(format!("{name}.bundle"));
+fn operator(daemon: &Daemon, dir: &Path, name: &str, role: &str) -> impl Fn(&str) -> std::process::Output + use<> {
+    let bundle = dir.join(format!("{name}.bundle"));
     line(daemon, &format!("operator add {name} --role {role} --out {}", bundle.display()));
     let host = format!("wardroom://{}", daemon.address);
-    move |words| {
+    move |args| {
         let mut command = std::process::Command::new(crate::binary());
-        command.args(["--host", &host, "--bundle"]).arg(&bundle).args(words.split(' ')).output().unwrap()
+        command.args(["--host", &host, "--bundle"]).arg(&bundle).args(args.split(' ')).output().unwrap()
     }
 }

@@ -7,7 +7,7 @@ use std::process::Command;
 
 use harness::ports::reserved_port;
 use harness::receiver::Receiver;
-use harness::servers::{Server, started};
+use harness::servers::{Server, start_server};
 use harness::skip::installed_or_skip;
 use harness::until::until;
 
@@ -30,10 +30,10 @@ fn promtool_accepts_the_metrics_and_the_rules_fire_for_them() {
     if !prometheus_or_skip("promtool_accepts_the_metrics_and_the_rules_fire_for_them") {
         return;
     }
-    let folder = scratch();
-    let manager = &cluster(folder.path(), 1)[0];
+    let dir = scratch();
+    let manager = &cluster(dir.path(), 1)[0];
     manager.feed(&["secret", "create", "tls", "-"], &certificate(3)).ok();
-    line(manager, &format!("backup create -r {} {}/b.age", crate::cli::backup::RECIPIENT, folder.path().display()));
+    line(manager, &format!("backup create -r {} {}/b.age", crate::cli::backup::RECIPIENT, dir.path().display()));
     let page = line(manager, "metrics");
     let samples: Vec<&str> = page.lines().filter(|line| !line.starts_with('#')).collect();
     for name in
@@ -41,7 +41,7 @@ fn promtool_accepts_the_metrics_and_the_rules_fire_for_them() {
     {
         assert!(samples.iter().any(|sample| sample.starts_with(&format!("wardroom_{name}"))), "{name}:\n{page}");
     }
-    let metrics = folder.path().join("metrics");
+    let metrics = dir.path().join("metrics");
     fs::write(&metrics, &page).unwrap();
     succeeds(Command::new("promtool").args(["check", "metrics"]).stdin(File::open(&metrics).unwrap()));
 
@@ -61,23 +61,23 @@ fn promtool_accepts_the_metrics_and_the_rules_fire_for_them() {
             { "eval_time": "3m", "alertname": "WardroomNoLeader", "exp_alerts": [] },
         ],
     }] });
-    let file = folder.path().join("test.yml");
+    let file = dir.path().join("test.yml");
     fs::write(&file, test.to_string()).unwrap();
     succeeds(Command::new("promtool").args(["test", "rules"]).arg(file));
 }
 
 /// An Alertmanager that passes each alert on by itself.
-fn alertmanager(folder: &Path, receiver: &Receiver) -> Server {
+fn alertmanager(dir: &Path, receiver: &Receiver) -> Server {
     let config = serde_json::json!({
         "route": { "receiver": "test", "group_by": ["..."], "group_wait": "0s", "group_interval": "1s" },
         "receivers": [{ "name": "test", "webhook_configs": [{ "url": receiver.url("/") }] }],
     });
-    fs::write(folder.join("alertmanager.yml"), config.to_string()).unwrap();
+    fs::write(dir.join("alertmanager.yml"), config.to_string()).unwrap();
     let port = reserved_port();
     let mut command = Command::new("prometheus-alertmanager");
-    command.current_dir(folder).args(["--config.file=alertmanager.yml", "--storage.path=alertmanager"]);
+    command.current_dir(dir).args(["--config.file=alertmanager.yml", "--storage.path=alertmanager"]);
     command.args(["--cluster.listen-address=", &format!("--web.listen-address=127.0.0.1:{port}")]);
-    started(command, port)
+    start_server(command, port)
 }
 
 #[test]
@@ -86,12 +86,12 @@ fn each_finding_reaches_alertmanager_once_and_is_resolved() {
     if !prometheus_or_skip("each_finding_reaches_alertmanager_once_and_is_resolved") {
         return;
     }
-    let folder = scratch();
-    let mut managers = cluster(folder.path(), 3);
+    let dir = scratch();
+    let mut managers = cluster(dir.path(), 3);
     let mut third = managers.remove(2);
     let first = &managers[0];
     let receiver = Receiver::start();
-    let server = alertmanager(folder.path(), &receiver);
+    let server = alertmanager(dir.path(), &receiver);
     let states = |name: &str| -> Vec<String> {
         let alerts = receiver.accepted().into_iter().map(|request| request.body["alerts"][0].clone());
         alerts
@@ -99,7 +99,7 @@ fn each_finding_reaches_alertmanager_once_and_is_resolved() {
             .map(|alert| alert["status"].as_str().unwrap().to_owned())
             .collect()
     };
-    let cleo = operator(first, folder.path(), "cleo", "viewer");
+    let cleo = operator(first, dir.path(), "cleo", "viewer");
     // Refusals count for ten times the delay, which must be enough for a busy machine to make them.
     line(first, "alert update --delay 3s");
     line(first, &format!("alert add am alertmanager --heartbeat 1s --url http://{}", server.address()));
@@ -122,10 +122,10 @@ fn two_clusters_with_one_name_share_no_alert() {
     if !prometheus_or_skip("two_clusters_with_one_name_share_no_alert") {
         return;
     }
-    let folders = [scratch(), scratch()];
+    let dirs = [scratch(), scratch()];
     let receiver = Receiver::start();
-    let server = alertmanager(folders[0].path(), &receiver);
-    let managers = folders.each_ref().map(|folder| cluster(folder.path(), 1).remove(0));
+    let server = alertmanager(dirs[0].path(), &receiver);
+    let managers = dirs.each_ref().map(|dir| cluster(dir.path(), 1).remove(0));
     let clusters = |check: &str, status: &str| -> BTreeSet<String> {
         let alerts = receiver.accepted().into_iter().map(|request| request.body["alerts"][0].clone());
         let alerts = alerts.filter(|alert| alert["labels"]["alertname"] == check && alert["status"] == status);

@@ -28,7 +28,7 @@ fn bash_completes_commands_and_the_names_of_secrets_and_services() {
     let offers = |line: &str, word: &str| completed(&demo, line).iter().any(|offered| offered == word);
     let dir = demo.dir.display();
     std::fs::create_dir_all(demo.dir.join("my dir")).unwrap();
-    let folder = format!("{dir}/my\\ dir/");
+    let directory = format!("{dir}/my\\ dir/");
     for (line, word) in [
         ("wardroom ", "secret"),
         ("wardroom secret ", "rotate"),
@@ -39,10 +39,10 @@ fn bash_completes_commands_and_the_names_of_secrets_and_services() {
         ("wardroom run --secret target=x,source=d", "db_password"),
         ("wardroom run --env V=", "db_password"),
         ("wardroom run --secret db_password -- sle", "sleep"),
-        (&format!("wardroom run --secret db_password -- ls {dir}/my"), &folder),
-        (&format!("wardroom stack deploy -c {dir}/my"), &folder),
-        (&format!("wardroom scan {dir}/my"), &folder),
-        (&format!("wardroom render t:{dir}/my"), &folder),
+        (&format!("wardroom run --secret db_password -- ls {dir}/my"), &directory),
+        (&format!("wardroom stack deploy -c {dir}/my"), &directory),
+        (&format!("wardroom scan {dir}/my"), &directory),
+        (&format!("wardroom render t:{dir}/my"), &directory),
     ] {
         assert!(offers(line, word), "{line}: {:?}", completed(&demo, line));
     }

@@ -72,8 +72,8 @@ impl Image {
             "manager" | "manager:/var/lib/wardroom" | "lessons:/home/learner" => format!("{name}-{word}"),
             word => word.to_owned(),
         };
-        let words = line.unwrap_or_else(|| panic!("the page has no command with {part}")).split_whitespace();
-        words.map(own_word).collect::<Vec<_>>().join(" ")
+        let args = line.unwrap_or_else(|| panic!("the page has no command with {part}")).split_whitespace();
+        args.map(own_word).collect::<Vec<_>>().join(" ")
     }
 
     fn shell(&self, line: &str) -> Command {
@@ -121,16 +121,16 @@ impl Drop for Image {
 }
 
 /// Follows the steps in the sample stack, with these images.
-fn deploy_sidecar(demo: &Demo, folder: &Path, image: &str, busybox: &str) {
+fn deploy_sidecar(demo: &Demo, dir: &Path, image: &str, busybox: &str) {
     let sample = fs::read_to_string(format!("{ASSETS}/compose/sidecar.yml")).unwrap();
     let own = [("wardroom", image), ("busybox", busybox)].iter().fold(sample.clone(), |text, (named, own)| {
         text.replace(&format!("image: {named}"), &format!("stop_signal: SIGKILL\n    image: {own}"))
     });
-    fs::write(folder.join("sidecar.yml"), own).unwrap();
+    fs::write(dir.join("sidecar.yml"), own).unwrap();
     let path = format!("{}:{}", binary().parent().unwrap().display(), std::env::var("PATH").unwrap());
     for step in sample.lines().filter_map(|line| line.strip_prefix("#   ")) {
         let mut shell = Command::new("sh");
-        shell.args(["-c", step]).current_dir(folder).env("PATH", &path).env("WARDROOM_HOST", demo.host());
+        shell.args(["-c", step]).current_dir(dir).env("PATH", &path).env("WARDROOM_HOST", demo.host());
         run(&mut shell);
     }
     until("the program has read its file", || {

@@ -26,8 +26,8 @@ fn secret_names(manager: &Daemon) -> Option<Vec<String>> {
 
 #[test]
 fn writes_go_on_after_the_leader_is_killed_and_it_catches_up() {
-    let folder = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
-    let mut managers = ["m1", "m2", "m3"].map(|name| Daemon::local(&binary(), folder.path(), name));
+    let dir = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
+    let mut managers = ["m1", "m2", "m3"].map(|name| Daemon::local(&binary(), dir.path(), name));
     let [first, second, third] = &managers;
     first.run(&["swarm", "init", "--listen-addr", &first.address]).ok();
     let token = first.run(&["swarm", "join-token", "-q", "manager"]).ok();

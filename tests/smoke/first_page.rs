@@ -45,7 +45,7 @@ fn without_id(word: &str) -> String {
 
 /// What a terminal shows after the command has succeeded.
 fn screen_after(command: &str, reader: &Reader, host: &str) -> Vec<String> {
-    let script = format!("cd {}; {command}", reader.folder.display());
+    let script = format!("cd {}; {command}", reader.dir.display());
     let environment = [("PATH", &*reader.path()), ("WARDROOM_HOST", host)];
     let mut terminal = Terminal::open(Path::new("/bin/sh"), &["-c", &script], &environment, 24, 200);
     assert_eq!(terminal.ended(), 0, "{command}\n{}", terminal.contents());
@@ -66,12 +66,12 @@ fn every_command_of_the_first_page_prints_what_the_page_shows() {
     assert!(page.transcript.len() > 5, "the page shows its commands with their output");
     for Exchange { command, output } in &page.transcript {
         let expected = comparable(output.iter().map(String::as_str));
-        let shown = || screen_after(command, &reader, &demo.host());
+        let current_screen = || screen_after(command, &reader, &demo.host());
         if command.starts_with("wardroom service logs") {
             // This test types faster than a reader, so the script may not have printed its next line yet.
-            until(&format!("`{command}` prints {expected:?}"), || (shown() == expected).then_some(()));
+            until(&format!("`{command}` prints {expected:?}"), || (current_screen() == expected).then_some(()));
         } else {
-            assert_eq!(shown(), expected, "{command}");
+            assert_eq!(current_screen(), expected, "{command}");
         }
     }
 }

@@ -160,9 +160,9 @@ fn secret_values_are_only_in_the_tasks_files() {
             &["raft", "status"],
             &["secret", "holders", "db_password"],
         ] {
-            let said = demo.run(&[command, &["--format", "json"]].concat());
-            assert_eq!(canary.found_in(said.out.as_bytes()), None, "{command:?}");
-            assert_eq!(canary.found_in(said.err.as_bytes()), None, "{command:?}");
+            let output = demo.run(&[command, &["--format", "json"]].concat());
+            assert_eq!(canary.found_in(output.out.as_bytes()), None, "{command:?}");
+            assert_eq!(canary.found_in(output.err.as_bytes()), None, "{command:?}");
         }
     }
     assert_eq!(demo.stop(), 0);

@@ -57,8 +57,8 @@ fn copy(from: &Path, to: &Path) {
 }
 
 /// Starts a daemon on a copy of the state directory `machine`.
-fn daemon_on(machine: &Path, folder: &Path) -> Daemon {
-    Daemon::filled(&binary(), folder, "harbour", |directory, address| {
+fn daemon_on(machine: &Path, dir: &Path) -> Daemon {
+    Daemon::filled(&binary(), dir, "harbour", |directory, address| {
         copy(machine, directory);
         let manifest = directory.join("node.json");
         let text = fs::read_to_string(&manifest).unwrap().replace("127.0.0.1:42377", address);
@@ -89,8 +89,8 @@ fn states(daemon: &Daemon) -> BTreeMap<String, String> {
 
 #[test]
 fn a_locked_machine_of_the_first_release_keeps_every_value() {
-    let folder = scratch();
-    let daemon = daemon_on(&written("machine"), folder.path());
+    let dir = scratch();
+    let daemon = daemon_on(&written("machine"), dir.path());
     daemon.feed(&["swarm", "unlock"], UNLOCK_KEY.as_bytes()).ok();
     let expected = [
         ("large", "x".repeat(20_000)),
@@ -106,17 +106,17 @@ fn a_locked_machine_of_the_first_release_keeps_every_value() {
     let current = ["db_password", "large", "late_1", "late_2", "late_3", "scheduled", "tls.key"];
     assert_eq!(names.keys().map(String::as_str).collect::<Vec<_>>(), current);
     assert!(names.values().all(|state| state == "current"), "{names:?}");
-    let late = ["service", "create", "--detach", "--name", "late", "--executor", "files", "--secret", "late_2"];
-    daemon.run(&late).ok();
+    let create_late = ["service", "create", "--detach", "--name", "late", "--executor", "files", "--secret", "late_2"];
+    daemon.run(&create_late).ok();
     until("the new task has its file", || (files(&daemon, "late")?.get("late_2")? == "late 2").then_some(()));
     daemon.run(&["audit", "verify"]).ok();
 }
 
 #[test]
 fn a_snapshot_with_an_index_keeps_every_value() {
-    let folder = scratch();
+    let dir = scratch();
     let machine = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/upgrade/release-0.3/machine");
-    let daemon = daemon_on(&machine, folder.path());
+    let daemon = daemon_on(&machine, dir.path());
     until("the manager leads", || has_leader_answered(&daemon).then_some(()));
     assert_eq!(states(&daemon).len(), 70);
     let create = ["service", "create", "--detach", "--name", "web", "--executor", "files"];
@@ -151,9 +151,9 @@ fn an_embedded_cluster_of_the_first_release_keeps_its_value() {
 
 #[test]
 fn a_backup_and_a_bundle_of_the_first_release_can_be_used() {
-    let folder = scratch();
-    let daemon = Daemon::local(&binary(), folder.path(), "harbour");
-    let passphrase = folder.path().join("passphrase");
+    let dir = scratch();
+    let daemon = Daemon::local(&binary(), dir.path(), "harbour");
+    let passphrase = dir.path().join("passphrase");
     fs::write(&passphrase, PASSPHRASE).unwrap();
     let backup = written("cluster.age");
     let passphrase = passphrase.to_str().unwrap().to_owned();
@@ -164,7 +164,7 @@ fn a_backup_and_a_bundle_of_the_first_release_can_be_used() {
     until("the restored cluster has a leader", || has_leader_answered(&daemon).then_some(()));
     assert_eq!(states(&daemon).len(), 8);
 
-    let bundle = folder.path().join("ada.pem");
+    let bundle = dir.path().join("ada.pem");
     let text = fs::read_to_string(written("ada.pem")).unwrap();
     fs::write(&bundle, text.replace("127.0.0.1:42377", &listen)).unwrap();
     fs::set_permissions(&bundle, fs::Permissions::from_mode(0o600)).unwrap();

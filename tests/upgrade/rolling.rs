@@ -31,19 +31,19 @@ fn managers(daemon: &Daemon) -> Option<Vec<Value>> {
 }
 
 /// The distinct values of this field in the managers' reports.
-fn said(managers: &[Value], key: &str) -> BTreeSet<String> {
+fn output(managers: &[Value], key: &str) -> BTreeSet<String> {
     managers.iter().map(|manager| manager[key].to_string()).collect()
 }
 
 /// Whether all three managers answer and follow the same leader.
 fn follow(managers: &[Value]) -> bool {
-    managers.len() == 3 && said(managers, "leader").len() == 1
+    managers.len() == 3 && output(managers, "leader").len() == 1
 }
 
 /// Whether the managers also have the same state.
 fn agree(daemon: &Daemon) -> bool {
     let managers = managers(daemon).unwrap_or_default();
-    let at = |key: &str| said(&managers, key);
+    let at = |key: &str| output(&managers, key);
     let whole = follow(&managers) && at("applied").len() == 1;
     let digests = at("digest");
     if whole {
@@ -77,12 +77,12 @@ fn a_cluster_is_upgraded_node_by_node() {
         skip::skipped("a_cluster_is_upgraded_node_by_node", "first-release", "WARDROOM_FIRST_RELEASE");
         return;
     };
-    let folder = scratch();
+    let dir = scratch();
     let mut all: Vec<Daemon> =
-        ["m1", "m2", "m3", "w1", "w2"].map(|name| Daemon::local(&old, folder.path(), name)).into();
+        ["m1", "m2", "m3", "w1", "w2"].map(|name| Daemon::local(&old, dir.path(), name)).into();
     all[0].run(&["swarm", "init", "--listen-addr", &all[0].address]).ok();
-    for place in 1..all.len() {
-        join(&all[place], &all[0], if place < 3 { "manager" } else { "worker" });
+    for position in 1..all.len() {
+        join(&all[position], &all[0], if position < 3 { "manager" } else { "worker" });
     }
     until("five nodes are ready", || {
         let nodes = all[0].ask(&["node", "ls"])?;
@@ -99,12 +99,12 @@ fn a_cluster_is_upgraded_node_by_node() {
     std::thread::scope(|scope| {
         scope.spawn(|| write(&sockets, &stop, &acknowledged));
         let stopped = StopOnDrop(&stop);
-        for (step, place) in [3, 1, 2, 0, 4].into_iter().enumerate() {
+        for (step, position) in [3, 1, 2, 0, 4].into_iter().enumerate() {
             let before = acknowledged.lock().unwrap().len();
-            all[place].stop();
-            all[place].binary = binary();
-            all[place].start();
-            let witness = usize::from(place == 0);
+            all[position].stop();
+            all[position].binary = binary();
+            all[position].start();
+            let witness = usize::from(position == 0);
             until("the node is back and the managers agree", || {
                 let nodes = all[witness].ask(&["node", "ls"])?;
                 let ready = nodes.as_array()?.iter().filter(|node| node["status"] == "ready");

@@ -96,10 +96,10 @@ async fn the_container_has_the_settings_of_its_service() {
     let mut running = bench.start(&job).await;
     until_line(&job, "ready").await;
     assert_eq!(super::fixture::lines(&job), ["box", "/etc", "good morning", "0 4444", "ready"]);
-    let shown = |format: &str| docker(&["inspect", "--format", format, &bench.container()]);
-    assert_eq!(shown("{{.HostConfig.LogConfig.Type}} {{.HostConfig.Init}}"), "none true");
-    assert_eq!(shown("{{index .Config.Labels \"team\"}} {{index .Config.Labels \"wardroom.task\"}}"), "pay t1");
-    assert_ne!(shown("{{(index .NetworkSettings.Ports \"80/tcp\" 0).HostPort}}"), "");
+    let inspect = |format: &str| docker(&["inspect", "--format", format, &bench.container()]);
+    assert_eq!(inspect("{{.HostConfig.LogConfig.Type}} {{.HostConfig.Init}}"), "none true");
+    assert_eq!(inspect("{{index .Config.Labels \"team\"}} {{index .Config.Labels \"wardroom.task\"}}"), "pay t1");
+    assert_ne!(inspect("{{(index .NetworkSettings.Ports \"80/tcp\" 0).HostPort}}"), "");
     running.stop(Duration::from_millis(10)).await;
 }
 
@@ -110,16 +110,16 @@ async fn a_missing_image_or_command_is_reported() {
     };
     bench.publish(&[]);
     let missing = bench.job_with("true", |run| run.image = "127.0.0.1:1/none".into());
-    let words = bench.containers.prepare(&missing).await.err().unwrap().to_string();
+    let message = bench.containers.prepare(&missing).await.err().unwrap().to_string();
     assert!(
-        words.starts_with("image 127.0.0.1:1/none is not on this node and cannot be pulled: ")
-            && words.contains("refused"),
-        "{words}"
+        message.starts_with("image 127.0.0.1:1/none is not on this node and cannot be pulled: ")
+            && message.contains("refused"),
+        "{message}"
     );
     let not_found = bench.job_with("", |run| run.command = vec!["no-such-command".into()]);
-    let words =
+    let message =
         bench.containers.start(&not_found, &[]).await.err().expect("a missing command cannot be started").to_string();
-    assert!(words.starts_with("cannot start 'wardroom-test") && words.contains("no-such-command"), "{words}");
+    assert!(message.starts_with("cannot start 'wardroom-test") && message.contains("no-such-command"), "{message}");
     assert_eq!(containers(&format!("wardroom.node={}", bench.node)), Vec::<String>::new(), "no container is left");
 }
 

@@ -17,13 +17,13 @@ async fn the_engine_stores_no_secret_value() {
     let mut running = bench.start_with(&job, &["/etc/key"]).await;
     until_line(&job, "printed").await;
     assert!(super::fixture::lines(&job)[0].contains(CANARY), "the program has printed the secret");
-    let shown = docker(&["inspect", &bench.container()]);
-    assert!(shown.contains("/run/secrets") && !shown.contains(CANARY), "{shown}");
+    let inspected = docker(&["inspect", &bench.container()]);
+    assert!(inspected.contains("/run/secrets") && !inspected.contains(CANARY), "{inspected}");
     let logs = Command::new("docker").args(["logs", &bench.container()]).output().unwrap();
     let logs = [logs.stdout, logs.stderr].concat();
     assert!(!String::from_utf8_lossy(&logs).contains(CANARY));
-    let folder = docker(&["info", "--format", "{{.DockerRootDir}}"]);
-    let found = Command::new("grep").args(["-rlF", CANARY, &folder]).output().unwrap();
+    let dir = docker(&["info", "--format", "{{.DockerRootDir}}"]);
+    let found = Command::new("grep").args(["-rlF", CANARY, &dir]).output().unwrap();
     assert_eq!(String::from_utf8_lossy(&found.stdout), "", "files of the engine with the value in them");
     running.stop(Duration::from_millis(10)).await;
 }

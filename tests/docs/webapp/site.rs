@@ -38,10 +38,13 @@ impl Site {
         if !own_engine_or_skip(test) {
             return None;
         }
-        let Some(postgres) = postgres_programs().filter(|_| images::are_possible()) else {
+        let postgres = match postgres_programs() {
+Some(postgres) if images::are_possible() => postgres,
+_ => {
             skipped(test, "webapp", "Debian's postgresql, nginx-light, gunicorn, python3-psycopg2, openssl and curl");
             return None;
-        };
+}
+};
         let scratch = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
         let network = Namespaces::new(machines);
         let mut engines = Vec::new();

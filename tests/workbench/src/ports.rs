@@ -9,25 +9,25 @@ use rustix::net::{self, AddressFamily, SocketFlags, SocketType};
 /// Returns a port of 127.0.0.1 that the kernel gives to nobody else until this program ends.
 ///
 /// A socket stays bound to the port, but does not listen. A server can still listen there if it sets `SO_REUSEADDR`, as
-/// servers do. Connections are refused while none does.
+/// servers do. Connections are refused while no server listens.
 pub fn reserved_port() -> u16 {
-    static HOLDERS: Mutex<Vec<OwnedFd>> = Mutex::new(Vec::new());
-    let (holder, port) = hold().expect("loopback has a free port");
-    HOLDERS.lock().unwrap_or_else(PoisonError::into_inner).push(holder);
+    static SOCKETS: Mutex<Vec<OwnedFd>> = Mutex::new(Vec::new());
+    let (socket, port) = bind_free_port().expect("loopback has a free port");
+    SOCKETS.lock().unwrap_or_else(PoisonError::into_inner).push(socket);
     port
 }
 
-/// The same as `127.0.0.1:PORT`.
+/// Reserves a port as [`reserved_port`] does, and returns the address `127.0.0.1:PORT`.
 pub fn reserved_address() -> String {
     SocketAddrV4::new(Ipv4Addr::LOCALHOST, reserved_port()).to_string()
 }
 
-fn hold() -> rustix::io::Result<(OwnedFd, u16)> {
-    let holder = net::socket_with(AddressFamily::INET, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;
-    net::sockopt::set_socket_reuseaddr(&holder, true)?;
-    net::bind(&holder, &SocketAddrV4::new(Ipv4Addr::LOCALHOST, 0))?;
-    let address = SocketAddr::try_from(net::getsockname(&holder)?)?;
-    Ok((holder, address.port()))
+fn bind_free_port() -> rustix::io::Result<(OwnedFd, u16)> {
+    let socket = net::socket_with(AddressFamily::INET, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;
+    net::sockopt::set_socket_reuseaddr(&socket, true)?;
+    net::bind(&socket, &SocketAddrV4::new(Ipv4Addr::LOCALHOST, 0))?;
+    let address = SocketAddr::try_from(net::getsockname(&socket)?)?;
+    Ok((socket, address.port()))
 }
 
 #[cfg(test)]

@@ -8,7 +8,8 @@ use std::process::{Command, Stdio};
 
 use rustix::thread::{CapabilitySet, capabilities};
 
-/// The variable with the file of that list. `.cargo/runner` gives each run of cargo a file of its own.
+/// The environment variable that names the file with the list of skipped tests. `.cargo/runner` gives each run of cargo
+/// its own file.
 pub const LIST: &str = "WARDROOM_TEST_SKIPPED";
 
 /// Returns whether the test runs as a root that may mount, create networks and read the memory of other processes. The
@@ -32,8 +33,8 @@ pub fn find(name: impl AsRef<Path>) -> Option<PathBuf> {
     std::env::split_paths(&directories).map(|directory| directory.join(&name)).find(|path| path.exists())
 }
 
-/// Returns whether [`find`] finds everything that the test runs or reads. Otherwise skips the test, and names what is
-/// missing. A package is no proof: distributions split a server, its client and its tools into several.
+/// Returns whether [`find`] finds all programs and files in `names`. Otherwise skips the test, and reports the missing
+/// ones. List each of them, because distributions put a server, its client and its tools into separate packages.
 pub fn installed_or_skip(test: &str, requirement: &str, names: &[impl AsRef<Path>]) -> bool {
     let missing: Vec<String> =
         names.iter().filter(|name| find(name).is_none()).map(|name| name.as_ref().display().to_string()).collect();
@@ -57,7 +58,8 @@ pub fn python_or_skip(test: &str) -> bool {
     has_packages
 }
 
-/// Reports that `test` is skipped because it `needs` something, whose name in `WARDROOM_TEST_REQUIRE` is `requirement`.
+/// Reports that `test` is skipped. `needs` describes what is missing, and `requirement` is its name in
+/// `WARDROOM_TEST_REQUIRE`. Panics if that variable lists the requirement.
 pub fn skipped(test: &str, requirement: &str, needs: &str) {
     let required = std::env::var("WARDROOM_TEST_REQUIRE").unwrap_or_default();
     let is_required = required.split(',').any(|name| name == requirement);

@@ -7,8 +7,10 @@ use wardroom_workbench::skip::LIST;
 
 fn main() {
     // Other test runners ask for the names of the tests first.
-    let is_listing = std::env::args().any(|argument| argument == "--list");
-    let Some(path) = std::env::var_os(LIST).filter(|_| !is_listing) else { return };
+    if std::env::args().any(|argument| argument == "--list") {
+        return;
+    }
+    let Some(path) = std::env::var_os(LIST) else { return };
     let Ok(list) = std::fs::read_to_string(&path) else { return println!("No test was skipped.") };
     let mut tests_by_need = BTreeMap::<_, BTreeSet<_>>::new();
     for (needs, test) in list.lines().filter_map(|line| line.split_once('\t')) {
