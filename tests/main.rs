@@ -6,10 +6,17 @@ mod cli;
 mod cluster;
 mod console;
 mod containers;
+mod copies;
+mod daemon;
+mod docker;
 mod docs;
 mod formats;
+mod keys;
 mod monitoring;
 mod packages;
+mod programs;
+mod scan;
+mod sources;
 mod upgrade;
 
 fn binary() -> std::path::PathBuf {

@@ -1,4 +1,4 @@
-//! Measures the console's start time, the output of its map, the memory and idle processor time of the whole demo, and
+//! Measures the console's start time, the output of its map, the memory and idle CPU time of the whole demo, and
 //! how soon each screen answers a key.
 
 use std::time::{Duration, Instant};
@@ -14,7 +14,7 @@ const SETTLED: Duration = Duration::from_secs(8);
 const IDLE: Duration = Duration::from_secs(10);
 /// A console that writes nothing for so long has drawn its answer.
 const DRAWN: Duration = Duration::from_millis(150);
-/// The unit of processor time in `/proc`, the same on every Linux architecture.
+/// The unit of CPU time in `/proc`, the same on every Linux architecture.
 const USER_HZ: u64 = 100;
 
 /// Each screen with the keys that lead to it, and the keys that are measured there. The first of those opens it. None
@@ -185,7 +185,7 @@ fn at_rest() {
     quit(terminal);
 }
 
-/// The processor time that the process has used so far.
+/// The CPU time that the process has used so far.
 pub(crate) fn cpu(pid: u32) -> Duration {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap();
     let after_name = stat.rsplit_once(')').unwrap().1;

@@ -1,4 +1,4 @@
-//! Measures the memory and the processor time of one manager while it is filled, and a search in the console.
+//! Measures the memory and the CPU time of one manager while it is filled, and a search in the console.
 
 use std::time::Duration;
 
@@ -59,7 +59,7 @@ pub(crate) fn report() {
     row(&what, &ms(letter(&manager)), "of processor time; goal 5 ms");
 }
 
-/// Types a name into the filter of the secrets and deletes it again. Returns the console's processor time for each key.
+/// Types a name into the filter of the secrets and deletes it again. Returns the console's CPU time for each key.
 fn letter(manager: &Daemon) -> Duration {
     const NAME: &str = "secret-12-3";
     let host = format!("unix://{}", manager.socket.display());

@@ -4,12 +4,13 @@
 //! Docker Swarm and etcd. No result depends on the measured times.
 #![allow(clippy::unwrap_used, clippy::print_stdout, clippy::cast_precision_loss)] // a panic ends the report
 
-mod anchor;
 mod cluster;
+mod comparison;
 mod console;
 mod etcd;
 mod growth;
 mod keys;
+mod machine_limits;
 mod race;
 #[path = "../../agent/tests/simulated/mod.rs"]
 #[allow(dead_code, unreachable_pub, unused_imports)] // other tests use the rest
@@ -20,8 +21,7 @@ mod store;
 mod supervisor;
 mod swarm;
 mod teams;
-mod thousand;
-mod turns;
+mod thousand_workers;
 mod worker_group;
 mod workloads;
 mod writes;
@@ -42,10 +42,10 @@ const PARTS: [Part; 10] = [
     ("growth", "a manager that grows", growth::report),
     ("size", "many secrets", size::report),
     ("teams", "many teams", teams::report),
-    ("thousand", "a thousand workers", thousand::report),
+    ("thousand", "a thousand workers", thousand_workers::report),
     ("screens", "the console's answer to a key", || {
         size::report_screens();
-        thousand::report_screens();
+        thousand_workers::report_screens();
     }),
 ];
 
@@ -86,7 +86,7 @@ fn report(names: &[&str]) {
         assert!(part_names.contains(name), "there is no part {name}; choose from {}", part_names.join(", "));
     }
     println!("wardroom figures ({} cores)\n", std::thread::available_parallelism().map_or(0, usize::from));
-    let anchors = anchor::measure();
+    let anchors = machine_limits::measure();
     println!("-- limits of this machine, same run");
     row("rewrite of 4 KiB + fdatasync, p50", &ms(anchors.fdatasync), "");
     row("loopback TCP round trip, p50", &ms(anchors.round_trip), "");

@@ -11,14 +11,14 @@ use tokio::runtime::Runtime;
 use wardroom_api::Client;
 use wardroom_ca::NodeTls;
 
+use crate::comparison::{Better, System, section, turns};
 use crate::console::rss_mib;
 use crate::etcd::{self, Etcd};
 use crate::keys::FullManager;
 use crate::store::{BYTES, Store, WRITERS, create_all, next_write};
 use crate::swarm::Swarm;
-use crate::turns::{Better, System, section, turns};
 use crate::workloads::{self, Reader, wait};
-use crate::{anchor, cluster, ms};
+use crate::{cluster, machine_limits, ms};
 
 pub(crate) const OPTION: &str = "--race";
 const QUICK_OPTION: &str = "--quick";
@@ -52,8 +52,15 @@ const FULL: RunSize = RunSize {
     kills: [20, 5, 20],
     stored: 10_000,
 };
-const QUICK: RunSize =
-    RunSize { rounds: 3, creates: 100, full: 3_000, services: &[(10, 1)], replaced: 2, kills: [3, 2, 3], stored: 1_000 };
+const QUICK: RunSize = RunSize {
+    rounds: 3,
+    creates: 100,
+    full: 3_000,
+    services: &[(10, 1)],
+    replaced: 2,
+    kills: [3, 2, 3],
+    stored: 1_000,
+};
 
 /// The running systems.
 struct Race<'a> {
@@ -95,7 +102,7 @@ pub(crate) fn run(arguments: &[String]) {
 impl<'a> Race<'a> {
     /// Starts the systems, and prints what is compared.
     fn start(runtime: &'a Runtime, size_of_run: &'static RunSize, dir: &'a Path) -> Self {
-        let anchors = anchor::measure();
+        let anchors = machine_limits::measure();
         let fdatasync = ms(anchors.fdatasync);
         let round_trip = ms(anchors.round_trip);
         println!("This machine: fdatasync {fdatasync}, round trip {round_trip}. All systems and clients share it.\n");
@@ -292,7 +299,8 @@ impl<'a> Race<'a> {
             let create =
                 ["service", "create", "--quiet", "--no-resolve-image", "--name", "web", "--replicas", &replicas];
             let constraint = swarm.first_only();
-            let only_there: &[&str] = if matches!(system, System::Swarm) { &["--constraint", &constraint] } else { &[] };
+            let only_there: &[&str] =
+                if matches!(system, System::Swarm) { &["--constraint", &constraint] } else { &[] };
             run(&[&create[..], only_there, &["--stop-signal", "SIGKILL", &IMAGE, "sleep", "100000"]].concat());
             let started = Instant::now();
             run(&["service", "update", "--quiet", "--no-resolve-image", "--force", "web"]);
@@ -334,7 +342,8 @@ impl<'a> Race<'a> {
         drop((daemons, swarm, etcd));
         let dir = dir.join("full");
         std::fs::create_dir(&dir).unwrap();
-        let store = |clients| runtime.block_on(create_all(clients, "secret", BYTES, size_of_run.stored.div_ceil(WRITERS)));
+        let store =
+            |clients| runtime.block_on(create_all(clients, "secret", BYTES, size_of_run.stored.div_ceil(WRITERS)));
         let mut full = FullManager::new(runtime, &dir, size_of_run.stored, 0);
         full.daemon.stop();
         let mut swarm = (rounds[1] > 0).then(|| {

@@ -136,7 +136,7 @@ fn remove_networks(process: Pid) {
     }
 }
 
-/// Docker Engines that were killed leave mounts behind, and their folders cannot be removed.
+/// Docker Engines that were killed leave mounts behind, and their directories cannot be removed.
 fn unmount_below(dir: &Path) {
     let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap();
     let points = mounts.lines().rev().filter_map(|line| line.split(' ').nth(4));

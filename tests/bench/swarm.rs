@@ -23,7 +23,7 @@ pub(crate) struct Swarm {
     _lab: Namespaces,
 }
 
-/// The socket of a manager of the swarm in this folder.
+/// The socket of a manager of the swarm in this directory.
 pub(crate) fn socket(dir: &Path, manager: usize) -> PathBuf {
     dir.join(format!("docker{manager}")).join("socket")
 }

@@ -11,7 +11,7 @@ use tokio::runtime::Runtime;
 use wardroom_api::v1::object::Kind as Thing;
 use wardroom_api::{Client, v1};
 
-use crate::thousand::ObjectWatch;
+use crate::thousand_workers::ObjectWatch;
 
 const SECRET: &str = "bench";
 const SERVICE: &str = "bench";

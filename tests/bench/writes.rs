@@ -1,4 +1,4 @@
-//! Measures how many secrets clients create a second, and which process spends how much processor time on each.
+//! Measures how many secrets clients create a second, and which process spends how much CPU time on each.
 
 use std::time::Instant;
 

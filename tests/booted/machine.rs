@@ -1,7 +1,7 @@
 //! Boots a Debian machine with its own systemd and Docker Engine, in a container of systemd-nspawn.
 //!
-//! The machines of a test share one root folder, and each writes to an overlay of its own. Commands run in a folder
-//! that all of them see, in place of the copies that an administrator would make.
+//! The machines of a test share one root directory, and each writes to an overlay of its own. Commands run in a
+//! directory that all of them see, in place of the copies that an administrator would make.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -50,7 +50,7 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
-    /// The machine is off. It keeps its disk in `scratch`, beside the folder `shared`.
+    /// The machine is off. It keeps its disk in `scratch`, beside the directory `shared`.
     pub(crate) fn new(name: &'static str, host: &Host, debian: &Path, scratch: &Path) -> Self {
         let dir = scratch.join(name);
         for part in ["work", "root"] {
@@ -63,14 +63,7 @@ impl Machine {
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(path, text).unwrap();
         }
-        Self {
-            name,
-            host: host.clone(),
-            debian: debian.to_owned(),
-            dir,
-            shared: scratch.join("shared"),
-            nspawn: None,
-        }
+        Self { name, host: host.clone(), debian: debian.to_owned(), dir, shared: scratch.join("shared"), nspawn: None }
     }
 
     pub(crate) fn host(&self) -> &Host {

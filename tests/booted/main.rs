@@ -7,13 +7,13 @@
 
 mod machine;
 mod manual;
-mod people;
 mod readers;
 mod recipes;
 mod restarts;
 mod restrictions;
 mod scans;
 mod site;
+mod unix_users;
 
 use machine::Machine;
 use manual::Manual;
@@ -32,8 +32,8 @@ fn the_package_works_as_the_manual_says() {
     readers::use_commands(m1);
     readers::start_tasks(m1, w1);
     use_read_only_socket(m1);
-    people::teams_are_apart(m1);
-    people::monitoring_units_work(m1);
+    unix_users::teams_are_apart(m1);
+    unix_users::monitoring_units_work(m1);
     recipes::a_unit_gets_variables(m1);
     recipes::one_compose_file_serves_development_and_production(m1);
     scans::the_timers_unit_fails_while_a_value_is_found(m1);
@@ -91,7 +91,7 @@ fn a_cluster_is_upgraded_from_an_earlier_package() {
     readers::rotate(m1, w1, &recipes);
 }
 
-/// `WARDROOM_RELEASE` names the folder that `.ci/release` has filled.
+/// `WARDROOM_RELEASE` names the directory that `.ci/release` has filled.
 #[test]
 #[ignore = "it needs the files of a release"]
 fn the_first_five_minutes_work_from_the_files_of_a_release() {
@@ -160,7 +160,7 @@ fn unlock_after_reboot(machines: &[Machine; 3]) {
         machine.wait_until("wardroom doctor | grep 'this manager is locked'");
     }
     machines[0].wait_until("systemctl list-jobs | grep 'app.service *start *waiting'");
-    people::only_root_makes_a_locked_manager_leave(&machines[0]);
+    unix_users::only_root_makes_a_locked_manager_leave(&machines[0]);
     for machine in machines {
         machine.ok("wardroom swarm unlock --key-file unlock.key");
     }

@@ -39,7 +39,7 @@ const RESTRICTIONS: [Restriction; 4] = [
     Restriction { lines: "SystemCallFilter=~fanotify_mark", check: "reads", service: None, advice: "fanotify_mark" },
 ];
 
-/// The rows of `doctor` with this name. It runs without a home folder, as in a unit.
+/// The rows of `doctor` with this name. It runs without a home directory, as in a unit.
 fn checks(machine: &Machine, name: &str) -> Vec<Value> {
     let mut rows: Vec<Value> =
         serde_json::from_str(&machine.run("env -u HOME wardroom doctor --format json").out).unwrap();

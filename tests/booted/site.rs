@@ -12,7 +12,7 @@ use harness::skip::{installed_or_skip, skipped};
 use crate::machine::Machine;
 use crate::manual::Manual;
 
-/// The variable with the root folder that `.ci/debian-root` prints.
+/// The variable with the root directory that `.ci/debian-root` prints.
 const DEBIAN_ROOT: &str = "WARDROOM_DEBIAN_ROOT";
 
 /// The program of the containers and units. It reads its secret once, as most do, and prints a digest of it.
@@ -70,7 +70,7 @@ impl Site {
         self.shared().join("wardroom_tested_amd64.deb")
     }
 
-    /// The folder in which the commands of all machines run.
+    /// The directory in which the commands of all machines run.
     pub(crate) fn shared(&self) -> PathBuf {
         self.scratch.path().join("shared")
     }

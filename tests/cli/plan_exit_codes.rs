@@ -168,7 +168,8 @@ fn run(demo: &Demo, dir: &Path, person: &str, line: &str, option: &str) -> Comma
 fn every_command_that_changes_something_has_a_line() {
     let path = |line: &str| line.split(' ').take(2).collect::<Vec<_>>().join(" ");
     let covered: BTreeSet<String> = lines().map(|(_, line)| path(line)).chain(WITHOUT_PLAN.map(String::from)).collect();
-    let changing = COMMANDS.iter().filter(|command| command.changes != Changes::Never || command.review != Review::None);
+    let changing =
+        COMMANDS.iter().filter(|command| command.changes != Changes::Never || command.review != Review::None);
     assert_eq!(covered, changing.map(Command::path).collect());
     let mut excused = COMMANDS.iter().filter(|command| WITHOUT_PLAN.contains(&command.path().as_str()));
     assert!(excused.all(|command| command.review == Review::None));

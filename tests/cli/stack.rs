@@ -16,7 +16,7 @@ const FIRST: &str = "first-canary-2c1f6b70aa";
 const SECOND: &str = "second-canary-91d0e35ccb";
 const SESSION: &str = "session-canary-77aa01fe42";
 
-/// A cluster, and a folder with the sample compose file and its secret's file.
+/// A cluster, and a directory with the sample compose file and its secret's file.
 struct Shop {
     demo: Demo,
     dir: tempfile::TempDir,
@@ -38,7 +38,7 @@ impl Shop {
         std::fs::write(self.dir.path().join(name), text).unwrap();
     }
 
-    /// Runs a command in that folder, and checks that its output contains no value.
+    /// Runs a command in that directory, and checks that its output contains no value.
     fn run(&self, arguments: &[&str]) -> CommandOutput {
         let output = self
             .demo
@@ -85,7 +85,8 @@ impl Shop {
     fn shows(&self, service: &str, count: usize, target: &str, value: &str) {
         until("every task shows the value", || {
             let tasks = self.tasks(service, target);
-            let with_value = tasks.iter().filter(|(file, _)| std::fs::read_to_string(file).is_ok_and(|text| text == value));
+            let with_value =
+                tasks.iter().filter(|(file, _)| std::fs::read_to_string(file).is_ok_and(|text| text == value));
             (tasks.len() == count && with_value.count() == count).then_some(())
         });
     }
@@ -252,7 +253,10 @@ fn the_plan_and_the_deployment_refuse_the_same_before_the_first_step() {
     // A removed secret leaves nothing to compare the file with.
     shop.run(&["stack", "rm", "shop"]).ok();
     let printed = shop.deploy(&["--plan"]).err;
-    assert!(printed.contains("shop_db_password was rotated at") && !printed.contains("shop_session_key was"), "{printed}");
+    assert!(
+        printed.contains("shop_db_password was rotated at") && !printed.contains("shop_session_key was"),
+        "{printed}"
+    );
 }
 
 #[test]

@@ -134,7 +134,7 @@ fn a_leader_can_step_down_but_the_last_manager_cannot_be_demoted() {
         .refused(7, &["attempting to demote the last manager of the swarm"]);
 }
 
-/// All files below a folder, except the lock file of the running daemon.
+/// All files below a directory, except the lock file of the running daemon.
 fn files_below(dir: &Path) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
     let below = |path: PathBuf| if path.is_dir() { files_below(&path) } else { vec![path] };

@@ -3,12 +3,12 @@
 
 mod bad_input;
 mod beside_swarm;
-mod cores;
+mod core_files;
 mod key_residues;
 mod loss;
 mod membership;
 mod namespaces;
 mod residues;
 mod restore;
-mod roots;
-mod work;
+mod root_rotation;
+mod workers;

@@ -79,7 +79,10 @@ fn a_backup_taken_under_load_restores_everything_acknowledged() {
     fresh.all[0].feed(&arguments, PASSPHRASE).ok();
     let secret_names = until("the restored manager leads", || fresh.all[0].ask(&["secret", "ls"])).to_string();
     for name in &before_the_backup {
-        assert!(secret_names.contains(&format!("\"{name}\"")), "{name} was acknowledged before the backup but is missing");
+        assert!(
+            secret_names.contains(&format!("\"{name}\"")),
+            "{name} was acknowledged before the backup but is missing"
+        );
     }
     // Machines can join the restored cluster, and its tasks can read their secrets.
     fresh.join(1);

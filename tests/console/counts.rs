@@ -91,7 +91,8 @@ impl Scene {
         ];
         expected.extend(list(&status["attention"]).iter().map(|finding| text(finding).to_owned()));
         for group in GROUPS {
-            let files: Vec<u64> = files.iter().filter(|(name, _)| name.starts_with(group)).map(|(_, count)| *count).collect();
+            let files: Vec<u64> =
+                files.iter().filter(|(name, _)| name.starts_with(group)).map(|(_, count)| *count).collect();
             expected.push(format!("{group}.* {} ● {} ", files.len(), files.iter().sum::<u64>()));
         }
         expected

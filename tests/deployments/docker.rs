@@ -1,4 +1,4 @@
-//! Reads the Swarm through its manager's socket, which takes far less processor time than Docker's client.
+//! Reads the Swarm through its manager's socket, which takes far less CPU time than Docker's client.
 
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
@@ -73,7 +73,8 @@ impl Swarm {
             paused_nodes.retain(|node| node["Spec"]["Availability"] == "pause");
             let is_done = |task: &Value| {
                 let is_current = task["Spec"]["ContainerSpec"] == service.raw["Spec"]["TaskTemplate"]["ContainerSpec"];
-                let stays = service.replicas().is_none() && paused_nodes.iter().any(|node| node["ID"] == task["NodeID"]);
+                let stays =
+                    service.replicas().is_none() && paused_nodes.iter().any(|node| node["ID"] == task["NodeID"]);
                 task["Status"]["State"] == "running" && (is_current || stays)
             };
             let is_complete = service.healthy() >= service.replicas().unwrap_or(1) && service.tasks.iter().all(is_done);

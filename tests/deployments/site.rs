@@ -159,7 +159,7 @@ impl Site {
     }
 
     pub(crate) fn deploy(&self, stack: &str, image: &str, release: u32) -> Verdict {
-        // Only the outcome of the twin's deployments matters, and each container takes processor time.
+        // Only the outcome of the twin's deployments matters, and each container takes CPU time.
         let (prefix, replicas) = if stack == "twin" { ("twin_", "1") } else { ("", "2") };
         let file = STACK
             .replace("IMAGE", image)

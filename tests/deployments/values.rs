@@ -51,7 +51,8 @@ impl Values {
             }
             let status: Value = serde_json::from_str(&site.ask("status --format json").out).unwrap();
             let findings = status["findings"].as_array().unwrap().iter();
-            let failures: String = findings.filter(|finding| finding["severity"] == "failure").map(Value::to_string).collect();
+            let failures: String =
+                findings.filter(|finding| finding["severity"] == "failure").map(Value::to_string).collect();
             match behind.iter().find(|name| !failures.contains(*name)) {
                 Some(name) => Err(format!("{name} lacks a current value, and no failure names it")),
                 None => Ok(()),

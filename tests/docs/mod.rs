@@ -20,13 +20,13 @@ use crate::binary;
 /// Lines that are not run, by their beginning, with the reason.
 const NOT_RUN: &[(&str, &str)] = &[
     ("wardroom daemon", "the test has started the daemons, on loopback"),
-    ("wardroom build ", "it needs a Dockerfile and BuildKit; tests/cli/run.rs has both"),
+    ("wardroom build ", "it needs a Dockerfile and BuildKit; tests/programs/run.rs has both"),
     ("vault ", "the test's Vault is logged in to by a variable"),
-    ("wardroom context create prod --host docker", "it needs a Docker Swarm; tests/cli/docker_swarm.rs has one"),
+    ("wardroom context create prod --host docker", "it needs a Docker Swarm; tests/docker/swarm.rs has one"),
     ("wardroom --context prod", "as the line before it"),
     ("wardroom context import prod", "as the line before it"),
-    ("wardroom service create --name sync", "it needs a Docker Swarm; tests/cli/swarm_sync.rs has one"),
-    ("export DOCKER_HOST", "it needs Docker's client; tests/cli/docker_api.rs has it"),
+    ("wardroom service create --name sync", "it needs a Docker Swarm; tests/docker/swarm_sync.rs has one"),
+    ("export DOCKER_HOST", "it needs Docker's client; tests/docker/api.rs has it"),
     ("docker ", "as the line before it"),
 ];
 

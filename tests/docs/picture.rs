@@ -82,7 +82,7 @@ fn the_picture_in_the_readme_matches_the_console() {
     });
     until("the samples' own rotation is done", || {
         let rotations = demo.line("rotation ls --format json").json();
-        let is_last = |it: &&serde_json::Value| it["secret"] == "jwt_key" && it["to"] == 3;
+        let is_last = |rotation: &&serde_json::Value| rotation["secret"] == "jwt_key" && rotation["to"] == 3;
         (rotations.as_array()?.iter().find(is_last)?["phase"] == "done").then_some(())
     });
     let environment = [("WARDROOM_HOST", demo.host()), ("COLORTERM", "truecolor".to_owned())];

@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 
 use crate::binary;
 
-/// One section of the page, a cluster, and a folder that stands for the reader's machine.
+/// One section of the page, a cluster, and a directory that stands for the reader's machine.
 struct Recipe<'a> {
     page: Page,
     demo: &'a Demo,

@@ -1,5 +1,5 @@
 //! Checks whether a process leaves a core file when it crashes. Raises the core size limit of the process from outside,
-//! sends SIGABRT, and lists the core files in a folder. Needs root.
+//! sends SIGABRT, and lists the core files in a directory. Needs root.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt;
@@ -41,7 +41,7 @@ impl Drop for CoreFiles {
     }
 }
 
-/// Whether core files go to the working directory: not to a program, a socket or a fixed folder.
+/// Whether core files go to the working directory: not to a program, a socket or a fixed directory.
 fn is_relative(pattern: &str) -> bool {
     !pattern.trim().is_empty() && !pattern.starts_with(['|', '/', '@'])
 }
@@ -57,7 +57,7 @@ pub fn abort_with_core(pid: u32) -> bool {
     lifted.is_ok()
 }
 
-/// The core files in a folder, whatever names the kernel gave them.
+/// The core files in a directory, whatever names the kernel gave them.
 pub fn found_in(dir: &Path) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
     entries.filter(|path| path.is_file() && is_core_file(path)).collect()

@@ -8,7 +8,7 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 
 use serde_json::Value;
 
-use crate::killed::KilledWorkers;
+use crate::killed_workers::KilledWorkers;
 use crate::netns::Host;
 use crate::own_engine::OwnEngine;
 use crate::ports::reserved_address;
@@ -135,8 +135,8 @@ impl Daemon {
         std::fs::read_to_string(self.log_file()).unwrap_or_default()
     }
 
-    /// The daemon's pid, for a test that kills it. The folders with secret files that a killed daemon leaves behind are
-    /// removed on drop.
+    /// The daemon's pid, for a test that kills it. The directories with secret files that a killed daemon leaves behind
+    /// are removed on drop.
     pub fn pid_to_kill(&mut self) -> u32 {
         self.killed.note(self.pid());
         self.pid()

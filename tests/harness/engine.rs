@@ -79,8 +79,8 @@ fn start_remover() -> Child {
     remover.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap()
 }
 
-/// Imports an image with this name that contains busybox, and what `add` puts into its root folder. Returns `false` if
-/// that is not possible.
+/// Imports an image with this name that contains busybox, and what `add` puts into its root directory. Returns `false`
+/// if that is not possible.
 pub fn busybox_image(name: &str, add: impl FnOnce(&Path)) -> bool {
     busybox_image_with(Command::new("docker"), name, add)
 }

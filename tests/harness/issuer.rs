@@ -17,7 +17,7 @@ pub struct Issuer {
     dir: tempfile::TempDir,
 }
 
-/// Runs `openssl` in a folder, and returns its output.
+/// Runs `openssl` in a directory, and returns its output.
 fn openssl(dir: &Path, arguments: &[&str]) -> String {
     CommandOutput::from(Command::new("openssl").args(arguments).current_dir(dir).output().unwrap()).ok()
 }

@@ -11,7 +11,7 @@ pub mod engine;
 pub mod holder;
 pub mod issuer;
 pub mod keyring;
-mod killed;
+mod killed_workers;
 pub mod memory;
 pub mod netns;
 pub mod own_engine;

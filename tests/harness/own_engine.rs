@@ -91,7 +91,7 @@ impl OwnEngine {
 impl Drop for OwnEngine {
     fn drop(&mut self) {
         self.end();
-        // An engine leaves the namespaces of its networks mounted, and so its folder could not be removed.
+        // An engine leaves the namespaces of its networks mounted, and so its directory could not be removed.
         let mounts = std::fs::read_to_string("/proc/self/mounts").unwrap_or_default();
         let points = mounts.lines().rev().filter_map(|mount| mount.split(' ').nth(1));
         for point in points.filter(|point| Path::new(point).starts_with(&self.dir)) {

@@ -7,7 +7,7 @@ use std::sync::Mutex;
 
 use serde_json::Value;
 
-use crate::killed::KilledWorkers;
+use crate::killed_workers::KilledWorkers;
 use crate::until::{exit_of, until};
 
 /// The binary under test: `WARDROOM_BIN`, or the path that Cargo gave the calling test.

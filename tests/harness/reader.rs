@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 
 use crate::process::CommandOutput;
 
-/// The folder in which the examples run, and the texts that are replaced in them.
+/// The directory in which the examples run, and the texts that are replaced in them.
 pub struct Reader {
     pub dir: PathBuf,
     pub replaced: Vec<(&'static str, String)>,

@@ -1,5 +1,5 @@
 //! Starts real servers for tests: `PostgreSQL`, `MariaDB`, `OpenBao` and an AWS stand-in. Each listens on loopback, has
-//! its own folder, and is stopped and removed on drop.
+//! its own directory, and is stopped and removed on drop.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
@@ -88,7 +88,7 @@ fn as_nobody(program: impl AsRef<std::ffi::OsStr>, dir: &Path) -> Command {
     command
 }
 
-/// Creates a server's folder, with the administrator's password in the file `password`.
+/// Creates a server's directory, with the administrator's password in the file `password`.
 fn server_dir() -> tempfile::TempDir {
     let dir = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
     std::fs::write(dir.path().join("password"), PASSWORD).unwrap();

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use portable_pty::{CommandBuilder, MasterPty, NativePtySystem, PtySize, PtySystem};
 
-use crate::killed::KilledWorkers;
+use crate::killed_workers::KilledWorkers;
 use crate::until::until;
 
 /// How long the last output of a program that has ended may take to be read.

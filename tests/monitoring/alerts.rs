@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use super::{begins, certificate, cluster, ends, line};
 use crate::cli::backup::{IDENTITY, RECIPIENT};
-use crate::cli::daemons::{daemon, join, scratch};
+use crate::daemon::lifecycle::{daemon, join, scratch};
 
 fn arrives(receiver: &Receiver, kind: &str, name: &str) -> Value {
     let bodies = || receiver.accepted().into_iter().map(|request| request.body);
@@ -83,7 +83,9 @@ fn a_replaced_receiver_keeps_its_address_unless_its_kind_changes() {
         add(&format!("{without_address} --replace")).refused(2, &["--url-file"]);
     }
     assert!(line(manager, "alert add pager webhook --replace --heartbeat 1s").contains("at the same address"));
-    until("a heartbeat arrives", || receiver.accepted().iter().any(|request| request.body["type"] == "heartbeat").then_some(()));
+    until("a heartbeat arrives", || {
+        receiver.accepted().iter().any(|request| request.body["type"] == "heartbeat").then_some(())
+    });
 }
 
 fn add_hook(manager: &Daemon, dir: &std::path::Path) -> std::path::PathBuf {
@@ -119,7 +121,8 @@ fn grave_actions_are_told_at_once() {
     let events = until("the hook has got all events", || {
         let text = std::fs::read_to_string(&hook_log).ok()?;
         let messages = text.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
-        let names: Vec<Value> = messages.filter(|message| message["type"] == "event").map(|message| message["name"].clone()).collect();
+        let names: Vec<Value> =
+            messages.filter(|message| message["type"] == "event").map(|message| message["name"].clone()).collect();
         (names.len() >= expected.len()).then_some(names)
     });
     assert_eq!(events[..expected.len()], expected);

@@ -8,7 +8,7 @@ use harness::until::until;
 
 use super::{cluster, line};
 use crate::cli::backup::{IDENTITY, RECIPIENT};
-use crate::cli::daemons::scratch;
+use crate::daemon::lifecycle::scratch;
 
 fn files(dir: &Path) -> Vec<PathBuf> {
     let mut files: Vec<PathBuf> = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()).collect();

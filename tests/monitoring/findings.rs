@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::{begins, certificate, cluster, ends, finding, line, operator};
 use crate::binary;
-use crate::cli::daemons::scratch;
+use crate::daemon::lifecycle::scratch;
 
 #[test]
 fn the_end_of_a_value_is_read_set_and_muted() {

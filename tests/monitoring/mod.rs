@@ -12,7 +12,7 @@ use harness::until::until;
 use jiff::{ToSpan, Zoned};
 use serde_json::Value;
 
-use crate::cli::daemons::{daemon, join};
+use crate::daemon::lifecycle::{daemon, join};
 
 /// A cluster of so many managers, whose findings begin and end after a second.
 fn cluster(dir: &Path, managers: usize) -> Vec<Daemon> {

@@ -12,7 +12,7 @@ use harness::skip::installed_or_skip;
 use harness::until::until;
 
 use super::{begins, certificate, cluster, line, operator};
-use crate::cli::daemons::scratch;
+use crate::daemon::lifecycle::scratch;
 
 const RULES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../assets/packages/prometheus-rules.yml");
 

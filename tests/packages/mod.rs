@@ -17,7 +17,7 @@ fn run(command: &mut Command) -> String {
     CommandOutput::from(output).ok()
 }
 
-/// Copies the libraries of a program into a root folder.
+/// Copies the libraries of a program into a root directory.
 fn copy_libraries(program: &Path, root: &Path) {
     // Fails for a static program, which has none.
     let listed = Command::new("ldd").arg(program).output().unwrap();

@@ -5,7 +5,7 @@
 mod console;
 mod failover;
 mod first_page;
-mod secret_life;
+mod secret_lifecycle;
 
 fn binary() -> std::path::PathBuf {
     harness::process::binary(env!("CARGO_BIN_EXE_wardroom"))

@@ -31,19 +31,19 @@ fn managers(daemon: &Daemon) -> Option<Vec<Value>> {
 }
 
 /// The distinct values of this field in the managers' reports.
-fn output(managers: &[Value], key: &str) -> BTreeSet<String> {
+fn distinct_values(managers: &[Value], key: &str) -> BTreeSet<String> {
     managers.iter().map(|manager| manager[key].to_string()).collect()
 }
 
 /// Whether all three managers answer and follow the same leader.
 fn follow(managers: &[Value]) -> bool {
-    managers.len() == 3 && output(managers, "leader").len() == 1
+    managers.len() == 3 && distinct_values(managers, "leader").len() == 1
 }
 
 /// Whether the managers also have the same state.
 fn agree(daemon: &Daemon) -> bool {
     let managers = managers(daemon).unwrap_or_default();
-    let at = |key: &str| output(&managers, key);
+    let at = |key: &str| distinct_values(&managers, key);
     let whole = follow(&managers) && at("applied").len() == 1;
     let digests = at("digest");
     if whole {
@@ -78,8 +78,7 @@ fn a_cluster_is_upgraded_node_by_node() {
         return;
     };
     let dir = scratch();
-    let mut all: Vec<Daemon> =
-        ["m1", "m2", "m3", "w1", "w2"].map(|name| Daemon::local(&old, dir.path(), name)).into();
+    let mut all: Vec<Daemon> = ["m1", "m2", "m3", "w1", "w2"].map(|name| Daemon::local(&old, dir.path(), name)).into();
     all[0].run(&["swarm", "init", "--listen-addr", &all[0].address]).ok();
     for position in 1..all.len() {
         join(&all[position], &all[0], if position < 3 { "manager" } else { "worker" });

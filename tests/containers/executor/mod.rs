@@ -3,5 +3,5 @@
 mod engine_down;
 mod files;
 mod fixture;
-mod life;
+mod lifecycle;
 mod plaintext;

@@ -39,12 +39,16 @@ impl Site {
             return None;
         }
         let postgres = match postgres_programs() {
-Some(postgres) if images::are_possible() => postgres,
-_ => {
-            skipped(test, "webapp", "Debian's postgresql, nginx-light, gunicorn, python3-psycopg2, openssl and curl");
-            return None;
-}
-};
+            Some(postgres) if images::are_possible() => postgres,
+            _ => {
+                skipped(
+                    test,
+                    "webapp",
+                    "Debian's postgresql, nginx-light, gunicorn, python3-psycopg2, openssl and curl",
+                );
+                return None;
+            }
+        };
         let scratch = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
         let network = Namespaces::new(machines);
         let mut engines = Vec::new();

@@ -5,8 +5,8 @@ use harness::daemon::Daemon;
 use harness::until::until;
 use serde_json::Value;
 
-use crate::cli::daemons::{daemon, join, scratch};
-use crate::cli::key;
+use crate::daemon::lifecycle::{daemon, join, scratch};
+use crate::keys::key;
 
 /// The managers in the output of `swarm dek`.
 fn managers(daemon: &Daemon) -> Option<Vec<Value>> {

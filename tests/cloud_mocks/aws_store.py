@@ -1,4 +1,6 @@
-"""Creates a login and stores values in moto, an AWS stand-in, with AWS's own library. Called by tests/cli/judges.rs."""
+"""Creates credentials and stores values in moto, an AWS stand-in, with AWS's own library.
+
+Called by tests/sources/cloud_stores.rs."""
 
 import json
 import sys

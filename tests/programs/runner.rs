@@ -148,7 +148,12 @@ fn a_job_proves_its_identity_instead_of_a_stored_secret() {
     let get = |identity: &str| get_with(&token, identity);
     let job_of = |repository: &str| serde_json::json!({ "aud": "wardroom", "repository": repository });
     let output = get(&issuer.token(job_of("org/app")));
-    assert!(output.out.ends_with("runner-canary-51c0") && !output.out.contains("ID_TOKEN"), "{}{}", output.out, output.err);
+    assert!(
+        output.out.ends_with("runner-canary-51c0") && !output.out.contains("ID_TOKEN"),
+        "{}{}",
+        output.out,
+        output.err
+    );
     get(&issuer.token(job_of("other/app"))).refused(4, &["may not use runner ci: its claim repository does not match"]);
     get(&Issuer::start().token(job_of("org/app"))).refused(4, &["no key of http://127.0.0.1"]);
     get("").refused(4, &["this job has no identity token", "id-token: write", "id_tokens"]);

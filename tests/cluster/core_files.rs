@@ -24,8 +24,8 @@ use crate::cluster::namespaces::Machines;
 
 const VALUE: &[u8] = b"Xw3mTz8QbLk5RvYc2NsHd7Gf9JpAe4UoKi6ZqMn1VxCtBhEyWjSrDlPgFu0Ia_Os";
 
-/// A folder for core files. An unprotected process first shows that core files are written there and that the value is
-/// found in them.
+/// A directory for core files. An unprotected process first shows that core files are written there and that the value
+/// is found in them.
 fn core_dir_or_skip(test: &str) -> Option<(CoreFiles, tempfile::TempDir)> {
     if !root_or_skip(test) {
         return None;
@@ -76,7 +76,7 @@ fn each_protection_alone_prevents_core_files() {
         let mut child = Command::new("sh")
             .args(["-c", "ulimit -c unlimited; exec \"$@\"", "sh"])
             .arg(myself)
-            .args(["--exact", "cluster::cores::each_protection_alone_prevents_core_files"])
+            .args(["--exact", "cluster::core_files::each_protection_alone_prevents_core_files"])
             .env(FORBIDS, way)
             .current_dir(dir.path())
             .stdout(Stdio::null())

@@ -1,4 +1,4 @@
-//! Removes the folders of secret files that killed workers leave. Otherwise only the next worker would do that.
+//! Removes the directories of secret files that killed workers leave. Otherwise only the next worker would do that.
 
 use std::fs::{self, DirEntry};
 use std::os::unix::fs::MetadataExt;
@@ -7,12 +7,13 @@ use std::process::{Command, Stdio};
 
 use rustix::fs::{major, minor};
 
-/// The folders of killed workers. They are removed on drop, so no worker may use them any more by then.
+/// The directories of killed workers. They are removed on drop, so no worker may use them any more by then.
 #[derive(Default)]
 pub(crate) struct KilledWorkers(Vec<PathBuf>);
 
 impl KilledWorkers {
-    /// Records the folders of a worker that is about to be killed. They are recognized by the worker's lock on them.
+    /// Records the directories of a worker that is about to be killed. They are recognized by the worker's lock on
+    /// them.
     pub(crate) fn note(&mut self, pid: u32) {
         // A process that forbids tracing shows its descriptors only to root.
         let is_root = rustix::process::geteuid().is_root();
@@ -20,8 +21,8 @@ impl KilledWorkers {
     }
 }
 
-/// The folders for secret files that a process has locked, according to its file descriptors. This also finds a folder
-/// that is mounted only in the namespace of that process.
+/// The directories for secret files that a process has locked, according to its file descriptors. This also finds a
+/// directory that is mounted only in the namespace of that process.
 fn locked_by_descriptors(pid: u32) -> Vec<PathBuf> {
     let mut locked = Vec::new();
     for descriptor in entries(format!("/proc/{pid}/fd")) {
@@ -36,7 +37,7 @@ fn locked_by_descriptors(pid: u32) -> Vec<PathBuf> {
     locked
 }
 
-/// The folders that a process has locked according to `/proc/locks`, among those that a worker without root uses.
+/// The directories that a process has locked according to `/proc/locks`, among those that a worker without root uses.
 fn locked_by_inodes(pid: u32) -> Vec<PathBuf> {
     let locks = fs::read_to_string("/proc/locks").unwrap_or_default();
     let mut candidates: Vec<DirEntry> =

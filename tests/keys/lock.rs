@@ -9,7 +9,7 @@ use harness::terminal::Terminal;
 use harness::until::until;
 
 use crate::binary;
-use crate::cli::key;
+use crate::keys::key;
 
 const LOCKED: &str = "Swarm is encrypted and needs to be unlocked before it can be used. Please use \"wardroom swarm \
                       unlock\" to unlock it.";

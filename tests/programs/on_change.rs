@@ -1,5 +1,5 @@
 //! Checks that a rotation waits for the program of `run --on-change` and the command of `render`, and that an old value
-//! counts as in use for as long as they have it. Programs write what they do into files of the test's folder.
+//! counts as in use for as long as they have it. Programs write what they do into files of the test's directory.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

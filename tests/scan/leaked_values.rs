@@ -144,7 +144,11 @@ fn what_was_left_out_is_named() {
     std::os::unix::fs::symlink(".git", at("clone/inside")).unwrap();
     let output = demo.run(&["scan", &at("clone")]);
     assert!(output.code == 0 && output.err.contains("a shallow clone"), "{}", output.err);
-    assert!(output.err.contains("outside: this is a symbolic link") && !output.err.contains("inside"), "{}", output.err);
+    assert!(
+        output.err.contains("outside: this is a symbolic link") && !output.err.contains("inside"),
+        "{}",
+        output.err
+    );
     demo.run(&["scan", &at("clnoe")]).refused(1, &["clnoe: no such file or directory", "check the name"]);
 }
 

@@ -8,8 +8,8 @@ use harness::daemon::Daemon;
 use harness::process::CommandOutput;
 use harness::until::until;
 
-use crate::cli::daemons::{daemon, scratch};
-use crate::cli::key;
+use crate::daemon::lifecycle::{daemon, scratch};
+use crate::keys::key;
 
 /// The rotation of an unlock key passes all of these points: the keyring, then the DEK, then the node's key.
 const POINTS: [&str; 10] = [

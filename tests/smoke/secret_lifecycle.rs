@@ -1,4 +1,4 @@
-//! Checks the life of a secret on the command line: create, grant, deliver, rotate, refuse, revoke and audit (I3-I9).
+//! Checks a secret's lifecycle on the command line: create, grant, deliver, rotate, refuse, revoke, audit (I3-I9).
 
 use std::path::{Path, PathBuf};
 

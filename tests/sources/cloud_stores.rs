@@ -10,7 +10,7 @@ use harness::servers::{aws_or_skip, cloud_mock, start_server};
 
 use crate::binary;
 
-fn printed(mut command: Command) -> String {
+fn stdout_of(mut command: Command) -> String {
     let output = command.output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).unwrap().trim().to_owned()
@@ -43,10 +43,11 @@ fn secrets_follow_aws_and_azure() {
         command.env("AWS_ACCESS_KEY_ID", id).env("AWS_SECRET_ACCESS_KEY", key);
         command
     };
-    let keys = printed(login("any", "any", cloud_mock("aws_store", &[&url, "login"])));
+    let keys = stdout_of(login("any", "any", cloud_mock("aws_store", &[&url, "login"])));
     let (id, key) = keys.split_once(' ').unwrap();
-    let put =
-        |deed: &str, name: &str, value: &str| printed(login(id, key, cloud_mock("aws_store", &[&url, deed, name, value])));
+    let put = |deed: &str, name: &str, value: &str| {
+        stdout_of(login(id, key, cloud_mock("aws_store", &[&url, deed, name, value])))
+    };
     put("secret", "shop/db", r#"{"password":"one","port":5432}"#);
     put("parameter", "/shop/token", "t0ken");
     let add = |name: &str, kind: &str, key: &str| {
@@ -71,7 +72,7 @@ fn secrets_follow_aws_and_azure() {
     let port = reserved_port();
     let azure = start_server(cloud_mock("key_vault", &[&port.to_string(), &pem]), port);
     let read = cloud_mock("key_vault", &[&port.to_string(), &root, "db-password"]);
-    assert_eq!(printed(read), "one db-password other");
+    assert_eq!(stdout_of(read), "one db-password other");
     let url = format!("https://{}", azure.address());
     let add = |secret: &str| {
         let args = ["source", "add", "azure", "azure-kv", "--endpoint", &url, "--ca-file", &root];

@@ -9,10 +9,10 @@ use harness::until::until;
 use serde_json::Value;
 use tempfile::{NamedTempFile, TempDir};
 
-use super::backup::{IDENTITY, RECIPIENT};
-use super::daemons::scratch;
-use super::docker_swarm::Swarm;
+use super::swarm::Swarm;
 use crate::binary;
+use crate::cli::backup::{IDENTITY, RECIPIENT};
+use crate::daemon::lifecycle::scratch;
 
 const CREATE: &str = "service create --executor swarm --update-monitor 300ms --restart-delay 1s";
 const PICKY: &str = "case $(cat /run/secrets/pw) in bad) exit 3;; esac; exec sleep 100000";

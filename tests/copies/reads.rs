@@ -104,7 +104,10 @@ while True:
     start("slow", "1h");
     demo.feed(&["secret", "rotate", "pw", "-", "--yes", "--detach"], b"six").ok();
     until("v3 is there", || {
-        demo.files("slow", "pw").iter().any(|file| std::fs::read(file).is_ok_and(|content| content == b"six")).then_some(())
+        demo.files("slow", "pw")
+            .iter()
+            .any(|file| std::fs::read(file).is_ok_and(|content| content == b"six"))
+            .then_some(())
     });
     demo.run(&["secret", "revoke", "pw@2", "--yes"]).ok();
     until("the program uses v3", || logs(&demo, "slow").contains(&"six six".to_owned()).then_some(()));

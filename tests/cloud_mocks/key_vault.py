@@ -1,7 +1,7 @@
 """Imitates an Azure key vault, and checks the imitation with Azure's own library.
 
 `key_vault.py PORT CERTIFICATE` serves the vault. `key_vault.py PORT CA NAME` reads a value with the library. Called by
-tests/cli/judges.rs."""
+tests/sources/cloud_stores.rs."""
 
 import json
 import ssl

@@ -1,5 +1,5 @@
-//! Types habits from other tools and ordinary mistakes against a real cluster, and takes the next steps that they get.
-//! The tests beside the table of habits cover every noun.
+//! Types the syntax of other tools and ordinary mistakes against a real cluster, and runs the next steps that the
+//! errors suggest. The unit tests of the table of foreign syntax cover every noun.
 
 use std::fs;
 

@@ -134,7 +134,7 @@ fn a_container_of_a_killed_worker_is_removed_at_its_next_start() {
     let node = format!("{}killed", bench.node);
     let mut killed = Command::new(std::env::current_exe().unwrap())
         .args([
-            "containers::executor::life::a_container_of_a_killed_worker_is_removed_at_its_next_start",
+            "containers::executor::lifecycle::a_container_of_a_killed_worker_is_removed_at_its_next_start",
             "--nocapture",
         ])
         .env(WORKER, &node)

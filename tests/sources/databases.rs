@@ -9,8 +9,8 @@ use harness::servers::{Server, mariadb_or_skip, postgres_or_skip};
 use harness::until::until;
 
 use crate::binary;
-use crate::cli::cloud_sources::loopback_certificate;
-use crate::cli::daemons::{daemon, scratch};
+use crate::daemon::lifecycle::{daemon, scratch};
+use crate::sources::cloud_stores::loopback_certificate;
 
 fn add(demo: &Demo, name: &str, kind: &str, server: &Server) {
     let address = server.address();
@@ -67,7 +67,7 @@ fn passwords_of_postgresql_change_without_a_failed_query() {
     let out = dir.path().display();
     let psql = server.program("psql");
     let load = |number: u32| {
-        // The file is in the temporary folder, so that the load also ends when this test fails.
+        // The file is in the temporary directory, so that the load also ends when this test fails.
         std::fs::write(dir.path().join(format!("go.{number}")), "").unwrap();
         let script = format!(
             "export PGSERVICEFILE=$WARDROOM_SECRETS_DIR/pg_service.conf; for n in 1 2 3; do

@@ -1,5 +1,5 @@
 //! Measures the cost of many workers. Three managers serve real sessions of simulated machines. Reports joins, memory
-//! and processor time per session, the time until all workers have a secret, the effect of a restart of all workers,
+//! and CPU time per session, the time until all workers have a secret, the effect of a restart of all workers,
 //! and what a change for one worker costs the others.
 
 use std::collections::BTreeSet;
@@ -24,7 +24,7 @@ use crate::{cluster, keys, ms, percentile, row, workloads};
 /// Sets the number of workers.
 const WORKERS: &str = "WARDROOM_BENCH_WORKERS";
 const CROWDS: usize = 4;
-/// Idle processor time is measured while each worker receives so many answers to its heartbeats.
+/// Idle CPU time is measured while each worker receives so many answers to its heartbeats.
 const ANSWERS: usize = 4;
 /// How long writes are measured before the workers restart.
 const IDLE: Duration = Duration::from_secs(2);

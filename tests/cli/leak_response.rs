@@ -1,4 +1,4 @@
-//! Goes back to a kept value, traces a leaked one, and filters the audit records of both.
+//! Rolls back to an earlier value, traces a leaked one, and filters the audit records of both.
 
 use harness::process::Demo;
 use harness::until::until;

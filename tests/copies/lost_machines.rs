@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use harness::daemon::Daemon;
 use harness::until::until;
 
-use crate::cli::daemons::{daemon, join, scratch};
+use crate::daemon::lifecycle::{daemon, join, scratch};
 
 const PASSPHRASE: &[u8] = b"correct horse battery staple\n";
 

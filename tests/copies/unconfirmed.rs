@@ -18,7 +18,8 @@ fn a_copy_on_a_removed_node_is_named_until_an_admin_writes_it_off() {
     demo.run(&["service", "rm", "web"]).ok();
 
     let location = "web.1 on the removed node worker-1";
-    demo.feed(&["secret", "rotate", "db", "-", "--erase-old", "--yes"], b"two").refused(1, &[location, "write-off db@1"]);
+    demo.feed(&["secret", "rotate", "db", "-", "--erase-old", "--yes"], b"two")
+        .refused(1, &[location, "write-off db@1"]);
     demo.run(&["secret", "revoke", "db", "--yes"]).refused(1, &[location]);
     let removed = demo.run(&["secret", "rm", "db"]);
     assert!(removed.code == 0 && removed.err.contains(location), "{}", removed.err);

@@ -1,0 +1,4 @@
+//! Checks how a daemon starts, joins, stops and shares its machine with other processes.
+
+pub(crate) mod lifecycle;
+mod second_process;

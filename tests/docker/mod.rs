@@ -1,0 +1,5 @@
+//! Checks wardroom with a real Docker Swarm, and Docker's own client with wardroom's socket.
+
+mod api;
+mod swarm;
+mod swarm_sync;

@@ -1,0 +1,7 @@
+//! Checks secrets that come from other systems, and the withdrawal of old credentials at those systems.
+
+mod cloud_stores;
+mod databases;
+mod retire_hook;
+mod sync;
+mod withdrawals;
