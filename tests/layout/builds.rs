@@ -28,25 +28,28 @@ fn a_build_and_the_tests_of_one_package_share_the_libraries_of_all_tests() {
     }
     for selection in selections {
         let selected = libraries(&[&selection]);
-        let again: Vec<_> = selected.difference(&of_all_tests).collect();
+        let recompiled: Vec<_> = selected.difference(&of_all_tests).collect();
         assert!(
-            again.is_empty(),
+            recompiled.is_empty(),
             "{selection} compiles these again; add the features that `cargo tree --edges features --invert NAME` \
-             shows for them to tests/features/Cargo.toml: {again:#?}"
+             shows for them to tests/features/Cargo.toml: {recompiled:#?}"
         );
     }
 }
 
-/// `dist` inherits the levels that `release` sets for single crates, and they take precedence over its own.
+/// The crates for which a profile sets an optimization level, each with that level.
+fn opt_levels<'a>(manifest: &'a str, profile: &str) -> Vec<(&'a str, &'a str)> {
+    let (_, table) = manifest.split_once(&format!("[profile.{profile}.package]\n")).unwrap();
+    let lines = table.lines().take_while(|line| !line.starts_with('['));
+    lines.filter_map(|line| line.strip_suffix(" }")?.split_once(" = { opt-level = ")).collect()
+}
+
+/// The profile `dist` inherits the levels that `release` sets for single crates, and they override its default level.
 #[test]
 fn the_released_binary_has_every_crate_at_the_highest_level() {
     let manifest = std::fs::read_to_string(format!("{ROOT}/Cargo.toml")).unwrap();
-    let levels = |profile: &str| -> Vec<(&str, &str)> {
-        let (_, table) = manifest.split_once(&format!("[profile.{profile}.package]\n")).unwrap();
-        let lines = table.lines().take_while(|line| !line.starts_with('['));
-        lines.filter_map(|line| line.strip_suffix(" }")?.split_once(" = { opt-level = ")).collect()
-    };
-    let (release, dist) = (levels("release"), levels("dist"));
+    let release = opt_levels(&manifest, "release");
+    let dist = opt_levels(&manifest, "dist");
     assert!(!release.is_empty(), "the table has another form now");
     for (name, level) in release {
         assert!(level == "3" || dist.contains(&(name, "3")), "set {name} to level 3 in [profile.dist.package]");

@@ -10,7 +10,7 @@ use crate::sources::ROOT;
 
 pub(crate) struct Member {
     pub(crate) name: String,
-    /// Without those of tests and build scripts.
+    /// The names of its dependencies, without those of tests and build scripts.
     pub(crate) dependencies: BTreeSet<String>,
 }
 
@@ -20,11 +20,14 @@ pub(crate) fn cargo(arguments: &[&str]) -> CommandOutput {
 
 pub(crate) fn members() -> Vec<Member> {
     let metadata = cargo(&["metadata", "--format-version=1", "--no-deps"]).json();
-    metadata["packages"].as_array().unwrap().iter().map(member).collect()
+    metadata["packages"].as_array().unwrap().iter().map(parse_member).collect()
 }
 
-fn member(package: &Value) -> Member {
-    let name = |object: &Value| object["name"].as_str().unwrap().to_owned();
+fn parse_member(package: &Value) -> Member {
     let normal = package["dependencies"].as_array().unwrap().iter().filter(|dependency| dependency["kind"].is_null());
-    Member { name: name(package), dependencies: normal.map(name).collect() }
+    Member { name: name_of(package), dependencies: normal.map(name_of).collect() }
+}
+
+fn name_of(package: &Value) -> String {
+    package["name"].as_str().unwrap().to_owned()
 }

@@ -1,9 +1,11 @@
-//! Checks the structure of the repository: dependencies between crates, and rules for source files.
+//! Checks the structure of the repository: dependencies between crates, rules for source files, and the paths in
+//! documents.
 #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
-mod arrows;
 mod builds;
 mod cargo;
-mod folders;
-mod habits;
+mod dependencies;
+mod directories;
+mod documents;
+mod source_rules;
 mod sources;

@@ -1,30 +1,30 @@
-//! Reads the Rust files of the repository for the checks of this folder.
+//! Reads the Rust files of the repository for the checks of this directory.
 
 use std::path::{Path, PathBuf};
 
-/// The top folder of the repository.
+/// The top directory of the repository.
 pub(crate) const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 
 /// All Rust files of the workspace with their texts, without generated code.
 pub(crate) fn sources() -> Vec<(PathBuf, String)> {
-    let mut found = Vec::new();
+    let mut files = Vec::new();
     for top in ["app", "core", "agent", "tests"] {
-        walk(&Path::new(ROOT).join(top), &mut found);
+        collect_sources(&Path::new(ROOT).join(top), &mut files);
     }
-    assert!(found.len() > 20, "too few source files were found");
-    found
+    assert!(files.len() > 20, "too few source files were found");
+    files
 }
 
-fn walk(folder: &Path, found: &mut Vec<(PathBuf, String)>) {
-    for entry in std::fs::read_dir(folder).unwrap() {
+fn collect_sources(directory: &Path, files: &mut Vec<(PathBuf, String)>) {
+    for entry in std::fs::read_dir(directory).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() {
-            if path.file_name().is_none_or(|name| name != "generated" && name != "target") {
-                walk(&path, found);
+            if !path.ends_with("generated") && !path.ends_with("target") {
+                collect_sources(&path, files);
             }
-        } else if path.extension().is_some_and(|ending| ending == "rs") {
+        } else if path.extension().is_some_and(|extension| extension == "rs") {
             let text = std::fs::read_to_string(&path).unwrap();
-            found.push((path, text));
+            files.push((path, text));
         }
     }
 }

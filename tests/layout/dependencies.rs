@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::cargo::members;
 
 /// The normal dependencies of each member, by package name.
-fn direct() -> BTreeMap<String, BTreeSet<String>> {
-    // This one names libraries without using them.
+fn direct_dependencies() -> BTreeMap<String, BTreeSet<String>> {
+    // `wardroom-features` lists libraries only to select their features, and does not use them.
     let users = members().into_iter().filter(|member| member.name != "wardroom-features");
     users.map(|member| (member.name, member.dependencies)).collect()
 }
@@ -56,20 +56,20 @@ fn crates_depend_only_on_the_allowed_crates() {
         ("wardroom-tests", &["workbench"][..]),
         ("wardroom-workbench", &[][..]),
     ]);
-    for (package, dependencies) in direct() {
+    for (package, dependencies) in direct_dependencies() {
         if package == "wardroom-simulation" {
             continue;
         }
         let allowed = allowed[package.as_str()];
-        for ours in dependencies.iter().filter_map(|name| name.strip_prefix("wardroom-")) {
-            assert!(allowed.contains(&ours), "{package} -> {ours} is not an allowed dependency");
+        for dependency in dependencies.iter().filter_map(|name| name.strip_prefix("wardroom-")) {
+            assert!(allowed.contains(&dependency), "{package} -> {dependency} is not an allowed dependency");
         }
     }
 }
 
 #[test]
 fn libraries_are_used_only_by_the_allowed_crates() {
-    let fences: &[(&str, &[&str])] = &[
+    let restrictions: &[(&str, &[&str])] = &[
         ("ratatui", &["wardroom-console"]),
         ("crossterm", &["wardroom-console"]),
         ("clap", &["wardroom", "wardroom-cli", "wardroom-commands", "wardroom-console"]),
@@ -89,12 +89,12 @@ fn libraries_are_used_only_by_the_allowed_crates() {
         ("gotmpl", &["wardroom-agent", "wardroom-cli", "wardroom-commands", "wardroom-template"]),
         ("uzers", &["wardroom-agent", "wardroom-cli", "wardroom-manager"]),
     ];
-    let direct = direct();
-    for (library, homes) in fences {
+    let direct = direct_dependencies();
+    for (library, allowed_crates) in restrictions {
         for (package, dependencies) in &direct {
             assert!(
-                !dependencies.contains(*library) || homes.contains(&package.as_str()),
-                "only {homes:?} may use {library}, but {package} does"
+                !dependencies.contains(*library) || allowed_crates.contains(&package.as_str()),
+                "only {allowed_crates:?} may use {library}, but {package} does"
             );
         }
     }
@@ -102,7 +102,7 @@ fn libraries_are_used_only_by_the_allowed_crates() {
 
 #[test]
 fn the_state_machine_uses_no_io_library() {
-    let direct = direct();
+    let direct = direct_dependencies();
     for forbidden in ["tokio", "rand", "getrandom", "rustix", "tracing", "tempfile", "tonic"] {
         assert!(
             !direct["wardroom-state"].contains(forbidden),
@@ -111,22 +111,23 @@ fn the_state_machine_uses_no_io_library() {
     }
 }
 
+/// The value of a line `key = "value"` in a package's block of `Cargo.lock`.
+fn lock_field<'a>(block: &'a str, key: &str) -> Option<&'a str> {
+    block.lines().find_map(|line| line.strip_prefix(key)?.trim().strip_prefix("= \"")?.strip_suffix('"'))
+}
+
+/// All versions of a package in the text of `Cargo.lock`.
+fn locked_versions<'a>(lock: &'a str, package: &str) -> Vec<&'a str> {
+    let blocks = lock.split("[[package]]").filter(|block| lock_field(block, "name") == Some(package));
+    blocks.filter_map(|block| lock_field(block, "version")).collect()
+}
+
 #[test]
 fn known_bad_versions_are_not_used() {
     let lock = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../Cargo.lock")).unwrap();
-    let packages: Vec<(&str, &str)> = lock
-        .split("[[package]]")
-        .filter_map(|block| {
-            let field = |key: &str| {
-                block.lines().find_map(|line| line.strip_prefix(key)?.trim().strip_prefix("= \"")?.strip_suffix('"'))
-            };
-            Some((field("name")?, field("version")?))
-        })
-        .collect();
-    let of = |name: &str| packages.iter().filter(|(n, _)| *n == name).map(|(_, v)| *v).collect::<Vec<_>>();
-    assert_eq!(of("openraft"), ["0.9.25"], "older versions can lose committed data");
-    assert_eq!(of("ratatui-core").len(), 1, "types of two versions of ratatui are not compatible");
-    assert_eq!(of("rustls").len(), 1);
-    assert!(of("sharks").is_empty(), "RUSTSEC-2024-0398");
-    assert!(of("tui-textarea").is_empty(), "use its successor ratatui-textarea");
+    assert_eq!(locked_versions(&lock, "openraft"), ["0.9.25"], "older versions can lose committed data");
+    assert_eq!(locked_versions(&lock, "ratatui-core").len(), 1, "types of two versions of ratatui are not compatible");
+    assert_eq!(locked_versions(&lock, "rustls").len(), 1);
+    assert!(locked_versions(&lock, "sharks").is_empty(), "RUSTSEC-2024-0398");
+    assert!(locked_versions(&lock, "tui-textarea").is_empty(), "use its successor ratatui-textarea");
 }
