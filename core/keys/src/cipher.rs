@@ -1,5 +1,5 @@
-//! Encrypts with XChaCha20-Poly1305, and derives and authenticates with HKDF and HMAC-SHA256. One function binds
-//! context to all of them.
+//! Wraps the cryptographic primitives of this crate: XChaCha20-Poly1305 for encryption, HKDF for key derivation and
+//! HMAC-SHA256 for authentication. [`bind`] encodes the context that ties a key or a ciphertext to its purpose.
 
 use chacha20poly1305::aead::{Aead, Payload};
 use chacha20poly1305::{KeyInit, XChaCha20Poly1305};
@@ -12,31 +12,32 @@ use zeroize::Zeroizing;
 
 use crate::random::Random;
 
-/// Bytes of a nonce.
+/// The length of a nonce in bytes.
 pub const NONCE_LEN: usize = 24;
-/// Bytes by which a ciphertext is longer than its plaintext.
+/// The length of the authentication tag at the end of each ciphertext, in bytes.
 pub const TAG_LEN: usize = 16;
 pub type Nonce = [u8; NONCE_LEN];
 
-/// The bytes were not encrypted with this key and this context. The error has no details, because they could help an
-/// attacker.
+/// Decryption failed, because the key or the context is wrong, or the ciphertext was changed. The error has no details,
+/// because they could help an attacker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("authentication failed for this key and context")]
 pub struct CipherError;
 
-/// Ciphertext followed by the tag.
+/// Encrypts `plaintext` and authenticates it together with `aad`. Returns the ciphertext followed by the tag.
 pub(crate) fn encrypt(key: &[u8; 32], nonce: &Nonce, aad: &[u8], plaintext: &[u8]) -> Vec<u8> {
     XChaCha20Poly1305::new(key.into())
         .encrypt(nonce.into(), Payload { msg: plaintext, aad })
         .expect("plaintexts are far below the cipher's 256 GiB")
 }
 
-pub(crate) fn open(key: &[u8; 32], nonce: &Nonce, aad: &[u8], encrypted: &[u8]) -> Result<Vec<u8>, CipherError> {
+/// Decrypts the output of [`encrypt`]. Fails unless the key, the nonce and `aad` are the ones that encrypted it.
+pub(crate) fn decrypt(key: &[u8; 32], nonce: &Nonce, aad: &[u8], encrypted: &[u8]) -> Result<Vec<u8>, CipherError> {
     XChaCha20Poly1305::new(key.into()).decrypt(nonce.into(), Payload { msg: encrypted, aad }).map_err(|_| CipherError)
 }
 
-/// Returns `nonce | ciphertext | tag` with a new random nonce.
-pub(crate) fn encrypt_random(key: &[u8; 32], random: &dyn Random, aad: &[u8], plaintext: &[u8]) -> Vec<u8> {
+/// Encrypts `plaintext` with a new random nonce, and returns `nonce | ciphertext | tag`.
+pub(crate) fn encrypt_with_random_nonce(key: &[u8; 32], random: &dyn Random, aad: &[u8], plaintext: &[u8]) -> Vec<u8> {
     let mut nonce = [0; NONCE_LEN];
     random.fill(&mut nonce);
     let mut out = nonce.to_vec();
@@ -44,13 +45,13 @@ pub(crate) fn encrypt_random(key: &[u8; 32], random: &dyn Random, aad: &[u8], pl
     out
 }
 
-/// Decrypts the output of [`encrypt_random`].
-pub(crate) fn decrypt_random(key: &[u8; 32], aad: &[u8], encrypted: &[u8]) -> Result<Vec<u8>, CipherError> {
-    let (nonce, rest) = encrypted.split_first_chunk::<NONCE_LEN>().ok_or(CipherError)?;
-    open(key, nonce, aad, rest)
+/// Decrypts the output of [`encrypt_with_random_nonce`], which starts with its nonce.
+pub(crate) fn decrypt_with_stored_nonce(key: &[u8; 32], aad: &[u8], encrypted: &[u8]) -> Result<Vec<u8>, CipherError> {
+    let (nonce, ciphertext) = encrypted.split_first_chunk::<NONCE_LEN>().ok_or(CipherError)?;
+    decrypt(key, nonce, aad, ciphertext)
 }
 
-/// HMAC-SHA256 over the concatenated parts.
+/// Computes the HMAC-SHA256 of the concatenated parts.
 pub(crate) fn mac(key: &[u8], parts: &[&[u8]]) -> [u8; 32] {
     let mut mac = <Hmac<Sha256> as KeyInit>::new_from_slice(key).expect("HMAC takes keys of any length");
     for part in parts {
@@ -59,25 +60,26 @@ pub(crate) fn mac(key: &[u8], parts: &[&[u8]]) -> [u8; 32] {
     mac.finalize().into_bytes().into()
 }
 
-/// HKDF-SHA256 into 32 bytes.
-pub(crate) fn derive(ikm: &[u8; 32], salt: &[u8], info: &[u8], out: &mut [u8; 32]) {
-    Hkdf::<Sha256>::new(Some(salt), ikm).expand(info, out).expect("32 bytes is one HKDF block");
+/// Derives a key from `input_key` with HKDF-SHA256, and writes it to `out`.
+pub(crate) fn derive_into(input_key: &[u8; 32], salt: &[u8], info: &[u8], out: &mut [u8; 32]) {
+    Hkdf::<Sha256>::new(Some(salt), input_key).expand(info, out).expect("32 bytes is one HKDF block");
 }
 
-/// A key for one purpose, which `info` names.
+/// Derives a separate key from `key` for the purpose that `info` describes.
 pub(crate) fn subkey(key: &[u8; 32], info: &[u8]) -> Zeroizing<[u8; 32]> {
     let mut out = Zeroizing::new([0; 32]);
-    derive(key, b"", info, &mut out);
+    derive_into(key, b"", info, &mut out);
     out
 }
 
-/// Four bytes of an HMAC-SHA256, to identify data but not to protect it.
+/// Returns the first four bytes of an HMAC-SHA256. That is enough to identify data, but too short to authenticate it.
 pub(crate) fn short_mac(key: &[u8], data: &[u8]) -> [u8; 4] {
     let tag = Zeroizing::new(mac(key, &[data]));
     [tag[0], tag[1], tag[2], tag[3]]
 }
 
-/// Encodes a domain and its parts unambiguously: each is preceded by its length (u32 LE).
+/// Encodes the context of a key or a ciphertext: `domain` names its purpose, and `parts` are the ids it belongs to.
+/// Each item is preceded by its length (u32, little-endian), so that different contexts never give the same bytes.
 pub(crate) fn bind(domain: &str, parts: &[&[u8]]) -> Vec<u8> {
     let mut out = Vec::with_capacity(64);
     for part in std::iter::once(domain.as_bytes()).chain(parts.iter().copied()) {
@@ -87,8 +89,8 @@ pub(crate) fn bind(domain: &str, parts: &[&[u8]]) -> Vec<u8> {
     out
 }
 
-/// Compares tags in constant time.
-pub(crate) fn same(a: &[u8], b: &[u8]) -> bool {
+/// Compares in constant time, so that the timing does not reveal how much of a forged tag is correct.
+pub(crate) fn constant_time_eq(a: &[u8], b: &[u8]) -> bool {
     a.ct_eq(b).into()
 }
 
@@ -117,11 +119,11 @@ mod tests {
              ae64c6708c54c216cb96b72e1213b4522f8c9ba40db5d945b11b69b982c1bb9e3f3fac2bc369488f76b2383565d3fff9
              21f9664c97637da9768812f615c68b13b52e c0875924c1c7987947deafd8780acf49");
         assert_eq!(encrypt(&key, &nonce, &aad, plaintext), expected);
-        assert_eq!(open(&key, &nonce, &aad, &expected).as_deref(), Ok(plaintext));
+        assert_eq!(decrypt(&key, &nonce, &aad, &expected).as_deref(), Ok(plaintext));
         for bit in 0..expected.len() * 8 {
             let mut damaged_copy = expected.clone();
             damaged_copy[bit / 8] ^= 1 << (bit % 8);
-            assert_eq!(open(&key, &nonce, &aad, &damaged_copy), Err(CipherError));
+            assert_eq!(decrypt(&key, &nonce, &aad, &damaged_copy), Err(CipherError));
         }
     }
 
@@ -142,7 +144,7 @@ mod tests {
     #[test]
     fn bytes_shorter_than_a_nonce_cause_an_error() {
         for len in 0..NONCE_LEN + TAG_LEN {
-            assert_eq!(decrypt_random(&[0; 32], b"", &vec![0; len]), Err(CipherError));
+            assert_eq!(decrypt_with_stored_nonce(&[0; 32], b"", &vec![0; len]), Err(CipherError));
         }
     }
 }

@@ -1,50 +1,50 @@
 //! Derives the keys of log segments and snapshots from a manager's data-encryption key (DEK). The DEK itself encrypts
-//! none of them. Every segment and snapshot gets its own keys from a random salt, so a disk restored from an image
-//! never reuses a nonce.
+//! no data. Every segment and snapshot gets its own keys from a random salt, so a manager whose disk was restored from
+//! an image never uses a nonce twice with the same key.
 
-use crate::cipher::{CipherError, Nonce, encrypt, mac, open, same};
+use crate::cipher::{CipherError, Nonce, constant_time_eq, decrypt, encrypt, mac};
 use crate::key::Key;
 use crate::random::Random;
 
-/// A manager's data-encryption key of one epoch.
+/// A manager's data-encryption key (DEK). Each rotation creates a new one with the next epoch.
 pub struct Dek {
     pub(crate) key: Key,
     pub(crate) epoch: u32,
-    /// The number of the cluster-wide DEK rotation that created this key; 0 for none.
-    pub(crate) order: u64,
+    /// The number of the cluster-wide DEK rotation that created this key, or 0 if none did.
+    pub(crate) rotation_order: u64,
     pub(crate) created_at_ms: i64,
 }
 
 impl Dek {
-    pub fn generate(random: &dyn Random, epoch: u32, order: u64, created_at_ms: i64) -> Self {
-        Self { key: Key::generate(random), epoch, order, created_at_ms }
+    pub fn generate(random: &dyn Random, epoch: u32, rotation_order: u64, created_at_ms: i64) -> Self {
+        Self { key: Key::generate(random), epoch, rotation_order, created_at_ms }
     }
 
     pub fn epoch(&self) -> u32 {
         self.epoch
     }
 
-    /// Identifies the key without revealing anything about it.
+    /// Returns the key's check value, which identifies the key without revealing it.
     pub fn check(&self) -> [u8; 4] {
         self.key.check()
     }
 
-    /// The keys of one log segment. `segment_id` is random and stored in the segment's header.
+    /// Derives the keys of one log segment. `segment_id` is the random salt that is stored in the segment's header.
     pub fn segment_cipher(&self, cluster: &str, node: &str, segment_no: u64, segment_id: [u8; 16]) -> SegmentCipher {
         let epoch = self.epoch.to_le_bytes();
         let number = segment_no.to_le_bytes();
         let parts: [&[u8]; 4] = [cluster.as_bytes(), node.as_bytes(), &epoch, &number];
         SegmentCipher {
-            record: Key::derived(self.key.bytes(), &segment_id, "wardroom/wal-record/v1", &parts),
-            chain: Key::derived(self.key.bytes(), &segment_id, "wardroom/wal-chain/v1", &parts),
+            record: Key::derive_from(self.key.bytes(), &segment_id, "wardroom/wal-record/v1", &parts),
+            chain: Key::derive_from(self.key.bytes(), &segment_id, "wardroom/wal-chain/v1", &parts),
         }
     }
 
-    /// The key of one snapshot file. `snapshot_id` is random and stored in the file's header.
+    /// Derives the key of one snapshot file. `snapshot_id` is the random salt that is stored in the file's header.
     pub fn snapshot_cipher(&self, cluster: &str, node: &str, snapshot_id: [u8; 16]) -> SnapshotCipher {
         let epoch = self.epoch.to_le_bytes();
         let parts: [&[u8]; 3] = [cluster.as_bytes(), node.as_bytes(), &epoch];
-        let key = Key::derived(self.key.bytes(), &snapshot_id, "wardroom/snapshot/v1", &parts);
+        let key = Key::derive_from(self.key.bytes(), &snapshot_id, "wardroom/snapshot/v1", &parts);
         SnapshotCipher { key, snapshot_id }
     }
 
@@ -53,28 +53,31 @@ impl Dek {
     }
 }
 
-/// Encrypts the records of one log segment, and chains them.
+/// Encrypts the records of one log segment, and links them in a chain of MACs, so that none can be removed or moved.
 pub struct SegmentCipher {
     record: Key,
     chain: Key,
 }
 
 impl SegmentCipher {
-    /// Returns the ciphertext followed by the 16-byte tag.
+    /// Encrypts one record, and returns the ciphertext followed by the 16-byte tag.
     pub fn encrypt(&self, nonce: &Nonce, aad: &[u8], plaintext: &[u8]) -> Vec<u8> {
         encrypt(self.record.bytes(), nonce, aad, plaintext)
     }
 
+    /// Decrypts one record, and checks that neither it nor `aad` was changed.
+    // RENAME: decrypt
     pub fn open(&self, nonce: &Nonce, aad: &[u8], encrypted: &[u8]) -> Result<Vec<u8>, CipherError> {
-        open(self.record.bytes(), nonce, aad, encrypted)
+        decrypt(self.record.bytes(), nonce, aad, encrypted)
     }
 
-    /// The chain value after a record. It depends on the record's header and tag and on all records before.
+    /// Computes the chain value after a record from the previous chain value and the record's header and tag. The
+    /// result therefore depends on all earlier records.
     pub fn chain(&self, previous: &[u8; 32], header: &[u8], tag: &[u8]) -> [u8; 32] {
         mac(self.chain.bytes(), &[b"record", previous, header, tag])
     }
 
-    /// Authenticates the segment's own header, and starts its chain.
+    /// Computes the MAC of the segment's header, which is also the segment's first chain value.
     pub fn header_mac(&self, header: &[u8]) -> [u8; 32] {
         mac(self.chain.bytes(), &[b"header", header])
     }
@@ -84,9 +87,9 @@ impl SegmentCipher {
         [self.record.bytes(), self.chain.bytes()]
     }
 
-    /// Checks [`Self::header_mac`] in constant time.
+    /// Returns whether `tag` is the [`Self::header_mac`] of `header`. Compares in constant time.
     pub fn header_is_authentic(&self, header: &[u8], tag: &[u8]) -> bool {
-        same(&self.header_mac(header), tag)
+        constant_time_eq(&self.header_mac(header), tag)
     }
 }
 
@@ -97,19 +100,21 @@ pub struct SnapshotCipher {
 }
 
 impl SnapshotCipher {
-    /// `counter` starts at 0; `last` marks the final chunk. Never use a counter twice with one snapshot id.
-    pub fn encrypt_chunk(&self, counter: u32, last: bool, aad: &[u8], plaintext: &[u8]) -> Vec<u8> {
-        encrypt(self.key.bytes(), &self.nonce(counter, last), aad, plaintext)
+    /// Encrypts the chunk with the number `counter`, counted from 0. Never use a counter twice with one snapshot id,
+    /// because that would repeat a nonce.
+    pub fn encrypt_chunk(&self, counter: u32, is_last: bool, aad: &[u8], plaintext: &[u8]) -> Vec<u8> {
+        encrypt(self.key.bytes(), &self.nonce(counter, is_last), aad, plaintext)
     }
 
+    /// Decrypts a chunk. Fails unless `counter` and `is_last` are the values that it was encrypted with.
     pub fn decrypt_chunk(
         &self,
         counter: u32,
-        last: bool,
+        is_last: bool,
         aad: &[u8],
         encrypted: &[u8],
     ) -> Result<Vec<u8>, CipherError> {
-        open(self.key.bytes(), &self.nonce(counter, last), aad, encrypted)
+        decrypt(self.key.bytes(), &self.nonce(counter, is_last), aad, encrypted)
     }
 
     #[cfg(test)]
@@ -117,12 +122,13 @@ impl SnapshotCipher {
         self.key.bytes()
     }
 
-    /// `id 16 | zero 3 | counter u32 BE | last 1`, as in STREAM-BE32.
-    fn nonce(&self, counter: u32, last: bool) -> Nonce {
+    /// Builds a chunk's nonce as in STREAM-BE32: the snapshot id, three zero bytes, the counter (big-endian), and one
+    /// byte that marks the last chunk.
+    fn nonce(&self, counter: u32, is_last: bool) -> Nonce {
         let mut nonce = [0; 24];
         nonce[..16].copy_from_slice(&self.snapshot_id);
         nonce[19..23].copy_from_slice(&counter.to_be_bytes());
-        nonce[23] = u8::from(last);
+        nonce[23] = u8::from(is_last);
         nonce
     }
 }

@@ -1,16 +1,16 @@
-//! Encrypts secret values for the replicated state, each under a data key of its own. The cluster's sealing root
+//! Encrypts secret values for the replicated state, each under a data key of its own. The cluster's master key
 //! encrypts the data keys.
 
 use thiserror::Error;
 use zeroize::Zeroizing;
 
-use crate::cipher::{CipherError, bind, decrypt_random, encrypt_random, mac, subkey};
-use crate::key::{Key, check_of};
+use crate::cipher::{CipherError, bind, decrypt_with_stored_nonce, encrypt_with_random_nonce, mac, subkey};
+use crate::key::{Key, check_value};
 use crate::random::Random;
 use crate::secret_bytes::SecretBytes;
 use crate::unlock_key::UnlockKey;
 
-/// What a sealed value belongs to. A value can be decrypted only with the same context.
+/// The cluster, secret and version that an encrypted value belongs to. It can be decrypted only with the same context.
 #[derive(Clone, Copy, Debug)]
 pub struct ValueContext<'a> {
     pub cluster: &'a str,
@@ -19,6 +19,7 @@ pub struct ValueContext<'a> {
 }
 
 impl ValueContext<'_> {
+    /// Encodes this context together with `domain`, which names the purpose of a key or a ciphertext.
     fn bind(&self, domain: &str) -> Vec<u8> {
         bind(domain, &[self.cluster.as_bytes(), self.secret.as_bytes(), self.version.as_bytes()])
     }
@@ -27,26 +28,27 @@ impl ValueContext<'_> {
 /// An encrypted value for the replicated state. Contains no plaintext.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Encrypted {
-    /// The data key, encrypted under the root: 24 + 32 + 16 bytes.
+    /// The data key, encrypted under the master key: a nonce, 32 bytes of ciphertext and a tag.
     pub wrapped_key: Vec<u8>,
-    /// The value, encrypted under the data key: 24 + n + 16 bytes.
+    /// The value, encrypted under the data key: a nonce, the ciphertext and a tag.
     pub ciphertext: Vec<u8>,
-    /// Identifies the data key.
+    /// The check value of the data key, which identifies the key without revealing it.
     pub key_check: [u8; 4],
-    /// The digest that a correct receipt for this value has.
+    /// The digest that a worker must send in its receipt to verify that it has this value.
     pub receipt_digest: [u8; 32],
-    /// Equal only for equal values of the same secret.
+    /// A keyed digest of the value. Two versions of one secret have the same fingerprint if their values are equal.
     pub fingerprint: [u8; 32],
 }
 
-/// A decrypted value, for one delivery by the dispatcher.
+/// A decrypted value with its receipt key. It is kept only for one delivery to a worker.
+// RENAME: Decrypted
 pub struct Opened {
     pub value: SecretBytes,
-    /// The key with which the worker computes [`receipt_digest`], to prove that it has the value.
+    /// The receipt key. The worker computes [`receipt_digest`] with it, to show that it has the value.
     pub digest_key: SecretBytes,
 }
 
-/// Why a sealed value could not be decrypted.
+/// Why data that was encrypted under the master key could not be decrypted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum DecryptError {
     #[error(
@@ -80,97 +82,110 @@ impl MasterKey {
         Self(Key::generate(random))
     }
 
-    /// The root of another manager of this cluster, received over mutual TLS.
+    /// Imports the master key that another manager of this cluster has sent. Returns `None` unless it has 32 bytes.
     pub fn from_bytes(bytes: &SecretBytes) -> Option<Self> {
-        bytes.expose().try_into().ok().map(|key| Self(Key::copy_from(key)))
+        let key: &[u8; 32] = bytes.expose().try_into().ok()?;
+        Some(Self(Key::copy_from(key)))
     }
 
-    /// The root's bytes, for a new manager of this cluster. Send them only over mutual TLS to a manager's certificate.
+    /// Exports the unencrypted key, for example for a new manager. Whoever has it can decrypt every value, so send it
+    /// only over mutual TLS, to a peer with a manager's certificate.
     pub fn danger_expose(&self) -> SecretBytes {
         SecretBytes::new(self.0.bytes().to_vec())
     }
 
-    /// Identifies the root without revealing anything about it.
+    /// Returns the key's check value, which identifies the key without revealing it.
     pub fn check(&self) -> [u8; 4] {
         self.0.check()
     }
 
-    /// Encrypts `value` under a new data key.
+    /// Encrypts `value` under a new data key, and that data key under the master key.
     pub fn encrypt(&self, random: &dyn Random, context: &ValueContext<'_>, value: &SecretBytes) -> Encrypted {
         let mut data_key = Zeroizing::new([0; 32]);
         random.fill(data_key.as_mut());
-        let digest_key = digest_key(&data_key, context);
+        let digest_key = derive_receipt_key(&data_key, context);
+
+        let wrapped_key = encrypt_with_random_nonce(
+            &self.wrap_key(context.cluster),
+            random,
+            &context.bind("wardroom/data-key/v1"),
+            data_key.as_ref(),
+        );
+        let ciphertext = encrypt_with_random_nonce(
+            &derive_value_key(&data_key, context),
+            random,
+            &context.bind("wardroom/value/v1"),
+            value.expose(),
+        );
+
         Encrypted {
-            wrapped_key: encrypt_random(
-                &self.wrap_key(context.cluster),
-                random,
-                &context.bind("wardroom/data-key/v1"),
-                data_key.as_ref(),
-            ),
-            ciphertext: encrypt_random(
-                &value_key(&data_key, context),
-                random,
-                &context.bind("wardroom/value/v1"),
-                value.expose(),
-            ),
-            key_check: check_of(&data_key),
+            wrapped_key,
+            ciphertext,
+            key_check: check_value(&data_key),
             receipt_digest: receipt_digest(digest_key.expose(), value.expose()),
             fingerprint: self.fingerprint(context.cluster, context.secret, value),
         }
     }
 
-    /// Decrypts a value and its receipt key. Keep both only during one delivery.
+    /// Decrypts a value, and derives its receipt key. Keep both only during one delivery.
+    // RENAME: decrypt
     pub fn open(
         &self,
         context: &ValueContext<'_>,
         wrapped_key: &[u8],
         ciphertext: &[u8],
     ) -> Result<Opened, DecryptError> {
-        let aad = context.bind("wardroom/data-key/v1");
-        let unwrapped = decrypt_random(&self.wrap_key(context.cluster), &aad, wrapped_key);
-        let unwrapped = Zeroizing::new(unwrapped.map_err(DecryptError::DataKey)?);
-        let data_key: &[u8; 32] = unwrapped.as_slice().try_into().map_err(|_| DecryptError::DataKey(CipherError))?;
-        let value = decrypt_random(&value_key(data_key, context), &context.bind("wardroom/value/v1"), ciphertext);
-        Ok(Opened {
-            value: SecretBytes::new(value.map_err(DecryptError::Value)?),
-            digest_key: digest_key(data_key, context),
-        })
+        let key_aad = context.bind("wardroom/data-key/v1");
+        let data_key = decrypt_with_stored_nonce(&self.wrap_key(context.cluster), &key_aad, wrapped_key)
+            .map(Zeroizing::new)
+            .map_err(DecryptError::DataKey)?;
+        let data_key: &[u8; 32] = data_key.as_slice().try_into().map_err(|_| DecryptError::DataKey(CipherError))?;
+
+        let value_aad = context.bind("wardroom/value/v1");
+        let value = decrypt_with_stored_nonce(&derive_value_key(data_key, context), &value_aad, ciphertext)
+            .map(SecretBytes::new)
+            .map_err(DecryptError::Value)?;
+        Ok(Opened { value, digest_key: derive_receipt_key(data_key, context) })
     }
 
-    /// A fingerprint that shows whether two versions of one secret have the same value. It reveals nothing else.
+    /// Computes a fingerprint that shows whether two versions of one secret have the same value, and nothing else.
     pub fn fingerprint(&self, cluster: &str, secret: &str, value: &SecretBytes) -> [u8; 32] {
         let parts: [&[u8]; 2] = [cluster.as_bytes(), secret.as_bytes()];
         let key = subkey(self.0.bytes(), &bind("wardroom/fingerprint/v1", &parts));
         mac(key.as_ref(), &[value.expose()])
     }
 
-    /// Encrypts what one manager sends to another, so that the connection's buffers never contain it in clear.
+    /// Encrypts a secret that one manager sends to another, so that no plaintext remains in the connection's buffers.
     pub fn encrypt_forwarded(&self, random: &dyn Random, cluster: &str, plain: &SecretBytes) -> Vec<u8> {
         let aad = bind("wardroom/forwarded/v1", &[cluster.as_bytes()]);
-        encrypt_random(&self.wrap_key(cluster), random, &aad, plain.expose())
+        encrypt_with_random_nonce(&self.wrap_key(cluster), random, &aad, plain.expose())
     }
 
     pub fn decrypt_forwarded(&self, cluster: &str, encrypted: &[u8]) -> Result<SecretBytes, DecryptError> {
         let aad = bind("wardroom/forwarded/v1", &[cluster.as_bytes()]);
-        decrypt_random(&self.wrap_key(cluster), &aad, encrypted).map(SecretBytes::new).map_err(DecryptError::Forwarded)
+        decrypt_with_stored_nonce(&self.wrap_key(cluster), &aad, encrypted)
+            .map(SecretBytes::new)
+            .map_err(DecryptError::Forwarded)
     }
 
     /// Encrypts the private key of the cluster's root certificate for the replicated state.
     pub fn encrypt_root_key(&self, random: &dyn Random, cluster: &str, key: &SecretBytes) -> Vec<u8> {
         let aad = bind("wardroom/root-ca-key/v1", &[cluster.as_bytes()]);
-        encrypt_random(&self.wrap_key(cluster), random, &aad, key.expose())
+        encrypt_with_random_nonce(&self.wrap_key(cluster), random, &aad, key.expose())
     }
 
     pub fn decrypt_root_key(&self, cluster: &str, encrypted: &[u8]) -> Result<SecretBytes, DecryptError> {
         let aad = bind("wardroom/root-ca-key/v1", &[cluster.as_bytes()]);
-        decrypt_random(&self.wrap_key(cluster), &aad, encrypted).map(SecretBytes::new).map_err(DecryptError::RootKey)
+        decrypt_with_stored_nonce(&self.wrap_key(cluster), &aad, encrypted)
+            .map(SecretBytes::new)
+            .map_err(DecryptError::RootKey)
     }
 
     /// Encrypts the secret part of a join token for the replicated state. It can be decrypted only for the same cluster
     /// and role.
     pub fn encrypt_join_secret(&self, random: &dyn Random, cluster: &str, role: &str, secret: &SecretBytes) -> Vec<u8> {
         let aad = join_secret_aad(cluster, role);
-        encrypt_random(&self.wrap_key(cluster), random, &aad, secret.expose())
+        encrypt_with_random_nonce(&self.wrap_key(cluster), random, &aad, secret.expose())
     }
 
     pub fn decrypt_join_secret(
@@ -179,7 +194,7 @@ impl MasterKey {
         role: &str,
         encrypted: &[u8],
     ) -> Result<SecretBytes, DecryptError> {
-        decrypt_random(&self.wrap_key(cluster), &join_secret_aad(cluster, role), encrypted)
+        decrypt_with_stored_nonce(&self.wrap_key(cluster), &join_secret_aad(cluster, role), encrypted)
             .map(SecretBytes::new)
             .map_err(DecryptError::JoinSecret)
     }
@@ -188,20 +203,23 @@ impl MasterKey {
     /// encrypt its keyring under it. It can be decrypted only for the same cluster and epoch.
     pub fn encrypt_unlock_key(&self, random: &dyn Random, cluster: &str, epoch: u32, key: &UnlockKey) -> Vec<u8> {
         let aad = unlock_key_aad(cluster, epoch);
-        encrypt_random(&self.wrap_key(cluster), random, &aad, key.bytes())
+        encrypt_with_random_nonce(&self.wrap_key(cluster), random, &aad, key.bytes())
     }
 
     pub fn decrypt_unlock_key(&self, cluster: &str, epoch: u32, encrypted: &[u8]) -> Result<UnlockKey, DecryptError> {
-        let opened = decrypt_random(&self.wrap_key(cluster), &unlock_key_aad(cluster, epoch), encrypted);
-        let opened = Zeroizing::new(opened.map_err(DecryptError::UnlockKey)?);
-        let key = opened.as_slice().try_into();
-        key.map(UnlockKey::copy_from).map_err(|_| DecryptError::UnlockKey(CipherError))
+        let aad = unlock_key_aad(cluster, epoch);
+        let plaintext = decrypt_with_stored_nonce(&self.wrap_key(cluster), &aad, encrypted)
+            .map(Zeroizing::new)
+            .map_err(DecryptError::UnlockKey)?;
+        let key: &[u8; 32] = plaintext.as_slice().try_into().map_err(|_| DecryptError::UnlockKey(CipherError))?;
+        Ok(UnlockKey::copy_from(key))
     }
 
     pub(crate) fn bytes(&self) -> &[u8; 32] {
         self.0.bytes()
     }
 
+    /// Derives the key that encrypts on behalf of the master key, which is never used with the cipher directly.
     fn wrap_key(&self, cluster: &str) -> Zeroizing<[u8; 32]> {
         subkey(self.0.bytes(), &bind("wardroom/sealing-wrap/v1", &[cluster.as_bytes()]))
     }
@@ -215,16 +233,16 @@ fn unlock_key_aad(cluster: &str, epoch: u32) -> Vec<u8> {
     bind("wardroom/unlock-key/v1", &[cluster.as_bytes(), &epoch.to_le_bytes()])
 }
 
-fn value_key(data_key: &[u8; 32], context: &ValueContext<'_>) -> Zeroizing<[u8; 32]> {
+fn derive_value_key(data_key: &[u8; 32], context: &ValueContext<'_>) -> Zeroizing<[u8; 32]> {
     subkey(data_key, &context.bind("wardroom/value-key/v1"))
 }
 
-fn digest_key(data_key: &[u8; 32], context: &ValueContext<'_>) -> SecretBytes {
+fn derive_receipt_key(data_key: &[u8; 32], context: &ValueContext<'_>) -> SecretBytes {
     SecretBytes::new(subkey(data_key, &context.bind("wardroom/receipt-key/v1")).to_vec())
 }
 
-/// The HMAC-SHA256 that a worker sends as proof that its file contains exactly `bytes`, under the version's receipt
-/// key.
+/// Computes the digest that a worker sends in a receipt, to show that its file contains exactly `bytes`. `digest_key`
+/// is the receipt key of the version.
 pub fn receipt_digest(digest_key: &[u8], bytes: &[u8]) -> [u8; 32] {
     mac(digest_key, &[b"wardroom/receipt/v1", bytes])
 }

@@ -1,11 +1,11 @@
-//! Named points at which a test makes the process abort or panic, or brings back a bug that was fixed. Release builds
-//! have none.
+//! Defines failpoints: named points in the code at which a test can make the process abort or panic, or can bring back
+//! a fixed bug. Failpoints do nothing in release builds.
 //!
 //! A build with debug assertions aborts at the point that the environment variable `WARDROOM_FAILPOINT` names. With
 //! `NAME%20` it panics there instead, at random about every 20th time. A test in the same process can set a closure for
 //! a point, for example one that copies the disk at that moment.
 
-/// Runs what is set for the point `name`.
+/// Marks the failpoint `name`, and runs whatever a test has set for it.
 #[inline]
 pub fn reach(name: &str) {
     #[cfg(debug_assertions)]
@@ -14,7 +14,7 @@ pub fn reach(name: &str) {
     let _ = name;
 }
 
-/// Whether a test brings back the bug that was fixed at the point `name`, to check that it is detected.
+/// Returns whether a test wants the fixed bug at the failpoint `name` back. That never happens in a release build.
 #[cfg(not(debug_assertions))]
 pub const fn is_planted(_name: &str) -> bool {
     false

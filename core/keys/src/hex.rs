@@ -1,7 +1,10 @@
 //! Writes bytes as hexadecimal digits.
 
-/// Two lower-case digits for each byte. Not for secrets, because the text may leave copies in memory.
+/// Formats each byte as two lower-case hex digits. Do not use it for secrets, because the text is not wiped.
 pub fn hex(bytes: &[u8]) -> String {
-    let digit = |half: u8| char::from(b"0123456789abcdef"[usize::from(half)]);
-    bytes.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]).collect()
+    bytes.iter().flat_map(|byte| [hex_digit(byte >> 4), hex_digit(byte & 15)]).collect()
+}
+
+fn hex_digit(nibble: u8) -> char {
+    char::from(b"0123456789abcdef"[usize::from(nibble)])
 }

@@ -2,55 +2,56 @@
 
 use subtle::ConstantTimeEq;
 
-use crate::cipher::{bind, derive, short_mac};
+use crate::cipher::{bind, derive_into, short_mac};
 use crate::process_hardening::KeyMemory;
 use crate::protected_memory::KeySlot;
 use crate::random::Random;
 
-/// A 256-bit key. The public types (`Dek`, `MasterKey`, `UnlockKey`) name its purpose.
+/// A 256-bit key in protected memory. `Dek`, `MasterKey` and `UnlockKey` wrap it, each for one purpose.
 pub(crate) struct Key(KeySlot);
 
 impl Key {
-    /// Creates a key that `fill` writes directly to its final place, so that no other copy exists.
-    pub(crate) fn filled(fill: impl FnOnce(&mut [u8; 32])) -> Self {
+    /// Creates a key whose bytes `fill` writes directly into protected memory, so that no other copy exists.
+    pub(crate) fn init_with(fill: impl FnOnce(&mut [u8; 32])) -> Self {
         let mut slot = KeySlot::new();
         fill(slot.bytes_mut());
         Self(slot)
     }
 
     pub(crate) fn generate(random: &dyn Random) -> Self {
-        Self::filled(|key| random.fill(key))
+        Self::init_with(|key| random.fill(key))
     }
 
     pub(crate) fn copy_from(bytes: &[u8; 32]) -> Self {
-        Self::filled(|key| key.copy_from_slice(bytes))
+        Self::init_with(|key| key.copy_from_slice(bytes))
     }
 
-    /// Derives a key from `ikm` with HKDF-SHA256. `info` is the domain and the parts, each with its length.
-    pub(crate) fn derived(ikm: &[u8; 32], salt: &[u8], domain: &str, parts: &[&[u8]]) -> Self {
-        Self::filled(|key| derive(ikm, salt, &bind(domain, parts), key))
+    /// Derives a key from `input_key` with HKDF-SHA256. `domain` and `parts` are its context, as in [`bind`].
+    pub(crate) fn derive_from(input_key: &[u8; 32], salt: &[u8], domain: &str, parts: &[&[u8]]) -> Self {
+        Self::init_with(|key| derive_into(input_key, salt, &bind(domain, parts), key))
     }
 
     pub(crate) fn bytes(&self) -> &[u8; 32] {
         self.0.bytes()
     }
 
-    /// Four bytes that identify the key without revealing anything about it. They are safe to store, send and show.
+    /// Returns the key's check value; see [`check_value`].
     pub(crate) fn check(&self) -> [u8; 4] {
-        check_of(self.bytes())
+        check_value(self.bytes())
     }
 
     pub(crate) fn equals(&self, other: &Self) -> bool {
         self.bytes().ct_eq(other.bytes()).into()
     }
 
+    /// Returns how well the memory that holds this key is protected.
     pub(crate) fn memory(&self) -> KeyMemory {
         self.0.memory()
     }
 }
 
-/// The check value of any 32-byte key.
-pub(crate) fn check_of(key: &[u8; 32]) -> [u8; 4] {
+/// Computes four bytes that identify a key without revealing it. They are safe to store, send and display.
+pub(crate) fn check_value(key: &[u8; 32]) -> [u8; 4] {
     short_mac(key, b"wardroom/check/v1")
 }
 
@@ -67,6 +68,6 @@ mod tests {
         assert_ne!(a.check(), b.check());
         assert!(!a.equals(&b));
         assert!(a.equals(&Key::copy_from(a.bytes())));
-        assert_eq!(a.check(), check_of(a.bytes()));
+        assert_eq!(a.check(), check_value(a.bytes()));
     }
 }

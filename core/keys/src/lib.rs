@@ -1,8 +1,8 @@
 //! Holds the keys of a cluster, and encrypts secret values under them.
 //!
 //! ```text
-//! unlock key (KEK) ──wraps──> DEK ──derives──> segment, snapshot and node keys   one manager's disk
-//!                  └─wraps──> sealing root ──wraps──> data key ──seals──> value   the replicated state
+//! unlock key (KEK) ──encrypts──> DEK ──derives──> segment, snapshot and node keys            one manager's disk
+//!                  └─encrypts──> master key ──encrypts──> data key ──encrypts──> value       the replicated state
 //! ```
 //!
 //! `FORMAT.md` beside this crate describes every format. No secret type has `Debug`, `Clone` or `Serialize`. All are

@@ -1,20 +1,20 @@
-//! Encrypts a manager's TLS key under its DEK, whose epoch the file names. So the keyring and the node key need not
-//! change in one step: a rotation keeps both DEKs until both files are replaced.
+//! Encrypts a manager's TLS key under its DEK. The file records the epoch of that DEK, so the keyring and the node key
+//! need not change in one step: a rotation keeps both DEKs until both files are replaced.
 
 use thiserror::Error;
 use zeroize::Zeroizing;
 
-use crate::cipher::{bind, decrypt_random, encrypt_random, subkey};
+use crate::cipher::{bind, decrypt_with_stored_nonce, encrypt_with_random_nonce, subkey};
 use crate::dek::Dek;
 use crate::random::Random;
 use crate::secret_bytes::SecretBytes;
 
 const MAGIC: &[u8; 8] = b"WRDNODEK";
 const FORMAT: u16 = 1;
-/// `magic 8 | format u16 | epoch u32`
+/// The header consists of the magic (8 bytes), the format (u16) and the DEK's epoch (u32).
 const HEADER_LEN: usize = 14;
 
-/// Why an encrypted node key cannot be read. The texts say what to do next.
+/// Why an encrypted node key cannot be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum NodeKeyError {
     #[error("this is not an encrypted node key")]
@@ -25,18 +25,19 @@ pub enum NodeKeyError {
     )]
     Newer { format: u16 },
     #[error(
-        "the node key is encrypted under DEK epoch {encrypted}, not {given}; the keyring and the node key do not match: \
-         restore both files from the same backup, or join the node again"
+        "the node key is encrypted under DEK epoch {encrypted}, not {given}; the keyring and the node key do not \
+         match: restore both files from the same backup, or join the node again"
     )]
     OtherEpoch { encrypted: u32, given: u32 },
     #[error("the node key is damaged, or belongs to another node; restore it from a copy, or join the node again")]
     Damaged,
 }
 
-/// The epoch of the DEK that decrypts a node key; `None` if the bytes are not an encrypted node key in a supported
-/// format. A key in clear (PKCS#8 DER) is never mistaken for one.
+/// Returns the epoch of the DEK that decrypts a node key file, or `None` if the bytes are not an encrypted node key in
+/// a supported format. An unencrypted key (PKCS#8 DER) always gives `None`.
 pub fn node_key_epoch(bytes: &[u8]) -> Option<u32> {
-    header(bytes).ok().map(|(epoch, _)| epoch)
+    let (epoch, _) = parse_header(bytes).ok()?;
+    Some(epoch)
 }
 
 impl Dek {
@@ -45,36 +46,35 @@ impl Dek {
         let mut out = MAGIC.to_vec();
         out.extend_from_slice(&FORMAT.to_le_bytes());
         out.extend_from_slice(&self.epoch().to_le_bytes());
-        let (key, aad) = self.node_key_parts(cluster, node);
-        out.extend_from_slice(&encrypt_random(&key, random, &aad, der.expose()));
+        let (key, aad) = self.node_file_key_and_aad(cluster, node);
+        out.extend_from_slice(&encrypt_with_random_nonce(&key, random, &aad, der.expose()));
         out
     }
 
     /// Decrypts the output of [`Self::encrypt_node_key`] with the same DEK, for the same node.
     pub fn decrypt_node_key(&self, cluster: &str, node: &str, bytes: &[u8]) -> Result<SecretBytes, NodeKeyError> {
-        let (encrypted, wrapped) = header(bytes)?;
-        let given = self.epoch();
-        if encrypted != given {
-            return Err(NodeKeyError::OtherEpoch { encrypted, given });
+        let (file_epoch, ciphertext) = parse_header(bytes)?;
+        if file_epoch != self.epoch() {
+            return Err(NodeKeyError::OtherEpoch { encrypted: file_epoch, given: self.epoch() });
         }
-        let (key, aad) = self.node_key_parts(cluster, node);
-        decrypt_random(&key, &aad, wrapped).map(SecretBytes::new).map_err(|_| NodeKeyError::Damaged)
+        let (key, aad) = self.node_file_key_and_aad(cluster, node);
+        decrypt_with_stored_nonce(&key, &aad, ciphertext).map(SecretBytes::new).map_err(|_| NodeKeyError::Damaged)
     }
 
-    /// The key that encrypts the node key, and the associated data, from which that key is also derived.
-    fn node_key_parts(&self, cluster: &str, node: &str) -> (Zeroizing<[u8; 32]>, Vec<u8>) {
+    /// Returns the key and the associated data with which the node key file is encrypted.
+    fn node_file_key_and_aad(&self, cluster: &str, node: &str) -> (Zeroizing<[u8; 32]>, Vec<u8>) {
         let epoch = self.epoch().to_le_bytes();
-        let bound = bind("wardroom/node-key/v1", &[cluster.as_bytes(), node.as_bytes(), &epoch]);
-        (subkey(self.bytes(), &bound), bound)
+        let aad = bind("wardroom/node-key/v1", &[cluster.as_bytes(), node.as_bytes(), &epoch]);
+        (subkey(self.bytes(), &aad), aad)
     }
 }
 
-/// Reads the header. Returns the DEK's epoch and the bytes after the header.
-fn header(bytes: &[u8]) -> Result<(u32, &[u8]), NodeKeyError> {
+/// Checks the header of a node key file, and returns the DEK's epoch and the ciphertext after the header.
+fn parse_header(bytes: &[u8]) -> Result<(u32, &[u8]), NodeKeyError> {
     if !bytes.starts_with(MAGIC) {
         return Err(NodeKeyError::NotANodeKey);
     }
-    let (header, wrapped) = bytes.split_first_chunk::<HEADER_LEN>().ok_or(NodeKeyError::Damaged)?;
+    let (header, ciphertext) = bytes.split_first_chunk::<HEADER_LEN>().ok_or(NodeKeyError::Damaged)?;
     let format = u16::from_le_bytes([header[8], header[9]]);
     if format > FORMAT {
         return Err(NodeKeyError::Newer { format });
@@ -83,7 +83,7 @@ fn header(bytes: &[u8]) -> Result<(u32, &[u8]), NodeKeyError> {
         return Err(NodeKeyError::Damaged);
     }
     let epoch = u32::from_le_bytes([header[10], header[11], header[12], header[13]]);
-    Ok((epoch, wrapped))
+    Ok((epoch, ciphertext))
 }
 
 #[cfg(test)]
@@ -104,8 +104,8 @@ mod tests {
     fn a_node_key_can_be_decrypted_only_with_its_own_dek_and_node() {
         let encrypted = encrypted();
         assert_eq!(node_key_epoch(&encrypted), Some(3));
-        let opened = dek(3).decrypt_node_key("c", "n", &encrypted);
-        assert!(opened.is_ok_and(|der| der.equals(b"pkcs8")));
+        let decrypted = dek(3).decrypt_node_key("c", "n", &encrypted);
+        assert!(decrypted.is_ok_and(|der| der.equals(b"pkcs8")));
         let error = |dek: &Dek, cluster, node| dek.decrypt_node_key(cluster, node, &encrypted).err();
         assert_eq!(error(&dek(4), "c", "n"), Some(NodeKeyError::OtherEpoch { encrypted: 3, given: 4 }));
         assert_eq!(error(&dek(3), "d", "n"), Some(NodeKeyError::Damaged));

@@ -4,22 +4,24 @@ use crate::{Random, SecretBytes};
 
 const ALPHABET: &[u8; 62] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789";
 
-/// Generates `length` characters of `[A-Za-z0-9]`, each equally likely. Bytes that would favour the first letters are
-/// rejected.
+/// Generates `length` characters of `[A-Za-z0-9]`, each equally likely.
 pub fn password(random: &dyn Random, length: usize) -> SecretBytes {
-    const FAIR: u8 = 62 * 4;
+    // 256 is not a multiple of 62. Bytes from this limit on are skipped, because they would favor the first letters.
+    const UNBIASED_LIMIT: u8 = 62 * 4;
+
     // Allocate once, because a growing vector leaves copies behind.
     let mut characters = Vec::with_capacity(length);
     while characters.len() < length {
-        let drawn = draw(random);
-        let fair = drawn.expose().iter().filter(|byte| **byte < FAIR).map(|byte| ALPHABET[usize::from(byte % 62)]);
-        let missing = length - characters.len();
-        characters.extend(fair.take(missing));
+        for &byte in random_block(random).expose() {
+            if byte < UNBIASED_LIMIT && characters.len() < length {
+                characters.push(ALPHABET[usize::from(byte % 62)]);
+            }
+        }
     }
     SecretBytes::new(characters)
 }
 
-fn draw(random: &dyn Random) -> SecretBytes {
+fn random_block(random: &dyn Random) -> SecretBytes {
     let mut bytes = vec![0; 64];
     random.fill(&mut bytes);
     SecretBytes::new(bytes)

@@ -6,20 +6,21 @@ use zeroize::Zeroizing;
 
 use crate::secret_bytes::SecretBytes;
 
-/// Base64 characters in a line.
-const LINE: usize = 64;
+/// The number of base64 characters in a full line.
+const LINE_LEN: usize = 64;
 
-/// Encodes one PEM block with Unix line ends. `label` is e.g. `CERTIFICATE` or `PRIVATE KEY`.
+/// Encodes one PEM block with Unix line endings. `label` is, for example, `CERTIFICATE` or `PRIVATE KEY`.
 pub fn encode(label: &str, bytes: &[u8]) -> SecretBytes {
-    let mut digits = Zeroizing::new(vec![0; bytes.len().div_ceil(3) * 4]);
-    STANDARD.encode_slice(bytes, &mut digits).expect("four characters for every three bytes");
-    let frame = 2 * label.len() + "-----BEGIN -----\n-----END -----\n".len();
+    let mut base64_text = Zeroizing::new(vec![0; bytes.len().div_ceil(3) * 4]);
+    STANDARD.encode_slice(bytes, &mut base64_text).expect("four characters for every three bytes");
+
+    let markers_len = 2 * label.len() + "-----BEGIN -----\n-----END -----\n".len();
     // Allocate the right size once, so that no partial copy is left behind.
-    let mut text = Vec::with_capacity(frame + digits.len() + digits.len().div_ceil(LINE));
+    let mut text = Vec::with_capacity(markers_len + base64_text.len() + base64_text.len().div_ceil(LINE_LEN));
     for part in ["-----BEGIN ", label, "-----\n"] {
         text.extend_from_slice(part.as_bytes());
     }
-    for line in digits.chunks(LINE) {
+    for line in base64_text.chunks(LINE_LEN) {
         text.extend_from_slice(line);
         text.push(b'\n');
     }
@@ -35,21 +36,24 @@ pub fn decode(label: &str, text: &[u8]) -> Option<SecretBytes> {
     let begin = format!("-----BEGIN {label}-----");
     let end = format!("-----END {label}-----");
     let mut lines = text.split(|&byte| byte == b'\n').map(<[u8]>::trim_ascii);
+
+    // Skip to the start of the block, and collect its lines.
     lines.by_ref().find(|&line| line == begin.as_bytes())?;
-    let mut digits = Zeroizing::new(Vec::with_capacity(text.len()));
+    let mut base64_text = Zeroizing::new(Vec::with_capacity(text.len()));
     let mut is_closed = false;
     for line in lines.by_ref() {
         if line == end.as_bytes() {
             is_closed = true;
             break;
         }
-        digits.extend_from_slice(line);
+        base64_text.extend_from_slice(line);
     }
     if !is_closed || lines.any(|line| line == begin.as_bytes()) {
         return None;
     }
-    let mut bytes = Zeroizing::new(vec![0; base64::decoded_len_estimate(digits.len())]);
-    let length = STANDARD.decode_slice(&digits, &mut bytes).ok()?;
+
+    let mut bytes = Zeroizing::new(vec![0; base64::decoded_len_estimate(base64_text.len())]);
+    let length = STANDARD.decode_slice(&base64_text, &mut bytes).ok()?;
     Some(SecretBytes::new(bytes[..length].to_vec()))
 }
 

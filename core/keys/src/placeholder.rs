@@ -1,32 +1,45 @@
-//! Recognizes what is easily stored in place of a secret: a reference to another store, or data that another tool has
-//! yet to decrypt. No message has a part of the value.
+//! Recognizes placeholders, which are easily stored by mistake instead of a secret: a reference to another secret
+//! store, or data that another tool still has to decrypt. The messages never contain a part of the value.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use crate::text_encoding::saved_text;
 
-/// The label, with the value `true`, of a secret whose value is meant to be a placeholder.
+/// If a secret has this label with the value `true`, its value is allowed to be a placeholder.
 const LABEL: &str = "wardroom.allow-placeholder";
 
+/// Something that stands in for a secret value, but is not the value itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Placeholder {
     Reference {
         store: &'static str,
     },
-    /// `decrypt` is the command that prints the plain text.
+    /// Data that `tool` has encrypted. `decrypt` is the command that prints the plaintext.
     Encrypted {
         tool: &'static str,
         decrypt: &'static str,
     },
 }
 
-struct Signs {
-    of: Placeholder,
-    /// Count only at the start of a value, because they are ordinary text inside a file.
-    first: &'static [&'static [u8]],
-    /// Count at the start of any word.
+/// The markers by which one kind of placeholder is recognized.
+struct Pattern {
+    kind: Placeholder,
+    /// Markers that count only at the start of a value, because they can be ordinary text inside a file.
+    prefixes: &'static [&'static [u8]],
+    /// Markers that count at the start of any word in the value.
     anywhere: &'static [&'static str],
+}
+
+impl Pattern {
+    fn matches_start(&self, value: &[u8]) -> bool {
+        self.prefixes.iter().any(|marker| starts_with_marker(value, marker))
+            || self.anywhere.iter().any(|marker| starts_with_marker(value, marker.as_bytes()))
+    }
+
+    fn matches_any_word(&self, text: &str) -> bool {
+        self.anywhere.iter().any(|marker| has_word_starting_with(text, marker))
+    }
 }
 
 const fn encrypted(tool: &'static str, decrypt: &'static str) -> Placeholder {
@@ -37,7 +50,8 @@ const fn reference(store: &'static str) -> Placeholder {
     Placeholder::Reference { store }
 }
 
-/// The armor, and the first packet of a message for a passphrase, for Curve25519, and for RSA of the three usual sizes.
+/// How a PGP message starts: with ASCII armor, or with the binary packet that holds its key. The packets are those for
+/// a passphrase, for Curve25519, and for RSA keys of the three usual sizes.
 const PGP: &[&[u8]] = &[
     b"-----BEGIN PGP MESSAGE-----",
     b"\x8c\x0d\x04",
@@ -46,56 +60,62 @@ const PGP: &[&[u8]] = &[
     b"\x85\x01\x8c\x03",
     b"\x85\x02\x0c\x03",
 ];
+/// The references of `vals`, a tool that fetches values from various secret stores.
 const VALS: &[&str] = &["ref+vault://", "ref+aws", "ref+azure", "ref+gcp", "ref+k8s://", "ref+sops://"];
+const AGE: &[&[u8]] = &[b"age-encryption.org/", b"-----BEGIN AGE ENC"];
+const AWS: &[&[u8]] = &[b"arn:aws:secretsmanager:", b"arn:aws:ssm:"];
 
-#[rustfmt::skip] // a table reads by its rows
-const SIGNS: &[Signs] = &[
-    Signs { of: encrypted("eyaml", "eyaml decrypt"), first: &[], anywhere: &["ENC[PKCS7,"] },
-    Signs { of: Placeholder::SOPS, first: &[b"ENC["], anywhere: &["ENC[AES256_GCM,"] },
-    Signs { of: Placeholder::DOTENVX, first: &[b"encrypted:"], anywhere: &["encrypted:B"] },
-    Signs { of: encrypted("Ansible Vault", "ansible-vault view"), first: &[], anywhere: &["$ANSIBLE_VAULT;"] },
-    Signs { of: encrypted("age", "age -d"), first: &[b"age-encryption.org/", b"-----BEGIN AGE ENC"], anywhere: &[] },
-    Signs { of: encrypted("PGP", "gpg -d"), first: PGP, anywhere: &[] },
-    Signs { of: encrypted("git-crypt", "git-crypt smudge"), first: &[b"\0GITCRYPT\0"], anywhere: &[] },
-    Signs { of: encrypted("OpenSSL", "openssl enc -d"), first: &[b"Salted__", b"U2FsdGVkX1"], anywhere: &[] },
-    Signs { of: reference("1Password"), first: &[], anywhere: &["op://"] },
-    Signs { of: reference("Vault"), first: &[b"vault:"], anywhere: &[] },
-    Signs { of: reference("AWS"), first: &[b"arn:aws:secretsmanager:", b"arn:aws:ssm:"], anywhere: &["{{resolve:"] },
-    Signs { of: reference("Azure Key Vault"), first: &[], anywhere: &["@Microsoft.KeyVault("] },
-    Signs { of: reference("Google Secret Manager"), first: &[b"sm://"], anywhere: &[] },
-    Signs { of: reference("another store"), first: &[], anywhere: VALS },
+#[rustfmt::skip] // keeps each pattern on one line
+const PATTERNS: &[Pattern] = &[
+    Pattern { kind: encrypted("eyaml", "eyaml decrypt"), prefixes: &[], anywhere: &["ENC[PKCS7,"] },
+    Pattern { kind: Placeholder::SOPS, prefixes: &[b"ENC["], anywhere: &["ENC[AES256_GCM,"] },
+    Pattern { kind: Placeholder::DOTENVX, prefixes: &[b"encrypted:"], anywhere: &["encrypted:B"] },
+    Pattern { kind: encrypted("Ansible Vault", "ansible-vault view"), prefixes: &[], anywhere: &["$ANSIBLE_VAULT;"] },
+    Pattern { kind: encrypted("age", "age -d"), prefixes: AGE, anywhere: &[] },
+    Pattern { kind: encrypted("PGP", "gpg -d"), prefixes: PGP, anywhere: &[] },
+    Pattern { kind: encrypted("git-crypt", "git-crypt smudge"), prefixes: &[b"\0GITCRYPT\0"], anywhere: &[] },
+    Pattern { kind: encrypted("OpenSSL", "openssl enc -d"), prefixes: &[b"Salted__", b"U2FsdGVkX1"], anywhere: &[] },
+    Pattern { kind: reference("1Password"), prefixes: &[], anywhere: &["op://"] },
+    Pattern { kind: reference("Vault"), prefixes: &[b"vault:"], anywhere: &[] },
+    Pattern { kind: reference("AWS"), prefixes: AWS, anywhere: &["{{resolve:"] },
+    Pattern { kind: reference("Azure Key Vault"), prefixes: &[], anywhere: &["@Microsoft.KeyVault("] },
+    Pattern { kind: reference("Google Secret Manager"), prefixes: &[b"sm://"], anywhere: &[] },
+    Pattern { kind: reference("another store"), prefixes: &[], anywhere: VALS },
 ];
 
 impl Placeholder {
     pub const SOPS: Self = encrypted("sops", "sops -d");
     pub const DOTENVX: Self = encrypted("dotenvx", "dotenvx decrypt --stdout");
 
-    /// The placeholder that a value is, or that it contains.
+    /// Returns the kind of placeholder that `value` starts with or contains, if any.
+    // RENAME: detect
     pub fn of(value: &[u8]) -> Option<Self> {
-        let saved = saved_text(value);
-        let value = saved.as_ref().map_or(value, |text| text.expose());
+        let utf8 = saved_text(value);
+        let value = match &utf8 {
+            Some(utf8) => utf8.expose(),
+            None => value,
+        };
+        if let Some(placeholder) = Self::at_start(value) {
+            return Some(placeholder);
+        }
+
         let text = std::str::from_utf8(value).unwrap_or_default();
-        let is_in_text = |signs: &&Signs| signs.anywhere.iter().any(|sign| has_word(text, sign));
-        Self::at_start(value).or_else(|| SIGNS.iter().find(is_in_text).map(|signs| signs.of))
+        let pattern = PATTERNS.iter().find(|pattern| pattern.matches_any_word(text))?;
+        Some(pattern.kind)
     }
 
-    /// The placeholder with which a value begins, also in quotes.
+    /// Returns the kind of placeholder that `value` starts with, ignoring leading whitespace and quotes.
+    // RENAME: detect_at_start
     pub fn at_start(value: &[u8]) -> Option<Self> {
         let start = value.iter().position(|byte| !byte.is_ascii_whitespace() && !b"\"'".contains(byte))?;
-        let begins = |sign: &[u8]| match value[start..].strip_prefix(sign) {
-            // Neither a key in YAML, nor the host and port `vault:8200`.
-            Some([next, ..]) if sign.ends_with(b":") => next.is_ascii_alphabetic() || *next == b'/',
-            Some([_, ..]) => true,
-            Some([]) | None => false,
-        };
-        let fits = |signs: &&Signs| {
-            signs.first.iter().any(|sign| begins(sign)) || signs.anywhere.iter().any(|sign| begins(sign.as_bytes()))
-        };
-        SIGNS.iter().find(fits).map(|signs| signs.of)
+        let pattern = PATTERNS.iter().find(|pattern| pattern.matches_start(&value[start..]))?;
+        Some(pattern.kind)
     }
 
-    /// Why `new` must not replace the value of the secret with this name and labels. A secret that has such a
-    /// placeholder already may get another. `current` is `None` if the value cannot be read.
+    /// Returns an error message if `new` is a placeholder that must not become the value of the secret `name`.
+    ///
+    /// A placeholder is accepted if the secret's labels allow it, or if the current value is a placeholder of the same
+    /// kind. `current` is `None` if the current value cannot be read.
     pub fn refusal(
         new: &[u8],
         current: Option<&[u8]>,
@@ -114,12 +134,24 @@ impl Placeholder {
     }
 }
 
-/// `op://` is no word in `shop://`.
-fn has_word(text: &str, start: &str) -> bool {
-    text.match_indices(start).any(|(at, _)| !text[..at].ends_with(char::is_alphanumeric))
+/// Returns whether `value` starts with `marker` and continues after it.
+fn starts_with_marker(value: &[u8], marker: &[u8]) -> bool {
+    let Some([next, ..]) = value.strip_prefix(marker) else {
+        return false;
+    };
+    if marker.ends_with(b":") {
+        // A name or a path must follow, so that neither a YAML key nor the address `vault:8200` matches.
+        return next.is_ascii_alphabetic() || *next == b'/';
+    }
+    true
 }
 
-/// Continues a sentence about a value, and says what to do.
+/// Returns whether a word in `text` starts with `prefix`. For example, `shop://` does not match the prefix `op://`.
+fn has_word_starting_with(text: &str, prefix: &str) -> bool {
+    text.match_indices(prefix).any(|(index, _)| !text[..index].ends_with(char::is_alphanumeric))
+}
+
+/// Describes the problem and its fix. The text continues a sentence that starts with a subject such as "the value".
 impl fmt::Display for Placeholder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -157,8 +189,8 @@ mod tests {
             (b"\x8c\x0d\x04\x09\x03\x02", "PGP"),
             (b"\0GITCRYPT\0\xfe\x01", "git-crypt"),
         ] {
-            let found = Placeholder::of(value).map(|found| found.to_string()).unwrap_or_default();
-            assert!(found.contains(word), "{}: {found}", value.escape_ascii());
+            let message = Placeholder::of(value).map(|placeholder| placeholder.to_string()).unwrap_or_default();
+            assert!(message.contains(word), "{}: {message}", value.escape_ascii());
         }
     }
 

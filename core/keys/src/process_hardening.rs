@@ -18,14 +18,14 @@ pub enum KeyMemory {
     Secret,
 }
 
-/// How this process can protect a key.
+/// Returns the protection that a new key gets in this process.
 pub fn key_memory() -> KeyMemory {
     crate::protected_memory::KeySlot::new().memory()
 }
 
 /// Forbids core files for this process and everything it starts.
 ///
-/// Call it first in a process that will hold keys. It has no other effect.
+/// Call it at the very start of a process that will hold keys.
 pub fn forbid_core_files() -> io::Result<()> {
     Ok(setrlimit(Resource::Core, Rlimit { current: Some(0), maximum: Some(0) })?)
 }
@@ -40,16 +40,20 @@ pub fn forbid_tracing() -> io::Result<()> {
     Ok(set_dumpable_behavior(DumpableBehavior::NotDumpable)?)
 }
 
-/// Locks all memory, present and future, as pages are touched. Returns whether it did.
+/// Locks all current and future memory of this process against swapping, and returns whether that succeeded.
 ///
-/// Does so only if `RLIMIT_MEMLOCK` does not apply. Otherwise later allocations of the whole process would fail once
-/// the limit is reached. Keys are locked in any case, page by page.
+/// Nothing is locked if `RLIMIT_MEMLOCK` applies, because all allocations would fail once that limit is reached. The
+/// pages that hold keys are locked separately in any case.
 pub fn lock_all_memory() -> bool {
-    (getrlimit(Resource::Memlock).current.is_none() || may_lock_without_limit())
-        && mlockall(MlockAllFlags::CURRENT | MlockAllFlags::FUTURE | MlockAllFlags::ONFAULT).is_ok()
+    let is_unlimited = getrlimit(Resource::Memlock).current.is_none() || may_lock_without_limit();
+    if !is_unlimited {
+        return false;
+    }
+    mlockall(MlockAllFlags::CURRENT | MlockAllFlags::FUTURE | MlockAllFlags::ONFAULT).is_ok()
 }
 
-/// Whether this process may lock memory without a limit, as root may unless a container forbids it.
+/// Returns whether this process has `CAP_IPC_LOCK`, which lifts the limit on locked memory. Root usually has it, except
+/// in containers.
 fn may_lock_without_limit() -> bool {
     capabilities(None).is_ok_and(|sets| sets.effective.contains(CapabilitySet::IPC_LOCK))
 }

@@ -1,5 +1,5 @@
 //! Allocates memory for keys, in the best protected pages that the kernel offers. If `memfd_secret` is not available,
-//! keys are stored in locked pages, and else in ordinary ones. None of them is in core files or in forked processes.
+//! keys are stored in locked pages, or else in ordinary ones. Core files and forked processes never get these pages.
 //!
 //! | kind | swap | core files | root through `/proc/PID/mem` |
 //! |---|---|---|---|
@@ -19,14 +19,15 @@ use zeroize::Zeroize;
 
 use crate::process_hardening::KeyMemory;
 
-/// Bytes of one mapping: 2,048 keys, far below an `RLIMIT_MEMLOCK` of 8 MiB, and a multiple of every page size.
-const LEN: usize = 64 * 1024;
+/// The size of one mapping, which holds 2,048 keys. It is a multiple of every page size, and far below the usual
+/// `RLIMIT_MEMLOCK` of 8 MiB.
+const MAPPING_LEN: usize = 64 * 1024;
 
-/// The free places of this process.
+/// The pool from which all keys of this process get their memory.
 static ARENA: Mutex<Arena> = Mutex::new(Arena { free: Vec::new() });
 
-/// 32 bytes of key memory. They are zero at first, and are zeroed again before they are reused.
-pub(crate) struct KeySlot(Place);
+/// Owns 32 bytes of protected memory for one key. They start as zeros, and are zeroed again on drop.
+pub(crate) struct KeySlot(SlotLocation);
 
 // SAFETY: only this slot accesses its bytes, like a `Box`, and they are not bound to a thread.
 unsafe impl Send for KeySlot {}
@@ -36,17 +37,18 @@ unsafe impl Sync for KeySlot {}
 impl KeySlot {
     pub(crate) fn new() -> Self {
         let mut arena = ARENA.lock().unwrap_or_else(PoisonError::into_inner);
-        Self(arena.take(KeyMemory::Secret))
+        Self(arena.allocate(KeyMemory::Secret))
     }
 
     pub(crate) fn bytes(&self) -> &[u8; 32] {
-        // SAFETY: the place is never unmapped, is aligned for bytes, and belongs to this slot alone.
-        unsafe { self.0.at.as_ref() }
+        // SAFETY: the memory is never unmapped, needs no alignment, and belongs to this slot alone.
+        unsafe { self.0.address.as_ref() }
     }
 
     pub(crate) fn bytes_mut(&mut self) -> &mut [u8; 32] {
-        // SAFETY: as above, and `&mut self` makes this the only reference.
-        unsafe { self.0.at.as_mut() }
+        // SAFETY: the memory is never unmapped and belongs to this slot alone, and `&mut self` excludes other
+        // references to it.
+        unsafe { self.0.address.as_mut() }
     }
 
     pub(crate) fn memory(&self) -> KeyMemory {
@@ -64,63 +66,72 @@ impl Drop for KeySlot {
 
 /// The address of a slot, and how its memory is protected.
 #[derive(Clone, Copy)]
-struct Place {
-    at: NonNull<[u8; 32]>,
+struct SlotLocation {
+    address: NonNull<[u8; 32]>,
     memory: KeyMemory,
 }
 
 // SAFETY: every thread may know the address, but only a `KeySlot` accesses it.
-unsafe impl Send for Place {}
+unsafe impl Send for SlotLocation {}
 
+/// A pool of unused key slots, which grows by one mapping whenever it is empty.
 struct Arena {
-    free: Vec<Place>,
+    free: Vec<SlotLocation>,
 }
 
 impl Arena {
-    /// Returns a free place. If there is none, creates a mapping that is protected at most as well as `best`.
-    fn take(&mut self, best: KeyMemory) -> Place {
+    /// Takes an unused slot from the pool. If the pool is empty, first maps more memory, with the `preferred`
+    /// protection if the kernel offers it, and otherwise with a weaker one.
+    fn allocate(&mut self, preferred: KeyMemory) -> SlotLocation {
         if self.free.is_empty() {
-            self.grow(best);
+            self.grow(preferred);
         }
         self.free.pop().expect("a mapping has places")
     }
 
-    fn grow(&mut self, best: KeyMemory) {
-        let (first, memory) = map(best);
-        let places = (0..LEN / 32).rev().map(|index| Place {
-            // SAFETY: `first` is the start of LEN mapped bytes, and every step stays within them.
-            at: unsafe { first.cast::<[u8; 32]>().add(index) },
+    /// Maps more memory, and adds all of its slots to the pool.
+    fn grow(&mut self, preferred: KeyMemory) {
+        let (start, memory) = map_key_memory(preferred);
+        let slots = (0..MAPPING_LEN / 32).rev().map(|index| SlotLocation {
+            // SAFETY: the mapping at `start` has `MAPPING_LEN` bytes, and every slot lies within them.
+            address: unsafe { start.cast::<[u8; 32]>().add(index) },
             memory,
         });
-        self.free.extend(places);
+        self.free.extend(slots);
     }
 }
 
-/// Maps LEN zeroed bytes between two unreadable pages, and returns how they are protected. They are never unmapped.
-fn map(best: KeyMemory) -> (NonNull<u8>, KeyMemory) {
-    let guard = rustix::param::page_size();
-    let whole = LEN + 2 * guard;
-    let secret = (best == KeyMemory::Secret).then(|| map_secret(whole));
-    let (base, mut memory) = match secret {
-        Some(Ok(base)) => (base, KeyMemory::Secret),
-        // Use the next best kind, because the kernel is too old, a filter forbids the call, or the limit is reached.
-        _ => (map_anonymous(whole), KeyMemory::Plain),
+/// Maps `MAPPING_LEN` zeroed bytes between two inaccessible guard pages. Returns their address and the protection that
+/// they got, which may be weaker than `preferred`. The memory is never unmapped.
+fn map_key_memory(preferred: KeyMemory) -> (NonNull<u8>, KeyMemory) {
+    let guard_len = rustix::param::page_size();
+    let total_len = MAPPING_LEN + 2 * guard_len;
+
+    // `memfd_secret` fails if the kernel is too old, a seccomp filter forbids it, or the memory limit is reached.
+    let (base, mut memory) = if preferred == KeyMemory::Secret
+        && let Ok(base) = map_secret(total_len)
+    {
+        (base, KeyMemory::Secret)
+    } else {
+        (map_anonymous(total_len), KeyMemory::Plain)
     };
-    // SAFETY: all ranges are within the `whole` bytes just mapped, and no reference to them exists yet. The guard pages
-    // are never accessed, and the advice takes nothing away from this process. If a call fails, the bytes are only less
-    // protected.
-    let first = unsafe {
-        let first = base.add(guard);
-        let _ = mprotect(base.as_ptr(), guard, MprotectFlags::empty());
-        let _ = mprotect(first.add(LEN).as_ptr(), guard, MprotectFlags::empty());
-        let _ = madvise(first.as_ptr(), LEN, Advice::LinuxDontDump);
-        let _ = madvise(first.as_ptr(), LEN, Advice::LinuxDontFork);
-        if memory == KeyMemory::Plain && best >= KeyMemory::Locked && mlock(first.as_ptr(), LEN).is_ok() {
+
+    // SAFETY: all ranges are within the `total_len` bytes just mapped, and no reference to them exists yet. The guard
+    // pages are never accessed, and the advice affects only core files and child processes. If a call fails, the bytes
+    // are only less protected.
+    let start = unsafe {
+        let start = base.add(guard_len);
+        let _ = mprotect(base.as_ptr(), guard_len, MprotectFlags::empty());
+        let _ = mprotect(start.add(MAPPING_LEN).as_ptr(), guard_len, MprotectFlags::empty());
+        let _ = madvise(start.as_ptr(), MAPPING_LEN, Advice::LinuxDontDump);
+        let _ = madvise(start.as_ptr(), MAPPING_LEN, Advice::LinuxDontFork);
+        let should_lock = memory == KeyMemory::Plain && preferred >= KeyMemory::Locked;
+        if should_lock && mlock(start.as_ptr(), MAPPING_LEN).is_ok() {
             memory = KeyMemory::Locked;
         }
-        first
+        start
     };
-    (first.cast(), memory)
+    (start.cast(), memory)
 }
 
 /// Maps pages that the kernel removes from its own memory map, so that neither the kernel nor root can read them

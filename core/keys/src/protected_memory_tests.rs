@@ -13,41 +13,41 @@ fn arena() -> Arena {
     Arena { free: Vec::new() }
 }
 
-/// Returns a place of the wanted kind that contains the mark. Prints a notice and returns `None` if the kernel does not
-/// offer that kind.
-fn marked(kind: KeyMemory) -> Option<Place> {
-    let mut place = arena().take(kind);
-    if place.memory != kind {
-        let needs = format!("a kernel and limits that give {kind:?} memory, not {:?}", place.memory);
+/// Returns a slot with the given protection that contains the mark. Prints a notice and returns `None` if the kernel
+/// does not offer that protection.
+fn marked(kind: KeyMemory) -> Option<SlotLocation> {
+    let mut location = arena().allocate(kind);
+    if location.memory != kind {
+        let needs = format!("a kernel and limits that give {kind:?} memory, not {:?}", location.memory);
         wardroom_workbench::skip::skipped("the tests of that kind of key memory", "key-memory", &needs);
         return None;
     }
-    // SAFETY: the place is never unmapped, and no other code knows it.
-    *unsafe { place.at.as_mut() } = MARK;
-    Some(place)
+    // SAFETY: the slot is never unmapped, and no other code knows its address.
+    *unsafe { location.address.as_mut() } = MARK;
+    Some(location)
 }
 
-fn address(place: Place) -> u64 {
-    place.at.as_ptr().addr() as u64
+fn address(location: SlotLocation) -> u64 {
+    location.address.as_ptr().addr() as u64
 }
 
-/// Reads the place as root or a debugger would.
-fn through_the_kernel(place: Place) -> io::Result<[u8; 32]> {
+/// Reads the slot as root or a debugger would.
+fn through_the_kernel(location: SlotLocation) -> io::Result<[u8; 32]> {
     let mut bytes = [0; 32];
-    File::open("/proc/self/mem")?.read_exact_at(&mut bytes, address(place))?;
+    File::open("/proc/self/mem")?.read_exact_at(&mut bytes, address(location))?;
     Ok(bytes)
 }
 
-/// The kernel's flags of the mapping that contains a place.
-fn flags(place: Place) -> Vec<String> {
+/// Returns the kernel's flags of the mapping that contains a slot.
+fn flags(location: SlotLocation) -> Vec<String> {
     let maps = std::fs::read_to_string("/proc/self/smaps").expect("Linux has this file");
     let mut is_ours = false;
     for line in maps.lines() {
         let range = line.split(' ').next().and_then(|range| range.split_once('-'));
-        let ends = range.and_then(|(from, to)| Some((hex(from)?, hex(to)?)));
-        if let Some((from, to)) = ends {
-            is_ours = (from..to).contains(&address(place));
-        } else if let Some(flags) = line.strip_prefix("VmFlags: ").filter(|_| is_ours) {
+        let bounds = range.and_then(|(from, to)| Some((hex(from)?, hex(to)?)));
+        if let Some((from, to)) = bounds {
+            is_ours = (from..to).contains(&address(location));
+        } else if is_ours && let Some(flags) = line.strip_prefix("VmFlags: ") {
             return flags.split_whitespace().map(str::to_owned).collect();
         }
     }
@@ -58,10 +58,10 @@ fn hex(text: &str) -> Option<u64> {
     u64::from_str_radix(text, 16).ok()
 }
 
-/// Whether the place is mapped in a forked child of this process.
-fn is_mapped_in_a_child(place: Place) -> bool {
+/// Returns whether the slot is mapped in a forked child of this process.
+fn is_mapped_in_a_child(location: SlotLocation) -> bool {
     let page = rustix::param::page_size();
-    let start = place.at.as_ptr().cast::<c_void>().map_addr(|address| address & !(page - 1));
+    let start = location.address.as_ptr().cast::<c_void>().map_addr(|address| address & !(page - 1));
     // SAFETY: the child makes two system calls and exits. It uses no lock and no memory of this process.
     let child = unsafe { libc::fork() };
     assert!(child >= 0, "fork: {}", io::Error::last_os_error());
@@ -79,14 +79,14 @@ fn is_mapped_in_a_child(place: Place) -> bool {
 
 #[test]
 fn not_even_root_can_read_secret_memory_through_the_kernel() {
-    if let Some(place) = marked(KeyMemory::Secret) {
-        let error = through_the_kernel(place).expect_err("the kernel must refuse");
+    if let Some(location) = marked(KeyMemory::Secret) {
+        let error = through_the_kernel(location).expect_err("the kernel must refuse");
         assert_eq!(error.raw_os_error(), Some(libc::EIO));
     }
     // As a control, the same read finds the mark in locked and in ordinary memory.
     for kind in [KeyMemory::Locked, KeyMemory::Plain] {
-        if let Some(place) = marked(kind) {
-            assert_eq!(through_the_kernel(place).expect("ordinary memory"), MARK);
+        if let Some(location) = marked(kind) {
+            assert_eq!(through_the_kernel(location).expect("ordinary memory"), MARK);
         }
     }
 }
@@ -94,13 +94,13 @@ fn not_even_root_can_read_secret_memory_through_the_kernel() {
 #[test]
 fn the_kernel_reports_the_protection_of_key_memory() {
     for kind in [KeyMemory::Secret, KeyMemory::Locked, KeyMemory::Plain] {
-        let Some(place) = marked(kind) else { continue };
-        let flags = flags(place);
+        let Some(location) = marked(kind) else { continue };
+        let flags = flags(location);
         let has = |flag: &str| flags.iter().any(|set| set == flag);
         assert!(has("dd"), "{kind:?} would be in core files: {flags:?}");
         assert!(has("dc"), "{kind:?} would be in forked processes: {flags:?}");
         // The kernel cannot swap what it cannot read, and new kernels no longer call such memory locked.
-        let stays_in_memory = has("lo") || through_the_kernel(place).is_err();
+        let stays_in_memory = has("lo") || through_the_kernel(location).is_err();
         assert_eq!(stays_in_memory, kind != KeyMemory::Plain, "{kind:?}: {flags:?}");
     }
 }
@@ -108,22 +108,22 @@ fn the_kernel_reports_the_protection_of_key_memory() {
 #[test]
 fn a_forked_process_does_not_have_key_memory() {
     for kind in [KeyMemory::Secret, KeyMemory::Locked, KeyMemory::Plain] {
-        if let Some(place) = marked(kind) {
-            assert!(!is_mapped_in_a_child(place), "{kind:?}");
+        if let Some(location) = marked(kind) {
+            assert!(!is_mapped_in_a_child(location), "{kind:?}");
         }
     }
     // As a control, the child has ordinary memory.
-    let ordinary = Place { at: NonNull::from(Box::leak(Box::new(MARK))), memory: KeyMemory::Plain };
+    let ordinary = SlotLocation { address: NonNull::from(Box::leak(Box::new(MARK))), memory: KeyMemory::Plain };
     assert!(is_mapped_in_a_child(ordinary));
 }
 
 #[test]
 fn the_pages_beside_key_memory_cannot_be_read() {
     let mut arena = arena();
-    let first = arena.take(KeyMemory::Secret);
+    let first = arena.allocate(KeyMemory::Secret);
     let last = arena.free[0];
     let outside = [address(first) - 32, address(last) + 32];
-    assert_eq!(address(last) - address(first), LEN as u64 - 32);
+    assert_eq!(address(last) - address(first), MAPPING_LEN as u64 - 32);
     let maps = std::fs::read_to_string("/proc/self/maps").expect("Linux has this file");
     for address in outside {
         let line = maps.lines().find(|line| {
@@ -139,11 +139,11 @@ fn a_dropped_slot_is_zeroed_before_it_is_reused() {
     // All keys of the process share one arena, and tests run in parallel, so try until a slot is reused.
     for _ in 0..1000 {
         let mut slot = KeySlot::new();
-        let place = slot.0;
+        let location = slot.0;
         *slot.bytes_mut() = MARK;
         drop(slot);
         let again = KeySlot::new();
-        if again.0.at == place.at {
+        if again.0.address == location.address {
             assert_eq!(again.bytes(), &[0; 32]);
             return;
         }
@@ -153,7 +153,7 @@ fn a_dropped_slot_is_zeroed_before_it_is_reused() {
 
 #[test]
 fn slots_do_not_overlap_and_the_arena_grows() {
-    let mut slots: Vec<KeySlot> = (0..LEN / 32 + 10).map(|_| KeySlot::new()).collect();
+    let mut slots: Vec<KeySlot> = (0..MAPPING_LEN / 32 + 10).map(|_| KeySlot::new()).collect();
     for (slot, number) in slots.iter_mut().zip(0_u64..) {
         assert_eq!(slot.bytes(), &[0; 32]);
         slot.bytes_mut()[..8].copy_from_slice(&number.to_le_bytes());

@@ -1,4 +1,4 @@
-//! Defines the only source of randomness, which can run from a seed. So a test can replay a whole cluster.
+//! Defines the `Random` trait. Its seeded implementation lets a test replay a whole cluster.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -9,7 +9,7 @@ pub trait Random: Send + Sync {
     /// Fills `out` with unpredictable bytes.
     fn fill(&self, out: &mut [u8]);
 
-    /// 64 random bits.
+    /// Returns 64 random bits.
     fn next_u64(&self) -> u64 {
         let mut bytes = [0; 8];
         self.fill(&mut bytes);
@@ -40,7 +40,7 @@ impl SeededRandom {
         Self { seed: mac(&seed.to_le_bytes(), &[b"wardroom/chance/v1"]), counter: AtomicU64::new(0) }
     }
 
-    /// Creates an independent stream, so that the draws of one node do not affect those of another.
+    /// Creates an independent generator, so that one simulated node does not affect the random bytes of another.
     #[must_use]
     pub fn derive(&self, label: &str) -> Self {
         let seed = mac(&self.seed, &[&bind("wardroom/chance/derive/v1", &[label.as_bytes()])]);

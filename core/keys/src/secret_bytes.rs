@@ -3,17 +3,18 @@
 use subtle::ConstantTimeEq;
 use zeroize::Zeroize;
 
-/// Plaintext of any length. Wiped on drop; no `Debug`, `Clone` or `Serialize`.
+/// Plaintext of any length. It is wiped on drop, and does not implement `Debug`, `Clone` or `Serialize`.
 #[derive(Default)]
 pub struct SecretBytes(Vec<u8>);
 
 impl SecretBytes {
-    /// Takes `bytes` over without copying them. The same allocation, including spare capacity, is wiped on drop.
+    /// Takes ownership of `bytes` without copying them. The whole allocation, including spare capacity, is wiped on
+    /// drop.
     pub fn new(bytes: Vec<u8>) -> Self {
         Self(bytes)
     }
 
-    /// The plaintext. The name makes it easy to search for all code that reads it.
+    /// Returns the plaintext. The unusual name makes it easy to search for all code that reads it.
     pub fn expose(&self) -> &[u8] {
         &self.0
     }
@@ -26,7 +27,7 @@ impl SecretBytes {
         self.0.is_empty()
     }
 
-    /// Compares in a time that depends only on the lengths.
+    /// Compares in constant time: the duration depends on the lengths, but not on the contents.
     pub fn equals(&self, other: &[u8]) -> bool {
         self.0.ct_eq(other).into()
     }

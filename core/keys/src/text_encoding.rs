@@ -1,17 +1,19 @@
-//! Converts saved text to UTF-8: drops a byte order mark, and decodes UTF-16. Some editors and shells write such files.
+//! Converts the content of a text file to plain UTF-8, because some editors and shells write a byte order mark or
+//! UTF-16.
 
 use crate::SecretBytes;
 
-/// The encoding of a text, by its byte order mark.
+/// The encoding of a text, according to its byte order mark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Encoding {
-    /// No mark: UTF-8, or not text at all.
+    /// There is no byte order mark, so the bytes are UTF-8, or not text at all.
     Plain,
     MarkedUtf8,
     Utf16,
 }
 
-/// Determines the encoding from the first bytes.
+/// Detects the encoding from the byte order mark at the start of `bytes`.
+// RENAME: detect_encoding
 pub fn encoding(bytes: &[u8]) -> Encoding {
     match bytes {
         [0xef, 0xbb, 0xbf, ..] => Encoding::MarkedUtf8,
@@ -20,28 +22,36 @@ pub fn encoding(bytes: &[u8]) -> Encoding {
     }
 }
 
-/// Returns the text in UTF-8 without a mark. Bytes without a mark are returned unchanged, and invalid UTF-16 gives
-/// `None`.
+/// Converts text with a byte order mark to UTF-8 without one. Other bytes are returned unchanged. Returns `None` for
+/// invalid UTF-16.
+// RENAME: normalize_to_utf8
 pub fn saved_text(bytes: &[u8]) -> Option<SecretBytes> {
     match encoding(bytes) {
         Encoding::Plain => Some(SecretBytes::new(bytes.to_vec())),
         Encoding::MarkedUtf8 => Some(SecretBytes::new(bytes[3..].to_vec())),
-        Encoding::Utf16 => {
-            let unit: fn([u8; 2]) -> u16 = if bytes[0] == 0xff { u16::from_le_bytes } else { u16::from_be_bytes };
-            let (pairs, rest) = bytes[2..].as_chunks::<2>();
-            // Two bytes become at most three, so the buffer is never reallocated and leaves no copy behind.
-            let mut text = Vec::with_capacity(bytes.len() / 2 * 3);
-            let mut is_whole = rest.is_empty();
-            for letter in char::decode_utf16(pairs.iter().map(|pair| unit(*pair))) {
-                match letter {
-                    Ok(letter) => text.extend_from_slice(letter.encode_utf8(&mut [0; 4]).as_bytes()),
-                    Err(_) => is_whole = false,
-                }
-            }
-            let text = SecretBytes::new(text);
-            is_whole.then_some(text)
+        Encoding::Utf16 => decode_utf16(bytes),
+    }
+}
+
+/// Converts UTF-16 that starts with a byte order mark to UTF-8. Returns `None` if it is invalid.
+fn decode_utf16(bytes: &[u8]) -> Option<SecretBytes> {
+    let is_little_endian = bytes[0] == 0xff;
+    let to_code_unit: fn([u8; 2]) -> u16 = if is_little_endian { u16::from_le_bytes } else { u16::from_be_bytes };
+    let (pairs, odd_byte) = bytes[2..].as_chunks::<2>();
+
+    // Two bytes become at most three, so the buffer is never reallocated and leaves no copy behind.
+    let mut text = Vec::with_capacity(bytes.len() / 2 * 3);
+    let mut is_valid = odd_byte.is_empty();
+    for character in char::decode_utf16(pairs.iter().map(|pair| to_code_unit(*pair))) {
+        match character {
+            Ok(character) => text.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes()),
+            Err(_) => is_valid = false,
         }
     }
+
+    // Wrap the text first, so that it is also wiped if it is invalid.
+    let text = SecretBytes::new(text);
+    if is_valid { Some(text) } else { None }
 }
 
 #[cfg(test)]

@@ -10,13 +10,13 @@ use thiserror::Error;
 use x25519_dalek::{X25519_BASEPOINT_BYTES, x25519};
 use zeroize::Zeroizing;
 
-use crate::cipher::{CipherError, NONCE_LEN, bind, encrypt, open};
+use crate::cipher::{CipherError, NONCE_LEN, bind, decrypt, encrypt};
 use crate::encryption::Opened;
 use crate::key::Key;
 use crate::random::Random;
 use crate::secret_bytes::SecretBytes;
 
-/// Bytes of the receipt key, which precedes the value.
+/// The length of the receipt key, which precedes the value in the plaintext.
 const RECEIPT_KEY_LEN: usize = 32;
 
 /// Why a stream cannot transfer values.
@@ -28,7 +28,7 @@ pub enum TransitError {
     Value(#[source] CipherError),
 }
 
-/// One end's part of the key agreement. It can be used once.
+/// The X25519 key pair that one end of a stream contributes to the key agreement. It can be used only once.
 pub struct TransitOffer {
     secret: Key,
     public: [u8; 32],
@@ -41,77 +41,89 @@ impl TransitOffer {
         Self { secret, public }
     }
 
-    /// The public key, which the other end needs. It is not secret.
+    /// Returns the public key, which must be sent to the other end.
     pub fn public(&self) -> &[u8; 32] {
         &self.public
     }
 
     /// Creates the sender's end, from the public key that the receiver has sent.
     pub fn encryptor(self, receiver: &[u8]) -> Result<TransitEncryptor, TransitError> {
-        let receiver = public(receiver)?;
-        Ok(TransitEncryptor(Chain(self.agree(&receiver, &self.public, &receiver)?)))
+        let receiver = parse_public_key(receiver)?;
+        let chain_key = self.agree_on_chain_key(&receiver, &self.public, &receiver)?;
+        Ok(TransitEncryptor { keys: KeyChain(chain_key) })
     }
 
     /// Creates the receiver's end, from the public key that the sender has sent.
     pub fn decryptor(self, sender: &[u8]) -> Result<TransitDecryptor, TransitError> {
-        let sender = public(sender)?;
-        Ok(TransitDecryptor(Chain(self.agree(&sender, &sender, &self.public)?)))
+        let sender = parse_public_key(sender)?;
+        let chain_key = self.agree_on_chain_key(&sender, &sender, &self.public)?;
+        Ok(TransitDecryptor { keys: KeyChain(chain_key) })
     }
 
-    fn agree(&self, theirs: &[u8; 32], sender: &[u8; 32], receiver: &[u8; 32]) -> Result<Key, TransitError> {
-        let shared = Zeroizing::new(x25519(*self.secret.bytes(), *theirs));
-        // A point of low order would make the shared key known to everybody.
+    /// Derives the stream's first chain key from the X25519 secret shared with `peer`. All arguments are public keys,
+    /// and `peer` is whichever of `sender` and `receiver` belongs to the other end.
+    fn agree_on_chain_key(&self, peer: &[u8; 32], sender: &[u8; 32], receiver: &[u8; 32]) -> Result<Key, TransitError> {
+        let shared = Zeroizing::new(x25519(*self.secret.bytes(), *peer));
+        // A public key of low order results in a shared secret of all zeros, which anybody could guess.
         if shared.ct_eq(&[0; 32]).into() {
             return Err(TransitError::Key);
         }
-        Ok(Key::derived(&shared, b"", "wardroom/transit/v1", &[sender, receiver]))
+        Ok(Key::derive_from(&shared, b"", "wardroom/transit/v1", &[sender, receiver]))
     }
 }
 
-fn public(bytes: &[u8]) -> Result<[u8; 32], TransitError> {
+fn parse_public_key(bytes: &[u8]) -> Result<[u8; 32], TransitError> {
     bytes.try_into().map_err(|_| TransitError::Key)
 }
 
-/// The key from which the next value's key and the next chain key are derived. Earlier keys cannot be computed from it.
-struct Chain(Key);
+/// Produces a new key for each value of a stream. Earlier keys cannot be computed from its current state.
+struct KeyChain(Key);
 
-impl Chain {
-    fn next(&mut self) -> Key {
-        let key = Key::derived(self.0.bytes(), b"", "wardroom/transit-key/v1", &[]);
-        self.0 = Key::derived(self.0.bytes(), b"", "wardroom/transit-chain/v1", &[]);
+impl KeyChain {
+    /// Returns the key for the next value, and advances the chain so that this key cannot be derived again.
+    fn next_key(&mut self) -> Key {
+        let key = Key::derive_from(self.0.bytes(), b"", "wardroom/transit-key/v1", &[]);
+        self.0 = Key::derive_from(self.0.bytes(), b"", "wardroom/transit-chain/v1", &[]);
         key
     }
 }
 
 /// Encrypts the values of one stream, in the order in which they are sent.
-pub struct TransitEncryptor(Chain);
+pub struct TransitEncryptor {
+    keys: KeyChain,
+}
 
 impl TransitEncryptor {
-    /// `version` is the id of the delivered version.
-    pub fn encrypt(&mut self, version: &str, opened: &Opened) -> Vec<u8> {
-        let mut plain = Zeroizing::new(Vec::with_capacity(RECEIPT_KEY_LEN + opened.value.len()));
-        plain.extend_from_slice(opened.digest_key.expose());
-        plain.extend_from_slice(opened.value.expose());
+    /// Encrypts the next value of the stream together with its receipt key. `version` is the id of the value's version.
+    pub fn encrypt(&mut self, version: &str, decrypted: &Opened) -> Vec<u8> {
+        let mut plain = Zeroizing::new(Vec::with_capacity(RECEIPT_KEY_LEN + decrypted.value.len()));
+        plain.extend_from_slice(decrypted.digest_key.expose());
+        plain.extend_from_slice(decrypted.value.expose());
         // The nonce may be constant, because each key encrypts only one message.
-        encrypt(self.0.next().bytes(), &[0; NONCE_LEN], &aad(version), &plain)
+        encrypt(self.keys.next_key().bytes(), &[0; NONCE_LEN], &version_aad(version), &plain)
     }
 }
 
 /// Decrypts the values of one stream, in the order in which they were encrypted. No value may be skipped.
-pub struct TransitDecryptor(Chain);
+pub struct TransitDecryptor {
+    keys: KeyChain,
+}
 
 impl TransitDecryptor {
+    /// Decrypts the next value of the stream and its receipt key. `version` is the id of the value's version.
+    // RENAME: decrypt
     pub fn open(&mut self, version: &str, encrypted: &[u8]) -> Result<Opened, TransitError> {
-        let plain =
-            open(self.0.next().bytes(), &[0; NONCE_LEN], &aad(version), encrypted).map_err(TransitError::Value)?;
-        let plain = Zeroizing::new(plain);
+        let plain = decrypt(self.keys.next_key().bytes(), &[0; NONCE_LEN], &version_aad(version), encrypted)
+            .map(Zeroizing::new)
+            .map_err(TransitError::Value)?;
         let (digest_key, value) =
             plain.split_first_chunk::<RECEIPT_KEY_LEN>().ok_or(TransitError::Value(CipherError))?;
         Ok(Opened { value: SecretBytes::new(value.to_vec()), digest_key: SecretBytes::new(digest_key.to_vec()) })
     }
 }
 
-fn aad(version: &str) -> Vec<u8> {
+/// Returns the associated data that ties an encrypted value to the id of its version.
+fn version_aad(version: &str) -> Vec<u8> {
     bind("wardroom/transit-value/v1", &[version.as_bytes()])
 }
 
@@ -120,7 +132,7 @@ mod tests {
     use super::*;
     use crate::random::SeededRandom;
 
-    fn ends() -> (TransitEncryptor, TransitDecryptor) {
+    fn stream_pair() -> (TransitEncryptor, TransitDecryptor) {
         let worker = TransitOffer::new(&SeededRandom::new(1));
         let leader = TransitOffer::new(&SeededRandom::new(2));
         let to_worker = *leader.public();
@@ -129,46 +141,48 @@ mod tests {
         (encryptor, worker.decryptor(&to_worker).expect("a new key"))
     }
 
-    fn opened(value: &[u8]) -> Opened {
+    fn decrypted(value: &[u8]) -> Opened {
         Opened { value: SecretBytes::new(value.to_vec()), digest_key: SecretBytes::new(vec![7; RECEIPT_KEY_LEN]) }
     }
 
     #[test]
     fn values_are_decrypted_in_order() {
-        let (mut to, mut from) = ends();
+        let (mut encryptor, mut decryptor) = stream_pair();
         for value in [b"one".as_slice(), b"", &vec![0xff; 512_000]] {
-            let encrypted = to.encrypt("v1", &opened(value));
-            let back = from.open("v1", &encrypted).expect("the next in order");
+            let encrypted = encryptor.encrypt("v1", &decrypted(value));
+            let back = decryptor.open("v1", &encrypted).expect("the next in order");
             assert!(back.value.equals(value) && back.digest_key.equals(&[7; RECEIPT_KEY_LEN]));
         }
     }
 
     #[test]
     fn equal_values_have_different_ciphertexts() {
-        let (mut to, _) = ends();
-        assert_ne!(to.encrypt("v1", &opened(b"x")), to.encrypt("v1", &opened(b"x")));
+        let (mut encryptor, _) = stream_pair();
+        assert_ne!(encryptor.encrypt("v1", &decrypted(b"x")), encryptor.encrypt("v1", &decrypted(b"x")));
     }
 
     #[test]
     fn a_value_cannot_be_decrypted_twice_or_in_another_stream() {
         let fails = |version: &str, change: &dyn Fn(&mut Vec<u8>)| {
-            let (mut to, mut from) = ends();
-            let mut encrypted = to.encrypt("v1", &opened(b"hunter2"));
+            let (mut encryptor, mut decryptor) = stream_pair();
+            let mut encrypted = encryptor.encrypt("v1", &decrypted(b"hunter2"));
             change(&mut encrypted);
-            from.open(version, &encrypted).is_err()
+            decryptor.open(version, &encrypted).is_err()
         };
         assert!(!fails("v1", &|_| {}));
         assert!(fails("v2", &|_| {}));
         assert!(fails("v1", &|encrypted| encrypted[0] ^= 1));
         assert!(fails("v1", &|encrypted| encrypted.truncate(20)));
-        let (mut to, mut from) = ends();
-        let first = to.encrypt("v1", &opened(b"hunter2"));
-        from.open("v1", &first).expect("in order");
-        assert!(from.open("v1", &first).is_err(), "its key was wiped");
-        let (mut other, _) = ends();
+        let (mut encryptor, mut decryptor) = stream_pair();
+        let first = encryptor.encrypt("v1", &decrypted(b"hunter2"));
+        decryptor.open("v1", &first).expect("in order");
+        assert!(decryptor.open("v1", &first).is_err(), "its key was wiped");
+        let (mut other, _) = stream_pair();
         let another = TransitOffer::new(&SeededRandom::new(3));
         let stranger = another.decryptor(&[9; 32]);
-        assert!(stranger.is_ok_and(|mut stranger| stranger.open("v1", &other.encrypt("v1", &opened(b"x"))).is_err()));
+        assert!(
+            stranger.is_ok_and(|mut stranger| stranger.open("v1", &other.encrypt("v1", &decrypted(b"x"))).is_err())
+        );
     }
 
     #[test]

@@ -11,10 +11,10 @@ use crate::secret_bytes::SecretBytes;
 
 const PREFIX: &str = "SWMKEY-1-";
 
-/// The key-encryption key (KEK): unlocks a manager's keyring.
+/// The key-encryption key (KEK), which unlocks a manager's keyring.
 pub struct UnlockKey(pub(crate) Key);
 
-/// The text is not an unlock key. The error has Docker's text, and never contains the given text.
+/// The input is not an unlock key. The message is the same as Docker's, and never contains the input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("invalid key string")]
 pub struct UnlockKeyError;
@@ -32,12 +32,12 @@ impl UnlockKey {
         Ok(Self(Key::copy_from(key)))
     }
 
-    /// The text form, in UTF-8. It is the key itself, so show it to its owner and drop it.
+    /// Formats the key as UTF-8 text. The text is as secret as the key, so show it only to its owner and then drop it.
     pub fn text(&self) -> SecretBytes {
-        text_form(PREFIX, self.0.bytes())
+        encode_with_prefix(PREFIX, self.0.bytes())
     }
 
-    /// Identifies the key without revealing anything about it.
+    /// Returns the key's check value, which identifies the key without revealing it.
     pub fn check(&self) -> [u8; 4] {
         self.0.check()
     }
@@ -55,9 +55,10 @@ impl UnlockKey {
     }
 }
 
-/// The prefix and the bytes in unpadded base64.
-pub(crate) fn text_form(prefix: &str, bytes: &[u8]) -> SecretBytes {
-    let mut text = vec![0; prefix.len() + (bytes.len() * 4).div_ceil(3)]; // one allocation, so that no copy is left
+/// Returns `prefix` followed by `bytes` in unpadded base64.
+pub(crate) fn encode_with_prefix(prefix: &str, bytes: &[u8]) -> SecretBytes {
+    // Allocate once, because a growing vector leaves copies behind.
+    let mut text = vec![0; prefix.len() + (bytes.len() * 4).div_ceil(3)];
     text[..prefix.len()].copy_from_slice(prefix.as_bytes());
     STANDARD_NO_PAD.encode_slice(bytes, &mut text[prefix.len()..]).expect("four characters for every three bytes");
     SecretBytes::new(text)

@@ -78,8 +78,8 @@ fn search(needles: &[Needle]) -> Vec<String> {
                 // The buffer of this search does not count as a copy.
                 found.extend(
                     places
-                        .filter(|place| !own.contains(place))
-                        .map(|place| format!("{} at {place:x} in {line}", needle.name)),
+                        .filter(|location| !own.contains(location))
+                        .map(|location| format!("{} at {location:x} in {line}", needle.name)),
                 );
             }
         }
@@ -159,7 +159,7 @@ fn keys_are_only_in_key_memory() {
     std::hint::black_box(&on_stack);
     let found = search(&all);
     for name in ["the sealing root from byte 0", "the KEK from byte 16"] {
-        assert!(found.iter().any(|place| place.starts_with(name)), "{name}: {found:?}");
+        assert!(found.iter().any(|location| location.starts_with(name)), "{name}: {found:?}");
     }
     drop(copy);
     on_stack.fill(0);

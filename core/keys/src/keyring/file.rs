@@ -1,34 +1,36 @@
-//! Encodes and decodes the keyring file; `FORMAT.md` has the table.
+//! Encodes and decodes the keyring file. `FORMAT.md` describes its layout.
 
 use std::sync::Arc;
 
-use crate::cipher::{NONCE_LEN, TAG_LEN, mac, same};
-use crate::keyring::{KeyringError, commit_key};
+use crate::cipher::{NONCE_LEN, TAG_LEN, constant_time_eq, mac};
+use crate::keyring::{KeyringError, commitment_key};
 use crate::secret_bytes::SecretBytes;
 use crate::unlock_key::UnlockKey;
 
 /// The keyring format that this build reads and writes. Format 1 was never released.
 pub const KEYRING_FORMAT: u16 = 2;
 const MAGIC: &[u8; 8] = b"WRDKEYRG";
+/// The length of an encrypted 32-byte key, including its nonce and tag.
 pub(crate) const WRAPPED_LEN: usize = NONCE_LEN + 32 + TAG_LEN;
 const COMMITMENT_LEN: usize = 32;
-/// Longest id. This is far more than any real id has, and fits into the length byte.
+/// The maximum length of a cluster id or node id, because the file stores the length in one byte.
 const ID_LEN_MAX: usize = 255;
 
 /// A keyring as stored on disk, with its keys encrypted.
 pub struct KeyringFile {
     pub cluster: String,
     pub node: String,
-    /// The epoch of the unlock key that opens it. A locked manager may show it.
+    /// The epoch of the unlock key that decrypts this file. It is not secret, so a locked manager may report it.
     pub kek_epoch: u32,
-    /// Identifies the unlock key that opens it; see [`UnlockKey::check`].
+    /// The check value of the unlock key that decrypts this file; see [`UnlockKey::check`].
     pub kek_check: [u8; 4],
     pub(crate) created_at_ms: i64,
-    pub(crate) wrapped_root: [u8; WRAPPED_LEN],
-    /// The current DEK, then the pending one while a rotation runs.
+    pub(crate) wrapped_master_key: [u8; WRAPPED_LEN],
+    /// The current DEK, followed by the pending one during a rotation.
     pub(crate) deks: Vec<DekSlot>,
+    /// A MAC of the file under a key derived from the KEK. It ties the file to exactly one KEK.
     pub(crate) commitment: [u8; COMMITMENT_LEN],
-    /// The KEK in clear, while autolock is off.
+    /// The unencrypted KEK, which the file contains only while autolock is off.
     pub(crate) clear_kek: Option<Arc<UnlockKey>>,
 }
 
@@ -36,70 +38,78 @@ pub struct KeyringFile {
 #[derive(Clone)]
 pub(crate) struct DekSlot {
     pub(crate) epoch: u32,
-    /// The number of the cluster-wide DEK rotation that created this DEK; 0 for none.
-    pub(crate) order: u64,
+    /// The number of the cluster-wide DEK rotation that created this DEK, or 0 if none did.
+    pub(crate) rotation_order: u64,
     pub(crate) created_at_ms: i64,
     pub(crate) check: [u8; 4],
     pub(crate) wrapped: [u8; WRAPPED_LEN],
 }
 
 impl KeyringFile {
-    /// Whether an unlock key is needed to open it.
+    /// Returns whether the operator's unlock key is needed to decrypt this file.
     pub fn is_locked(&self) -> bool {
         self.clear_kek.is_none()
     }
 
-    /// Checks whether the key opens the file, without decrypting anything. This needs the commitment, because a
-    /// ciphertext could be valid under several keys.
+    /// Checks that `key` is this file's unlock key and that the file is intact, without decrypting anything. A
+    /// successful decryption would not be enough, because a crafted ciphertext can be valid under several keys.
     pub fn check_key(&self, key: &UnlockKey) -> Result<(), KeyringError> {
         if key.check() != self.kek_check {
             return Err(KeyringError::WrongKey);
         }
-        if self.is_committed_to(&commit_key(key)) { Ok(()) } else { Err(KeyringError::Damaged) }
+        if !self.has_valid_commitment(&commitment_key(key)) {
+            return Err(KeyringError::Damaged);
+        }
+        Ok(())
     }
 
-    /// Reads the structure, and decrypts nothing yet.
+    /// Parses a keyring file. The keys in it stay encrypted.
     pub fn decode(bytes: &[u8]) -> Result<Self, KeyringError> {
-        let mut rest = Reader(bytes);
-        if rest.take::<8>()? != *MAGIC {
+        let mut reader = Reader { unread: bytes };
+        if reader.take::<8>()? != *MAGIC {
             return Err(KeyringError::NotAKeyring);
         }
-        let format = u16::from_le_bytes(rest.take()?);
+        let format = u16::from_le_bytes(reader.take()?);
         if format > KEYRING_FORMAT {
             return Err(KeyringError::Newer { format });
         }
-        let [autolock, slots] = rest.take()?;
-        if format < KEYRING_FORMAT || autolock > 1 || !(1..=2).contains(&slots) {
+        let [autolock, dek_count] = reader.take()?;
+        if format < KEYRING_FORMAT || autolock > 1 || !(1..=2).contains(&dek_count) {
             return Err(KeyringError::Damaged);
         }
+
         let mut file = Self {
-            kek_epoch: u32::from_le_bytes(rest.take()?),
-            kek_check: rest.take()?,
-            created_at_ms: i64::from_le_bytes(rest.take()?),
-            cluster: rest.id()?,
-            node: rest.id()?,
-            wrapped_root: rest.take()?,
+            kek_epoch: u32::from_le_bytes(reader.take()?),
+            kek_check: reader.take()?,
+            created_at_ms: i64::from_le_bytes(reader.take()?),
+            cluster: reader.take_id()?,
+            node: reader.take_id()?,
+            wrapped_master_key: reader.take()?,
             deks: Vec::with_capacity(2),
             commitment: [0; COMMITMENT_LEN],
             clear_kek: None,
         };
-        for _ in 0..slots {
+        for _ in 0..dek_count {
             file.deks.push(DekSlot {
-                epoch: u32::from_le_bytes(rest.take()?),
-                order: u64::from_le_bytes(rest.take()?),
-                created_at_ms: i64::from_le_bytes(rest.take()?),
-                check: rest.take()?,
-                wrapped: rest.take()?,
+                epoch: u32::from_le_bytes(reader.take()?),
+                rotation_order: u64::from_le_bytes(reader.take()?),
+                created_at_ms: i64::from_le_bytes(reader.take()?),
+                check: reader.take()?,
+                wrapped: reader.take()?,
             });
         }
-        file.commitment = rest.take()?;
+        file.commitment = reader.take()?;
         if autolock == 0 {
-            file.clear_kek = Some(Arc::new(UnlockKey::copy_from(rest.take_ref()?)));
+            file.clear_kek = Some(Arc::new(UnlockKey::copy_from(reader.take_ref()?)));
         }
-        if rest.0.is_empty() { Ok(file) } else { Err(KeyringError::Damaged) }
+
+        if !reader.unread.is_empty() {
+            return Err(KeyringError::Damaged);
+        }
+        Ok(file)
     }
 
-    /// The whole file. While autolock is off it contains the KEK in clear, so write it with mode 0600.
+    /// Encodes the whole file. While autolock is off it contains the unencrypted KEK, so write it with mode 0600.
     pub fn encode(&self) -> SecretBytes {
         let committed = self.committed_bytes();
         let mut out = Vec::with_capacity(committed.len() + COMMITMENT_LEN + 32);
@@ -111,7 +121,7 @@ impl KeyringFile {
         SecretBytes::new(out)
     }
 
-    /// Copies the encrypted keys, which are not secret. A KEK in clear is shared, not copied.
+    /// Copies the file. An unencrypted KEK is shared with the copy, so that it exists only once in memory.
     pub(crate) fn copy(&self) -> Self {
         Self {
             cluster: self.cluster.clone(),
@@ -119,14 +129,14 @@ impl KeyringFile {
             kek_epoch: self.kek_epoch,
             kek_check: self.kek_check,
             created_at_ms: self.created_at_ms,
-            wrapped_root: self.wrapped_root,
+            wrapped_master_key: self.wrapped_master_key,
             deks: self.deks.clone(),
             commitment: self.commitment,
             clear_kek: self.clear_kek.clone(),
         }
     }
 
-    /// Everything except the commitment and the KEK in clear.
+    /// Encodes the part of the file that the commitment covers: all fields except the commitment and the clear KEK.
     pub(crate) fn committed_bytes(&self) -> Vec<u8> {
         let mut out = MAGIC.to_vec();
         out.extend_from_slice(&KEYRING_FORMAT.to_le_bytes());
@@ -139,10 +149,10 @@ impl KeyringFile {
             out.push(u8::try_from(id.len()).expect("ids are checked when a keyring is created"));
             out.extend_from_slice(id.as_bytes());
         }
-        out.extend_from_slice(&self.wrapped_root);
+        out.extend_from_slice(&self.wrapped_master_key);
         for slot in &self.deks {
             out.extend_from_slice(&slot.epoch.to_le_bytes());
-            out.extend_from_slice(&slot.order.to_le_bytes());
+            out.extend_from_slice(&slot.rotation_order.to_le_bytes());
             out.extend_from_slice(&slot.created_at_ms.to_le_bytes());
             out.extend_from_slice(&slot.check);
             out.extend_from_slice(&slot.wrapped);
@@ -150,26 +160,31 @@ impl KeyringFile {
         out
     }
 
-    pub(crate) fn commit(&mut self, commit_key: &[u8; 32]) {
-        self.commitment = mac(commit_key, &[b"kc", &self.committed_bytes()]);
+    /// Recomputes the commitment. Call it after every change to the file.
+    pub(crate) fn update_commitment(&mut self, commitment_key: &[u8; 32]) {
+        self.commitment = mac(commitment_key, &[b"kc", &self.committed_bytes()]);
     }
 
-    fn is_committed_to(&self, commit_key: &[u8; 32]) -> bool {
-        same(&mac(commit_key, &[b"kc", &self.committed_bytes()]), &self.commitment)
+    fn has_valid_commitment(&self, commitment_key: &[u8; 32]) -> bool {
+        constant_time_eq(&mac(commitment_key, &[b"kc", &self.committed_bytes()]), &self.commitment)
     }
 }
 
-/// Whether an id's length fits into the file's length byte.
-pub(crate) fn id_fits(id: &str) -> bool {
+/// Returns whether an id is neither empty nor too long for the keyring file.
+pub(crate) fn is_valid_id_length(id: &str) -> bool {
     (1..=ID_LEN_MAX).contains(&id.len())
 }
 
-struct Reader<'a>(&'a [u8]);
+/// Reads the fields of a keyring file in order. If the bytes end early, the file is reported as damaged.
+struct Reader<'a> {
+    unread: &'a [u8],
+}
 
 impl<'a> Reader<'a> {
+    /// Consumes the next `N` bytes without copying them, which matters if they are a key.
     fn take_ref<const N: usize>(&mut self) -> Result<&'a [u8; N], KeyringError> {
-        let (head, rest) = self.0.split_first_chunk().ok_or(KeyringError::Damaged)?;
-        self.0 = rest;
+        let (head, tail) = self.unread.split_first_chunk().ok_or(KeyringError::Damaged)?;
+        self.unread = tail;
         Ok(head)
     }
 
@@ -177,10 +192,11 @@ impl<'a> Reader<'a> {
         self.take_ref().copied()
     }
 
-    fn id(&mut self) -> Result<String, KeyringError> {
+    /// Consumes a length byte and the id that follows it.
+    fn take_id(&mut self) -> Result<String, KeyringError> {
         let [len] = self.take()?;
-        let (id, rest) = self.0.split_at_checked(usize::from(len)).ok_or(KeyringError::Damaged)?;
-        self.0 = rest;
+        let (id, tail) = self.unread.split_at_checked(usize::from(len)).ok_or(KeyringError::Damaged)?;
+        self.unread = tail;
         let id = std::str::from_utf8(id).map_err(|_| KeyringError::Damaged)?;
         Ok(id.to_owned())
     }

@@ -1,4 +1,4 @@
-//! Holds a manager's DEK and the cluster's sealing root, and encrypts both under the unlock key for storage.
+//! Holds a manager's DEK and the cluster's master key, and encrypts both under the unlock key (KEK) for storage.
 
 pub(crate) mod file;
 pub(crate) mod shared;
@@ -8,17 +8,17 @@ use std::sync::Arc;
 use thiserror::Error;
 use zeroize::Zeroizing;
 
-use crate::cipher::{bind, decrypt_random, encrypt_random, subkey};
+use crate::cipher::{bind, decrypt_with_stored_nonce, encrypt_with_random_nonce, subkey};
 use crate::dek::Dek;
 use crate::encryption::MasterKey;
 use crate::key::Key;
-use crate::keyring::file::{DekSlot, KEYRING_FORMAT, KeyringFile, WRAPPED_LEN, id_fits};
+use crate::keyring::file::{DekSlot, KEYRING_FORMAT, KeyringFile, WRAPPED_LEN, is_valid_id_length};
 use crate::process_hardening::KeyMemory;
 use crate::random::Random;
 use crate::secret_bytes::SecretBytes;
 use crate::unlock_key::UnlockKey;
 
-/// Why a keyring cannot be used. The texts say what to do next.
+/// Why a keyring cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum KeyringError {
     #[error("this is not a wardroom keyring; use the data directory of a manager")]
@@ -46,20 +46,20 @@ pub enum KeyringError {
     WrongKey,
 }
 
-/// The information about a manager's keys that may be shown.
+/// Information about a manager's keys that is safe to display.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeyStatus {
     pub kek_epoch: u32,
-    /// Whether the unlock key is needed after a restart. If this is off, the keyring file contains the KEK in clear,
-    /// and a stolen disk can be read.
+    /// Whether the unlock key is needed after a restart. If autolock is off, the keyring file contains the unencrypted
+    /// KEK, so a stolen disk can be read.
     pub autolock: bool,
     pub kek_check: [u8; 4],
     pub dek_epoch: u32,
     pub dek_created_at_ms: i64,
     pub dek_check: [u8; 4],
-    /// The number of the cluster-wide DEK rotation that created this DEK; 0 for none.
+    /// The number of the cluster-wide DEK rotation that created the current DEK, or 0 if none did.
     pub dek_order: u64,
-    /// Set while a DEK rotation runs.
+    /// The epoch of the new DEK, while a DEK rotation is in progress.
     pub pending_dek_epoch: Option<u32>,
     /// The number of the cluster-wide rotation that is in progress.
     pub pending_dek_order: Option<u64>,
@@ -67,35 +67,35 @@ pub struct KeyStatus {
     pub memory: KeyMemory,
 }
 
-/// An open keyring.
+/// A manager's decrypted keys, together with the file that stores them in encrypted form.
 pub struct Keyring {
     file: KeyringFile,
     kek: Arc<UnlockKey>,
-    /// The DEKs in the order of the file: the current one, then the pending one while a rotation runs.
+    /// The current DEK, followed by the pending one during a rotation. The file has them in the same order.
     deks: Vec<Arc<Dek>>,
-    root: Arc<MasterKey>,
+    master_key: Arc<MasterKey>,
 }
 
 impl Keyring {
-    /// Creates the keyring of a cluster's first manager: a new KEK (epoch 1) and DEK (epoch 1), with autolock off. Ids
-    /// have 1 to 255 bytes.
-    pub fn create(random: &dyn Random, cluster: &str, node: &str, root: &MasterKey, now_ms: i64) -> Self {
+    /// Creates the keyring of a cluster's first manager, with a new KEK and a new DEK, both of epoch 1. Autolock is
+    /// off. Panics unless both ids have 1 to 255 bytes.
+    pub fn create(random: &dyn Random, cluster: &str, node: &str, master_key: &MasterKey, now_ms: i64) -> Self {
         let kek = UnlockKey::generate(random);
-        Self::join(random, cluster, node, root, &kek, 1, now_ms)
+        Self::join(random, cluster, node, master_key, &kek, 1, now_ms)
     }
 
-    /// Creates the keyring of a manager that joins: the cluster's sealing root and KEK, and a new DEK (epoch 1) of its
-    /// own, with autolock off. Ids have 1 to 255 bytes.
+    /// Creates the keyring of a joining manager from the cluster's master key and KEK, with a new DEK of epoch 1.
+    /// Autolock is off. Panics unless both ids have 1 to 255 bytes.
     pub fn join(
         random: &dyn Random,
         cluster: &str,
         node: &str,
-        root: &MasterKey,
+        master_key: &MasterKey,
         kek: &UnlockKey,
         kek_epoch: u32,
         now_ms: i64,
     ) -> Self {
-        assert!(id_fits(cluster) && id_fits(node), "wardroom's ids have 25 characters");
+        assert!(is_valid_id_length(cluster) && is_valid_id_length(node), "wardroom's ids have 25 characters");
         let kek = Arc::new(UnlockKey::copy_from(kek.bytes()));
         let mut keyring = Self {
             file: KeyringFile {
@@ -104,33 +104,35 @@ impl Keyring {
                 kek_epoch,
                 kek_check: kek.check(),
                 created_at_ms: now_ms,
-                wrapped_root: [0; WRAPPED_LEN],
+                wrapped_master_key: [0; WRAPPED_LEN],
                 deks: Vec::new(),
                 commitment: [0; 32],
                 clear_kek: Some(Arc::clone(&kek)),
             },
             kek,
             deks: vec![Arc::new(Dek::generate(random, 1, 0, now_ms))],
-            root: Arc::new(MasterKey(Key::copy_from(root.bytes()))),
+            master_key: Arc::new(MasterKey(Key::copy_from(master_key.bytes()))),
         };
-        keyring.wrap(random);
+        keyring.encrypt_keys(random);
         keyring
     }
 
-    /// Opens a file that contains its KEK, and checks that it belongs to this manager.
+    /// Opens a keyring with the KEK that its file contains while autolock is off. Fails if autolock is on, or if the
+    /// file belongs to another manager.
     pub fn open(file: KeyringFile, cluster: &str, node: &str) -> Result<Self, KeyringError> {
-        belongs_to(&file, cluster, node)?;
+        check_owner(&file, cluster, node)?;
         let kek = file.clear_kek.clone().ok_or(KeyringError::Locked)?;
-        Self::unwrap_with(file, kek).map_err(|error| match error {
-            KeyringError::WrongKey => KeyringError::Damaged, // the key is from the file itself
+        Self::decrypt_keys(file, kek).map_err(|error| match error {
+            // The key came from the file itself, so a mismatch means that the file is damaged.
+            KeyringError::WrongKey => KeyringError::Damaged,
             other => other,
         })
     }
 
-    /// Opens a file with the operator's unlock key.
+    /// Opens a keyring with the operator's unlock key. Fails if the file belongs to another manager.
     pub fn unlock(file: KeyringFile, key: &UnlockKey, cluster: &str, node: &str) -> Result<Self, KeyringError> {
-        belongs_to(&file, cluster, node)?;
-        Self::unwrap_with(file, Arc::new(UnlockKey::copy_from(key.bytes())))
+        check_owner(&file, cluster, node)?;
+        Self::decrypt_keys(file, Arc::new(UnlockKey::copy_from(key.bytes())))
     }
 
     pub fn cluster(&self) -> &str {
@@ -141,18 +143,18 @@ impl Keyring {
         &self.file.node
     }
 
-    /// The DEK that new segments and snapshots use: the pending one while a rotation runs.
+    /// Returns the DEK that encrypts new segments and snapshots. During a rotation, that is the pending DEK.
     pub fn dek(&self) -> Arc<Dek> {
         Arc::clone(self.deks.last().expect("a keyring has one or two DEKs"))
     }
 
-    /// The DEK of an epoch that a file on disk names; `None` once it was destroyed.
-    pub fn dek_of(&self, epoch: u32) -> Option<Arc<Dek>> {
+    /// Returns the DEK of the given epoch, or `None` if the keyring does not have it, for example after a rotation.
+    pub fn dek_for_epoch(&self, epoch: u32) -> Option<Arc<Dek>> {
         self.deks.iter().find(|dek| dek.epoch == epoch).cloned()
     }
 
     pub fn master_key(&self) -> Arc<MasterKey> {
-        Arc::clone(&self.root)
+        Arc::clone(&self.master_key)
     }
 
     pub fn unlock_key(&self) -> Arc<UnlockKey> {
@@ -163,12 +165,12 @@ impl Keyring {
         self.file.created_at_ms
     }
 
-    /// The bytes to store; see [`KeyringFile::encode`].
+    /// Encodes the keyring for storage; see [`KeyringFile::encode`].
     pub fn encode(&self) -> SecretBytes {
         self.file.encode()
     }
 
-    /// A copy of the keyring in its stored form, with encrypted keys.
+    /// Returns a copy of the keyring in its stored form, with encrypted keys.
     pub fn file(&self) -> KeyringFile {
         self.file.copy()
     }
@@ -183,107 +185,124 @@ impl Keyring {
             dek_epoch: dek.epoch,
             dek_created_at_ms: dek.created_at_ms,
             dek_check: dek.check(),
-            dek_order: dek.order,
+            dek_order: dek.rotation_order,
             pending_dek_epoch: pending.map(|dek| dek.epoch),
-            pending_dek_order: pending.map(|dek| dek.order),
-            memory: self.memory(),
+            pending_dek_order: pending.map(|dek| dek.rotation_order),
+            memory: self.weakest_memory_protection(),
         }
     }
 
-    /// Removes the KEK from the file, or adds it again. Store the keyring afterwards.
-    pub fn set_autolock(&mut self, on: bool) {
-        self.file.clear_kek = (!on).then(|| Arc::clone(&self.kek));
-        self.file.commit(&commit_key(&self.kek));
+    /// Turns autolock on by removing the KEK from the file, or off by adding it again. Save the keyring afterwards.
+    pub fn set_autolock(&mut self, autolock: bool) {
+        self.file.clear_kek = if autolock { None } else { Some(Arc::clone(&self.kek)) };
+        self.file.update_commitment(&commitment_key(&self.kek));
     }
 
-    /// Encrypts every key again under `kek`, which may be the same as before, and sets autolock in the same step. So no
-    /// file ever contains a KEK in clear that is used with autolock on. Store the keyring afterwards.
+    /// Encrypts every key again under `kek`, which may be the same as before. Autolock is set in the same step, so that
+    /// a KEK that is meant for autolock is never written to the file. Save the keyring afterwards.
     pub fn rewrap(&mut self, random: &dyn Random, kek: &UnlockKey, kek_epoch: u32, autolock: bool) {
         self.kek = Arc::new(UnlockKey::copy_from(kek.bytes()));
         self.file.kek_epoch = kek_epoch;
         self.file.kek_check = kek.check();
-        self.file.clear_kek = (!autolock).then(|| Arc::clone(&self.kek));
-        self.wrap(random);
+        self.file.clear_kek = if autolock { None } else { Some(Arc::clone(&self.kek)) };
+        self.encrypt_keys(random);
     }
 
-    /// Starts a DEK rotation: from now on [`Self::dek`] is a new key of the next epoch, and the previous key only
-    /// decrypts. `order` is the number of the cluster-wide rotation, or that of the previous DEK if only this manager
-    /// rotates. Store the keyring before anything is written under the new key. Returns `false` if a rotation already
-    /// runs.
-    pub fn begin_dek_rotation(&mut self, random: &dyn Random, order: u64, now_ms: i64) -> bool {
+    /// Starts a DEK rotation by adding a new DEK of the next epoch. The previous DEK is kept to decrypt existing files.
+    /// Returns `false`, and changes nothing, if a rotation is already in progress.
+    ///
+    /// `dek_order` is the number of the cluster-wide rotation, or that of the previous DEK if only this manager
+    /// rotates. Save the keyring before anything is written under the new key.
+    pub fn begin_dek_rotation(&mut self, random: &dyn Random, dek_order: u64, now_ms: i64) -> bool {
         if self.deks.len() > 1 {
             return false;
         }
-        let dek = Dek::generate(random, self.dek().epoch + 1, order, now_ms);
+        let dek = Dek::generate(random, self.dek().epoch + 1, dek_order, now_ms);
         self.deks.push(Arc::new(dek));
-        self.wrap(random);
+        self.encrypt_keys(random);
         true
     }
 
-    /// Ends a DEK rotation and destroys the old key. Call it once nothing on disk needs that key, and store the keyring
-    /// afterwards.
+    /// Finishes a DEK rotation by destroying the old DEK. Returns `false` if no rotation is in progress.
+    ///
+    /// Call it only when no file on the disk needs the old DEK any more, and save the keyring afterwards.
     pub fn finish_dek_rotation(&mut self, random: &dyn Random) -> bool {
         if self.deks.len() < 2 {
             return false;
         }
         self.deks.remove(0);
-        self.wrap(random);
+        self.encrypt_keys(random);
         true
     }
 
-    /// The protection of the key that is protected least.
-    fn memory(&self) -> KeyMemory {
-        let deks = self.deks.iter().map(|dek| dek.key.memory());
-        deks.fold(self.kek.0.memory().min(self.root.0.memory()), Ord::min)
+    /// Returns the memory protection of the least protected key in the keyring.
+    fn weakest_memory_protection(&self) -> KeyMemory {
+        let mut weakest = self.kek.0.memory().min(self.master_key.0.memory());
+        for dek in &self.deks {
+            weakest = weakest.min(dek.key.memory());
+        }
+        weakest
     }
 
-    /// A second keyring with the same keys, which can be changed without affecting this one.
+    /// Returns a second keyring with the same keys, which can be changed without affecting this one.
     pub(crate) fn copy(&self) -> Self {
         Self {
             file: self.file.copy(),
             kek: Arc::clone(&self.kek),
             deks: self.deks.clone(),
-            root: Arc::clone(&self.root),
+            master_key: Arc::clone(&self.master_key),
         }
     }
 
-    /// Encrypts the sealing root and the DEKs again under the KEK, and computes the file's commitment to the KEK.
-    fn wrap(&mut self, random: &dyn Random) {
-        let key = wrap_key(&self.kek);
-        let wrap = |aad: Vec<u8>, secret: &[u8; 32]| -> [u8; WRAPPED_LEN] {
-            encrypt_random(&key, random, &aad, secret).try_into().expect("32 bytes are encrypted to 72")
-        };
-        self.file.wrapped_root = wrap(root_aad(&self.file), self.root.bytes());
-        let slot = |dek: &Arc<Dek>| DekSlot {
+    /// Updates the file: encrypts the master key and the DEKs under the KEK, and recomputes the commitment.
+    fn encrypt_keys(&mut self, random: &dyn Random) {
+        let wrap_key = derive_wrap_key(&self.kek);
+        self.file.wrapped_master_key =
+            encrypt_key(&wrap_key, random, &master_key_aad(&self.file), self.master_key.bytes());
+
+        let slots = self.deks.iter().map(|dek| DekSlot {
             epoch: dek.epoch,
-            order: dek.order,
+            rotation_order: dek.rotation_order,
             created_at_ms: dek.created_at_ms,
             check: dek.check(),
-            wrapped: wrap(dek_aad(&self.file, dek.epoch), dek.bytes()),
-        };
-        self.file.deks = self.deks.iter().map(slot).collect();
-        self.file.commit(&commit_key(&self.kek));
+            wrapped: encrypt_key(&wrap_key, random, &dek_aad(&self.file, dek.epoch), dek.bytes()),
+        });
+        self.file.deks = slots.collect();
+
+        self.file.update_commitment(&commitment_key(&self.kek));
     }
 
-    fn unwrap_with(file: KeyringFile, kek: Arc<UnlockKey>) -> Result<Self, KeyringError> {
+    /// Checks that `kek` belongs to the file, and decrypts the master key and the DEKs with it.
+    fn decrypt_keys(file: KeyringFile, kek: Arc<UnlockKey>) -> Result<Self, KeyringError> {
         file.check_key(&kek)?;
-        let key = wrap_key(&kek);
-        let unwrap = |aad: Vec<u8>, wrapped: &[u8]| -> Result<Key, KeyringError> {
-            let bytes = Zeroizing::new(decrypt_random(&key, &aad, wrapped).map_err(|_| KeyringError::Damaged)?);
-            bytes.as_slice().try_into().map(Key::copy_from).map_err(|_| KeyringError::Damaged)
-        };
-        let root = Arc::new(MasterKey(unwrap(root_aad(&file), &file.wrapped_root)?));
+        let wrap_key = derive_wrap_key(&kek);
+
+        let master_key = decrypt_key(&wrap_key, &master_key_aad(&file), &file.wrapped_master_key)?;
+        let master_key = Arc::new(MasterKey(master_key));
+
         let mut deks = Vec::with_capacity(2);
         for slot in &file.deks {
-            let key = unwrap(dek_aad(&file, slot.epoch), &slot.wrapped)?;
-            let &DekSlot { epoch, order, created_at_ms, .. } = slot;
-            deks.push(Arc::new(Dek { key, epoch, order, created_at_ms }));
+            let key = decrypt_key(&wrap_key, &dek_aad(&file, slot.epoch), &slot.wrapped)?;
+            let &DekSlot { epoch, rotation_order, created_at_ms, .. } = slot;
+            deks.push(Arc::new(Dek { key, epoch, rotation_order, created_at_ms }));
         }
-        Ok(Self { file, kek, deks, root })
+        Ok(Self { file, kek, deks, master_key })
     }
 }
 
-fn belongs_to(file: &KeyringFile, cluster: &str, node: &str) -> Result<(), KeyringError> {
+fn encrypt_key(wrap_key: &[u8; 32], random: &dyn Random, aad: &[u8], key: &[u8; 32]) -> [u8; WRAPPED_LEN] {
+    encrypt_with_random_nonce(wrap_key, random, aad, key).try_into().expect("32 bytes are encrypted to 72")
+}
+
+fn decrypt_key(wrap_key: &[u8; 32], aad: &[u8], wrapped: &[u8]) -> Result<Key, KeyringError> {
+    let plaintext =
+        decrypt_with_stored_nonce(wrap_key, aad, wrapped).map(Zeroizing::new).map_err(|_| KeyringError::Damaged)?;
+    let key: &[u8; 32] = plaintext.as_slice().try_into().map_err(|_| KeyringError::Damaged)?;
+    Ok(Key::copy_from(key))
+}
+
+/// Checks that the file belongs to the given cluster and node.
+fn check_owner(file: &KeyringFile, cluster: &str, node: &str) -> Result<(), KeyringError> {
     if file.cluster != cluster {
         return Err(KeyringError::OtherCluster { found: file.cluster.clone(), expected: cluster.to_owned() });
     }
@@ -293,19 +312,23 @@ fn belongs_to(file: &KeyringFile, cluster: &str, node: &str) -> Result<(), Keyri
     Ok(())
 }
 
+/// Returns the associated data that ties an encrypted DEK to its manager and its epoch.
 fn dek_aad(file: &KeyringFile, epoch: u32) -> Vec<u8> {
     bind("wardroom/dek/v1", &[file.cluster.as_bytes(), file.node.as_bytes(), &epoch.to_le_bytes()])
 }
 
-fn root_aad(file: &KeyringFile) -> Vec<u8> {
+/// Returns the associated data that ties the encrypted master key to its manager and to the epoch of the KEK.
+fn master_key_aad(file: &KeyringFile) -> Vec<u8> {
     let epoch = file.kek_epoch.to_le_bytes();
     bind("wardroom/sealing-root/v1", &[file.cluster.as_bytes(), file.node.as_bytes(), &epoch])
 }
 
-fn wrap_key(kek: &UnlockKey) -> Zeroizing<[u8; 32]> {
+/// Derives the key that encrypts the keys in the keyring file.
+fn derive_wrap_key(kek: &UnlockKey) -> Zeroizing<[u8; 32]> {
     subkey(kek.bytes(), &bind("wardroom/kek-wrap/v1", &[]))
 }
 
-pub(crate) fn commit_key(kek: &UnlockKey) -> Zeroizing<[u8; 32]> {
+/// Derives the key for the commitment, which is the MAC that ties a keyring file to its KEK.
+pub(crate) fn commitment_key(kek: &UnlockKey) -> Zeroizing<[u8; 32]> {
     subkey(kek.bytes(), &bind("wardroom/kek-commit/v1", &[]))
 }

@@ -1,5 +1,5 @@
-//! Shares a running manager's keyring, and shows a change only once it is on disk. The log, the snapshots and the
-//! services use the same keyring.
+//! Shares a running manager's keyring between the log, the snapshots and the services. A change becomes visible to them
+//! only after it has been saved to disk.
 
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
@@ -16,28 +16,29 @@ pub trait KeyStore: Send + Sync {
     /// Replaces the keyring file, and overwrites the previous bytes on the disk. The new file is durable on return.
     fn save_keyring(&self, bytes: &SecretBytes) -> io::Result<()>;
 
-    /// Saves the node's TLS key again: encrypted under `dek`, or in clear with `None`. Durable on return.
+    /// Saves the node's TLS key again, encrypted under `dek`, or unencrypted if that is `None`. The file is durable on
+    /// return.
     fn save_node_key(&self, dek: Option<&Dek>) -> io::Result<()>;
 }
 
-/// The keyring of a running manager. A caller that got a key may finish its operation with that key after a change.
+/// The keyring of a running manager. A key that a caller has fetched stays usable even if the keyring changes.
 pub struct SharedKeyring {
     cluster: String,
     node: String,
     current: RwLock<Arc<Keyring>>,
-    /// Serializes changes. It is held together with the write lock of `current` only while the keyring is replaced.
-    changing: Mutex<()>,
+    /// Allows only one change at a time. Readers never take this lock, so they do not wait while a change is saved.
+    change_lock: Mutex<()>,
     store: Arc<dyn KeyStore>,
 }
 
 impl SharedKeyring {
-    /// Shares a keyring that `store` has saved already.
+    /// Wraps a keyring that has already been saved in `store`.
     pub fn new(keyring: Keyring, store: Arc<dyn KeyStore>) -> Self {
         Self {
             cluster: keyring.cluster().to_owned(),
             node: keyring.node().to_owned(),
             current: RwLock::new(Arc::new(keyring)),
-            changing: Mutex::new(()),
+            change_lock: Mutex::new(()),
             store,
         }
     }
@@ -50,14 +51,14 @@ impl SharedKeyring {
         &self.node
     }
 
-    /// The DEK that new segments and snapshots use: the pending one while a rotation runs.
+    /// Returns the DEK that encrypts new segments and snapshots. During a rotation, that is the pending DEK.
     pub fn dek(&self) -> Arc<Dek> {
         self.current().dek()
     }
 
-    /// The DEK of an epoch that a file on disk names; `None` once it was destroyed.
-    pub fn dek_of(&self, epoch: u32) -> Option<Arc<Dek>> {
-        self.current().dek_of(epoch)
+    /// Returns the DEK of the given epoch, or `None` if the keyring does not have it, for example after a rotation.
+    pub fn dek_for_epoch(&self, epoch: u32) -> Option<Arc<Dek>> {
+        self.current().dek_for_epoch(epoch)
     }
 
     pub fn master_key(&self) -> Arc<MasterKey> {
@@ -76,8 +77,8 @@ impl SharedKeyring {
         self.current().status()
     }
 
-    /// A copy of the keyring in its stored form. Use it instead of reading the store, which may be in the middle of a
-    /// change.
+    /// Returns a copy of the keyring in its stored form. Use it instead of reading the file from the store, which may
+    /// be in the middle of a change.
     pub fn file(&self) -> KeyringFile {
         self.current().file()
     }
@@ -87,22 +88,23 @@ impl SharedKeyring {
     ///
     /// Blocks until the disk has written the copy. `change` must not call this keyring.
     pub fn change(&self, change: impl FnOnce(&mut Keyring) -> bool) -> io::Result<bool> {
-        let _one_at_a_time = self.one_at_a_time();
-        let mut next = self.current().copy();
-        if !change(&mut next) {
+        let _guard = self.lock_changes();
+        let mut new_keyring = self.current().copy();
+        if !change(&mut new_keyring) {
             return Ok(false);
         }
-        self.store.save_keyring(&next.encode())?;
-        *self.current.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(next);
+        self.store.save_keyring(&new_keyring.encode())?;
+        *self.current.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(new_keyring);
         Ok(true)
     }
 
-    /// Saves the node's TLS key in line with the keyring: encrypted under the current DEK, or in clear while autolock
-    /// is off. Blocks until the disk has written it.
+    /// Saves the node's TLS key in the form that the keyring requires: encrypted under the newest DEK while autolock is
+    /// on, and unencrypted otherwise. Blocks until the disk has written it.
+    // RENAME: save_node_key
     pub fn rest_node_key(&self) -> io::Result<()> {
-        let _one_at_a_time = self.one_at_a_time();
+        let _guard = self.lock_changes();
         let keyring = self.current();
-        let dek = keyring.status().autolock.then(|| keyring.dek());
+        let dek = if keyring.status().autolock { Some(keyring.dek()) } else { None };
         self.store.save_node_key(dek.as_deref())
     }
 
@@ -111,8 +113,8 @@ impl SharedKeyring {
         Arc::clone(&self.current.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    fn one_at_a_time(&self) -> MutexGuard<'_, ()> {
-        self.changing.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock_changes(&self) -> MutexGuard<'_, ()> {
+        self.change_lock.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -138,11 +140,11 @@ mod tests {
     #[test]
     fn a_change_is_visible_once_it_is_saved() {
         let (shared, store) = shared();
-        let held = shared.dek();
+        let old_dek = shared.dek();
         let rotate = |keyring: &mut Keyring| keyring.begin_dek_rotation(&SeededRandom::new(2), 7, 5);
         assert!(shared.change(rotate).expect("memory"));
         assert_eq!(shared.status(), stored(&store).status());
-        assert_eq!((shared.dek().epoch(), held.epoch()), (2, 1));
+        assert_eq!((shared.dek().epoch(), old_dek.epoch()), (2, 1));
         assert_eq!(shared.status().pending_dek_order, Some(7));
         assert!(!shared.change(rotate).expect("nothing is saved"), "a rotation already runs");
     }

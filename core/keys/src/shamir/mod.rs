@@ -1,8 +1,8 @@
 //! Splits an unlock key into Shamir shares, of which any `threshold` restore it. Fewer shares reveal nothing about the
 //! key.
 //!
-//! A share is a text that can be written down. It names its set, its key and the threshold, and ends in a checksum, so
-//! that a typing error is reported at once and not only after the last share.
+//! A share is a line of text that can be written down. It identifies its set and its key, and contains the threshold.
+//! It ends with a checksum, so that a typo is reported at once and not only after the last share.
 
 mod polynomial;
 mod share;
@@ -26,7 +26,8 @@ pub struct SplitError {
     pub threshold: u8,
 }
 
-/// Splits the unlock key of `epoch` into a new set of `shares`, of which any `threshold` restore it.
+/// Splits an unlock key into a new set of `shares` shares, of which any `threshold` restore it. Each share records
+/// `epoch`, the epoch of the key.
 pub fn split(
     random: &dyn Random,
     key: &UnlockKey,
@@ -37,25 +38,26 @@ pub fn split(
     if threshold < 2 || threshold > shares {
         return Err(SplitError { shares, threshold });
     }
+
     let mut set = [0; 4];
     random.fill(&mut set);
     let polynomials = Polynomials::random(random, threshold);
-    let share = |number| Share {
+    let new_shares = (1..=shares).map(|number| Share {
         set,
         epoch,
         check: key.check(),
         threshold,
         number,
-        value: Key::filled(|value| polynomials.evaluate(key.bytes(), number, value)),
-    };
-    Ok((1..=shares).map(share).collect())
+        value: Key::init_with(|value| polynomials.evaluate(key.bytes(), number, value)),
+    });
+    Ok(new_shares.collect())
 }
 
 /// How many shares were collected, and how many are needed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Progress {
     pub have: u8,
-    /// The threshold of the set; 0 before the first share.
+    /// The threshold of the set, or 0 until the first share has been added.
     pub need: u8,
 }
 
@@ -68,43 +70,46 @@ impl ShareCollection {
     /// is not an error.
     pub fn add(&mut self, share: Share) -> Result<Progress, ShareError> {
         if let Some(first) = self.0.first() {
-            fits(first, &share)?;
+            check_same_set(first, &share)?;
         }
-        match self.0.iter().find(|held| held.number == share.number) {
+        match self.0.iter().find(|existing| existing.number == share.number) {
             None => self.0.push(share),
-            Some(held) if held.value.equals(&share.value) => {}
-            Some(held) => return Err(ShareError::GivenOtherwise { number: held.number }),
+            Some(existing) if existing.value.equals(&share.value) => {}
+            Some(existing) => return Err(ShareError::ConflictingDuplicate { number: existing.number }),
         }
         Ok(self.progress())
     }
 
     pub fn progress(&self) -> Progress {
-        Progress {
-            have: u8::try_from(self.0.len()).expect("share numbers are unique and at most 255"),
-            need: self.0.first().map_or(0, |first| first.threshold),
-        }
+        let have = u8::try_from(self.0.len()).expect("share numbers are unique and at most 255");
+        let need = match self.0.first() {
+            Some(first) => first.threshold,
+            None => 0,
+        };
+        Progress { have, need }
     }
 
-    /// The key, once there are enough shares. Also `None` if the result does not match the check value in the shares,
-    /// which means that a share was forged. Then start again with a new collection.
+    /// Restores the unlock key from the shares. Returns `None` if there are too few shares, or if the result does not
+    /// match their check value. In the second case a share was forged, and the caller must start a new collection.
     pub fn combine(&self) -> Option<UnlockKey> {
         let first = self.0.first()?;
-        let needed = self.0.get(..usize::from(first.threshold))?;
-        let points: Vec<(u8, &[u8; 32])> = needed.iter().map(|share| (share.number, share.value.bytes())).collect();
-        let key = UnlockKey(Key::filled(|key| interpolate(&points, key)));
-        (key.check() == first.check).then_some(key)
+        let shares = self.0.get(..usize::from(first.threshold))?;
+        let points: Vec<(u8, &[u8; 32])> = shares.iter().map(|share| (share.number, share.value.bytes())).collect();
+        let key = UnlockKey(Key::init_with(|key| interpolate(&points, key)));
+        if key.check() == first.check { Some(key) } else { None }
     }
 }
 
-fn fits(first: &Share, share: &Share) -> Result<(), ShareError> {
+/// Checks that `share` can be combined with `first`, because both come from the same split of the same key.
+fn check_same_set(first: &Share, share: &Share) -> Result<(), ShareError> {
     if first.epoch != share.epoch {
-        return Err(ShareError::OtherEpoch { held: first.epoch, given: share.epoch });
+        return Err(ShareError::OtherEpoch { existing: first.epoch, added: share.epoch });
     }
     if first.set != share.set {
-        return Err(ShareError::OtherSet { held: first.set, given: share.set });
+        return Err(ShareError::OtherSet { existing: first.set, added: share.set });
     }
-    if (first.check, first.threshold) != (share.check, share.threshold) {
-        return Err(ShareError::Disagrees { number: share.number });
+    if first.check != share.check || first.threshold != share.threshold {
+        return Err(ShareError::Inconsistent { number: share.number });
     }
     Ok(())
 }

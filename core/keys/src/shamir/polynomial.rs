@@ -13,12 +13,12 @@ use crate::random::Random;
 /// 32 polynomials, one for each byte of a key. The coefficients are uniform, including zero. Excluding zero would
 /// reveal a little of the key with each set (RUSTSEC-2024-0398).
 pub(super) struct Polynomials {
-    /// `[degree - 1][byte]`: all coefficients except the constant term, which is the key.
+    /// All coefficients except the constant terms, which are the key. The indices are `[degree - 1][byte of the key]`.
     coefficients: Zeroizing<Vec<[u8; 32]>>,
 }
 
 impl Polynomials {
-    /// Creates polynomials whose degree requires `threshold` points.
+    /// Creates random polynomials of degree `threshold - 1`, so that `threshold` points determine them.
     pub(super) fn random(random: &dyn Random, threshold: u8) -> Self {
         let mut coefficients = Zeroizing::new(vec![[0; 32]; usize::from(threshold) - 1]);
         for row in coefficients.iter_mut() {
@@ -27,7 +27,8 @@ impl Polynomials {
         Self { coefficients }
     }
 
-    /// Writes the values at `number` to `out`. `number` must not be 0, because the value there is the key.
+    /// Evaluates the polynomials at the share number `number` with Horner's method, and writes the results to `out`.
+    /// `number` must not be 0, because the value at 0 is the key itself.
     pub(super) fn evaluate(&self, key: &[u8; 32], number: u8, out: &mut [u8; 32]) {
         assert_ne!(number, 0, "the value at 0 is the key");
         out.fill(0);
@@ -40,7 +41,8 @@ impl Polynomials {
     }
 }
 
-/// Computes the values at 0 of the polynomials through these points. Their numbers must be unique and not 0.
+/// Restores the key by Lagrange interpolation at 0, and writes it to `out`. Each point is a share's number and its
+/// values. The numbers must be unique and not 0.
 pub(super) fn interpolate(points: &[(u8, &[u8; 32])], out: &mut [u8; 32]) {
     out.fill(0);
     for (number, values) in points {

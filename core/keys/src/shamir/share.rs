@@ -1,25 +1,27 @@
 //! Reads and writes one share as text: `SWMSHARE-1-`, then 50 bytes in unpadded base64. These are 78 characters, which
-//! fit on one line of a letter.
+//! fit on one printed line.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use thiserror::Error;
 use zeroize::Zeroizing;
 
-use crate::cipher::{same, short_mac};
+use crate::cipher::{constant_time_eq, short_mac};
 use crate::key::Key;
 use crate::secret_bytes::SecretBytes;
-use crate::unlock_key::text_form;
+use crate::unlock_key::encode_with_prefix;
 
 const PREFIX: &str = "SWMSHARE-1-";
-/// `set 4 | KEK epoch u32 | check(KEK) 4 | threshold u8 | number u8 | value 32`, then the checksum.
+/// The length of a share without its checksum. The layout is
+/// `set 4 | KEK epoch u32 | check(KEK) 4 | threshold u8 | number u8 | value 32`.
 const BODY_LEN: usize = 46;
 const SHARE_LEN: usize = BODY_LEN + 4;
-const DIGITS: usize = 67;
+/// The number of base64 characters after the prefix.
+const BASE64_LEN: usize = 67;
 
 /// One share of an unlock key. It is secret like the key, because enough shares restore the key.
 pub struct Share {
-    /// A random id for each time that a key is split. Only shares of the same set can be combined.
+    /// A random id that all shares from one split of a key have in common. Only these shares can be combined.
     pub set: [u8; 4],
     /// The epoch of the unlock key.
     pub epoch: u32,
@@ -27,7 +29,7 @@ pub struct Share {
     pub check: [u8; 4],
     /// How many shares of the set restore the key.
     pub threshold: u8,
-    /// The share's number in its set, from 1.
+    /// The share's number in its set, starting at 1.
     pub number: u8,
     pub(super) value: Key,
 }
@@ -40,67 +42,68 @@ pub enum ShareError {
     #[error("the share has a typo: its checksum does not match; compare it with the written copy")]
     Mistyped,
     #[error(
-        "the share belongs to unlock key epoch {given}, but the earlier shares belong to epoch {held}; use shares of \
-         the same key, or start again with this share"
+        "the share belongs to unlock key epoch {added}, but the earlier shares belong to epoch {existing}; use shares \
+         of the same key, or start again with this share"
     )]
-    OtherEpoch { held: u32, given: u32 },
+    OtherEpoch { existing: u32, added: u32 },
     #[error(
         "the share belongs to set {}, but the earlier shares belong to set {}: the key was split more than once, and \
          only shares of the same set can be combined",
-        set_text(*.given), set_text(*.held)
+        format_set_id(*.added), format_set_id(*.existing)
     )]
-    OtherSet { held: [u8; 4], given: [u8; 4] },
+    OtherSet { existing: [u8; 4], added: [u8; 4] },
     #[error(
         "share {number} does not match the earlier shares in its key or number of shares; one of the shares is forged: \
          compare them with the written copies"
     )]
-    Disagrees { number: u8 },
+    Inconsistent { number: u8 },
     #[error(
         "share {number} was already entered with different content; one of the two is forged: compare them with the \
          written copies"
     )]
-    GivenOtherwise { number: u8 },
+    ConflictingDuplicate { number: u8 },
 }
 
-/// A set's id in the form that users see.
-fn set_text(set: [u8; 4]) -> String {
+/// Formats the id of a set of shares for error messages.
+fn format_set_id(set: [u8; 4]) -> String {
     format!("{:08x}", u32::from_be_bytes(set))
 }
 
 impl Share {
     /// Reads the text form. Whitespace around it is ignored, because shares are typed and pasted.
     pub fn parse(text: &str) -> Result<Self, ShareError> {
-        let digits = text.trim().strip_prefix(PREFIX).ok_or(ShareError::NotAShare)?;
-        if digits.len() != DIGITS {
+        let base64_text = text.trim().strip_prefix(PREFIX).ok_or(ShareError::NotAShare)?;
+        if base64_text.len() != BASE64_LEN {
             return Err(ShareError::NotAShare);
         }
+
         let mut bytes = Zeroizing::new([0; SHARE_LEN]);
-        // Characters that base64 does not have count as typing errors, too.
-        match STANDARD_NO_PAD.decode_slice(digits, bytes.as_mut()) {
-            Ok(SHARE_LEN) => {}
-            _ => return Err(ShareError::Mistyped),
-        }
-        let (body, sum) = bytes.split_at(BODY_LEN);
-        if !same(&checksum(body), sum) {
+        // A character that is not valid in base64 counts as a typo, too.
+        let Ok(SHARE_LEN) = STANDARD_NO_PAD.decode_slice(base64_text, bytes.as_mut()) else {
+            return Err(ShareError::Mistyped);
+        };
+        let (body, stored_checksum) = bytes.split_at(BODY_LEN);
+        if !constant_time_eq(&checksum(body), stored_checksum) {
             return Err(ShareError::Mistyped);
         }
-        let field = |at: usize| [body[at], body[at + 1], body[at + 2], body[at + 3]];
+
         let threshold = body[12];
         let number = body[13];
         if threshold < 2 || number == 0 {
-            return Err(ShareError::NotAShare); // intact, but `split` creates no such share
+            // The checksum is correct, but `split` never creates such a share.
+            return Err(ShareError::NotAShare);
         }
         Ok(Self {
-            set: field(0),
-            epoch: u32::from_le_bytes(field(4)),
-            check: field(8),
+            set: four_bytes_at(body, 0),
+            epoch: u32::from_le_bytes(four_bytes_at(body, 4)),
+            check: four_bytes_at(body, 8),
             threshold,
             number,
-            value: Key::filled(|value| value.copy_from_slice(&body[14..])),
+            value: Key::init_with(|value| value.copy_from_slice(&body[14..])),
         })
     }
 
-    /// The text form, in UTF-8. Show it to the one person who will keep it, and drop it.
+    /// Formats the share as UTF-8 text. Show it only to the person who will keep it, and then drop it.
     pub fn text(&self) -> SecretBytes {
         let mut bytes = Zeroizing::new([0; SHARE_LEN]);
         bytes[..4].copy_from_slice(&self.set);
@@ -109,13 +112,17 @@ impl Share {
         bytes[12] = self.threshold;
         bytes[13] = self.number;
         bytes[14..BODY_LEN].copy_from_slice(self.value.bytes());
-        let sum = checksum(&bytes[..BODY_LEN]);
-        bytes[BODY_LEN..].copy_from_slice(&sum);
-        text_form(PREFIX, bytes.as_ref())
+        let body_checksum = checksum(&bytes[..BODY_LEN]);
+        bytes[BODY_LEN..].copy_from_slice(&body_checksum);
+        encode_with_prefix(PREFIX, bytes.as_ref())
     }
 }
 
-/// Detects typing errors but no forgery, because everybody can compute it.
+fn four_bytes_at(body: &[u8], offset: usize) -> [u8; 4] {
+    [body[offset], body[offset + 1], body[offset + 2], body[offset + 3]]
+}
+
+/// Computes a share's checksum. It detects typos but not forgery, because anybody can compute it.
 fn checksum(body: &[u8]) -> [u8; 4] {
     short_mac(b"wardroom/share/v1", body)
 }

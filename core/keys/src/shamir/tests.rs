@@ -49,9 +49,9 @@ proptest! {
     fn any_threshold_of_shares_restores_the_key_and_fewer_do_not((seed, shares, threshold, chosen) in choices()) {
         let set = set(seed, shares, threshold);
         let collection = collect(chosen.iter().map(|&at| &set[usize::from(at)]));
-        let opened = collection.combine();
-        prop_assert_eq!(opened.is_some(), chosen.len() >= usize::from(threshold));
-        prop_assert!(opened.is_none_or(|opened| opened.equals(&key())));
+        let decrypted = collection.combine();
+        prop_assert_eq!(decrypted.is_some(), chosen.len() >= usize::from(threshold));
+        prop_assert!(decrypted.is_none_or(|decrypted| decrypted.equals(&key())));
     }
 
     #[test]
@@ -74,7 +74,7 @@ proptest! {
 #[test]
 fn the_largest_set_restores_the_key() {
     let set = set(1, 255, 255);
-    assert!(collect(&set).combine().is_some_and(|opened| opened.equals(&key())));
+    assert!(collect(&set).combine().is_some_and(|decrypted| decrypted.equals(&key())));
     assert!(collect(&set[1..]).combine().is_none());
     assert_eq!(set[254].number, 255);
 }
@@ -147,7 +147,7 @@ fn adding_a_share_twice_changes_nothing() {
     assert_eq!(collection.add(copy(&set[0])), Ok(once));
     assert_eq!(collection.add(copy(&set[2])), Ok(Progress { have: 2, need: 2 }));
     assert_eq!(collection.add(copy(&set[1])), Ok(Progress { have: 3, need: 2 }));
-    assert!(collection.combine().is_some_and(|opened| opened.equals(&key())));
+    assert!(collection.combine().is_some_and(|decrypted| decrypted.equals(&key())));
     assert_eq!(ShareCollection::default().progress(), Progress { have: 0, need: 0 });
 }
 
@@ -166,15 +166,15 @@ fn shares_of_other_sets_and_keys_are_refused_with_a_reason() {
 
     let newer = split(&SeededRandom::new(5), &key(), 8, 3, 2).expect("the numbers are valid");
     let error = refused(copy(&newer[1]));
-    assert_eq!(error, ShareError::OtherEpoch { held: 7, given: 8 });
+    assert_eq!(error, ShareError::OtherEpoch { existing: 7, added: 8 });
     assert!(error.to_string().contains("epoch 8"), "{error}");
 
     let mut forged = copy(&set5[1]);
     forged.threshold = 3;
-    assert_eq!(refused(forged), ShareError::Disagrees { number: 2 });
+    assert_eq!(refused(forged), ShareError::Inconsistent { number: 2 });
     let mut forged = copy(&set5[1]);
     forged.number = 1;
-    assert_eq!(refused(forged), ShareError::GivenOtherwise { number: 1 });
+    assert_eq!(refused(forged), ShareError::ConflictingDuplicate { number: 1 });
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Helps tests and simulations. Programs do not use it.
+//! Contains helpers that only tests and simulations use.
 
 #[cfg(debug_assertions)]
 pub(crate) mod failpoints;

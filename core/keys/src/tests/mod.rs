@@ -71,13 +71,13 @@ fn dek(text: &str) -> Dek {
     Dek {
         key: key::Key::copy_from(&key),
         epoch: epoch.parse().expect("an epoch"),
-        order: order.parse().expect("an order"),
+        rotation_order: order.parse().expect("an order"),
         created_at_ms: created.parse().expect("milliseconds"),
     }
 }
 
 fn dek_text(dek: &Dek) -> String {
-    format!("{} {} {} {}", dek.epoch, dek.order, dek.created_at_ms, hex(dek.bytes()))
+    format!("{} {} {} {}", dek.epoch, dek.rotation_order, dek.created_at_ms, hex(dek.bytes()))
 }
 
 fn open_keyring(case: &Case) -> Result<Keyring, KeyringError> {
@@ -98,13 +98,13 @@ fn check_keyring(case: &Case) -> Keyring {
     assert_eq!(keyring.unlock_key().bytes(), bytes(case, "kek").as_slice(), "{name}");
     assert_eq!(text(&keyring.unlock_key().text()), field(case, "unlock-key"), "{name}");
     assert_eq!(keyring.master_key().bytes(), bytes(case, "sealing-root").as_slice(), "{name}");
-    let held = [Some(status.dek_epoch), status.pending_dek_epoch];
-    let held: Vec<String> = held
+    let deks = [Some(status.dek_epoch), status.pending_dek_epoch];
+    let deks: Vec<String> = deks
         .into_iter()
         .flatten()
-        .map(|epoch| dek_text(&keyring.dek_of(epoch).expect("the keyring has this DEK")))
+        .map(|epoch| dek_text(&keyring.dek_for_epoch(epoch).expect("the keyring has this DEK")))
         .collect();
-    assert_eq!(held, all(case, "dek"), "{name}");
+    assert_eq!(deks, all(case, "dek"), "{name}");
     keyring
 }
 
@@ -125,12 +125,12 @@ fn malformed_files_are_refused_with_the_expected_error() {
         let error = match field(&case, "kind") {
             "keyring" => open_keyring(&case).err().map(|error| format!("{error:?}")),
             "node-key" => {
-                let opened = dek(field(&case, "dek")).decrypt_node_key(
+                let decrypted = dek(field(&case, "dek")).decrypt_node_key(
                     field(&case, "cluster"),
                     field(&case, "node"),
                     &bytes(&case, "file"),
                 );
-                opened.err().map(|error| format!("{error:?}"))
+                decrypted.err().map(|error| format!("{error:?}"))
             }
             "share" => Share::parse(field(&case, "share")).err().map(|error| format!("{error:?}")),
             other => panic!("{other}"),
@@ -147,10 +147,10 @@ fn encrypted_bytes_of_the_state_can_be_decrypted() {
         let cluster = field(&case, "cluster");
         let context = ValueContext { cluster, secret: field(&case, "secret"), version: field(&case, "version") };
         let value = SecretBytes::new(bytes(&case, "value"));
-        let opened = root.open(&context, &bytes(&case, "wrapped-key"), &bytes(&case, "ciphertext"));
-        let opened = opened.unwrap_or_else(|error| panic!("{error}"));
-        assert!(opened.value.equals(value.expose()));
-        let digest = receipt_digest(opened.digest_key.expose(), value.expose());
+        let decrypted = root.open(&context, &bytes(&case, "wrapped-key"), &bytes(&case, "ciphertext"));
+        let decrypted = decrypted.unwrap_or_else(|error| panic!("{error}"));
+        assert!(decrypted.value.equals(value.expose()));
+        let digest = receipt_digest(decrypted.digest_key.expose(), value.expose());
         assert_eq!(hex(&digest), field(&case, "receipt-digest"));
         let fingerprint = root.fingerprint(cluster, context.secret, &value);
         assert_eq!(hex(&fingerprint), field(&case, "fingerprint"));
@@ -171,8 +171,8 @@ fn node_keys_can_be_decrypted() {
         let dek = dek(field(&case, "dek"));
         let file = bytes(&case, "file");
         assert_eq!(node_key_epoch(&file), Some(dek.epoch()));
-        let opened = dek.decrypt_node_key(field(&case, "cluster"), field(&case, "node"), &file);
-        assert!(opened.is_ok_and(|der| der.equals(&bytes(&case, "der"))));
+        let decrypted = dek.decrypt_node_key(field(&case, "cluster"), field(&case, "node"), &file);
+        assert!(decrypted.is_ok_and(|der| der.equals(&bytes(&case, "der"))));
     }
 }
 
@@ -192,8 +192,8 @@ fn keys_of_segments_and_snapshots_are_derived_as_before() {
         let snapshot = dek.snapshot_cipher(cluster, node, id("snapshot-id"));
         assert_eq!(hex(snapshot.key()), field(&case, "snapshot-key"));
         for (name, counter, last) in [("first-chunk", 0, false), ("last-chunk", 258, true)] {
-            let opened = snapshot.decrypt_chunk(counter, last, b"head", &bytes(&case, name));
-            assert_eq!(opened, Ok(bytes(&case, "chunk")));
+            let decrypted = snapshot.decrypt_chunk(counter, last, b"head", &bytes(&case, name));
+            assert_eq!(decrypted, Ok(bytes(&case, "chunk")));
         }
     }
 }

@@ -38,7 +38,7 @@ impl Writer {
             .line("kek", hex(keyring.unlock_key().bytes()))
             .line("sealing-root", hex(keyring.master_key().bytes()));
         for epoch in [Some(status.dek_epoch), status.pending_dek_epoch].into_iter().flatten() {
-            self.line("dek", dek_text(&keyring.dek_of(epoch).expect("the keyring has this DEK")));
+            self.line("dek", dek_text(&keyring.dek_for_epoch(epoch).expect("the keyring has this DEK")));
         }
         self.line("file", hex(keyring.encode().expose()));
     }
@@ -166,14 +166,14 @@ fn node_keys(random: &SeededRandom) {
 
 fn shares(random: &SeededRandom) {
     let mut to = Writer::new("Shares that give an unlock key together: just enough of them, or more.");
-    for (name, made, threshold, given) in [
+    for (name, share_count, threshold, given) in [
         ("3 of 5, three given", 5, 3, vec![5, 1, 3]),
         ("2 of 2", 2, 2, vec![1, 2]),
         ("2 of 255, more than enough given", 255, 2, vec![255, 128, 7]),
         ("16 of 16", 16, 16, (1..=16).collect()),
     ] {
         let key = UnlockKey::generate(random);
-        let set = split(random, &key, 9, made, threshold).expect("the numbers are valid");
+        let set = split(random, &key, 9, share_count, threshold).expect("the numbers are valid");
         to.case(name)
             .line("unlock-key", text(&key.text()))
             .line("kek-epoch", 9)

@@ -21,14 +21,14 @@ fn error_of(result: Result<Keyring, KeyringError>) -> KeyringError {
 
 #[test]
 fn a_stored_keyring_opens_with_the_same_keys() {
-    let made = keyring();
-    let read = open(&bytes_of(&made)).expect("opens");
-    assert_eq!(read.status(), made.status());
-    assert_eq!(read.dek().check(), made.dek().check());
-    assert_eq!(read.master_key().check(), made.master_key().check());
-    assert!(read.unlock_key().equals(&made.unlock_key()));
+    let original = keyring();
+    let read = open(&bytes_of(&original)).expect("opens");
+    assert_eq!(read.status(), original.status());
+    assert_eq!(read.dek().check(), original.dek().check());
+    assert_eq!(read.master_key().check(), original.master_key().check());
+    assert!(read.unlock_key().equals(&original.unlock_key()));
     assert_eq!((read.cluster(), read.node(), read.created_at_ms()), ("cluster1", "node1", 1_700_000_000_000));
-    assert_eq!(bytes_of(&read), bytes_of(&made));
+    assert_eq!(bytes_of(&read), bytes_of(&original));
 }
 
 #[test]
@@ -92,7 +92,7 @@ fn only_the_new_unlock_key_opens_the_keyring() {
     keyring.begin_dek_rotation(&random, 1, 5);
     let old = keyring.unlock_key();
     let new = UnlockKey::generate(&random);
-    let deks = [1, 2].map(|epoch| keyring.dek_of(epoch).unwrap().check());
+    let deks = [1, 2].map(|epoch| keyring.dek_for_epoch(epoch).unwrap().check());
     let root = keyring.master_key();
     keyring.rewrap(&random, &new, 2, true);
     let locked = bytes_of(&keyring);
@@ -101,7 +101,7 @@ fn only_the_new_unlock_key_opens_the_keyring() {
     let read = unlock(&new).expect("the new key opens");
     assert_eq!(read.status(), keyring.status());
     assert_eq!((read.status().kek_epoch, read.status().autolock), (2, true));
-    assert_eq!([1, 2].map(|epoch| read.dek_of(epoch).unwrap().check()), deks);
+    assert_eq!([1, 2].map(|epoch| read.dek_for_epoch(epoch).unwrap().check()), deks);
     assert_eq!(read.master_key().check(), root.check());
     keyring.rewrap(&random, &new, 2, false);
     assert!(open(&bytes_of(&keyring)).is_ok());
@@ -118,7 +118,7 @@ fn a_dek_rotation_keeps_both_keys_until_it_ends() {
     assert_eq!(keyring.status().pending_dek_epoch, Some(2));
     assert_eq!((keyring.status().dek_order, keyring.status().pending_dek_order), (0, Some(4)));
     assert_eq!(keyring.dek().epoch(), 2);
-    assert_eq!(keyring.dek_of(1).unwrap().check(), old);
+    assert_eq!(keyring.dek_for_epoch(1).unwrap().check(), old);
 
     let mut keyring = keyring;
     assert!(keyring.finish_dek_rotation(&random));
@@ -126,7 +126,7 @@ fn a_dek_rotation_keeps_both_keys_until_it_ends() {
     let keyring = open(&bytes_of(&keyring)).expect("one slot");
     assert_eq!((keyring.status().dek_epoch, keyring.status().dek_created_at_ms), (2, 5));
     assert_eq!((keyring.status().dek_order, keyring.status().pending_dek_order), (4, None));
-    assert!(keyring.dek_of(1).is_none());
+    assert!(keyring.dek_for_epoch(1).is_none());
 }
 
 #[test]
