@@ -5,31 +5,31 @@ use std::sync::Arc;
 
 use wardroom_keys::SecretBytes;
 
-use crate::disk::{Disk, DiskFile, overwrite_with_zeros, parent_of, read_file, temporary_path_of};
+use crate::disk::{Disk, DiskFile, overwrite_with_zeros, parent_of, read_file, temporary_path};
 
-/// Far more than any keyring has.
+/// The largest file that is read as a keyring. Real keyrings are far smaller.
 const BYTES_MAX: u64 = 64 << 10;
 
-/// The file of a manager's keyring, on the disk of its log or another one. Implementations of
+/// Loads and saves the file of a manager's keyring, which need not be on the same disk as the log. Implementations of
 /// [`wardroom_keys::KeyStore`] use it.
 pub struct DiskKeyring {
     disk: Arc<dyn Disk>,
     path: String,
-    /// The second file, which has the new keyring first and the previous one then.
+    /// The path of the temporary file. During a save it holds the new keyring, and after the exchange the old one.
     temporary: String,
 }
 
 impl DiskKeyring {
     pub fn new(disk: Arc<dyn Disk>, path: impl Into<String>) -> Self {
         let path = path.into();
-        Self { disk, temporary: temporary_path_of(&path), path }
+        Self { disk, temporary: temporary_path(&path), path }
     }
 
-    /// Returns the keyring's bytes; `None` if there is no keyring yet. Calls [`Self::sweep`] first, so use it only at
-    /// the start, too.
+    /// Returns the keyring's bytes, or `None` if there is no keyring yet. Call it only at startup, because it wipes the
+    /// temporary file, which a concurrent save would be using.
     pub fn load(&self) -> io::Result<Option<SecretBytes>> {
         self.sweep()?;
-        let bytes = if_found(read_file(&*self.disk, &self.path, BYTES_MAX))?;
+        let bytes = none_if_not_found(read_file(&*self.disk, &self.path, BYTES_MAX))?;
         Ok(bytes.map(SecretBytes::new))
     }
 
@@ -38,58 +38,67 @@ impl DiskKeyring {
     pub fn save(&self, bytes: &SecretBytes) -> io::Result<()> {
         self.sweep()?;
         let file = self.disk.create(&self.temporary)?;
-        // Make the name durable before writing content, so that a crash never leaves content without a name.
-        self.sync_names()?;
+        // Make the directory entry durable first, so that a crash never leaves keys in a file that cannot be found.
+        self.sync_directory()?;
         file.write_at(0, bytes.expose())?;
         file.sync()?;
+
         match self.disk.exchange(&self.temporary, &self.path) {
-            // `sweep` wipes the old content only when no crash can restore it as the current one.
+            // The temporary file now holds the old keyring, so wipe it.
             Ok(()) => self.sweep(),
+            // There is no old keyring to exchange with.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 self.disk.rename(&self.temporary, &self.path)?;
-                self.sync_names()
+                self.sync_directory()
             }
             Err(error) if error.kind() == io::ErrorKind::Unsupported => self.replace_without_exchange(),
             Err(error) => Err(error),
         }
     }
 
-    /// Replaces the file where the file system cannot exchange files. A crash between the last two steps leaves the old
-    /// content on the disk without a name. This cannot be avoided there.
+    /// Replaces the keyring on a file system that cannot exchange files: renames the new file over the old one, and
+    /// then wipes the old one through its open descriptor. A crash in between unavoidably leaves the old keys in free
+    /// blocks.
     fn replace_without_exchange(&self) -> io::Result<()> {
-        let old = if_found(self.disk.open(&self.path))?;
+        let old_file = none_if_not_found(self.disk.open(&self.path))?;
         self.disk.rename(&self.temporary, &self.path)?;
-        self.sync_names()?;
-        old.map_or(Ok(()), |old| zero(&*old))
+        self.sync_directory()?;
+        if let Some(old_file) = old_file {
+            wipe(&*old_file)?;
+        }
+        Ok(())
     }
 
-    /// Overwrites and removes the second file, which a crash during [`Self::save`] may have left. It has the previous
-    /// keyring, or a new one that was never used.
+    /// Wipes and removes the temporary file, if there is one. A crash during [`Self::save`] may have left it, with the
+    /// previous keyring or with a new one that was never used.
+    // RENAME: wipe_temporary_file
     pub fn sweep(&self) -> io::Result<()> {
-        let Some(file) = if_found(self.disk.open(&self.temporary))? else {
+        let Some(file) = none_if_not_found(self.disk.open(&self.temporary))? else {
             return Ok(());
         };
-        // First make a pending exchange durable. Otherwise the next crash could undo it, and this content would be the
-        // current one again.
-        self.sync_names()?;
-        zero(&*file)?;
+        // First make a pending exchange durable. Otherwise a crash could undo it, and the wiped file would become the
+        // keyring again.
+        self.sync_directory()?;
+        wipe(&*file)?;
         self.disk.unlink(&self.temporary)?;
-        self.sync_names()
+        self.sync_directory()
     }
 
-    fn sync_names(&self) -> io::Result<()> {
+    fn sync_directory(&self) -> io::Result<()> {
         self.disk.sync_dir(parent_of(&self.path))
     }
 }
 
-fn if_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+fn none_if_not_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
+        Ok(value) => Ok(Some(value)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        found => found.map(Some),
+        Err(error) => Err(error),
     }
 }
 
-fn zero(file: &dyn DiskFile) -> io::Result<()> {
+/// Overwrites the whole file with zeros, and syncs it.
+fn wipe(file: &dyn DiskFile) -> io::Result<()> {
     overwrite_with_zeros(file, 0, file.size()?)?;
     file.sync()
 }
@@ -104,9 +113,9 @@ mod tests {
     use crate::disk::RealDisk;
 
     /// A file system that cannot exchange files.
-    struct Plain(RealDisk);
+    struct WithoutExchange(RealDisk);
 
-    impl Disk for Plain {
+    impl Disk for WithoutExchange {
         fn create_dir(&self, dir: &str) -> io::Result<()> {
             self.0.create_dir(dir)
         }
@@ -133,32 +142,32 @@ mod tests {
         }
     }
 
-    fn is_wiped(disk: impl Disk + 'static, root: &std::path::Path) {
+    fn assert_wiped(disk: impl Disk + 'static, root: &std::path::Path) {
         let disk: Arc<dyn Disk> = Arc::new(disk);
         let keyring = DiskKeyring::new(Arc::clone(&disk), "keys");
         let save = |text: &str| keyring.save(&SecretBytes::new(text.into())).unwrap();
         save("old");
         // Hard links to the old content and to the content that a crash has left.
         let old = root.join("second");
-        let left = root.join("left");
+        let leftover = root.join("left");
         fs::hard_link(root.join("keys"), &old).unwrap();
         fs::write(root.join("keys.tmp"), "left by a crash").unwrap();
-        fs::hard_link(root.join("keys.tmp"), &left).unwrap();
+        fs::hard_link(root.join("keys.tmp"), &leftover).unwrap();
         save("new!");
         assert_eq!(read_file(&*disk, "keys", 4).unwrap(), b"new!");
-        assert_eq!((fs::read(old).unwrap(), fs::read(left).unwrap()), (vec![0; 3], vec![0; 15]));
+        assert_eq!((fs::read(old).unwrap(), fs::read(leftover).unwrap()), (vec![0; 3], vec![0; 15]));
         assert_eq!(disk.list("").unwrap(), ["keys", "left", "second"]);
     }
 
     #[test]
     fn replaced_content_is_overwritten_on_the_disk() {
         let scratch = tempfile::tempdir().unwrap();
-        is_wiped(RealDisk::new(scratch.path()).unwrap(), scratch.path());
+        assert_wiped(RealDisk::new(scratch.path()).unwrap(), scratch.path());
     }
 
     #[test]
     fn replaced_content_is_overwritten_without_support_for_exchanging_files() {
         let scratch = tempfile::tempdir().unwrap();
-        is_wiped(Plain(RealDisk::new(scratch.path()).unwrap()), scratch.path());
+        assert_wiped(WithoutExchange(RealDisk::new(scratch.path()).unwrap()), scratch.path());
     }
 }

@@ -1,5 +1,5 @@
-//! Keeps the positions of all live entries in memory, and the newest payloads. The writer changes them, and readers use
-//! them.
+//! Keeps an index of the log in memory: the position of every live entry, and the payloads of the newest ones. The
+//! writer updates it, and readers look entries up in it.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::{Bound, RangeBounds};
@@ -7,60 +7,62 @@ use std::sync::Arc;
 
 use crate::error::LogError;
 use crate::frame::{self, ChainPosition};
-use crate::record::{HardState, Record};
+use crate::record::{Marks, Record};
 use crate::rekey::EpochUse;
 use crate::segment::Segment;
 use crate::stats::{LogStats, SyncTimes};
 
-/// Includes submitted entries that are not durable yet, because Raft must be able to read an entry while it is being
-/// written.
+/// The in-memory state that the log's writer shares with its readers. It includes entries that were submitted but are
+/// not durable yet, because Raft must be able to read an entry while it is being written.
 #[derive(Default)]
 pub(crate) struct EntryIndex {
-    /// As submitted. The log's own marks are those on the disk.
-    pub(crate) marks: HardState,
-    /// Ascending by their index.
+    /// The marks as last submitted, which may be newer than the durable ones in `Log::marks`.
+    pub(crate) marks: Marks,
+    /// All entries that were neither purged nor truncated, in ascending order of their index.
     entries: VecDeque<Slot>,
-    /// Of the newest entries, oldest first.
+    /// The cached payloads. They belong to the last elements of `entries`, in the same order.
     payloads: VecDeque<CachedPayload>,
     pub(crate) segments: BTreeMap<u64, Arc<Segment>>,
     pub(crate) cache_limit: usize,
     cached_bytes: usize,
-    next_ticket: u64,
+    /// The id that was given to the most recently staged record.
+    last_write_id: u64,
     pub(crate) stats: LogStats,
-    pub(crate) uses: Vec<EpochUse>,
-    /// Whether the next segment could not be created ahead of time. Then new entries are refused, while votes still
-    /// fit.
-    pub(crate) low_space: bool,
-    /// Bytes that entries may still take in the current segment.
-    pub(crate) room: u64,
-    /// Bytes that entries may take in the next segment, if it is ready.
-    pub(crate) next_room: u64,
+    pub(crate) epoch_usage: Vec<EpochUse>,
+    /// Whether the disk was too full to create the next segment ahead of time. The end of the current segment is then
+    /// reserved for votes and purges.
+    pub(crate) is_low_on_space: bool,
+    /// The number of bytes that are still available for entries in the current segment.
+    pub(crate) current_segment_space: u64,
+    /// The number of bytes that are available for entries in the next segment, or 0 if that is not prepared yet.
+    pub(crate) next_segment_space: u64,
     pub(crate) sync_times: SyncTimes,
-    /// Set once the writer has failed.
+    /// The error that every write gets after the writer has failed or stopped.
     pub(crate) poisoned: Option<LogError>,
 }
 
-/// One live entry. There are thousands between two snapshots.
+/// What the index stores for one live entry. It should stay small, because there are thousands of them.
 pub(crate) struct Slot {
     pub(crate) index: u64,
     pub(crate) term: u64,
-    /// `None` if the entry is not durable yet.
-    pub(crate) place: Option<RecordPosition>,
+    /// Where the entry is stored, or `None` if it is not durable yet.
+    pub(crate) position: Option<RecordPosition>,
 }
 
 struct CachedPayload {
-    /// Distinguishes this write of the index from a later one after a truncation.
-    ticket: u64,
+    /// Identifies the write that stored this payload, because an index can be written again after a truncation.
+    write_id: u64,
     payload: Arc<[u8]>,
 }
 
-/// The position of a durable entry, and the end of the chain before it.
+/// Where a durable record is stored, and what is needed to authenticate it when it is read.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RecordPosition {
     pub(crate) segment: u64,
     pub(crate) offset: u32,
-    /// Bytes of the whole frame.
+    /// The length of the record on disk, including its head and tag.
     pub(crate) len: u32,
+    /// The end of the chain just before this record.
     pub(crate) before: ChainPosition,
 }
 
@@ -80,109 +82,143 @@ impl EntryIndex {
         self.entries.back().map(|slot| slot.index)
     }
 
-    /// The first live entry of each term, newest first. The terms of a Raft log never decrease.
+    /// Iterates over the first live entry of each term, from the newest term to the oldest.
     pub(crate) fn term_starts(&self) -> impl Iterator<Item = &Slot> {
-        let start_of = |last: usize| self.entries.partition_point(|slot| slot.term < self.entries[last].term).min(last);
-        let newest = self.entries.len().checked_sub(1).map(start_of);
-        let starts = std::iter::successors(newest, move |start| start.checked_sub(1).map(start_of));
+        let newest = self.term_start_before(self.entries.len());
+        let starts = std::iter::successors(newest, |&start| self.term_start_before(start));
         starts.map(|start| &self.entries[start])
     }
 
-    /// The live entries in a range, each with its payload if that is in memory.
-    pub(crate) fn range(&self, range: impl RangeBounds<u64>) -> impl Iterator<Item = (&Slot, Option<&Arc<[u8]>>)> {
-        let from = match range.start_bound() {
-            Bound::Included(from) => self.place_of(*from),
-            Bound::Excluded(before) => self.place_of(before.saturating_add(1)),
-            Bound::Unbounded => 0,
-        };
-        let uncached = self.uncached();
-        let payload = move |place: usize| self.payloads.get(place.checked_sub(uncached)?).map(|cached| &cached.payload);
-        let found = self.entries.range(from..).zip(from..).map(move |(slot, place)| (slot, payload(place)));
-        found.take_while(move |(slot, _)| range.contains(&slot.index))
+    /// Returns the position in `entries` at which the term of the entry just before `end` starts, or `None` if `end`
+    /// is 0. A binary search finds it, because the terms of a Raft log never decrease.
+    fn term_start_before(&self, end: usize) -> Option<usize> {
+        let last = end.checked_sub(1)?;
+        let term = self.entries[last].term;
+        Some(self.entries.partition_point(|slot| slot.term < term).min(last))
     }
 
-    /// The place of the first entry from this index on.
-    fn place_of(&self, index: u64) -> usize {
+    /// Iterates over the live entries in a range of indices, each with its payload if that is cached.
+    pub(crate) fn range(&self, range: impl RangeBounds<u64>) -> impl Iterator<Item = (&Slot, Option<&Arc<[u8]>>)> {
+        let start = match range.start_bound() {
+            Bound::Included(index) => self.first_position_from(*index),
+            Bound::Excluded(index) => self.first_position_from(index.saturating_add(1)),
+            Bound::Unbounded => 0,
+        };
+        self.entries
+            .range(start..)
+            .zip(start..)
+            .take_while(move |(slot, _)| range.contains(&slot.index))
+            .map(|(slot, position)| (slot, self.cached_payload(position).map(|cached| &cached.payload)))
+    }
+
+    /// Returns the position in `entries` of the first entry whose index is at least `index`.
+    fn first_position_from(&self, index: u64) -> usize {
         self.entries.partition_point(|slot| slot.index < index)
     }
 
-    /// Checks whether the records may follow the existing ones in this order.
+    /// Returns the payload of the entry at `position` in `entries`, if it is cached.
+    fn cached_payload(&self, position: usize) -> Option<&CachedPayload> {
+        let cache_position = position.checked_sub(self.uncached_count())?;
+        self.payloads.get(cache_position)
+    }
+
+    /// Checks that the records can be appended: the log has not failed, no record is too large, and the indices of the
+    /// entries ascend.
     pub(crate) fn check(&self, records: &[Record]) -> Result<(), LogError> {
         if let Some(error) = &self.poisoned {
             return Err(error.clone());
         }
-        let floor = self.marks.purged.as_ref().map(|purged| purged.index);
-        let mut last = self.last_index().max(floor);
+
+        let purged_index = self.marks.purged.as_ref().map(|purged| purged.index);
+        // The highest index that is in use after the records checked so far. `None` compares less than any index.
+        let mut last_index = self.last_index().max(purged_index);
         for record in records {
             frame::check_len(record)?;
             match record {
                 Record::Entry { index, .. } => {
-                    if let Some(last) = last.filter(|last| index <= last) {
+                    if let Some(last) = last_index
+                        && *index <= last
+                    {
                         return Err(LogError::OutOfOrder { index: *index, last });
                     }
-                    last = Some(*index);
+                    last_index = Some(*index);
                 }
-                Record::TruncateFrom(index) => last = last.min(index.checked_sub(1)).max(floor),
-                Record::PurgeUpTo(purged) => last = last.max(Some(purged.index)),
+                Record::TruncateFrom(index) => last_index = last_index.min(index.checked_sub(1)).max(purged_index),
+                Record::PurgeUpTo(purged) => last_index = last_index.max(Some(purged.index)),
                 Record::Vote(_) | Record::Committed(_) => {}
             }
         }
         Ok(())
     }
 
-    /// Makes a record readable. Returns the ticket to pass to [`EntryIndex::mark_durable`] later.
+    /// Makes a record visible to readers before it is durable. Returns the id of this write, which must be passed to
+    /// [`EntryIndex::mark_durable`] later.
     pub(crate) fn stage(&mut self, record: &Record) -> u64 {
-        self.next_ticket += 1;
-        self.marks.note(record);
+        self.last_write_id += 1;
+        self.marks.apply(record);
         match record {
             Record::Vote(_) | Record::Committed(_) => {}
             Record::Entry { term, index, payload } => {
                 self.cached_bytes += payload.len();
-                self.entries.push_back(Slot { index: *index, term: *term, place: None });
-                self.payloads.push_back(CachedPayload { ticket: self.next_ticket, payload: Arc::clone(payload) });
+                self.entries.push_back(Slot { index: *index, term: *term, position: None });
+                self.payloads.push_back(CachedPayload { write_id: self.last_write_id, payload: Arc::clone(payload) });
             }
-            Record::TruncateFrom(index) => {
-                let kept = self.place_of(*index);
-                let payloads = self.payloads.len().saturating_sub(self.entries.len() - kept);
-                self.entries.truncate(kept);
-                self.forget(payloads..);
-            }
-            Record::PurgeUpTo(purged) => {
-                self.entries.drain(..self.entries.partition_point(|slot| slot.index <= purged.index));
-                self.entries.shrink_to(2 * self.entries.len());
-                self.forget(..self.payloads.len().saturating_sub(self.entries.len()));
-            }
+            Record::TruncateFrom(index) => self.truncate_from(*index),
+            Record::PurgeUpTo(purged) => self.purge_up_to(purged.index),
         }
-        self.next_ticket
+        self.last_write_id
     }
 
-    /// Records the position of an entry that is durable now, unless it was replaced meanwhile.
-    pub(crate) fn mark_durable(&mut self, record: &Record, ticket: u64, place: RecordPosition) {
+    /// Removes the entries with this index or a higher one, and their cached payloads.
+    fn truncate_from(&mut self, index: u64) {
+        let remaining_entries = self.first_position_from(index);
+        let removed_entries = self.entries.len() - remaining_entries;
+        let remaining_payloads = self.payloads.len().saturating_sub(removed_entries);
+        self.entries.truncate(remaining_entries);
+        self.drop_payloads(remaining_payloads..);
+    }
+
+    /// Removes the entries with this index or a lower one, and their cached payloads.
+    fn purge_up_to(&mut self, index: u64) {
+        let removed_entries = self.entries.partition_point(|slot| slot.index <= index);
+        self.entries.drain(..removed_entries);
+        self.entries.shrink_to(2 * self.entries.len());
+
+        let removed_payloads = self.payloads.len().saturating_sub(self.entries.len());
+        self.drop_payloads(..removed_payloads);
+    }
+
+    /// Records where an entry was stored, once it is durable. Does nothing for other kinds of record, or if the entry
+    /// was removed or replaced while it was being written.
+    pub(crate) fn mark_durable(&mut self, record: &Record, write_id: u64, disk_position: RecordPosition) {
         let Record::Entry { index, .. } = record else { return };
-        let at = self.place_of(*index);
-        let uncached = self.uncached();
-        let written = at.checked_sub(uncached).and_then(|at| self.payloads.get(at));
-        if written.is_some_and(|written| written.ticket == ticket) {
-            self.entries[at].place = Some(place);
+        let position = self.first_position_from(*index);
+        if self.cached_payload(position).is_some_and(|cached| cached.write_id == write_id) {
+            self.entries[position].position = Some(disk_position);
         }
     }
 
-    /// Drops the oldest payloads from memory until the limit is met. Payloads that are not durable yet stay.
+    /// Drops the oldest payloads until the cache is within its limit. Stops at a payload that is not durable yet,
+    /// because it could not be read back from the disk.
     pub(crate) fn evict(&mut self) {
         while self.cached_bytes > self.cache_limit {
-            if self.entries.get(self.uncached()).is_none_or(|oldest| oldest.place.is_none()) {
+            let oldest_cached = self.entries.get(self.uncached_count());
+            let is_durable = oldest_cached.is_some_and(|slot| slot.position.is_some());
+            if !is_durable {
                 return;
             }
-            self.forget(..1);
+            self.drop_payloads(..1);
         }
     }
 
-    /// The number of entries whose payloads are only on the disk.
-    fn uncached(&self) -> usize {
+    /// Returns the number of entries whose payloads are only on the disk.
+    fn uncached_count(&self) -> usize {
         self.entries.len() - self.payloads.len()
     }
 
-    fn forget(&mut self, payloads: impl RangeBounds<usize>) {
-        self.cached_bytes -= self.payloads.drain(payloads).map(|cached| cached.payload.len()).sum::<usize>();
+    /// Removes the given range of `payloads` from the cache.
+    fn drop_payloads(&mut self, range: impl RangeBounds<usize>) {
+        let freed_bytes: usize = self.payloads.drain(range).map(|cached| cached.payload.len()).sum();
+        self.cached_bytes -= freed_bytes;
     }
 }

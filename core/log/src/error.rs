@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use thiserror::Error;
 
-/// Why records were not written. No part of a refused batch was acknowledged.
+/// Why the log could not write or read records. If a write fails, no record of its batch was acknowledged.
 #[derive(Clone, Debug, Error)]
 pub enum LogError {
     /// The log is unchanged, and the write may be tried again.
@@ -21,21 +21,22 @@ pub enum LogError {
         #[source]
         source: Arc<io::Error>,
     },
-    /// An earlier write or sync failed, so the log can guarantee nothing more.
+    /// An earlier write or sync failed, so the log can no longer guarantee that records are durable.
     #[error("the log was closed after an earlier failure ({cause}); check the disk and restart the manager")]
     Poisoned { cause: String },
     #[error("entry {index} does not follow entry {last}; truncate the log first")]
     OutOfOrder { index: u64, last: u64 },
     #[error("a log record of {bytes} bytes is larger than the limit of 16 MiB")]
     TooLarge { bytes: usize },
-    #[error("entry {index} of log segment {segment} failed its integrity check; {HEAL}")]
+    #[error("entry {index} of log segment {segment} failed its integrity check; {RECOVERY_HINT}")]
     Damaged { segment: u64, index: u64 },
     #[error("the log's writer has been shut down")]
     Closed,
 }
 
-/// The steps depend on whether other managers have the data, so a single one must not be told to delete its own.
-pub(crate) const HEAL: &str = "keep the state directory, and follow `wardroom help recovery`";
+/// The advice in errors about damaged data. It refers to the manual, because the right steps depend on whether other
+/// managers still have the data.
+pub(crate) const RECOVERY_HINT: &str = "keep the state directory, and follow `wardroom help recovery`";
 
 /// What is wrong at one offset of a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
@@ -75,9 +76,9 @@ pub enum Damage {
 /// Why a manager's log or snapshot cannot be used. Nothing on disk was changed.
 #[derive(Debug, Error)]
 pub enum RecoverError {
-    #[error("log segment {segment} is damaged at offset {offset}: {why}; {HEAL}")]
+    #[error("log segment {segment} is damaged at offset {offset}: {why}; {RECOVERY_HINT}")]
     Damaged { segment: u64, offset: u64, why: Damage },
-    #[error("log segment {segment} is missing; {HEAL}")]
+    #[error("log segment {segment} is missing; {RECOVERY_HINT}")]
     Missing { segment: u64 },
     #[error(
         "log segment {segment} has format {format}, but this version of wardroom reads up to {}; \
@@ -95,7 +96,9 @@ pub enum RecoverError {
          a data directory cannot be shared or copied"
     )]
     OtherNode { segment: u64, found: String, expected: String },
-    #[error("log segment {segment} needs the data key of epoch {epoch}, which the keyring does not hold; {HEAL}")]
+    #[error(
+        "log segment {segment} needs the data key of epoch {epoch}, which the keyring does not hold; {RECOVERY_HINT}"
+    )]
     KeyGone { segment: u64, epoch: u32 },
     #[error("the cluster id and the node id must be 1 to 190 bytes long")]
     BadIdentity,
@@ -110,7 +113,7 @@ pub enum RecoverError {
 /// Why a snapshot could not be saved or read.
 #[derive(Debug, Error)]
 pub enum SnapshotError {
-    #[error("snapshot {number} is damaged in chunk {chunk}; {HEAL}")]
+    #[error("snapshot {number} is damaged in chunk {chunk}; {RECOVERY_HINT}")]
     Damaged { number: u64, chunk: u32 },
     #[error(
         "snapshot {number} has format {format}, but this version of wardroom reads up to {}; \
@@ -120,7 +123,7 @@ pub enum SnapshotError {
     Newer { number: u64, format: u16 },
     #[error("snapshot {number} belongs to cluster {cluster}, node {node}; use that manager's own data directory")]
     Foreign { number: u64, cluster: String, node: String },
-    #[error("snapshot {number} needs the data key of epoch {epoch}, which the keyring does not hold; {HEAL}")]
+    #[error("snapshot {number} needs the data key of epoch {epoch}, which the keyring does not hold; {RECOVERY_HINT}")]
     KeyGone { number: u64, epoch: u32 },
     #[error(
         "no space left on the device for a snapshot; free up space on the manager's disk; the manager will try again"
@@ -138,8 +141,8 @@ pub enum SnapshotError {
 }
 
 impl LogError {
-    /// The error that all later writes get after this failure.
-    pub(crate) fn poison(&self) -> Self {
+    /// Returns the error that all later writes get after this failure.
+    pub(crate) fn to_poisoned(&self) -> Self {
         match self {
             Self::Poisoned { .. } => self.clone(),
             Self::Io { source, .. } => Self::Poisoned { cause: format!("{self}: {source}") },
@@ -148,7 +151,7 @@ impl LogError {
     }
 }
 
-/// Whether a disk is full, or the quota of this user.
+/// Returns whether the error means that the disk is full, or that the user's quota is exceeded.
 pub fn is_no_space(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }

@@ -1,4 +1,5 @@
-//! Encrypts each record, and chains it to all records before it.
+//! Encrypts each record into a frame, which is its form on disk, and chains it to all records before it. A frame
+//! consists of an unencrypted head, the ciphertext and the tag.
 
 use wardroom_keys::{NONCE_LEN, Random, TAG_LEN};
 
@@ -6,35 +7,38 @@ use crate::Identity;
 use crate::error::Damage;
 use crate::segment::{Header, LOG_FORMAT, Segment};
 
-/// `len u32 | kind u8 | epoch u32 | seq u64`: the part of the head that the associated data covers.
+/// The length of the part of the head that precedes the nonce: `len u32 | kind u8 | epoch u32 | seq u64`. These fields
+/// are authenticated as associated data.
 const BOUND_LEN: usize = 17;
-/// Bytes before the ciphertext.
+/// The length of a frame's head, which precedes the ciphertext.
 pub(crate) const HEAD_LEN: usize = BOUND_LEN + NONCE_LEN;
-/// Bytes that a record takes beside its plaintext.
-pub(crate) const OVERHEAD: usize = HEAD_LEN + TAG_LEN;
-/// Largest `len`, checked before any memory is allocated.
+/// The number of bytes by which a frame is longer than its plaintext.
+pub(crate) const FRAME_OVERHEAD: usize = HEAD_LEN + TAG_LEN;
+/// The largest valid value of a frame's length field. It is checked before any memory is allocated.
 pub(crate) const LEN_MAX: usize = 16 << 20;
-/// Set in `kind` of the first record of each batch, to distinguish an unfinished last batch from earlier damage.
+/// The bit in `kind` that marks the first record of a batch. Recovery uses it to tell an unfinished last batch from
+/// damage to an earlier one.
 pub(crate) const BATCH_START: u8 = 0x80;
 
-/// The end of a chain, which the next record must continue.
+/// The state of the chain after a record. The next record is encrypted and authenticated with it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ChainPosition {
-    /// The number of the last record; the next one has `seq + 1`.
+    /// The sequence number of the last record. The next record gets `seq + 1`.
     pub(crate) seq: u64,
     pub(crate) chain: [u8; 32],
 }
 
-/// A record as it was read.
-pub(crate) struct Framed {
+/// The result of decrypting a frame.
+pub(crate) struct DecryptedFrame {
     pub(crate) kind: u8,
-    pub(crate) plain: Vec<u8>,
-    /// Bytes of the whole frame.
+    pub(crate) plaintext: Vec<u8>,
+    /// The length of the whole frame on disk.
     pub(crate) len: usize,
-    pub(crate) link: ChainPosition,
+    /// The state of the chain after this record.
+    pub(crate) chain_end: ChainPosition,
 }
 
-/// The start of every record's associated data: domain, format and the segment's identity.
+/// Builds the part of the associated data that is the same for all records of a segment.
 pub(crate) fn aad_prefix(identity: &Identity, header: &Header) -> Vec<u8> {
     let mut out = b"wardroom/log-record/v1".to_vec();
     out.extend_from_slice(&LOG_FORMAT.to_le_bytes());
@@ -47,65 +51,81 @@ pub(crate) fn aad_prefix(identity: &Identity, header: &Header) -> Vec<u8> {
     out
 }
 
-/// Appends one encrypted record to `out`, and updates `link`.
+/// Encrypts one record, appends its frame to `out`, and advances `chain_end` past it.
 pub(crate) fn encrypt(
     out: &mut Vec<u8>,
     segment: &Segment,
-    link: &mut ChainPosition,
+    chain_end: &mut ChainPosition,
     kind: u8,
-    plain: &[u8],
+    plaintext: &[u8],
     random: &dyn Random,
 ) {
-    let seq = link.seq + 1;
-    let len = u32::try_from(plain.len() + TAG_LEN).expect("records are checked against LEN_MAX before");
+    let seq = chain_end.seq + 1;
+    let len = u32::try_from(plaintext.len() + TAG_LEN).expect("records are checked against LEN_MAX before");
+
     let mut head = [0; HEAD_LEN];
     head[..4].copy_from_slice(&len.to_le_bytes());
     head[4] = kind;
     head[5..9].copy_from_slice(&segment.epoch.to_le_bytes());
     head[9..17].copy_from_slice(&seq.to_le_bytes());
+    // The nonce consists of the sequence number and 16 random bytes.
     head[17..25].copy_from_slice(&seq.to_le_bytes());
     random.fill(&mut head[25..]);
+
     let nonce = head[BOUND_LEN..].first_chunk().expect("the head ends with the nonce");
-    let encrypted = segment.cipher.encrypt(nonce, &aad(segment, &head, &link.chain), plain);
-    let tag = &encrypted[plain.len()..];
-    *link = ChainPosition { seq, chain: segment.cipher.chain(&link.chain, &head, tag) };
+    let encrypted = segment.cipher.encrypt(nonce, &aad(segment, &head, &chain_end.chain), plaintext);
+    let tag = &encrypted[plaintext.len()..];
+    *chain_end = ChainPosition { seq, chain: segment.cipher.chain(&chain_end.chain, &head, tag) };
     out.extend_from_slice(&head);
     out.extend_from_slice(&encrypted);
 }
 
-/// Decrypts the record at the start of `bytes`, which must be the one that follows `link`.
-pub(crate) fn open(bytes: &[u8], segment: &Segment, link: &ChainPosition) -> Result<Framed, Damage> {
+/// Decrypts the frame at the start of `bytes`. Fails unless it is the record that directly follows `chain_end`.
+pub(crate) fn decrypt(bytes: &[u8], segment: &Segment, chain_end: &ChainPosition) -> Result<DecryptedFrame, Damage> {
     let head: &[u8; HEAD_LEN] = bytes.first_chunk().ok_or(Damage::RecordIncomplete)?;
-    let len = claimed_len(bytes).ok_or(Damage::RecordLength)?;
-    let seq = link.seq + 1;
-    if head[5..9] != segment.epoch.to_le_bytes() || head[9..17] != seq.to_le_bytes() || head[17..25] != head[9..17] {
+    let len = read_length_field(bytes).ok_or(Damage::RecordLength)?;
+    let seq = chain_end.seq + 1;
+
+    let epoch_matches = head[5..9] == segment.epoch.to_le_bytes();
+    let seq_matches = head[9..17] == seq.to_le_bytes();
+    let nonce_starts_with_seq = head[17..25] == head[9..17];
+    if !(epoch_matches && seq_matches && nonce_starts_with_seq) {
         return Err(Damage::RecordPosition);
     }
+
     let encrypted = bytes[HEAD_LEN..].get(..len).ok_or(Damage::RecordIncomplete)?;
     let nonce = head[BOUND_LEN..].first_chunk().expect("the head ends with the nonce");
-    let plain = segment.cipher.open(nonce, &aad(segment, head, &link.chain), encrypted);
-    let plain = plain.map_err(|_| Damage::RecordNotAuthentic)?;
-    let chain = segment.cipher.chain(&link.chain, head, &encrypted[len - TAG_LEN..]);
-    Ok(Framed { kind: head[4] & !BATCH_START, plain, len: HEAD_LEN + len, link: ChainPosition { seq, chain } })
+    let aad = aad(segment, head, &chain_end.chain);
+    let plaintext = segment.cipher.open(nonce, &aad, encrypted).map_err(|_| Damage::RecordNotAuthentic)?;
+
+    let tag = &encrypted[len - TAG_LEN..];
+    let chain = segment.cipher.chain(&chain_end.chain, head, tag);
+    Ok(DecryptedFrame {
+        kind: head[4] & !BATCH_START,
+        plaintext,
+        len: HEAD_LEN + len,
+        chain_end: ChainPosition { seq, chain },
+    })
 }
 
-/// Whether `bytes` are the record that follows `link`, and only its length field is damaged.
-pub(crate) fn is_whole(bytes: &[u8], segment: &Segment, link: &ChainPosition) -> bool {
-    let Some(len) = bytes.len().checked_sub(HEAD_LEN).and_then(|len| u32::try_from(len).ok()) else {
-        return false;
-    };
-    let mut mended = bytes.to_vec();
-    mended[..4].copy_from_slice(&len.to_le_bytes());
-    open(&mended, segment, link).is_ok()
+/// Returns whether `bytes` would be exactly the record that follows `chain_end` if their length field were corrected.
+pub(crate) fn is_intact_except_length(bytes: &[u8], segment: &Segment, chain_end: &ChainPosition) -> bool {
+    let Some(len) = bytes.len().checked_sub(HEAD_LEN) else { return false };
+    let Ok(len) = u32::try_from(len) else { return false };
+    let mut repaired = bytes.to_vec();
+    repaired[..4].copy_from_slice(&len.to_le_bytes());
+    decrypt(&repaired, segment, chain_end).is_ok()
 }
 
-/// The number of bytes after the head, by the length field of the record at the start of `bytes`. Returns `None` if
-/// that length is invalid.
-pub(crate) fn claimed_len(bytes: &[u8]) -> Option<usize> {
-    let len = usize::try_from(u32::from_le_bytes(*bytes.first_chunk()?)).ok()?;
-    (TAG_LEN..=LEN_MAX).contains(&len).then_some(len)
+/// Reads the length field of the frame at the start of `bytes`, which counts the bytes after the head. Returns `None`
+/// if the field is incomplete or out of range.
+pub(crate) fn read_length_field(bytes: &[u8]) -> Option<usize> {
+    let field = u32::from_le_bytes(*bytes.first_chunk()?);
+    let len = usize::try_from(field).ok()?;
+    if (TAG_LEN..=LEN_MAX).contains(&len) { Some(len) } else { None }
 }
 
+/// Builds a record's associated data, which ties it to its segment, to its head and to the previous chain value.
 fn aad(segment: &Segment, head: &[u8; HEAD_LEN], chain: &[u8; 32]) -> Vec<u8> {
     let mut out = Vec::with_capacity(segment.aad.len() + BOUND_LEN + 32);
     out.extend_from_slice(&segment.aad);
@@ -116,6 +136,6 @@ fn aad(segment: &Segment, head: &[u8; HEAD_LEN], chain: &[u8; 32]) -> Vec<u8> {
 
 /// Refuses a record that is too large for a frame.
 pub(crate) fn check_len(record: &crate::Record) -> Result<(), crate::LogError> {
-    let bytes = record.plain_len() + TAG_LEN;
+    let bytes = record.plaintext_len() + TAG_LEN;
     if bytes > LEN_MAX { Err(crate::LogError::TooLarge { bytes }) } else { Ok(()) }
 }

@@ -3,7 +3,7 @@
 //! ```text
 //! Writer (group commit) ──> Log ──> segments on a Disk        LogReader reads entries from memory or from a segment
 //!                            └────> recovery: keeps the valid records, refuses damage
-//! Snapshots: one sealed file, replaced whole              DiskKeyring: the keys' file, replaced whole and wiped
+//! Snapshots: one encrypted file, replaced atomically      DiskKeyring: the keyring file, replaced atomically and wiped
 //! ```
 //!
 //! A write is acknowledged only once its bytes are on the disk, and the disk contains no plaintext. `FORMAT.md` beside

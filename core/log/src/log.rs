@@ -13,23 +13,24 @@ use crate::entry_index::RecordPosition;
 use crate::error::{LogError, RecoverError, is_no_space};
 use crate::frame::{self, BATCH_START, ChainPosition};
 use crate::reader::LogReader;
-use crate::record::{HardState, Record};
+use crate::record::{Marks, Record};
 use crate::recover::{self, Cut};
 use crate::segment::{HEADER_LEN, Segment, is_zero};
-use crate::segment_rollover::{Prepared, reserved_bytes};
+use crate::segment_rollover::{PreparedSegment, reserved_bytes};
 
-/// Sizes of a log.
+/// The sizes of a log's segments and of its cache.
 #[derive(Clone, Copy, Debug)]
 pub struct LogOptions {
-    /// Bytes of a new segment. A larger batch gets a segment of its own size.
+    /// The size of a new segment in bytes. A larger batch gets a segment that is just large enough for it.
     pub segment_bytes: u64,
-    /// Bytes of entry payloads kept in memory for readers.
+    /// How many bytes of entry payloads are cached in memory for readers.
     pub cache_bytes: usize,
 }
 
 impl Default for LogOptions {
     fn default() -> Self {
-        // Small enough that three managers on one laptop start in milliseconds. Each new segment costs one extra sync.
+        // Segments are small, so that three managers on one laptop start in milliseconds. Smaller ones would slow down
+        // writes, because each new segment costs an extra sync.
         Self { segment_bytes: 4 << 20, cache_bytes: 512 << 10 }
     }
 }
@@ -42,31 +43,34 @@ pub struct Log {
     pub(crate) random: Arc<dyn Random>,
     pub(crate) options: LogOptions,
     pub(crate) index: LogReader,
-    /// Oldest first; the last segment is written to.
-    pub(crate) kept: VecDeque<StoredSegment>,
-    /// End of the last record in the current segment.
-    pub(crate) position: u64,
-    pub(crate) link: ChainPosition,
-    pub(crate) marks: HardState,
-    pub(crate) next: Option<Prepared>,
+    /// The segments on disk, oldest first. The last one is the current segment, to which records are appended.
+    pub(crate) segments: VecDeque<StoredSegment>,
+    /// The offset in the current segment at which the next record is written.
+    pub(crate) write_offset: u64,
+    pub(crate) chain_end: ChainPosition,
+    /// The marks that are durable.
+    pub(crate) marks: Marks,
+    /// The file for the next segment, if it has been created ahead of time.
+    pub(crate) next_segment: Option<PreparedSegment>,
     /// The number of batches to wait before the next attempt to create a segment on a full disk.
     pub(crate) batches_until_retry: u32,
-    /// Whether syncs are measured. Simulations must not depend on real time.
-    pub(crate) measure: bool,
+    /// Whether the duration of syncs is measured. It is off in simulations, which must not depend on real time.
+    pub(crate) measures_syncs: bool,
+    /// The error that every write gets after a write or sync has failed.
     pub(crate) poisoned: Option<LogError>,
 }
 
-/// A segment on disk.
+/// A segment on disk, with a summary of its records.
 pub(crate) struct StoredSegment {
     pub(crate) segment: Arc<Segment>,
-    /// The highest entry index that the segment may contain: the highest that was written to it and not truncated.
+    /// The highest entry index that was written to the segment and not truncated, or `None` if there is none.
     pub(crate) max_index: Option<u64>,
     pub(crate) records: u64,
 }
 
 impl StoredSegment {
-    /// Updates `max_index` for a record. A truncation also has to be passed to the earlier segments.
-    pub(crate) fn note(&mut self, record: &Record) {
+    /// Updates `max_index` after `record` has been written to the log.
+    fn update_max_index(&mut self, record: &Record) {
         match record {
             Record::Entry { index, .. } => self.max_index = self.max_index.max(Some(*index)),
             Record::TruncateFrom(index) => self.max_index = self.max_index.min(index.checked_sub(1)),
@@ -75,18 +79,18 @@ impl StoredSegment {
     }
 }
 
-/// A batch that is encrypted for its position, and not written yet.
-pub(crate) struct Encrypted {
+/// A batch of records that is encrypted for the current end of the log, but not written yet.
+pub(crate) struct EncryptedBatch {
     bytes: Vec<u8>,
-    link: ChainPosition,
-    places: Vec<RecordPosition>,
+    chain_end: ChainPosition,
+    positions: Vec<RecordPosition>,
 }
 
 impl Log {
     /// Opens the log under `log/` of the disk, or creates one if there is none.
     ///
-    /// A batch that a power cut interrupted is removed and returned. Any other damage causes an error, and changes
-    /// nothing.
+    /// If a power cut interrupted the last batch, that batch is erased and its location is returned. Any other damage
+    /// causes an error, and no record is changed.
     pub fn open(
         disk: Arc<dyn Disk>,
         identity: Identity,
@@ -97,7 +101,7 @@ impl Log {
         recover::open(disk, identity, keyring, random, options)
     }
 
-    /// Returns a reader of this log, for any thread.
+    /// Returns a reader of this log, which can be used from any thread.
     pub fn reader(&self) -> LogReader {
         self.index.clone()
     }
@@ -105,21 +109,21 @@ impl Log {
     /// Appends the records in order. They are durable on return, unless an error is returned.
     pub fn append(&mut self, records: &[Record]) -> Result<(), LogError> {
         self.index.lock().check(records)?;
-        let places = self.write(&records.iter().collect::<Vec<_>>())?;
+        let positions = self.write(&records.iter().collect::<Vec<_>>())?;
         {
             let mut index = self.index.lock();
-            for (record, place) in records.iter().zip(places) {
-                let ticket = index.stage(record);
-                index.mark_durable(record, ticket, place);
+            for (record, position) in records.iter().zip(positions) {
+                let write_id = index.stage(record);
+                index.mark_durable(record, write_id, position);
             }
             index.evict();
         }
-        self.tidy();
+        self.maintain_segments();
         Ok(())
     }
 
-    /// Makes the records durable with one write and one sync. On an error the log is poisoned, or nothing has changed
-    /// ([`LogError::NoSpace`]). Returns the position of each record.
+    /// Makes the records durable with one write and one sync, and returns the position of each. If a write or sync
+    /// fails, the log is poisoned. After [`LogError::NoSpace`], nothing was written and the log remains usable.
     pub(crate) fn write(&mut self, records: &[&Record]) -> Result<Vec<RecordPosition>, LogError> {
         if let Some(error) = &self.poisoned {
             return Err(error.clone());
@@ -127,109 +131,134 @@ impl Log {
         if records.is_empty() {
             return Ok(Vec::new());
         }
-        self.make_room(records)?;
-        let marks = if self.is_at_head() { self.marks.records() } else { Vec::new() };
-        let all = marks.iter().chain(records.iter().copied());
-        let encrypted = self.encrypt(all.map(|record| (record.kind(), record.encode(self.keep_from(record)))));
-        let mut places = self.put(encrypted)?;
-        places.drain(..marks.len()); // keep the positions of the caller's records
+        self.ensure_space(records)?;
+
+        // A new segment starts with a copy of the marks, so that older segments can be removed.
+        let marks = if self.is_segment_empty() { self.marks.records() } else { Vec::new() };
+        let marks_and_records = marks.iter().chain(records.iter().copied());
+        let plaintexts = marks_and_records.map(|record| (record.kind(), record.encode(self.keep_from(record))));
+        let batch = self.encrypt_batch(plaintexts);
+        let mut positions = self.write_batch(batch)?;
+        // The caller needs only the positions of its own records.
+        positions.drain(..marks.len());
+
         for record in records {
-            self.marks.keep(self.keep_from(record));
-            self.marks.note(record);
-            self.note_kept(record);
+            self.marks.raise_keep_from(self.keep_from(record));
+            self.marks.apply(record);
+            self.update_max_indices(record);
         }
         self.index.lock().stats.records += records.len() as u64;
-        Ok(places)
+        Ok(positions)
     }
 
+    /// Returns the segment to which records are appended.
     pub(crate) fn current(&self) -> &StoredSegment {
-        self.kept.back().expect("a log has a current segment")
+        self.segments.back().expect("a log has a current segment")
     }
 
-    /// Updates `max_index` of the segments: an entry changes only the current one, and a truncation changes all.
-    pub(crate) fn note_kept(&mut self, record: &Record) {
-        let affected = if matches!(record, Record::TruncateFrom(_)) { self.kept.len() } else { 1 };
-        self.kept.iter_mut().rev().take(affected).for_each(|kept| kept.note(record));
+    /// Updates `max_index` of the segments that `record` affects. A truncation affects all segments, and any other
+    /// record only the current one.
+    pub(crate) fn update_max_indices(&mut self, record: &Record) {
+        if matches!(record, Record::TruncateFrom(_)) {
+            for stored in &mut self.segments {
+                stored.update_max_index(record);
+            }
+        } else if let Some(current) = self.segments.back_mut() {
+            current.update_max_index(record);
+        }
     }
 
-    /// Whether the current segment has no records yet.
-    pub(crate) fn is_at_head(&self) -> bool {
-        self.position == HEADER_LEN as u64
+    /// Returns whether the current segment has no records yet.
+    pub(crate) fn is_segment_empty(&self) -> bool {
+        self.write_offset == HEADER_LEN as u64
     }
 
-    /// Writes an encrypted batch and makes it durable. Returns the position of each record.
-    pub(crate) fn put(&mut self, encrypted: Encrypted) -> Result<Vec<RecordPosition>, LogError> {
+    /// Writes an encrypted batch, syncs it and updates the statistics. Returns the position of each record.
+    pub(crate) fn write_batch(&mut self, batch: EncryptedBatch) -> Result<Vec<RecordPosition>, LogError> {
         let segment = Arc::clone(&self.current().segment);
-        let began = self.measure.then(Instant::now);
-        if let Err(error) = segment.file.write_at(self.position, &encrypted.bytes) {
-            return Err(self.write_failed(&segment, encrypted.bytes.len(), error));
+        let started_at = if self.measures_syncs { Some(Instant::now()) } else { None };
+        if let Err(error) = segment.file.write_at(self.write_offset, &batch.bytes) {
+            return Err(self.handle_write_error(&segment, batch.bytes.len(), error));
         }
         segment.file.sync().map_err(|error| self.poison("syncing", segment.number, error))?;
-        let bytes = encrypted.bytes.len() as u64;
-        let records = encrypted.places.len() as u64;
-        self.position += bytes;
-        self.link = encrypted.link;
-        let current = self.kept.back_mut().expect("a log has a current segment");
-        current.records += records;
+
+        let byte_count = batch.bytes.len() as u64;
+        let record_count = batch.positions.len() as u64;
+        self.write_offset += byte_count;
+        self.chain_end = batch.chain_end;
+        let current = self.segments.back_mut().expect("a log has a current segment");
+        current.records += record_count;
+
         let mut index = self.index.lock();
         index.stats.appends += 1;
-        index.stats.bytes += bytes;
-        index.room = index.room.saturating_sub(bytes);
-        if let Some(current) = index.uses.last_mut() {
-            current.bytes += bytes;
-            current.records += records;
+        index.stats.bytes += byte_count;
+        index.current_segment_space = index.current_segment_space.saturating_sub(byte_count);
+        if let Some(usage) = index.epoch_usage.last_mut() {
+            usage.bytes += byte_count;
+            usage.records += record_count;
         }
-        if let Some(began) = began {
-            index.sync_times.add(began.elapsed());
+        if let Some(started_at) = started_at {
+            index.sync_times.add(started_at.elapsed());
         }
-        Ok(encrypted.places)
+        Ok(batch.positions)
     }
 
-    /// Encrypts kinds and plaintexts as one batch for the current position.
-    pub(crate) fn encrypt(&self, batch: impl Iterator<Item = (u8, Vec<u8>)>) -> Encrypted {
+    /// Encrypts records, each given as its kind and its plaintext, into one batch for the current end of the log.
+    pub(crate) fn encrypt_batch(&self, records: impl Iterator<Item = (u8, Vec<u8>)>) -> EncryptedBatch {
         let segment = &self.current().segment;
-        let mut out = Encrypted { bytes: Vec::new(), link: self.link, places: Vec::new() };
-        for (kind, plain) in batch {
-            let flag = if out.bytes.is_empty() { BATCH_START } else { 0 };
-            let before = out.link;
-            let start = out.bytes.len();
-            frame::encrypt(&mut out.bytes, segment, &mut out.link, kind | flag, &plain, &*self.random);
-            let offset = self.position + start as u64;
-            let len = out.bytes.len() - start;
-            out.places.push(RecordPosition::new(segment.number, offset, len, before));
+        let mut batch = EncryptedBatch { bytes: Vec::new(), chain_end: self.chain_end, positions: Vec::new() };
+        for (kind, plaintext) in records {
+            let kind = if batch.bytes.is_empty() { kind | BATCH_START } else { kind };
+            let chain_before = batch.chain_end;
+            let start = batch.bytes.len();
+            frame::encrypt(&mut batch.bytes, segment, &mut batch.chain_end, kind, &plaintext, &*self.random);
+
+            let offset = self.write_offset + start as u64;
+            let len = batch.bytes.len() - start;
+            batch.positions.push(RecordPosition::new(segment.number, offset, len, chain_before));
         }
-        out
+        batch
     }
 
-    /// A failed write poisons the log, unless the disk was full and it is certain that nothing of the batch was
-    /// written.
-    fn write_failed(&mut self, segment: &Segment, len: usize, error: io::Error) -> LogError {
-        let mut behind = vec![0; len];
-        let untouched = is_no_space(&error)
-            && read_exact_at(&*segment.file, self.position, &mut behind).is_ok()
-            && is_zero(&behind);
-        if untouched {
+    /// Handles a failed write of `len` bytes, and returns the error to report. The log is poisoned, unless the disk was
+    /// full and reading back shows that nothing was written.
+    fn handle_write_error(&mut self, segment: &Segment, len: usize, error: io::Error) -> LogError {
+        let mut bytes_on_disk = vec![0; len];
+        let nothing_was_written = is_no_space(&error)
+            && read_exact_at(&*segment.file, self.write_offset, &mut bytes_on_disk).is_ok()
+            && is_zero(&bytes_on_disk);
+        if nothing_was_written {
             return LogError::NoSpace { segment: segment.number };
         }
         self.poison("writing", segment.number, error)
     }
 
+    /// Makes all later writes fail after an I/O error, and returns the error to report for the current write.
     pub(crate) fn poison(&mut self, doing: &'static str, segment: u64, error: io::Error) -> LogError {
         let error = LogError::Io { doing, segment, source: Arc::new(error) };
-        self.poisoned = Some(error.poison());
-        self.index.lock().poisoned.get_or_insert(error.poison());
+        self.poisoned = Some(error.to_poisoned());
+        self.index.lock().poisoned.get_or_insert(error.to_poisoned());
         error
     }
 
-    /// Computes the figures of all segments, after one was added or removed. [`Self::put`] adds the size of each batch.
-    pub(crate) fn count_segments(&self) {
+    /// Recomputes the sizes and the free space that readers see. Call it after a segment was added or removed.
+    pub(crate) fn update_segment_stats(&self) {
         let mut index = self.index.lock();
-        index.stats.segments = self.kept.len() as u64;
-        let full: u64 = self.kept.iter().rev().skip(1).map(|kept| kept.segment.size).sum();
-        index.stats.bytes = full + self.position;
-        index.uses = self.uses();
-        let room = |size: u64, position: u64| size.saturating_sub(position + reserved_bytes(size));
-        index.room = room(self.current().segment.size, self.position);
-        index.next_room = self.next.as_ref().map_or(0, |next| room(next.size, HEADER_LEN as u64));
+        index.stats.segments = self.segments.len() as u64;
+        let older_segments = self.segments.iter().rev().skip(1);
+        let older_bytes: u64 = older_segments.map(|stored| stored.segment.size).sum();
+        index.stats.bytes = older_bytes + self.write_offset;
+        index.epoch_usage = self.epoch_usage();
+
+        index.current_segment_space = space_for_entries(self.current().segment.size, self.write_offset);
+        index.next_segment_space = match &self.next_segment {
+            Some(next) => space_for_entries(next.size, HEADER_LEN as u64),
+            None => 0,
+        };
     }
+}
+
+/// Returns how many bytes after `offset` a segment has for entries, not counting the reserve at its end.
+fn space_for_entries(segment_size: u64, offset: u64) -> u64 {
+    segment_size.saturating_sub(offset + reserved_bytes(segment_size))
 }

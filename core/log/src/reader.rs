@@ -1,4 +1,4 @@
-//! Reads entries from memory, or from their segment, where they are authenticated again.
+//! Reads entries from the cache in memory, or from their segment. Entries from a segment are authenticated each time.
 
 use std::ops::RangeBounds;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -7,7 +7,7 @@ use crate::disk::read_exact_at;
 use crate::entry_index::{EntryIndex, RecordPosition};
 use crate::error::LogError;
 use crate::frame;
-use crate::record::{Decoded, Purged, Record};
+use crate::record::{Purged, Record};
 use crate::rekey::EpochUse;
 use crate::segment::Segment;
 use crate::stats::LogStats;
@@ -20,13 +20,13 @@ pub struct LogEntry {
     pub payload: Arc<[u8]>,
 }
 
-/// Reads all submitted entries, durable or not. Clones read the same log, which one writer changes.
+/// Reads all entries that were submitted, even if they are not durable yet. Clones read the same log.
 #[derive(Clone, Default)]
 pub struct LogReader(pub(crate) Arc<Mutex<EntryIndex>>);
 
 enum EntryLocation {
     InMemory(LogEntry),
-    OnDisk { index: u64, segment: Arc<Segment>, place: RecordPosition },
+    OnDisk { index: u64, segment: Arc<Segment>, position: RecordPosition },
 }
 
 impl LogReader {
@@ -41,31 +41,31 @@ impl LogReader {
 
     /// Like [`LogReader::read`], but stops after `max_bytes` of payload. The first entry is always returned.
     pub fn read_limited(&self, range: impl RangeBounds<u64>, max_bytes: usize) -> Result<Vec<LogEntry>, LogError> {
-        let mut out = Vec::new();
-        for found in self.find(range, max_bytes) {
-            match found {
-                EntryLocation::InMemory(entry) => out.push(entry),
-                EntryLocation::OnDisk { index, segment, place } => match read_entry(&segment, &place, index) {
-                    Ok(entry) => out.push(entry),
-                    // A purge may remove the segment between the lookup and the read. Then the entry no longer exists
-                    // either.
-                    Err(_) if self.lock().range(index..=index).next().is_none() => {}
+        let mut entries = Vec::new();
+        for location in self.locate_entries(range, max_bytes) {
+            match location {
+                EntryLocation::InMemory(entry) => entries.push(entry),
+                EntryLocation::OnDisk { index, segment, position } => match read_entry(&segment, &position, index) {
+                    Ok(entry) => entries.push(entry),
+                    // A purge may have removed the entry and its segment since the lookup, which is not an error.
+                    Err(_) if !self.contains(index) => {}
                     Err(error) => return Err(error),
                 },
             }
         }
-        Ok(out)
+        Ok(entries)
     }
 
-    /// First and last index of the live entries.
+    /// Returns the first and the last index of the live entries, or `None` if there are no entries.
     pub fn bounds(&self) -> Option<(u64, u64)> {
         let index = self.lock();
         Some((index.first_index()?, index.last_index()?))
     }
 
-    /// The term and the first live index of at most `most` of the newest terms, oldest first.
-    pub fn term_starts(&self, most: usize) -> Vec<(u64, u64)> {
-        let mut starts: Vec<_> = self.lock().term_starts().take(most).map(|slot| (slot.term, slot.index)).collect();
+    /// Returns the pairs of a term and its first live index for the newest `max_terms` terms, oldest first.
+    pub fn term_starts(&self, max_terms: usize) -> Vec<(u64, u64)> {
+        let mut starts: Vec<_> =
+            self.lock().term_starts().take(max_terms).map(|slot| (slot.term, slot.index)).collect();
         starts.reverse();
         starts
     }
@@ -88,73 +88,83 @@ impl LogReader {
         LogStats { fsync_p50_us, fsync_p99_us, ..index.stats }
     }
 
-    /// What is stored on the disk under each DEK, oldest epoch first.
+    /// Returns how much data is stored under each DEK, oldest epoch first.
+    // RENAME: epoch_usage
     pub fn uses(&self) -> Vec<EpochUse> {
-        self.lock().uses.clone()
+        self.lock().epoch_usage.clone()
     }
 
-    /// Whether a write has failed in a way after which the log accepts no other.
+    /// Returns whether a write has failed, so that the log accepts no further writes.
     pub fn has_failed(&self) -> bool {
         matches!(self.lock().poisoned, Some(LogError::Poisoned { .. }))
     }
 
-    /// `None` while the disk has space for another segment. Otherwise the bytes that entries may still take, including
-    /// their overhead. An append that does not fit closes the log.
+    /// If the disk is too full for another segment, returns how many bytes are still available for entries, including
+    /// their overhead. An append that does not fit closes the log. Returns `None` if the disk is not known to be full.
+    // RENAME: space_left_on_full_disk
     pub fn room(&self) -> Option<u64> {
         let index = self.lock();
-        index.low_space.then_some(index.room)
+        if index.is_low_on_space { Some(index.current_segment_space) } else { None }
     }
 
-    /// The largest append for which the log has space already, including the overhead of its entries. A larger one
-    /// needs another segment. Only [`Writer::look_for_room`](crate::Writer::look_for_room) checks reliably whether that
-    /// can be created.
+    /// Returns the size of the largest append, including overhead, that fits into an existing segment. A larger append
+    /// needs a new segment, and [`Writer::look_for_room`](crate::Writer::look_for_room) finds out whether the disk has
+    /// space for one.
+    // RENAME: preallocated_space
     pub fn left(&self) -> u64 {
         let index = self.lock();
-        index.room.max(index.next_room)
+        index.current_segment_space.max(index.next_segment_space)
     }
 
-    fn find(&self, range: impl RangeBounds<u64>, max_bytes: usize) -> Vec<EntryLocation> {
+    fn contains(&self, index: u64) -> bool {
+        self.lock().range(index..=index).next().is_some()
+    }
+
+    /// Looks up where the entries in a range are, until their total size exceeds `max_bytes`. The first entry is always
+    /// included. The caller reads the disk afterwards, so that the index is not locked during I/O.
+    fn locate_entries(&self, range: impl RangeBounds<u64>, max_bytes: usize) -> Vec<EntryLocation> {
         let index = self.lock();
-        let mut found = Vec::new();
-        let mut bytes = 0_usize;
-        for (slot, payload) in index.range(range) {
-            let (item, len) = match (payload, slot.place) {
-                (Some(payload), _) => {
-                    let entry = LogEntry { index: slot.index, term: slot.term, payload: Arc::clone(payload) };
-                    (EntryLocation::InMemory(entry), payload.len())
-                }
-                (None, Some(place)) => {
-                    let Some(segment) = index.segments.get(&place.segment) else {
-                        continue;
-                    };
-                    let segment = Arc::clone(segment);
-                    (EntryLocation::OnDisk { index: slot.index, segment, place }, place.len as usize)
-                }
-                (None, None) => continue, // impossible: a payload stays in memory until it is durable
+        let mut locations = Vec::new();
+        let mut total_bytes = 0_usize;
+        for (slot, cached_payload) in index.range(range) {
+            let (location, len) = if let Some(payload) = cached_payload {
+                let entry = LogEntry { index: slot.index, term: slot.term, payload: Arc::clone(payload) };
+                (EntryLocation::InMemory(entry), payload.len())
+            } else if let Some(position) = slot.position
+                && let Some(segment) = index.segments.get(&position.segment)
+            {
+                let segment = Arc::clone(segment);
+                (EntryLocation::OnDisk { index: slot.index, segment, position }, position.len as usize)
+            } else {
+                // The entry's segment has been removed.
+                continue;
             };
-            bytes = bytes.saturating_add(len);
-            if bytes > max_bytes && !found.is_empty() {
+
+            total_bytes = total_bytes.saturating_add(len);
+            if total_bytes > max_bytes && !locations.is_empty() {
                 break;
             }
-            found.push(item);
+            locations.push(location);
         }
-        found
+        locations
     }
 }
 
-fn read_entry(segment: &Segment, place: &RecordPosition, index: u64) -> Result<LogEntry, LogError> {
-    let mut bytes = vec![0; place.len as usize];
-    read_exact_at(&*segment.file, place.offset.into(), &mut bytes).map_err(|error| LogError::Io {
+/// Reads and decrypts the record at `position`, and checks that it is the entry with this index.
+fn read_entry(segment: &Segment, position: &RecordPosition, index: u64) -> Result<LogEntry, LogError> {
+    let mut bytes = vec![0; position.len as usize];
+    read_exact_at(&*segment.file, position.offset.into(), &mut bytes).map_err(|error| LogError::Io {
         doing: "reading",
         segment: segment.number,
         source: Arc::new(error),
     })?;
-    let damaged = || LogError::Damaged { segment: segment.number, index };
-    let framed = frame::open(&bytes, segment, &place.before).map_err(|_| damaged())?;
-    match Record::decode(framed.kind, &framed.plain) {
-        Some(Decoded { record: Some(Record::Entry { term, index: found, payload }), .. }) if found == index => {
-            Ok(LogEntry { index, term, payload })
-        }
-        _ => Err(damaged()),
+
+    if let Ok(frame) = frame::decrypt(&bytes, segment, &position.before)
+        && let Some(decoded) = Record::decode(frame.kind, &frame.plaintext)
+        && let Some(Record::Entry { term, index: stored_index, payload }) = decoded.record
+        && stored_index == index
+    {
+        return Ok(LogEntry { index, term, payload });
     }
+    Err(LogError::Damaged { segment: segment.number, index })
 }

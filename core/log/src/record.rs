@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
-/// A record of the log. The caller interprets the opaque bytes.
+/// A record of the log. The log does not interpret the bytes of votes, payloads and commit marks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Record {
-    /// The vote; replaces the previous one.
+    /// Stores the node's Raft vote, replacing the previous one.
     Vote(Vec<u8>),
-    /// One entry. Indices ascend. To replace an entry, truncate the log first.
+    /// Appends a Raft entry, whose index must be higher than all others. To replace an entry, truncate the log first.
     Entry { term: u64, index: u64, payload: Arc<[u8]> },
     /// Removes the entries from this index on.
     TruncateFrom(u64),
     /// Removes the entries up to and including this index, because a durable snapshot covers them.
     PurgeUpTo(Purged),
-    /// The commit mark; replaces the previous one.
+    /// Stores how far the log is known to be committed, replacing the previous mark.
     Committed(Vec<u8>),
 }
 
@@ -21,7 +21,7 @@ pub enum Record {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Purged {
     pub index: u64,
-    /// The whole log id; the caller interprets it.
+    /// The encoded Raft log id of the last purged entry. The log does not interpret it.
     pub id: Vec<u8>,
 }
 
@@ -30,14 +30,15 @@ pub(crate) const ENTRY: u8 = 2;
 pub(crate) const TRUNCATE: u8 = 3;
 pub(crate) const PURGE: u8 = 4;
 pub(crate) const COMMITTED: u8 = 5;
-/// Written by the log itself when it continues under a new key. Names the oldest segment that is still needed.
+/// The kind of record that stores the number of the oldest segment that is still needed. The log writes it on its own
+/// when it switches to a new DEK.
 pub(crate) const KEEP: u8 = 6;
 
-/// A decoded plaintext.
+/// The content of a decrypted record.
 pub(crate) struct Decoded {
-    /// `None` for records that the log writes for itself.
+    /// The caller's record, or `None` for a keep record, which only the log itself uses.
     pub(crate) record: Option<Record>,
-    /// The oldest segment that is still needed after this record.
+    /// The number of the oldest segment that is still needed. Only purge and keep records have it.
     pub(crate) keep_from: Option<u64>,
 }
 
@@ -52,8 +53,8 @@ impl Record {
         }
     }
 
-    /// Bytes of the plaintext.
-    pub(crate) fn plain_len(&self) -> usize {
+    /// Returns the length of the plaintext that [`Self::encode`] produces.
+    pub(crate) fn plaintext_len(&self) -> usize {
         match self {
             Self::Vote(bytes) | Self::Committed(bytes) => bytes.len(),
             Self::Entry { payload, .. } => 16 + payload.len(),
@@ -62,9 +63,9 @@ impl Record {
         }
     }
 
-    /// Encodes the plaintext. A purge also names the oldest segment that is still needed.
+    /// Encodes the record's plaintext. `keep_from`, the oldest segment that is still needed, is stored only in a purge.
     pub(crate) fn encode(&self, keep_from: u64) -> Vec<u8> {
-        let mut out = Vec::with_capacity(self.plain_len());
+        let mut out = Vec::with_capacity(self.plaintext_len());
         match self {
             Self::Vote(bytes) | Self::Committed(bytes) => out.extend_from_slice(bytes),
             Self::Entry { term, index, payload } => {
@@ -82,42 +83,52 @@ impl Record {
         out
     }
 
-    /// Returns `None` if the bytes are not a plaintext of this format.
-    pub(crate) fn decode(kind: u8, plain: &[u8]) -> Option<Decoded> {
-        let number = |at: usize| Some(u64::from_le_bytes(*plain.get(at..)?.first_chunk()?));
+    /// Decodes the plaintext of a record. Returns `None` if the kind is unknown, or the length is wrong for that kind.
+    pub(crate) fn decode(kind: u8, plaintext: &[u8]) -> Option<Decoded> {
         let record = match kind {
-            VOTE => Self::Vote(plain.to_vec()),
-            COMMITTED => Self::Committed(plain.to_vec()),
-            ENTRY => Self::Entry { term: number(0)?, index: number(8)?, payload: plain.get(16..)?.into() },
-            TRUNCATE if plain.len() == 8 => Self::TruncateFrom(number(0)?),
-            PURGE => Self::PurgeUpTo(Purged { index: number(0)?, id: plain.get(16..)?.to_vec() }),
-            KEEP if plain.len() == 8 => {
-                return Some(Decoded { record: None, keep_from: number(0) });
+            VOTE => Self::Vote(plaintext.to_vec()),
+            COMMITTED => Self::Committed(plaintext.to_vec()),
+            ENTRY => Self::Entry {
+                term: u64_at(plaintext, 0)?,
+                index: u64_at(plaintext, 8)?,
+                payload: plaintext.get(16..)?.into(),
+            },
+            TRUNCATE if plaintext.len() == 8 => Self::TruncateFrom(u64_at(plaintext, 0)?),
+            PURGE => Self::PurgeUpTo(Purged { index: u64_at(plaintext, 0)?, id: plaintext.get(16..)?.to_vec() }),
+            KEEP if plaintext.len() == 8 => {
+                return Some(Decoded { record: None, keep_from: u64_at(plaintext, 0) });
             }
             _ => return None,
         };
-        let keep_from = if kind == PURGE { number(8) } else { None };
+        let keep_from = if kind == PURGE { u64_at(plaintext, 8) } else { None };
         Some(Decoded { record: Some(record), keep_from })
     }
 }
 
-/// The marks that every new segment repeats. Otherwise they would be lost when older segments are removed.
+fn u64_at(bytes: &[u8], offset: usize) -> Option<u64> {
+    let field = bytes.get(offset..)?.first_chunk()?;
+    Some(u64::from_le_bytes(*field))
+}
+
+/// The latest vote, commit mark and purge, which together are called the marks. Every new segment starts with a copy of
+/// them, so that they are not lost when older segments are removed.
 #[derive(Default)]
-pub(crate) struct HardState {
+pub(crate) struct Marks {
     pub(crate) vote: Option<Vec<u8>>,
     pub(crate) committed: Option<Vec<u8>>,
     pub(crate) purged: Option<Purged>,
-    /// The oldest segment that is still needed.
+    /// The number of the oldest segment that is still needed.
     pub(crate) keep_from: u64,
 }
 
-impl HardState {
-    pub(crate) fn note(&mut self, record: &Record) {
+impl Marks {
+    /// Updates the marks with a new record. A purge is ignored if the log is already purged further.
+    pub(crate) fn apply(&mut self, record: &Record) {
         match record {
             Record::Vote(vote) => self.vote = Some(vote.clone()),
             Record::Committed(committed) => self.committed = Some(committed.clone()),
             Record::PurgeUpTo(purged) => {
-                if self.purged.as_ref().is_none_or(|before| before.index <= purged.index) {
+                if self.purged.as_ref().is_none_or(|previous| previous.index <= purged.index) {
                     self.purged = Some(purged.clone());
                 }
             }
@@ -125,15 +136,24 @@ impl HardState {
         }
     }
 
-    pub(crate) fn keep(&mut self, from: u64) {
-        self.keep_from = self.keep_from.max(from);
+    /// Records that the segments before number `segment` are no longer needed.
+    pub(crate) fn raise_keep_from(&mut self, segment: u64) {
+        self.keep_from = self.keep_from.max(segment);
     }
 
+    /// Returns the marks as the records with which a new segment starts.
     pub(crate) fn records(&self) -> Vec<Record> {
-        let vote = self.vote.clone().map(Record::Vote);
-        let purged = self.purged.clone().map(Record::PurgeUpTo);
-        let committed = self.committed.clone().map(Record::Committed);
-        vote.into_iter().chain(purged).chain(committed).collect()
+        let mut records = Vec::new();
+        if let Some(vote) = &self.vote {
+            records.push(Record::Vote(vote.clone()));
+        }
+        if let Some(purged) = &self.purged {
+            records.push(Record::PurgeUpTo(purged.clone()));
+        }
+        if let Some(committed) = &self.committed {
+            records.push(Record::Committed(committed.clone()));
+        }
+        records
     }
 }
 
@@ -151,22 +171,22 @@ mod tests {
             Record::Committed(vec![]),
         ];
         for record in records {
-            let plain = record.encode(9);
-            assert_eq!(plain.len(), record.plain_len());
-            let read = Record::decode(record.kind(), &plain).expect("round trip");
+            let plaintext = record.encode(9);
+            assert_eq!(plaintext.len(), record.plaintext_len());
+            let read = Record::decode(record.kind(), &plaintext).expect("round trip");
             assert_eq!(read.keep_from, matches!(record, Record::PurgeUpTo(_)).then_some(9));
             assert_eq!(read.record, Some(record));
         }
-        let kept = Record::decode(KEEP, &9_u64.to_le_bytes()).expect("round trip");
-        assert_eq!((kept.record, kept.keep_from), (None, Some(9)));
+        let keep = Record::decode(KEEP, &9_u64.to_le_bytes()).expect("round trip");
+        assert_eq!((keep.record, keep.keep_from), (None, Some(9)));
     }
 
     #[test]
     fn short_or_unknown_plaintexts_are_refused() {
         for kind in 0..=255 {
             for len in 0..16 {
-                let known = matches!(kind, VOTE | COMMITTED) || (matches!(kind, TRUNCATE | KEEP) && len == 8);
-                assert_eq!(Record::decode(kind, &vec![0; len]).is_some(), known, "kind {kind}, {len} bytes");
+                let is_valid = matches!(kind, VOTE | COMMITTED) || (matches!(kind, TRUNCATE | KEEP) && len == 8);
+                assert_eq!(Record::decode(kind, &vec![0; len]).is_some(), is_valid, "kind {kind}, {len} bytes");
             }
         }
     }

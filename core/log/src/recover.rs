@@ -1,4 +1,4 @@
-//! Reads the log when it is opened, cuts off an unfinished last batch, and refuses any other damage.
+//! Reads the log when it is opened. An unfinished last batch is erased, and any other damage is reported as an error.
 
 use std::collections::VecDeque;
 use std::io;
@@ -7,33 +7,34 @@ use std::sync::Arc;
 use wardroom_keys::{Random, SharedKeyring};
 
 use crate::Identity;
-use crate::disk::{Disk, DiskFile, overwrite_with_zeros, read_exact_at, remove_if_there};
+use crate::disk::{Disk, DiskFile, overwrite_with_zeros, read_exact_at, remove_if_exists};
 use crate::entry_index::RecordPosition;
 use crate::error::{Damage, RecoverError};
 use crate::frame::{self, ChainPosition};
 use crate::log::{Log, LogOptions, StoredSegment};
 use crate::reader::LogReader;
-use crate::record::{Decoded, HardState, Record};
-use crate::segment::{HEADER_LEN, Header, SEGMENTS, Segment, fits, is_zero};
-use crate::segment_rollover::{Prepared, prepare};
+use crate::record::{Decoded, Marks, Record};
+use crate::segment::{HEADER_LEN, Header, SEGMENTS, Segment, has_valid_id_lengths, is_zero};
+use crate::segment_rollover::{PreparedSegment, prepare_segment};
 use crate::torn_write::{Expected, Tail, classify_tail};
 
-/// Far more than any segment has. A larger file is not read into memory.
+/// The largest segment file that is read into memory. Real segments are far smaller.
 const SEGMENT_BYTES_MAX: u64 = 256 << 20;
 
 /// The first segment is small, so that a new manager starts in milliseconds. The next segments are created ahead of
 /// time.
 const FIRST_SEGMENT_BYTES: u64 = 1 << 20;
 
-/// Where an unfinished batch was overwritten with zeros. It had never been acknowledged.
+/// The location of an unfinished batch that recovery has overwritten with zeros. The batch was never acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+// RENAME: ErasedBatch
 pub struct Cut {
     pub segment: u64,
     pub offset: u64,
     pub bytes: u64,
 }
 
-/// A segment as read from the disk.
+/// The raw content of a segment file.
 struct SegmentOnDisk {
     number: u64,
     file: Arc<dyn DiskFile>,
@@ -50,10 +51,19 @@ impl SegmentOnDisk {
     }
 }
 
+/// A batch whose write was interrupted by a crash.
+struct TornBatch {
+    segment: SegmentOnDisk,
+    /// The offset just after the last nonzero byte of the batch.
+    end: usize,
+}
+
+/// Returns a function for `map_err` that adds to an I/O error what recovery was `doing`.
 fn io_error(doing: &'static str) -> impl Fn(io::Error) -> RecoverError {
     move |source| RecoverError::Io { doing, source }
 }
 
+/// Opens the log on `disk` by replaying all of its segments; see [`Log::open`].
 pub(crate) fn open(
     disk: Arc<dyn Disk>,
     identity: Identity,
@@ -61,11 +71,15 @@ pub(crate) fn open(
     random: Arc<dyn Random>,
     options: LogOptions,
 ) -> Result<(Log, Option<Cut>), RecoverError> {
-    if !fits(&identity) {
+    if !has_valid_id_lengths(&identity) {
         return Err(RecoverError::BadIdentity);
     }
     disk.create_dir(SEGMENTS.dir).map_err(io_error("opening"))?;
     let numbers = SEGMENTS.numbers(&*disk).map_err(io_error("listing"))?;
+    if let Some(gap) = numbers.windows(2).find(|pair| pair[0] + 1 != pair[1]) {
+        return Err(RecoverError::Missing { segment: gap[0] + 1 });
+    }
+
     let mut log = Log {
         disk,
         identity,
@@ -73,55 +87,62 @@ pub(crate) fn open(
         random,
         options,
         index: LogReader::default(),
-        kept: VecDeque::new(),
-        position: 0,
-        link: ChainPosition { seq: 0, chain: [0; 32] },
-        marks: HardState::default(),
-        next: None,
+        segments: VecDeque::new(),
+        write_offset: 0,
+        chain_end: ChainPosition { seq: 0, chain: [0; 32] },
+        marks: Marks::default(),
+        next_segment: None,
         batches_until_retry: 0,
-        measure: false,
+        measures_syncs: false,
         poisoned: None,
     };
-    if let Some(gap) = numbers.windows(2).find(|pair| pair[0] + 1 != pair[1]) {
-        return Err(RecoverError::Missing { segment: gap[0] + 1 });
-    }
     log.index.lock().cache_limit = options.cache_bytes;
     let cut = log.recover(&numbers)?;
-    log.count_segments();
+    log.update_segment_stats();
     Ok((log, cut))
 }
 
 impl Log {
-    /// Whether the disk has any segment.
+    /// Returns whether the disk has any log segment.
     pub fn exists(disk: &dyn Disk) -> Result<bool, RecoverError> {
         match SEGMENTS.numbers(disk) {
+            Ok(numbers) => Ok(!numbers.is_empty()),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
-            numbers => Ok(!numbers.map_err(io_error("listing"))?.is_empty()),
+            Err(source) => Err(RecoverError::Io { doing: "listing", source }),
         }
     }
 
+    /// Replays the segments with these numbers, or creates the first segment if there is none. If the last batch is
+    /// unfinished, erases it and returns its location.
     fn recover(&mut self, numbers: &[u64]) -> Result<Option<Cut>, RecoverError> {
-        let mut torn: Option<(SegmentOnDisk, usize)> = None;
+        let mut torn_batch: Option<TornBatch> = None;
         for (position, number) in numbers.iter().enumerate() {
-            let found = self.read_segment(*number)?;
+            let on_disk = self.read_segment(*number)?;
+            let is_first = position == 0;
             let is_last = position + 1 == numbers.len();
-            if is_last && found.header().is_none_or(|header| is_zero(header)) {
-                self.adopt(&found)?;
+            let has_header = on_disk.header().is_some_and(|header| !is_zero(header));
+            if is_last && !has_header {
+                self.reuse_or_remove_prepared(&on_disk)?;
                 break;
             }
-            if let Some((before, _)) = torn {
-                // A segment is created after every batch of the one before was on the disk, so that one has no
-                // unfinished batch.
-                return Err(before.damaged(self.position, Damage::RecordsMissing));
+            if let Some(torn) = torn_batch {
+                // A segment is started only after all batches of the previous one are durable. So an unfinished batch
+                // before this segment is damage, and not the result of a crash.
+                return Err(torn.segment.damaged(self.write_offset, Damage::RecordsMissing));
             }
-            torn = self.replay(&found, position == 0)?.map(|end| (found, end));
+            let torn_end = self.replay(&on_disk, is_first)?;
+            torn_batch = torn_end.map(|end| TornBatch { segment: on_disk, end });
         }
-        if self.kept.is_empty() {
-            self.begin_first(numbers.first().copied())?;
+
+        if self.segments.is_empty() {
+            self.start_first_segment(numbers.first().copied())?;
             return Ok(None);
         }
-        self.check_oldest()?;
-        torn.map(|(found, end)| self.cut_off(&found, end)).transpose()
+        self.check_oldest_segment()?;
+        match torn_batch {
+            Some(torn) => Ok(Some(self.erase_torn_batch(&torn)?)),
+            None => Ok(None),
+        }
     }
 
     fn read_segment(&self, number: u64) -> Result<SegmentOnDisk, RecoverError> {
@@ -135,128 +156,149 @@ impl Log {
         Ok(SegmentOnDisk { number, file, bytes })
     }
 
-    /// Handles a last file without a header, which was created ahead of time. It must be all zeros, because a header is
-    /// durable before any record.
-    fn adopt(&mut self, found: &SegmentOnDisk) -> Result<(), RecoverError> {
-        if !is_zero(&found.bytes) {
-            return Err(found.damaged(0, Damage::NoHeader));
+    /// Handles a last file without a header, which was prepared for the next segment. Anything but zeros in it is
+    /// damage, because a header is synced before any record is written.
+    fn reuse_or_remove_prepared(&mut self, on_disk: &SegmentOnDisk) -> Result<(), RecoverError> {
+        if !is_zero(&on_disk.bytes) {
+            return Err(on_disk.damaged(0, Damage::NoHeader));
         }
-        if found.bytes.len() as u64 == self.options.segment_bytes && !self.kept.is_empty() {
-            let file = Arc::clone(&found.file);
-            self.next = Some(Prepared { number: found.number, size: found.bytes.len() as u64, file });
+
+        let size = on_disk.bytes.len() as u64;
+        if size == self.options.segment_bytes && !self.segments.is_empty() {
+            let file = Arc::clone(&on_disk.file);
+            self.next_segment = Some(PreparedSegment { number: on_disk.number, size, file });
         } else {
-            // The file is incomplete or has another size than now configured. It is created again when it is needed.
-            remove_if_there(&*self.disk, &SEGMENTS.path(found.number)).map_err(io_error("tidying"))?;
+            // The file is incomplete, has another size than configured, or would be the first segment. It is created
+            // again when it is needed.
+            remove_if_exists(&*self.disk, &SEGMENTS.path(on_disk.number)).map_err(io_error("tidying"))?;
         }
         Ok(())
     }
 
-    /// Reads a segment's records into the log. If its last batch is unfinished, returns where the nonzero bytes end.
-    fn replay(&mut self, found: &SegmentOnDisk, is_first: bool) -> Result<Option<usize>, RecoverError> {
-        let segment = self.open_segment(found, is_first)?;
-        let mut at = HEADER_LEN;
-        self.kept.push_back(StoredSegment { segment: Arc::clone(&segment), max_index: None, records: 0 });
-        let why = loop {
-            let rest = &found.bytes[at..];
-            match frame::open(rest, &segment, &self.link) {
-                Ok(framed) => {
-                    let place = RecordPosition::new(segment.number, at as u64, framed.len, self.link);
-                    let decoded = Record::decode(framed.kind, &framed.plain)
-                        .ok_or_else(|| found.damaged(at as u64, Damage::RecordKind))?;
-                    if self.is_out_of_order(&decoded) {
-                        return Err(found.damaged(at as u64, Damage::EntryOutOfOrder));
-                    }
-                    self.note(&decoded, place);
-                    self.link = framed.link;
-                    at += framed.len;
-                }
-                Err(why) => break why,
+    /// Reads a segment's records into the log. If its last batch is unfinished, returns the offset at which the nonzero
+    /// bytes of that batch end.
+    fn replay(&mut self, on_disk: &SegmentOnDisk, is_first: bool) -> Result<Option<usize>, RecoverError> {
+        let segment = self.open_segment(on_disk, is_first)?;
+        self.segments.push_back(StoredSegment { segment: Arc::clone(&segment), max_index: None, records: 0 });
+
+        // Read records until one fails to decrypt, which also happens at the regular end of the data.
+        let mut offset = HEADER_LEN;
+        let stop_reason = loop {
+            let frame = match frame::decrypt(&on_disk.bytes[offset..], &segment, &self.chain_end) {
+                Ok(frame) => frame,
+                Err(damage) => break damage,
+            };
+            let position = RecordPosition::new(segment.number, offset as u64, frame.len, self.chain_end);
+            let Some(decoded) = Record::decode(frame.kind, &frame.plaintext) else {
+                return Err(on_disk.damaged(offset as u64, Damage::RecordKind));
+            };
+            if self.is_out_of_order(&decoded) {
+                return Err(on_disk.damaged(offset as u64, Damage::EntryOutOfOrder));
             }
+            self.apply_recovered(&decoded, position);
+            self.chain_end = frame.chain_end;
+            offset += frame.len;
         };
-        self.position = at as u64;
+        self.write_offset = offset as u64;
         self.index.lock().segments.insert(segment.number, Arc::clone(&segment));
-        let expected = Expected { epoch: segment.epoch, seq: self.link.seq + 1 };
-        let is_whole = |end| frame::is_whole(&found.bytes[at..end], &segment, &self.link);
-        match classify_tail(&found.bytes, at, &expected, is_whole) {
+
+        let expected = Expected { epoch: segment.epoch, seq: self.chain_end.seq + 1 };
+        let tail = classify_tail(&on_disk.bytes, offset, &expected, |end| {
+            frame::is_intact_except_length(&on_disk.bytes[offset..end], &segment, &self.chain_end)
+        });
+        match tail {
             Tail::Clean => Ok(None),
             Tail::Torn { end } => Ok(Some(end)),
-            Tail::Damaged => Err(found.damaged(self.position, why)),
+            Tail::Damaged => Err(on_disk.damaged(self.write_offset, stop_reason)),
         }
     }
 
-    /// Checks a segment's header, and continues the chain with it.
-    fn open_segment(&mut self, found: &SegmentOnDisk, is_first: bool) -> Result<Arc<Segment>, RecoverError> {
-        let bytes = found.header().ok_or_else(|| found.damaged(0, Damage::NoHeader))?;
-        let header = Header::decode(bytes, found.number, &self.identity)?;
-        let size = found.bytes.len() as u64;
-        let dek = self
-            .keyring
-            .dek_of(header.epoch)
-            .ok_or(RecoverError::KeyGone { segment: found.number, epoch: header.epoch })?;
-        let segment = Segment::begin(&self.identity, &dek, &header, Arc::clone(&found.file), size);
-        let chain =
-            Header::is_authentic(bytes, &segment.cipher).ok_or_else(|| found.damaged(0, Damage::HeaderNotAuthentic))?;
+    /// Authenticates a segment's header, checks that it continues the previous segment, and advances the chain to it.
+    fn open_segment(&mut self, on_disk: &SegmentOnDisk, is_first: bool) -> Result<Arc<Segment>, RecoverError> {
+        let header_bytes = on_disk.header().ok_or_else(|| on_disk.damaged(0, Damage::NoHeader))?;
+        let header = Header::decode(header_bytes, on_disk.number, &self.identity)?;
+        let Some(dek) = self.keyring.dek_for_epoch(header.epoch) else {
+            return Err(RecoverError::KeyGone { segment: on_disk.number, epoch: header.epoch });
+        };
+
+        let size = on_disk.bytes.len() as u64;
+        let segment = Segment::new(&self.identity, &dek, &header, Arc::clone(&on_disk.file), size);
+        let Some(header_mac) = Header::verify_mac(header_bytes, &segment.cipher) else {
+            return Err(on_disk.damaged(0, Damage::HeaderNotAuthentic));
+        };
         if header.size != size {
-            // The file had its full size on the disk before its header did, so a power cut cannot be the cause.
-            return Err(found.damaged(header.size.min(size), Damage::ChangedSize));
+            // A power cut cannot be the cause, because a file is synced at its full size before it gets a header.
+            return Err(on_disk.damaged(header.size.min(size), Damage::ChangedSize));
         }
+
         if is_first {
-            self.link.seq = header.first_seq.saturating_sub(1);
-        } else if header.chain_before != self.link.chain || header.first_seq != self.link.seq + 1 {
+            self.chain_end.seq = header.first_seq.saturating_sub(1);
+        } else if header.chain_before != self.chain_end.chain || header.first_seq != self.chain_end.seq + 1 {
             return Err(RecoverError::Damaged {
-                segment: found.number - 1,
-                offset: self.position,
+                segment: on_disk.number - 1,
+                offset: self.write_offset,
                 why: Damage::RecordsMissing,
             });
         }
-        self.link.chain = chain;
+        self.chain_end.chain = header_mac;
         Ok(Arc::new(segment))
     }
 
-    /// Readers search the entries by their index, so they would return wrong ones after such a record.
+    /// Returns whether the record is an entry whose index is not higher than that of the last entry. Such an entry must
+    /// be refused, because readers find entries by a binary search.
     fn is_out_of_order(&self, decoded: &Decoded) -> bool {
         let Some(Record::Entry { index, .. }) = decoded.record else { return false };
         self.index.lock().last_index().is_some_and(|last| index <= last)
     }
 
-    fn note(&mut self, decoded: &Decoded, place: RecordPosition) {
-        if let Some(current) = self.kept.back_mut() {
+    /// Updates the marks, the segments and the index with a record that was read from the disk.
+    fn apply_recovered(&mut self, decoded: &Decoded, position: RecordPosition) {
+        if let Some(current) = self.segments.back_mut() {
             current.records += 1;
         }
-        self.marks.keep(decoded.keep_from.unwrap_or_default());
+        if let Some(keep_from) = decoded.keep_from {
+            self.marks.raise_keep_from(keep_from);
+        }
+
         let Some(record) = &decoded.record else { return };
-        self.marks.note(record);
-        self.note_kept(record);
+        self.marks.apply(record);
+        self.update_max_indices(record);
+
         let mut index = self.index.lock();
-        let ticket = index.stage(record);
-        index.mark_durable(record, ticket, place);
+        let write_id = index.stage(record);
+        index.mark_durable(record, write_id, position);
         index.evict();
     }
 
-    /// Checks that earlier segments are missing only because of a purge.
-    fn check_oldest(&self) -> Result<(), RecoverError> {
-        let needed = self.marks.keep_from.max(1);
-        match self.kept.front() {
-            Some(oldest) if oldest.segment.number <= needed => Ok(()),
-            _ => Err(RecoverError::Missing { segment: needed }),
+    /// Checks that the oldest segment that the log still needs is on the disk.
+    fn check_oldest_segment(&self) -> Result<(), RecoverError> {
+        let oldest_needed = self.marks.keep_from.max(1);
+        match self.segments.front() {
+            Some(oldest) if oldest.segment.number <= oldest_needed => Ok(()),
+            _ => Err(RecoverError::Missing { segment: oldest_needed }),
         }
     }
 
-    fn cut_off(&self, found: &SegmentOnDisk, end: usize) -> Result<Cut, RecoverError> {
-        let offset = self.position;
-        overwrite_with_zeros(&*found.file, offset, end as u64).map_err(io_error("repairing"))?;
-        found.file.sync().map_err(io_error("repairing"))?;
-        Ok(Cut { segment: found.number, offset, bytes: end as u64 - offset })
+    /// Durably overwrites an unfinished batch with zeros, so that new records can be written in its place.
+    fn erase_torn_batch(&self, torn: &TornBatch) -> Result<Cut, RecoverError> {
+        let start = self.write_offset;
+        let end = torn.end as u64;
+        overwrite_with_zeros(&*torn.segment.file, start, end).map_err(io_error("repairing"))?;
+        torn.segment.file.sync().map_err(io_error("repairing"))?;
+        Ok(Cut { segment: torn.segment.number, offset: start, bytes: end - start })
     }
 
-    /// Starts the log if no segment has a header: the directory is new, or the very first start was interrupted.
-    fn begin_first(&mut self, found: Option<u64>) -> Result<(), RecoverError> {
-        if let Some(number) = found.filter(|number| *number != 1) {
+    /// Creates segment 1 when no file has a header, because the directory is new or the very first start was
+    /// interrupted. `first_file` is the lowest number of a file in the directory. If it is not 1, segments are missing.
+    fn start_first_segment(&mut self, first_file: Option<u64>) -> Result<(), RecoverError> {
+        if let Some(number) = first_file
+            && number != 1
+        {
             return Err(RecoverError::Missing { segment: number - 1 });
         }
         let size = self.options.segment_bytes.min(FIRST_SEGMENT_BYTES);
-        let prepared = prepare(&*self.disk, 1, size);
-        prepared.and_then(|prepared| self.start_segment(prepared)).map_err(io_error("beginning"))
+        let prepared = prepare_segment(&*self.disk, 1, size).map_err(io_error("beginning"))?;
+        self.start_segment(prepared).map_err(io_error("beginning"))
     }
 }
 
@@ -271,8 +313,8 @@ mod tests {
 
     /// Writes the records without the check of their order, and opens the log again.
     fn reopened(records: &[Record]) -> Result<(), RecoverError> {
-        let folder = tempfile::tempdir().unwrap();
-        let disk = Arc::new(RealDisk::new(folder.path()).unwrap());
+        let dir = tempfile::tempdir().unwrap();
+        let disk = Arc::new(RealDisk::new(dir.path()).unwrap());
         let random = Arc::new(SeededRandom::new(1));
         let keyring = Keyring::create(&*random, "cluster", "node", &MasterKey::generate(&*random), 0);
         let keyring = Arc::new(SharedKeyring::new(keyring, Arc::new(MemKeyStore::default())));

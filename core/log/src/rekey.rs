@@ -1,95 +1,106 @@
 //! Continues the log in a new segment under a new key, and removes old segments without live entries.
 
 use crate::error::LogError;
-use crate::frame::OVERHEAD;
+use crate::frame::FRAME_OVERHEAD;
 use crate::log::Log;
 use crate::record::KEEP;
 use crate::segment::HEADER_LEN;
 
-/// Size of the new segment if none was prepared. It is small, because writes wait for it.
-const SMALL: u64 = 256 << 10;
+/// The size of the first segment under a new DEK, unless a file was already prepared. It is small, because writes have
+/// to wait while it is created.
+const REKEY_SEGMENT_BYTES: u64 = 256 << 10;
 
 /// The result of [`Log::start_segment_under_new_key`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+// RENAME: Rekeyed
 pub struct Rolled {
     /// The epoch of the DEK that encrypts all later records.
     pub epoch: u32,
-    /// The highest entry index that is stored under another epoch; `None` if there is none. Once the log is purged up
-    /// to it, only the new DEK is needed.
+    /// The highest entry index that is still stored under an older DEK, or `None` if there is none. Once the log is
+    /// purged up to this index, only the new DEK is needed.
+    // RENAME: last_index_under_old_key
     pub upto: Option<u64>,
 }
 
-/// What is stored on the disk under one DEK.
+/// How much of the log is stored under the DEK of one epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+// RENAME: EpochUsage
 pub struct EpochUse {
     pub epoch: u32,
     pub segments: u64,
-    /// Written bytes of the segments.
+    /// The size of these segments. The current segment counts only as far as it has been written.
     pub bytes: u64,
     pub records: u64,
 }
 
 impl Log {
-    /// Continues the log under the keyring's DEK. Starts a new segment durably, unless the current one has that epoch
-    /// already. Older segments without live entries are removed now, the others after a purge.
+    /// Switches the log to the keyring's newest DEK by starting a new segment, unless the current segment already uses
+    /// that DEK. Older segments without live entries are removed at once, and the others after a purge.
     ///
     /// This costs one write and one sync each for the header and for the marks. It is safe to repeat after a crash.
     pub fn start_segment_under_new_key(&mut self) -> Result<Rolled, LogError> {
         if let Some(error) = &self.poisoned {
             return Err(error.clone());
         }
+
         let epoch = self.keyring.dek().epoch();
         if self.current().segment.epoch != epoch {
-            let needed = HEADER_LEN as u64 + self.release_bytes();
-            self.begin_next(needed, SMALL.min(self.options.segment_bytes))?;
+            let min_size = HEADER_LEN as u64 + self.keep_batch_len();
+            self.start_next_segment(min_size, REKEY_SEGMENT_BYTES.min(self.options.segment_bytes))?;
         }
-        let is_mixed = self.kept.iter().any(|kept| kept.segment.epoch != epoch);
-        let goes = self.needed(self.marks.purged.as_ref()) > self.marks.keep_from;
-        if is_mixed && (self.is_at_head() || goes) {
-            self.release()?;
+
+        let has_old_segments = self.segments.iter().any(|stored| stored.segment.epoch != epoch);
+        let can_release_more = self.oldest_needed_segment(self.marks.purged.as_ref()) > self.marks.keep_from;
+        if has_old_segments && (self.is_segment_empty() || can_release_more) {
+            self.write_keep_batch()?;
         }
-        self.remove_purged();
-        let others = self.kept.iter().filter(|kept| kept.segment.epoch != epoch);
-        Ok(Rolled { epoch, upto: others.filter_map(|kept| kept.max_index).max() })
+        self.remove_unneeded_segments();
+
+        let old_segments = self.segments.iter().filter(|stored| stored.segment.epoch != epoch);
+        Ok(Rolled { epoch, upto: old_segments.filter_map(|stored| stored.max_index).max() })
     }
 
-    /// Repeats the marks, and then records which segments are no longer needed. In this order, the second record is
-    /// never found without the marks.
-    fn release(&mut self) -> Result<(), LogError> {
-        let bytes = self.release_bytes();
-        if self.position + bytes > self.current().segment.size {
-            self.begin_next(HEADER_LEN as u64 + bytes, self.options.segment_bytes)?;
+    /// Writes a copy of the marks, followed by a keep record, which allows older segments to be removed. The marks come
+    /// first, so that a crash cannot leave the keep record without them.
+    fn write_keep_batch(&mut self) -> Result<(), LogError> {
+        let batch_len = self.keep_batch_len();
+        if self.write_offset + batch_len > self.current().segment.size {
+            self.start_next_segment(HEADER_LEN as u64 + batch_len, self.options.segment_bytes)?;
         }
-        let keep_from = self.needed(self.marks.purged.as_ref()).max(self.marks.keep_from);
+
+        let keep_from = self.oldest_needed_segment(self.marks.purged.as_ref()).max(self.marks.keep_from);
         let marks = self.marks.records();
-        let marks = marks.iter().map(|mark| (mark.kind(), mark.encode(keep_from)));
-        let keep = (KEEP, keep_from.to_le_bytes().to_vec());
-        let encrypted = self.encrypt(marks.chain([keep]));
-        self.put(encrypted)?;
-        self.marks.keep(keep_from);
+        let encoded_marks = marks.iter().map(|mark| (mark.kind(), mark.encode(keep_from)));
+        let keep_record = (KEEP, keep_from.to_le_bytes().to_vec());
+        let batch = self.encrypt_batch(encoded_marks.chain([keep_record]));
+        self.write_batch(batch)?;
+        self.marks.raise_keep_from(keep_from);
         Ok(())
     }
 
-    fn release_bytes(&self) -> u64 {
-        let marks: usize = self.marks.records().iter().map(|mark| OVERHEAD + mark.plain_len()).sum();
-        (marks + OVERHEAD + 8) as u64
+    /// Returns how many bytes [`Self::write_keep_batch`] would write.
+    fn keep_batch_len(&self) -> u64 {
+        let marks_len: usize = self.marks.records().iter().map(|mark| FRAME_OVERHEAD + mark.plaintext_len()).sum();
+        let keep_record_len = FRAME_OVERHEAD + size_of::<u64>();
+        (marks_len + keep_record_len) as u64
     }
 
-    /// The uses by epoch, oldest first. All segments of an epoch are consecutive.
-    pub(crate) fn uses(&self) -> Vec<EpochUse> {
-        let mut uses: Vec<EpochUse> = Vec::new();
-        for kept in &self.kept {
-            let is_current = kept.segment.number == self.current().segment.number;
-            let bytes = if is_current { self.position } else { kept.segment.size };
-            match uses.last_mut().filter(|last| last.epoch == kept.segment.epoch) {
-                Some(last) => {
-                    last.segments += 1;
-                    last.bytes += bytes;
-                    last.records += kept.records;
-                }
-                None => uses.push(EpochUse { epoch: kept.segment.epoch, segments: 1, bytes, records: kept.records }),
+    /// Sums up the segments of each DEK epoch, oldest epoch first. The segments of one epoch are always consecutive.
+    pub(crate) fn epoch_usage(&self) -> Vec<EpochUse> {
+        let mut by_epoch: Vec<EpochUse> = Vec::new();
+        for stored in &self.segments {
+            let is_current = stored.segment.number == self.current().segment.number;
+            let bytes = if is_current { self.write_offset } else { stored.segment.size };
+            if let Some(usage) = by_epoch.last_mut()
+                && usage.epoch == stored.segment.epoch
+            {
+                usage.segments += 1;
+                usage.bytes += bytes;
+                usage.records += stored.records;
+            } else {
+                by_epoch.push(EpochUse { epoch: stored.segment.epoch, segments: 1, bytes, records: stored.records });
             }
         }
-        uses
+        by_epoch
     }
 }

@@ -1,5 +1,5 @@
-//! Defines segments: files of zeros with an authenticated header, which names the owner and continues the chain of the
-//! previous segment.
+//! Defines segments, the files of the log. A segment is filled with zeros before use. It starts with an authenticated
+//! header, which identifies its cluster and node and continues the chain of the previous segment.
 
 use std::sync::Arc;
 
@@ -13,12 +13,12 @@ use crate::{Identity, frame};
 pub const LOG_FORMAT: u16 = 2;
 pub(crate) const SEGMENTS: NumberedFiles = NumberedFiles { dir: "log", suffix: ".seg" };
 const MAGIC: &[u8; 8] = b"WRDRMLOG";
-/// One sector, so that a crash leaves a complete header or none.
+/// The header fills exactly one sector, so that a crash leaves either a complete header or none.
 pub(crate) const HEADER_LEN: usize = 512;
 const MAC_AT: usize = HEADER_LEN - 32;
 const SIZE_AT: usize = MAC_AT - 8;
 const IDS_AT: usize = 80;
-/// Longest id of a cluster or node that fits into a header.
+/// The maximum length of a cluster id or node id, so that both fit into a header.
 const ID_LEN_MAX: usize = 190;
 
 /// An open segment, with the keys that encrypt and decrypt its records.
@@ -28,11 +28,11 @@ pub(crate) struct Segment {
     pub(crate) size: u64,
     pub(crate) file: Arc<dyn DiskFile>,
     pub(crate) cipher: SegmentCipher,
-    /// The start of every record's associated data.
+    /// The part of the associated data that is the same for all records of this segment.
     pub(crate) aad: Vec<u8>,
 }
 
-/// A header's fields except the identity.
+/// The fields of a segment's header, except for the cluster id and the node id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Header {
     pub(crate) epoch: u32,
@@ -41,12 +41,12 @@ pub(crate) struct Header {
     pub(crate) id: [u8; 16],
     /// The chain value after the last record of the previous segment; zeros in the first segment.
     pub(crate) chain_before: [u8; 32],
-    /// Bytes of the whole file.
+    /// The size of the whole segment file in bytes.
     pub(crate) size: u64,
 }
 
-/// Whether both ids fit into a header.
-pub(crate) fn fits(identity: &Identity) -> bool {
+/// Returns whether the cluster id and the node id are neither empty nor too long for a header.
+pub(crate) fn has_valid_id_lengths(identity: &Identity) -> bool {
     [&identity.cluster, &identity.node].iter().all(|id| (1..=ID_LEN_MAX).contains(&id.len()))
 }
 
@@ -58,7 +58,7 @@ pub(crate) fn is_zero(bytes: &[u8]) -> bool {
 
 impl Segment {
     /// Derives the segment's keys from the DEK of its epoch, and computes its associated data.
-    pub(crate) fn begin(identity: &Identity, dek: &Dek, header: &Header, file: Arc<dyn DiskFile>, size: u64) -> Self {
+    pub(crate) fn new(identity: &Identity, dek: &Dek, header: &Header, file: Arc<dyn DiskFile>, size: u64) -> Self {
         let cipher = dek.segment_cipher(&identity.cluster, &identity.node, header.number, header.id);
         let aad = frame::aad_prefix(identity, header);
         Self { number: header.number, epoch: header.epoch, size, file, cipher, aad }
@@ -76,72 +76,90 @@ impl Header {
         out[24..32].copy_from_slice(&self.first_seq.to_le_bytes());
         out[32..48].copy_from_slice(&self.id);
         out[48..80].copy_from_slice(&self.chain_before);
-        let mut at = IDS_AT;
+
+        let mut offset = IDS_AT;
         for id in [&identity.cluster, &identity.node] {
-            out[at] = u8::try_from(id.len()).expect("ids are checked when the log is opened");
-            out[at + 1..][..id.len()].copy_from_slice(id.as_bytes());
-            at += 1 + id.len();
+            out[offset] = u8::try_from(id.len()).expect("ids are checked when the log is opened");
+            out[offset + 1..][..id.len()].copy_from_slice(id.as_bytes());
+            offset += 1 + id.len();
         }
         out[SIZE_AT..MAC_AT].copy_from_slice(&self.size.to_le_bytes());
+
         let mac = cipher.header_mac(&out[..MAC_AT]);
         out[MAC_AT..].copy_from_slice(&mac);
         (out, mac)
     }
 
-    /// Reads the unencrypted fields, and checks the owner. Call [`Header::is_authentic`] next, with the segment's key.
+    /// Parses the header of segment `number`, and checks its format and its owner. The fields are not authenticated
+    /// until [`Header::verify_mac`] has succeeded.
     pub(crate) fn decode(bytes: &[u8; HEADER_LEN], number: u64, identity: &Identity) -> Result<Self, RecoverError> {
-        let damaged = |why| RecoverError::Damaged { segment: number, offset: 0, why };
         if &bytes[..8] != MAGIC {
-            return Err(damaged(Damage::NotASegment));
+            return Err(damaged_header(number, Damage::NotASegment));
         }
         let format = u16::from_le_bytes([bytes[8], bytes[9]]);
         if format > LOG_FORMAT {
             return Err(RecoverError::Newer { segment: number, format });
         }
         if format < LOG_FORMAT {
-            return Err(damaged(Damage::UnknownFormat));
+            return Err(damaged_header(number, Damage::UnknownFormat));
         }
-        let (cluster, rest) = read_id(&bytes[IDS_AT..SIZE_AT]).ok_or_else(|| damaged(Damage::NoIdentity))?;
-        let (node, _) = read_id(rest).ok_or_else(|| damaged(Damage::NoIdentity))?;
-        if cluster != identity.cluster {
-            return Err(RecoverError::OtherCluster {
-                segment: number,
-                found: cluster,
-                expected: identity.cluster.clone(),
-            });
+
+        let Some(owner) = read_identity(&bytes[IDS_AT..SIZE_AT]) else {
+            return Err(damaged_header(number, Damage::NoIdentity));
+        };
+        if owner.cluster != identity.cluster {
+            let expected = identity.cluster.clone();
+            return Err(RecoverError::OtherCluster { segment: number, found: owner.cluster, expected });
         }
-        if node != identity.node {
-            return Err(RecoverError::OtherNode { segment: number, found: node, expected: identity.node.clone() });
+        if owner.node != identity.node {
+            let expected = identity.node.clone();
+            return Err(RecoverError::OtherNode { segment: number, found: owner.node, expected });
         }
+
         let header = Self {
-            epoch: u32::from_le_bytes(array(bytes, 12)),
-            number: u64::from_le_bytes(array(bytes, 16)),
-            first_seq: u64::from_le_bytes(array(bytes, 24)),
-            id: array(bytes, 32),
-            chain_before: array(bytes, 48),
-            size: u64::from_le_bytes(array(bytes, SIZE_AT)),
+            epoch: u32::from_le_bytes(field_at(bytes, 12)),
+            number: u64::from_le_bytes(field_at(bytes, 16)),
+            first_seq: u64::from_le_bytes(field_at(bytes, 24)),
+            id: field_at(bytes, 32),
+            chain_before: field_at(bytes, 48),
+            size: u64::from_le_bytes(field_at(bytes, SIZE_AT)),
         };
         if header.number != number {
-            return Err(damaged(Damage::HeaderOfAnotherSegment));
+            return Err(damaged_header(number, Damage::HeaderOfAnotherSegment));
         }
         Ok(header)
     }
 
-    /// Returns the start of the chain if the header is authentic.
-    pub(crate) fn is_authentic(bytes: &[u8; HEADER_LEN], cipher: &SegmentCipher) -> Option<[u8; 32]> {
-        cipher.header_is_authentic(&bytes[..MAC_AT], &bytes[MAC_AT..]).then(|| array(bytes, MAC_AT))
+    /// Returns the header's MAC, which is the segment's first chain value, or `None` if the MAC is wrong.
+    pub(crate) fn verify_mac(bytes: &[u8; HEADER_LEN], cipher: &SegmentCipher) -> Option<[u8; 32]> {
+        let (fields, mac) = bytes.split_at(MAC_AT);
+        if cipher.header_is_authentic(fields, mac) { Some(field_at(bytes, MAC_AT)) } else { None }
     }
 }
 
-fn array<const N: usize>(bytes: &[u8; HEADER_LEN], at: usize) -> [u8; N] {
-    *bytes[at..].first_chunk().expect("the offsets are constants within the header")
+fn damaged_header(segment: u64, why: Damage) -> RecoverError {
+    RecoverError::Damaged { segment, offset: 0, why }
 }
 
-/// Reads an id. Returns `None` if it is damaged, because ids contain only printable characters.
-pub(crate) fn read_id(bytes: &[u8]) -> Option<(String, &[u8])> {
-    let (len, rest) = bytes.split_first()?;
-    let (id, rest) = rest.split_at_checked(usize::from(*len))?;
+fn field_at<const N: usize>(header: &[u8; HEADER_LEN], offset: usize) -> [u8; N] {
+    *header[offset..].first_chunk().expect("the offsets are constants within the header")
+}
+
+/// Reads the cluster id and the node id at the start of `bytes`. Returns `None` if either is damaged.
+pub(crate) fn read_identity(bytes: &[u8]) -> Option<Identity> {
+    let (cluster, after_cluster) = read_id(bytes)?;
+    let (node, _) = read_id(after_cluster)?;
+    Some(Identity { cluster, node })
+}
+
+/// Reads a length byte and an id, and returns the id and the bytes after it. Returns `None` if the id is incomplete,
+/// empty, or not printable ASCII.
+fn read_id(bytes: &[u8]) -> Option<(String, &[u8])> {
+    let (len, after_len) = bytes.split_first()?;
+    let (id, after_id) = after_len.split_at_checked(usize::from(*len))?;
     let id = std::str::from_utf8(id).ok()?;
-    let printable = !id.is_empty() && id.bytes().all(|byte| byte.is_ascii_graphic());
-    printable.then(|| (id.to_owned(), rest))
+    if id.is_empty() || !id.bytes().all(|byte| byte.is_ascii_graphic()) {
+        return None;
+    }
+    Some((id.to_owned(), after_id))
 }

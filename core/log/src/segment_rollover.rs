@@ -1,179 +1,200 @@
-//! Starts the next segment when a batch does not fit, and removes segments no longer needed.
+//! Starts the next segment when a batch does not fit, and removes segments that are no longer needed.
 
 use std::io;
 use std::sync::Arc;
 
-use crate::disk::{Disk, DiskFile, create_zeros, remove_if_there};
+use crate::disk::{Disk, DiskFile, create_zeros, remove_if_exists};
 use crate::error::{LogError, is_no_space};
-use crate::frame::OVERHEAD;
+use crate::frame::FRAME_OVERHEAD;
 use crate::log::{Log, StoredSegment};
 use crate::record::{Purged, Record};
 use crate::segment::{HEADER_LEN, Header, SEGMENTS, Segment};
 
+/// How many batches are written before the log tries again to prepare a segment, if an attempt has failed.
+const RETRY_AFTER_BATCHES: u32 = 64;
+
 /// A durable file for the next segment, which has no header yet. It is filled with zeros ahead of time, so that later
 /// syncs change no metadata, an unfinished write is recognizable, and a full disk is noticed before any record is
 /// accepted.
-pub(crate) struct Prepared {
+pub(crate) struct PreparedSegment {
     pub(crate) number: u64,
     pub(crate) size: u64,
     pub(crate) file: Arc<dyn DiskFile>,
 }
 
-/// Creates the file, and replaces an older one of the same name. After a failure it removes the file, if the disk
-/// allows that.
-pub(crate) fn prepare(disk: &dyn Disk, number: u64, size: u64) -> io::Result<Prepared> {
+/// Creates a durable file of zeros for segment `number`, replacing any file of that name. After a failure, it tries to
+/// remove the file again.
+pub(crate) fn prepare_segment(disk: &dyn Disk, number: u64, size: u64) -> io::Result<PreparedSegment> {
     let path = SEGMENTS.path(number);
     let file = create_zeros(disk, &path, size)?;
     if let Err(error) = disk.sync_dir(SEGMENTS.dir) {
-        let _ = disk.unlink(&path); // report the first error
+        // Ignore a failure to clean up, because the first error is the one to report.
+        let _ = disk.unlink(&path);
         return Err(error);
     }
-    Ok(Prepared { number, size, file })
+    Ok(PreparedSegment { number, size, file })
 }
 
 impl Log {
-    /// Starts a new segment if the batch does not fit, together with the marks that every segment repeats.
-    pub(crate) fn make_room(&mut self, records: &[&Record]) -> Result<(), LogError> {
-        let frames = |records: &mut dyn Iterator<Item = &Record>| -> u64 {
-            records.map(|record| (OVERHEAD + record.plain_len()) as u64).sum()
-        };
-        let batch = frames(&mut records.iter().copied());
-        let marks = frames(&mut self.marks.records().iter());
-        let here = if self.is_at_head() { marks } else { 0 };
-        let size = self.current().segment.size;
-        let grows = records.iter().any(|record| matches!(record, Record::Entry { .. }));
-        let low_space = self.index.lock().low_space;
-        let ballast = if grows && low_space { reserved_bytes(size) } else { 0 };
-        if self.position + here + batch + ballast <= size {
+    /// Starts a new segment unless the records fit into the current one.
+    pub(crate) fn ensure_space(&mut self, records: &[&Record]) -> Result<(), LogError> {
+        let batch_len: u64 = records.iter().copied().map(frame_len).sum();
+        // The first batch of a segment is preceded by a copy of the marks.
+        let marks_len: u64 = self.marks.records().iter().map(frame_len).sum();
+        let write_len = if self.is_segment_empty() { marks_len + batch_len } else { batch_len };
+
+        // While the disk is full, entries must leave the end of the segment free for votes and purges.
+        let segment_size = self.current().segment.size;
+        let has_entries = records.iter().any(|record| matches!(record, Record::Entry { .. }));
+        let is_low_on_space = self.index.lock().is_low_on_space;
+        let reserve = if has_entries && is_low_on_space { reserved_bytes(segment_size) } else { 0 };
+
+        if self.write_offset + write_len + reserve <= segment_size {
             return Ok(());
         }
-        self.begin_next(HEADER_LEN as u64 + marks + batch, self.options.segment_bytes)
+        self.start_next_segment(HEADER_LEN as u64 + marks_len + batch_len, self.options.segment_bytes)
     }
 
-    /// Starts the next segment. If no prepared one has space for `needed` bytes, creates one of `usual` bytes or more.
-    /// Its header is durable before any record follows, so a crash leaves a complete header or none.
-    pub(crate) fn begin_next(&mut self, needed: u64, usual: u64) -> Result<(), LogError> {
+    /// Starts the next segment in the prepared file, if that has at least `min_size` bytes. Otherwise creates a file of
+    /// `default_size` or `min_size` bytes, whichever is larger.
+    pub(crate) fn start_next_segment(&mut self, min_size: u64, default_size: u64) -> Result<(), LogError> {
         let number = self.current().segment.number + 1;
-        let size = needed.max(usual);
-        let prepared = match self.next.take() {
-            Some(prepared) if prepared.size >= needed => prepared,
-            _ => prepare(&*self.disk, number, size).map_err(|error| {
-                self.index.lock().low_space |= is_no_space(&error);
-                refused("making", number, error)
-            })?,
+        let prepared = match self.next_segment.take() {
+            Some(prepared) if prepared.size >= min_size => prepared,
+            _ => prepare_segment(&*self.disk, number, min_size.max(default_size))
+                .map_err(|error| self.handle_prepare_error(number, error))?,
         };
         self.start_segment(prepared).map_err(|error| self.poison("beginning", number, error))?;
+
         self.batches_until_retry = 0;
-        self.index.lock().low_space = false;
-        self.count_segments();
+        self.index.lock().is_low_on_space = false;
+        self.update_segment_stats();
         Ok(())
     }
 
+    /// Returns the error to report when the file for a segment could not be created, and remembers if the disk was
+    /// full. The log is not poisoned, because its existing segments are unchanged.
+    fn handle_prepare_error(&self, segment: u64, error: io::Error) -> LogError {
+        if is_no_space(&error) {
+            self.index.lock().is_low_on_space = true;
+            return LogError::NoSpace { segment };
+        }
+        LogError::Io { doing: "making", segment, source: Arc::new(error) }
+    }
+
     /// Writes and syncs a header into a prepared file, which becomes the current segment.
-    pub(crate) fn start_segment(&mut self, prepared: Prepared) -> io::Result<()> {
+    pub(crate) fn start_segment(&mut self, prepared: PreparedSegment) -> io::Result<()> {
         let mut id = [0; 16];
         self.random.fill(&mut id);
         let dek = self.keyring.dek();
         let header = Header {
             epoch: dek.epoch(),
             number: prepared.number,
-            first_seq: self.link.seq + 1,
+            first_seq: self.chain_end.seq + 1,
             id,
-            chain_before: self.link.chain,
+            chain_before: self.chain_end.chain,
             size: prepared.size,
         };
-        let segment = Segment::begin(&self.identity, &dek, &header, prepared.file, prepared.size);
+        let segment = Segment::new(&self.identity, &dek, &header, prepared.file, prepared.size);
+
         let (bytes, chain) = header.encode(&self.identity, &segment.cipher);
         segment.file.write_at(0, &bytes)?;
         segment.file.sync()?;
+
         let segment = Arc::new(segment);
         self.index.lock().segments.insert(segment.number, Arc::clone(&segment));
-        self.link.chain = chain;
-        self.position = HEADER_LEN as u64;
-        self.kept.push_back(StoredSegment { segment, max_index: None, records: 0 });
+        self.chain_end.chain = chain;
+        self.write_offset = HEADER_LEN as u64;
+        self.segments.push_back(StoredSegment { segment, max_index: None, records: 0 });
         Ok(())
     }
 
-    /// Does the work that can wait until the batch is acknowledged: removes unneeded segments, and creates the next one
-    /// ahead of time.
-    pub(crate) fn tidy(&mut self) {
+    /// Does the work that can wait until a batch is acknowledged: removes unneeded segments, and prepares the next
+    /// segment once the current one is half full.
+    pub(crate) fn maintain_segments(&mut self) {
         if self.poisoned.is_some() {
             return;
         }
-        self.remove_purged();
-        let current = self.current().segment.size;
-        let low_space = self.index.lock().low_space;
-        if self.next.is_none() && (self.position > current / 2 || low_space) {
+        self.remove_unneeded_segments();
+
+        let is_half_full = self.write_offset > self.current().segment.size / 2;
+        let is_low_on_space = self.index.lock().is_low_on_space;
+        if self.next_segment.is_none() && (is_half_full || is_low_on_space) {
             if self.batches_until_retry > 0 {
                 self.batches_until_retry -= 1;
-                return;
+            } else {
+                self.prepare_next_segment();
             }
-            self.make_next();
         }
     }
 
-    fn make_next(&mut self) {
+    /// Tries to create the file for the next segment ahead of time, and records whether the disk was too full for it.
+    fn prepare_next_segment(&mut self) {
         let number = self.current().segment.number + 1;
-        let next = prepare(&*self.disk, number, self.options.segment_bytes);
-        self.batches_until_retry = 64;
-        // Any other failure is reported once the segment is needed.
-        self.index.lock().low_space = next.as_ref().is_err_and(is_no_space);
-        self.next = next.ok();
-        self.count_segments();
+        let prepared = prepare_segment(&*self.disk, number, self.options.segment_bytes);
+        self.batches_until_retry = RETRY_AFTER_BATCHES;
+        // Other errors are ignored here. If they persist, they are reported when the segment is needed.
+        self.index.lock().is_low_on_space = prepared.as_ref().is_err_and(is_no_space);
+        self.next_segment = prepared.ok();
+        self.update_segment_stats();
     }
 
-    /// Creates the next segment now, even if the current one has space, to find out whether the disk has space for it.
-    pub(crate) fn look_for_room(&mut self) {
-        if self.poisoned.is_none() {
-            self.remove_purged();
-            if self.next.is_none() {
-                self.make_next();
-            }
-        }
-    }
-
-    pub(crate) fn remove_purged(&mut self) {
-        let older = self.kept.iter().take(self.kept.len() - 1);
-        let numbers = older.map(|kept| kept.segment.number);
-        let removed: Vec<u64> = numbers
-            .take_while(|number| *number < self.marks.keep_from)
-            .take_while(|number| remove_if_there(&*self.disk, &SEGMENTS.path(*number)).is_ok())
-            .collect();
-        // A segment that cannot be removed, or could reappear after a crash, still counts, so the key of its epoch is
-        // kept. The removal is tried again after the next batch.
-        if removed.is_empty() || self.disk.sync_dir(SEGMENTS.dir).is_err() {
+    /// Finds out whether the disk has space for another segment, by preparing that segment at once.
+    pub(crate) fn probe_disk_space(&mut self) {
+        if self.poisoned.is_some() {
             return;
         }
-        self.kept.drain(..removed.len());
-        self.index.lock().segments.retain(|number, _| !removed.contains(number));
-        self.count_segments();
+        self.remove_unneeded_segments();
+        if self.next_segment.is_none() {
+            self.prepare_next_segment();
+        }
     }
 
-    /// The oldest segment that is still needed once `record` is durable. Only a purge changes it.
+    /// Deletes the segments before the oldest one that is still needed, but never the current segment.
+    ///
+    /// A segment stays in the list until its removal is durable, so that its DEK is not destroyed while the file could
+    /// reappear after a crash. After a failure, the removal is tried again after the next batch.
+    pub(crate) fn remove_unneeded_segments(&mut self) {
+        let mut removed_numbers = Vec::new();
+        let older_segments = self.segments.iter().take(self.segments.len() - 1);
+        for stored in older_segments {
+            let number = stored.segment.number;
+            if number >= self.marks.keep_from || remove_if_exists(&*self.disk, &SEGMENTS.path(number)).is_err() {
+                break;
+            }
+            removed_numbers.push(number);
+        }
+        if removed_numbers.is_empty() || self.disk.sync_dir(SEGMENTS.dir).is_err() {
+            return;
+        }
+
+        self.segments.drain(..removed_numbers.len());
+        self.index.lock().segments.retain(|number, _| !removed_numbers.contains(number));
+        self.update_segment_stats();
+    }
+
+    /// For a purge, returns the number of the oldest segment that is still needed afterwards. Returns 0 for any other
+    /// record, because only a purge makes segments unnecessary.
     pub(crate) fn keep_from(&self, record: &Record) -> u64 {
         let Record::PurgeUpTo(purged) = record else { return 0 };
-        self.needed(Some(purged)).max(self.marks.keep_from)
+        self.oldest_needed_segment(Some(purged)).max(self.marks.keep_from)
     }
 
-    /// The oldest segment that contains an entry after `purged`, or the current segment.
-    pub(crate) fn needed(&self, purged: Option<&Purged>) -> u64 {
-        let upto = purged.map(|purged| purged.index);
-        let mut kept = self.kept.iter();
-        let needed = kept.find(|kept| kept.max_index > upto).unwrap_or(self.current());
-        needed.segment.number
+    /// Returns the number of the oldest segment with an entry after `purged`, or of the current segment if there is
+    /// no such entry.
+    pub(crate) fn oldest_needed_segment(&self, purged: Option<&Purged>) -> u64 {
+        let purged_index = purged.map(|purged| purged.index);
+        let oldest_with_entries = self.segments.iter().find(|stored| stored.max_index > purged_index);
+        oldest_with_entries.unwrap_or(self.current()).segment.number
     }
 }
 
-/// The space at the end of the last segment that is reserved for votes and purges on a full disk: an eighth.
-pub(crate) fn reserved_bytes(size: u64) -> u64 {
-    size / 8
+/// Returns how many bytes at the end of a segment are reserved for votes and purges while the disk is full.
+pub(crate) fn reserved_bytes(segment_size: u64) -> u64 {
+    segment_size / 8
 }
 
-/// An error that leaves the log unchanged.
-fn refused(doing: &'static str, segment: u64, error: io::Error) -> LogError {
-    if is_no_space(&error) {
-        LogError::NoSpace { segment }
-    } else {
-        LogError::Io { doing, segment, source: Arc::new(error) }
-    }
+/// Returns how many bytes the record takes in a segment.
+fn frame_len(record: &Record) -> u64 {
+    (FRAME_OVERHEAD + record.plaintext_len()) as u64
 }

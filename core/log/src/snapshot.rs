@@ -9,26 +9,28 @@ use wardroom_keys::{Random, SharedKeyring, SnapshotCipher, TAG_LEN};
 
 use crate::Identity;
 use crate::disk::{
-    Disk, DiskFile, NumberedFiles, overwrite_with_zeros, read_exact_at, remove_if_there, write_file_with,
+    Disk, DiskFile, NumberedFiles, overwrite_with_zeros, read_exact_at, remove_if_exists, write_file_with,
 };
 use crate::error::{SnapshotError, is_no_space};
-use crate::segment::{fits, read_id};
+use crate::segment::{has_valid_id_lengths, read_identity};
 
 /// The newest snapshot format that this build reads, and the one that it writes.
 pub const SNAPSHOT_FORMAT: u16 = 3;
 const FILES: NumberedFiles = NumberedFiles { dir: "snapshots", suffix: ".snap" };
 const MAGIC: &[u8; 8] = b"WRDRSNAP";
 const FILE_BYTES_MAX: u64 = 16 << 30;
-/// Plaintext bytes of a chunk; the last chunk may be shorter.
-const CHUNK: usize = 4 << 10;
-/// The same before format 3.
-const EARLIER_CHUNK: usize = 64 << 10;
-/// Bytes that are written at once, and that a reader returns at once.
-const PIECE: usize = 64 << 10;
-/// More than the header, the description and the first chunk's overhead take.
-const ROOM_FOR_HEADERS: u64 = 64 << 10;
-/// The fixed fields and two ids of the greatest length.
-const HEADER_BYTES_MAX: usize = 38 + 2 * (1 + 255);
+/// The length of a chunk's plaintext. The last chunk may be shorter.
+const CHUNK_LEN: usize = 4 << 10;
+/// The length of a chunk's plaintext in formats 1 and 2.
+const OLD_CHUNK_LEN: usize = 64 << 10;
+/// How many bytes are written to the file at once, and how many a reader returns at once.
+const PIECE_LEN: usize = 64 << 10;
+/// A generous estimate of the space that a snapshot needs for its header and its metadata.
+const HEADER_AND_META_BYTES: u64 = 64 << 10;
+/// The length of the header's fields before the cluster id and the node id.
+const FIXED_HEADER_LEN: usize = 38;
+/// The length of a header whose two ids are as long as their length bytes allow.
+const HEADER_BYTES_MAX: usize = FIXED_HEADER_LEN + 2 * (1 + 255);
 
 /// The snapshots of one manager, under `snapshots/` of its disk. There is only one, except during a save.
 pub struct Snapshots {
@@ -38,10 +40,10 @@ pub struct Snapshots {
     random: Arc<dyn Random>,
 }
 
-/// What the unencrypted beginning of a snapshot's file says.
+/// The fields of a snapshot's unencrypted header that are needed to decrypt it.
 struct SnapshotHeader {
     format: u16,
-    /// The epoch of the DEK that has encrypted the file.
+    /// The epoch of the DEK that the file is encrypted under.
     epoch: u32,
     id: [u8; 16],
 }
@@ -54,58 +56,75 @@ impl Snapshots {
         keyring: Arc<SharedKeyring>,
         random: Arc<dyn Random>,
     ) -> Result<Self, SnapshotError> {
-        if !fits(&identity) {
+        if !has_valid_id_lengths(&identity) {
             return Err(SnapshotError::BadIdentity);
         }
-        let failed = io_error("opening", 0);
-        disk.create_dir(FILES.dir).map_err(&failed)?;
-        let opened = Self { disk, identity, keyring, random };
-        opened.tidy().map_err(&failed)?;
-        Ok(opened)
+        disk.create_dir(FILES.dir).map_err(io_error("opening", 0))?;
+        let snapshots = Self { disk, identity, keyring, random };
+        snapshots.remove_stale_files().map_err(io_error("opening", 0))?;
+        Ok(snapshots)
     }
 
-    /// Removes all but the newest snapshot durably, so that none reappears after a crash.
-    fn tidy(&self) -> io::Result<()> {
-        let names = self.disk.list(FILES.dir)?;
-        let newest = names.iter().filter_map(|name| FILES.number_in(name)).max();
-        let is_left = |name: &&String| newest.is_none() || FILES.number_in(name) != newest;
-        if !names.iter().any(|name| is_left(&name)) {
+    /// Durably removes every file in the directory except the newest snapshot.
+    fn remove_stale_files(&self) -> io::Result<()> {
+        let mut stale_names = self.disk.list(FILES.dir)?;
+        if let Some(newest) = stale_names.iter().filter_map(|name| FILES.parse_number(name)).max() {
+            stale_names.retain(|name| FILES.parse_number(name) != Some(newest));
+        }
+        if stale_names.is_empty() {
             return Ok(());
         }
-        self.disk.sync_dir(FILES.dir)?; // make the newest durable before removing others
-        for name in names.iter().filter(is_left) {
-            remove_if_there(&*self.disk, &format!("{}/{name}", FILES.dir))?;
+
+        // Make the name of the newest snapshot durable first, so that a crash cannot leave the disk without any.
+        self.disk.sync_dir(FILES.dir)?;
+        for name in &stale_names {
+            remove_if_exists(&*self.disk, &format!("{}/{name}", FILES.dir))?;
         }
         self.disk.sync_dir(FILES.dir)
     }
 
-    /// Saves a snapshot, and returns the size of its data in bytes. `encode` passes on the data in pieces, so that it
-    /// need not be in memory as a whole. On return the snapshot is durable and the only one. On an error the previous
-    /// one is unchanged.
+    /// Durably saves a snapshot in place of the previous one, and returns the size of its data in bytes. After an
+    /// error, the previous snapshot is unchanged.
+    ///
+    /// `encode` passes the data in pieces to the function that it is given, so that the data need not fit into memory.
     pub fn save(&self, meta: &[u8], encode: impl FnOnce(&mut dyn FnMut(&[u8]))) -> Result<u64, SnapshotError> {
-        let older = self.numbers()?;
-        let number = older.last().map_or(1, |last| last + 1);
-        let mut bytes = 0;
-        let write = |file: &dyn DiskFile| {
-            bytes = self.encrypt(number, meta, encode, file)?;
-            Ok(())
+        let number = match self.numbers()?.last() {
+            Some(newest) => newest + 1,
+            None => 1,
         };
-        write_file_with(&*self.disk, &FILES.path(number), write).map_err(io_error("storing", number))?;
-        // Ignore the result: an older snapshot that could not be removed only takes space. The next save removes it,
-        // and `uses` lists it until then.
-        let _ = self.tidy();
-        Ok(bytes)
+
+        let mut data_len = 0;
+        write_file_with(&*self.disk, &FILES.path(number), |file| {
+            data_len = self.write_encrypted(number, meta, encode, file)?;
+            Ok(())
+        })
+        .map_err(io_error("storing", number))?;
+
+        // The save has succeeded even if an older snapshot cannot be removed. The next save tries again, and until then
+        // `epochs` reports its DEK as in use.
+        let _ = self.remove_stale_files();
+        Ok(data_len)
     }
 
-    /// Whether the disk has room for another snapshot with that much data. Writes a file and removes it, because a file
-    /// system may report more free space than it gives.
+    /// Returns whether the disk has space for another snapshot with `bytes` of data. It writes and removes a file of
+    /// that size, because a file system may report more free space than can really be used.
+    // RENAME: has_space_for
     pub fn has_room(&self, bytes: u64) -> bool {
-        let temporary = format!("{}/room.tmp", FILES.dir);
-        let filled = remove_if_there(&*self.disk, &temporary)
-            .and_then(|()| self.disk.create(&temporary))
-            .and_then(|file| overwrite_with_zeros(&*file, 0, bytes + bytes / 64 + ROOM_FOR_HEADERS));
-        let _ = self.disk.unlink(&temporary); // a file that stays is removed by the next save
-        !filled.is_err_and(|error| is_no_space(&error))
+        let probe_path = format!("{}/room.tmp", FILES.dir);
+        let result = self.write_probe_file(&probe_path, bytes + bytes / 64 + HEADER_AND_META_BYTES);
+        // If the file cannot be removed here, the next save removes it.
+        let _ = self.disk.unlink(&probe_path);
+        match result {
+            Ok(()) => true,
+            Err(error) => !is_no_space(&error),
+        }
+    }
+
+    /// Writes a new file of `size` zeros, without syncing it.
+    fn write_probe_file(&self, path: &str, size: u64) -> io::Result<()> {
+        remove_if_exists(&*self.disk, path)?;
+        let file = self.disk.create(path)?;
+        overwrite_with_zeros(&*file, 0, size)
     }
 
     /// Opens the newest snapshot, if there is one.
@@ -113,32 +132,34 @@ impl Snapshots {
         let Some(number) = self.numbers()?.last().copied() else {
             return Ok(None);
         };
-        let failed = io_error("reading", number);
-        let file = self.disk.open(&FILES.path(number)).map_err(&failed)?;
-        let size = file.size().map_err(&failed)?;
+        let file = self.disk.open(&FILES.path(number)).map_err(io_error("reading", number))?;
+        let size = file.size().map_err(io_error("reading", number))?;
         if size > FILE_BYTES_MAX {
-            return Err(failed(io::ErrorKind::FileTooLarge.into()));
+            return Err(SnapshotError::Io { doing: "reading", number, source: io::ErrorKind::FileTooLarge.into() });
         }
-        self.reader(number, file, size).map(Some)
+        self.open_reader(number, file, size).map(Some)
     }
 
-    /// The epochs of the DEKs that encrypt the snapshots on the disk, oldest first.
+    /// Returns the DEK epoch of each snapshot on the disk, oldest snapshot first.
     pub fn epochs(&self) -> Result<Vec<u32>, SnapshotError> {
-        let epoch_of = |number| {
-            let failed = io_error("reading", number);
-            let file = self.disk.open(&FILES.path(number)).map_err(&failed)?;
-            let size = file.size().map_err(&failed)?;
-            Ok(self.read_header(number, &head_of(&*file, size).map_err(&failed)?)?.epoch)
-        };
-        self.numbers()?.into_iter().map(epoch_of).collect()
+        let mut epochs = Vec::new();
+        for number in self.numbers()? {
+            let file = self.disk.open(&FILES.path(number)).map_err(io_error("reading", number))?;
+            let size = file.size().map_err(io_error("reading", number))?;
+            let header_bytes = read_header_bytes(&*file, size).map_err(io_error("reading", number))?;
+            epochs.push(self.parse_header(number, &header_bytes)?.epoch);
+        }
+        Ok(epochs)
     }
 
+    /// Lists the numbers of the snapshots on the disk, in ascending order.
     fn numbers(&self) -> Result<Vec<u64>, SnapshotError> {
         FILES.numbers(&*self.disk).map_err(io_error("listing", 0))
     }
 
-    /// Encrypts a snapshot into the file, and returns the size of its data.
-    fn encrypt(
+    /// Encrypts a snapshot into `file`, and returns the size of its data. The plaintext consists of the length of
+    /// `meta`, `meta` itself, the data that `encode` produces, and the length of that data.
+    fn write_encrypted(
         &self,
         number: u64,
         meta: &[u8],
@@ -148,30 +169,33 @@ impl Snapshots {
         let mut id = [0; 16];
         self.random.fill(&mut id);
         let dek = self.keyring.dek();
-        let header = self.header(number, SNAPSHOT_FORMAT, dek.epoch(), id);
+        let header = self.encode_header(number, SNAPSHOT_FORMAT, dek.epoch(), id);
         let cipher = dek.snapshot_cipher(&self.identity.cluster, &self.identity.node, id);
-        let out = header.clone();
-        let chunk = Vec::with_capacity(CHUNK);
-        let mut writer = SnapshotWriter { file, cipher, header, out, at: 0, chunk, counter: 0 };
+        let mut writer = SnapshotWriter::new(file, cipher, header);
+
         let meta_len = u32::try_from(meta.len()).map_err(|_| io::ErrorKind::FileTooLarge)?;
         writer.write(&meta_len.to_le_bytes())?;
         writer.write(meta)?;
-        let mut written = Ok(());
-        let mut bytes = 0;
+
+        // `encode` cannot be interrupted, so keep the first error and ignore the pieces after it.
+        let mut result = Ok(());
+        let mut data_len = 0;
         encode(&mut |piece| {
-            bytes += piece.len() as u64;
-            if written.is_ok() {
-                written = writer.write(piece);
+            data_len += piece.len() as u64;
+            if result.is_ok() {
+                result = writer.write(piece);
             }
         });
-        written?;
-        writer.write(&bytes.to_le_bytes())?;
-        writer.put(true)?;
-        Ok(bytes)
+        result?;
+
+        writer.write(&data_len.to_le_bytes())?;
+        writer.finish()?;
+        Ok(data_len)
     }
 
-    /// `magic 8 | format u16 | epoch u32 | number u64 | id 16 | cluster | node`; a length byte precedes each id.
-    fn header(&self, number: u64, format: u16, epoch: u32, id: [u8; 16]) -> Vec<u8> {
+    /// Encodes a snapshot's header: `magic 8 | format u16 | epoch u32 | number u64 | id 16`, followed by the cluster id
+    /// and the node id, each with a length byte.
+    fn encode_header(&self, number: u64, format: u16, epoch: u32, id: [u8; 16]) -> Vec<u8> {
         let mut out = MAGIC.to_vec();
         out.extend_from_slice(&format.to_le_bytes());
         out.extend_from_slice(&epoch.to_le_bytes());
@@ -184,197 +208,257 @@ impl Snapshots {
         out
     }
 
-    fn reader(&self, number: u64, file: Arc<dyn DiskFile>, size: u64) -> Result<SnapshotReader, SnapshotError> {
-        let damaged = || SnapshotError::Damaged { number, chunk: 0 };
-        let head = head_of(&*file, size).map_err(io_error("reading", number))?;
-        let SnapshotHeader { format, epoch, id } = self.read_header(number, &head)?;
-        let dek = self.keyring.dek_of(epoch).ok_or(SnapshotError::KeyGone { number, epoch })?;
-        let header = self.header(number, format, epoch, id);
-        if !head.starts_with(&header) {
-            return Err(damaged());
+    /// Checks the header of a snapshot file of `size` bytes, derives its key, and returns a reader for it.
+    fn open_reader(&self, number: u64, file: Arc<dyn DiskFile>, size: u64) -> Result<SnapshotReader, SnapshotError> {
+        let header_bytes = read_header_bytes(&*file, size).map_err(io_error("reading", number))?;
+        let SnapshotHeader { format, epoch, id } = self.parse_header(number, &header_bytes)?;
+        let dek = self.keyring.dek_for_epoch(epoch).ok_or(SnapshotError::KeyGone { number, epoch })?;
+
+        // Encoding the header again also checks that it has the same number as the file's name.
+        let header = self.encode_header(number, format, epoch, id);
+        if !header_bytes.starts_with(&header) {
+            return Err(damaged_snapshot(number));
         }
+
         let cipher = dek.snapshot_cipher(&self.identity.cluster, &self.identity.node, id);
-        let chunk = if format >= 3 { CHUNK } else { EARLIER_CHUNK } as u64;
-        let chunks = Chunks { number, file, size, chunk, cipher, header };
-        let length = chunks.plain_length();
-        let meta_length = chunks.read(0..4)?.try_into().map(u32::from_le_bytes).map_err(|_| damaged())?;
-        let start = 4 + u64::from(meta_length);
-        let meta = chunks.read(4..start)?;
-        // Only the last chunk shows whether the file has its whole length.
-        chunks.open(chunks.count() - 1)?;
-        let bytes = if format >= 2 {
-            let last = chunks.read(length.saturating_sub(8)..length)?;
-            last.try_into().map(u64::from_le_bytes).map_err(|_| damaged())?
-        } else {
-            length.saturating_sub(start)
-        };
-        let end = start.checked_add(bytes).filter(|end| *end <= length).ok_or_else(damaged)?;
-        Ok(SnapshotReader { meta, bytes, unread: start..length, end, chunks })
+        let chunk_len = if format >= 3 { CHUNK_LEN } else { OLD_CHUNK_LEN };
+        let chunks = Chunks { number, file, file_size: size, chunk_len: chunk_len as u64, cipher, header };
+        SnapshotReader::new(chunks, format)
     }
 
-    /// Reads format, epoch and id from the header. The snapshot must belong to this manager and have a supported
-    /// format.
-    fn read_header(&self, number: u64, bytes: &[u8]) -> Result<SnapshotHeader, SnapshotError> {
-        let damaged = || SnapshotError::Damaged { number, chunk: 0 };
-        let fixed: &[u8; 38] = bytes.first_chunk().ok_or_else(damaged)?;
+    /// Parses the header at the start of `bytes`. Fails if the snapshot has a newer format or belongs to another
+    /// manager.
+    fn parse_header(&self, number: u64, bytes: &[u8]) -> Result<SnapshotHeader, SnapshotError> {
+        let fixed: &[u8; FIXED_HEADER_LEN] = bytes.first_chunk().ok_or_else(|| damaged_snapshot(number))?;
         if &fixed[..8] != MAGIC {
-            return Err(damaged());
+            return Err(damaged_snapshot(number));
         }
         let format = u16::from_le_bytes([fixed[8], fixed[9]]);
         if format > SNAPSHOT_FORMAT {
             return Err(SnapshotError::Newer { number, format });
         }
-        let (cluster, rest) = read_id(&bytes[38..]).ok_or_else(damaged)?;
-        let (node, _) = read_id(rest).ok_or_else(damaged)?;
-        if cluster != self.identity.cluster || node != self.identity.node {
-            return Err(SnapshotError::Foreign { number, cluster, node });
+
+        let owner = read_identity(&bytes[FIXED_HEADER_LEN..]).ok_or_else(|| damaged_snapshot(number))?;
+        if owner != self.identity {
+            return Err(SnapshotError::Foreign { number, cluster: owner.cluster, node: owner.node });
         }
-        let epoch = fixed[10..].first_chunk().map(|epoch| u32::from_le_bytes(*epoch)).ok_or_else(damaged)?;
-        let id = fixed[22..].first_chunk().copied().ok_or_else(damaged)?;
+
+        let epoch = u32::from_le_bytes([fixed[10], fixed[11], fixed[12], fixed[13]]);
+        let id = *fixed[22..].first_chunk().ok_or_else(|| damaged_snapshot(number))?;
         Ok(SnapshotHeader { format, epoch, id })
     }
 }
 
-/// Writes the chunks of a snapshot.
+/// Cuts the plaintext of a snapshot into chunks, encrypts them and writes them to the file.
 struct SnapshotWriter<'a> {
     file: &'a dyn DiskFile,
     cipher: SnapshotCipher,
     header: Vec<u8>,
-    /// What is written next.
-    out: Vec<u8>,
-    at: u64,
+    /// The bytes that are ready for the file, but not written yet.
+    buffer: Vec<u8>,
+    /// The offset in the file at which `buffer` will be written.
+    file_offset: u64,
+    /// The plaintext of the chunk that is being filled.
     chunk: Vec<u8>,
+    /// The number of that chunk.
     counter: u32,
 }
 
-impl SnapshotWriter<'_> {
+impl<'a> SnapshotWriter<'a> {
+    fn new(file: &'a dyn DiskFile, cipher: SnapshotCipher, header: Vec<u8>) -> Self {
+        let buffer = header.clone();
+        Self { file, cipher, header, buffer, file_offset: 0, chunk: Vec::with_capacity(CHUNK_LEN), counter: 0 }
+    }
+
+    /// Appends `bytes` to the snapshot's plaintext.
     fn write(&mut self, mut bytes: &[u8]) -> io::Result<()> {
         while !bytes.is_empty() {
-            // The last chunk may be full, so a full one is only written when more follows.
-            if self.chunk.len() == CHUNK {
-                self.put(false)?;
+            // A full chunk is encrypted only when more data follows, because the last chunk must be marked as such.
+            if self.chunk.len() == CHUNK_LEN {
+                self.encrypt_chunk(false);
+                if self.buffer.len() >= PIECE_LEN {
+                    self.flush()?;
+                }
             }
-            let (now, later) = bytes.split_at(bytes.len().min(CHUNK - self.chunk.len()));
-            self.chunk.extend_from_slice(now);
-            bytes = later;
+            let space = CHUNK_LEN - self.chunk.len();
+            let (head, tail) = bytes.split_at(bytes.len().min(space));
+            self.chunk.extend_from_slice(head);
+            bytes = tail;
         }
         Ok(())
     }
 
-    fn put(&mut self, is_last: bool) -> io::Result<()> {
-        self.out.extend_from_slice(&self.cipher.encrypt_chunk(self.counter, is_last, &self.header, &self.chunk));
+    /// Encrypts the last chunk, and writes everything that is still buffered.
+    fn finish(mut self) -> io::Result<()> {
+        self.encrypt_chunk(true);
+        self.flush()
+    }
+
+    /// Encrypts the current chunk into the buffer, and starts the next chunk.
+    fn encrypt_chunk(&mut self, is_last: bool) {
+        let ciphertext = self.cipher.encrypt_chunk(self.counter, is_last, &self.header, &self.chunk);
+        self.buffer.extend_from_slice(&ciphertext);
         self.counter += 1;
         self.chunk.clear();
-        if self.out.len() < PIECE && !is_last {
-            return Ok(());
-        }
-        self.file.write_at(self.at, &self.out)?;
-        self.at += self.out.len() as u64;
-        if self.at > FILE_BYTES_MAX {
+    }
+
+    /// Writes the buffer to the file. Fails if the file has become too large to be read again.
+    fn flush(&mut self) -> io::Result<()> {
+        self.file.write_at(self.file_offset, &self.buffer)?;
+        self.file_offset += self.buffer.len() as u64;
+        if self.file_offset > FILE_BYTES_MAX {
             return Err(io::ErrorKind::FileTooLarge.into());
         }
-        self.out.clear();
+        self.buffer.clear();
         Ok(())
     }
 }
 
-/// Reads a snapshot, whose data it returns in pieces. Any damage is detected with the piece that has it.
+/// Iterates over a snapshot's data in pieces. Each piece is authenticated when it is read, so damage may be reported
+/// after earlier pieces have been returned.
 pub struct SnapshotReader {
-    /// As it was saved.
+    /// The metadata that was passed to [`Snapshots::save`].
     pub meta: Vec<u8>,
-    /// Size of the data.
+    /// The size of the data in bytes.
     pub bytes: u64,
-    /// The rest of the plaintext.
+    /// The range of the plaintext that has not been read yet.
     unread: Range<u64>,
-    /// Where the data ends in the plaintext. What follows is only checked for damage.
-    end: u64,
+    /// The offset in the plaintext at which the data ends. The bytes after it are only checked for damage.
+    data_end: u64,
     chunks: Chunks,
 }
 
 impl SnapshotReader {
-    /// The whole data.
-    pub fn read_all(self) -> Result<Vec<u8>, SnapshotError> {
-        Ok(self.collect::<Result<Vec<_>, _>>()?.concat())
+    /// Reads the metadata at the start of the plaintext, and determines where the data starts and ends.
+    fn new(chunks: Chunks, format: u16) -> Result<Self, SnapshotError> {
+        let plaintext_len = chunks.plaintext_len();
+        let meta_len = u32::from_le_bytes(chunks.read_array(0..4)?);
+        let data_start = 4 + u64::from(meta_len);
+        let meta = chunks.read(4..data_start)?;
+
+        // Decrypting the last chunk proves that the file was not truncated.
+        chunks.decrypt(chunks.count() - 1)?;
+
+        // Since format 2, the plaintext ends with the length of the data. Format 1 ends with the data itself.
+        let data_len = if format >= 2 {
+            u64::from_le_bytes(chunks.read_array(plaintext_len.saturating_sub(8)..plaintext_len)?)
+        } else {
+            plaintext_len.saturating_sub(data_start)
+        };
+        let data_end = match data_start.checked_add(data_len) {
+            Some(end) if end <= plaintext_len => end,
+            _ => return Err(damaged_snapshot(chunks.number)),
+        };
+        Ok(Self { meta, bytes: data_len, unread: data_start..plaintext_len, data_end, chunks })
     }
 
-    /// Checks that nothing is damaged.
+    /// Reads all remaining data into memory.
+    pub fn read_all(self) -> Result<Vec<u8>, SnapshotError> {
+        let pieces: Vec<Vec<u8>> = self.collect::<Result<_, _>>()?;
+        Ok(pieces.concat())
+    }
+
+    /// Decrypts every chunk, to check that the snapshot is not damaged.
     pub fn check(&self) -> Result<(), SnapshotError> {
-        (0..self.chunks.count()).try_for_each(|counter| self.chunks.open(counter).map(drop))
+        for counter in 0..self.chunks.count() {
+            self.chunks.decrypt(counter)?;
+        }
+        Ok(())
     }
 }
 
-/// Ends after the first error.
+/// The iterator ends after the first error.
 impl Iterator for SnapshotReader {
     type Item = Result<Vec<u8>, SnapshotError>;
 
     fn next(&mut self) -> Option<Self::Item> {
         while !self.unread.is_empty() {
+            // A piece ends at a chunk boundary, so that no chunk is decrypted twice.
             let start = self.unread.start;
-            // A piece ends with a chunk, so that none is decrypted twice.
-            self.unread.start = self.unread.end.min((start + 1).next_multiple_of(PIECE as u64));
-            match self.chunks.read(start..self.unread.start) {
-                Ok(_) if start >= self.end => {}
-                Ok(mut piece) => {
-                    piece.truncate(usize::try_from(self.end - start).unwrap_or(usize::MAX));
-                    return Some(Ok(piece));
-                }
+            let end = (start + 1).next_multiple_of(PIECE_LEN as u64).min(self.unread.end);
+            self.unread.start = end;
+
+            let mut piece = match self.chunks.read(start..end) {
+                Ok(piece) => piece,
                 Err(error) => {
                     self.unread.start = self.unread.end;
                     return Some(Err(error));
                 }
+            };
+            // The bytes after the data are read to detect damage, but are not returned.
+            if start < self.data_end {
+                piece.truncate(usize::try_from(self.data_end - start).unwrap_or(usize::MAX));
+                return Some(Ok(piece));
             }
         }
         None
     }
 }
 
-/// The encrypted chunks of a snapshot's file.
+/// Gives random access to the plaintext of a snapshot file by decrypting its chunks.
 struct Chunks {
+    /// The number of the snapshot, for error messages.
     number: u64,
     file: Arc<dyn DiskFile>,
-    size: u64,
-    /// Plaintext bytes of a chunk.
-    chunk: u64,
+    file_size: u64,
+    /// The length of a full chunk's plaintext.
+    chunk_len: u64,
     cipher: SnapshotCipher,
     header: Vec<u8>,
 }
 
 impl Chunks {
+    /// Returns the number of chunks in the file. It is at least 1, so that a file without chunks fails to decrypt.
     fn count(&self) -> u64 {
-        (self.size - self.header.len() as u64).div_ceil(self.chunk + TAG_LEN as u64).max(1)
+        self.ciphertext_len().div_ceil(self.chunk_len + TAG_LEN as u64).max(1)
     }
 
-    fn plain_length(&self) -> u64 {
-        (self.size - self.header.len() as u64).saturating_sub(self.count() * TAG_LEN as u64)
+    /// Returns the total length of the encrypted chunks, including their tags.
+    fn ciphertext_len(&self) -> u64 {
+        self.file_size - self.header.len() as u64
     }
 
-    /// Reads a part of the plaintext.
-    fn read(&self, Range { start: mut at, end }: Range<u64>) -> Result<Vec<u8>, SnapshotError> {
-        let mut read = Vec::with_capacity(usize::try_from(end.saturating_sub(at).min(self.size)).unwrap_or_default());
-        while at < end {
-            let counter = at / self.chunk;
-            let chunk = self.open(counter)?;
-            let place = |at: u64| usize::try_from(at - counter * self.chunk).unwrap_or(usize::MAX).min(chunk.len());
-            let found = &chunk[place(at)..place(end)];
-            if found.is_empty() {
+    fn plaintext_len(&self) -> u64 {
+        self.ciphertext_len().saturating_sub(self.count() * TAG_LEN as u64)
+    }
+
+    /// Reads a range of the plaintext. A range beyond the end of the plaintext is reported as damage.
+    fn read(&self, range: Range<u64>) -> Result<Vec<u8>, SnapshotError> {
+        let capacity = range.end.saturating_sub(range.start).min(self.file_size);
+        let mut plaintext = Vec::with_capacity(usize::try_from(capacity).unwrap_or_default());
+
+        let mut offset = range.start;
+        while offset < range.end {
+            let counter = offset / self.chunk_len;
+            let chunk = self.decrypt(counter)?;
+            let chunk_start = counter * self.chunk_len;
+            let from = clamp_len(offset - chunk_start, chunk.len());
+            let to = clamp_len(range.end - chunk_start, chunk.len());
+            if from == to {
                 return Err(self.damaged(counter));
             }
-            read.extend_from_slice(found);
-            at += found.len() as u64;
+            plaintext.extend_from_slice(&chunk[from..to]);
+            offset += (to - from) as u64;
         }
-        Ok(read)
+        Ok(plaintext)
     }
 
-    /// Reads and decrypts one chunk.
-    fn open(&self, counter: u64) -> Result<Vec<u8>, SnapshotError> {
-        let encrypted = self.chunk + TAG_LEN as u64;
-        let at = self.header.len() as u64 + counter * encrypted;
-        let end = (at + encrypted).min(self.size);
-        let mut chunk = vec![0; usize::try_from(end.saturating_sub(at)).unwrap_or_default()];
-        read_exact_at(&*self.file, at, &mut chunk).map_err(io_error("reading", self.number))?;
-        let number = u32::try_from(counter).map_err(|_| self.damaged(counter))?;
-        let opened = self.cipher.decrypt_chunk(number, end == self.size, &self.header, &chunk);
-        opened.map_err(|_| self.damaged(counter))
+    /// Like [`Self::read`], but reports damage unless the range has exactly `N` bytes.
+    fn read_array<const N: usize>(&self, range: Range<u64>) -> Result<[u8; N], SnapshotError> {
+        self.read(range)?.try_into().map_err(|_| damaged_snapshot(self.number))
+    }
+
+    /// Reads and decrypts the chunk with the number `counter`.
+    fn decrypt(&self, counter: u64) -> Result<Vec<u8>, SnapshotError> {
+        let encrypted_chunk_len = self.chunk_len + TAG_LEN as u64;
+        let start = self.header.len() as u64 + counter * encrypted_chunk_len;
+        let end = (start + encrypted_chunk_len).min(self.file_size);
+        let mut ciphertext = vec![0; usize::try_from(end.saturating_sub(start)).unwrap_or_default()];
+        read_exact_at(&*self.file, start, &mut ciphertext).map_err(io_error("reading", self.number))?;
+
+        let nonce_counter = u32::try_from(counter).map_err(|_| self.damaged(counter))?;
+        let is_last = end == self.file_size;
+        self.cipher.decrypt_chunk(nonce_counter, is_last, &self.header, &ciphertext).map_err(|_| self.damaged(counter))
     }
 
     fn damaged(&self, counter: u64) -> SnapshotError {
@@ -382,13 +466,24 @@ impl Chunks {
     }
 }
 
-/// Reads the bytes that contain the header. The file may be shorter than a header.
-fn head_of(file: &dyn DiskFile, size: u64) -> io::Result<Vec<u8>> {
-    let mut head = vec![0; usize::try_from(size).map_or(HEADER_BYTES_MAX, |size| size.min(HEADER_BYTES_MAX))];
-    read_exact_at(file, 0, &mut head)?;
-    Ok(head)
+/// Reads enough bytes from the start of a file of `size` bytes to cover the longest possible header.
+fn read_header_bytes(file: &dyn DiskFile, size: u64) -> io::Result<Vec<u8>> {
+    let mut bytes = vec![0; clamp_len(size, HEADER_BYTES_MAX)];
+    read_exact_at(file, 0, &mut bytes)?;
+    Ok(bytes)
 }
 
+/// Returns the smaller of `len` and `max`, as a `usize`.
+fn clamp_len(len: u64, max: usize) -> usize {
+    usize::try_from(len).unwrap_or(usize::MAX).min(max)
+}
+
+/// Returns the error for damage to a snapshot's header or structure. It is reported as damage in chunk 0.
+fn damaged_snapshot(number: u64) -> SnapshotError {
+    SnapshotError::Damaged { number, chunk: 0 }
+}
+
+/// Returns a function for `map_err` that converts an I/O error on snapshot `number`. A full disk gets its own error.
 fn io_error(doing: &'static str, number: u64) -> impl Fn(io::Error) -> SnapshotError {
     move |source| {
         if is_no_space(&source) { SnapshotError::NoSpace } else { SnapshotError::Io { doing, number, source } }

@@ -6,40 +6,48 @@ use std::time::Duration;
 /// The number of recent syncs that the percentiles cover.
 const WINDOW: usize = 512;
 
-/// Figures of one log. Sync times are 0 in simulations, which do not measure time.
+/// The statistics of a log. The sync times are 0 in simulations, which do not measure time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LogStats {
     pub segments: u64,
-    /// Written bytes in all segments, including headers.
+    /// The size of all segments, including headers. The current segment counts only as far as it has been written.
     pub bytes: u64,
-    /// Batches since the log was opened.
+    /// The number of batches written since the log was opened.
     pub appends: u64,
-    /// Records since the log was opened.
+    /// The number of records written since the log was opened.
     pub records: u64,
-    /// Microseconds that the write and sync of a batch take.
+    /// The median time for writing and syncing a batch, in microseconds.
     pub fsync_p50_us: u64,
     pub fsync_p99_us: u64,
 }
 
-/// Recent sync times.
+/// The durations of the most recent syncs in microseconds, oldest first.
 #[derive(Default)]
 pub(crate) struct SyncTimes(VecDeque<u32>);
 
 impl SyncTimes {
-    pub(crate) fn add(&mut self, took: Duration) {
+    pub(crate) fn add(&mut self, duration: Duration) {
         if self.0.len() == WINDOW {
             self.0.pop_front();
         }
-        self.0.push_back(u32::try_from(took.as_micros()).unwrap_or(u32::MAX));
+        self.0.push_back(u32::try_from(duration.as_micros()).unwrap_or(u32::MAX));
     }
 
-    /// p50 and p99 in microseconds.
+    /// Returns the median and the 99th percentile, in microseconds.
     pub(crate) fn percentiles(&self) -> (u64, u64) {
         let mut sorted: Vec<u32> = self.0.iter().copied().collect();
         sorted.sort_unstable();
-        let at = |percent: usize| sorted.get((sorted.len() * percent / 100).min(sorted.len().saturating_sub(1)));
-        (at(50).copied().unwrap_or_default().into(), at(99).copied().unwrap_or_default().into())
+        (percentile(&sorted, 50), percentile(&sorted, 99))
     }
+}
+
+/// Returns the given percentile of the sorted values, or 0 if there are none.
+fn percentile(sorted: &[u32], percent: usize) -> u64 {
+    if sorted.is_empty() {
+        return 0;
+    }
+    let index = (sorted.len() * percent / 100).min(sorted.len() - 1);
+    u64::from(sorted[index])
 }
 
 #[cfg(test)]

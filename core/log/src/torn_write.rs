@@ -5,118 +5,145 @@
 //! the disk. So a power cut leaves zeros only in those sectors of the *last* batch that were not written. Anything else
 //! is damage.
 
-use crate::frame::{BATCH_START, HEAD_LEN, claimed_len};
+use crate::frame::{BATCH_START, HEAD_LEN, read_length_field};
 use crate::record::{KEEP, VOTE};
 use crate::segment::is_zero;
 
 const SECTOR: usize = 512;
-/// More consecutive zeros than any record contains. Data that ends in so many zeros does not continue after them.
-const RUN: usize = 12;
-/// Bytes of a record's head up to the end of its length field.
+/// The number of consecutive zeros that shows that the data has ended. Ciphertext practically never has such a run.
+const ZERO_RUN_LEN: usize = 12;
+/// The offset in a record's head at which the length field ends.
 const LENGTH_END: usize = 4;
-/// Bytes of a record's head up to the end of its number.
+/// The offset in a record's head at which the sequence number ends.
 const SEQ_END: usize = 17;
-/// Far more records than one batch has.
+/// How far ahead a sequence number may be to count as that of a later record, and not as random bytes. It is far more
+/// than the number of records in a batch.
 const BATCH_SEQS_MAX: u64 = 1 << 24;
 
 /// What follows the last valid record of the last segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Tail {
-    /// Only zeros.
+    /// Only zeros follow, so the log ends here.
     Clean,
     /// An unfinished batch. The bytes up to `end` have to be overwritten with zeros.
     Torn { end: usize },
-    /// Data that was written completely once, and has changed since.
+    /// The data was once written completely, and has changed since.
     Damaged,
 }
 
-/// The record that should have followed.
+/// The DEK epoch and the sequence number of the record that should follow the last valid one.
 pub(crate) struct Expected {
     pub(crate) epoch: u32,
     pub(crate) seq: u64,
 }
 
-/// Classifies `bytes` from `at` on, where the expected record is missing or invalid.
+/// Classifies the part of a segment from `start` on, where the expected record is missing or invalid.
 ///
-/// `is_whole(end)` returns whether the bytes up to `end` are that record, with only its length field damaged.
-pub(crate) fn classify_tail(bytes: &[u8], at: usize, expected: &Expected, is_whole: impl Fn(usize) -> bool) -> Tail {
-    let rest = bytes.get(at..).unwrap_or_default();
-    if is_zero(rest) {
+/// `is_record_up_to(end)` must return whether the bytes `start..end` are that record, apart from its length field.
+pub(crate) fn classify_tail(
+    bytes: &[u8],
+    start: usize,
+    expected: &Expected,
+    is_record_up_to: impl Fn(usize) -> bool,
+) -> Tail {
+    let tail = bytes.get(start..).unwrap_or_default();
+    if is_zero(tail) {
         return Tail::Clean;
     }
-    let end = at + rest.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
-    let claimed_end = claimed_len(rest).map(|len| at + HEAD_LEN + len);
-    let extent = claimed_end.map_or(end, |claimed| claimed.max(end)).min(bytes.len());
-    let only_length_is_wrong = || {
-        let first_sector_is_there = !is_zero(&bytes[at..next_sector(at).min(bytes.len())]);
-        first_sector_is_there && (end..(end + RUN).min(bytes.len())).any(&is_whole)
+    let trailing_zeros = tail.iter().rev().take_while(|byte| **byte == 0).count();
+    let data_end = bytes.len() - trailing_zeros;
+
+    // A torn batch lacks at least one sector. It reaches to the end of the data, or as far as its first record claims.
+    let claimed_len = read_length_field(tail).map(|len| HEAD_LEN + len);
+    let batch_end = match claimed_len {
+        Some(len) => (start + len).max(data_end).min(bytes.len()),
+        None => data_end,
     };
-    // No record begins in the zeros after `end`.
-    let written = &bytes[at..(end + SEQ_END).min(bytes.len())];
-    let known_end = claimed_end.filter(|_| length_was_written(bytes, at));
-    let torn = lost_a_sector(bytes, at, extent)
-        && !contradicted(written, known_end.map(|known| known - at), expected)
-        && !only_length_is_wrong();
-    if torn { Tail::Torn { end } } else { Tail::Damaged }
+    if !has_missing_sector(bytes, start, batch_end) {
+        return Tail::Damaged;
+    }
+
+    // The head of a record may end with zeros, so the search for heads extends a little beyond the data.
+    let data = &bytes[start..(data_end + SEQ_END).min(bytes.len())];
+    let reliable_len = if is_length_field_written(bytes, start) { claimed_len } else { None };
+    if has_unexpected_record(data, reliable_len, expected) {
+        return Tail::Damaged;
+    }
+
+    // A complete record with a damaged length field can look torn. It may end with a few zeros, so try each such end.
+    let mut possible_ends = data_end..(data_end + ZERO_RUN_LEN).min(bytes.len());
+    if is_sector_written(bytes, start) && possible_ends.any(is_record_up_to) {
+        return Tail::Damaged;
+    }
+    Tail::Torn { end: data_end }
 }
 
-fn next_sector(at: usize) -> usize {
-    (at / SECTOR + 1) * SECTOR
+/// Returns the start of the sector after the one that contains `offset`.
+fn next_sector(offset: usize) -> usize {
+    (offset / SECTOR + 1) * SECTOR
 }
 
-/// Whether each sector that has a part of the length field at `at` was written. The field can lie in two sectors, and
-/// one part alone reads as another length.
-fn length_was_written(bytes: &[u8], at: usize) -> bool {
-    let is_written = |from: usize| !is_zero(bytes.get(from..next_sector(from).min(bytes.len())).unwrap_or_default());
-    let second = next_sector(at);
-    is_written(at) && (at + LENGTH_END <= second || is_written(second))
+/// Returns whether there is a nonzero byte between `offset` and the end of its sector.
+fn is_sector_written(bytes: &[u8], offset: usize) -> bool {
+    let sector_end = next_sector(offset).min(bytes.len());
+    !is_zero(bytes.get(offset..sector_end).unwrap_or_default())
 }
 
-/// Whether a sector in `from..to` was never written: its part is all zeros, and the data before reaches right up to it.
-/// Zeros after the end of the data do not count, whatever a damaged length field says.
-fn lost_a_sector(bytes: &[u8], from: usize, to: usize) -> bool {
-    let mut at = from;
-    let mut goes_on = true;
-    while at < to {
-        let end = next_sector(at).min(to);
-        let share = &bytes[at..end];
-        if is_zero(share) {
-            if goes_on {
-                return true;
-            }
-        } else {
-            goes_on = !is_zero(&share[share.len().saturating_sub(RUN)..]);
+/// Returns whether the whole length field at `offset` reached the disk. The field can span two sectors, and would read
+/// as a wrong length if only one of them was written.
+fn is_length_field_written(bytes: &[u8], offset: usize) -> bool {
+    let second_sector = next_sector(offset);
+    let is_in_one_sector = offset + LENGTH_END <= second_sector;
+    is_sector_written(bytes, offset) && (is_in_one_sector || is_sector_written(bytes, second_sector))
+}
+
+/// Returns whether a sector in `from..to` was never written. Such a sector is all zeros, although the data before it
+/// reaches right up to it. Zeros after the end of the data do not count, even if a damaged length field includes them.
+fn has_missing_sector(bytes: &[u8], from: usize, to: usize) -> bool {
+    let mut offset = from;
+    let mut data_continues = true;
+    while offset < to {
+        let end = next_sector(offset).min(to);
+        let sector = &bytes[offset..end];
+        if !is_zero(sector) {
+            let last_bytes = &sector[sector.len().saturating_sub(ZERO_RUN_LEN)..];
+            data_continues = !is_zero(last_bytes);
+        } else if data_continues {
+            return true;
         }
-        at = end;
+        offset = end;
     }
     false
 }
 
-/// Whether `written` has the head of a record that cannot be there after an unfinished batch. This is a record of a
-/// later batch, or the next record at another position than the length field says. A later batch is written only after
-/// this one is on the disk.
-fn contradicted(written: &[u8], claimed_end: Option<usize>, expected: &Expected) -> bool {
+/// Returns whether `data`, which starts with the invalid record, contains the head of a record that rules out a torn
+/// write. That is either the start of a later batch, which is written only after this batch is durable, or the next
+/// record at another offset than `first_record_len`.
+fn has_unexpected_record(data: &[u8], first_record_len: Option<usize>, expected: &Expected) -> bool {
     let epoch = expected.epoch.to_le_bytes();
-    written.windows(SEQ_END).enumerate().any(|(at, head)| {
+    for (offset, head) in data.windows(SEQ_END).enumerate() {
         let kind = head[4];
-        if head[5..9] != epoch || !(VOTE..=KEEP).contains(&(kind & !BATCH_START)) {
-            return false;
+        let looks_like_head = head[5..9] == epoch && (VOTE..=KEEP).contains(&(kind & !BATCH_START));
+        if !looks_like_head {
+            continue;
         }
-        let Some(seq) = head[9..].first_chunk().map(|seq| u64::from_le_bytes(*seq)) else {
-            return false;
-        };
-        let ahead = seq.wrapping_sub(expected.seq);
-        let later_batch = kind & BATCH_START != 0 && (1..BATCH_SEQS_MAX).contains(&ahead);
-        let misplaced = ahead == 1 && claimed_end.is_some_and(|end| end != at);
-        later_batch || misplaced
-    })
+        let Some(seq) = head[9..].first_chunk() else { continue };
+
+        let records_ahead = u64::from_le_bytes(*seq).wrapping_sub(expected.seq);
+        let starts_later_batch = kind & BATCH_START != 0 && (1..BATCH_SEQS_MAX).contains(&records_ahead);
+        let is_misplaced = records_ahead == 1 && first_record_len.is_some_and(|len| len != offset);
+        if starts_later_batch || is_misplaced {
+            return true;
+        }
+    }
+    false
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn judged(bytes: &[u8], at: usize) -> Tail {
+    fn classify(bytes: &[u8], at: usize) -> Tail {
         classify_tail(bytes, at, &Expected { epoch: 1, seq: 5 }, |_| false)
     }
 
@@ -128,15 +155,15 @@ mod tests {
 
     #[test]
     fn zeros_after_the_last_record_are_a_clean_end() {
-        assert_eq!(judged(&[0; 2048], 100), Tail::Clean);
-        assert_eq!(judged(&[0; 2048], 2048), Tail::Clean);
+        assert_eq!(classify(&[0; 2048], 100), Tail::Clean);
+        assert_eq!(classify(&[0; 2048], 2048), Tail::Clean);
     }
 
     #[test]
     fn a_missing_sector_in_the_last_batch_is_a_torn_write() {
         let mut bytes = vec![0; 4096];
         bytes[1024..1300].fill(7); // the batch starts at 600, and its first sector was not written
-        assert_eq!(judged(&bytes, 600), Tail::Torn { end: 1300 });
+        assert_eq!(classify(&bytes, 600), Tail::Torn { end: 1300 });
     }
 
     #[test]
@@ -151,9 +178,9 @@ mod tests {
             bytes[at..at + 2].copy_from_slice(&LENGTH.to_le_bytes());
             bytes[next..next + SEQ_END].copy_from_slice(&start_of_batch(6));
             bytes[next + LENGTH_END] = VOTE;
-            assert_eq!(judged(&bytes, at), Tail::Damaged);
+            assert_eq!(classify(&bytes, at), Tail::Damaged);
             bytes[missing].fill(0);
-            assert_eq!(judged(&bytes, at), Tail::Torn { end: next + 100 });
+            assert_eq!(classify(&bytes, at), Tail::Torn { end: next + 100 });
         }
     }
 
@@ -162,16 +189,16 @@ mod tests {
         let mut bytes = vec![0; 4096];
         bytes[600..617].copy_from_slice(&start_of_batch(5));
         bytes[617..600 + HEAD_LEN + 100].fill(7);
-        assert_eq!(judged(&bytes, 600), Tail::Damaged);
+        assert_eq!(classify(&bytes, 600), Tail::Damaged);
     }
 
     #[test]
     fn a_missing_sector_before_a_later_batch_is_damage() {
         let mut bytes = vec![0; 4096];
         bytes[1100..1117].copy_from_slice(&start_of_batch(9));
-        assert_eq!(judged(&bytes, 512), Tail::Damaged);
+        assert_eq!(classify(&bytes, 512), Tail::Damaged);
         bytes[1100..1117].copy_from_slice(&start_of_batch(5));
-        assert_eq!(judged(&bytes, 512), Tail::Torn { end: 1110 });
+        assert_eq!(classify(&bytes, 512), Tail::Torn { end: 1110 });
     }
 
     #[test]
@@ -180,13 +207,13 @@ mod tests {
         bytes[600..617].copy_from_slice(&start_of_batch(5));
         bytes[617..900].fill(7);
         bytes[601] = 8; // 2148 bytes instead of 100
-        assert_eq!(judged(&bytes, 600), Tail::Damaged);
+        assert_eq!(classify(&bytes, 600), Tail::Damaged);
         bytes[617..1024].fill(7); // now the record seems to continue into the sector of zeros
-        assert_eq!(judged(&bytes, 600), Tail::Torn { end: 1024 });
+        assert_eq!(classify(&bytes, 600), Tail::Torn { end: 1024 });
         let whole = classify_tail(&bytes, 600, &Expected { epoch: 1, seq: 5 }, |end| end == 1024);
         assert_eq!(whole, Tail::Damaged);
         bytes[803..820].copy_from_slice(&start_of_batch(6));
         bytes[807] = VOTE; // the next record of the same batch, at another position than the length says
-        assert_eq!(judged(&bytes, 600), Tail::Damaged);
+        assert_eq!(classify(&bytes, 600), Tail::Damaged);
     }
 }

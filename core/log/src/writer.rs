@@ -1,4 +1,4 @@
-//! Implements group commit: writes and syncs everything that waits in one batch, and then reports the results in order.
+//! Implements group commit: writes and syncs all queued records in one batch, and then reports the results in order.
 
 use std::time::Duration;
 
@@ -11,7 +11,8 @@ use crate::reader::LogReader;
 use crate::record::Record;
 use crate::rekey::Rolled;
 
-/// Called once the records are durable, or with the reason why they are not.
+/// A callback that is called once the records are durable, or with the error that prevented it.
+// RENAME: WriteCallback
 pub type Done = Box<dyn FnOnce(Result<(), LogError>) + Send>;
 
 /// Where the writer runs.
@@ -23,11 +24,11 @@ pub enum Spawn {
     Task,
 }
 
-/// Bytes of payload after which a batch is written even if more records wait.
+/// A batch takes no further writes once it has this many bytes of plaintext, or [`BATCH_RECORDS`] records.
 const BATCH_BYTES: usize = 8 << 20;
 const BATCH_RECORDS: usize = 4096;
 
-/// Group commit for one log. Clones share one queue. The log is closed when the last clone is dropped, or by
+/// Writes to a log with group commit. Clones share one queue. The log is closed when the last clone is dropped, or by
 /// [`Writer::shutdown`].
 #[derive(Clone)]
 pub struct Writer {
@@ -36,41 +37,54 @@ pub struct Writer {
 }
 
 enum Message {
-    /// Records with the tickets of their entries.
-    Write(Vec<(Record, u64)>, Done),
-    Other(Request),
+    Write(Vec<StagedRecord>, Done),
+    Request(Request),
 }
 
-/// What is done after the batch before it. The caller may have stopped waiting for the answer.
+/// A record that readers can already see, but that is not durable yet.
+struct StagedRecord {
+    record: Record,
+    /// The id that the index assigned to the record when it was staged.
+    write_id: u64,
+}
+
+/// An operation that the writer performs after all writes that were queued before it. Each variant has the channel for
+/// the reply, whose receiver may already have stopped waiting.
 enum Request {
-    Look(oneshot::Sender<()>),
-    Roll(oneshot::Sender<Result<Rolled, LogError>>),
+    ProbeDiskSpace(oneshot::Sender<()>),
+    SwitchToNewKey(oneshot::Sender<Result<Rolled, LogError>>),
     Stop(oneshot::Sender<()>),
 }
 
+/// The queued writes that are made durable with one sync.
+#[derive(Default)]
+struct Batch {
+    records: Vec<StagedRecord>,
+    callbacks: Vec<Done>,
+    /// The request that followed these writes in the queue, if there was one.
+    next_request: Option<Request>,
+}
+
 impl Writer {
-    /// Takes the log over. Soon after, and before the first write, it checks whether the disk has space for another
-    /// segment.
-    pub fn spawn(mut log: Log, how: Spawn) -> Self {
+    /// Starts a thread or task that owns the log. Before the first write, it removes unneeded segments, and prepares
+    /// the next segment if that is due.
+    pub fn spawn(mut log: Log, mode: Spawn) -> Self {
         let (queue, messages) = mpsc::unbounded_channel();
         let reader = log.reader();
-        log.measure = how == Spawn::Thread;
-        let writing = run(log, messages);
-        match how {
+        log.measures_syncs = mode == Spawn::Thread;
+
+        let write_loop = run(log, messages);
+        match mode {
             Spawn::Thread => {
-                let runtime = Builder::new_current_thread().build();
-                let thread = runtime.and_then(|runtime| {
-                    let thread = std::thread::Builder::new().name("wardroom-log".to_owned());
-                    thread.spawn(move || runtime.block_on(writing))
-                });
-                thread.expect("a process that cannot start one thread cannot run a manager");
+                spawn_thread(write_loop).expect("a process that cannot start one thread cannot run a manager");
             }
-            Spawn::Task => drop(tokio::spawn(writing)),
+            Spawn::Task => drop(tokio::spawn(write_loop)),
         }
         Self { queue, reader }
     }
 
-    /// Makes the records readable at once and durable soon. Then calls `done`, in the order of submission.
+    /// Queues the records for writing, and makes them readable at once. Calls `done` when they are durable. Callbacks
+    /// are called in the order of submission.
     ///
     /// `done` runs on the writer and must not block. After a failure, all later writes fail too.
     pub fn submit(&self, records: Vec<Record>, done: Done) {
@@ -79,14 +93,17 @@ impl Writer {
             drop(index);
             return done(Err(error));
         }
-        let staged = records.into_iter().map(|record| {
-            let ticket = index.stage(&record);
-            (record, ticket)
-        });
-        // Send under the lock, so that the queue has the order in which the records became readable.
-        let sent = self.queue.send(Message::Write(staged.collect(), done));
+
+        let mut staged_records = Vec::with_capacity(records.len());
+        for record in records {
+            let write_id = index.stage(&record);
+            staged_records.push(StagedRecord { record, write_id });
+        }
+
+        // Send while holding the lock, so that records are queued in the order in which they became readable.
+        let result = self.queue.send(Message::Write(staged_records, done));
         drop(index);
-        if let Err(mpsc::error::SendError(Message::Write(_, done))) = sent {
+        if let Err(mpsc::error::SendError(Message::Write(_, done))) = result {
             done(Err(LogError::Closed));
         }
     }
@@ -96,15 +113,17 @@ impl Writer {
         &self.reader
     }
 
-    /// Checks whether the disk has space for another segment. On return [`LogReader::room`] has the result.
+    /// Checks whether the disk has space for another segment. Afterwards, [`LogReader::room`] returns the result.
+    // RENAME: probe_disk_space
     pub async fn look_for_room(&self) {
-        self.request(Request::Look).await;
+        self.request(Request::ProbeDiskSpace).await;
     }
 
-    /// Continues the log under the keyring's DEK; see [`Log::start_segment_under_new_key`]. Records submitted after the
-    /// return are encrypted under that DEK. Records submitted before wait for at most two more syncs.
+    /// Switches the log to the keyring's newest DEK; see [`Log::start_segment_under_new_key`]. Records submitted after
+    /// this returns are encrypted under that DEK. Records submitted meanwhile wait for at most two more syncs.
+    // RENAME: switch_to_new_key
     pub async fn roll(&self) -> Result<Rolled, LogError> {
-        self.request(Request::Roll).await.unwrap_or(Err(LogError::Closed))
+        self.request(Request::SwitchToNewKey).await.unwrap_or(Err(LogError::Closed))
     }
 
     /// Writes everything submitted before, and closes the log's files. Afterwards the log may be opened again.
@@ -112,88 +131,103 @@ impl Writer {
         self.request(Request::Stop).await;
     }
 
-    /// Returns the answer; `None` if the log is closed.
-    async fn request<T>(&self, request: impl FnOnce(oneshot::Sender<T>) -> Request) -> Option<T> {
+    /// Sends a request to the writer and waits for the reply. Returns `None` if the log is closed.
+    async fn request<T>(&self, new_request: impl FnOnce(oneshot::Sender<T>) -> Request) -> Option<T> {
         let (sender, receiver) = oneshot::channel();
-        self.queue.send(Message::Other(request(sender))).ok()?;
+        self.queue.send(Message::Request(new_request(sender))).ok()?;
         receiver.await.ok()
     }
 }
 
-/// Writes batch after batch until the writer is stopped or dropped.
+/// Runs `write_loop` in a new thread with its own runtime.
+fn spawn_thread(write_loop: impl Future<Output = ()> + Send + 'static) -> std::io::Result<()> {
+    let runtime = Builder::new_current_thread().build()?;
+    std::thread::Builder::new().name("wardroom-log".to_owned()).spawn(move || runtime.block_on(write_loop))?;
+    Ok(())
+}
+
+/// Writes one batch after another until the writer is stopped or dropped.
 async fn run(mut log: Log, mut messages: mpsc::UnboundedReceiver<Message>) {
-    log.tidy();
+    log.maintain_segments();
     let mut delay = Duration::ZERO;
     while let Some(first) = messages.recv().await {
-        // On a simulated disk data is durable at once, so wait before too: a crash can lose what others have received.
-        simulate(delay / 2).await;
-        let (batch, callbacks, next) = collect(first, &mut messages);
-        let written = commit(&mut log, &batch);
+        // A simulated disk makes data durable at once. Half of its delay is spent before the write, so that a simulated
+        // crash can lose records that other nodes have already received.
+        sleep_if_simulated(delay / 2).await;
+        let batch = collect_batch(first, &mut messages);
+        let result = commit(&mut log, &batch.records);
         delay = log.disk.simulated_delay();
-        simulate(delay / 2).await;
-        for done in callbacks {
-            done(written.clone());
+        sleep_if_simulated(delay / 2).await;
+
+        for done in batch.callbacks {
+            done(result.clone());
         }
-        match next {
-            Some(Request::Look(looked)) => {
-                log.look_for_room();
-                let _ = looked.send(());
+
+        match batch.next_request {
+            Some(Request::ProbeDiskSpace(reply)) => {
+                log.probe_disk_space();
+                let _ = reply.send(());
             }
-            Some(Request::Roll(rolled)) => {
-                let _ = rolled.send(log.start_segment_under_new_key());
+            Some(Request::SwitchToNewKey(reply)) => {
+                let _ = reply.send(log.start_segment_under_new_key());
             }
-            Some(Request::Stop(stopped)) => return stop(log, messages, stopped),
+            Some(Request::Stop(reply)) => return stop(log, messages, reply),
             None => {}
         }
-        log.tidy();
+        log.maintain_segments();
     }
 }
 
-async fn simulate(delay: Duration) {
+/// Waits for the delay of a simulated disk. The delay of a real disk is zero, and its thread has no timer.
+async fn sleep_if_simulated(delay: Duration) {
     if !delay.is_zero() {
         tokio::time::sleep(delay).await;
     }
 }
 
-/// Takes everything that waits now as one batch, up to the next other request.
-fn collect(
-    first: Message,
-    messages: &mut mpsc::UnboundedReceiver<Message>,
-) -> (Vec<(Record, u64)>, Vec<Done>, Option<Request>) {
-    let mut batch = Vec::new();
-    let mut callbacks = Vec::new();
-    let mut bytes = 0;
-    let mut message = Some(first);
+/// Collects `first` and the queued writes after it, until the queue is empty, the batch is full or a request follows.
+fn collect_batch(first: Message, messages: &mut mpsc::UnboundedReceiver<Message>) -> Batch {
+    let mut batch = Batch::default();
+    let mut total_bytes = 0;
+    let mut message = first;
     loop {
         match message {
-            Some(Message::Write(records, done)) => {
-                bytes += records.iter().map(|(record, _)| record.plain_len()).sum::<usize>();
-                batch.extend(records);
-                callbacks.push(done);
+            Message::Write(records, done) => {
+                total_bytes += records.iter().map(|staged| staged.record.plaintext_len()).sum::<usize>();
+                batch.records.extend(records);
+                batch.callbacks.push(done);
             }
-            Some(Message::Other(request)) => return (batch, callbacks, Some(request)),
-            None => return (batch, callbacks, None),
+            Message::Request(request) => {
+                batch.next_request = Some(request);
+                return batch;
+            }
         }
-        let full = bytes >= BATCH_BYTES || batch.len() >= BATCH_RECORDS;
-        message = if full { None } else { messages.try_recv().ok() };
+
+        if total_bytes >= BATCH_BYTES || batch.records.len() >= BATCH_RECORDS {
+            return batch;
+        }
+        let Ok(next_message) = messages.try_recv() else { return batch };
+        message = next_message;
     }
 }
 
-fn commit(log: &mut Log, batch: &[(Record, u64)]) -> Result<(), LogError> {
-    let records: Vec<&Record> = batch.iter().map(|(record, _)| record).collect();
-    let written = log.write(&records);
+/// Makes the staged records durable, and records their positions in the index. Any failure poisons the log.
+fn commit(log: &mut Log, staged_records: &[StagedRecord]) -> Result<(), LogError> {
+    let records: Vec<&Record> = staged_records.iter().map(|staged| &staged.record).collect();
+    let result = log.write(&records);
+
     let mut index = log.index.lock();
-    match written {
-        Ok(places) => {
-            for ((record, ticket), place) in batch.iter().zip(places) {
-                index.mark_durable(record, *ticket, place);
+    match result {
+        Ok(positions) => {
+            for (staged, position) in staged_records.iter().zip(positions) {
+                index.mark_durable(&staged.record, staged.write_id, position);
             }
             index.evict();
             Ok(())
         }
         Err(error) => {
             // Readers have already seen records that will never be durable, so no record may follow them.
-            let poison = error.poison();
+            let poison = error.to_poisoned();
             index.poisoned.get_or_insert(poison.clone());
             drop(index);
             log.poisoned.get_or_insert(poison);
@@ -202,8 +236,8 @@ fn commit(log: &mut Log, batch: &[(Record, u64)]) -> Result<(), LogError> {
     }
 }
 
-/// Closes the files, then answers the remaining messages, and only then reports that the writer has stopped.
-fn stop(log: Log, mut messages: mpsc::UnboundedReceiver<Message>, stopped: oneshot::Sender<()>) {
+/// Closes the log's files, fails the writes that are still queued, and only then replies that the writer has stopped.
+fn stop(log: Log, mut messages: mpsc::UnboundedReceiver<Message>, reply: oneshot::Sender<()>) {
     log.index.lock().poisoned.get_or_insert(LogError::Closed);
     drop(log);
     messages.close();
@@ -212,5 +246,5 @@ fn stop(log: Log, mut messages: mpsc::UnboundedReceiver<Message>, stopped: onesh
             done(Err(LogError::Closed));
         }
     }
-    let _ = stopped.send(()); // the caller may have stopped waiting
+    let _ = reply.send(()); // the caller may have stopped waiting
 }

@@ -11,14 +11,14 @@ use std::time::Duration;
 
 pub use real::RealDisk;
 
-/// Bytes of zeros that are written at once.
-const CHUNK: usize = 256 << 10;
+/// The maximum number of zeros that one call writes.
+const ZEROS_PER_WRITE: usize = 256 << 10;
 
 /// A directory tree that belongs to one manager.
 pub trait Disk: Send + Sync {
     /// Creates a directory (0700) if it does not exist. Its parent must exist. Durable on return.
     fn create_dir(&self, dir: &str) -> io::Result<()>;
-    /// The names of the files in a directory, sorted. `""` is the root.
+    /// Returns the sorted names of the files in a directory. `""` is the root.
     fn list(&self, dir: &str) -> io::Result<Vec<String>>;
     /// Creates an empty file (0600). Returns `AlreadyExists` if the file exists.
     fn create(&self, path: &str) -> io::Result<Arc<dyn DiskFile>>;
@@ -31,10 +31,10 @@ pub trait Disk: Send + Sync {
     fn exchange(&self, one: &str, other: &str) -> io::Result<()>;
     /// Removes a file. Durable only after [`Disk::sync_dir`].
     fn unlink(&self, path: &str) -> io::Result<()>;
-    /// Makes the names in a directory durable.
+    /// Makes earlier creations, renames and removals of files in a directory durable.
     fn sync_dir(&self, dir: &str) -> io::Result<()>;
-    /// How long the syncs since the last call would have taken. Only a simulated disk returns a time: its calls cannot
-    /// block, so the log's writer waits instead.
+    /// Returns how long the syncs since the last call would have taken on a real disk. Only a simulated disk returns
+    /// more than zero. It must not block, so the log's writer sleeps for this time instead.
     fn simulated_delay(&self) -> Duration {
         Duration::ZERO
     }
@@ -42,7 +42,7 @@ pub trait Disk: Send + Sync {
 
 /// An open file. Writes are durable only after [`DiskFile::sync`].
 pub trait DiskFile: Send + Sync {
-    /// The size in bytes.
+    /// Returns the size of the file in bytes.
     fn size(&self) -> io::Result<u64>;
     /// Reads up to `out.len()` bytes; returns 0 at the end of the file.
     fn read_at(&self, offset: u64, out: &mut [u8]) -> io::Result<usize>;
@@ -52,13 +52,13 @@ pub trait DiskFile: Send + Sync {
     fn sync(&self) -> io::Result<()>;
 }
 
-/// Fills `out` from `offset` on. Returns `UnexpectedEof` if the file is too short.
+/// Fills `out` with the file's bytes starting at `offset`. Returns `UnexpectedEof` if the file is too short.
 pub fn read_exact_at(file: &dyn DiskFile, offset: u64, out: &mut [u8]) -> io::Result<()> {
-    let mut done = 0;
-    while done < out.len() {
-        match file.read_at(offset + done as u64, &mut out[done..])? {
+    let mut filled_len = 0;
+    while filled_len < out.len() {
+        match file.read_at(offset + filled_len as u64, &mut out[filled_len..])? {
             0 => return Err(io::ErrorKind::UnexpectedEof.into()),
-            count => done += count,
+            count => filled_len += count,
         }
     }
     Ok(())
@@ -76,8 +76,8 @@ pub fn read_file(disk: &dyn Disk, path: &str, max: u64) -> io::Result<Vec<u8>> {
     Ok(out)
 }
 
-/// Replaces a file's content with `bytes`. Afterwards, and also after a crash, it has the old content or the new one,
-/// never a part.
+/// Replaces a file's content with `bytes` atomically. Even after a crash, the file has either the whole old content or
+/// the whole new content.
 pub fn write_file(disk: &dyn Disk, path: &str, bytes: &[u8]) -> io::Result<()> {
     write_file_with(disk, path, |file| file.write_at(0, bytes))
 }
@@ -88,62 +88,70 @@ pub(crate) fn write_file_with(
     path: &str,
     write: impl FnOnce(&dyn DiskFile) -> io::Result<()>,
 ) -> io::Result<()> {
-    let temporary = temporary_path_of(path);
-    remove_if_there(disk, &temporary)?;
+    let temporary = temporary_path(path);
+    remove_if_exists(disk, &temporary)?;
     let file = disk.create(&temporary)?;
-    let written = write(&*file).and_then(|()| file.sync()).and_then(|()| disk.rename(&temporary, path));
-    if let Err(error) = written {
-        let _ = disk.unlink(&temporary); // report the first error
+    let result = write(&*file).and_then(|()| file.sync());
+    if let Err(error) = result.and_then(|()| disk.rename(&temporary, path)) {
+        // Ignore a failure to clean up, because the first error is the one to report.
+        let _ = disk.unlink(&temporary);
         return Err(error);
     }
     disk.sync_dir(parent_of(path))
 }
 
-/// The file that is written before it replaces the one at `path`.
-pub(crate) fn temporary_path_of(path: &str) -> String {
+/// Returns the path of the temporary file that is written first, and then replaces the file at `path`.
+pub(crate) fn temporary_path(path: &str) -> String {
     format!("{path}.tmp")
 }
 
-/// The directory part of a path; `""` is the root.
+/// Returns the directory part of a path, which is `""` for a file in the root.
 pub fn parent_of(path: &str) -> &str {
-    path.rsplit_once('/').map_or("", |(dir, _)| dir)
+    match path.rsplit_once('/') {
+        Some((dir, _)) => dir,
+        None => "",
+    }
 }
 
-/// Refuses paths that could leave the root.
+/// Returns `path` unchanged, or `InvalidInput` if it could lead outside the disk's root.
+// RENAME: check_path
 pub fn checked(path: &str) -> io::Result<&str> {
-    let inside =
+    let is_inside_root =
         path.is_empty() || path.split('/').all(|part| !matches!(part, "" | "." | "..") && !part.contains('\0'));
-    if inside { Ok(path) } else { Err(io::ErrorKind::InvalidInput.into()) }
+    if is_inside_root { Ok(path) } else { Err(io::ErrorKind::InvalidInput.into()) }
 }
 
-pub(crate) fn remove_if_there(disk: &dyn Disk, path: &str) -> io::Result<()> {
+pub(crate) fn remove_if_exists(disk: &dyn Disk, path: &str) -> io::Result<()> {
     match disk.unlink(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),
     }
 }
 
-/// Creates a durable file of zeros, and replaces an older one of the same name. The zeros are written, because a file
-/// system may give less than it has promised for a file without content. After a failure it removes the file, if the
-/// disk allows that.
+/// Creates a durable file of `size` zeros, replacing any file of the same name. After a failure, it tries to remove the
+/// file again.
+///
+/// The zeros are really written, because a file system does not always reserve space for a file without content.
 pub fn create_zeros(disk: &dyn Disk, path: &str, size: u64) -> io::Result<Arc<dyn DiskFile>> {
-    remove_if_there(disk, path)?;
+    remove_if_exists(disk, path)?;
     let file = disk.create(path)?;
     if let Err(error) = overwrite_with_zeros(&*file, 0, size).and_then(|()| file.sync()) {
-        let _ = disk.unlink(path); // report the first error
+        // Ignore a failure to clean up, because the first error is the one to report.
+        let _ = disk.unlink(path);
         return Err(error);
     }
     Ok(file)
 }
 
-/// Writes zeros over `from..to`, without a sync.
+/// Writes zeros over the bytes `from..to`, but does not sync them.
 pub(crate) fn overwrite_with_zeros(file: &dyn DiskFile, from: u64, to: u64) -> io::Result<()> {
-    let zeros = vec![0; CHUNK];
-    let mut at = from;
-    while at < to {
-        let count = usize::try_from(to - at).map_or(CHUNK, |left| left.min(CHUNK));
-        file.write_at(at, &zeros[..count])?;
-        at += count as u64;
+    let zeros = vec![0; ZEROS_PER_WRITE];
+    let mut offset = from;
+    while offset < to {
+        let remaining = usize::try_from(to - offset).unwrap_or(usize::MAX);
+        let count = remaining.min(ZEROS_PER_WRITE);
+        file.write_at(offset, &zeros[..count])?;
+        offset += count as u64;
     }
     Ok(())
 }
@@ -163,14 +171,15 @@ impl NumberedFiles {
         format!("{number:020}{}", self.suffix)
     }
 
-    /// The number in a file name; `None` for other files.
-    pub(crate) fn number_in(&self, name: &str) -> Option<u64> {
+    /// Returns the number in a file name, or `None` if the name is not exactly that of a numbered file.
+    pub(crate) fn parse_number(&self, name: &str) -> Option<u64> {
         let number = name.strip_suffix(self.suffix)?.parse().ok()?;
-        (self.name(number) == name && number > 0).then_some(number)
+        if self.name(number) == name && number > 0 { Some(number) } else { None }
     }
 
-    /// The numbers of all files, in ascending order.
+    /// Lists the numbers of the files on the disk, in ascending order.
     pub(crate) fn numbers(&self, disk: &dyn Disk) -> io::Result<Vec<u64>> {
-        Ok(disk.list(self.dir)?.iter().filter_map(|name| self.number_in(name)).collect())
+        let names = disk.list(self.dir)?;
+        Ok(names.iter().filter_map(|name| self.parse_number(name)).collect())
     }
 }

@@ -12,7 +12,7 @@ use rustix::io::Errno;
 
 use super::{Disk, DiskFile, checked, parent_of};
 
-/// Real files under one directory: directories 0700, files 0600.
+/// A [`Disk`] of real files under one directory. Directories get mode 0700, and files 0600.
 #[derive(Clone, Debug)]
 pub struct RealDisk {
     root: PathBuf,
@@ -27,13 +27,14 @@ impl RealDisk {
         Ok(Self { root, is_full: Arc::default() })
     }
 
-    /// Behaves as if there were no room for as long as `is_full` is set.
+    /// Makes the disk simulate a full file system whenever `is_full` is set.
     #[must_use]
+    // RENAME: simulate_full_while
     pub fn full_while(self, is_full: Arc<AtomicBool>) -> Self {
         Self { is_full, ..self }
     }
 
-    fn file(&self, file: File) -> Arc<dyn DiskFile> {
+    fn wrap_file(&self, file: File) -> Arc<dyn DiskFile> {
         Arc::new(RealFile { file, is_full: Arc::clone(&self.is_full) })
     }
 
@@ -41,6 +42,7 @@ impl RealDisk {
         &self.root
     }
 
+    /// Resolves `path` against the root. Fails if it could lead outside the root.
     fn path(&self, path: &str) -> io::Result<PathBuf> {
         Ok(self.root.join(checked(path)?))
     }
@@ -59,8 +61,11 @@ impl Disk for RealDisk {
         let mut names = Vec::new();
         for entry in fs::read_dir(self.path(dir)?)? {
             let entry = entry?;
-            if entry.file_type()?.is_file() {
-                names.extend(entry.file_name().into_string()); // wardroom creates only UTF-8 names
+            // Skip names that are not UTF-8, because wardroom never creates them.
+            if entry.file_type()?.is_file()
+                && let Ok(name) = entry.file_name().into_string()
+            {
+                names.push(name);
             }
         }
         names.sort();
@@ -69,11 +74,12 @@ impl Disk for RealDisk {
 
     fn create(&self, path: &str) -> io::Result<Arc<dyn DiskFile>> {
         let file = OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(self.path(path)?)?;
-        Ok(self.file(file))
+        Ok(self.wrap_file(file))
     }
 
     fn open(&self, path: &str) -> io::Result<Arc<dyn DiskFile>> {
-        Ok(self.file(OpenOptions::new().read(true).write(true).open(self.path(path)?)?))
+        let file = OpenOptions::new().read(true).write(true).open(self.path(path)?)?;
+        Ok(self.wrap_file(file))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
@@ -84,7 +90,7 @@ impl Disk for RealDisk {
         let one = self.path(one)?;
         let other = self.path(other)?;
         renameat_with(CWD, one, CWD, other, RenameFlags::EXCHANGE).map_err(|error| match error {
-            // The file system or an old kernel does not know the flag.
+            // The file system or the kernel does not support `RENAME_EXCHANGE`.
             Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP => io::ErrorKind::Unsupported.into(),
             error => error.into(),
         })
@@ -114,7 +120,7 @@ impl DiskFile for RealFile {
     }
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        // On a full disk, a file can be changed but cannot grow.
+        // Simulate a full disk, on which a file can be changed but cannot grow.
         if self.is_full.load(Ordering::Relaxed) && offset + bytes.len() as u64 > self.size()? {
             return Err(io::ErrorKind::StorageFull.into());
         }

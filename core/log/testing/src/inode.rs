@@ -11,14 +11,17 @@ pub(super) struct Inode {
     /// The content that readers see.
     pub(super) content: Vec<u8>,
     pub(super) durable_len: usize,
-    /// The durable bytes of every sector that was changed since the last sync. Sectors after `durable_len` have none.
+    /// The durable content of each sector that was changed since the last sync, by the sector's number. Sectors beyond
+    /// `durable_len` are not listed.
     pub(super) dirty: BTreeMap<usize, [u8; SECTOR]>,
 }
 
 impl Inode {
+    /// Changes the content, and remembers the durable content of the affected sectors, so that a crash can restore it.
     pub(super) fn write(&mut self, offset: usize, bytes: &[u8]) {
         let end = offset + bytes.len();
-        for sector in offset / SECTOR..end.div_ceil(SECTOR).min(self.durable_len.div_ceil(SECTOR)) {
+        let end_sector = end.min(self.durable_len).div_ceil(SECTOR);
+        for sector in offset / SECTOR..end_sector {
             let content = &self.content;
             let durable_len = self.durable_len;
             self.dirty.entry(sector).or_insert_with(|| durable_sector(content, durable_len, sector));
@@ -29,7 +32,7 @@ impl Inode {
         self.content[offset..end].copy_from_slice(bytes);
     }
 
-    /// The content that is durable.
+    /// Returns the content that the file would have if all unsynced writes were lost.
     pub(super) fn durable(&self) -> Vec<u8> {
         let mut out = self.content.clone();
         for (sector, durable) in &self.dirty {
@@ -41,20 +44,21 @@ impl Inode {
         out
     }
 
-    /// Keeps or loses each unsynced sector: all, none, the first ones, or a random choice.
+    /// Simulates a power cut. It randomly keeps all unsynced sectors, none, only the first ones, or any subset.
     pub(super) fn crash(&mut self, random: &SeededRandom) {
         let dirty = std::mem::take(&mut self.dirty);
-        let new = self.durable_len.div_ceil(SECTOR)..self.content.len().div_ceil(SECTOR);
-        let count = dirty.len() + new.len();
-        if count == 0 {
+        let appended_sectors = self.durable_len.div_ceil(SECTOR)..self.content.len().div_ceil(SECTOR);
+        let unsynced_count = dirty.len() + appended_sectors.len();
+        if unsynced_count == 0 {
             return;
         }
+
         let mode = draw(random, 4);
-        let prefix = draw(random, count + 1);
+        let prefix = draw(random, unsynced_count + 1);
         let mut len = self.durable_len;
-        let sectors = dirty.into_iter().chain(new.map(|sector| (sector, [0; SECTOR])));
+        let sectors = dirty.into_iter().chain(appended_sectors.map(|sector| (sector, [0; SECTOR])));
         for (position, (sector, durable)) in sectors.enumerate() {
-            let kept = match mode {
+            let survives = match mode {
                 0 => false,
                 1 => true,
                 2 => position < prefix,
@@ -62,7 +66,7 @@ impl Inode {
             };
             let from = sector * SECTOR;
             let to = (from + SECTOR).min(self.content.len());
-            if kept {
+            if survives {
                 len = len.max(to);
             } else {
                 self.content[from..to].copy_from_slice(&durable[..to - from]);
@@ -73,6 +77,7 @@ impl Inode {
     }
 }
 
+/// Copies one sector of `content`, with zeros in place of the bytes beyond `durable_len`.
 fn durable_sector(content: &[u8], durable_len: usize, sector: usize) -> [u8; SECTOR] {
     let mut out = [0; SECTOR];
     let from = (sector * SECTOR).min(durable_len);

@@ -42,17 +42,18 @@ struct Inner {
     opened: Vec<(u64, Weak<MemFile>)>,
     dirs: Vec<String>,
     names: BTreeMap<String, u64>,
+    /// The inode of each path as of the last sync of its directory.
     durable_names: BTreeMap<String, u64>,
     /// Name changes since the last sync of their directory, oldest first.
     unsynced_names: Vec<NameChange>,
-    /// The fault, and the number of operations before it was set.
+    /// The injected fault, and the value of `operations` when it was injected.
     fault: Option<(Fault, u64)>,
     powered_off: bool,
     capacity: Option<u64>,
-    /// The bytes of removed files, if they should be kept.
+    /// The contents of removed files. It is `None` unless a test has called [`MemDisk::keep_freed`].
     freed: Option<Vec<Vec<u8>>>,
     operations: u64,
-    /// The number of crashes.
+    /// The number of crashes so far. A file handle works only until this number changes.
     boot: u64,
 }
 
@@ -65,6 +66,7 @@ enum NameChange {
 }
 
 impl NameChange {
+    /// Returns whether the change affects a file in `dir`.
     fn touches(&self, dir: &str) -> bool {
         match self {
             Self::Add { path, .. } | Self::Remove { path } => parent_of(path) == dir,
@@ -98,18 +100,29 @@ impl NameChange {
 }
 
 /// What the fault does to the current operation.
-enum Strike {
+enum FaultEffect {
     None,
-    Short(usize),
+    /// A write stops after this many bytes.
+    ShortWrite(usize),
     /// The power is cut: the operation may be completed in part, and all later ones fail.
-    Off,
+    PowerCut,
 }
 
-impl Strike {
-    /// Returns an error if the operation was struck.
-    fn end(self) -> io::Result<()> {
-        if let Self::None = self { Ok(()) } else { Err(eio()) }
+impl FaultEffect {
+    /// Returns the result of the operation, which is an error unless no fault has affected it.
+    fn into_result(self) -> io::Result<()> {
+        match self {
+            Self::None => Ok(()),
+            Self::ShortWrite(_) | Self::PowerCut => Err(eio()),
+        }
     }
+}
+
+/// The kind of a write operation, which determines the faults that can affect it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Operation {
+    Change,
+    Sync,
 }
 
 fn eio() -> io::Error {
@@ -126,69 +139,80 @@ fn not_found() -> io::Error {
 
 impl Inner {
     /// Counts a write operation, and triggers the fault if it is due.
-    fn operation(&mut self, is_sync: bool) -> io::Result<Strike> {
+    fn begin(&mut self, operation: Operation) -> io::Result<FaultEffect> {
         if self.powered_off {
             return Err(eio());
         }
-        let now = self.operations;
+        let number = self.operations;
         self.operations += 1;
-        let Some((fault, since)) = self.fault else { return Ok(Strike::None) };
-        let passed = now - since;
-        let strike = match fault {
-            Fault::Error { after } if after == passed => Err(eio()),
-            Fault::SyncFails { after } if after <= passed && is_sync => Err(eio()),
-            Fault::ShortWrite { after, written } if after == passed => Ok(Strike::Short(written)),
-            Fault::PowerCut { after } if after <= passed => {
+
+        let Some((fault, injected_at)) = self.fault else { return Ok(FaultEffect::None) };
+        let elapsed = number - injected_at;
+        let effect = match fault {
+            Fault::Error { after } if after == elapsed => Err(eio()),
+            Fault::SyncFails { after } if after <= elapsed && operation == Operation::Sync => Err(eio()),
+            Fault::ShortWrite { after, written } if after == elapsed => Ok(FaultEffect::ShortWrite(written)),
+            Fault::PowerCut { after } if after <= elapsed => {
                 self.powered_off = true;
-                Ok(Strike::Off)
+                Ok(FaultEffect::PowerCut)
             }
-            _ => return Ok(Strike::None),
+            _ => return Ok(FaultEffect::None),
         };
         self.fault = None;
-        strike
+        effect
     }
 
-    fn find(&self, path: &str) -> io::Result<u64> {
+    fn allocate_inode(&mut self) -> u64 {
+        let inode = self.next_inode;
+        self.next_inode += 1;
+        inode
+    }
+
+    fn find_inode(&self, path: &str) -> io::Result<u64> {
         self.names.get(path).copied().ok_or_else(not_found)
     }
 
     fn has_dir(&self, dir: &str) -> bool {
-        dir.is_empty() || self.dirs.iter().any(|known| known == dir)
+        dir.is_empty() || self.dirs.iter().any(|existing| existing == dir)
     }
 
-    /// Changes names. If the power is cut here, the crash decides whether the change is kept.
-    fn change(&mut self, change: NameChange) -> io::Result<()> {
-        let strike = self.operation(false)?;
+    /// Applies a change of file names without syncing it. The next crash decides whether an unsynced change is kept.
+    fn change_names(&mut self, change: NameChange) -> io::Result<()> {
+        let effect = self.begin(Operation::Change)?;
         change.apply(&mut self.names);
         self.unsynced_names.push(change);
-        strike.end()
+        effect.into_result()
     }
 
-    /// The bytes of all files. A removed file takes no space, although a crash may restore it, unless it is `open`.
-    fn used(&self, open: u64) -> u64 {
-        let takes_space = |id: &u64| *id == open || self.names.values().any(|named| named == id);
-        let files = self.inodes.iter().filter(|(id, _)| takes_space(id));
-        files.map(|(_, file)| file.content.len() as u64).sum()
+    /// Returns the total size of all files that have a name, and of the file `open_inode`, even if it was removed.
+    fn used_bytes(&self, open_inode: u64) -> u64 {
+        let mut total = 0;
+        for (inode, file) in &self.inodes {
+            if *inode == open_inode || self.names.values().any(|named| named == inode) {
+                total += file.content.len() as u64;
+            }
+        }
+        total
     }
 
-    fn forget_unnamed(&mut self) {
-        // Keep files that have a name now, or that a crash could restore. As in POSIX, a removed file also stays while
-        // it is open: a leader may be sending a snapshot that the next one has replaced.
+    /// Frees the files that have no name, are not open, and cannot be restored by a crash.
+    fn free_unreferenced_inodes(&mut self) {
+        let mut referenced: Vec<u64> = self.names.values().chain(self.durable_names.values()).copied().collect();
+        for change in &self.unsynced_names {
+            if let NameChange::Add { inode, .. } = change {
+                referenced.push(*inode);
+            }
+        }
+        // As in POSIX, a removed file stays while it is open. A leader may still be sending a replaced snapshot.
         self.opened.retain(|(_, file)| file.strong_count() > 0);
-        let open = self.opened.iter().map(|(inode, _)| *inode);
-        let pending = self.unsynced_names.iter().filter_map(|change| match change {
-            NameChange::Add { inode, .. } => Some(*inode),
-            _ => None,
-        });
-        let named = self.names.values().chain(self.durable_names.values()).copied();
-        let kept: Vec<u64> = named.chain(pending).chain(open).collect();
-        let freed = &mut self.freed;
+        referenced.extend(self.opened.iter().map(|(inode, _)| *inode));
+
         self.inodes.retain(|inode, file| {
-            let stays = kept.contains(inode);
-            if let (false, Some(freed)) = (stays, freed.as_mut()) {
+            let is_referenced = referenced.contains(inode);
+            if !is_referenced && let Some(freed) = &mut self.freed {
                 freed.push(file.durable());
             }
-            stays
+            is_referenced
         });
     }
 }
@@ -202,16 +226,18 @@ impl MemDisk {
     pub fn crash(&self, seed: u64) {
         let inner = &mut *self.inner();
         let random = SeededRandom::new(seed);
-        let keep = draw(&random, inner.unsynced_names.len() + 1);
-        for change in inner.unsynced_names.drain(..).take(keep) {
+
+        let surviving_changes = draw(&random, inner.unsynced_names.len() + 1);
+        for change in inner.unsynced_names.drain(..).take(surviving_changes) {
             change.apply(&mut inner.durable_names);
         }
         inner.names = inner.durable_names.clone();
         for file in inner.inodes.values_mut() {
             file.crash(&random);
         }
+
         inner.opened.clear();
-        inner.forget_unnamed();
+        inner.free_unreferenced_inodes();
         inner.fault = None;
         inner.powered_off = false;
         inner.boot += 1;
@@ -224,7 +250,7 @@ impl MemDisk {
         inner.names.clear();
         inner.durable_names.clear();
         inner.unsynced_names.clear();
-        inner.forget_unnamed();
+        inner.free_unreferenced_inodes();
     }
 
     /// Copies the disk as it is now. Unsynced writes are also unsynced in the copy.
@@ -233,7 +259,8 @@ impl MemDisk {
         Self(Arc::new(Mutex::new(self.inner().clone())))
     }
 
-    /// Puts the disk back to an earlier [`MemDisk::copy`]. Files that were opened before no longer work.
+    /// Restores the disk to an earlier [`MemDisk::copy`]. Files that were opened before no longer work.
+    // RENAME: restore
     pub fn put_back(&self, copy: &Self) {
         let earlier = copy.inner().clone();
         let mut inner = self.inner();
@@ -246,26 +273,31 @@ impl MemDisk {
         inner.fault = Some((fault, inner.operations));
     }
 
-    /// Removes the fault if it has not happened yet.
+    /// Removes the injected fault if it has not happened yet.
+    // RENAME: clear_fault
     pub fn heal(&self) {
         self.inner().fault = None;
     }
 
-    /// Bytes that all files together may have; further writes fail with ENOSPC. `None` means no limit.
+    /// Limits the total size of all files. Writes beyond the limit fail with ENOSPC, and `None` removes the limit.
     pub fn set_capacity(&self, bytes: Option<u64>) {
         self.inner().capacity = bytes;
     }
 
-    /// The number of write operations so far.
+    /// Returns the number of write operations so far.
     pub fn operations(&self) -> u64 {
         self.inner().operations
     }
 
-    /// All files and their current bytes, by path. Tests search and change them.
+    /// Returns the path and the current content of every file.
     pub fn dump(&self) -> Vec<(String, Vec<u8>)> {
         let inner = self.inner();
-        let content = |inode: &u64| inner.inodes.get(inode).map(|file| file.content.clone()).unwrap_or_default();
-        inner.names.iter().map(|(path, inode)| (path.clone(), content(inode))).collect()
+        let mut files = Vec::new();
+        for (path, inode) in &inner.names {
+            let content = inner.inodes.get(inode).map(|file| file.content.clone()).unwrap_or_default();
+            files.push((path.clone(), content));
+        }
+        files
     }
 
     /// From now on, keeps the bytes of removed files, as a real disk does until it overwrites them.
@@ -273,21 +305,24 @@ impl MemDisk {
         self.inner().freed.get_or_insert_default();
     }
 
-    /// The durable bytes of every file, with or without a name, and of those removed since [`MemDisk::keep_freed`].
-    /// This is what an attacker finds who removes the disk now.
+    /// Returns everything that somebody who stole the disk now could read: the durable content of every file, with or
+    /// without a name, and of the files removed since [`MemDisk::keep_freed`].
     pub fn image(&self) -> Vec<Vec<u8>> {
         let inner = self.inner();
-        let files = inner.inodes.values().map(Inode::durable);
-        files.chain(inner.freed.iter().flatten().cloned()).collect()
+        let mut contents: Vec<Vec<u8>> = inner.inodes.values().map(Inode::durable).collect();
+        if let Some(freed) = &inner.freed {
+            contents.extend_from_slice(freed);
+        }
+        contents
     }
 
     /// Replaces a file's durable bytes, as an attacker with access to the disk would.
     pub fn tamper(&self, path: &str, bytes: Vec<u8>) {
         let mut inner = self.inner();
-        let inode = inner.names.get(path).copied().unwrap_or_else(|| {
-            inner.next_inode += 1;
-            inner.next_inode - 1
-        });
+        let inode = match inner.names.get(path) {
+            Some(inode) => *inode,
+            None => inner.allocate_inode(),
+        };
         let durable_len = bytes.len();
         inner.inodes.insert(inode, Inode { content: bytes, durable_len, dirty: BTreeMap::new() });
         inner.names.insert(path.to_owned(), inode);
@@ -298,7 +333,7 @@ impl MemDisk {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn file(&self, inner: &mut Inner, inode: u64) -> Arc<dyn DiskFile> {
+    fn open_inode(&self, inner: &mut Inner, inode: u64) -> Arc<dyn DiskFile> {
         let file = Arc::new(MemFile { disk: self.clone(), inode, boot: inner.boot });
         inner.opened.push((inode, Arc::downgrade(&file)));
         file
@@ -309,7 +344,7 @@ impl Disk for MemDisk {
     fn create_dir(&self, dir: &str) -> io::Result<()> {
         let dir = checked(dir)?;
         let mut inner = self.inner();
-        inner.operation(false)?.end()?;
+        inner.begin(Operation::Change)?.into_result()?;
         if !inner.has_dir(dir) {
             inner.dirs.push(dir.to_owned());
         }
@@ -322,8 +357,8 @@ impl Disk for MemDisk {
         if !inner.has_dir(dir) {
             return Err(not_found());
         }
-        let inside = inner.names.keys().filter(|path| parent_of(path) == dir);
-        Ok(inside.map(|path| path.rsplit('/').next().unwrap_or(path).to_owned()).collect())
+        let paths_in_dir = inner.names.keys().filter(|path| parent_of(path) == dir);
+        Ok(paths_in_dir.map(|path| path.rsplit('/').next().unwrap_or(path).to_owned()).collect())
     }
 
     fn create(&self, path: &str) -> io::Result<Arc<dyn DiskFile>> {
@@ -335,47 +370,47 @@ impl Disk for MemDisk {
         if !inner.has_dir(parent_of(path)) {
             return Err(not_found());
         }
-        let inode = inner.next_inode;
-        inner.next_inode += 1;
+
+        let inode = inner.allocate_inode();
         inner.inodes.insert(inode, Inode::default());
-        inner.change(NameChange::Add { path: path.to_owned(), inode })?;
-        Ok(self.file(&mut inner, inode))
+        inner.change_names(NameChange::Add { path: path.to_owned(), inode })?;
+        Ok(self.open_inode(&mut inner, inode))
     }
 
     fn open(&self, path: &str) -> io::Result<Arc<dyn DiskFile>> {
         let mut inner = self.inner();
-        let inode = inner.find(checked(path)?)?;
-        Ok(self.file(&mut inner, inode))
+        let inode = inner.find_inode(checked(path)?)?;
+        Ok(self.open_inode(&mut inner, inode))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         let to = checked(to)?;
         let mut inner = self.inner();
-        inner.find(checked(from)?)?;
-        inner.change(NameChange::Rename { from: from.to_owned(), to: to.to_owned() })
+        inner.find_inode(checked(from)?)?;
+        inner.change_names(NameChange::Rename { from: from.to_owned(), to: to.to_owned() })
     }
 
     fn exchange(&self, one: &str, other: &str) -> io::Result<()> {
         let mut inner = self.inner();
-        inner.find(checked(one)?)?;
-        inner.find(checked(other)?)?;
-        inner.change(NameChange::Exchange { one: one.to_owned(), other: other.to_owned() })
+        inner.find_inode(checked(one)?)?;
+        inner.find_inode(checked(other)?)?;
+        inner.change_names(NameChange::Exchange { one: one.to_owned(), other: other.to_owned() })
     }
 
     fn unlink(&self, path: &str) -> io::Result<()> {
         let mut inner = self.inner();
-        inner.find(checked(path)?)?;
-        inner.change(NameChange::Remove { path: path.to_owned() })
+        inner.find_inode(checked(path)?)?;
+        inner.change_names(NameChange::Remove { path: path.to_owned() })
     }
 
     fn sync_dir(&self, dir: &str) -> io::Result<()> {
         let dir = checked(dir)?;
         let inner = &mut *self.inner();
-        inner.operation(true)?.end()?;
+        inner.begin(Operation::Sync)?.into_result()?;
         for change in inner.unsynced_names.extract_if(.., |change| change.touches(dir)) {
             change.apply(&mut inner.durable_names);
         }
-        inner.forget_unnamed();
+        inner.free_unreferenced_inodes();
         Ok(())
     }
 }
@@ -388,6 +423,7 @@ struct MemFile {
 }
 
 impl MemFile {
+    /// Locks the disk. Fails if the machine has crashed since this file was opened.
     fn inner(&self) -> io::Result<MutexGuard<'_, Inner>> {
         let inner = self.disk.inner();
         if inner.boot == self.boot {
@@ -400,37 +436,41 @@ impl MemFile {
 
 impl DiskFile for MemFile {
     fn size(&self) -> io::Result<u64> {
-        Ok(self.inner()?.inodes.get(&self.inode).ok_or_else(not_found)?.content.len() as u64)
+        let inner = self.inner()?;
+        let file = inner.inodes.get(&self.inode).ok_or_else(not_found)?;
+        Ok(file.content.len() as u64)
     }
 
     fn read_at(&self, offset: u64, out: &mut [u8]) -> io::Result<usize> {
         let inner = self.inner()?;
         let content = &inner.inodes.get(&self.inode).ok_or_else(not_found)?.content;
-        let rest = usize::try_from(offset).ok().and_then(|offset| content.get(offset..)).unwrap_or_default();
-        let count = rest.len().min(out.len());
-        out[..count].copy_from_slice(&rest[..count]);
+        let offset = usize::try_from(offset).unwrap_or(usize::MAX);
+        let available = content.get(offset..).unwrap_or_default();
+        let count = available.len().min(out.len());
+        out[..count].copy_from_slice(&available[..count]);
         Ok(count)
     }
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let inner = &mut *self.inner()?;
-        let strike = inner.operation(false)?;
+        let effect = inner.begin(Operation::Change)?;
         let offset = usize::try_from(offset).map_err(|_| enospc())?;
         let size = inner.inodes.get(&self.inode).ok_or_else(not_found)?.content.len();
         let growth = (offset + bytes.len()).saturating_sub(size) as u64;
-        // Written bytes can be changed on a full disk, too.
-        if growth > 0 && inner.capacity.is_some_and(|capacity| inner.used(self.inode) + growth > capacity) {
+        // Existing bytes can be overwritten even on a full disk.
+        if growth > 0 && inner.capacity.is_some_and(|capacity| inner.used_bytes(self.inode) + growth > capacity) {
             return Err(enospc());
         }
-        let written = if let Strike::Short(written) = strike { written.min(bytes.len()) } else { bytes.len() };
+
+        let written_len = if let FaultEffect::ShortWrite(len) = effect { len.min(bytes.len()) } else { bytes.len() };
         let file = inner.inodes.get_mut(&self.inode).ok_or_else(not_found)?;
-        file.write(offset, &bytes[..written]);
-        strike.end()
+        file.write(offset, &bytes[..written_len]);
+        effect.into_result()
     }
 
     fn sync(&self) -> io::Result<()> {
         let mut inner = self.inner()?;
-        inner.operation(true)?.end()?;
+        inner.begin(Operation::Sync)?.into_result()?;
         let file = inner.inodes.get_mut(&self.inode).ok_or_else(not_found)?;
         file.dirty.clear();
         file.durable_len = file.content.len();

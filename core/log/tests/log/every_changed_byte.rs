@@ -19,8 +19,8 @@ fn every_flipped_bit_is_refused_with_the_position_of_its_record() {
         let end = *starts.last().unwrap();
         if position == reference.last() && bit / 8 >= end {
             // A bit in the zeros after the end may look like an unfinished batch.
-            if let Verdict::Opened { held, cut } = reference.open(&[(position, &damaged_copy)]) {
-                assert_eq!(held, reference.held);
+            if let Verdict::Opened { content, cut } = reference.open(&[(position, &damaged_copy)]) {
+                assert_eq!(content, reference.content);
                 let cut = cut.expect("the bit was not removed");
                 assert_eq!((cut.segment, cut.offset), (position as u64 + 1, end as u64));
             }
@@ -28,9 +28,12 @@ fn every_flipped_bit_is_refused_with_the_position_of_its_record() {
         }
         let record = starts.iter().rev().find(|start| **start <= bit / 8);
         let is_prepared = position > reference.last();
-        let at = record.filter(|_| !is_prepared).map_or(0, |start| *start as u64);
-        let place = reference.refused(position, &damaged_copy, &bit);
-        assert_eq!(place, (position as u64 + 1, at), "bit {bit}");
+        let offset = match record {
+            Some(start) if !is_prepared => *start as u64,
+            _ => 0,
+        };
+        let location = reference.refused(position, &damaged_copy, &bit);
+        assert_eq!(location, (position as u64 + 1, offset), "bit {bit}");
     });
 }
 
@@ -40,22 +43,22 @@ fn a_truncated_or_extended_file_is_refused() {
     for position in 0..=reference.last() {
         let good = &reference.segments[position];
         for end in 0..good.len() {
-            let place = reference.refused(position, &good[..end], &end);
-            assert_eq!(place.0, position as u64 + 1, "{end}");
+            let location = reference.refused(position, &good[..end], &end);
+            assert_eq!(location.0, position as u64 + 1, "{end}");
         }
         for more in [1, 2, 511, 512, 1536] {
             let longer = [good.as_slice(), &vec![0; more]].concat();
-            let place = reference.refused(position, &longer, &more);
-            assert_eq!(place, (position as u64 + 1, good.len() as u64));
+            let location = reference.refused(position, &longer, &more);
+            assert_eq!(location, (position as u64 + 1, good.len() as u64));
         }
     }
     // A prepared file has no records, so any part of it is created again.
     let prepared = reference.last() + 1;
     for end in 0..reference.segments[prepared].len() {
-        let Verdict::Opened { held, cut: None } = reference.open(&[(prepared, &vec![0; end])]) else {
+        let Verdict::Opened { content, cut: None } = reference.open(&[(prepared, &vec![0; end])]) else {
             panic!("{end} zeros were refused");
         };
-        assert_eq!(held, reference.held);
+        assert_eq!(content, reference.content);
     }
 }
 
@@ -69,8 +72,8 @@ fn zeros_from_any_byte_on_are_refused_or_give_an_earlier_state() {
             let mut cut = good.clone();
             cut[end..].fill(0);
             if position < reference.last() {
-                let place = reference.refused(position, &cut, &end);
-                assert!(place.0 == position as u64 + 1 && place.1 <= end as u64, "{place:?}, {end}");
+                let location = reference.refused(position, &cut, &end);
+                assert!(location.0 == position as u64 + 1 && location.1 <= end as u64, "{location:?}, {end}");
                 continue;
             }
             // In the last segment this looks like a power cut, as if the batches from there on had never been
@@ -127,18 +130,18 @@ fn repeated_and_missing_records_are_refused() {
             let mut repeated = reference.segments[position].clone();
             repeated.splice(at..at, record.iter().copied());
             repeated.truncate(reference.segments[position].len());
-            let place = reference.refused(position, &repeated, &at);
+            let location = reference.refused(position, &repeated, &at);
             let is_there_already = (*of, from.start) == (position, at);
             let stops_at = if is_there_already { from.end } else { at };
-            assert_eq!(place, (position as u64 + 1, stops_at as u64));
+            assert_eq!(location, (position as u64 + 1, stops_at as u64));
         }
         // After the end of the log, no repeated record is valid.
         let mut repeated = reference.segments[last].clone();
         let end = *frames(&repeated).last().unwrap();
         repeated.splice(end..end, record.iter().copied());
         repeated.truncate(reference.segments[last].len());
-        if let Verdict::Opened { held, cut } = reference.open(&[(last, &repeated)]) {
-            assert!(cut.is_some_and(|cut| cut.offset == end as u64) && held == reference.held);
+        if let Verdict::Opened { content, cut } = reference.open(&[(last, &repeated)]) {
+            assert!(cut.is_some_and(|cut| cut.offset == end as u64) && content == reference.content);
         }
         let mut shorter = reference.segments[*of].clone();
         shorter.splice(from.clone(), []);
@@ -186,17 +189,17 @@ fn a_segment_with_another_epoch_in_its_header_is_refused() {
 #[test]
 fn an_older_copy_of_a_segment_is_refused_or_gives_an_earlier_state() {
     let reference = Reference::write();
-    for (segments, held) in &reference.past {
+    for (segments, content) in &reference.past {
         for (position, older) in segments.iter().enumerate() {
             if *older == reference.segments[position] {
                 continue;
             }
             match reference.open(&[(position, older)]) {
                 Verdict::Refused(error) => assert!(place_of(&error).0 <= position as u64 + 1),
-                Verdict::Opened { held: found, .. } => {
+                Verdict::Opened { content: found, .. } => {
                     let untouched = segments[..position] == reference.segments[..position];
                     assert!(position == reference.last() && untouched, "segment {}", position + 1);
-                    assert_eq!(found, *held);
+                    assert_eq!(found, *content);
                 }
             }
         }

@@ -11,15 +11,15 @@ pub(crate) const HEADER: usize = 512;
 
 /// The content of a log, as its reader returns it.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Held {
+pub(crate) struct LogContent {
     vote: Option<Vec<u8>>,
     committed: Option<Vec<u8>>,
     purged: Option<Purged>,
     entries: Vec<Record>,
 }
 
-impl Held {
-    pub(crate) fn by(log: &Log) -> Self {
+impl LogContent {
+    pub(crate) fn read_from(log: &Log) -> Self {
         let reader = log.reader();
         Self { vote: reader.vote(), committed: reader.committed(), purged: reader.purged(), entries: entries(log) }
     }
@@ -29,16 +29,16 @@ impl Held {
 #[derive(Debug)]
 pub(crate) enum Verdict {
     Refused(RecoverError),
-    Opened { held: Held, cut: Option<Cut> },
+    Opened { content: LogContent, cut: Option<Cut> },
 }
 
 pub(crate) struct Reference {
     pub(crate) machine: Machine,
     /// The bytes of each segment; the last one is prepared and empty.
     pub(crate) segments: Vec<Vec<u8>>,
-    pub(crate) held: Held,
+    pub(crate) content: LogContent,
     /// The disk's content after each batch, and the log's content at that time.
-    pub(crate) past: Vec<(Vec<Vec<u8>>, Held)>,
+    pub(crate) past: Vec<(Vec<Vec<u8>>, LogContent)>,
 }
 
 impl Reference {
@@ -48,20 +48,20 @@ impl Reference {
         let mut machine = machine();
         machine.options = LogOptions { segment_bytes: 1536, cache_bytes: 0 };
         let mut log = machine.log();
-        let mut past = vec![(segments(&machine.disk), Held::by(&log))];
+        let mut past = vec![(segments(&machine.disk), LogContent::read_from(&log))];
         for batch in batches() {
             log.append(&batch).unwrap();
-            past.push((segments(&machine.disk), Held::by(&log)));
+            past.push((segments(&machine.disk), LogContent::read_from(&log)));
         }
         machine.begin_rotation();
         log.start_segment_under_new_key().unwrap();
         for index in 12..=14 {
-            past.push((segments(&machine.disk), Held::by(&log)));
+            past.push((segments(&machine.disk), LogContent::read_from(&log)));
             log.append(&[sized_entry(index, 120)]).unwrap();
         }
-        past.push((segments(&machine.disk), Held::by(&log)));
-        let (segments, held) = past.last().cloned().unwrap();
-        let reference = Self { machine, segments, held, past };
+        past.push((segments(&machine.disk), LogContent::read_from(&log)));
+        let (segments, content) = past.last().cloned().unwrap();
+        let reference = Self { machine, segments, content, past };
         assert_eq!((reference.segments.len(), reference.last()), (5, 3));
         assert!(reference.segments[4].iter().all(|byte| *byte == 0));
         let epochs: Vec<u8> = reference.segments.iter().map(|bytes| bytes[12]).collect();
@@ -89,7 +89,7 @@ impl Reference {
     pub(crate) fn open_on(&self, disk: MemDisk) -> Verdict {
         match self.machine.open_on(Arc::new(disk)) {
             Err(error) => Verdict::Refused(error),
-            Ok((log, cut)) => Verdict::Opened { held: Held::by(&log), cut },
+            Ok((log, cut)) => Verdict::Opened { content: LogContent::read_from(&log), cut },
         }
     }
 
