@@ -1,4 +1,4 @@
-//! Reads a certificate's fingerprint, dates and issuer, and verifies nothing. `trust.rs` decides whether to trust it.
+//! Reads a certificate's fingerprint, dates and issuer without verifying it. `trust.rs` decides whether to trust it.
 
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
@@ -10,26 +10,38 @@ use x509_parser::prelude::{AttributeTypeAndValue, FromDer, X509Certificate, X509
 use crate::identity::IdentityError;
 use crate::serial;
 
-/// Longest name in a subject (RFC 5280, ub-common-name).
+/// The maximum length of a name in a certificate's subject (RFC 5280, ub-common-name).
 const NAME_CHARACTERS_MAX: usize = 64;
-/// The most certificates in one text. Chains and bundles of a cluster have fewer, so longer texts are refused early.
+/// The maximum number of certificates in one PEM text. A cluster's chains and bundles have fewer.
 const CERTIFICATES_MAX: usize = 32;
 
 /// A certificate's data, except for the identity of its holder.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CertificateInfo {
-    /// SHA-256 of the DER, hex.
+    /// The SHA-256 of the certificate's DER encoding, in hex.
     pub fingerprint: String,
     pub not_before_ms: i64,
     pub not_after_ms: i64,
-    /// The key id of the root that issued the certificate, hex, the same as [`crate::Root::key_id`]. For a root, its
-    /// own key id. Empty if the certificate has none.
+    /// The key id of the root that issued the certificate, in hex; see [`crate::Root::key_id`]. For a root, this is its
+    /// own key id. It is empty if the certificate does not identify its issuer's key.
     pub issuer: String,
-    /// When the issuer read its holder's role, as an index of the replicated state. 0 if the certificate has none.
+    /// The index of the replicated state from which the issuer read the holder's role, or 0 if that is not recorded.
     pub state_index: u64,
 }
 
 impl CertificateInfo {
+    /// Collects the information from `certificate`, which was parsed from `der`.
+    pub(crate) fn new(certificate: &X509Certificate<'_>, der: &[u8]) -> Self {
+        let validity = certificate.validity();
+        Self {
+            fingerprint: fingerprint(der),
+            not_before_ms: validity.not_before.timestamp().saturating_mul(1000),
+            not_after_ms: validity.not_after.timestamp().saturating_mul(1000),
+            issuer: issuer_key_id(certificate).unwrap_or_default(),
+            state_index: serial::state_index(certificate.raw_serial()),
+        }
+    }
+
     pub fn is_valid_at(&self, now_ms: i64) -> bool {
         (self.not_before_ms..self.not_after_ms).contains(&now_ms)
     }
@@ -41,13 +53,12 @@ pub(crate) struct RootInfo {
     pub(crate) cluster_id: String,
     pub(crate) common_name: String,
     pub(crate) key_id: String,
-    pub(crate) facts: CertificateInfo,
+    pub(crate) certificate: CertificateInfo,
 }
 
 impl RootInfo {
-    /// Parses a root certificate and reads its cluster id. Accepts arbitrary bytes and returns an error for anything
-    /// else. A certificate that may not issue others, or that another issuer signed, is refused, because it is not a
-    /// root.
+    /// Parses a root certificate. Fails unless the certificate is a CA and is its own issuer. The input may be
+    /// untrusted.
     pub(crate) fn from_der(der: &[u8]) -> Result<Self, IdentityError> {
         let certificate = parse(der)?;
         let subject = certificate.subject();
@@ -55,33 +66,38 @@ impl RootInfo {
             return Err(IdentityError::NoRoot);
         }
         Ok(Self {
-            cluster_id: only("organization", subject.iter_organization())?,
-            common_name: only("common name", subject.iter_common_name())?,
-            key_id: own_key_id(&certificate).ok_or(IdentityError::NoRoot)?,
-            facts: facts(&certificate, der),
+            cluster_id: single_attribute("organization", subject.iter_organization())?,
+            common_name: single_attribute("common name", subject.iter_common_name())?,
+            key_id: subject_key_id(&certificate).ok_or(IdentityError::NoRoot)?,
+            certificate: CertificateInfo::new(&certificate, der),
         })
     }
 }
 
-/// The key id of the first root in the text, hex. Certificates that it issued contain it as
-/// [`CertificateInfo::issuer`].
+/// Returns the key id of the first root in the PEM text, in hex. The certificates that this root has issued have it as
+/// their [`CertificateInfo::issuer`].
+// RENAME: root_key_id
 pub fn key_id_of(root_pem: &str) -> Result<String, IdentityError> {
     let der = CertificateDer::from_pem_slice(root_pem.as_bytes()).map_err(|_| IdentityError::Malformed)?;
     Ok(RootInfo::from_der(&der)?.key_id)
 }
 
-/// SHA-256 of a certificate's DER, hex.
+/// Returns the SHA-256 of `der` in hex.
 pub fn fingerprint(der: &[u8]) -> String {
     hex(&Sha256::digest(der))
 }
 
-/// All certificates of a text in their order, at least one. Ignores the text between them.
-pub(crate) fn certificates_in(pem: &str) -> Result<Vec<CertificateDer<'static>>, IdentityError> {
-    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).take(CERTIFICATES_MAX + 1).collect();
-    match found {
-        Ok(found) if !found.is_empty() && found.len() <= CERTIFICATES_MAX => Ok(found),
-        _ => Err(IdentityError::Malformed),
+/// Decodes all certificates in a PEM text, in order, and ignores other text between them. Fails if there is none, if
+/// there are too many, or if one is damaged.
+pub(crate) fn parse_pem_certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, IdentityError> {
+    let certificates: Vec<_> = CertificateDer::pem_slice_iter(pem.as_bytes())
+        .take(CERTIFICATES_MAX + 1)
+        .collect::<Result<_, _>>()
+        .map_err(|_| IdentityError::Malformed)?;
+    if certificates.is_empty() || certificates.len() > CERTIFICATES_MAX {
+        return Err(IdentityError::Malformed);
     }
+    Ok(certificates)
 }
 
 /// Returns a certificate as PEM.
@@ -90,6 +106,7 @@ pub(crate) fn certificate_pem(der: &[u8]) -> String {
     String::from_utf8_lossy(text.expose()).into_owned()
 }
 
+/// Parses a DER certificate. Fails if any bytes follow it.
 pub(crate) fn parse(der: &[u8]) -> Result<X509Certificate<'_>, IdentityError> {
     match X509Certificate::from_der(der) {
         Ok(([], certificate)) => Ok(certificate),
@@ -97,49 +114,47 @@ pub(crate) fn parse(der: &[u8]) -> Result<X509Certificate<'_>, IdentityError> {
     }
 }
 
-/// The only attribute of its kind. Two would be refused, because parsers could disagree on which one counts.
-pub(crate) fn only<'a>(
-    what: &'static str,
+/// Returns the value of a subject attribute that must occur exactly once and be a valid name. A repeated attribute is
+/// refused, because parsers could disagree on which value counts. `attribute` names it in the error.
+pub(crate) fn single_attribute<'a>(
+    attribute: &'static str,
     mut values: impl Iterator<Item = &'a AttributeTypeAndValue<'a>>,
 ) -> Result<String, IdentityError> {
-    match (values.next().map(AttributeTypeAndValue::as_str), values.next()) {
-        (Some(Ok(name)), None) if is_name(name) => Ok(name.to_owned()),
-        _ => Err(IdentityError::Subject(what)),
+    let (Some(value), None) = (values.next(), values.next()) else {
+        return Err(IdentityError::Subject(attribute));
+    };
+    match value.as_str() {
+        Ok(name) if is_valid_name(name) => Ok(name.to_owned()),
+        _ => Err(IdentityError::Subject(attribute)),
     }
 }
 
-/// Restricts names in subjects to plain characters, because they appear on terminals, in file names and in audit
-/// records.
-pub(crate) fn is_name(name: &str) -> bool {
-    let plain = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
-    !name.is_empty() && name.len() <= NAME_CHARACTERS_MAX && name.bytes().all(plain)
+/// Returns whether `name` may be used in a certificate's subject. Only letters, digits and `-` are allowed, because
+/// these names appear on terminals, in file names and in audit records.
+pub(crate) fn is_valid_name(name: &str) -> bool {
+    let has_valid_length = (1..=NAME_CHARACTERS_MAX).contains(&name.len());
+    has_valid_length && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
 }
 
-pub(crate) fn facts(certificate: &X509Certificate<'_>, der: &[u8]) -> CertificateInfo {
-    let validity = certificate.validity();
-    CertificateInfo {
-        fingerprint: fingerprint(der),
-        not_before_ms: validity.not_before.timestamp().saturating_mul(1000),
-        not_after_ms: validity.not_after.timestamp().saturating_mul(1000),
-        issuer: issuer_key_id(certificate).unwrap_or_default(),
-        state_index: serial::state_index(certificate.raw_serial()),
-    }
-}
-
+/// Returns the id of the key that signed the certificate, in hex.
 fn issuer_key_id(certificate: &X509Certificate<'_>) -> Option<String> {
-    let named = extensions(certificate).find_map(|extension| match extension {
-        ParsedExtension::AuthorityKeyIdentifier(found) => found.key_identifier.as_ref().map(|id| hex(id.0)),
-        _ => None,
-    });
+    for extension in extensions(certificate) {
+        if let ParsedExtension::AuthorityKeyIdentifier(authority) = extension
+            && let Some(key_id) = &authority.key_identifier
+        {
+            return Some(hex(key_id.0));
+        }
+    }
     // A root signs itself, and may leave out its issuer's key id.
-    named.or_else(|| is_self_issued(certificate).then(|| own_key_id(certificate)).flatten())
+    if is_self_issued(certificate) { subject_key_id(certificate) } else { None }
 }
 
 fn is_self_issued(certificate: &X509Certificate<'_>) -> bool {
     certificate.subject().as_raw() == certificate.issuer().as_raw()
 }
 
-fn own_key_id(certificate: &X509Certificate<'_>) -> Option<String> {
+/// Returns the id of the certificate's own key, in hex.
+fn subject_key_id(certificate: &X509Certificate<'_>) -> Option<String> {
     extensions(certificate).find_map(|extension| match extension {
         ParsedExtension::SubjectKeyIdentifier(id) => Some(hex(id.0)),
         _ => None,
@@ -162,9 +177,9 @@ mod tests {
 
     #[test]
     fn names_have_only_plain_characters() {
-        assert!(is_name("a1-B") && is_name(&"a".repeat(64)));
+        assert!(is_valid_name("a1-B") && is_valid_name(&"a".repeat(64)));
         for name in ["", "a b", "a/b", "é", "\u{1b}[2J", &"a".repeat(65)] {
-            assert!(!is_name(name), "{name:?}");
+            assert!(!is_valid_name(name), "{name:?}");
         }
     }
 
@@ -186,7 +201,7 @@ mod tests {
         let root = root("c1");
         let text = certificate_pem(root.certificate_der());
         assert_eq!(text.replace('\r', ""), root.certificate_pem().replace('\r', ""));
-        let two = certificates_in(&format!("{text}# between\n{text}")).unwrap();
+        let two = parse_pem_certificates(&format!("{text}# between\n{text}")).unwrap();
         assert!(two.len() == 2 && two.iter().all(|der| der.as_ref() == root.certificate_der()));
     }
 
@@ -196,9 +211,9 @@ mod tests {
         let broken = text.replacen("MII", "M*I", 1);
         assert_ne!(broken, text);
         for bad in ["", "no certificate", &broken, &format!("{text}{broken}"), &text.repeat(33)] {
-            assert_eq!(certificates_in(bad).err(), Some(IdentityError::Malformed));
+            assert_eq!(parse_pem_certificates(bad).err(), Some(IdentityError::Malformed));
         }
-        assert_eq!(certificates_in(&text.repeat(32)).map(|found| found.len()), Ok(32));
+        assert_eq!(parse_pem_certificates(&text.repeat(32)).map(|certificates| certificates.len()), Ok(32));
     }
 
     #[test]
@@ -214,7 +229,7 @@ mod tests {
     proptest! {
         #[test]
         fn any_text_is_parsed_or_refused(text in ".{0,200}") {
-            let _ = certificates_in(&text);
+            let _ = parse_pem_certificates(&text);
             let _ = key_id_of(&text);
         }
     }

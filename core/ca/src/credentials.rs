@@ -13,7 +13,7 @@ use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use wardroom_keys::SecretBytes;
 
-use crate::certificate::{CertificateInfo, certificates_in, facts, fingerprint, parse};
+use crate::certificate::{CertificateInfo, fingerprint, parse, parse_pem_certificates};
 use crate::handshake_error::PeerRefusal;
 use crate::identity::{Identity, IdentityError};
 use crate::trust::{Roots, Trust};
@@ -45,32 +45,35 @@ pub enum CredentialError {
 /// A certificate with its key and intermediates, checked against the roots.
 pub(crate) struct Credentials {
     pub(crate) identity: Identity,
-    pub(crate) facts: CertificateInfo,
-    /// SHA-256 of the key's `SubjectPublicKeyInfo`, hex.
+    pub(crate) info: CertificateInfo,
+    /// The SHA-256 of the key's `SubjectPublicKeyInfo`, in hex.
     pub(crate) key_fingerprint: String,
     pub(crate) certified: Arc<CertifiedKey>,
 }
 
 impl Credentials {
-    /// Accepts an expired certificate, because the node may still need it to request a new one.
+    /// Checks that the certificate belongs to this cluster, leads to a trusted root and matches `key`. An expired
+    /// certificate is accepted, because the node may still need it to request a new one.
     pub(crate) fn new(trust: &Trust, certificate_pem: &str, key: &SecretBytes) -> Result<Self, CredentialError> {
-        let chain = certificates_in(certificate_pem).map_err(CredentialError::Certificate)?;
-        let (certificate, intermediates) = chain.split_first().expect("`certificates_in` returns at least one");
-        let (_, facts) = Identity::from_der(certificate).map_err(CredentialError::Certificate)?;
-        let identity = trust.member(certificate).map_err(|refusal| match refusal {
+        let chain = parse_pem_certificates(certificate_pem).map_err(CredentialError::Certificate)?;
+        let (certificate, intermediates) = chain.split_first().expect("`parse_pem_certificates` returns at least one");
+        let (_, info) = Identity::from_der(certificate).map_err(CredentialError::Certificate)?;
+        let identity = trust.identify_member(certificate).map_err(|refusal| match refusal {
             PeerRefusal::OtherCluster { expected, found } => CredentialError::OtherCluster { expected, found },
             _ => CredentialError::Certificate(IdentityError::Malformed),
         })?;
-        trust
-            .check_client(certificate, intermediates, unix_time(begins_ms(&chain)?))
-            .map_err(|_| CredentialError::OtherRoot)?;
-        let read = parse(certificate).map_err(CredentialError::Certificate)?;
-        let key_fingerprint = fingerprint(read.public_key().raw);
-        Ok(Self { identity, facts, key_fingerprint, certified: certify(chain, key)? })
+
+        // Verify the chain for the time when it became valid, so that an expired certificate passes.
+        let valid_from = unix_time(chain_valid_from_ms(&chain)?);
+        trust.check_client(certificate, intermediates, valid_from).map_err(|_| CredentialError::OtherRoot)?;
+
+        let parsed = parse(certificate).map_err(CredentialError::Certificate)?;
+        let key_fingerprint = fingerprint(parsed.public_key().raw);
+        Ok(Self { identity, info, key_fingerprint, certified: pair_with_key(chain, key)? })
     }
 
-    /// The certificates that a server sends. The roots are included, newest last, so that a joining machine finds the
-    /// one that its token names.
+    /// Returns the chain that this node sends as a server. The roots are appended, oldest first, so that a joining
+    /// machine finds the root that its token pins.
     fn with_roots(&self, roots: &Roots) -> Arc<CertifiedKey> {
         let roots = roots.certificates.iter().rev().cloned();
         let chain = self.certified.cert.iter().cloned().chain(roots).collect();
@@ -78,36 +81,38 @@ impl Credentials {
     }
 }
 
-/// The first moment at which all certificates of the chain are valid.
-fn begins_ms(chain: &[CertificateDer<'_>]) -> Result<i64, CredentialError> {
-    let mut begins_ms = i64::MIN;
+/// Returns the earliest time at which all certificates of the chain have become valid.
+fn chain_valid_from_ms(chain: &[CertificateDer<'_>]) -> Result<i64, CredentialError> {
+    let mut valid_from_ms = i64::MIN;
     for certificate in chain {
-        let read = parse(certificate).map_err(CredentialError::Certificate)?;
-        begins_ms = begins_ms.max(facts(&read, certificate).not_before_ms);
+        let parsed = parse(certificate).map_err(CredentialError::Certificate)?;
+        valid_from_ms = valid_from_ms.max(CertificateInfo::new(&parsed, certificate).not_before_ms);
     }
-    Ok(begins_ms)
+    Ok(valid_from_ms)
 }
 
-fn certify(chain: Vec<CertificateDer<'static>>, key: &SecretBytes) -> Result<Arc<CertifiedKey>, CredentialError> {
+/// Combines a chain with its private key for TLS. Fails unless the key matches the chain's first certificate.
+fn pair_with_key(chain: Vec<CertificateDer<'static>>, key: &SecretBytes) -> Result<Arc<CertifiedKey>, CredentialError> {
     let key = any_eddsa_type(&PrivatePkcs8KeyDer::from(key.expose())).map_err(|_| CredentialError::Key)?;
     let certified = CertifiedKey::new(chain, key);
     certified.keys_match().map_err(|_| CredentialError::KeyMismatch)?;
     Ok(Arc::new(certified))
 }
 
-/// Whether the certificate is for this key. Does not check its issuer.
-pub(crate) fn belong_together(certificate_pem: &str, key: &SecretBytes) -> bool {
-    certificates_in(certificate_pem).is_ok_and(|chain| certify(chain, key).is_ok())
+/// Returns whether `key` is the private key of the first certificate in the PEM text. The issuer is not checked.
+pub(crate) fn key_matches_certificate(certificate_pem: &str, key: &SecretBytes) -> bool {
+    parse_pem_certificates(certificate_pem).is_ok_and(|chain| pair_with_key(chain, key).is_ok())
 }
 
-/// The fingerprint of the public key in a certificate; `None` if the text has no certificate.
+/// Returns the fingerprint of the public key in the first certificate of the PEM text, or `None` if it is unreadable.
 pub(crate) fn key_fingerprint(certificate_pem: &str) -> Option<String> {
-    let chain = certificates_in(certificate_pem).ok()?;
-    let read = parse(chain.first()?).ok()?;
-    Some(fingerprint(read.public_key().raw))
+    let chain = parse_pem_certificates(certificate_pem).ok()?;
+    let parsed = parse(chain.first()?).ok()?;
+    Some(fingerprint(parsed.public_key().raw))
 }
 
-/// Times before 1970 become 1970, when no certificate is valid either.
+/// Converts Unix milliseconds to the time type of rustls. Times before 1970 become 1970, when no certificate is valid
+/// either.
 pub(crate) fn unix_time(at_ms: i64) -> UnixTime {
     UnixTime::since_unix_epoch(Duration::from_millis(u64::try_from(at_ms).unwrap_or(0)))
 }

@@ -1,5 +1,6 @@
-//! Creates and checks certificate signing requests, of which only the public key counts. The key itself signs the
-//! request (PKCS#10) and never leaves the node. The manager that answers decides the node's id and role.
+//! Creates and checks certificate signing requests (PKCS#10). A node signs its request with its private key, which
+//! never leaves the node. A manager takes only the public key from a request, and itself decides the node's id and
+//! role.
 
 use rcgen::{CertificateParams, DistinguishedName, DnType, SubjectPublicKeyInfo};
 use rustls::pki_types::CertificateSigningRequestDer;
@@ -12,18 +13,18 @@ use x509_parser::prelude::FromDer;
 use crate::credentials::CredentialError;
 use crate::key::{key_fingerprint, key_pair, new_key};
 
-/// A request has some 300 characters. Longer texts are refused unread.
+/// The longest request that is parsed. A real request has about 300 characters.
 const REQUEST_CHARACTERS_MAX: usize = 4096;
-/// The subject of our own requests. Managers ignore it.
+/// The common name in the requests that wardroom creates. Managers ignore it.
 const REQUEST_NAME: &str = "wardroom-request";
 
 /// A key, and the certificate request that it signed.
 pub struct KeyRequest {
-    /// PKCS#10 as PEM. It is public.
+    /// The PKCS#10 request as PEM. It is not secret.
     pub csr_pem: String,
-    /// PKCS#8 DER, Ed25519. It never leaves this machine.
+    /// The Ed25519 private key as PKCS#8 DER. It never leaves this machine.
     pub key: SecretBytes,
-    /// SHA-256 of the `SubjectPublicKeyInfo`'s DER, hex.
+    /// The SHA-256 of the key's `SubjectPublicKeyInfo`, in hex.
     pub key_fingerprint: String,
 }
 
@@ -60,25 +61,28 @@ impl KeyRequest {
     }
 }
 
-/// The fingerprint of the key in a request, as in [`KeyRequest`]. Checks the request's signature.
+/// Checks a request's signature, and returns the fingerprint of its public key, as in [`KeyRequest`].
+// RENAME: request_key_fingerprint
 pub fn key_fingerprint_of(csr_pem: &str) -> Result<String, RequestError> {
     Ok(key_fingerprint(&requested_key(csr_pem)?))
 }
 
-/// The public key of a request whose signature proves that the sender has the private key.
+/// Returns the public key in a request, after checking the signature, which shows that the sender has the private key.
 pub(crate) fn requested_key(csr_pem: &str) -> Result<SubjectPublicKeyInfo, RequestError> {
     if csr_pem.len() > REQUEST_CHARACTERS_MAX {
         return Err(RequestError::TooLong);
     }
-    let mut found = CertificateSigningRequestDer::pem_slice_iter(csr_pem.as_bytes());
-    let (Some(Ok(der)), None) = (found.next(), found.next()) else {
+
+    let mut blocks = CertificateSigningRequestDer::pem_slice_iter(csr_pem.as_bytes());
+    let (Some(Ok(der)), None) = (blocks.next(), blocks.next()) else {
         return Err(RequestError::Malformed);
     };
     let Ok(([], request)) = X509CertificationRequest::from_der(&der) else {
         return Err(RequestError::Malformed);
     };
+
     let key = &request.certification_request_info.subject_pki;
-    if [&request.signature_algorithm, &key.algorithm].iter().any(|kind| kind.algorithm != OID_SIG_ED25519) {
+    if request.signature_algorithm.algorithm != OID_SIG_ED25519 || key.algorithm.algorithm != OID_SIG_ED25519 {
         return Err(RequestError::Algorithm);
     }
     request.verify_signature().map_err(|_| RequestError::Signature)?;

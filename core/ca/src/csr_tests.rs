@@ -8,7 +8,7 @@ use rcgen::{Attribute, BasicConstraints, IsCa, KeyPair, PKCS_ECDSA_P256_SHA256, 
 use wardroom_keys::{SeededRandom, pem};
 
 use super::*;
-use crate::certificate::certificates_in;
+use crate::certificate::parse_pem_certificates;
 use crate::identity::{Identity, Role};
 use crate::issue::{IssueRequest, NODE_LIFETIME};
 use crate::root::IssueError;
@@ -37,15 +37,15 @@ fn a_signed_request_gets_a_certificate_for_its_key() {
     let root = root("c1");
     let request = request();
     let signed = root.sign(&request.csr_pem, &node(Role::Worker), "", 0).unwrap();
-    let certificate = certificates_in(&signed.certificate_pem).unwrap().remove(0);
-    let (identity, facts) = Identity::from_der(&certificate).unwrap();
+    let certificate = parse_pem_certificates(&signed.certificate_pem).unwrap().remove(0);
+    let (identity, info) = Identity::from_der(&certificate).unwrap();
     assert_eq!((identity.node_id.as_str(), identity.role), ("n1", Role::Worker));
     assert_eq!(identity.cluster_id, "c1");
-    assert_eq!(facts, signed.facts);
-    assert_eq!(facts.issuer, root.key_id());
+    assert_eq!(info, signed.facts);
+    assert_eq!(info.issuer, root.key_id());
     assert_eq!(signed.key_fingerprint, request.key_fingerprint);
     assert_eq!(key_fingerprint_of(&request.csr_pem).unwrap(), request.key_fingerprint);
-    assert!(crate::credentials::belong_together(&signed.certificate_pem, &request.key));
+    assert!(crate::credentials::key_matches_certificate(&signed.certificate_pem, &request.key));
 }
 
 #[test]
@@ -68,7 +68,7 @@ fn certificates_of_one_key_have_different_serial_numbers() {
     let serial = |wanted: &IssueRequest<'_>| {
         let signed = root.sign(&request.csr_pem, wanted, "", 7).unwrap();
         assert_eq!(signed.facts.state_index, 7);
-        let certificate = certificates_in(&signed.certificate_pem).unwrap().remove(0);
+        let certificate = parse_pem_certificates(&signed.certificate_pem).unwrap().remove(0);
         crate::certificate::parse(&certificate).unwrap().tbs_certificate.raw_serial().to_vec()
     };
     let worker = node(Role::Worker);
@@ -103,9 +103,9 @@ fn intermediates_follow_the_certificate() {
     let new = crate::root::tests::next_root("c1", 1);
     let crossed = old.cross_sign(&new).unwrap();
     let signed = new.sign(&request().csr_pem, &node(Role::Worker), &crossed, 0).unwrap();
-    let chain = certificates_in(&signed.certificate_pem).unwrap();
+    let chain = parse_pem_certificates(&signed.certificate_pem).unwrap();
     assert_eq!(chain.len(), 2);
-    assert_eq!(chain[1..], certificates_in(&crossed).unwrap());
+    assert_eq!(chain[1..], parse_pem_certificates(&crossed).unwrap());
 }
 
 #[test]

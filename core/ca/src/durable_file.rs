@@ -10,31 +10,40 @@ use wardroom_keys::SecretBytes;
 /// Replaces a file, or creates it, with exactly these permissions. Durable on return. After an error or a crash, the
 /// file has its old content or the new one.
 pub fn replace(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
-    place(path, bytes, mode, |temporary| fs::rename(temporary, path))
+    write_atomically(path, bytes, mode, |temporary| fs::rename(temporary, path))
 }
 
 /// Like [`replace`], but fails with `AlreadyExists` if the file exists.
 pub fn create(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
     // Unlike a rename, a link never replaces a file.
-    place(path, bytes, mode, |temporary| fs::hard_link(temporary, path))
+    write_atomically(path, bytes, mode, |temporary| fs::hard_link(temporary, path))
 }
 
-fn place(path: &Path, bytes: &[u8], mode: u32, put: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<()> {
+/// Writes and syncs a temporary file, calls `publish` to give it the name `path`, and syncs the directory.
+fn write_atomically(
+    path: &Path,
+    bytes: &[u8],
+    mode: u32,
+    publish: impl FnOnce(&Path) -> io::Result<()>,
+) -> io::Result<()> {
     let temporary = temporary_path(path);
-    let placed = write_new(&temporary, bytes, mode).and_then(|()| put(&temporary));
-    let _ = fs::remove_file(&temporary); // it was renamed, or is not needed any more; the first error is returned
-    placed?;
+    let result = write_new(&temporary, bytes, mode).and_then(|()| publish(&temporary));
+    // The temporary name remains after a hard link or an error. After a rename it is gone, so ignore a failure here.
+    let _ = fs::remove_file(&temporary);
+    result?;
     sync_folder_of(path)
 }
 
-/// The file that is written before it replaces the one at `path`. A crash may leave it behind.
+/// Returns the path of the temporary file that is written first, and then replaces the file at `path`. A crash may
+/// leave that file behind.
 pub fn temporary_path(path: &Path) -> PathBuf {
     let mut name = path.file_name().unwrap_or_default().to_owned();
     name.push(".new");
     path.with_file_name(name)
 }
 
-/// Creates the file again with exactly these permissions. On return its bytes are durable, but its name is not yet.
+/// Writes a new file with exactly these permissions, after removing any file at `path`. On return the content is
+/// durable, but the directory has not been synced.
 pub(crate) fn write_new(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
     remove(path)?; // never write into a leftover file, because its permissions may differ
     let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(path)?;
@@ -61,14 +70,21 @@ pub fn overwrite(mut file: &File) -> io::Result<()> {
     file.sync_all()
 }
 
-/// Makes the name of a file, or its removal, durable.
+/// Syncs the directory that contains `path`, which makes the creation, renaming or removal of that file durable.
+// RENAME: sync_parent_dir
 pub fn sync_folder_of(path: &Path) -> io::Result<()> {
-    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
-    File::open(folder.unwrap_or(Path::new(".")))?.sync_all()
+    let dir = match path.parent() {
+        Some(parent) if !parent.as_os_str().is_empty() => parent,
+        _ => Path::new("."),
+    };
+    File::open(dir)?.sync_all()
 }
 
-/// Reads a file of secret data. `None` if others than the owner can read or write it.
+/// Reads a file that contains a secret. Returns `None` if its permissions give the group or other users any access.
 pub(crate) fn read_private(path: &Path) -> io::Result<Option<SecretBytes>> {
-    let others = fs::metadata(path)?.permissions().mode() & 0o077;
-    (others == 0).then(|| fs::read(path).map(SecretBytes::new)).transpose()
+    let group_and_other_bits = fs::metadata(path)?.permissions().mode() & 0o077;
+    if group_and_other_bits != 0 {
+        return Ok(None);
+    }
+    Ok(Some(SecretBytes::new(fs::read(path)?)))
 }

@@ -1,4 +1,5 @@
-//! Reads the public facts of certificates that belong to a user, and not to the cluster.
+//! Finds the names, the expiry date and the problems of certificates that users store as secret values. These
+//! certificates are "foreign" because they are not the cluster's own.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,33 +9,35 @@ use base64::engine::general_purpose::STANDARD;
 use rcgen::{KeyPair, PublicKeyData};
 use rustls::pki_types::PrivateKeyDer;
 use rustls::pki_types::pem::PemObject;
-use wardroom_keys::{SecretBytes, saved_text};
+use wardroom_keys::saved_text;
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer, X509Certificate};
 use zeroize::Zeroize;
 
 const BEGIN: &str = "-----BEGIN ";
-/// The kinds of PEM blocks with certificates. No other block is decoded to look for them.
+/// The labels of PEM blocks that contain certificates. Other blocks, such as private keys, are skipped.
 const LABELS: [&str; 4] = ["CERTIFICATE", "TRUSTED CERTIFICATE", "X509 CERTIFICATE", "PKCS7"];
-/// More than a machine's list of trusted CAs has.
+/// The maximum number of certificates that are read from a value. A system's list of trusted CAs has fewer.
 const CERTIFICATES_MAX: usize = 500;
+/// The maximum length of the path from a leaf to its root. It also ends the search if issuers form a cycle.
 const PATH_MAX: usize = 8;
-/// A certificate of a machine whose clock is ahead by less is no problem.
+/// A certificate that becomes valid within this time is not reported, because the issuer's clock may be ahead.
 const SKEW_MS: i64 = 60_000;
 
+/// A summary of the certificates in a secret's value.
 #[derive(Debug, PartialEq, Eq)]
 pub struct ForeignCertificate {
-    /// The host names that it is for, or else its common name. May be empty.
+    /// The certificate's host names, or its common name if it has none. The list may be empty.
     pub names: Vec<String>,
-    /// When the first certificate on the leaf's path expires. For a bundle, when its last CA does.
+    /// The earliest expiry date among the leaf and its issuers. For a bundle, it is the latest expiry date of its CAs.
     pub not_after_ms: i64,
-    /// The name of the issuer that expires before the leaf.
+    /// The name of the issuer that determines `not_after_ms`, if one expires before the leaf.
     pub expiring_issuer: Option<String>,
     /// Whether the value is a list of CAs without a leaf.
     pub is_bundle: bool,
 }
 
-/// Why programs will not accept a value. The text follows the words "the value".
+/// Why programs will not accept a certificate. The message continues a sentence that starts with "the value".
 #[derive(Debug, PartialEq, Eq)]
 pub enum CertificateProblem {
     Expired { issuer: Option<String> },
@@ -56,30 +59,40 @@ impl fmt::Display for CertificateProblem {
 }
 
 impl ForeignCertificate {
-    /// Finds certificates in any order: as PEM, also indented or inside JSON, as DER, and in containers that are not
-    /// encrypted.
+    /// Summarizes the certificates in a value, or returns `None` if it has none. They may be in any order, and may be
+    /// PEM (also indented or inside JSON), DER, or part of an unencrypted container.
+    // RENAME: from_value
     pub fn of(value: &[u8]) -> Option<Self> {
-        Certificates::in_value(value).summary()
+        Certificates::from_value(value).summary()
     }
 
+    /// Lists the reasons why programs would refuse the certificates in a value at the time `now_ms`.
     pub fn problems(value: &[u8], now_ms: i64) -> Vec<CertificateProblem> {
-        let found = Certificates::in_value(value);
-        let expired = found.summary().filter(|summary| summary.not_after_ms <= now_ms);
-        let is_early = found.leaves().iter().any(|leaf| leaf.not_before_ms > now_ms.saturating_add(SKEW_MS));
-        let lacks = |key: Vec<u8>| found.all.iter().all(|certificate| certificate.public_key != key);
-        let is_wrong_key = !found.all.is_empty() && public_key_of_private(value).is_some_and(lacks);
-        [
-            expired.map(|summary| CertificateProblem::Expired { issuer: summary.expiring_issuer }),
-            is_early.then_some(CertificateProblem::NotYetValid),
-            found.has_unreadable.then_some(CertificateProblem::Unreadable),
-            is_wrong_key.then_some(CertificateProblem::WrongKey),
-        ]
-        .into_iter()
-        .flatten()
-        .collect()
+        let certificates = Certificates::from_value(value);
+        let mut problems = Vec::new();
+
+        if let Some(summary) = certificates.summary()
+            && summary.not_after_ms <= now_ms
+        {
+            problems.push(CertificateProblem::Expired { issuer: summary.expiring_issuer });
+        }
+        if certificates.leaves().iter().any(|leaf| leaf.not_before_ms > now_ms.saturating_add(SKEW_MS)) {
+            problems.push(CertificateProblem::NotYetValid);
+        }
+        if certificates.has_unreadable {
+            problems.push(CertificateProblem::Unreadable);
+        }
+        if !certificates.list.is_empty()
+            && let Some(public_key) = public_key_of_private_key(value)
+            && !certificates.list.iter().any(|certificate| certificate.public_key == public_key)
+        {
+            problems.push(CertificateProblem::WrongKey);
+        }
+        problems
     }
 }
 
+/// The fields of a parsed certificate that this module needs.
 struct Certificate {
     subject: Vec<u8>,
     issuer: Vec<u8>,
@@ -91,18 +104,11 @@ struct Certificate {
 }
 
 impl Certificate {
-    fn of(parsed: &X509Certificate<'_>) -> Self {
-        let alternatives = parsed.subject_alternative_name().ok().flatten();
-        let names = alternatives.iter().flat_map(|names| &names.value.general_names);
-        let hosts = names.filter_map(|name| if let GeneralName::DNSName(host) = name { Some(*host) } else { None });
-        let mut names: Vec<String> = hosts.map(str::to_owned).collect();
-        if names.is_empty() {
-            names.extend(parsed.subject().iter_common_name().find_map(|name| name.as_str().ok()).map(str::to_owned));
-        }
+    fn new(parsed: &X509Certificate<'_>) -> Self {
         Self {
             subject: parsed.subject().as_raw().to_vec(),
             issuer: parsed.issuer().as_raw().to_vec(),
-            names,
+            names: display_names(parsed),
             is_ca: parsed.is_ca(),
             not_before_ms: parsed.validity().not_before.timestamp().saturating_mul(1_000),
             not_after_ms: parsed.validity().not_after.timestamp().saturating_mul(1_000),
@@ -115,131 +121,205 @@ impl Certificate {
     }
 }
 
+/// Returns the certificate's DNS names, or its common name if it has none.
+fn display_names(certificate: &X509Certificate<'_>) -> Vec<String> {
+    let mut names = Vec::new();
+    if let Ok(Some(alternative_names)) = certificate.subject_alternative_name() {
+        for name in &alternative_names.value.general_names {
+            if let GeneralName::DNSName(host) = name {
+                names.push((*host).to_owned());
+            }
+        }
+    }
+    if names.is_empty()
+        && let Some(common_name) = certificate.subject().iter_common_name().find_map(|name| name.as_str().ok())
+    {
+        names.push(common_name.to_owned());
+    }
+    names
+}
+
+/// All certificates that were found in one value.
 #[derive(Default)]
 struct Certificates {
-    all: Vec<Certificate>,
+    list: Vec<Certificate>,
+    /// Whether the value has a PEM block for certificates in which none could be parsed.
     has_unreadable: bool,
 }
 
 impl Certificates {
-    fn in_value(value: &[u8]) -> Self {
-        let mut found = Self::default();
-        let converted = saved_text(value);
-        let text = converted.as_ref().map_or(value, SecretBytes::expose);
-        let blocks = memchr::memmem::find_iter(text, BEGIN).filter_map(|at| block_body(&text[at + BEGIN.len()..]));
-        for body in blocks.take(CERTIFICATES_MAX) {
-            let before = found.all.len();
-            found.add_der(&decoded(body));
-            found.has_unreadable |= found.all.len() == before && before < CERTIFICATES_MAX;
-        }
-        if found.all.is_empty() {
-            found.add_der(value);
-        }
-        found
-    }
-
-    /// Adds every certificate in the bytes, whatever is around it. Each begins with a sequence inside a long one.
-    fn add_der(&mut self, bytes: &[u8]) {
-        let is_start = |at: &usize| matches!(bytes[*at..], [0x30, 0x82, _, _, 0x30, ..] | [0x30, 0x81, _, 0x30, ..]);
-        let mut next = 0;
-        for at in memchr::memchr_iter(0x30, bytes).filter(is_start).take(4 * CERTIFICATES_MAX) {
-            if at >= next
-                && self.all.len() < CERTIFICATES_MAX
-                && let Ok((rest, parsed)) = X509Certificate::from_der(&bytes[at..])
-            {
-                self.all.push(Certificate::of(&parsed));
-                next = bytes.len() - rest.len();
-            }
-        }
-    }
-
-    /// The certificates that have issued no other one. `openssl req` marks those of servers as CAs too, so among CAs
-    /// a single such one is the leaf.
-    fn leaves(&self) -> Vec<&Certificate> {
-        let has_issued =
-            |one: &Certificate| self.all.iter().any(|other| !other.is_root() && other.issuer == one.subject);
-        let last: Vec<&Certificate> = self.all.iter().filter(|certificate| !has_issued(certificate)).collect();
-        let of_servers: Vec<&Certificate> = last.iter().copied().filter(|certificate| !certificate.is_ca).collect();
-        let issued: Vec<&Certificate> = last.iter().copied().filter(|certificate| !certificate.is_root()).collect();
-        if !of_servers.is_empty() {
-            of_servers
-        } else if issued.len() == 1 {
-            issued
-        } else if last.len() == 1 {
-            last
-        } else {
-            Vec::new()
-        }
-    }
-
-    fn summary(&self) -> Option<ForeignCertificate> {
-        let mut by_subject: BTreeMap<&[u8], &Certificate> = BTreeMap::new();
-        for certificate in &self.all {
-            // Of several certificates of one issuer, a client needs only one.
-            let known = by_subject.entry(&certificate.subject).or_insert(certificate);
-            if certificate.not_after_ms > known.not_after_ms {
-                *known = certificate;
-            }
-        }
-        let paths = self.leaves().into_iter().map(|leaf| (leaf, first_to_expire(leaf, &by_subject)));
-        let Some((leaf, first)) = paths.min_by_key(|(_, first)| first.not_after_ms) else {
-            let last = self.all.iter().max_by_key(|certificate| certificate.not_after_ms)?;
-            let Certificate { names, not_after_ms, .. } = last;
-            return Some(ForeignCertificate {
-                names: names.clone(),
-                not_after_ms: *not_after_ms,
-                expiring_issuer: None,
-                is_bundle: true,
-            });
+    /// Collects the certificates in the value's PEM blocks. If there are none, searches the raw bytes for DER.
+    fn from_value(value: &[u8]) -> Self {
+        let utf8 = saved_text(value);
+        let text = match &utf8 {
+            Some(utf8) => utf8.expose(),
+            None => value,
         };
-        let is_issuer = first.not_after_ms < leaf.not_after_ms;
+
+        let mut certificates = Self::default();
+        let block_starts = memchr::memmem::find_iter(text, BEGIN);
+        let blocks = block_starts.filter_map(|start| certificate_block_body(&text[start + BEGIN.len()..]));
+        for body in blocks.take(CERTIFICATES_MAX) {
+            let count_before = certificates.list.len();
+            certificates.add_der(&decode_base64(body));
+            if certificates.list.len() == count_before && count_before < CERTIFICATES_MAX {
+                certificates.has_unreadable = true;
+            }
+        }
+
+        if certificates.list.is_empty() {
+            certificates.add_der(value);
+        }
+        certificates
+    }
+
+    /// Adds every DER certificate that occurs anywhere in `bytes`, so that containers such as PKCS#7 need no parser.
+    fn add_der(&mut self, bytes: &[u8]) {
+        let sequence_starts = memchr::memchr_iter(0x30, bytes);
+        let candidates = sequence_starts.filter(|&start| starts_like_certificate(&bytes[start..]));
+
+        let mut previous_end = 0;
+        for start in candidates.take(4 * CERTIFICATES_MAX) {
+            if start >= previous_end
+                && self.list.len() < CERTIFICATES_MAX
+                && let Ok((unparsed, parsed)) = X509Certificate::from_der(&bytes[start..])
+            {
+                self.list.push(Certificate::new(&parsed));
+                previous_end = bytes.len() - unparsed.len();
+            }
+        }
+    }
+
+    /// Returns whether `issuer` has issued another certificate in the list.
+    fn has_issued_another(&self, issuer: &Certificate) -> bool {
+        self.list.iter().any(|other| !other.is_root() && other.issuer == issuer.subject)
+    }
+
+    /// Returns the certificates of servers or clients, as opposed to their issuers. A bundle of CAs has none.
+    fn leaves(&self) -> Vec<&Certificate> {
+        let chain_ends: Vec<&Certificate> =
+            self.list.iter().filter(|certificate| !self.has_issued_another(certificate)).collect();
+        let non_cas: Vec<&Certificate> = chain_ends.iter().copied().filter(|certificate| !certificate.is_ca).collect();
+        if !non_cas.is_empty() {
+            return non_cas;
+        }
+
+        // `openssl req` marks even a server's certificate as a CA. So a CA counts as the leaf if it is the only
+        // candidate, or the only one that is not self-signed.
+        let non_roots: Vec<&Certificate> =
+            chain_ends.iter().copied().filter(|certificate| !certificate.is_root()).collect();
+        if non_roots.len() == 1 {
+            return non_roots;
+        }
+        if chain_ends.len() == 1 { chain_ends } else { Vec::new() }
+    }
+
+    /// Maps each subject to its certificate that expires last, because a client needs only one valid certificate for
+    /// each issuer.
+    fn latest_by_subject(&self) -> BTreeMap<&[u8], &Certificate> {
+        let mut by_subject: BTreeMap<&[u8], &Certificate> = BTreeMap::new();
+        for certificate in &self.list {
+            let latest = by_subject.entry(&certificate.subject).or_insert(certificate);
+            if certificate.not_after_ms > latest.not_after_ms {
+                *latest = certificate;
+            }
+        }
+        by_subject
+    }
+
+    /// Describes the leaf whose chain expires first. If there is no leaf, describes the value as a bundle of CAs.
+    fn summary(&self) -> Option<ForeignCertificate> {
+        let by_subject = self.latest_by_subject();
+        let chains = self.leaves().into_iter().map(|leaf| (leaf, first_to_expire(leaf, &by_subject)));
+        let Some((leaf, expiring)) = chains.min_by_key(|(_, expiring)| expiring.not_after_ms) else {
+            return self.bundle_summary();
+        };
+
+        let expiring_issuer = if expiring.not_after_ms < leaf.not_after_ms {
+            Some(expiring.names.first().cloned().unwrap_or_default())
+        } else {
+            None
+        };
         Some(ForeignCertificate {
             names: leaf.names.clone(),
-            not_after_ms: first.not_after_ms,
-            expiring_issuer: is_issuer.then(|| first.names.first().cloned().unwrap_or_default()),
+            not_after_ms: expiring.not_after_ms,
+            expiring_issuer,
             is_bundle: false,
+        })
+    }
+
+    /// Describes a bundle of CAs by the one that expires last. Returns `None` if there are no certificates.
+    fn bundle_summary(&self) -> Option<ForeignCertificate> {
+        let last_to_expire = self.list.iter().max_by_key(|certificate| certificate.not_after_ms)?;
+        Some(ForeignCertificate {
+            names: last_to_expire.names.clone(),
+            not_after_ms: last_to_expire.not_after_ms,
+            expiring_issuer: None,
+            is_bundle: true,
         })
     }
 }
 
+/// Returns the certificate that expires first among `leaf` and its chain of issuers.
 fn first_to_expire<'a>(leaf: &'a Certificate, by_subject: &BTreeMap<&[u8], &'a Certificate>) -> &'a Certificate {
-    let issuer_of = |certificate: &&'a Certificate| {
-        by_subject.get(certificate.issuer.as_slice()).copied().filter(|_| !certificate.is_root())
-    };
-    let mut path: Vec<&Certificate> = std::iter::successors(Some(leaf), issuer_of).take(PATH_MAX).collect();
-    // A CA may still send a root that an older root has signed, after that has expired. Clients have the root itself.
-    if let [_, _, .., top] = path[..]
+    let mut path = vec![leaf];
+    let mut top = leaf;
+    while path.len() < PATH_MAX
         && !top.is_root()
-        && top.not_after_ms < leaf.not_before_ms
+        && let Some(&issuer) = by_subject.get(top.issuer.as_slice())
     {
+        path.push(issuer);
+        top = issuer;
+    }
+
+    // Some CAs end their chains with a cross-signed root that had expired before the leaf was issued. Ignore it,
+    // because clients trust the self-signed version of that root.
+    let ends_with_stale_cross_signature = path.len() >= 3 && !top.is_root() && top.not_after_ms < leaf.not_before_ms;
+    if ends_with_stale_cross_signature {
         path.pop();
     }
     path.into_iter().min_by_key(|certificate| certificate.not_after_ms).unwrap_or(leaf)
 }
 
-/// The text of a block with certificates, after its first line's `-----BEGIN `.
-fn block_body(text: &[u8]) -> Option<&[u8]> {
+/// Returns whether `bytes` start as a DER certificate does: with a sequence tag (0x30), a length of one or two bytes in
+/// the long form, and another sequence tag.
+fn starts_like_certificate(bytes: &[u8]) -> bool {
+    matches!(bytes, [0x30, 0x82, _, _, 0x30, ..] | [0x30, 0x81, _, 0x30, ..])
+}
+
+/// Returns the base64 body of a PEM block, or `None` if the block is not for certificates. `text` must start just after
+/// the block's `-----BEGIN `.
+fn certificate_block_body(text: &[u8]) -> Option<&[u8]> {
     let body = LABELS.iter().find_map(|label| text.strip_prefix(label.as_bytes())?.strip_prefix(b"-----"))?;
     body.split(|byte| *byte == b'-').next()
 }
 
-/// Decodes base64 with any white space, also as JSON escapes it. Empty if that fails.
-fn decoded(body: &[u8]) -> Vec<u8> {
-    let is_escaped = |at: usize| at > 0 && body[at - 1] == b'\\' && b"nrt".contains(&body[at]);
-    let is_digit = |at: &usize| (body[*at].is_ascii_alphanumeric() || b"+/=".contains(&body[*at])) && !is_escaped(*at);
-    let digits: Vec<u8> = (0..body.len()).filter(is_digit).map(|at| body[at]).collect();
-    STANDARD.decode(digits).unwrap_or_default()
+/// Decodes base64, skipping whitespace, its JSON escapes such as `\n`, and other characters outside the alphabet.
+/// Returns an empty vector if the rest is not valid base64.
+fn decode_base64(body: &[u8]) -> Vec<u8> {
+    let mut base64_text = Vec::new();
+    let mut follows_backslash = false;
+    for &byte in body {
+        let is_base64 = byte.is_ascii_alphanumeric() || b"+/=".contains(&byte);
+        let is_escaped_whitespace = follows_backslash && b"nrt".contains(&byte);
+        if is_base64 && !is_escaped_whitespace {
+            base64_text.push(byte);
+        }
+        follows_backslash = byte == b'\\';
+    }
+    STANDARD.decode(base64_text).unwrap_or_default()
 }
 
-/// The public half of the first private key in PEM text, unless that is encrypted or of a rare kind.
-fn public_key_of_private(value: &[u8]) -> Option<Vec<u8>> {
+/// Returns the public key for the first private key in a PEM text. Returns `None` if there is no private key, or if it
+/// is encrypted or of an unsupported type.
+fn public_key_of_private_key(value: &[u8]) -> Option<Vec<u8>> {
     let mut der = PrivateKeyDer::from_pem_slice(value).ok()?;
     let key = KeyPair::try_from(&der);
     der.zeroize();
     let mut key = key.ok()?;
-    let public = key.der_bytes().to_vec();
+    let public_key = key.der_bytes().to_vec();
     key.zeroize();
-    Some(public)
+    Some(public_key)
 }
 
 #[cfg(test)]
@@ -250,15 +330,15 @@ mod tests {
 
     use super::*;
 
-    struct Made {
+    struct Generated {
         pem: String,
         der: Vec<u8>,
         key: String,
         issuer: Issuer<'static, KeyPair>,
     }
 
-    /// A certificate from 2025 until the beginning of a year. Names that begin with `ca` are those of CAs.
-    fn made(name: &str, until: i32, issuer: Option<&Made>) -> Made {
+    /// Generates a certificate that expires at the start of the year `until`. It is a CA if `name` starts with `ca`.
+    fn generate(name: &str, until: i32, issuer: Option<&Generated>) -> Generated {
         let key = KeyPair::generate().unwrap();
         let mut params = CertificateParams::default();
         params.distinguished_name = DistinguishedName::new();
@@ -268,8 +348,11 @@ mod tests {
         if name.starts_with("ca") {
             params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         }
-        let signed = issuer.map_or_else(|| params.self_signed(&key), |by| params.signed_by(&key, &by.issuer)).unwrap();
-        Made {
+        let signed = match issuer {
+            Some(ca) => params.signed_by(&key, &ca.issuer).unwrap(),
+            None => params.self_signed(&key).unwrap(),
+        };
+        Generated {
             pem: signed.pem(),
             der: signed.der().to_vec(),
             key: key.serialize_pem(),
@@ -281,19 +364,19 @@ mod tests {
         date_time_ymd(year, 1, 1).unix_timestamp() * 1_000
     }
 
-    fn file(parts: &[&Made]) -> Vec<u8> {
+    fn file(parts: &[&Generated]) -> Vec<u8> {
         parts.iter().flat_map(|part| part.pem.bytes()).collect()
     }
 
     #[test]
     fn a_value_expires_with_the_first_certificate_on_the_path_of_its_leaf() {
-        let root = made("ca-root", 2040, None);
-        let old_root = made("ca-old", 2020, None);
-        let middle = made("ca-middle", 2028, Some(&root));
-        let web = made("web", 2030, Some(&root));
-        let api = made("api", 2030, Some(&middle));
-        let marked_as_ca = made("ca-web", 2031, Some(&root));
-        let crossed = made("ca-root", 2021, Some(&old_root));
+        let root = generate("ca-root", 2040, None);
+        let old_root = generate("ca-old", 2020, None);
+        let middle = generate("ca-middle", 2028, Some(&root));
+        let web = generate("web", 2030, Some(&root));
+        let api = generate("api", 2030, Some(&middle));
+        let marked_as_ca = generate("ca-web", 2031, Some(&root));
+        let crossed = generate("ca-root", 2021, Some(&old_root));
         for (parts, year, name, issuer, is_bundle) in [
             (vec![&root, &web], 2030, "web", None, false),
             (vec![&old_root, &web, &root], 2030, "web", None, false),
@@ -313,7 +396,7 @@ mod tests {
 
     #[test]
     fn every_common_encoding_is_read() {
-        let Made { pem, der, key, .. } = made("web", 2030, None);
+        let Generated { pem, der, key, .. } = generate("web", 2030, None);
         let utf16: Vec<u8> = format!("\u{feff}{pem}").encode_utf16().flat_map(u16::to_le_bytes).collect();
         let texts = [
             format!("{key}{pem}"),
@@ -326,7 +409,7 @@ mod tests {
         let contained = [b"\x30\x82\x09\x00\x06\x09", der.as_slice(), b"\x31\x00"].concat();
         for value in texts.map(String::into_bytes).into_iter().chain([utf16, der, contained]) {
             assert_eq!(
-                ForeignCertificate::of(&value).map(|it| it.not_after_ms),
+                ForeignCertificate::of(&value).map(|summary| summary.not_after_ms),
                 Some(ms(2030)),
                 "{}",
                 value.escape_ascii()
@@ -337,8 +420,8 @@ mod tests {
 
     #[test]
     fn what_no_program_accepts_is_a_problem() {
-        let web = made("web", 2030, None);
-        let other = made("web", 2030, None);
+        let web = generate("web", 2030, None);
+        let other = generate("web", 2030, None);
         for (text, year, expected) in [
             (format!("{}{}", web.key, web.pem), 2026, None),
             (other.key.clone(), 2026, None),

@@ -2,7 +2,6 @@
 
 use std::io;
 
-use rustls::pki_types::UnixTime;
 use rustls::{AlertDescription, CertificateError};
 use time::OffsetDateTime;
 
@@ -20,15 +19,15 @@ pub enum PeerRefusal {
     #[error(
         "the other node's certificate expired at {}, and the local time is {}: correct this machine's clock if it is \
          wrong; otherwise renew that certificate, or let that node join again",
-        utc(*not_after),
-        utc(*now)
+        format_utc(*not_after),
+        format_utc(*now)
     )]
     Expired { not_after: u64, now: u64 },
     #[error(
         "the other node's certificate is valid from {}, and the local time is {}: compare the clocks of both machines, \
          and correct the one that is wrong",
-        utc(*not_before),
-        utc(*now)
+        format_utc(*not_before),
+        format_utc(*now)
     )]
     NotYetValid { not_before: u64, now: u64 },
     #[error(
@@ -64,7 +63,7 @@ pub enum PeerRefusal {
     OtherRole { expected: &'static str, node_id: String },
     #[error("node {found} responded instead of {expected}: check the address, which another node may be using now")]
     OtherNode { expected: String, found: String },
-    /// The id of a node or an operator.
+    /// The peer was removed from the cluster. The field is its node id or operator id.
     #[error("Permission denied: node {0} was removed from swarm. It must join the cluster again")]
     Removed(String),
     #[error("the other node's certificate cannot be used: {0}")]
@@ -92,6 +91,7 @@ pub enum HandshakeError {
         "the other node does not accept this node's certificate: this node was removed, has the wrong role, or belongs \
          to another cluster"
     )]
+    // RENAME: RefusedByPeer
     ToldRefused,
     #[error(
         "the other node did not finish the handshake in time: check that a wardroom manager is listening on that \
@@ -110,17 +110,23 @@ pub enum HandshakeError {
 
 impl From<io::Error> for HandshakeError {
     fn from(error: io::Error) -> Self {
-        match error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>()) {
-            Some(cause) => Self::from(cause.clone()),
-            None => Self::Stream(error),
+        // tokio-rustls reports errors of TLS itself wrapped in an I/O error.
+        if let Some(cause) = error.get_ref()
+            && let Some(tls_error) = cause.downcast_ref::<rustls::Error>()
+        {
+            return Self::from(tls_error.clone());
         }
+        Self::Stream(error)
     }
 }
 
 impl From<rustls::Error> for HandshakeError {
     fn from(error: rustls::Error) -> Self {
         match &error {
-            rustls::Error::InvalidCertificate(reason) => refusal(reason).map_or(Self::Protocol(error), Self::Refused),
+            rustls::Error::InvalidCertificate(reason) => match to_refusal(reason) {
+                Some(refusal) => Self::Refused(refusal),
+                None => Self::Protocol(error),
+            },
             rustls::Error::AlertReceived(AlertDescription::CertificateExpired) => Self::RefusedAsExpired,
             rustls::Error::AlertReceived(
                 AlertDescription::UnknownCA
@@ -135,14 +141,14 @@ impl From<rustls::Error> for HandshakeError {
     }
 }
 
-fn refusal(reason: &CertificateError) -> Option<PeerRefusal> {
-    let seconds = |time: &UnixTime| time.as_secs();
+/// Translates the reason why rustls rejected a certificate. Returns `None` if wardroom has no specific message for it.
+fn to_refusal(reason: &CertificateError) -> Option<PeerRefusal> {
     match reason {
         CertificateError::ExpiredContext { time, not_after } => {
-            Some(PeerRefusal::Expired { not_after: seconds(not_after), now: seconds(time) })
+            Some(PeerRefusal::Expired { not_after: not_after.as_secs(), now: time.as_secs() })
         }
         CertificateError::NotValidYetContext { time, not_before } => {
-            Some(PeerRefusal::NotYetValid { not_before: seconds(not_before), now: seconds(time) })
+            Some(PeerRefusal::NotYetValid { not_before: not_before.as_secs(), now: time.as_secs() })
         }
         CertificateError::UnknownIssuer | CertificateError::BadSignature => Some(PeerRefusal::OtherRoot),
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
@@ -154,14 +160,13 @@ fn refusal(reason: &CertificateError) -> Option<PeerRefusal> {
     }
 }
 
-/// Formats a Unix second as a date and time.
-fn utc(seconds: u64) -> String {
-    let known = i64::try_from(seconds).ok();
-    match known.and_then(|seconds| OffsetDateTime::from_unix_timestamp(seconds).ok()) {
-        Some(at) => {
-            let (hour, minute, second) = at.to_hms();
-            format!("{} {hour:02}:{minute:02}:{second:02} UTC", at.date())
-        }
-        None => format!("Unix second {seconds}"),
+/// Formats seconds since the Unix epoch as a date and time in UTC, or as a plain number if the date is out of range.
+fn format_utc(seconds: u64) -> String {
+    if let Ok(timestamp) = i64::try_from(seconds)
+        && let Ok(time) = OffsetDateTime::from_unix_timestamp(timestamp)
+    {
+        let (hour, minute, second) = time.to_hms();
+        return format!("{} {hour:02}:{minute:02}:{second:02} UTC", time.date());
     }
+    format!("Unix second {seconds}")
 }

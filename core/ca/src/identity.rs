@@ -1,9 +1,9 @@
-//! Reads the identity that a certificate names, and verifies nothing. Trust an identity only after `trust.rs` has
-//! verified the certificate's chain.
+//! Reads the identity in a certificate without verifying it. Trust an identity only after `trust.rs` has verified the
+//! certificate's chain.
 
 use std::fmt;
 
-use crate::certificate::{CertificateInfo, facts, only, parse};
+use crate::certificate::{CertificateInfo, parse, single_attribute};
 
 /// The role in a certificate: that of a node, or of an operator's client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -16,7 +16,8 @@ pub enum Role {
 }
 
 impl Role {
-    /// The organisational unit for this role in certificates.
+    /// Returns the organizational unit (OU) that stands for this role in a certificate's subject.
+    // RENAME: organizational_unit
     pub fn unit(self) -> &'static str {
         match self {
             Self::Manager => "wardroom-manager",
@@ -27,9 +28,16 @@ impl Role {
         }
     }
 
-    /// The role in words, for example `viewer`.
+    /// Returns the role's name as users see it, for example `viewer`.
+    // RENAME: label
     pub fn word(self) -> &'static str {
-        self.unit().trim_start_matches("wardroom-")
+        match self {
+            Self::Manager => "manager",
+            Self::Worker => "worker",
+            Self::Viewer => "viewer",
+            Self::Operator => "operator",
+            Self::Admin => "admin",
+        }
     }
 
     /// Whether this is a node's role, not an operator's.
@@ -75,16 +83,15 @@ pub enum IdentityError {
 }
 
 impl Identity {
-    /// Parses a certificate, which must fill all of `der`. Accepts arbitrary bytes and returns an error for anything
-    /// else.
+    /// Reads the holder's identity and the other information from a DER certificate. The input may be untrusted.
     pub fn from_der(der: &[u8]) -> Result<(Self, CertificateInfo), IdentityError> {
         let certificate = parse(der)?;
         let subject = certificate.subject();
-        let node_id = only("common name", subject.iter_common_name())?;
-        let unit = only("organizational unit", subject.iter_organizational_unit())?;
-        let cluster_id = only("organization", subject.iter_organization())?;
+        let node_id = single_attribute("common name", subject.iter_common_name())?;
+        let unit = single_attribute("organizational unit", subject.iter_organizational_unit())?;
+        let cluster_id = single_attribute("organization", subject.iter_organization())?;
         let role = Role::from_unit(&unit).ok_or(IdentityError::Role)?;
-        Ok((Self { node_id, role, cluster_id }, facts(&certificate, der)))
+        Ok((Self { node_id, role, cluster_id }, CertificateInfo::new(&certificate, der)))
     }
 }
 
@@ -101,10 +108,10 @@ mod tests {
     #[test]
     fn a_certificate_contains_its_holders_identity() {
         let issued = issue(&root("c1"), "n1", Role::Worker, 0);
-        let (identity, facts) = Identity::from_der(issued.certificate_der()).unwrap();
+        let (identity, info) = Identity::from_der(issued.certificate_der()).unwrap();
         let expected = Identity { node_id: "n1".into(), role: Role::Worker, cluster_id: "c1".into() };
         assert_eq!(identity, expected);
-        assert_eq!(facts.fingerprint, fingerprint(issued.certificate_der()));
+        assert_eq!(info.fingerprint, fingerprint(issued.certificate_der()));
     }
 
     #[test]

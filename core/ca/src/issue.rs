@@ -1,5 +1,4 @@
-//! Issues certificates to nodes and operators, for a new key or for a signing request. From a request it takes only the
-//! key.
+//! Issues certificates to nodes and operators, either for a newly generated key or for the key in a signing request.
 
 use std::time::Duration;
 
@@ -10,7 +9,7 @@ use rustls::pki_types::CertificateDer;
 use time::OffsetDateTime;
 use wardroom_keys::{Random, SecretBytes};
 
-use crate::certificate::{CertificateInfo, facts, is_name, parse};
+use crate::certificate::{CertificateInfo, is_valid_name, parse};
 use crate::csr::requested_key;
 use crate::identity::Role;
 use crate::key::{key_fingerprint, key_pair, new_key};
@@ -26,10 +25,10 @@ const LIFETIME_MIN: Duration = Duration::from_secs(3600);
 /// The content of a certificate to issue.
 #[derive(Clone, Copy, Debug)]
 pub struct IssueRequest<'a> {
-    /// The node's id, or the operator's.
+    /// The id of the node or operator that gets the certificate.
     pub node_id: &'a str,
     pub role: Role,
-    /// The lifetime from now on, at least one hour. The certificate ends with the root at the latest.
+    /// How long the certificate is valid after `now_ms`, at least one hour. It never outlasts the root.
     pub lifetime: Duration,
     pub now_ms: i64,
 }
@@ -38,7 +37,7 @@ pub struct IssueRequest<'a> {
 pub struct Issued {
     pub certificate_pem: String,
     certificate_der: CertificateDer<'static>,
-    /// PKCS#8 DER, Ed25519.
+    /// The Ed25519 private key as PKCS#8 DER.
     pub key: SecretBytes,
 }
 
@@ -53,8 +52,9 @@ impl Issued {
 pub struct Signed {
     /// The certificate, then the intermediates that lead from its root to older ones.
     pub certificate_pem: String,
+    // RENAME: info
     pub facts: CertificateInfo,
-    /// SHA-256 of the `SubjectPublicKeyInfo`'s DER, hex.
+    /// The SHA-256 of the key's `SubjectPublicKeyInfo`, in hex.
     pub key_fingerprint: String,
 }
 
@@ -62,15 +62,18 @@ impl Root {
     /// Creates a key and a certificate for it.
     pub fn issue(&self, request: &IssueRequest<'_>, random: &dyn Random) -> Result<Issued, IssueError> {
         let key = new_key(random);
-        let certificate = self.leaf(request, &*key_pair(&key).map_err(IssueError::Sign)?, 0)?;
+        let certificate = {
+            let key_pair = key_pair(&key).map_err(IssueError::Sign)?;
+            self.sign_leaf(request, &*key_pair, 0)?
+        };
         Ok(Issued { certificate_pem: certificate.pem(), certificate_der: certificate.der().clone(), key })
     }
 
     /// Issues a certificate for the key in a request (PKCS#10, PEM). Ignores the rest of the request.
     ///
-    /// `intermediates_pem` has the certificates from [`Root::cross_sign`], from this root down to the oldest one. May
-    /// be empty. `state_index` is the index of the replicated state from which the caller took the role, 0 outside of
-    /// it.
+    /// `intermediates_pem` is appended to the result. It contains the certificates from [`Root::cross_sign`], from this
+    /// root down to the oldest one, and may be empty. `state_index` is the index of the replicated state from which the
+    /// caller read the role, or 0 if the role does not come from the state.
     pub fn sign(
         &self,
         csr_pem: &str,
@@ -79,15 +82,16 @@ impl Root {
         state_index: u64,
     ) -> Result<Signed, IssueError> {
         let key = requested_key(csr_pem)?;
-        let certificate = self.leaf(request, &key, state_index)?;
+        let certificate = self.sign_leaf(request, &key, state_index)?;
         Ok(Signed {
             certificate_pem: certificate.pem() + intermediates_pem,
-            facts: facts(&parse(certificate.der())?, certificate.der()),
+            facts: CertificateInfo::new(&parse(certificate.der())?, certificate.der()),
             key_fingerprint: key_fingerprint(&key),
         })
     }
 
-    fn leaf(
+    /// Creates and signs the certificate of a node or operator for the public key `key`.
+    fn sign_leaf(
         &self,
         request: &IssueRequest<'_>,
         key: &impl PublicKeyData,
@@ -101,10 +105,12 @@ impl Root {
         self.certify(&params, key)
     }
 
+    /// Builds the fields of a node's or operator's certificate. Only a node's certificate may be used by a server.
     fn leaf_params(&self, request: &IssueRequest<'_>) -> Result<CertificateParams, IssueError> {
-        let mut params = params(self.cluster_id(), request.node_id, request.now_ms, request.lifetime)?;
-        params.not_after = params.not_after.min(date(self.facts().not_after_ms)?);
+        let mut params = base_params(self.cluster_id(), request.node_id, request.now_ms, request.lifetime)?;
+        params.not_after = params.not_after.min(date_from_ms(self.facts().not_after_ms)?);
         params.distinguished_name.push(DnType::OrganizationalUnitName, request.role.unit());
+
         params.is_ca = IsCa::ExplicitNoCa;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
@@ -112,39 +118,47 @@ impl Root {
             params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);
         }
         params.use_authority_key_identifier_extension = true;
+
         // There are no host names, because nodes identify each other by node id.
-        let name = |name: &str| SanType::DnsName(name.try_into().expect("`params` has checked the node id"));
-        params.subject_alt_names = [request.node_id, request.role.unit()].map(name).into();
+        params.subject_alt_names = vec![dns_name(request.node_id), dns_name(request.role.unit())];
         Ok(params)
     }
 }
 
-/// The fields that all certificates of a cluster have: organization and validity.
-pub(crate) fn params(
+/// Converts a name that is known to be ASCII to a subject alternative name.
+fn dns_name(name: &str) -> SanType {
+    SanType::DnsName(name.try_into().expect("`base_params` has checked the node id"))
+}
+
+/// Builds the fields that every certificate of a cluster has: the cluster id as organization, `name` as common name,
+/// and the validity period.
+pub(crate) fn base_params(
     cluster_id: &str,
     name: &str,
     now_ms: i64,
     lifetime: Duration,
 ) -> Result<CertificateParams, IssueError> {
     for name in [cluster_id, name] {
-        if !is_name(name) {
+        if !is_valid_name(name) {
             return Err(IssueError::Name(name.escape_debug().to_string()));
         }
     }
+
     let mut params = CertificateParams::default();
-    let now = date(now_ms)?;
-    params.not_before = now.checked_sub(signed(BACKDATE)?).ok_or(IssueError::Date)?;
-    params.not_after = now.checked_add(signed(lifetime)?).ok_or(IssueError::Date)?;
+    let now = date_from_ms(now_ms)?;
+    params.not_before = now.checked_sub(to_time_duration(BACKDATE)?).ok_or(IssueError::Date)?;
+    params.not_after = now.checked_add(to_time_duration(lifetime)?).ok_or(IssueError::Date)?;
     params.distinguished_name = rcgen::DistinguishedName::new();
     params.distinguished_name.push(DnType::OrganizationName, cluster_id);
     params.distinguished_name.push(DnType::CommonName, name);
     Ok(params)
 }
 
-pub(crate) fn date(at_ms: i64) -> Result<OffsetDateTime, IssueError> {
+/// Converts Unix milliseconds to a date, rounded down to the second.
+pub(crate) fn date_from_ms(at_ms: i64) -> Result<OffsetDateTime, IssueError> {
     OffsetDateTime::from_unix_timestamp(at_ms.div_euclid(1000)).map_err(|_| IssueError::Date)
 }
 
-fn signed(duration: Duration) -> Result<time::Duration, IssueError> {
+fn to_time_duration(duration: Duration) -> Result<time::Duration, IssueError> {
     duration.try_into().map_err(|_| IssueError::Date)
 }

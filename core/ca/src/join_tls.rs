@@ -1,5 +1,5 @@
-//! Connects a joining machine to a manager, and sends nothing before the pinned root is proven. The join token contains
-//! the root's digest. In the handshake the manager sends its chain with the root, which must match the digest.
+//! Connects a joining machine to a manager. The join token pins the cluster's root by its digest. Nothing is sent until
+//! the handshake has verified that the manager's certificate chain leads to that root.
 
 use std::sync::Arc;
 
@@ -10,16 +10,16 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::{TlsConnector, client};
 
-use crate::certificate::{certificate_pem, only, parse};
+use crate::certificate::{certificate_pem, parse, single_attribute};
 use crate::clock::Clock;
 use crate::handshake_error::{HandshakeError, PeerRefusal};
 use crate::identity::Role;
 use crate::join_token::RootPin;
 use crate::refused_nodes::RefusedNodes;
 use crate::tls::{client_config, manager_name, provider, with_handshake_deadline};
-use crate::trust::{PeerVerifier, Trust, check_signatures, for_tls};
+use crate::trust::{PeerVerifier, Trust, check_signatures, into_tls_error};
 
-/// The TLS settings of a joining machine. It trusts only the root that its token names, and has no certificate.
+/// The TLS settings of a joining machine. It trusts only the root that its token pins, and has no certificate.
 #[derive(Clone)]
 pub struct JoinTls {
     pin: RootPin,
@@ -32,7 +32,7 @@ impl JoinTls {
         Self { pin, clock, provider: Arc::new(provider()) }
     }
 
-    /// Connects over `stream` to any manager of the cluster. Also returns the root that the manager proved, as PEM.
+    /// Connects over `stream` to any manager of the cluster. Returns the TLS stream and the pinned root as PEM.
     pub async fn connect<S>(&self, stream: S) -> Result<(client::TlsStream<S>, String), HandshakeError>
     where
         S: AsyncRead + AsyncWrite + Unpin,
@@ -45,14 +45,17 @@ impl JoinTls {
             rustls::ConfigBuilder::<rustls::ClientConfig, _>::with_no_client_auth,
         );
         let stream = with_handshake_deadline(TlsConnector::from(config).connect(manager_name(), stream)).await?;
-        let shown = stream.get_ref().1.peer_certificates().unwrap_or_default();
-        let root = self.pin.find(shown).ok_or(PeerRefusal::OtherPin(self.pin))?;
+
+        let (_, connection) = stream.get_ref();
+        let chain = connection.peer_certificates().unwrap_or_default();
+        let root = self.pin.find_in(chain).ok_or(PeerRefusal::OtherPin(self.pin))?;
         let root_pem = certificate_pem(root);
         Ok((stream, root_pem))
     }
 
-    /// Whether a manager of a Docker Swarm is at the other end. Most of them lack the hybrid key exchange, and end the
-    /// handshake of [`Self::connect`] before they show a certificate. This connection is never used.
+    /// Returns whether the other end is a manager of a Docker Swarm. It makes a handshake that allows classic key
+    /// exchanges, because most Docker versions lack the hybrid one and would fail before they send their certificate.
+    /// No data is sent over this connection.
     pub async fn is_docker_swarm<S: AsyncRead + AsyncWrite + Unpin>(&self, stream: S) -> bool {
         let classic = Self { provider: Arc::new(aws_lc_rs::default_provider()), ..self.clone() };
         matches!(classic.connect(stream).await, Err(HandshakeError::Refused(PeerRefusal::DockerSwarm)))
@@ -60,17 +63,20 @@ impl JoinTls {
 }
 
 impl RootPin {
-    fn find<'a, 'b>(self, shown: &'a [CertificateDer<'b>]) -> Option<&'a CertificateDer<'b>> {
-        shown.iter().find(|certificate| self.is_of(certificate))
+    /// Returns the certificate in `chain` that has this digest.
+    fn find_in<'a, 'b>(self, chain: &'a [CertificateDer<'b>]) -> Option<&'a CertificateDer<'b>> {
+        chain.iter().find(|certificate| self.is_of(certificate))
     }
 }
 
-fn is_of_docker_manager(der: &[u8]) -> bool {
+/// Returns whether the certificate has the organizational unit that Docker gives to the managers of a Swarm.
+fn is_docker_manager_certificate(der: &[u8]) -> bool {
     let Ok(certificate) = parse(der) else { return false };
-    only("organizational unit", certificate.subject().iter_organizational_unit()).is_ok_and(|it| it == "swarm-manager")
+    let unit = single_attribute("organizational unit", certificate.subject().iter_organizational_unit());
+    unit.is_ok_and(|unit| unit == "swarm-manager")
 }
 
-/// Verifies a manager by the pinned root only.
+/// Accepts a server only if it has a manager's certificate that leads to the pinned root.
 #[derive(Debug)]
 struct PinVerifier {
     pin: RootPin,
@@ -86,23 +92,27 @@ impl ServerCertVerifier for PinVerifier {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        if is_of_docker_manager(end_entity) {
-            return Err(for_tls(PeerRefusal::DockerSwarm));
+        if is_docker_manager_certificate(end_entity) {
+            return Err(into_tls_error(PeerRefusal::DockerSwarm));
         }
-        let pinned = self.pin.find(intermediates);
-        let pinned = pinned.ok_or_else(|| for_tls(PeerRefusal::OtherPin(self.pin)))?;
-        let trust = Trust::in_roots(vec![pinned.clone().into_owned()], Arc::clone(&self.provider))
-            .map_err(|error| for_tls(PeerRefusal::Unusable(error)))?;
-        let by_root = PeerVerifier {
+
+        // The server sends its roots with its chain. Trust only the one that the token pins.
+        let Some(pinned_root) = self.pin.find_in(intermediates) else {
+            return Err(into_tls_error(PeerRefusal::OtherPin(self.pin)));
+        };
+        let trust = Trust::from_roots(vec![pinned_root.clone().into_owned()], Arc::clone(&self.provider))
+            .map_err(|error| into_tls_error(PeerRefusal::Unusable(error)))?;
+        let verifier = PeerVerifier {
             trust: Arc::new(trust),
             refused: RefusedNodes::default(),
             node_id: None,
             role: Some(Role::Manager),
         };
-        let verified = by_root.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now);
-        verified.map_err(|error| match error {
+
+        let result = verifier.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now);
+        result.map_err(|error| match error {
             rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature) => {
-                for_tls(PeerRefusal::NotUnderPin(self.pin))
+                into_tls_error(PeerRefusal::NotUnderPin(self.pin))
             }
             other => other,
         })

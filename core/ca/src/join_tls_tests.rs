@@ -66,7 +66,7 @@ async fn a_manager_proves_the_root_to_a_client_without_a_certificate() {
     let (joined, answered) = join(&joiner(&root, 0), &member("c1", Role::Manager)).await;
     let (stream, root_pem) = joined.unwrap();
     assert_eq!(crate::key_id_of(&root_pem).unwrap(), root.key_id());
-    let parsed = crate::certificate::certificates_in(&root_pem).unwrap();
+    let parsed = crate::certificate::parse_pem_certificates(&root_pem).unwrap();
     assert_eq!(parsed[0].as_ref(), root.certificate_der());
     let group = stream.get_ref().1.negotiated_key_exchange_group().unwrap();
     assert_eq!(group.name(), rustls::NamedGroup::X25519MLKEM768);
@@ -79,7 +79,7 @@ async fn another_cluster_is_refused_with_dockers_text() {
     let ours = root("c1");
     let theirs = member("c2", Role::Manager);
     let refusal = refusal(&joiner(&ours, 0), &theirs).await;
-    assert_eq!(refusal, PeerRefusal::OtherPin(RootPin::of(ours.certificate_der())));
+    assert_eq!(refusal, PeerRefusal::OtherPin(RootPin::from_root(ours.certificate_der())));
     let text = refusal.to_string();
     let words = format!("remote CA does not match fingerprint. Expected: {}. Nothing was sent.", ours.fingerprint());
     assert!(text.starts_with(&words) && text.contains("join-token"), "{text}");
@@ -88,7 +88,7 @@ async fn another_cluster_is_refused_with_dockers_text() {
 #[tokio::test]
 async fn a_man_in_the_middle_that_sends_the_right_root_is_refused() {
     let ours = root("c1");
-    let not_under = PeerRefusal::NotUnderPin(RootPin::of(ours.certificate_der()));
+    let not_under = PeerRefusal::NotUnderPin(RootPin::from_root(ours.certificate_der()));
     // The root is public, so an attacker can add it to another chain.
     let middle = member("c1", Role::Manager);
     for evil in [
@@ -153,9 +153,9 @@ async fn the_error_names_a_clock_that_is_wrong_by_more_than_an_hour() {
         assert!(matches!(early, PeerRefusal::NotYetValid { .. }), "{early}");
         assert!(early.to_string().contains("compare the clocks"), "{early}");
     }
-    let late = refused(10 * YEAR_MS).await;
-    assert!(matches!(late, PeerRefusal::Expired { .. }), "{late}");
-    let text = late.to_string();
+    let expired = refused(10 * YEAR_MS).await;
+    assert!(matches!(expired, PeerRefusal::Expired { .. }), "{expired}");
+    let text = expired.to_string();
     let dates = "expired at 2026-12-20 14:13:20 UTC, and the local time is 2036-09-18 14:13:20 UTC";
     assert!(text.contains(dates) && text.contains("correct this machine's clock"), "{text}");
     // No certificate is valid before 1970 either.
@@ -178,7 +178,7 @@ async fn the_error_distinguishes_a_root_rotation_from_another_cluster() {
     let mut renewed = issue(&new, "m1", Role::Manager, 0);
     renewed.certificate_pem += &old.cross_sign(&new).unwrap();
     let waiting = issue(&old, "m1", Role::Manager, 0);
-    let pin_of = |root: &Root| RootPin::of(root.certificate_der());
+    let pin_of = |root: &Root| RootPin::from_root(root.certificate_der());
     let by_old = joiner(&old, 0);
     let by_new = joiner(&new, 0);
 
@@ -216,7 +216,7 @@ async fn a_handshake_with_a_silent_server_times_out() {
 #[test]
 fn a_pinned_root_that_is_not_a_certificate_is_refused_with_a_reason() {
     let garbage = CertificateDer::from(&b"no certificate"[..]);
-    let verifier = PinVerifier { pin: RootPin::of(&garbage), provider: Arc::new(provider()) };
+    let verifier = PinVerifier { pin: RootPin::from_root(&garbage), provider: Arc::new(provider()) };
     let leaf = CertificateDer::from(issue(&root("c1"), "m1", Role::Manager, 0).certificate_der().to_vec());
     let judged =
         verifier.verify_server_cert(&leaf, &[garbage], &manager_name(), &[], crate::credentials::unix_time(NOW_MS));

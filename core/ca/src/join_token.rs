@@ -9,33 +9,34 @@ use zeroize::Zeroizing;
 
 pub(crate) const PREFIX: &[u8] = b"SWMTKN-1-";
 const PIN_BYTES: usize = 32;
-/// 36^50 is the first power above 2^256.
+/// The number of base-36 digits that a pin needs: 36^50 is the first power above 2^256.
 const PIN_DIGITS: usize = 50;
 const SECRET_BYTES: usize = 16;
-/// 36^25 is the first power above 2^128.
+/// The number of base-36 digits that a secret needs: 36^25 is the first power above 2^128.
 const SECRET_DIGITS: usize = 25;
 /// Length of the text after [`PREFIX`].
 pub(crate) const TAIL_BYTES: usize = PIN_DIGITS + 1 + SECRET_DIGITS;
 const TEXT_BYTES: usize = PREFIX.len() + TAIL_BYTES;
 const DIGITS: &[u8; 36] = b"0123456789abcdefghijklmnopqrstuvwxyz";
-/// Separates the digest of a token's secret from all other digests.
+/// A prefix that is hashed with a token's secret, so that its digest differs from digests made for other purposes.
 const DIGEST_DOMAIN: &[u8] = b"wardroom/join-token/v1";
 
-/// The SHA-256 of the DER of the root to trust. It is public. A machine that has it accepts no other root.
+/// The SHA-256 of a root certificate, which tells a joining machine which root to trust. It is not secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct RootPin([u8; PIN_BYTES]);
 
 impl RootPin {
-    pub fn of(root_der: &[u8]) -> Self {
+    pub fn from_root(root_der: &[u8]) -> Self {
         Self(Sha256::digest(root_der).into())
     }
 
+    // RENAME: matches_root
     pub fn is_of(&self, root_der: &[u8]) -> bool {
-        *self == Self::of(root_der)
+        *self == Self::from_root(root_der)
     }
 }
 
-/// Hex, the same as [`crate::Root::fingerprint`].
+/// Formats the pin in hex, which gives the same text as [`crate::Root::fingerprint`].
 impl fmt::Display for RootPin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&hex(&self.0))
@@ -55,59 +56,63 @@ pub struct JoinToken {
 }
 
 impl JoinToken {
-    /// Creates a token for the cluster with that root.
+    /// Creates a token with a new random secret for the cluster with the given root certificate.
     pub fn create(root_der: &[u8], random: &dyn Random) -> Self {
         let mut secret = vec![0; SECRET_BYTES];
         random.fill(&mut secret);
-        Self { pin: RootPin::of(root_der), secret: SecretBytes::new(secret) }
+        Self { pin: RootPin::from_root(root_der), secret: SecretBytes::new(secret) }
     }
 
-    /// Returns the token with that secret of 16 bytes, for the cluster with that root.
+    /// Rebuilds a token from the cluster's root certificate and the token's secret, which must have 16 bytes.
     pub fn from_parts(root_der: &[u8], secret: SecretBytes) -> Result<Self, TokenError> {
-        let pin = RootPin::of(root_der);
-        (secret.len() == SECRET_BYTES).then_some(Self { pin, secret }).ok_or(TokenError)
+        if secret.len() != SECRET_BYTES {
+            return Err(TokenError);
+        }
+        Ok(Self { pin: RootPin::from_root(root_der), secret })
     }
 
     /// Parses the text form. Ignores white space around it, because tokens are typed and pasted.
     pub fn parse(text: &[u8]) -> Result<Self, TokenError> {
-        let rest = text.trim_ascii().strip_prefix(PREFIX).ok_or(TokenError)?;
-        let (pin, rest) = rest.split_at_checked(PIN_DIGITS).ok_or(TokenError)?;
-        let secret = rest.strip_prefix(b"-").ok_or(TokenError)?;
-        if secret.len() != SECRET_DIGITS {
+        let tail = text.trim_ascii().strip_prefix(PREFIX).ok_or(TokenError)?;
+        let (pin_digits, after_pin) = tail.split_at_checked(PIN_DIGITS).ok_or(TokenError)?;
+        let secret_digits = after_pin.strip_prefix(b"-").ok_or(TokenError)?;
+        if secret_digits.len() != SECRET_DIGITS {
             return Err(TokenError);
         }
+
         let mut pin_bytes = [0; PIN_BYTES];
-        from_base36(pin, &mut pin_bytes)?;
+        from_base36(pin_digits, &mut pin_bytes)?;
         let mut secret_bytes = Zeroizing::new(vec![0; SECRET_BYTES]);
-        from_base36(secret, &mut secret_bytes)?;
+        from_base36(secret_digits, &mut secret_bytes)?;
         Ok(Self { pin: RootPin(pin_bytes), secret: SecretBytes::new(std::mem::take(&mut *secret_bytes)) })
     }
 
-    /// The text form in ASCII. It is as secret as the token: show it only to operators who may add machines, and drop
-    /// it soon.
+    /// Formats the token as ASCII text. Anybody who has the text can join, so show it only to operators who may add
+    /// machines, and drop it soon.
     pub fn text(&self) -> SecretBytes {
-        let mut text = vec![0; TEXT_BYTES]; // one allocation, so that no partial copy is left behind
-        let (prefix, rest) = text.split_at_mut(PREFIX.len());
+        // Allocate once, because a growing vector leaves copies behind.
+        let mut text = vec![0; TEXT_BYTES];
+        let (prefix, tail) = text.split_at_mut(PREFIX.len());
         prefix.copy_from_slice(PREFIX);
-        let (pin, rest) = rest.split_at_mut(PIN_DIGITS);
-        to_base36(&self.pin.0, pin);
-        rest[0] = b'-';
-        to_base36(self.secret.expose(), &mut rest[1..]);
+        to_base36(&self.pin.0, &mut tail[..PIN_DIGITS]);
+        tail[PIN_DIGITS] = b'-';
+        to_base36(self.secret.expose(), &mut tail[PIN_DIGITS + 1..]);
         SecretBytes::new(text)
     }
 
-    /// The root that a manager must prove before the token is sent to it.
+    /// Returns the digest of the root that a manager's certificate must lead to before the token is sent to it.
     pub fn pin(&self) -> RootPin {
         self.pin
     }
 
-    /// The 16 secret bytes, which the cluster stores sealed. With the root's certificate they give the token again.
+    /// Returns the token's 16 secret bytes. The cluster stores them encrypted, and rebuilds the token from them with
+    /// [`Self::from_parts`].
     pub fn secret(&self) -> &SecretBytes {
         &self.secret
     }
 
-    /// The digest that the cluster compares. It depends on the secret only, not on the root, and does not reveal the
-    /// secret.
+    /// Returns the digest by which the cluster recognizes this token. It depends only on the secret, not on the root,
+    /// and does not reveal the secret.
     pub fn digest(&self) -> [u8; 32] {
         let mut digest = Sha256::new();
         digest.update(DIGEST_DOMAIN);
@@ -116,21 +121,24 @@ impl JoinToken {
     }
 }
 
-/// Writes `bytes`, a big-endian number, with leading zeros. The lengths above ensure that it fits.
+/// Converts the big-endian number `bytes` to base 36, and fills `digits` with it, padded with leading zeros. `digits`
+/// must be long enough for the number.
 fn to_base36(bytes: &[u8], digits: &mut [u8]) {
     let mut number = Zeroizing::new(bytes.to_vec());
     for digit in digits.iter_mut().rev() {
-        let mut rest = 0;
+        // Divide the number by 36 in place. The remainder is the next digit from the right.
+        let mut remainder = 0;
         for byte in number.iter_mut() {
-            let value = rest << 8 | u16::from(*byte);
+            let value = remainder << 8 | u16::from(*byte);
             *byte = u8::try_from(value / 36).expect("the remainder is below 36, so the digit is below 256");
-            rest = value % 36;
+            remainder = value % 36;
         }
-        *digit = DIGITS[usize::from(rest)];
+        *digit = DIGITS[usize::from(remainder)];
     }
 }
 
-/// Reads lower-case digits into `out`, a big-endian number. Fails if the number does not fit or has other characters.
+/// Converts lower-case base-36 digits to a big-endian number in `out`. Fails if a character is not such a digit, or if
+/// the number does not fit.
 fn from_base36(digits: &[u8], out: &mut [u8]) -> Result<(), TokenError> {
     out.fill(0);
     for digit in digits {
@@ -139,6 +147,7 @@ fn from_base36(digits: &[u8], out: &mut [u8]) -> Result<(), TokenError> {
             b'a'..=b'z' => u16::from(digit - b'a') + 10,
             _ => return Err(TokenError),
         };
+        // Multiply the number by 36 in place, and add the digit.
         for byte in out.iter_mut().rev() {
             let value = u16::from(*byte) * 36 + carry;
             [_, *byte] = value.to_be_bytes();

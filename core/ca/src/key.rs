@@ -21,13 +21,13 @@ pub(crate) fn new_key(random: &dyn Random) -> SecretBytes {
     SecretBytes::new(der)
 }
 
-/// The key pair of a private key in PKCS#8 DER.
+/// Loads a private key from PKCS#8 DER, so that it can sign.
 pub(crate) fn key_pair(key: &SecretBytes) -> Result<Zeroizing<KeyPair>, rcgen::Error> {
     let der = PrivatePkcs8KeyDer::from(key.expose());
     Ok(Zeroizing::new(KeyPair::from_pkcs8_der_and_sign_algo(&der, &PKCS_ED25519)?))
 }
 
-/// SHA-256 of the `SubjectPublicKeyInfo`'s DER, hex. It is the same for all certificates of one key.
+/// Returns the SHA-256 of the key's `SubjectPublicKeyInfo` in hex. It is the same for all certificates of one key.
 pub(crate) fn key_fingerprint(key: &impl PublicKeyData) -> String {
     hex(&Sha256::digest(key.subject_public_key_info()))
 }

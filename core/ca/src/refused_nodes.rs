@@ -1,6 +1,6 @@
 //! Keeps the set of removed nodes, which are refused although their certificates are still valid. Clients check it in
-//! the handshake. Servers check it on every message, so that open connections end as well and the removed node gets the
-//! reason.
+//! the handshake. Servers check it on every message instead, so that open connections end as well, and the removed node
+//! is told why it is refused.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, PoisonError, RwLock};

@@ -12,19 +12,19 @@ use crate::certificate::{CertificateInfo, RootInfo, parse};
 use crate::clock::Clock;
 use crate::csr::RequestError;
 use crate::identity::IdentityError;
-use crate::issue::{date, params};
+use crate::issue::{base_params, date_from_ms};
 use crate::key::{key_pair, new_key};
 
-/// 20 years.
+/// How long a root certificate is valid: 20 years.
 pub(crate) const ROOT_LIFETIME: Duration = Duration::from_secs(630_720_000);
 /// Prefix of every root's name. The first digits of its key id follow, so that a certificate's root can be found by
 /// name, even after many root rotations.
 const ROOT_NAME: &str = "wardroom-ca";
 const KEY_ID_DIGITS: usize = 16;
 
-/// The cluster's root: certificate and key. Its owner can impersonate any node.
+/// The cluster's root certificate and its private key. Whoever has it can impersonate any node.
 pub struct Root {
-    read: RootInfo,
+    info: RootInfo,
     certificate_pem: String,
     certificate_der: CertificateDer<'static>,
     key: SecretBytes,
@@ -55,27 +55,29 @@ impl Root {
     /// Creates a root for a new cluster, or the next root of an existing one. It is valid for 20 years.
     pub fn create(cluster_id: &str, clock: &dyn Clock, random: &dyn Random) -> Result<Self, IssueError> {
         let key = new_key(random);
-        let pair = pair(&key)?;
+        let pair = load_key_pair(&key)?;
         let key_id = hex(&CertificateParams::default().key_identifier(&*pair));
         let name = format!("{ROOT_NAME}-{}", &key_id[..KEY_ID_DIGITS]);
-        let params = authority(params(cluster_id, &name, clock.now_ms(), ROOT_LIFETIME)?);
+        let params = with_ca_rights(base_params(cluster_id, &name, clock.now_ms(), ROOT_LIFETIME)?);
         let certificate = params.self_signed(&*pair).map_err(IssueError::Sign)?;
         Self::from_parts(&certificate.pem(), key)
     }
 
-    /// Returns the root with that certificate and key (PKCS#8 DER).
+    /// Loads a root from its certificate and its private key (PKCS#8 DER). Fails if they do not match.
     pub fn from_parts(certificate_pem: &str, key: SecretBytes) -> Result<Self, IssueError> {
         let certificate_der = CertificateDer::from_pem_slice(certificate_pem.as_bytes())
             .map_err(|_| IssueError::Root(IdentityError::Malformed))?;
-        let read = RootInfo::from_der(&certificate_der)?;
-        if parse(&certificate_der)?.public_key().raw != pair(&key)?.subject_public_key_info() {
+        let info = RootInfo::from_der(&certificate_der)?;
+
+        let certificate = parse(&certificate_der)?;
+        if certificate.public_key().raw != load_key_pair(&key)?.subject_public_key_info() {
             return Err(IssueError::RootKey);
         }
-        Ok(Self { read, certificate_pem: certificate_pem.to_owned(), certificate_der, key })
+        Ok(Self { info, certificate_pem: certificate_pem.to_owned(), certificate_der, key })
     }
 
     pub fn cluster_id(&self) -> &str {
-        &self.read.cluster_id
+        &self.info.cluster_id
     }
 
     pub fn certificate_pem(&self) -> &str {
@@ -86,21 +88,23 @@ impl Root {
         &self.certificate_der
     }
 
-    /// SHA-256 of the certificate's DER, hex.
+    /// Returns the SHA-256 of the root certificate in hex.
     pub fn fingerprint(&self) -> &str {
-        &self.read.facts.fingerprint
+        &self.info.certificate.fingerprint
     }
 
-    /// The id of the root's key, hex. Every certificate that it issues contains it as [`CertificateInfo::issuer`].
+    /// Returns the id of the root's key in hex. Every certificate that the root issues has it as its
+    /// [`CertificateInfo::issuer`].
     pub fn key_id(&self) -> &str {
-        &self.read.key_id
+        &self.info.key_id
     }
 
+    // RENAME: certificate_info
     pub fn facts(&self) -> &CertificateInfo {
-        &self.read.facts
+        &self.info.certificate
     }
 
-    /// The private key as PKCS#8 DER. Seal it before you store it.
+    /// Returns the private key as PKCS#8 DER. Encrypt it before you store it.
     pub fn key_der(&self) -> &SecretBytes {
         &self.key
     }
@@ -108,45 +112,49 @@ impl Root {
     /// Returns a certificate (PEM) with the name and key of `next`, signed by this root. Through it, clients that trust
     /// only this root accept certificates from `next`. It is valid as long as `next`, but not longer than this root.
     pub fn cross_sign(&self, next: &Self) -> Result<String, IssueError> {
-        let ours = &self.read;
-        let theirs = &next.read;
-        if theirs.cluster_id != ours.cluster_id {
-            let expected = ours.cluster_id.clone();
-            let found = theirs.cluster_id.clone();
+        let current = &self.info;
+        let successor = &next.info;
+        if successor.cluster_id != current.cluster_id {
+            let expected = current.cluster_id.clone();
+            let found = successor.cluster_id.clone();
             return Err(IssueError::OtherCluster { expected, found });
         }
-        let mut params = authority(params(&theirs.cluster_id, &theirs.common_name, 0, ROOT_LIFETIME)?);
-        params.not_before = date(theirs.facts.not_before_ms.max(ours.facts.not_before_ms))?;
-        params.not_after = date(theirs.facts.not_after_ms.min(ours.facts.not_after_ms))?;
+
+        // Both dates from `base_params` are replaced, so that the certificate is valid only while both roots are.
+        let mut params = with_ca_rights(base_params(&successor.cluster_id, &successor.common_name, 0, ROOT_LIFETIME)?);
+        params.not_before = date_from_ms(successor.certificate.not_before_ms.max(current.certificate.not_before_ms))?;
+        params.not_after = date_from_ms(successor.certificate.not_after_ms.min(current.certificate.not_after_ms))?;
         params.use_authority_key_identifier_extension = true;
-        let crossed = self.certify(&params, &*pair(&next.key)?)?;
-        // Path building compares names byte by byte.
-        if parse(crossed.der())?.subject().as_raw() != parse(&next.certificate_der)?.subject().as_raw() {
+        let cross_signed = self.certify(&params, &*load_key_pair(&next.key)?)?;
+
+        // Clients match an issuer's name byte by byte, so the subject must be encoded exactly as in the next root.
+        if parse(cross_signed.der())?.subject().as_raw() != parse(&next.certificate_der)?.subject().as_raw() {
             return Err(IssueError::Root(IdentityError::Subject("common name")));
         }
-        Ok(crossed.pem())
+        Ok(cross_signed.pem())
     }
 
-    /// Issues a certificate for that key, signed by this root.
+    /// Creates a certificate with the fields in `params` for the public key `key`, and signs it with this root.
     pub(crate) fn certify(
         &self,
         params: &CertificateParams,
         key: &impl PublicKeyData,
     ) -> Result<Certificate, IssueError> {
-        let own = pair(&self.key)?;
-        let issuer = Issuer::from_ca_cert_der(&self.certificate_der, &*own).map_err(IssueError::Sign)?;
+        let signing_key = load_key_pair(&self.key)?;
+        let issuer = Issuer::from_ca_cert_der(&self.certificate_der, &*signing_key).map_err(IssueError::Sign)?;
         params.signed_by(key, &issuer).map_err(IssueError::Sign)
     }
 }
 
-/// Sets the rights of a root. The path length is not limited, because every root rotation makes paths longer.
-fn authority(mut params: CertificateParams) -> CertificateParams {
+/// Allows a certificate to issue others. The path length is not limited, because every root rotation makes chains
+/// longer.
+fn with_ca_rights(mut params: CertificateParams) -> CertificateParams {
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     params
 }
 
-fn pair(key: &SecretBytes) -> Result<Zeroizing<KeyPair>, IssueError> {
+fn load_key_pair(key: &SecretBytes) -> Result<Zeroizing<KeyPair>, IssueError> {
     key_pair(key).map_err(IssueError::Sign)
 }
 

@@ -5,7 +5,7 @@
 use wardroom_keys::SeededRandom;
 
 use super::*;
-use crate::certificate::{facts, fingerprint};
+use crate::certificate::fingerprint;
 use crate::clock::ManualClock;
 use crate::identity::{Identity, Role};
 use crate::issue::{IssueRequest, Issued, NODE_LIFETIME};
@@ -40,7 +40,7 @@ impl Root {
     /// A root with the same key and name but for another organisation, which only a stolen root key could create.
     pub(crate) fn forged_for(&self, cluster_id: &str) -> Self {
         Self {
-            read: RootInfo { cluster_id: cluster_id.into(), ..self.read.clone() },
+            info: RootInfo { cluster_id: cluster_id.into(), ..self.info.clone() },
             certificate_pem: self.certificate_pem.clone(),
             certificate_der: self.certificate_der.clone(),
             key: SecretBytes::new(self.key.expose().to_vec()),
@@ -52,7 +52,7 @@ impl Root {
     /// A node that acts as a root: its own certificate and key issue other certificates.
     pub(crate) fn played_by(issued: &Issued, cluster_id: &str) -> Self {
         Self {
-            read: RootInfo { common_name: "n1".into(), key_id: String::new(), ..root(cluster_id).read },
+            info: RootInfo { common_name: "n1".into(), key_id: String::new(), ..root(cluster_id).info },
             certificate_pem: issued.certificate_pem.clone(),
             certificate_der: CertificateDer::from(issued.certificate_der().to_vec()),
             key: SecretBytes::new(issued.key.expose().to_vec()),
@@ -63,9 +63,9 @@ impl Root {
 #[test]
 fn a_root_is_valid_for_twenty_years_from_an_hour_ago() {
     let root = root("c1");
-    let facts = root.facts();
-    assert_eq!(facts.not_before_ms, NOW_MS - 3_600_000);
-    assert_eq!(facts.not_after_ms, NOW_MS + 630_720_000_000);
+    let info = root.facts();
+    assert_eq!(info.not_before_ms, NOW_MS - 3_600_000);
+    assert_eq!(info.not_after_ms, NOW_MS + 630_720_000_000);
     assert_eq!((root.cluster_id(), root.fingerprint()), ("c1", fingerprint(root.certificate_der()).as_str()));
 }
 
@@ -76,12 +76,12 @@ fn a_certificate_has_the_requested_lifetime_but_not_beyond_the_root() {
         let issued = root.issue(request, &SeededRandom::new(3)).unwrap();
         Identity::from_der(issued.certificate_der()).unwrap().1.not_after_ms
     };
-    let mut asked = request("n1", Role::Worker, NOW_MS);
-    assert_eq!(end(&asked), NOW_MS + 90 * 24 * 3_600_000);
-    asked.lifetime = Duration::from_secs(3600);
-    assert_eq!(end(&asked), NOW_MS + 3_600_000);
-    asked.lifetime = ROOT_LIFETIME * 2;
-    assert_eq!(end(&asked), root.facts().not_after_ms);
+    let mut issue_request = request("n1", Role::Worker, NOW_MS);
+    assert_eq!(end(&issue_request), NOW_MS + 90 * 24 * 3_600_000);
+    issue_request.lifetime = Duration::from_secs(3600);
+    assert_eq!(end(&issue_request), NOW_MS + 3_600_000);
+    issue_request.lifetime = ROOT_LIFETIME * 2;
+    assert_eq!(end(&issue_request), root.facts().not_after_ms);
 }
 
 #[test]
@@ -141,8 +141,8 @@ fn the_next_root_has_a_different_name_and_key() {
     let old = root("c1");
     let new = next_root("c1", 1);
     assert_ne!(old.key_id(), new.key_id());
-    assert_ne!(old.read.common_name, new.read.common_name);
-    assert_eq!(new.read.common_name, format!("wardroom-ca-{}", &new.key_id()[..16]));
+    assert_ne!(old.info.common_name, new.info.common_name);
+    assert_eq!(new.info.common_name, format!("wardroom-ca-{}", &new.key_id()[..16]));
     assert_eq!(new.cluster_id(), "c1");
 }
 
@@ -155,7 +155,7 @@ fn a_cross_signed_root_is_the_next_root_signed_by_the_old_one() {
     let crossed = parse(&der).unwrap();
     assert_eq!(crossed.subject().as_raw(), parse(new.certificate_der()).unwrap().subject().as_raw());
     assert_eq!(crossed.public_key().raw, parse(new.certificate_der()).unwrap().public_key().raw);
-    assert_eq!(facts(&crossed, &der).issuer, old.key_id());
+    assert_eq!(CertificateInfo::new(&crossed, &der).issuer, old.key_id());
     let constraints = crossed.basic_constraints().unwrap().unwrap().value;
     assert!(constraints.ca && constraints.path_len_constraint.is_none());
 }
@@ -166,7 +166,7 @@ fn a_cross_signed_root_is_valid_only_while_both_roots_are() {
     let new = next_root("c1", 1);
     for crossed in [old.cross_sign(&new).unwrap(), new.cross_sign(&old).unwrap()] {
         let der = CertificateDer::from_pem_slice(crossed.as_bytes()).unwrap();
-        let crossed = facts(&parse(&der).unwrap(), &der);
+        let crossed = CertificateInfo::new(&parse(&der).unwrap(), &der);
         assert_eq!(crossed.not_before_ms, new.facts().not_before_ms);
         assert_eq!(crossed.not_after_ms, old.facts().not_after_ms);
     }
@@ -182,7 +182,7 @@ fn a_root_of_another_cluster_is_not_cross_signed() {
 fn a_certificate_contains_the_key_id_of_its_root() {
     for root in [root("c1"), next_root("c1", 1)] {
         let issued = issue(&root, "n1", Role::Worker, 0);
-        let (_, facts) = Identity::from_der(issued.certificate_der()).unwrap();
-        assert_eq!(facts.issuer, root.key_id());
+        let (_, info) = Identity::from_der(issued.certificate_der()).unwrap();
+        assert_eq!(info.issuer, root.key_id());
     }
 }

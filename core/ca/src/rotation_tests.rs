@@ -161,9 +161,9 @@ async fn new_roots_apply_from_the_next_handshake_on() {
     let live = node(&[old], &by_old("m1")).unwrap();
     let clone = live.clone();
     let early = node(&[old], &by_old("m2")).unwrap();
-    let late = node(&[new, old], &by_new).unwrap();
+    let rotated = node(&[new, old], &by_new).unwrap();
     assert!(met(&live, &early).await && met(&early, &live).await);
-    assert!(!met(&live, &late).await && !met(&late, &live).await);
+    assert!(!met(&live, &rotated).await && !met(&rotated, &live).await);
 
     // Connections in both directions stay open, although the new roots exclude the other node.
     let (dialled, far) = meet(&live, &early, ExpectPeer::AnyManager).await;
@@ -175,7 +175,7 @@ async fn new_roots_apply_from_the_next_handshake_on() {
 
     clone.trust(&bundle(&[new, old])).unwrap();
     assert!(met(&live, &early).await && met(&early, &live).await);
-    assert!(met(&live, &late).await && met(&late, &live).await);
+    assert!(met(&live, &rotated).await && met(&rotated, &live).await);
     live.trust(&bundle(&[new])).unwrap();
     assert!(!met(&live, &early).await && !met(&early, &live).await);
     assert_eq!(live.root_key_id(), new.key_id());

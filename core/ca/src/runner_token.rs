@@ -1,6 +1,6 @@
-//! Creates and parses the tokens of runners: one text with the managers' addresses and a join token. The text is
-//! `wardroom-runner-1-`, the addresses with `~` between them, and the rest of the join token from `-` and the root's
-//! digest on. It begins with `wardroom-ci-1-` if a job also has to prove its identity.
+//! Creates and parses runner tokens, which combine the managers' addresses and a join token in one text. The text is
+//! `wardroom-runner-1-`, the addresses separated by `~`, a `-`, and the join token without its prefix. It begins with
+//! `wardroom-ci-1-` instead if a CI job also has to prove its identity.
 
 use wardroom_keys::SecretBytes;
 
@@ -10,10 +10,10 @@ const RUNNER_PREFIX: &[u8] = b"wardroom-runner-1-";
 const IDENTITY_PREFIX: &[u8] = b"wardroom-ci-1-";
 /// Separates the addresses. GitLab can mask a variable with this character in its logs, but not one with a comma.
 const SEPARATOR: &str = "~";
-/// Characters that a token may get around it when it is copied.
-const AROUND: &[u8] = b" \t\r\n\"'`";
+/// The whitespace and quotes that may end up around a token when it is copied.
+const PADDING: &[u8] = b" \t\r\n\"'`";
 
-/// Why a text is no runner's token. The error does not contain the text.
+/// Why a text is not a runner token. The error does not contain the text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RunnerTokenError {
     #[error("it is empty")]
@@ -29,49 +29,57 @@ pub enum RunnerTokenError {
 /// Admits a short-lived worker. Whoever has it gets the secrets that it allows, so it has no `Debug` and no `Clone`,
 /// and is wiped on drop.
 pub struct RunnerToken {
-    /// `host:port` of managers' TLS ports, at least one.
+    /// The managers' TLS addresses as `host:port`. There is at least one.
     pub managers: Vec<String>,
     pub join: JoinToken,
-    /// Whether a job has to send its identity token, too. Then this one is no secret.
+    /// Whether a CI job must also send its identity token. In that case, the runner token alone is not a secret.
     pub needs_identity: bool,
 }
 
 impl RunnerToken {
     /// Parses the text form. Ignores quotes, blanks and line breaks around it.
     pub fn parse(text: &[u8]) -> Result<Self, RunnerTokenError> {
-        let is_around = |byte: &u8| AROUND.contains(byte);
-        let begin = text.iter().position(|byte| !is_around(byte)).ok_or(RunnerTokenError::Empty)?;
-        let end = text.iter().rposition(|byte| !is_around(byte)).map_or(begin, |last| last + 1);
-        let text = &text[begin..end];
+        let text = trim_padding(text).ok_or(RunnerTokenError::Empty)?;
         if text.starts_with(PREFIX) {
             return Err(RunnerTokenError::JoinToken);
         }
-        let (rest, needs_identity) = match (text.strip_prefix(RUNNER_PREFIX), text.strip_prefix(IDENTITY_PREFIX)) {
-            (Some(rest), _) => (rest, false),
-            (_, Some(rest)) => (rest, true),
-            _ => return Err(RunnerTokenError::Unknown),
-        };
-        let at = rest.len().checked_sub(TAIL_BYTES + 1).ok_or(RunnerTokenError::Damaged)?;
-        let (managers, tail) = rest.split_at(at);
-        let join = SecretBytes::new([PREFIX, tail.strip_prefix(b"-").ok_or(RunnerTokenError::Damaged)?].concat());
-        let join = JoinToken::parse(join.expose()).map_err(|TokenError| RunnerTokenError::Damaged)?;
-        let managers = std::str::from_utf8(managers).map_err(|_| RunnerTokenError::Damaged)?;
-        let managers: Vec<String> = managers.split(SEPARATOR).map(str::to_owned).collect();
-        let is_address = |text: &String| text.contains(':') && !text.contains(|c: char| c.is_control() || c == ' ');
-        if managers.iter().all(is_address) {
-            Ok(Self { managers, join, needs_identity })
-        } else {
-            Err(RunnerTokenError::Damaged)
+        let needs_identity = text.starts_with(IDENTITY_PREFIX);
+        let prefix = if needs_identity { IDENTITY_PREFIX } else { RUNNER_PREFIX };
+        let body = text.strip_prefix(prefix).ok_or(RunnerTokenError::Unknown)?;
+
+        // Addresses may contain `-`, so find the join token by its fixed length from the end.
+        let addresses_len = body.len().checked_sub(TAIL_BYTES + 1).ok_or(RunnerTokenError::Damaged)?;
+        let (addresses, after_addresses) = body.split_at(addresses_len);
+        let join_tail = after_addresses.strip_prefix(b"-").ok_or(RunnerTokenError::Damaged)?;
+        let join_text = SecretBytes::new([PREFIX, join_tail].concat());
+        let join = JoinToken::parse(join_text.expose()).map_err(|TokenError| RunnerTokenError::Damaged)?;
+
+        let addresses = std::str::from_utf8(addresses).map_err(|_| RunnerTokenError::Damaged)?;
+        let managers: Vec<String> = addresses.split(SEPARATOR).map(str::to_owned).collect();
+        if !managers.iter().all(|address| looks_like_address(address)) {
+            return Err(RunnerTokenError::Damaged);
         }
+        Ok(Self { managers, join, needs_identity })
     }
 
-    /// The text form in ASCII. It is as secret as the token.
+    /// Formats the token as text, which is as secret as the token itself.
     pub fn text(&self) -> SecretBytes {
         let managers = self.managers.join(SEPARATOR);
         let join = self.join.text();
         let prefix = if self.needs_identity { IDENTITY_PREFIX } else { RUNNER_PREFIX };
         SecretBytes::new([prefix, managers.as_bytes(), b"-", &join.expose()[PREFIX.len()..]].concat())
     }
+}
+
+/// Removes whitespace and quotes from both ends of `text`. Returns `None` if nothing else is in it.
+fn trim_padding(text: &[u8]) -> Option<&[u8]> {
+    let first = text.iter().position(|byte| !PADDING.contains(byte))?;
+    let last = text.iter().rposition(|byte| !PADDING.contains(byte))?;
+    Some(&text[first..=last])
+}
+
+fn looks_like_address(text: &str) -> bool {
+    text.contains(':') && !text.contains(|character: char| character.is_control() || character == ' ')
 }
 
 #[cfg(test)]

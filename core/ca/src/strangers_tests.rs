@@ -58,9 +58,9 @@ async fn a_client_with_another_key_exchange_is_refused() {
     let manager = node("c1", "m1", Role::Manager);
     let clock: Arc<dyn Clock> = clock(0);
     let classical = CryptoProvider { kx_groups: vec![aws_lc_rs::kx_group::X25519], ..provider() };
-    let own = Arc::<CurrentCredentials>::clone(&manager.0.own);
+    let credentials = Arc::<CurrentCredentials>::clone(&manager.0.credentials);
     let config = client_config(&Arc::new(classical), &clock, Arc::new(any_node(&manager)), |builder| {
-        builder.with_client_cert_resolver(own)
+        builder.with_client_cert_resolver(credentials)
     });
     let (dialled, answered) = meet_as(config, &manager).await;
     assert!(dialled.is_err());

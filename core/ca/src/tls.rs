@@ -1,6 +1,6 @@
 //! Sets up TLS 1.3 between nodes, with certificates of this cluster and a hybrid key exchange. Session tickets and
-//! early data are off. A server always has a certificate; a client without one has no identity. The crypto provider is
-//! set here, so that no default of the process can weaken it.
+//! early data are off. A server always has a certificate, and a client without one has no identity. The crypto provider
+//! is set explicitly, so that a process-wide default cannot weaken it.
 
 use std::fmt;
 use std::sync::Arc;
@@ -49,18 +49,20 @@ pub struct NodeTls(Arc<Inner>);
 
 struct Inner {
     trust: Arc<Trust>,
-    own: Arc<CurrentCredentials>,
+    credentials: Arc<CurrentCredentials>,
     clock: Arc<dyn Clock>,
     provider: Arc<CryptoProvider>,
     refused: RefusedNodes,
-    /// Accepts clients with a certificate of this cluster or without any.
+    /// The server configuration, which accepts clients with a certificate of this cluster, or without any certificate.
     server: Arc<ServerConfig>,
 }
 
 impl NodeTls {
-    /// `roots_pem` has the cluster's roots, newest first. `certificate_pem` has the certificate, then the intermediates
-    /// that lead to older roots. `key` is PKCS#8 DER, as in [`crate::Issued`]. An expired certificate is accepted here,
-    /// and renewed or refused later.
+    /// Creates the TLS settings from a node's or operator's files. An expired certificate is accepted here, and is
+    /// renewed or refused later.
+    ///
+    /// `roots_pem` has the cluster's roots, newest first. `certificate_pem` has the certificate, followed by the
+    /// intermediates that lead to older roots. `key` is the private key as PKCS#8 DER.
     pub fn new(
         roots_pem: &str,
         certificate_pem: &str,
@@ -70,57 +72,47 @@ impl NodeTls {
         let provider = Arc::new(provider());
         let trust = Arc::new(Trust::new(roots_pem, Arc::clone(&provider)).map_err(CredentialError::Root)?);
         let credentials = Credentials::new(&trust, certificate_pem, key)?;
-        let own = Arc::new(CurrentCredentials::new(Arc::clone(&trust), credentials));
+        let credentials = Arc::new(CurrentCredentials::new(Arc::clone(&trust), credentials));
+        let server = server_config(&provider, &clock, &trust, &credentials);
         let refused = RefusedNodes::default();
-        // The handshake accepts removed nodes, so that their first call can return the refusal.
-        let anyone =
-            PeerVerifier { trust: Arc::clone(&trust), refused: RefusedNodes::default(), node_id: None, role: None };
-        let time = Arc::new(ClockTime(Arc::clone(&clock)));
-        let mut server = ServerConfig::builder_with_details(Arc::clone(&provider), time)
-            .with_protocol_versions(&[&version::TLS13])
-            .expect("the provider has TLS 1.3 suites and a key exchange")
-            .with_client_cert_verifier(Arc::new(anyone))
-            .with_cert_resolver(Arc::<CurrentCredentials>::clone(&own));
-        server.alpn_protocols = vec![ALPN.to_vec()];
-        server.send_tls13_tickets = 0;
-        server.max_early_data_size = 0;
-        server.session_storage = Arc::new(NoServerSessionStorage {});
-        Ok(Self(Arc::new(Inner { trust, own, clock, provider, refused, server: Arc::new(server) })))
+        Ok(Self(Arc::new(Inner { trust, credentials, clock, provider, refused, server })))
     }
 
-    /// The identity in this node's certificate.
+    /// Returns the identity in this node's certificate.
     pub fn identity(&self) -> Identity {
-        self.0.own.current().identity.clone()
+        self.0.credentials.current().identity.clone()
     }
 
-    /// This node's certificate.
+    /// Returns the fingerprint, dates and issuer of this node's certificate.
+    // RENAME: certificate_info
     pub fn facts(&self) -> CertificateInfo {
-        self.0.own.current().facts.clone()
+        self.0.credentials.current().info.clone()
     }
 
-    /// SHA-256 of the `SubjectPublicKeyInfo` of this node's key in hex, the same as in [`crate::KeyRequest`].
+    /// Returns the fingerprint of this node's public key, in the same form as in [`crate::KeyRequest`].
     pub fn key_fingerprint(&self) -> String {
-        self.0.own.current().key_fingerprint.clone()
+        self.0.credentials.current().key_fingerprint.clone()
     }
 
-    /// The key id of the newest trusted root, hex. A certificate from an older root should be renewed.
+    /// Returns the key id of the newest trusted root in hex. A certificate from an older root should be renewed.
     pub fn root_key_id(&self) -> String {
         self.0.trust.roots().key_id.clone()
     }
 
-    /// The trusted roots, newest first.
+    /// Returns the trusted roots as PEM, newest first.
     pub fn roots_pem(&self) -> String {
         self.0.trust.roots().pem()
     }
 
-    /// Trusts exactly these roots from the next handshake on, newest first. Open connections stay open. Fails without a
-    /// change if a root belongs to another cluster.
+    /// Replaces the trusted roots, which must be listed newest first. The change applies from the next handshake on,
+    /// and open connections stay open. Fails without a change if a root belongs to another cluster.
+    // RENAME: set_trusted_roots
     pub fn trust(&self, roots_pem: &str) -> Result<(), CredentialError> {
         self.0.trust.replace(roots_pem)
     }
 
-    /// The nodes that this node does not connect to, as set from the replicated state. A server checks them before each
-    /// call instead of in the handshake, so that a removed node receives the reason.
+    /// Returns the set of removed nodes, which this node does not connect to. A server checks the set before each call
+    /// instead of in the handshake, so that a removed node is told why it is refused.
     pub fn refused(&self) -> &RefusedNodes {
         &self.0.refused
     }
@@ -128,10 +120,11 @@ impl NodeTls {
     /// Uses this certificate and its intermediates from the next handshake on. Open connections stay open. Fails
     /// without a change if the certificate belongs to another node or cluster.
     pub fn reload(&self, certificate_pem: &str, key: &SecretBytes) -> Result<(), CredentialError> {
-        self.0.own.replace(Credentials::new(&self.0.trust, certificate_pem, key)?)
+        let credentials = Credentials::new(&self.0.trust, certificate_pem, key)?;
+        self.0.credentials.replace(credentials)
     }
 
-    /// The configuration to connect to `expected`.
+    /// Builds a client configuration that accepts only the `expected` manager as its server.
     pub fn client_config(&self, expected: ExpectPeer) -> Arc<ClientConfig> {
         let node_id = match expected {
             ExpectPeer::Node(id) => Some(id),
@@ -143,21 +136,22 @@ impl NodeTls {
             node_id,
             role: Some(Role::Manager),
         };
-        let own = Arc::<CurrentCredentials>::clone(&self.0.own);
+        let credentials = Arc::<CurrentCredentials>::clone(&self.0.credentials);
         client_config(&self.0.provider, &self.0.clock, Arc::new(verifier), |builder| {
-            builder.with_client_cert_resolver(own)
+            builder.with_client_cert_resolver(credentials)
         })
     }
 
-    /// Finishes the handshake of an accepted connection and returns the peer. `None` is a client without a certificate,
-    /// which may only ask to join.
+    /// Performs the handshake of an accepted connection, and returns the stream and the verified peer. The peer is
+    /// `None` for a client without a certificate, which may only ask to join.
     pub async fn accept<S>(&self, stream: S) -> Result<(server::TlsStream<S>, Option<Peer>), HandshakeError>
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        let accepting = TlsAcceptor::from(Arc::clone(&self.0.server)).accept(stream);
-        let stream = with_handshake_deadline(accepting).await?;
-        let peer = peer(stream.get_ref().1)?;
+        let handshake = TlsAcceptor::from(Arc::clone(&self.0.server)).accept(stream);
+        let stream = with_handshake_deadline(handshake).await?;
+        let (_, connection) = stream.get_ref();
+        let peer = verified_peer(connection)?;
         Ok((stream, peer))
     }
 
@@ -169,10 +163,11 @@ impl NodeTls {
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        if self.0.own.current().facts.not_after_ms < self.0.clock.now_ms() {
+        if self.0.credentials.current().info.not_after_ms < self.0.clock.now_ms() {
             return Err(HandshakeError::OwnExpired);
         }
-        with_handshake_deadline(TlsConnector::from(self.client_config(expected)).connect(manager_name(), stream)).await
+        let connector = TlsConnector::from(self.client_config(expected));
+        with_handshake_deadline(connector.connect(manager_name(), stream)).await
     }
 }
 
@@ -182,37 +177,68 @@ impl fmt::Debug for NodeTls {
     }
 }
 
-/// The server name that TLS requires. It is not sent, and the certificate is not checked against it.
+/// Returns a placeholder for the server name that rustls requires. It is not sent, and no certificate is checked
+/// against it.
 pub(crate) fn manager_name() -> ServerName<'static> {
     ServerName::try_from(Role::Manager.unit()).expect("the role's name is a DNS name")
 }
 
-/// The peer of a finished handshake.
-fn peer(connection: &CommonState) -> Result<Option<Peer>, PeerRefusal> {
-    let certificate = connection.peer_certificates().and_then(<[_]>::first);
-    certificate.map(|certificate| Identity::from_der(certificate).map_err(PeerRefusal::Unusable)).transpose()
+/// Returns the peer of a finished handshake, or `None` if it has sent no certificate.
+fn verified_peer(connection: &CommonState) -> Result<Option<Peer>, PeerRefusal> {
+    let Some([certificate, ..]) = connection.peer_certificates() else {
+        return Ok(None);
+    };
+    let peer = Identity::from_der(certificate).map_err(PeerRefusal::Unusable)?;
+    Ok(Some(peer))
 }
 
+/// Waits for a handshake, but no longer than [`HANDSHAKE_DEADLINE`].
 pub(crate) async fn with_handshake_deadline<T>(
     handshake: impl Future<Output = std::io::Result<T>>,
 ) -> Result<T, HandshakeError> {
     match tokio::time::timeout(HANDSHAKE_DEADLINE, handshake).await {
-        Ok(finished) => Ok(finished?),
+        Ok(result) => Ok(result?),
         Err(_elapsed) => Err(HandshakeError::Timeout),
     }
 }
 
-/// Allows one key exchange. It is hybrid, so that a future quantum computer cannot decrypt traffic recorded today.
+/// Returns a crypto provider whose only key exchange is X25519MLKEM768. That is a post-quantum hybrid, so that a future
+/// quantum computer cannot decrypt traffic that is recorded today.
 pub(crate) fn provider() -> CryptoProvider {
     CryptoProvider { kx_groups: vec![aws_lc_rs::kx_group::X25519MLKEM768], ..aws_lc_rs::default_provider() }
 }
 
-/// `present` chooses the client's certificate, if it has one.
+/// Builds a TLS 1.3 server configuration that accepts any certificate of the cluster, and clients without one.
+fn server_config(
+    provider: &Arc<CryptoProvider>,
+    clock: &Arc<dyn Clock>,
+    trust: &Arc<Trust>,
+    credentials: &Arc<CurrentCredentials>,
+) -> Arc<ServerConfig> {
+    // The handshake accepts even removed nodes, so that their first call can tell them why they are refused.
+    let verifier =
+        PeerVerifier { trust: Arc::clone(trust), refused: RefusedNodes::default(), node_id: None, role: None };
+    let time = Arc::new(ClockTime(Arc::clone(clock)));
+    let mut config = ServerConfig::builder_with_details(Arc::clone(provider), time)
+        .with_protocol_versions(&[&version::TLS13])
+        .expect("the provider has TLS 1.3 suites and a key exchange")
+        .with_client_cert_verifier(Arc::new(verifier))
+        .with_cert_resolver(Arc::<CurrentCredentials>::clone(credentials));
+
+    config.alpn_protocols = vec![ALPN.to_vec()];
+    config.send_tls13_tickets = 0;
+    config.max_early_data_size = 0;
+    config.session_storage = Arc::new(NoServerSessionStorage {});
+    Arc::new(config)
+}
+
+/// Builds a TLS 1.3 client configuration that checks the server with `verifier`. `set_client_auth` finishes the
+/// builder, with or without a client certificate.
 pub(crate) fn client_config(
     provider: &Arc<CryptoProvider>,
     clock: &Arc<dyn Clock>,
     verifier: Arc<dyn ServerCertVerifier>,
-    present: impl FnOnce(ConfigBuilder<ClientConfig, WantsClientCert>) -> ClientConfig,
+    set_client_auth: impl FnOnce(ConfigBuilder<ClientConfig, WantsClientCert>) -> ClientConfig,
 ) -> Arc<ClientConfig> {
     let time = Arc::new(ClockTime(Arc::clone(clock)));
     let builder = ClientConfig::builder_with_details(Arc::clone(provider), time)
@@ -220,7 +246,8 @@ pub(crate) fn client_config(
         .expect("the provider has TLS 1.3 suites and a key exchange")
         .dangerous() // rustls calls every custom verifier dangerous; this one checks the root, then the exact node
         .with_custom_certificate_verifier(verifier);
-    let mut config = present(builder);
+
+    let mut config = set_client_auth(builder);
     config.alpn_protocols = vec![ALPN.to_vec()];
     config.resumption = Resumption::disabled();
     config.enable_sni = false;
@@ -228,7 +255,7 @@ pub(crate) fn client_config(
     Arc::new(config)
 }
 
-/// Adapts [`Clock`] to TLS.
+/// Lets rustls read the time from a [`Clock`].
 struct ClockTime(Arc<dyn Clock>);
 
 impl TimeProvider for ClockTime {

@@ -9,7 +9,7 @@ use rustls::sign::CertifiedKey;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 
 use super::*;
-use crate::certificate::certificates_in;
+use crate::certificate::parse_pem_certificates;
 use crate::clock::ManualClock;
 use crate::issue::Issued;
 use crate::root::Root;
@@ -18,12 +18,12 @@ use crate::root::tests::{DAY_MS, NOW_MS, issue, root};
 impl NodeTls {
     /// Uses any certificate with any key, unchecked, as an attacker's node would.
     pub(crate) fn danger_show(&self, certificate_pem: &str, key: &SecretBytes) {
-        let chain = certificates_in(certificate_pem).unwrap();
-        let (identity, facts) = Identity::from_der(&chain[0]).unwrap();
+        let chain = parse_pem_certificates(certificate_pem).unwrap();
+        let (identity, info) = Identity::from_der(&chain[0]).unwrap();
         let key = any_eddsa_type(&PrivatePkcs8KeyDer::from(key.expose())).unwrap();
         let certified = Arc::new(CertifiedKey::new(chain, key));
-        let shown = Credentials { identity, facts, key_fingerprint: String::new(), certified };
-        *self.0.own.current.write().unwrap() = Arc::new(shown);
+        let presented = Credentials { identity, info, key_fingerprint: String::new(), certified };
+        *self.0.credentials.current.write().unwrap() = Arc::new(presented);
     }
 }
 
@@ -135,9 +135,9 @@ async fn another_cluster_under_the_same_key_is_refused_on_both_sides() {
 }
 
 /// A node that sends a certificate which its own checks would refuse.
-fn intruder(trusted: &str, shown: &Issued) -> NodeTls {
+fn intruder(trusted: &str, presented: &Issued) -> NodeTls {
     let honest = node(trusted, "m2", Role::Manager);
-    honest.danger_show(&shown.certificate_pem, &shown.key);
+    honest.danger_show(&presented.certificate_pem, &presented.key);
     honest
 }
 
@@ -262,8 +262,8 @@ fn a_node_has_the_key_fingerprint_of_its_request() {
     let tls = node("c1", "m1", Role::Manager);
     let renewed = issue(&root("c1"), "m1", Role::Manager, 1000);
     tls.reload(&renewed.certificate_pem, &renewed.key).unwrap();
-    let asked = crate::KeyRequest::with_key(renewed.key).unwrap();
-    assert_eq!(tls.key_fingerprint(), asked.key_fingerprint);
+    let key_request = crate::KeyRequest::with_key(renewed.key).unwrap();
+    assert_eq!(tls.key_fingerprint(), key_request.key_fingerprint);
 }
 
 #[test]

@@ -11,7 +11,7 @@ use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::{CertificateError, DistinguishedName, OtherError, RootCertStore};
 
-use crate::certificate::{RootInfo, certificate_pem, certificates_in};
+use crate::certificate::{RootInfo, certificate_pem, parse_pem_certificates};
 use crate::credentials::CredentialError;
 use crate::handshake_error::PeerRefusal;
 use crate::identity::{Identity, IdentityError, Role};
@@ -33,29 +33,32 @@ pub(crate) struct Roots {
     pub(crate) key_id: String,
     cluster_id: String,
     anchors: Arc<RootCertStore>,
-    clients: Arc<dyn ClientCertVerifier>,
+    client_verifier: Arc<dyn ClientCertVerifier>,
 }
 
 impl Roots {
+    /// Parses the roots, which must be listed newest first and belong to one cluster.
     fn new(certificates: Vec<CertificateDer<'static>>, provider: &Arc<CryptoProvider>) -> Result<Self, IdentityError> {
-        let read: Result<Vec<_>, _> = certificates.iter().map(|root| RootInfo::from_der(root)).collect();
-        let mut read = read?.into_iter();
-        let newest = read.next().ok_or(IdentityError::Malformed)?;
-        if read.any(|older| older.cluster_id != newest.cluster_id) {
+        let infos: Vec<RootInfo> =
+            certificates.iter().map(|root| RootInfo::from_der(root)).collect::<Result<_, _>>()?;
+        let mut infos = infos.into_iter();
+        let newest = infos.next().ok_or(IdentityError::Malformed)?;
+        if infos.any(|older| older.cluster_id != newest.cluster_id) {
             return Err(IdentityError::Mixed);
         }
+
         let mut anchors = RootCertStore::empty();
         for root in &certificates {
             anchors.add(root.clone()).map_err(|_| IdentityError::Malformed)?;
         }
         let anchors = Arc::new(anchors);
-        let clients = WebPkiClientVerifier::builder_with_provider(Arc::clone(&anchors), Arc::clone(provider))
+        let client_verifier = WebPkiClientVerifier::builder_with_provider(Arc::clone(&anchors), Arc::clone(provider))
             .build()
             .map_err(|_| IdentityError::Malformed)?;
-        Ok(Self { certificates, key_id: newest.key_id, cluster_id: newest.cluster_id, anchors, clients })
+        Ok(Self { certificates, key_id: newest.key_id, cluster_id: newest.cluster_id, anchors, client_verifier })
     }
 
-    /// The roots as PEM, in the same order.
+    /// Encodes the roots as PEM, newest first.
     pub(crate) fn pem(&self) -> String {
         self.certificates.iter().map(|root| certificate_pem(root)).collect()
     }
@@ -63,11 +66,11 @@ impl Roots {
 
 impl Trust {
     pub(crate) fn new(roots_pem: &str, provider: Arc<CryptoProvider>) -> Result<Self, IdentityError> {
-        Self::in_roots(certificates_in(roots_pem)?, provider)
+        Self::from_roots(parse_pem_certificates(roots_pem)?, provider)
     }
 
-    /// `roots` must be sorted, newest first.
-    pub(crate) fn in_roots(
+    /// Trusts the given roots, which must be listed newest first.
+    pub(crate) fn from_roots(
         roots: Vec<CertificateDer<'static>>,
         provider: Arc<CryptoProvider>,
     ) -> Result<Self, IdentityError> {
@@ -75,14 +78,14 @@ impl Trust {
         Ok(Self { cluster_id: roots.cluster_id.clone(), provider, roots: RwLock::new(Arc::new(roots)) })
     }
 
-    /// The roots that are trusted now.
+    /// Returns the roots that are currently trusted.
     pub(crate) fn roots(&self) -> Arc<Roots> {
         Arc::clone(&self.roots.read().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Trusts only these roots from now on. They must belong to the same cluster.
     pub(crate) fn replace(&self, roots_pem: &str) -> Result<(), CredentialError> {
-        let certificates = certificates_in(roots_pem).map_err(CredentialError::Root)?;
+        let certificates = parse_pem_certificates(roots_pem).map_err(CredentialError::Root)?;
         let roots = Roots::new(certificates, &self.provider).map_err(CredentialError::Root)?;
         if roots.cluster_id != self.cluster_id {
             return Err(CredentialError::RootsOfOther { expected: self.cluster_id.clone(), found: roots.cluster_id });
@@ -103,8 +106,8 @@ impl Trust {
         verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots().anchors, intermediates, at, algorithms)
     }
 
-    /// Checks that a client's certificate leads to a root and is valid at `at`. Every certificate of the cluster may be
-    /// a client's.
+    /// Checks that a client's certificate leads to a root and is valid at `at`. Every node and operator can be a
+    /// client, so this works for all of their certificates.
     pub(crate) fn check_client(
         &self,
         certificate: &CertificateDer<'_>,
@@ -112,11 +115,11 @@ impl Trust {
         at: UnixTime,
     ) -> Result<ClientCertVerified, rustls::Error> {
         let roots = self.roots();
-        roots.clients.verify_client_cert(certificate, intermediates, at)
+        roots.client_verifier.verify_client_cert(certificate, intermediates, at)
     }
 
-    /// The identity in the certificate. Fails if it belongs to another cluster.
-    pub(crate) fn member(&self, certificate: &[u8]) -> Result<Identity, PeerRefusal> {
+    /// Reads the identity in a certificate, and checks that it belongs to this cluster. The chain is not verified.
+    pub(crate) fn identify_member(&self, certificate: &[u8]) -> Result<Identity, PeerRefusal> {
         let (identity, _) = Identity::from_der(certificate).map_err(PeerRefusal::Unusable)?;
         if identity.cluster_id != self.cluster_id {
             let expected = self.cluster_id.clone();
@@ -126,8 +129,8 @@ impl Trust {
     }
 }
 
-/// Implements the methods of a verifier that check whether the peer has the key of its certificate. They are the same
-/// for servers and for clients.
+/// Implements the methods with which a rustls verifier checks that the peer has the private key of its certificate.
+/// They are the same for servers and for clients.
 macro_rules! check_signatures {
     ($self:ident, $provider:expr) => {
         fn verify_tls12_signature(
@@ -162,33 +165,35 @@ pub(crate) use check_signatures;
 pub(crate) struct PeerVerifier {
     pub(crate) trust: Arc<Trust>,
     pub(crate) refused: RefusedNodes,
-    /// The only node that may answer; `None`: any node.
+    /// The node id that the peer must have, or `None` to accept any node.
     pub(crate) node_id: Option<String>,
-    /// The only role that it may have; `None`: any role.
+    /// The role that the peer must have, or `None` to accept any role.
     pub(crate) role: Option<Role>,
 }
 
 impl PeerVerifier {
     /// Checks the identity in a certificate whose chain is already verified.
     fn check_identity(&self, certificate: &[u8]) -> Result<(), PeerRefusal> {
-        let identity = self.trust.member(certificate)?;
+        let identity = self.trust.identify_member(certificate)?;
         if self.refused.contains(&identity.node_id) {
             return Err(PeerRefusal::Removed(identity.node_id));
         }
-        if let Some(role) = self.role.filter(|&role| role != identity.role) {
+        if let Some(role) = self.role
+            && role != identity.role
+        {
             return Err(PeerRefusal::OtherRole { expected: role.unit(), node_id: identity.node_id });
         }
-        match &self.node_id {
-            Some(expected) if *expected != identity.node_id => {
-                Err(PeerRefusal::OtherNode { expected: expected.clone(), found: identity.node_id })
-            }
-            _ => Ok(()),
+        if let Some(expected) = &self.node_id
+            && *expected != identity.node_id
+        {
+            return Err(PeerRefusal::OtherNode { expected: expected.clone(), found: identity.node_id });
         }
+        Ok(())
     }
 }
 
-/// Wraps a refusal in an error of TLS, from which `handshake_error.rs` extracts it again.
-pub(crate) fn for_tls(refusal: PeerRefusal) -> rustls::Error {
+/// Wraps a refusal in a rustls error, from which `handshake_error.rs` extracts it again after the handshake has failed.
+pub(crate) fn into_tls_error(refusal: PeerRefusal) -> rustls::Error {
     CertificateError::Other(OtherError(Arc::new(refusal))).into()
 }
 
@@ -202,7 +207,7 @@ impl ServerCertVerifier for PeerVerifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
         self.trust.check_server(end_entity, intermediates, now)?;
-        self.check_identity(end_entity).map_err(for_tls)?;
+        self.check_identity(end_entity).map_err(into_tls_error)?;
         Ok(ServerCertVerified::assertion())
     }
 
@@ -210,7 +215,8 @@ impl ServerCertVerifier for PeerVerifier {
 }
 
 impl ClientCertVerifier for PeerVerifier {
-    /// Optional, because a machine that joins has no certificate yet. The services decide what such a client may do.
+    /// A client certificate is optional, because a joining machine has none yet. The services decide what such a client
+    /// may do.
     fn client_auth_mandatory(&self) -> bool {
         false
     }
@@ -228,7 +234,7 @@ impl ClientCertVerifier for PeerVerifier {
         now: UnixTime,
     ) -> Result<ClientCertVerified, rustls::Error> {
         let verified = self.trust.check_client(end_entity, intermediates, now)?;
-        self.check_identity(end_entity).map_err(for_tls)?;
+        self.check_identity(end_entity).map_err(into_tls_error)?;
         Ok(verified)
     }
 

@@ -21,20 +21,22 @@ use std::path::{Path, PathBuf};
 
 use wardroom_keys::{SecretBytes, pem, saved_text};
 
-use crate::certificate::{certificate_pem, certificates_in};
-use crate::credentials::belong_together;
+use crate::certificate::{certificate_pem, parse_pem_certificates};
+use crate::credentials::key_matches_certificate;
 use crate::durable_file;
 
-const FIRST: &str = "# wardroom operator ";
+const TITLE: &str = "# wardroom operator ";
 const MANAGER: &str = "# manager: ";
 const CERTIFICATE: &str = "# certificate";
 const ROOTS: &str = "# roots";
 const KEY: &str = "# key";
+/// The lines that divide a bundle into sections, in the required order.
+const HEADINGS: [&str; 4] = [TITLE, CERTIFICATE, ROOTS, KEY];
 const KEY_LABEL: &str = "PRIVATE KEY";
-/// A bundle has a few KiB, so a longer file is something else.
+/// The largest file that is read as a bundle. A real bundle has only a few KiB.
 const BYTES_MAX: u64 = 256 * 1024;
 const NAME_CHARACTERS_MAX: usize = 128;
-/// A DNS name has 253 characters at most, a port five.
+/// The maximum length of `host:port`. A DNS name has at most 253 characters, and a port five.
 const ADDRESS_BYTES_MAX: usize = 260;
 
 /// An operator's identity, and the addresses of the cluster's managers.
@@ -45,9 +47,9 @@ pub struct Bundle {
     pub roots_pem: String,
     /// The certificate, then its intermediates.
     pub certificate_pem: String,
-    /// PKCS#8 DER, Ed25519.
+    /// The Ed25519 private key as PKCS#8 DER.
     pub key: SecretBytes,
-    /// Managers' addresses, `host:port`, at least one.
+    /// The managers' addresses as `host:port`. There is at least one.
     pub managers: Vec<String>,
 }
 
@@ -102,58 +104,63 @@ pub enum BundleError {
 }
 
 impl Bundle {
-    /// The text form. It contains the key.
+    /// Formats the bundle as the text of its file. The text is secret, because it contains the private key.
     pub fn text(&self) -> Result<SecretBytes, BundleFault> {
         self.check()?;
         let key = pem::encode(KEY_LABEL, self.key.expose());
-        let managers = self.managers.iter().map(|address| format!("{MANAGER}{address}\n"));
-        let certificate = blocks(CERTIFICATE, &self.certificate_pem)?;
-        let roots = blocks(ROOTS, &self.roots_pem)?;
-        let head = format!(
-            "{FIRST}{}\n{}{CERTIFICATE}\n{certificate}{ROOTS}\n{roots}{KEY}\n",
+        let manager_lines = self.managers.iter().map(|address| format!("{MANAGER}{address}\n"));
+        let certificate = normalize_certificates(CERTIFICATE, &self.certificate_pem)?;
+        let roots = normalize_certificates(ROOTS, &self.roots_pem)?;
+        let public_part = format!(
+            "{TITLE}{}\n{}{CERTIFICATE}\n{certificate}{ROOTS}\n{roots}{KEY}\n",
             self.name,
-            managers.collect::<String>()
+            manager_lines.collect::<String>()
         );
-        let mut text = Vec::with_capacity(head.len() + key.len()); // one allocation, so that no partial copy is left
-        text.extend_from_slice(head.as_bytes());
+
+        // Allocate once, because a growing vector would leave copies of the key behind.
+        let mut text = Vec::with_capacity(public_part.len() + key.len());
+        text.extend_from_slice(public_part.as_bytes());
         text.extend_from_slice(key.expose());
         Ok(SecretBytes::new(text))
     }
 
-    /// Parses the text form. Arbitrary bytes give an error, never a panic.
+    /// Parses the text of a bundle file. The input may be untrusted.
     pub fn parse(text: &[u8]) -> Result<Self, BundleFault> {
         let mut name = String::new();
         let mut managers = Vec::new();
-        // The number of headings found, and the lines below each. Those of the key are read from the whole text, so
-        // that there is no copy of them.
-        let mut found = 0;
-        let mut below = [const { String::new() }; HEADINGS.len()];
+        let mut headings_seen = 0;
+        // The lines below each heading. Those of the last section are not collected, to avoid a copy of the key.
+        let mut sections = [const { String::new() }; HEADINGS.len()];
+
         for line in text.split(|&byte| byte == b'\n') {
             let line = String::from_utf8_lossy(line.trim_ascii_end());
-            let heading =
-                HEADINGS.iter().position(|&heading| line == heading || line.starts_with(FIRST) && heading == FIRST);
-            match heading {
-                Some(at) if at == found => found += 1,
-                _ if found == 0 => return Err(BundleFault::First),
-                // The next expected heading, or the last one if all have been found.
-                Some(_) => return Err(BundleFault::Heading(HEADINGS[found.min(HEADINGS.len() - 1)])),
-                None if found < HEADINGS.len() => below[found - 1].extend([&*line, "\n"]),
-                None => {}
+            let heading = heading_index(&line);
+            if heading == Some(headings_seen) {
+                headings_seen += 1;
+            } else if headings_seen == 0 {
+                return Err(BundleFault::First);
+            } else if heading.is_some() {
+                // Report the heading that was expected instead, or the last one if none was.
+                return Err(BundleFault::Heading(HEADINGS.get(headings_seen).unwrap_or(&KEY)));
+            } else if headings_seen < HEADINGS.len() {
+                sections[headings_seen - 1].extend([&*line, "\n"]);
             }
-            match (line.strip_prefix(FIRST), line.strip_prefix(MANAGER)) {
-                (Some(operator), _) => operator.clone_into(&mut name),
-                (_, Some(address)) => managers.push(address.to_owned()),
-                _ => {}
+
+            if let Some(operator) = line.strip_prefix(TITLE) {
+                operator.clone_into(&mut name);
+            } else if let Some(address) = line.strip_prefix(MANAGER) {
+                managers.push(address.to_owned());
             }
         }
-        if let Some(missing) = HEADINGS.get(found) {
+        if let Some(missing) = HEADINGS.get(headings_seen) {
             return Err(BundleFault::Heading(missing));
         }
-        let [_, certificate, roots, _] = below;
+
+        let [_, certificate, roots, _] = sections;
         let bundle = Self {
             name,
-            roots_pem: blocks(ROOTS, &roots)?,
-            certificate_pem: blocks(CERTIFICATE, &certificate)?,
+            roots_pem: normalize_certificates(ROOTS, &roots)?,
+            certificate_pem: normalize_certificates(CERTIFICATE, &certificate)?,
             key: pem::decode(KEY_LABEL, text).ok_or(BundleFault::Key)?,
             managers,
         };
@@ -175,21 +182,25 @@ impl Bundle {
         })
     }
 
-    /// Reads a file from [`Self::write`]. Refuses a file that other users can read.
+    /// Reads a file that [`Self::write`] has written. Refuses the file if other users can access it.
     pub fn read(path: &Path) -> Result<Self, BundleError> {
-        let read_error = |source| BundleError::Read { path: path.to_owned(), source };
-        let unusable = |fault| BundleError::Content { path: path.to_owned(), fault };
-        // Reading something else than a file, such as a pipe, could block forever.
-        let metadata = fs::metadata(path).map_err(read_error)?;
+        // Accept only a regular file, because reading a pipe or a device could block forever.
+        let metadata = fs::metadata(path).map_err(|source| BundleError::Read { path: path.to_owned(), source })?;
         if !metadata.is_file() || metadata.len() > BYTES_MAX {
-            return Err(unusable(BundleFault::First));
+            return Err(BundleError::Content { path: path.to_owned(), fault: BundleFault::First });
         }
-        let text = durable_file::read_private(path).map_err(read_error)?;
-        let text = text.ok_or_else(|| BundleError::Exposed { path: path.to_owned() })?;
-        let text = saved_text(text.expose()).unwrap_or(text);
-        Self::parse(text.expose()).map_err(unusable)
+
+        let bytes = match durable_file::read_private(path) {
+            Ok(Some(bytes)) => bytes,
+            Ok(None) => return Err(BundleError::Exposed { path: path.to_owned() }),
+            Err(source) => return Err(BundleError::Read { path: path.to_owned(), source }),
+        };
+        // An editor may have saved the file as UTF-16, or with a byte order mark.
+        let text = saved_text(bytes.expose()).unwrap_or(bytes);
+        Self::parse(text.expose()).map_err(|fault| BundleError::Content { path: path.to_owned(), fault })
     }
 
+    /// Checks that all fields are valid, and that the key matches the certificate.
     fn check(&self) -> Result<(), BundleFault> {
         if !is_operator_name(&self.name) {
             return Err(BundleFault::Name);
@@ -200,33 +211,43 @@ impl Bundle {
         if !self.managers.iter().all(|address| is_address(address)) {
             return Err(BundleFault::Manager);
         }
-        blocks(CERTIFICATE, &self.certificate_pem)?;
-        blocks(ROOTS, &self.roots_pem)?;
-        if !belong_together(&self.certificate_pem, &self.key) {
+        normalize_certificates(CERTIFICATE, &self.certificate_pem)?;
+        normalize_certificates(ROOTS, &self.roots_pem)?;
+        if !key_matches_certificate(&self.certificate_pem, &self.key) {
             return Err(BundleFault::Mismatch);
         }
         Ok(())
     }
 }
 
-/// The headings in their order.
-const HEADINGS: [&str; 4] = [FIRST, CERTIFICATE, ROOTS, KEY];
+/// Returns the index in [`HEADINGS`] of the heading that `line` is, if any.
+fn heading_index(line: &str) -> Option<usize> {
+    // The title is followed by the operator's name, while the other headings fill their line.
+    if line.starts_with(TITLE) {
+        return Some(0);
+    }
+    HEADINGS.iter().position(|&heading| line == heading)
+}
 
-/// The certificates of a text without the lines between them, which could look like headings.
-fn blocks(heading: &'static str, pem: &str) -> Result<String, BundleFault> {
-    let found = certificates_in(pem).map_err(|_| BundleFault::Certificate(heading))?;
-    Ok(found.iter().map(|certificate| certificate_pem(certificate)).collect())
+/// Encodes the certificates in `pem` again, without any text between them, which could be mistaken for a heading.
+/// `heading` names the section in the error.
+fn normalize_certificates(heading: &'static str, pem: &str) -> Result<String, BundleFault> {
+    let certificates = parse_pem_certificates(pem).map_err(|_| BundleFault::Certificate(heading))?;
+    Ok(certificates.iter().map(|certificate| certificate_pem(certificate)).collect())
 }
 
 fn is_operator_name(name: &str) -> bool {
-    let trimmed = name.trim() == name && !name.is_empty();
-    trimmed && name.chars().count() <= NAME_CHARACTERS_MAX && !name.chars().any(char::is_control)
+    let has_valid_length = (1..=NAME_CHARACTERS_MAX).contains(&name.chars().count());
+    has_valid_length && name.trim() == name && !name.chars().any(char::is_control)
 }
 
+/// Returns whether `address` has the form `host:port`, in printable ASCII.
 fn is_address(address: &str) -> bool {
-    let split = address.rsplit_once(':');
-    let is_split = split.is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok());
-    is_split && address.len() <= ADDRESS_BYTES_MAX && address.bytes().all(|byte| byte.is_ascii_graphic())
+    let Some((host, port)) = address.rsplit_once(':') else { return false };
+    !host.is_empty()
+        && port.parse::<u16>().is_ok()
+        && address.len() <= ADDRESS_BYTES_MAX
+        && address.bytes().all(|byte| byte.is_ascii_graphic())
 }
 
 #[cfg(test)]

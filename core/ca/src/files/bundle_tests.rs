@@ -42,12 +42,12 @@ fn assert_same(read: &Bundle, written: &Bundle) {
 
 #[test]
 fn a_bundle_survives_writing_and_reading() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("ada.pem");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("ada.pem");
     bundle("Ada Lovelace").write(&path, false).unwrap();
     assert_same(&Bundle::read(&path).unwrap(), &bundle("Ada Lovelace"));
     assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
-    assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1, "no temporary file is left");
+    assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1, "no temporary file is left");
 }
 
 #[test]
@@ -77,41 +77,41 @@ fn line_ends_and_comments_are_ignored() {
 
 #[test]
 fn an_existing_file_is_only_replaced_on_request() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("ada.pem");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("ada.pem");
     bundle("ada").write(&path, false).unwrap();
     let error = bundle("bob").write(&path, false).unwrap_err();
     assert!(matches!(error, BundleError::Exists { .. }), "{error}");
     assert_eq!(Bundle::read(&path).unwrap().name, "ada");
     bundle("bob").write(&path, true).unwrap();
     assert_eq!(Bundle::read(&path).unwrap().name, "bob");
-    assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1, "no temporary file is left");
+    assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1, "no temporary file is left");
 }
 
 #[test]
 fn a_failed_write_leaves_no_copy_of_the_key() {
-    let folder = tempfile::tempdir().unwrap();
-    let taken = folder.path().join("taken");
+    let dir = tempfile::tempdir().unwrap();
+    let taken = dir.path().join("taken");
     fs::create_dir(&taken).unwrap();
     assert!(matches!(bundle("ada").write(&taken, true), Err(BundleError::Write { .. })));
-    let missing = folder.path().join("no/such/ada.pem");
+    let missing = dir.path().join("no/such/ada.pem");
     assert!(matches!(bundle("ada").write(&missing, false), Err(BundleError::Write { .. })));
-    assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
+    assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
 }
 
 #[test]
 fn a_file_readable_by_others_or_of_another_kind_is_refused() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("ada.pem");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("ada.pem");
     bundle("ada").write(&path, false).unwrap();
     for mode in [0o640, 0o604, 0o620] {
         fs::set_permissions(&path, fs::Permissions::from_mode(mode)).unwrap();
         let error = Bundle::read(&path).err().unwrap();
         assert!(error.to_string().contains("chmod 600"), "{error}");
     }
-    let error = Bundle::read(folder.path()).err().unwrap();
+    let error = Bundle::read(dir.path()).err().unwrap();
     assert!(matches!(error, BundleError::Content { fault: BundleFault::First, .. }));
-    let error = Bundle::read(&folder.path().join("bob.pem")).err().unwrap();
+    let error = Bundle::read(&dir.path().join("bob.pem")).err().unwrap();
     assert!(matches!(&error, BundleError::Read { .. }) && error.to_string().contains("bob.pem"));
     fs::write(&path, vec![b'#'; 300 * 1024]).unwrap();
     fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).unwrap();
@@ -178,7 +178,7 @@ proptest! {
     #[test]
     fn any_bytes_are_parsed_or_refused(bytes in proptest::collection::vec(any::<u8>(), 0..2000)) {
         let _ = Bundle::parse(&bytes);
-        let mut begun = FIRST.as_bytes().to_vec();
+        let mut begun = TITLE.as_bytes().to_vec();
         begun.extend_from_slice(&bytes);
         prop_assert!(Bundle::parse(&begun).is_err());
     }
@@ -193,7 +193,7 @@ proptest! {
         let position = at.index(bytes.len());
         bytes[position] = to;
         if let Ok(read) = Bundle::parse(&bytes) {
-            prop_assert!(belong_together(&read.certificate_pem, &read.key));
+            prop_assert!(key_matches_certificate(&read.certificate_pem, &read.key));
         }
         bytes.truncate(cut.index(bytes.len() - 1));
         prop_assert!(Bundle::parse(&bytes).is_err());

@@ -1,6 +1,6 @@
-//! Saves and loads a node's roots, certificate and key, so that a crash leaves a matching pair. The folder has three
-//! files: `root.pem` with the trusted roots, newest first; `cert.pem` with the certificate and its intermediates (both
-//! 0644); and the key (0600), in clear or sealed.
+//! Saves and loads a node's roots, certificate and key, so that the certificate and the key match even after a crash.
+//! The directory has three files: `root.pem` with the trusted roots, newest first; `cert.pem` with the certificate and
+//! its intermediates (both 0644); and the key (0600), which may be encrypted.
 //!
 //! Each file is written under another name, flushed and renamed. Certificate and key have to change together, which two
 //! renames cannot do. The new key therefore waits in a `.new` file until its certificate is in place, and loading picks
@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 use wardroom_keys::{NodeKeyError, SecretBytes, SharedKeyring};
 
-use crate::certificate::{CertificateInfo, certificates_in};
+use crate::certificate::{CertificateInfo, parse_pem_certificates};
 use crate::durable_file;
 use crate::files::node_key::{self, KeyStorage};
 use crate::identity::{Identity, IdentityError};
@@ -26,7 +26,7 @@ pub struct NodeFiles {
     pub root_pem: String,
     /// The certificate, then its intermediates.
     pub certificate_pem: String,
-    /// PKCS#8 DER.
+    /// The private key as PKCS#8 DER.
     pub key: SecretBytes,
 }
 
@@ -52,9 +52,9 @@ pub enum FilesError {
     Exposed { path: PathBuf },
     #[error(
         "no key in {} matches the certificate in that directory: restore both from the same backup",
-        folder.display()
+        dir.display()
     )]
-    Mismatch { folder: PathBuf },
+    Mismatch { dir: PathBuf },
     #[error("{} is encrypted with the keys of this node's manager: restore the keyring that was saved with it, or \
              unlock the manager", path.display())]
     Encrypted { path: PathBuf },
@@ -76,45 +76,53 @@ pub enum FilesError {
 }
 
 impl NodeFiles {
-    /// Whether the folder contains a node's files.
-    pub fn exist(folder: &Path) -> bool {
-        folder.join(CERTIFICATE).exists()
+    /// Returns whether the directory contains a node's files.
+    pub fn exist(dir: &Path) -> bool {
+        dir.join(CERTIFICATE).exists()
     }
 
-    /// The identity in the saved certificate. Needs no key, so it also works while the key is sealed.
-    pub fn identity(folder: &Path) -> Result<(Identity, CertificateInfo), FilesError> {
-        let path = folder.join(CERTIFICATE);
-        let chain = certificates_in(&read_text(&path)?);
-        let read = chain.and_then(|chain| Identity::from_der(chain.first().ok_or(IdentityError::Malformed)?));
-        read.map_err(|source| FilesError::Certificate { path, source })
+    /// Reads the identity in the saved certificate. It needs no key, so it also works while the manager is locked.
+    pub fn identity(dir: &Path) -> Result<(Identity, CertificateInfo), FilesError> {
+        let path = dir.join(CERTIFICATE);
+        let certificate_pem = read_text(&path)?;
+        parse_identity(&certificate_pem).map_err(|source| FilesError::Certificate { path, source })
     }
 
-    /// Saves all three files, with the key in the given form. Durable on return. Other forms of the key are removed.
-    pub fn save(&self, folder: &Path, rest: &KeyStorage<'_>) -> Result<(), FilesError> {
-        node_key::stage(folder, &self.key, rest)?;
-        place_text(folder, ROOT, &self.root_pem)?;
-        place_text(folder, CERTIFICATE, &self.certificate_pem)?;
-        node_key::replace_current_key(folder, rest.name())?;
-        node_key::remove_other_form(folder, &self.certificate_pem, &self.key, rest)
+    /// Durably saves all three files, with the key in the form that `storage` selects. A key file in the other form is
+    /// erased.
+    pub fn save(&self, dir: &Path, storage: &KeyStorage<'_>) -> Result<(), FilesError> {
+        node_key::stage(dir, &self.key, storage)?;
+        write_public_file(dir, ROOT, &self.root_pem)?;
+        write_public_file(dir, CERTIFICATE, &self.certificate_pem)?;
+        node_key::replace_current_key(dir, storage.file_name())?;
+        node_key::remove_other_form(dir, &self.certificate_pem, &self.key, storage)
     }
 
     /// Replaces the trusted roots, newest first. Leaves certificate and key unchanged. Durable on return.
-    pub fn save_roots(folder: &Path, roots_pem: &str) -> Result<(), FilesError> {
-        place_text(folder, ROOT, roots_pem)
+    pub fn save_roots(dir: &Path, roots_pem: &str) -> Result<(), FilesError> {
+        write_public_file(dir, ROOT, roots_pem)
     }
 
     /// Loads the files that [`Self::save`] wrote, and finishes a save that a crash interrupted. Without a keyring,
-    /// finds only a key in clear.
-    pub fn load(folder: &Path, keyring: Option<&SharedKeyring>) -> Result<Self, FilesError> {
-        let root_pem = read_text(&folder.join(ROOT))?;
-        let certificate_pem = read_text(&folder.join(CERTIFICATE))?;
-        let key = node_key::find(folder, &certificate_pem, keyring)?;
+    /// it can load only an unencrypted key.
+    pub fn load(dir: &Path, keyring: Option<&SharedKeyring>) -> Result<Self, FilesError> {
+        let root_pem = read_text(&dir.join(ROOT))?;
+        let certificate_pem = read_text(&dir.join(CERTIFICATE))?;
+        let key = node_key::find(dir, &certificate_pem, keyring)?;
         Ok(Self { root_pem, certificate_pem, key })
     }
 }
 
-pub(crate) fn place_text(folder: &Path, name: &str, text: &str) -> Result<(), FilesError> {
-    let path = folder.join(name);
+/// Reads the identity in the first certificate of a PEM text.
+fn parse_identity(certificate_pem: &str) -> Result<(Identity, CertificateInfo), IdentityError> {
+    let chain = parse_pem_certificates(certificate_pem)?;
+    let certificate = chain.first().ok_or(IdentityError::Malformed)?;
+    Identity::from_der(certificate)
+}
+
+/// Durably replaces the file `name` in `dir` with one that every user may read.
+pub(crate) fn write_public_file(dir: &Path, name: &str, text: &str) -> Result<(), FilesError> {
+    let path = dir.join(name);
     durable_file::replace(&path, text.as_bytes(), 0o644).map_err(|source| FilesError::Write { path, source })
 }
 

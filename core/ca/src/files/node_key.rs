@@ -1,11 +1,12 @@
-//! Stores a node's private key on disk, in clear or encrypted under the manager's DEK. Workers and managers without
-//! autolock use `key.der`, managers with autolock `key.encrypted`. Both exist only during a change.
+//! Stores a node's private key on disk, either unencrypted or encrypted under the manager's DEK. Workers and managers
+//! without autolock use `key.der`, and managers with autolock use `key.sealed`. Both files exist only during a change.
 //!
-//! A new key is written to a `.new` file and takes its place once its certificate is saved. The old form is overwritten
-//! in place, but only after the new one is durable.
+//! A new key is first staged in a `.new` file, and replaces the current key once its certificate is saved. The old
+//! file is overwritten with zeros, but only after the new one is durable.
 //!
-//! If a key was stored in clear before it was sealed, `key.exposed` names it by the fingerprint of its public key. A
-//! copy of the disk may contain that key, so the node should get a new one. The note is removed with the key.
+//! If a key was stored unencrypted before it was encrypted, the file `key.exposed` contains the fingerprint of its
+//! public key. An earlier copy of the disk may contain that key, so the node should get a new one. `key.exposed` is
+//! removed when the key is replaced.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -14,9 +15,9 @@ use std::path::{Path, PathBuf};
 use wardroom_keys::failpoint::reach;
 use wardroom_keys::{Dek, Random, SecretBytes, SharedKeyring, node_key_epoch};
 
-use crate::credentials::{belong_together, key_fingerprint};
+use crate::credentials::{key_fingerprint, key_matches_certificate};
 use crate::durable_file::{self, overwrite, sync_folder_of, temporary_path, write_new};
-use crate::files::node_files::{CERTIFICATE, FilesError, NodeFiles, place_text, read_text};
+use crate::files::node_files::{CERTIFICATE, FilesError, NodeFiles, read_text, write_public_file};
 
 pub(crate) const CLEAR: &str = "key.der";
 pub(crate) const ENCRYPTED: &str = "key.sealed";
@@ -25,12 +26,12 @@ const EXPOSED: &str = "key.exposed";
 /// The form in which a key is stored.
 #[derive(Clone, Copy)]
 pub enum KeyStorage<'a> {
-    /// PKCS#8 DER, readable by its owner only. For workers, and for managers without autolock.
+    /// Unencrypted PKCS#8 DER that only its owner may read. Workers and managers without autolock use this form.
     Clear,
     Encrypted(KeyEncryption<'a>),
 }
 
-/// The DEK that seals the key of its manager, with the ids that are bound to it.
+/// What is needed to encrypt a manager's node key: its DEK, and the ids to which the ciphertext is tied.
 #[derive(Clone, Copy)]
 pub struct KeyEncryption<'a> {
     pub dek: &'a Dek,
@@ -40,196 +41,246 @@ pub struct KeyEncryption<'a> {
 }
 
 impl KeyStorage<'_> {
-    pub(crate) fn name(&self) -> &'static str {
+    pub(crate) fn file_name(&self) -> &'static str {
         match self {
             Self::Clear => CLEAR,
             Self::Encrypted(_) => ENCRYPTED,
         }
     }
 
-    fn other(&self) -> &'static str {
+    /// Returns the name of the key file in the form that is not this one.
+    fn other_file_name(&self) -> &'static str {
         match self {
             Self::Clear => ENCRYPTED,
             Self::Encrypted(_) => CLEAR,
         }
     }
 
-    /// Whether the file contains the key in this form already.
-    fn is_at(&self, path: &Path, key: &SecretBytes) -> Result<bool, FilesError> {
+    /// Returns whether the file at `path` contains `key` in this form.
+    fn is_stored_at(&self, path: &Path, key: &SecretBytes) -> Result<bool, FilesError> {
         if !path.exists() {
             return Ok(false);
         }
         let bytes = read_private(path)?;
-        Ok(match self {
-            Self::Clear => bytes.equals(key.expose()),
-            Self::Encrypted(encrypt) => {
-                let opened = encrypt.dek.decrypt_node_key(encrypt.cluster, encrypt.node, bytes.expose());
-                opened.is_ok_and(|found| found.equals(key.expose()))
+        match self {
+            Self::Clear => Ok(bytes.equals(key.expose())),
+            Self::Encrypted(KeyEncryption { dek, cluster, node, .. }) => {
+                let decrypted = dek.decrypt_node_key(cluster, node, bytes.expose());
+                Ok(decrypted.is_ok_and(|stored_key| stored_key.equals(key.expose())))
             }
-        })
+        }
     }
 }
 
 impl NodeFiles {
-    /// Stores the node's key in another form or under another DEK. Durable on return. `key` must belong to the saved
-    /// certificate.
-    pub fn rest_key(folder: &Path, key: &SecretBytes, rest: &KeyStorage<'_>) -> Result<(), FilesError> {
-        let certificate_pem = read_text(&folder.join(CERTIFICATE))?;
-        if !rest.is_at(&folder.join(rest.name()), key)? {
-            stage(folder, key, rest)?;
-            replace_current_key(folder, rest.name())?;
+    /// Durably stores the node's key in the form that `storage` selects, unless it is already stored that way, and
+    /// erases the other form. `key` must belong to the saved certificate.
+    // RENAME: store_key
+    pub fn rest_key(dir: &Path, key: &SecretBytes, storage: &KeyStorage<'_>) -> Result<(), FilesError> {
+        let certificate_pem = read_text(&dir.join(CERTIFICATE))?;
+        if !storage.is_stored_at(&dir.join(storage.file_name()), key)? {
+            stage(dir, key, storage)?;
+            replace_current_key(dir, storage.file_name())?;
         }
-        remove_other_form(folder, &certificate_pem, key, rest)
+        remove_other_form(dir, &certificate_pem, key, storage)
     }
 
-    /// Whether the node's key was stored in clear before it was sealed, so that it should be replaced.
-    pub fn was_exposed(folder: &Path) -> Result<bool, FilesError> {
-        was_exposed(folder, &read_text(&folder.join(CERTIFICATE))?)
+    /// Returns whether the node's key was on the disk unencrypted before it was encrypted. Such a key should be
+    /// replaced.
+    pub fn was_exposed(dir: &Path) -> Result<bool, FilesError> {
+        let certificate_pem = read_text(&dir.join(CERTIFICATE))?;
+        is_marked_exposed(dir, &certificate_pem)
     }
 
-    /// Saves a key that has no certificate yet, durably and in clear. A node that joins again after a crash uses the
-    /// same key, and so keeps its id. [`Self::save`] moves the key into place.
-    pub fn stage_key(folder: &Path, key: &SecretBytes) -> Result<(), FilesError> {
-        stage(folder, key, &KeyStorage::Clear)
+    /// Durably saves a key that has no certificate yet, without encrypting it. A node that joins again after a crash
+    /// then uses the same key, and so keeps its id. [`Self::save`] later makes it the current key.
+    pub fn stage_key(dir: &Path, key: &SecretBytes) -> Result<(), FilesError> {
+        stage(dir, key, &KeyStorage::Clear)
     }
 
-    /// The key from [`Self::stage_key`], if it has no certificate yet.
-    pub fn staged_key(folder: &Path) -> Result<Option<SecretBytes>, FilesError> {
-        let path = waiting(folder, CLEAR);
-        path.exists().then(|| read_private(&path)).transpose()
+    /// Returns the key that [`Self::stage_key`] has saved, if it is still waiting for its certificate.
+    pub fn staged_key(dir: &Path) -> Result<Option<SecretBytes>, FilesError> {
+        let path = staged_path(dir, CLEAR);
+        if !path.exists() {
+            return Ok(None);
+        }
+        Ok(Some(read_private(&path)?))
     }
 }
 
-/// Writes a key durably to a `.new` file, beside the current one.
-pub(crate) fn stage(folder: &Path, key: &SecretBytes, rest: &KeyStorage<'_>) -> Result<(), FilesError> {
-    let path = waiting(folder, rest.name());
-    let write = |bytes: &[u8]| write_new(&path, bytes, 0o600).and_then(|()| sync_folder_of(&path));
-    let written = match rest {
-        KeyStorage::Clear => write(key.expose()),
-        KeyStorage::Encrypted(encrypt) => {
-            write(&encrypt.dek.encrypt_node_key(encrypt.random, encrypt.cluster, encrypt.node, key))
+/// Durably writes a key to a `.new` file next to the current key file.
+pub(crate) fn stage(dir: &Path, key: &SecretBytes, storage: &KeyStorage<'_>) -> Result<(), FilesError> {
+    let path = staged_path(dir, storage.file_name());
+    let result = match storage {
+        KeyStorage::Clear => write_key_file(&path, key.expose()),
+        KeyStorage::Encrypted(KeyEncryption { dek, cluster, node, random }) => {
+            write_key_file(&path, &dek.encrypt_node_key(*random, cluster, node, key))
         }
     };
-    written.map_err(|source| FilesError::Write { path, source })?;
+    result.map_err(|source| FilesError::Write { path, source })?;
     reach("node-key.written");
     Ok(())
 }
 
-/// Removes the other form of the key, once this form is in place. If the other form was in clear, this is noted first.
-pub(crate) fn remove_other_form(
-    folder: &Path,
-    certificate_pem: &str,
-    key: &SecretBytes,
-    rest: &KeyStorage<'_>,
-) -> Result<(), FilesError> {
-    let others = [folder.join(rest.other()), waiting(folder, rest.other())];
-    let was_clear = |path: &PathBuf| KeyStorage::Clear.is_at(path, key);
-    if matches!(rest, KeyStorage::Encrypted(_)) && (was_clear(&others[0])? || was_clear(&others[1])?) {
-        place_text(folder, EXPOSED, &key_fingerprint(certificate_pem).unwrap_or_default())?;
-    }
-    for path in others {
-        erase(path)?;
-    }
-    if was_exposed(folder, certificate_pem)? { Ok(()) } else { erase(folder.join(EXPOSED)) }
+/// Durably writes a file that only its owner may read.
+fn write_key_file(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    write_new(path, bytes, 0o600)?;
+    sync_folder_of(path)
 }
 
-/// Finds the certificate's key in any form, and moves it into place if a crash interrupted a change. Without a keyring,
-/// finds only keys in clear.
+/// Erases the key files that are not in the form of `storage`. Call it after `key` has been stored in that form.
+///
+/// If an erased file contains `key` unencrypted, the key is first marked as exposed. A mark for an earlier key is
+/// removed.
+pub(crate) fn remove_other_form(
+    dir: &Path,
+    certificate_pem: &str,
+    key: &SecretBytes,
+    storage: &KeyStorage<'_>,
+) -> Result<(), FilesError> {
+    let other_current = dir.join(storage.other_file_name());
+    let other_staged = staged_path(dir, storage.other_file_name());
+
+    if matches!(storage, KeyStorage::Encrypted(_)) {
+        let was_unencrypted = KeyStorage::Clear.is_stored_at(&other_current, key)?
+            || KeyStorage::Clear.is_stored_at(&other_staged, key)?;
+        if was_unencrypted {
+            write_public_file(dir, EXPOSED, &key_fingerprint(certificate_pem).unwrap_or_default())?;
+        }
+    }
+
+    erase(other_current)?;
+    erase(other_staged)?;
+    if !is_marked_exposed(dir, certificate_pem)? {
+        erase(dir.join(EXPOSED))?;
+    }
+    Ok(())
+}
+
+/// Finds the key that matches the certificate among the current and the staged key files of both forms. A matching
+/// staged key is made the current one, which finishes a change that a crash has interrupted. Without a keyring, only
+/// unencrypted keys can be read.
 pub(crate) fn find(
-    folder: &Path,
+    dir: &Path,
     certificate_pem: &str,
     keyring: Option<&SharedKeyring>,
 ) -> Result<SecretBytes, FilesError> {
-    let mut why_not = None;
+    let mut first_error = None;
     for name in [ENCRYPTED, CLEAR] {
-        for (path, is_waiting) in [(waiting(folder, name), true), (folder.join(name), false)] {
-            if !path.exists() {
-                continue;
-            }
-            match open(&path, name, keyring) {
-                Ok(key) if belong_together(certificate_pem, &key) => {
-                    if is_waiting {
-                        replace_current_key(folder, name)?;
-                    }
-                    return Ok(key);
+        // Ignore errors in a staged file, because a crash may have left it incomplete.
+        let staged = staged_path(dir, name);
+        if staged.exists()
+            && let Ok(key) = read_key(&staged, name, keyring)
+            && key_matches_certificate(certificate_pem, &key)
+        {
+            replace_current_key(dir, name)?;
+            return Ok(key);
+        }
+
+        let current = dir.join(name);
+        if current.exists() {
+            match read_key(&current, name, keyring) {
+                Ok(key) if key_matches_certificate(certificate_pem, &key) => return Ok(key),
+                Ok(_) => {}
+                Err(error) => {
+                    first_error.get_or_insert(error);
                 }
-                // A `.new` file may be incomplete, or may belong to a certificate that was never saved.
-                Err(error) if !is_waiting => why_not = why_not.or(Some(error)),
-                Ok(_) | Err(_) => {}
             }
         }
     }
-    Err(match why_not {
-        Some(error) => error,
-        None if !folder.join(CLEAR).exists() && !folder.join(ENCRYPTED).exists() => {
-            FilesError::Read { path: folder.join(CLEAR), source: io::ErrorKind::NotFound.into() }
-        }
-        None => FilesError::Mismatch { folder: folder.to_owned() },
-    })
+
+    if let Some(error) = first_error {
+        return Err(error);
+    }
+    if !dir.join(CLEAR).exists() && !dir.join(ENCRYPTED).exists() {
+        return Err(FilesError::Read { path: dir.join(CLEAR), source: io::ErrorKind::NotFound.into() });
+    }
+    Err(FilesError::Mismatch { dir: dir.to_owned() })
 }
 
-fn open(path: &Path, name: &str, keyring: Option<&SharedKeyring>) -> Result<SecretBytes, FilesError> {
+/// Reads the key at `path`, and decrypts it if necessary. `name` is [`CLEAR`] or [`ENCRYPTED`], and gives its form.
+fn read_key(path: &Path, name: &str, keyring: Option<&SharedKeyring>) -> Result<SecretBytes, FilesError> {
     let bytes = read_private(path)?;
     if name == CLEAR {
         return Ok(bytes);
     }
+
     let keyring = keyring.ok_or_else(|| FilesError::Encrypted { path: path.to_owned() })?;
-    // During a DEK rotation the keyring has two. If it has none of the key's epoch, the current one gives the right
-    // error.
-    let dek = node_key_epoch(bytes.expose()).and_then(|epoch| keyring.dek_of(epoch)).unwrap_or_else(|| keyring.dek());
+    let dek = if let Some(epoch) = node_key_epoch(bytes.expose())
+        && let Some(dek) = keyring.dek_for_epoch(epoch)
+    {
+        dek
+    } else {
+        // No DEK fits. Decrypting with the newest one fails with an error that explains why.
+        keyring.dek()
+    };
     dek.decrypt_node_key(keyring.cluster(), keyring.node(), bytes.expose())
         .map_err(|source| FilesError::Decrypt { path: path.to_owned(), source })
 }
 
-/// Whether the certificate's key was stored in clear before it was sealed.
-fn was_exposed(folder: &Path, certificate_pem: &str) -> Result<bool, FilesError> {
-    let path = folder.join(EXPOSED);
-    match fs::read_to_string(&path) {
-        Ok(named) => Ok(key_fingerprint(certificate_pem).is_none_or(|own| own == named)),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
-        Err(source) => Err(FilesError::Read { path, source }),
-    }
-}
-
-fn waiting(folder: &Path, name: &str) -> PathBuf {
-    temporary_path(&folder.join(name))
-}
-
-/// Renames the `.new` file over the current one, and overwrites the bytes of the old file.
-pub(crate) fn replace_current_key(folder: &Path, name: &str) -> Result<(), FilesError> {
-    let path = folder.join(name);
-    let replace = || {
-        let before = open_if_there(&path)?;
-        fs::rename(waiting(folder, name), &path)?;
-        sync_folder_of(&path)?;
-        reach("node-key.renamed");
-        before.map_or(Ok(()), |file| overwrite(&file))
+/// Returns whether `key.exposed` marks the certificate's key as once stored unencrypted. If the certificate is
+/// unreadable, any mark counts.
+fn is_marked_exposed(dir: &Path, certificate_pem: &str) -> Result<bool, FilesError> {
+    let path = dir.join(EXPOSED);
+    let marked_fingerprint = match fs::read_to_string(&path) {
+        Ok(text) => text,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
+        Err(source) => return Err(FilesError::Read { path, source }),
     };
-    replace().map_err(|source| FilesError::Write { path, source })
+    Ok(key_fingerprint(certificate_pem).is_none_or(|fingerprint| fingerprint == marked_fingerprint))
 }
 
-/// Overwrites a file and deletes it, durably. Does nothing if it does not exist.
+/// Returns the path of the `.new` file in which a key is staged before it replaces the file `name`.
+fn staged_path(dir: &Path, name: &str) -> PathBuf {
+    temporary_path(&dir.join(name))
+}
+
+/// Replaces the key file `name` with its staged `.new` file, and wipes the old key.
+pub(crate) fn replace_current_key(dir: &Path, name: &str) -> Result<(), FilesError> {
+    let path = dir.join(name);
+    rename_and_wipe_old(&staged_path(dir, name), &path).map_err(|source| FilesError::Write { path, source })
+}
+
+/// Durably renames `from` to `to`, and then overwrites the replaced file with zeros through an open descriptor.
+fn rename_and_wipe_old(from: &Path, to: &Path) -> io::Result<()> {
+    let old_file = open_if_exists(to)?;
+    fs::rename(from, to)?;
+    sync_folder_of(to)?;
+    reach("node-key.renamed");
+    if let Some(old_file) = old_file {
+        overwrite(&old_file)?;
+    }
+    Ok(())
+}
+
+/// Wipes and deletes a file if it exists, and reports a failure with its path.
 fn erase(path: PathBuf) -> Result<(), FilesError> {
-    let erase = || {
-        let Some(file) = open_if_there(&path)? else { return Ok(()) };
-        overwrite(&file)?;
-        fs::remove_file(&path)?;
-        sync_folder_of(&path)
-    };
-    erase().map_err(|source| FilesError::Write { path, source })
+    wipe_and_remove(&path).map_err(|source| FilesError::Write { path, source })
 }
 
-fn open_if_there(path: &Path) -> io::Result<Option<File>> {
+/// Overwrites a file with zeros, and deletes it durably. Does nothing if it does not exist.
+fn wipe_and_remove(path: &Path) -> io::Result<()> {
+    let Some(file) = open_if_exists(path)? else { return Ok(()) };
+    overwrite(&file)?;
+    fs::remove_file(path)?;
+    sync_folder_of(path)
+}
+
+fn open_if_exists(path: &Path) -> io::Result<Option<File>> {
     match OpenOptions::new().write(true).open(path) {
+        Ok(file) => Ok(Some(file)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        opened => opened.map(Some),
+        Err(error) => Err(error),
     }
 }
 
+/// Reads a key file. Fails if users other than its owner can access it.
 fn read_private(path: &Path) -> Result<SecretBytes, FilesError> {
-    let read = durable_file::read_private(path);
-    let read = read.map_err(|source| FilesError::Read { path: path.to_owned(), source })?;
-    read.ok_or_else(|| FilesError::Exposed { path: path.to_owned() })
+    match durable_file::read_private(path) {
+        Ok(Some(bytes)) => Ok(bytes),
+        Ok(None) => Err(FilesError::Exposed { path: path.to_owned() }),
+        Err(source) => Err(FilesError::Read { path: path.to_owned(), source }),
+    }
 }
 
 #[cfg(test)]

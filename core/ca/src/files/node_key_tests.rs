@@ -23,23 +23,23 @@ fn shared(keyring: Keyring) -> SharedKeyring {
     SharedKeyring::new(keyring, Arc::new(MemKeyStore::default()))
 }
 
-/// Calls `work` with a key form that is sealed under the DEK of that epoch.
+/// Calls `work` with a key form that is encrypted under the DEK of that epoch.
 fn encrypted<T>(epoch: u32, work: impl FnOnce(&KeyStorage<'_>) -> T) -> T {
-    let dek = keyring().dek_of(epoch).unwrap();
+    let dek = keyring().dek_for_epoch(epoch).unwrap();
     work(&KeyStorage::Encrypted(KeyEncryption { dek: &dek, cluster: "c1", node: "n1", random: &SeededRandom::new(9) }))
 }
 
-fn names(folder: &Path) -> Vec<String> {
-    let entries = fs::read_dir(folder).unwrap();
+fn names(dir: &Path) -> Vec<String> {
+    let entries = fs::read_dir(dir).unwrap();
     let mut names: Vec<_> = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
     names.sort();
     names
 }
 
-/// Checks that no file of the folder contains one of these keys in clear, or its seed.
-fn assert_hidden(folder: &Path, numbers: &[i64]) {
-    for name in names(folder) {
-        let bytes = fs::read(folder.join(&name)).unwrap();
+/// Checks that no file of the directory contains one of these keys in clear, or its seed.
+fn assert_hidden(dir: &Path, numbers: &[i64]) {
+    for name in names(dir) {
+        let bytes = fs::read(dir.join(&name)).unwrap();
         for number in numbers {
             let key = files(*number).key;
             let seed = &key.expose()[16..];
@@ -49,8 +49,8 @@ fn assert_hidden(folder: &Path, numbers: &[i64]) {
 }
 
 /// The number of the saved certificate, after checking that its key can be loaded.
-fn loaded(folder: &Path) -> i64 {
-    let loaded = NodeFiles::load(folder, Some(&shared(keyring()))).unwrap();
+fn loaded(dir: &Path) -> i64 {
+    let loaded = NodeFiles::load(dir, Some(&shared(keyring()))).unwrap();
     let number = (1..9).find(|number| files(*number).certificate_pem == loaded.certificate_pem);
     let number = number.unwrap();
     assert!(loaded.key.equals(files(number).key.expose()));
@@ -59,90 +59,90 @@ fn loaded(folder: &Path) -> i64 {
 
 #[test]
 fn a_encrypted_key_can_only_be_loaded_with_its_keyring() {
-    let folder = tempfile::tempdir().unwrap();
-    let folder = folder.path();
-    encrypted(1, |rest| files(1).save(folder, rest)).unwrap();
-    assert_eq!(names(folder), ["cert.pem", ENCRYPTED, "root.pem"]);
-    assert_hidden(folder, &[1]);
-    assert_eq!(loaded(folder), 1);
-    let error = NodeFiles::load(folder, None).err().unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    encrypted(1, |storage| files(1).save(dir, storage)).unwrap();
+    assert_eq!(names(dir), ["cert.pem", ENCRYPTED, "root.pem"]);
+    assert_hidden(dir, &[1]);
+    assert_eq!(loaded(dir), 1);
+    let error = NodeFiles::load(dir, None).err().unwrap();
     assert!(matches!(error, FilesError::Encrypted { .. }), "{error}");
-    let (identity, _) = NodeFiles::identity(folder).unwrap();
+    let (identity, _) = NodeFiles::identity(dir).unwrap();
     assert_eq!((identity.node_id.as_str(), identity.role), ("n1", Role::Manager));
     let stranger = Keyring::create(&SeededRandom::new(5), "c1", "n1", &MasterKey::generate(&SeededRandom::new(5)), 0);
-    let error = NodeFiles::load(folder, Some(&shared(stranger))).err().unwrap();
+    let error = NodeFiles::load(dir, Some(&shared(stranger))).err().unwrap();
     assert!(matches!(error, FilesError::Decrypt { .. }), "{error}");
 }
 
 #[test]
 fn key_and_keyring_can_be_saved_separately_during_a_rotation() {
-    let folder = tempfile::tempdir().unwrap();
-    let folder = folder.path();
-    encrypted(1, |rest| files(1).save(folder, rest)).unwrap();
-    encrypted(2, |rest| NodeFiles::rest_key(folder, &files(1).key, rest)).unwrap();
-    assert_eq!(node_key_epoch(&fs::read(folder.join(ENCRYPTED)).unwrap()), Some(2));
-    assert_eq!(loaded(folder), 1);
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    encrypted(1, |storage| files(1).save(dir, storage)).unwrap();
+    encrypted(2, |storage| NodeFiles::rest_key(dir, &files(1).key, storage)).unwrap();
+    assert_eq!(node_key_epoch(&fs::read(dir.join(ENCRYPTED)).unwrap()), Some(2));
+    assert_eq!(loaded(dir), 1);
     let mut finished = keyring();
     assert!(finished.finish_dek_rotation(&SeededRandom::new(3)));
-    assert!(NodeFiles::load(folder, Some(&shared(finished))).is_ok());
-    assert_eq!(names(folder), ["cert.pem", ENCRYPTED, "root.pem"]);
+    assert!(NodeFiles::load(dir, Some(&shared(finished))).is_ok());
+    assert_eq!(names(dir), ["cert.pem", ENCRYPTED, "root.pem"]);
 }
 
 #[test]
 fn a_key_once_stored_in_clear_is_noted_until_it_is_replaced() {
-    let folder = tempfile::tempdir().unwrap();
-    let folder = folder.path();
-    files(1).save(folder, &KeyStorage::Clear).unwrap();
-    assert!(!NodeFiles::was_exposed(folder).unwrap());
-    fs::hard_link(folder.join(CLEAR), folder.join("copy")).unwrap();
-    encrypted(1, |rest| NodeFiles::rest_key(folder, &files(1).key, rest)).unwrap();
-    assert!(NodeFiles::was_exposed(folder).unwrap());
-    assert_hidden(folder, &[1]); // the hard link shows that the removed file was overwritten too
-    encrypted(2, |rest| NodeFiles::rest_key(folder, &files(1).key, rest)).unwrap();
-    assert!(NodeFiles::was_exposed(folder).unwrap(), "sealing it again changes nothing");
-    encrypted(2, |rest| files(2).save(folder, rest)).unwrap();
-    assert!(!NodeFiles::was_exposed(folder).unwrap());
-    assert_eq!(loaded(folder), 2);
-    assert!(!folder.join(EXPOSED).exists(), "the note is removed with the key");
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    files(1).save(dir, &KeyStorage::Clear).unwrap();
+    assert!(!NodeFiles::was_exposed(dir).unwrap());
+    fs::hard_link(dir.join(CLEAR), dir.join("copy")).unwrap();
+    encrypted(1, |storage| NodeFiles::rest_key(dir, &files(1).key, storage)).unwrap();
+    assert!(NodeFiles::was_exposed(dir).unwrap());
+    assert_hidden(dir, &[1]); // the hard link shows that the removed file was overwritten too
+    encrypted(2, |storage| NodeFiles::rest_key(dir, &files(1).key, storage)).unwrap();
+    assert!(NodeFiles::was_exposed(dir).unwrap(), "sealing it again changes nothing");
+    encrypted(2, |storage| files(2).save(dir, storage)).unwrap();
+    assert!(!NodeFiles::was_exposed(dir).unwrap());
+    assert_eq!(loaded(dir), 2);
+    assert!(!dir.join(EXPOSED).exists(), "the note is removed with the key");
 }
 
 #[test]
 fn a_encrypted_key_can_be_stored_in_clear_again() {
-    let folder = tempfile::tempdir().unwrap();
-    let folder = folder.path();
-    encrypted(1, |rest| files(1).save(folder, rest)).unwrap();
-    NodeFiles::rest_key(folder, &files(1).key, &KeyStorage::Clear).unwrap();
-    assert_eq!(names(folder), ["cert.pem", CLEAR, "root.pem"]);
-    assert!(NodeFiles::load(folder, None).is_ok());
-    assert!(!NodeFiles::was_exposed(folder).unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    encrypted(1, |storage| files(1).save(dir, storage)).unwrap();
+    NodeFiles::rest_key(dir, &files(1).key, &KeyStorage::Clear).unwrap();
+    assert_eq!(names(dir), ["cert.pem", CLEAR, "root.pem"]);
+    assert!(NodeFiles::load(dir, None).is_ok());
+    assert!(!NodeFiles::was_exposed(dir).unwrap());
 }
 
 #[test]
 fn a_staged_key_is_encrypted_and_noted_when_its_certificate_is_saved() {
-    let folder = tempfile::tempdir().unwrap();
-    let folder = folder.path();
-    NodeFiles::stage_key(folder, &files(1).key).unwrap();
-    encrypted(1, |rest| files(1).save(folder, rest)).unwrap();
-    assert_hidden(folder, &[1]);
-    assert!(NodeFiles::was_exposed(folder).unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    NodeFiles::stage_key(dir, &files(1).key).unwrap();
+    encrypted(1, |storage| files(1).save(dir, storage)).unwrap();
+    assert_hidden(dir, &[1]);
+    assert!(NodeFiles::was_exposed(dir).unwrap());
 }
 
 #[test]
 fn an_incomplete_staged_key_is_ignored() {
-    let folder = tempfile::tempdir().unwrap();
-    let folder = folder.path();
-    encrypted(1, |rest| files(1).save(folder, rest)).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    encrypted(1, |storage| files(1).save(dir, storage)).unwrap();
     for half in [&b""[..], b"WRDNODEK", b"WRDNODEK\x01\x00\x01\x00\x00\x00half"] {
-        write_new(&waiting(folder, ENCRYPTED), half, 0o600).unwrap();
-        assert_eq!(loaded(folder), 1);
+        write_new(&staged_path(dir, ENCRYPTED), half, 0o600).unwrap();
+        assert_eq!(loaded(dir), 1);
     }
 }
 
-/// Copies of the folder after each step of `work`, and at the end.
-fn crashes(folder: &Path, work: impl FnOnce()) -> Vec<tempfile::TempDir> {
+/// Copies of the directory after each step of `work`, and at the end.
+fn crashes(dir: &Path, work: impl FnOnce()) -> Vec<tempfile::TempDir> {
     let copies = Arc::new(Mutex::new(Vec::new()));
     let me = std::thread::current().id();
-    let from = folder.to_owned();
+    let from = dir.to_owned();
     let into = Arc::clone(&copies);
     let copy = move || {
         if std::thread::current().id() == me {
@@ -163,17 +163,17 @@ fn crashes(folder: &Path, work: impl FnOnce()) -> Vec<tempfile::TempDir> {
 #[test]
 fn a_crash_at_any_step_leaves_a_matching_key_and_can_be_repaired() {
     for what in ["locked", "unlocked", "renewed", "resealed"] {
-        let folder = tempfile::tempdir().unwrap();
-        let folder = folder.path();
+        let dir = tempfile::tempdir().unwrap();
+        let dir = dir.path();
         match what {
-            "locked" => files(1).save(folder, &KeyStorage::Clear).unwrap(),
-            _ => encrypted(1, |rest| files(1).save(folder, rest)).unwrap(),
+            "locked" => files(1).save(dir, &KeyStorage::Clear).unwrap(),
+            _ => encrypted(1, |storage| files(1).save(dir, storage)).unwrap(),
         }
-        let copies = crashes(folder, || match what {
-            "locked" => encrypted(2, |rest| NodeFiles::rest_key(folder, &files(1).key, rest)).unwrap(),
-            "unlocked" => NodeFiles::rest_key(folder, &files(1).key, &KeyStorage::Clear).unwrap(),
-            "renewed" => encrypted(1, |rest| files(2).save(folder, rest)).unwrap(),
-            _ => encrypted(2, |rest| NodeFiles::rest_key(folder, &files(1).key, rest)).unwrap(),
+        let copies = crashes(dir, || match what {
+            "locked" => encrypted(2, |storage| NodeFiles::rest_key(dir, &files(1).key, storage)).unwrap(),
+            "unlocked" => NodeFiles::rest_key(dir, &files(1).key, &KeyStorage::Clear).unwrap(),
+            "renewed" => encrypted(1, |storage| files(2).save(dir, storage)).unwrap(),
+            _ => encrypted(2, |storage| NodeFiles::rest_key(dir, &files(1).key, storage)).unwrap(),
         });
         assert_eq!(copies.len(), 3, "{what}");
         for (step, copy) in copies.iter().enumerate() {
@@ -185,7 +185,7 @@ fn a_crash_at_any_step_leaves_a_matching_key_and_can_be_repaired() {
             }
             // The next start finishes the change.
             let key = files(number).key;
-            encrypted(2, |rest| NodeFiles::rest_key(copy, &key, rest)).unwrap();
+            encrypted(2, |storage| NodeFiles::rest_key(copy, &key, storage)).unwrap();
             assert_eq!(loaded(copy), number, "{what} {step}");
             assert_hidden(copy, &[1, 2]);
             let exposed = what == "locked" || what == "unlocked"; // the key was in clear on the disk
