@@ -8,16 +8,17 @@ use tokio::io::{copy_bidirectional, duplex};
 use tokio::sync::watch;
 use wardroom_api::{BoxStream, Listener, Net};
 
-/// Bytes in flight per direction of a connection.
-const PIPE: usize = 64 * 1024;
+/// The size of a connection's buffer, in each direction.
+const PIPE_BYTES: usize = 64 * 1024;
 
+/// The simulated state of a node's network link.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Link {
     #[default]
     Up,
-    /// Nothing passes, but the connections stay open, as those of a process that was stopped by a debugger.
+    /// No data passes, but connections stay open, like those of a process that was stopped by a debugger.
     Frozen,
-    /// Connections are broken, and new ones fail.
+    /// Existing connections are closed, and new ones fail.
     Cut,
 }
 
@@ -25,7 +26,7 @@ pub enum Link {
 #[derive(Clone, Default)]
 pub struct Faults {
     link: watch::Sender<Link>,
-    /// While this is set, the disk behaves as if it had no room.
+    /// While this is set, the disk behaves as if it were full.
     pub is_disk_full: Arc<AtomicBool>,
     /// While this is set, the node's manager starts in slow motion.
     pub is_slowed: Arc<AtomicBool>,
@@ -40,17 +41,18 @@ impl Faults {
         self.link.send_replace(link);
     }
 
-    pub fn net(&self, net: Arc<dyn Net>) -> Arc<dyn Net> {
+    /// Wraps `net`, so that all its connections follow the simulated state of the link.
+    pub fn wrap_net(&self, net: Arc<dyn Net>) -> Arc<dyn Net> {
         Arc::new(FaultyNet { net, faults: self.clone() })
     }
 
-    /// Passes the bytes of a connection on while the link is up. A broken connection stays broken.
-    fn stream(&self, mut stream: BoxStream) -> BoxStream {
-        let (near, mut far) = duplex(PIPE);
+    /// Wraps a connection, so that data only passes while the link is up. Cutting the link closes the connection.
+    fn wrap_stream(&self, mut stream: BoxStream) -> BoxStream {
+        let (node_end, mut relay_end) = duplex(PIPE_BYTES);
         let mut link = self.link.subscribe();
         tokio::spawn(async move {
-            let passing = copy_bidirectional(&mut stream, &mut far);
-            tokio::pin!(passing);
+            let relay = copy_bidirectional(&mut stream, &mut relay_end);
+            tokio::pin!(relay);
             loop {
                 let state = *link.borrow_and_update();
                 if state == Link::Cut {
@@ -61,11 +63,11 @@ impl Faults {
                     changed = link.changed() => if changed.is_err() {
                         return;
                     },
-                    _ = &mut passing, if state == Link::Up => return,
+                    _ = &mut relay, if state == Link::Up => return,
                 }
             }
         });
-        Box::new(near)
+        Box::new(node_end)
     }
 }
 
@@ -77,13 +79,14 @@ struct FaultyNet {
 #[tonic::async_trait]
 impl Net for FaultyNet {
     async fn bind(&self, address: &str) -> io::Result<Box<dyn Listener>> {
-        Ok(Box::new(FaultyListener { listener: self.net.bind(address).await?, faults: self.faults.clone() }))
+        let listener = self.net.bind(address).await?;
+        Ok(Box::new(FaultyListener { listener, faults: self.faults.clone() }))
     }
 
     async fn connect(&self, address: &str) -> io::Result<BoxStream> {
         match self.faults.link() {
             Link::Cut => Err(io::ErrorKind::HostUnreachable.into()),
-            Link::Up | Link::Frozen => Ok(self.faults.stream(self.net.connect(address).await?)),
+            Link::Up | Link::Frozen => Ok(self.faults.wrap_stream(self.net.connect(address).await?)),
         }
     }
 }
@@ -96,8 +99,8 @@ struct FaultyListener {
 #[tonic::async_trait]
 impl Listener for FaultyListener {
     async fn accept(&mut self) -> io::Result<(BoxStream, String)> {
-        let (stream, from) = self.listener.accept().await?;
-        Ok((self.faults.stream(stream), from))
+        let (stream, peer_address) = self.listener.accept().await?;
+        Ok((self.faults.wrap_stream(stream), peer_address))
     }
 
     fn address(&self) -> String {

@@ -1,10 +1,11 @@
-//! Runs hook programs and asks outside stores for the next value of a secret. A hook writes the value to its file
-//! descriptor 3. Its standard output is discarded, and no value is ever in an argument. If a hook fails, the error
-//! contains the end of its standard error, in which everything that may be a value is masked.
-//! A hook for alerts gets one as JSON on its standard input, and a retire hook gets the old value there.
+//! Does a manager's external I/O: runs hook programs, calls sources, posts alerts and writes backups.
 //!
-//! A hook runs with the rights of this process. Therefore the hooks folder and the program must belong to root or to
-//! this user, and no other user may write to them.
+//! A hook that generates a value writes it to file descriptor 3, and its standard output is discarded. An alert hook
+//! gets the alert as JSON on its standard input, and a retire hook gets the old value there. A value is never passed as
+//! an argument. If a hook fails, the error contains the end of its standard error, with possible values masked.
+//!
+//! A hook runs with the rights of this process. Therefore the hooks directory and the program must belong to root or to
+//! the user of this process, and no other user may write to them.
 
 use std::collections::BTreeMap;
 use std::fs::{self, Metadata};
@@ -31,153 +32,192 @@ use zeroize::Zeroizing;
 
 use crate::files::backup_file;
 
-/// Name of the folder in the directory of a daemon or demo.
-pub const FOLDER: &str = "hooks";
+/// The name of the hooks directory inside the directory of a daemon or demo.
+pub const HOOKS_DIR: &str = "hooks";
+/// How long a hook or a call to a source may take.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// One byte more than the largest value, so that a longer value is detected.
-const MOST: usize = wardroom_manager::state::validate::SECRET_SIZE_LIMIT;
-/// Words of this length with a digit may be a password or a token.
-const SHORTEST_VALUE: usize = 10;
-/// The value's pipe is the shell's standard output. The hook gets the pipe as descriptor 3, and no standard output.
-const OPEN_3: &str = "exec \"$0\" 3>&1 >/dev/null";
+/// The size of the buffer for a hook's value. It has one byte more than the largest valid value, so a full buffer means
+/// that the value is too long.
+const VALUE_BUFFER_BYTES: usize = wardroom_manager::state::validate::SECRET_SIZE_LIMIT;
+/// A word in a hook's standard error is masked if it contains a digit and has at least this many bytes, because it may
+/// be a password or a token.
+const MIN_MASKED_WORD_BYTES: usize = 10;
+/// A shell script that runs the hook `$0`. It passes the shell's standard output, which is the pipe for the value, to
+/// the hook as file descriptor 3, and discards the hook's own standard output.
+const EXEC_WITH_VALUE_FD: &str = "exec \"$0\" 3>&1 >/dev/null";
 const GROUP_AND_OTHERS_WRITE: u32 = 0o022;
 
-pub struct FolderHooks {
-    folder: PathBuf,
+/// The real implementation of [`Hooks`]. It looks up hook programs by name in one directory.
+pub struct DirectoryHooks {
+    dir: PathBuf,
     timeout: Duration,
     sources: Sources,
     issuers: Issuers,
 }
 
-impl FolderHooks {
-    pub fn new(folder: PathBuf) -> Self {
-        Self { folder, timeout: TIMEOUT, sources: Sources::default(), issuers: Issuers::default() }
+impl DirectoryHooks {
+    pub fn new(dir: PathBuf) -> Self {
+        Self { dir, timeout: TIMEOUT, sources: Sources::default(), issuers: Issuers::default() }
     }
 
-    async fn made(&self, hook: &str, secret: &str) -> io::Result<SecretBytes> {
-        let program = self.program(hook)?;
+    /// Runs a hook that generates a value for the secret named `secret`, and returns that value.
+    async fn run_value_hook(&self, hook: &str, secret: &str) -> io::Result<SecretBytes> {
+        let program = self.trusted_program(hook)?;
         let child = host_command("/bin/sh")
-            .args(["-c", OPEN_3])
+            .args(["-c", EXEC_WITH_VALUE_FD])
             .arg(&program)
             .env("WARDROOM_SECRET", secret)
             .env("WARDROOM_VALUE_FD", "3")
             .stdout(Stdio::piped())
             .spawn()
-            .map_err(|error| not_started(&error))?;
-        let mut running = Running::of(child);
-        let outcome = tokio::time::timeout(self.timeout, running.value()).await;
-        running.explained(outcome.unwrap_or_else(|_elapsed| Err(self.late(" and was killed")))).await
+            .map_err(|error| spawn_error(&error))?;
+
+        let mut process = HookProcess::new(child);
+        let result = self.with_hook_timeout(process.read_value()).await;
+        process.add_stderr_to_error(result).await
     }
 
-    async fn told(&self, hook: &str, alert: &str) -> io::Result<()> {
-        let child =
-            host_command(self.program(hook)?).stdin(Stdio::piped()).spawn().map_err(|error| not_started(&error))?;
-        let mut running = Running::of(child);
-        let outcome = tokio::time::timeout(self.timeout, running.take(format!("{alert}\n").as_bytes())).await;
-        running.explained(outcome.unwrap_or_else(|_elapsed| Err(self.late(" and was killed")))).await
+    /// Runs a hook with `alert` as one line on its standard input.
+    async fn run_alert_hook(&self, hook: &str, alert: &str) -> io::Result<()> {
+        let program = self.trusted_program(hook)?;
+        let child = host_command(program).stdin(Stdio::piped()).spawn().map_err(|error| spawn_error(&error))?;
+
+        let mut process = HookProcess::new(child);
+        let result = self.with_hook_timeout(process.write_input_and_wait(format!("{alert}\n").as_bytes())).await;
+        process.add_stderr_to_error(result).await
     }
 
-    async fn retired(&self, hook: &str, value: OldValue<'_>) -> io::Result<()> {
-        let child = host_command(self.program(hook)?)
+    /// Runs a hook that withdraws an old value at another system. The hook gets the value on its standard input.
+    async fn run_retire_hook(&self, hook: &str, value: OldValue<'_>) -> io::Result<()> {
+        let program = self.trusted_program(hook)?;
+        let child = host_command(program)
             .env("WARDROOM_SECRET", value.secret)
             .env("WARDROOM_SECRET_VERSION", value.version.to_string())
             .stdin(Stdio::piped())
             .spawn()
-            .map_err(|error| not_started(&error))?;
-        let mut running = Running::of(child);
-        running.written = Zeroizing::new(value.bytes.expose().to_vec());
-        let outcome = tokio::time::timeout(self.timeout, running.take(value.bytes.expose())).await;
-        running.explained(outcome.unwrap_or_else(|_elapsed| Err(self.late(" and was killed")))).await
+            .map_err(|error| spawn_error(&error))?;
+
+        let mut process = HookProcess::new(child);
+        process.value = Zeroizing::new(value.bytes.expose().to_vec());
+        let result = self.with_hook_timeout(process.write_input_and_wait(value.bytes.expose())).await;
+        process.add_stderr_to_error(result).await
     }
 
-    async fn asked(&self, source: &Definition, place: &str, question: SourceOperation<'_>) -> io::Result<SourceReply> {
-        let mut answer = SourceReply::default();
-        let path = place.trim_end_matches(TRIMMED);
-        match question {
+    /// Performs one operation at a source. If `full_path` ends with [`TRIMMED`], a value that is read gets trimmed.
+    async fn query_source(
+        &self,
+        source: &Definition,
+        full_path: &str,
+        operation: SourceOperation<'_>,
+    ) -> io::Result<SourceReply> {
+        let path = full_path.trim_end_matches(TRIMMED);
+        let should_trim = path != full_path;
+
+        let mut reply = SourceReply::default();
+        match operation {
             SourceOperation::Read => {
-                answer = self.read(source, path).await?;
-                if path != place {
-                    answer.value = trimmed(&answer.value);
+                reply = self.read_from_source(source, path).await?;
+                if should_trim {
+                    reply.value = trimmed(&reply.value);
                 }
             }
             SourceOperation::Renew => {
-                answer.renew_after = self.sources.renew(source).await?;
-                answer.credentials_expire_at_ms = self.sources.credentials_expire_at_ms(source).unwrap_or(0);
+                reply.renew_after = self.sources.renew(source).await?;
+                reply.credentials_expire_at_ms = self.sources.credentials_expire_at_ms(source).unwrap_or(0);
             }
-            SourceOperation::List => answer.paths = self.sources.list(source, path).await?,
+            SourceOperation::List => reply.paths = self.sources.list(source, path).await?,
             SourceOperation::Make { current, fresh, max_age_ms } => {
-                let order =
-                    NewValueRequest { current: current.as_ref(), fresh, max_age: Duration::from_millis(max_age_ms) };
-                let new = self.in_time(self.sources.make(source, path, &order)).await?;
-                answer.value = new.value;
-                answer.value_ends_at_ms = new.expires_at_ms;
+                let max_age = Duration::from_millis(max_age_ms);
+                let request = NewValueRequest { current: current.as_ref(), fresh, max_age };
+                let new_value = self.with_source_timeout(self.sources.make(source, path, &request)).await?;
+                reply.value = new_value.value;
+                reply.value_ends_at_ms = new_value.expires_at_ms;
             }
             SourceOperation::Withdraw(AccountStep::Disable, account) => {
-                self.in_time(self.sources.disable_account(source, path, account)).await?;
+                self.with_source_timeout(self.sources.disable_account(source, path, account)).await?;
             }
             SourceOperation::Withdraw(AccountStep::EndSessions, account) => {
-                answer.sessions_ended = self.in_time(self.sources.end_sessions(source, path, account)).await?;
+                reply.sessions_ended =
+                    self.with_source_timeout(self.sources.end_sessions(source, path, account)).await?;
             }
             SourceOperation::TestLogin(value) => {
-                answer.is_refused = !self.in_time(self.sources.can_log_in(source, path, &value)).await?;
+                let can_log_in = self.with_source_timeout(self.sources.can_log_in(source, path, &value)).await?;
+                reply.is_refused = !can_log_in;
             }
         }
-        Ok(answer)
+        Ok(reply)
     }
 
-    async fn read(&self, source: &Definition, path: &str) -> io::Result<SourceReply> {
+    /// Reads the value at `path`. A source of the kind `exec` is read by running its program as a hook.
+    async fn read_from_source(&self, source: &Definition, path: &str) -> io::Result<SourceReply> {
         if source.kind != Kind::Exec {
-            let found = self.in_time(self.sources.read(source, path)).await?;
-            return Ok(SourceReply { value: found.value, remark: found.remark, ..SourceReply::default() });
+            let response = self.with_source_timeout(self.sources.read(source, path)).await?;
+            return Ok(SourceReply { value: response.value, remark: response.remark, ..SourceReply::default() });
         }
-        let program = source.need(Key::Program).map_err(io::Error::other)?;
+
+        let hook = source.need(Key::Program).map_err(io::Error::other)?;
         if path.is_empty() {
-            return self.program(program).map(|_| SourceReply::default());
+            // An empty path only tests the source, so the program is checked but not run.
+            self.trusted_program(hook)?;
+            return Ok(SourceReply::default());
         }
-        Ok(SourceReply { value: self.made(program, path).await?, ..SourceReply::default() })
+        let value = self.run_value_hook(hook, path).await?;
+        Ok(SourceReply { value, ..SourceReply::default() })
     }
 
-    /// Limits the time, because a database can accept a connection and then stop responding.
-    async fn in_time<T>(&self, asked: impl Future<Output = Result<T, SourceError>>) -> io::Result<T> {
-        let answer = tokio::time::timeout(self.timeout, asked).await;
-        Ok(answer.map_err(|_elapsed| self.late(""))??)
+    /// Limits how long to wait for a hook. After a timeout, the caller must kill the hook.
+    async fn with_hook_timeout<T>(&self, hook_result: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+        match tokio::time::timeout(self.timeout, hook_result).await {
+            Ok(result) => result,
+            Err(_elapsed) => Err(self.timeout_error(" and was killed")),
+        }
     }
 
-    fn late(&self, and: &str) -> io::Error {
-        let text = format!("it did not finish within {} seconds{and}", self.timeout.as_secs());
+    /// Limits how long a call to a source may take, because a database can accept a connection and then hang.
+    async fn with_source_timeout<T>(&self, call: impl Future<Output = Result<T, SourceError>>) -> io::Result<T> {
+        match tokio::time::timeout(self.timeout, call).await {
+            Ok(result) => Ok(result?),
+            Err(_elapsed) => Err(self.timeout_error("")),
+        }
+    }
+
+    fn timeout_error(&self, suffix: &str) -> io::Error {
+        let text = format!("it did not finish within {} seconds{suffix}", self.timeout.as_secs());
         io::Error::new(io::ErrorKind::TimedOut, text)
     }
 
-    /// Returns the path of a hook. Refuses a program that another user than root and this one could have changed.
-    fn program(&self, hook: &str) -> io::Result<PathBuf> {
-        let folder = &self.folder;
-        let is_name = !hook.is_empty() && !hook.contains('/') && hook != "." && hook != "..";
-        if !is_name {
+    /// Returns the path of a hook's program. Fails if anyone but root or the user of this process could have changed
+    /// the program.
+    fn trusted_program(&self, hook: &str) -> io::Result<PathBuf> {
+        let is_file_name = !hook.is_empty() && !hook.contains('/') && hook != "." && hook != "..";
+        if !is_file_name {
             return Err(io::Error::other("its name is not a valid file name"));
         }
-        let found = fs::metadata(folder).map_err(|error| missing(folder, &error))?;
-        trusted(folder, &found)?;
-        let program = folder.join(hook);
-        // A link is refused, because the owner of its target could change the program.
-        let found = fs::symlink_metadata(&program).map_err(|error| missing(&program, &error))?;
-        if !found.is_file() {
+
+        let dir_metadata = fs::metadata(&self.dir).map_err(|error| unusable_path_error(&self.dir, &error))?;
+        check_owner_and_mode(&self.dir, &dir_metadata)?;
+
+        let program = self.dir.join(hook);
+        // A symbolic link is refused, because the owner of its target could change the program.
+        let metadata = fs::symlink_metadata(&program).map_err(|error| unusable_path_error(&program, &error))?;
+        if !metadata.is_file() {
             return Err(io::Error::other(format!(
                 "{} is not a regular file; replace it with the program itself",
                 program.display()
             )));
         }
-        trusted(&program, &found)?;
+        check_owner_and_mode(&program, &metadata)?;
         Ok(program)
     }
 }
 
-impl Hooks for FolderHooks {
+impl Hooks for DirectoryHooks {
     fn run<'a>(&'a self, hook: &'a str, secret: &'a str) -> BoxFuture<'a, io::Result<SecretBytes>> {
-        self.made(hook, secret).boxed()
+        self.run_value_hook(hook, secret).boxed()
     }
 
     fn retire<'a>(&'a self, hook: &'a str, value: OldValue<'a>) -> BoxFuture<'a, io::Result<()>> {
-        self.retired(hook, value).boxed()
+        self.run_retire_hook(hook, value).boxed()
     }
 
     fn makes(&self, source: &SecretBytes) -> bool {
@@ -185,11 +225,13 @@ impl Hooks for FolderHooks {
     }
 
     fn accounts(&self, source: &SecretBytes, path: &str) -> Option<[String; 2]> {
-        wardroom_sources::accounts(&Definition::from_bytes(source).ok()?, path.trim_end_matches(TRIMMED)).ok()
+        let source = Definition::from_bytes(source).ok()?;
+        wardroom_sources::accounts(&source, path.trim_end_matches(TRIMMED)).ok()
     }
 
     fn account_in(&self, source: &SecretBytes, path: &str, value: &SecretBytes) -> Option<String> {
-        wardroom_sources::account_in(&Definition::from_bytes(source).ok()?, path.trim_end_matches(TRIMMED), value)
+        let source = Definition::from_bytes(source).ok()?;
+        wardroom_sources::account_in(&source, path.trim_end_matches(TRIMMED), value)
     }
 
     fn sql_for(&self, source: &SecretBytes, step: AccountStep, account: &str) -> String {
@@ -201,7 +243,7 @@ impl Hooks for FolderHooks {
     }
 
     fn check_issuer<'a>(&'a self, issuer: JobIssuer<'a>) -> BoxFuture<'a, io::Result<()>> {
-        async move { Ok(wardroom_sources::job_identity::check_issuer(of_sources(issuer)).await?) }.boxed()
+        async move { Ok(wardroom_sources::job_identity::check_issuer(to_sources_issuer(issuer)).await?) }.boxed()
     }
 
     fn job_claims<'a>(
@@ -211,15 +253,15 @@ impl Hooks for FolderHooks {
         token: &'a SecretBytes,
         now_ms: i64,
     ) -> BoxFuture<'a, io::Result<BTreeMap<String, Vec<String>>>> {
-        async move { Ok(self.issuers.claims(of_sources(issuer), audience, token, now_ms).await?) }.boxed()
+        async move { Ok(self.issuers.claims(to_sources_issuer(issuer), audience, token, now_ms).await?) }.boxed()
     }
 
     fn post<'a>(&'a self, alert: AlertRequest<'a>) -> BoxFuture<'a, Result<(), AlertError>> {
-        post(alert).boxed()
+        post_webhook(alert).boxed()
     }
 
     fn tell<'a>(&'a self, hook: &'a str, body: &'a str) -> BoxFuture<'a, io::Result<()>> {
-        self.told(hook, body).boxed()
+        self.run_alert_hook(hook, body).boxed()
     }
 
     fn write_backup(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
@@ -231,46 +273,59 @@ impl Hooks for FolderHooks {
     }
 
     fn is_backup_gone(&self, path: &Path) -> bool {
-        path.try_exists().is_ok_and(|exists| !exists) && path.parent().is_some_and(Path::is_dir)
+        let is_file_missing = matches!(path.try_exists(), Ok(false));
+        // If the whole directory is missing, the file may still exist on a network share that is not mounted.
+        is_file_missing && path.parent().is_some_and(Path::is_dir)
     }
 
     fn ask<'a>(
         &'a self,
         source: SecretBytes,
         path: &'a str,
-        question: SourceOperation<'a>,
+        operation: SourceOperation<'a>,
     ) -> BoxFuture<'a, io::Result<SourceReply>> {
-        async move { self.asked(&Definition::from_bytes(&source).map_err(io::Error::other)?, path, question).await }
-            .boxed()
+        Box::pin(async move {
+            let definition = Definition::from_bytes(&source).map_err(io::Error::other)?;
+            self.query_source(&definition, path, operation).await
+        })
     }
 }
 
-fn not_started(error: &io::Error) -> io::Error {
+async fn post_webhook(alert: AlertRequest<'_>) -> Result<(), AlertError> {
+    let key = match alert.key {
+        Some(key) => Some(webhook_setting_as_text(key.expose())?),
+        None => None,
+    };
+    let address = webhook_setting_as_text(alert.address.expose())?;
+    let extra_roots = if alert.ca_pem.is_empty() { None } else { Some(alert.ca_pem) };
+    let webhook = Webhook::new(address, key, extra_roots).map_err(io::Error::from)?;
+
+    let result = webhook.send(alert.id, alert.body).await;
+    result.map_err(|error| AlertError { cause: error.cause.into(), retry_after: error.retry_after })
+}
+
+fn webhook_setting_as_text(bytes: &[u8]) -> io::Result<&str> {
+    std::str::from_utf8(bytes).map_err(|_| io::Error::other("its address or key is not text"))
+}
+
+fn spawn_error(error: &io::Error) -> io::Error {
     io::Error::other(format!("it could not be started: {error}"))
 }
 
-async fn post(alert: AlertRequest<'_>) -> Result<(), AlertError> {
-    let text = |bytes| std::str::from_utf8(bytes).map_err(|_| io::Error::other("its address or key is not text"));
-    let key = alert.key.map(|key| text(key.expose())).transpose()?;
-    let roots = Some(alert.ca_pem).filter(|pem| !pem.is_empty());
-    let webhook = Webhook::new(text(alert.address.expose())?, key, roots).map_err(io::Error::from)?;
-    let sent = webhook.send(alert.id, alert.body).await;
-    sent.map_err(|error| AlertError { cause: error.cause.into(), retry_after: error.retry_after })
-}
-
-fn missing(path: &Path, error: &io::Error) -> io::Error {
+fn unusable_path_error(path: &Path, error: &io::Error) -> io::Error {
     io::Error::other(format!("{} cannot be used on this manager: {error}", path.display()))
 }
 
-fn trusted(path: &Path, found: &Metadata) -> io::Result<()> {
-    let own = rustix::process::geteuid().as_raw();
-    if found.uid() != 0 && found.uid() != own {
+/// Fails unless the file belongs to root or to the user of this process, and only its owner can write to it.
+fn check_owner_and_mode(path: &Path, metadata: &Metadata) -> io::Result<()> {
+    let own_uid = rustix::process::geteuid().as_raw();
+    if metadata.uid() != 0 && metadata.uid() != own_uid {
         return Err(io::Error::other(format!(
             "{} belongs to another user; change its owner to root, or to the user that wardroom runs as",
             path.display()
         )));
     }
-    if found.mode() & GROUP_AND_OTHERS_WRITE != 0 {
+    if metadata.mode() & GROUP_AND_OTHERS_WRITE != 0 {
         return Err(io::Error::other(format!(
             "{path} is writable by other users; run `chmod go-w {path}`",
             path = path.display()
@@ -280,94 +335,115 @@ fn trusted(path: &Path, found: &Metadata) -> io::Result<()> {
 }
 
 /// A running hook and all processes that it has started. They are killed when this is dropped.
-struct Running {
+struct HookProcess {
     child: Child,
     group: ProcessGroup,
-    /// What the hook has written to descriptor 3, or the value that it was given. It is masked in errors.
-    written: Zeroizing<Vec<u8>>,
-    /// Reads the end of its standard error.
-    errors: JoinHandle<SecretBytes>,
+    /// The value that the hook has written to file descriptor 3, or that it was given. It is masked in errors.
+    value: Zeroizing<Vec<u8>>,
+    /// The task that collects the end of the hook's standard error.
+    stderr_reader: JoinHandle<SecretBytes>,
 }
 
-impl Drop for Running {
+impl Drop for HookProcess {
     fn drop(&mut self) {
-        self.errors.abort();
+        self.stderr_reader.abort();
     }
 }
 
-impl Running {
-    fn of(mut child: Child) -> Self {
-        let errors = tokio::spawn(read_end(child.stderr.take()));
-        Self { group: ProcessGroup::of(&child), child, written: Zeroizing::default(), errors }
+impl HookProcess {
+    fn new(mut child: Child) -> Self {
+        let stderr_reader = tokio::spawn(read_end(child.stderr.take()));
+        Self { group: ProcessGroup::of(&child), child, value: Zeroizing::default(), stderr_reader }
     }
 
-    /// Adds the hook's own words to an error.
-    async fn explained<T>(&mut self, outcome: io::Result<T>) -> io::Result<T> {
-        match outcome {
-            Ok(value) => Ok(value),
-            Err(error) => Err(io::Error::new(error.kind(), format!("{error}{}", self.reason().await))),
-        }
+    /// If `result` is an error, kills the hook and appends the end of its standard error to the message.
+    async fn add_stderr_to_error<T>(&mut self, result: io::Result<T>) -> io::Result<T> {
+        let error = match result {
+            Ok(value) => return Ok(value),
+            Err(error) => error,
+        };
+        self.group.kill();
+        let stderr = self.masked_stderr().await;
+        let text = if stderr.is_empty() { error.to_string() } else { format!("{error}: {stderr}") };
+        Err(io::Error::new(error.kind(), text))
     }
 
-    /// Gives the hook its input, and waits for its success.
-    async fn take(&mut self, bytes: &[u8]) -> io::Result<()> {
-        if let Some(mut input) = self.child.stdin.take() {
-            // A hook need not read its input.
-            let _ = input.write_all(bytes).await;
+    /// Writes `input` to the hook's standard input, and waits until the hook exits. Fails unless it exits with 0.
+    async fn write_input_and_wait(&mut self, input: &[u8]) -> io::Result<()> {
+        if let Some(mut stdin) = self.child.stdin.take() {
+            // An error is ignored, because a hook does not have to read its input.
+            let _ = stdin.write_all(input).await;
         }
         let status = self.child.wait().await?;
         if status.success() { Ok(()) } else { Err(io::Error::other(format!("it failed with {status}"))) }
     }
 
-    /// Ends the hook, and returns the end of its standard error: `: permission denied`.
-    async fn reason(&mut self) -> String {
-        self.group.kill();
-        // A process that has left the group can keep the pipe open.
-        let errors = tokio::time::timeout(Duration::from_secs(1), &mut self.errors).await;
-        let errors = errors.ok().and_then(Result::ok).unwrap_or_default();
-        // A hook can fail before it has written its new value, which only its form shows then.
-        let is_of_word = |byte: &u8| byte.is_ascii_alphanumeric() || b"+/_-=".contains(byte);
-        let may_be_value = |word: &&[u8]| word.len() >= SHORTEST_VALUE && word.iter().any(u8::is_ascii_digit);
-        let words = errors.expose().split(|byte| !is_of_word(byte)).filter(may_be_value);
-        let written = self.written.split(|byte| *byte == 0).filter(|value| !value.is_empty());
-        let values = words.chain(written).map(|value| SecretBytes::new(value.to_vec()));
-        match excerpt(errors.expose(), values) {
-            end if end.is_empty() => end,
-            end => format!(": {end}"),
-        }
+    /// Returns the end of the hook's standard error as one line, with everything masked that may be a value.
+    async fn masked_stderr(&mut self) -> String {
+        // The wait is limited, because a process that has left the process group can keep the pipe open.
+        let stderr = match tokio::time::timeout(Duration::from_secs(1), &mut self.stderr_reader).await {
+            Ok(Ok(stderr)) => stderr,
+            _ => SecretBytes::default(),
+        };
+
+        // A hook can print its new value and fail before it writes that value to file descriptor 3. Such a value can
+        // only be recognized by what it looks like.
+        let suspect_words = stderr.expose().split(|byte| !is_word_byte(*byte)).filter(|word| looks_like_secret(word));
+        // The unused part of the value's buffer is filled with zeros.
+        let value_parts = self.value.split(|byte| *byte == 0).filter(|part| !part.is_empty());
+        let values_to_mask = suspect_words.chain(value_parts).map(|value| SecretBytes::new(value.to_vec()));
+        excerpt(stderr.expose(), values_to_mask)
     }
 
-    /// Reads the value into one allocation that is wiped, so that no copy stays in memory.
-    async fn value(&mut self) -> io::Result<SecretBytes> {
-        let lost = |error: io::Error| io::Error::other(format!("its value could not be read: {error}"));
-        let pipe = self.child.stdout.take();
-        let mut pipe = pipe.ok_or_else(|| io::Error::other("its value could not be read"))?;
-        self.written = Zeroizing::new(vec![0; MOST]);
-        let written = &mut self.written;
+    /// Reads the value that the hook writes to file descriptor 3, and waits until the hook exits. The buffer is
+    /// allocated once and wiped later, so that no copy of the value stays in memory.
+    async fn read_value(&mut self) -> io::Result<SecretBytes> {
+        let Some(mut pipe) = self.child.stdout.take() else {
+            return Err(io::Error::other("its value could not be read"));
+        };
+        self.value = Zeroizing::new(vec![0; VALUE_BUFFER_BYTES]);
+        let buffer = &mut self.value;
         let mut length = 0;
-        while length < MOST {
-            match pipe.read(&mut written[length..]).await.map_err(lost)? {
+        while length < VALUE_BUFFER_BYTES {
+            match pipe.read(&mut buffer[length..]).await.map_err(|error| value_read_error(&error))? {
                 0 => break,
-                read => length += read,
+                count => length += count,
             }
         }
-        if length >= MOST {
-            return Err(io::Error::other(format!("it wrote more than the maximum value size of {} bytes", MOST - 1)));
+        if length >= VALUE_BUFFER_BYTES {
+            let max_bytes = VALUE_BUFFER_BYTES - 1;
+            return Err(io::Error::other(format!("it wrote more than the maximum value size of {max_bytes} bytes")));
         }
-        let status = self.child.wait().await.map_err(lost)?;
+
+        let status = self.child.wait().await.map_err(|error| value_read_error(&error))?;
         if !status.success() {
             return Err(io::Error::other(format!("it failed with {status}")));
         }
         if length == 0 {
             return Err(io::Error::other("it wrote nothing to file descriptor 3"));
         }
+
         let mut value = Vec::with_capacity(length);
-        value.extend_from_slice(&written[..length]);
+        value.extend_from_slice(&buffer[..length]);
         Ok(SecretBytes::new(value))
     }
 }
 
-fn of_sources(issuer: JobIssuer<'_>) -> Issuer {
+fn value_read_error(error: &io::Error) -> io::Error {
+    io::Error::other(format!("its value could not be read: {error}"))
+}
+
+/// Whether a byte can be part of a typical password or token: a letter, a digit, or a symbol that Base64 uses.
+fn is_word_byte(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || b"+/_-=".contains(&byte)
+}
+
+fn looks_like_secret(word: &[u8]) -> bool {
+    word.len() >= MIN_MASKED_WORD_BYTES && word.iter().any(u8::is_ascii_digit)
+}
+
+/// Converts the manager's description of a CI job issuer to the type that `wardroom_sources` expects.
+fn to_sources_issuer(issuer: JobIssuer<'_>) -> Issuer {
     Issuer { url: issuer.url.to_owned(), extra_roots: issuer.ca_pem.to_owned() }
 }
 

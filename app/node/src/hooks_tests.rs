@@ -10,20 +10,20 @@ use tokio::net::TcpListener;
 
 use super::*;
 
-struct Folder(tempfile::TempDir);
+struct HooksDir(tempfile::TempDir);
 
-impl Folder {
+impl HooksDir {
     fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
         fs::set_permissions(dir.path(), Permissions::from_mode(0o700)).unwrap();
         Self(dir)
     }
 
-    /// Creates a folder with `script` as its hook `make`.
+    /// Creates a directory with `script` as its hook `make`.
     fn with(script: &str) -> Self {
-        let folder = Self::new();
-        folder.put("make", script, 0o700);
-        folder
+        let dir = Self::new();
+        dir.put("make", script, 0o700);
+        dir
     }
 
     fn put(&self, name: &str, script: &str, mode: u32) {
@@ -32,29 +32,30 @@ impl Folder {
         fs::set_permissions(path, Permissions::from_mode(mode)).unwrap();
     }
 
-    fn hooks(&self) -> FolderHooks {
-        FolderHooks::new(self.0.path().to_owned())
+    fn hooks(&self) -> DirectoryHooks {
+        DirectoryHooks::new(self.0.path().to_owned())
     }
 
     async fn run(&self, hook: &str) -> Result<String, String> {
-        let made = self.hooks().run(hook, "db").await;
-        made.map(|value| String::from_utf8_lossy(value.expose()).into_owned()).map_err(|error| error.to_string())
+        let result = self.hooks().run(hook, "db").await;
+        result.map(|value| String::from_utf8_lossy(value.expose()).into_owned()).map_err(|error| error.to_string())
     }
 }
 
 #[tokio::test]
 async fn the_value_is_read_from_descriptor_3() {
-    let folder =
-        Folder::with("echo not-this; echo nor-this >&2; printf 'c4n4ry %s' \"$WARDROOM_SECRET\" >&$WARDROOM_VALUE_FD");
-    assert_eq!(folder.run("make").await.as_deref(), Ok("c4n4ry db"));
-    let bytes = Folder::with("printf 'a\\000b\\n' >&3");
+    let dir = HooksDir::with(
+        "echo not-this; echo nor-this >&2; printf 'c4n4ry %s' \"$WARDROOM_SECRET\" >&$WARDROOM_VALUE_FD",
+    );
+    assert_eq!(dir.run("make").await.as_deref(), Ok("c4n4ry db"));
+    let bytes = HooksDir::with("printf 'a\\000b\\n' >&3");
     assert_eq!(bytes.run("make").await.as_deref(), Ok("a\0b\n"), "byte for byte");
 }
 
 #[tokio::test]
 async fn a_hook_gets_only_the_name_of_its_secret() {
-    let folder = Folder::with("env | sed 's/=.*//' | sort | tr '\\n' ' ' >&3; pwd >&3");
-    let seen = folder.run("make").await.unwrap();
+    let dir = HooksDir::with("env | sed 's/=.*//' | sort | tr '\\n' ' ' >&3; pwd >&3");
+    let seen = dir.run("make").await.unwrap();
     let ours = ["PATH", "PWD", "WARDROOM_SECRET", "WARDROOM_VALUE_FD"];
     // The script's shell adds variables of its own.
     let shell = ["_", "OLDPWD", "SHLVL", "/"];
@@ -65,13 +66,13 @@ async fn a_hook_gets_only_the_name_of_its_secret() {
 
 #[tokio::test]
 async fn an_error_does_not_contain_the_output() {
-    for (script, words) in [
+    for (script, expected) in [
         ("echo c4n4ry >&3; exit 3", "it failed with exit status: 3"),
         ("echo c4n4ry", "it wrote nothing to file descriptor 3"),
         ("head -c 600000 /dev/zero >&3", "it wrote more than the maximum value size of 511999 bytes"),
     ] {
-        let text = Folder::with(script).run("make").await.unwrap_err();
-        assert!(text.contains(words) && !text.contains("c4n4ry"), "{text}");
+        let text = HooksDir::with(script).run("make").await.unwrap_err();
+        assert!(text.contains(expected) && !text.contains("c4n4ry"), "{text}");
     }
 }
 
@@ -84,23 +85,23 @@ async fn the_error_of_a_hook_contains_the_end_of_its_standard_error_without_valu
         ("echo 'no such key' >&2", "it wrote nothing to file descriptor 3: no such key"),
         ("(setsid sleep 3 3>&- &); exit 3", "it failed with exit status: 3"),
     ] {
-        let text = Folder::with(script).run("make").await.unwrap_err();
+        let text = HooksDir::with(script).run("make").await.unwrap_err();
         assert!(text.ends_with(expected), "{text}");
     }
-    let long = Folder::with("head -c 300000 /dev/zero | tr '\\0' x >&2; echo; echo end >&2; exit 3");
+    let long = HooksDir::with("head -c 300000 /dev/zero | tr '\\0' x >&2; echo; echo end >&2; exit 3");
     assert!(long.run("make").await.unwrap_err().ends_with("xend"));
 }
 
 #[tokio::test]
 async fn a_hook_that_hangs_is_killed_with_its_child_processes() {
-    let folder = Folder::with("echo $$ > \"$(dirname \"$0\")/pid\"; sleep 600 & wait");
-    let hooks = FolderHooks { timeout: Duration::from_secs(1), ..folder.hooks() };
+    let dir = HooksDir::with("echo $$ > \"$(dirname \"$0\")/pid\"; sleep 600 & wait");
+    let hooks = DirectoryHooks { timeout: Duration::from_secs(1), ..dir.hooks() };
     // On a busy machine the hook may be killed before its first line.
     let mut pid = String::new();
     while pid.is_empty() {
         let text = hooks.run("make", "db").await.map(|_| ()).unwrap_err().to_string();
         assert_eq!(text, "it did not finish within 1 seconds and was killed");
-        pid = fs::read_to_string(folder.0.path().join("pid")).unwrap_or_default();
+        pid = fs::read_to_string(dir.0.path().join("pid")).unwrap_or_default();
     }
     let group = Pid::from_raw(pid.trim().parse().unwrap()).unwrap();
     // The kernel needs a moment to remove the processes.
@@ -118,8 +119,8 @@ async fn a_request_to_a_database_that_stops_responding_times_out() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mut source = Definition::new(Kind::Postgres);
     let address = listener.local_addr().unwrap().to_string();
-    let login = [(Key::User, "admin"), (Key::Password, "pw"), (Key::Plain, "yes")];
-    for (key, value) in [(Key::Endpoint, &*address)].into_iter().chain(login) {
+    let credentials = [(Key::User, "admin"), (Key::Password, "pw"), (Key::Plain, "yes")];
+    for (key, value) in [(Key::Endpoint, &*address)].into_iter().chain(credentials) {
         source.set(key, Zeroizing::new(value.to_owned()));
     }
     let server = tokio::spawn(async move {
@@ -129,7 +130,7 @@ async fn a_request_to_a_database_that_stops_responding_times_out() {
         // Waits until the client has disconnected.
         let _ = stream.read_to_end(&mut Vec::new()).await;
     });
-    let hooks = FolderHooks { timeout: Duration::from_secs(1), ..Folder::new().hooks() };
+    let hooks = DirectoryHooks { timeout: Duration::from_secs(1), ..HooksDir::new().hooks() };
     let answer = hooks.ask(source.to_bytes(), "app", SourceOperation::Withdraw(AccountStep::Disable, "app_1")).await;
     assert_eq!(answer.err().unwrap().to_string(), "it did not finish within 1 seconds");
     server.await.unwrap();
@@ -148,12 +149,12 @@ fn all_dead(group: Pid) -> bool {
 
 #[tokio::test]
 async fn only_a_program_that_no_other_user_can_change_is_run() {
-    let folder = Folder::with("printf x >&3");
-    folder.put("loose", "printf x >&3", 0o722);
-    folder.put("still", "printf x >&3", 0o600);
-    symlink("make", folder.0.path().join("link")).unwrap();
-    fs::create_dir(folder.0.path().join("dir")).unwrap();
-    for (hook, words) in [
+    let dir = HooksDir::with("printf x >&3");
+    dir.put("loose", "printf x >&3", 0o722);
+    dir.put("still", "printf x >&3", 0o600);
+    symlink("make", dir.0.path().join("link")).unwrap();
+    fs::create_dir(dir.0.path().join("dir")).unwrap();
+    for (hook, expected) in [
         ("loose", "is writable by other users; run `chmod go-w"),
         ("still", "it failed with exit status: 126"),
         ("link", "is not a regular file"),
@@ -163,9 +164,9 @@ async fn only_a_program_that_no_other_user_can_change_is_run() {
         ("..", "its name is not a valid file name"),
         ("", "its name is not a valid file name"),
     ] {
-        let text = folder.run(hook).await.unwrap_err();
-        assert!(text.contains(words), "{hook}: {text}");
+        let text = dir.run(hook).await.unwrap_err();
+        assert!(text.contains(expected), "{hook}: {text}");
     }
-    fs::set_permissions(folder.0.path(), Permissions::from_mode(0o777)).unwrap();
-    assert!(folder.run("make").await.unwrap_err().contains("is writable by other users"));
+    fs::set_permissions(dir.0.path(), Permissions::from_mode(0o777)).unwrap();
+    assert!(dir.run("make").await.unwrap_err().contains("is writable by other users"));
 }

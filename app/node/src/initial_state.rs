@@ -1,4 +1,4 @@
-//! Builds the first state of a cluster: root certificate, sealed keys, join tokens, default settings and nodes.
+//! Builds the first state of a cluster: root certificate, encrypted keys, join tokens, default settings and nodes.
 
 use std::collections::BTreeMap;
 
@@ -28,14 +28,8 @@ pub fn new_cluster(
     now_ms: i64,
     random: &dyn Random,
 ) -> (Cluster, JoinToken) {
-    let encrypt = |role: Role| {
-        let token = JoinToken::create(root.certificate_der(), random);
-        let encrypted_secret = master_key.encrypt_join_secret(random, root.cluster_id(), role.as_str(), token.secret());
-        let digest = token.digest();
-        (cluster::JoinToken { encrypted_secret, digest, created_at_ms: now_ms, ..cluster::JoinToken::default() }, token)
-    };
-    let (worker_token, shown) = encrypt(Role::Worker);
-    let (manager_token, _) = encrypt(Role::Manager);
+    let (worker_token, plaintext_worker_token) = new_join_token(Role::Worker, root, master_key, now_ms, random);
+    let (manager_token, _) = new_join_token(Role::Manager, root, master_key, now_ms, random);
     let cluster = Cluster {
         id: ClusterId::new(root.cluster_id()),
         name: name.to_owned(),
@@ -57,10 +51,29 @@ pub fn new_cluster(
         refuse_env: false,
         version_index: 0,
     };
-    (cluster, shown)
+    (cluster, plaintext_worker_token)
 }
 
-/// Managers are up when the first state is committed. A worker is up only after it has opened its session.
+/// Creates the join token for a role. Returns the encrypted record for the replicated state, and the token itself.
+fn new_join_token(
+    role: Role,
+    root: &Root,
+    master_key: &MasterKey,
+    now_ms: i64,
+    random: &dyn Random,
+) -> (cluster::JoinToken, JoinToken) {
+    let token = JoinToken::create(root.certificate_der(), random);
+    let record = cluster::JoinToken {
+        encrypted_secret: master_key.encrypt_join_secret(random, root.cluster_id(), role.as_str(), token.secret()),
+        digest: token.digest(),
+        created_at_ms: now_ms,
+        ..cluster::JoinToken::default()
+    };
+    (record, token)
+}
+
+/// Builds the record of a node for the replicated state. A manager is ready at once, while the state of a worker is
+/// unknown until it has opened its session.
 pub fn new_node(manifest: &Manifest, hostname: &str, certificate: Certificate, now_ms: i64) -> Node {
     let (role, state) = match manifest.role {
         NodeRole::Manager => (Role::Manager, NodeState::Ready),
@@ -86,15 +99,15 @@ pub fn new_node(manifest: &Manifest, hostname: &str, certificate: Certificate, n
     }
 }
 
-/// Creates an id in Docker's format.
-pub fn id(random: &dyn Random) -> String {
+/// Creates a random id in Docker's format.
+pub fn random_id(random: &dyn Random) -> String {
     let mut entropy = [0; 17];
     random.fill(&mut entropy);
     id_from_entropy(entropy)
 }
 
 /// The actor that is recorded for changes that this process makes itself.
-pub fn system() -> Actor {
+pub fn system_actor() -> Actor {
     Actor { name: "system".to_owned(), from: "local".to_owned() }
 }
 
@@ -112,15 +125,15 @@ mod tests {
         let random = SeededRandom::new(1);
         let root = Root::create("c1", &SystemClock, &random).unwrap();
         let master_key = MasterKey::generate(&random);
-        let (cluster, shown) = new_cluster(&root, &master_key, "name", 7, &random);
-        assert!(cluster.worker_token.is(&shown.digest()));
-        assert!(!cluster.manager_token.is(&shown.digest()), "another role, another token");
-        assert!(shown.pin().is_of(root.certificate_der()));
+        let (cluster, worker_token) = new_cluster(&root, &master_key, "name", 7, &random);
+        assert!(cluster.worker_token.is(&worker_token.digest()));
+        assert!(!cluster.manager_token.is(&worker_token.digest()), "another role, another token");
+        assert!(worker_token.pin().is_of(root.certificate_der()));
         for role in [Role::Worker, Role::Manager] {
             let token = cluster.token(role);
             let secret = master_key.decrypt_join_secret("c1", role.as_str(), &token.encrypted_secret).unwrap();
-            let opened = JoinToken::from_parts(root.certificate_der(), secret).unwrap();
-            assert!(token.is(&opened.digest()), "{role}");
+            let decrypted = JoinToken::from_parts(root.certificate_der(), secret).unwrap();
+            assert!(token.is(&decrypted.digest()), "{role}");
         }
     }
 }

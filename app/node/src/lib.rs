@@ -1,5 +1,5 @@
-//! Runs managers and workers in this process. No other folder uses the manager and agent crates. The console and the
-//! command line call the same API as for a remote cluster.
+//! Runs managers and workers in this process. The console and the command line reach them through the same API as a
+//! remote cluster.
 //!
 //! ```text
 //! wardroom daemon ─────────> daemon: one node, its state directory, and its way into and out of a cluster
@@ -9,8 +9,8 @@
 //! keyring (on disk) ─> unlocking (while locked) ─> files::key_store (of a running manager)
 //! ```
 //!
-//! The single files are what these folders share: the requests to a node, its status, and the texts of its errors.
-#![allow(unreachable_pub)] // `pub` means "for the other modules"; the list below tells what other crates use
+//! The top-level files contain what these directories share, such as a node's requests, status and error messages.
+#![allow(unreachable_pub)] // inside a private module, `pub` means "visible to the other modules of this crate"
 
 pub mod daemon;
 pub mod embedded;

@@ -13,36 +13,41 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{fmt, registry};
 
-/// The log level of wardroom's own crates: `error`, `warn`, `info`, `debug` or `trace`.
-const VARIABLE: &str = "WARDROOM_LOG";
+/// The environment variable that sets the log level of wardroom's crates: `error`, `warn`, `info`, `debug` or `trace`.
+const LEVEL_VARIABLE: &str = "WARDROOM_LOG";
 
 /// Writes log lines to a file that only its owner can read. If the file cannot be opened, there is no log.
 pub fn to_file(path: &Path) -> io::Result<()> {
     let file = OpenOptions::new().create(true).append(true).mode(0o600).open(path)?;
-    let lines = fmt::layer().with_ansi(false).with_writer(Mutex::new(file));
-    // Ignores an error, because a second call in a process keeps the first destination.
-    let _ = registry().with(lines).with(targets(Level::INFO)).try_init();
+    let layer = fmt::layer().with_ansi(false).with_writer(Mutex::new(file));
+    // This only fails if the process has set up logging before, in which case the first destination stays in use.
+    let _ = registry().with(layer).with(level_filter(Level::INFO)).try_init();
     Ok(())
 }
 
+/// Writes log lines to standard error: by default, only warnings and errors.
 pub fn to_stderr() {
-    let lines = fmt::layer().with_ansi(false).with_target(false).with_writer(io::stderr);
-    let _ = registry().with(lines).with(targets(Level::WARN)).try_init();
+    let layer = fmt::layer().with_ansi(false).with_target(false).with_writer(io::stderr);
+    let _ = registry().with(layer).with(level_filter(Level::WARN)).try_init();
 }
 
-/// Writes the log of a daemon to standard error, without times, because the journal adds them.
+/// Writes the log of a daemon to standard error. Omits timestamps if that goes to the journal, which adds its own.
 pub fn to_journal() {
-    let lines = fmt::layer().with_ansi(false).with_target(false).with_writer(io::stderr);
-    let registry = registry().with(targets(Level::INFO));
+    let layer = fmt::layer().with_ansi(false).with_target(false).with_writer(io::stderr);
+    let registry = registry().with(level_filter(Level::INFO));
     let _ = if std::env::var_os("JOURNAL_STREAM").is_some() {
-        registry.with(lines.without_time()).try_init()
+        registry.with(layer.without_time()).try_init()
     } else {
-        registry.with(lines).try_init()
+        registry.with(layer).try_init()
     };
 }
 
-fn targets(usual: Level) -> Targets {
-    let level = std::env::var(VARIABLE).ok().and_then(|text| text.parse().ok()).unwrap_or(usual);
+/// Returns the log level of each crate. wardroom's crates use `default_level`, unless the environment sets another.
+fn level_filter(default_level: Level) -> Targets {
+    let level = match std::env::var(LEVEL_VARIABLE) {
+        Ok(text) => text.parse().unwrap_or(default_level),
+        Err(_) => default_level,
+    };
     Targets::new()
         .with_default(LevelFilter::WARN)
         // openraft logs every late response, and elections cause many. The manager logs the important events itself.

@@ -1,22 +1,22 @@
-//! Defines the messages about a node's state, in Docker's words with wardroom's command names.
+//! Defines the messages about a node's state. They follow Docker's wording, but name wardroom's commands.
 
 use crate::files::manifest::NodeRole;
 use crate::node_status::{MembershipState, NodeStatus};
 use crate::refusal::Refusal;
 
-/// Unlike Docker's, it does not suggest leaving, which may erase the only copy of a cluster.
-pub const ALREADY: &str = "This node is already part of a swarm. \"wardroom swarm info\" shows which one; \"wardroom \
-                           help cluster\" explains how to add and remove nodes.";
-/// Leaving would delete what may be the only copy of the cluster.
+/// Unlike Docker's message, this one does not suggest leaving, because that may erase the only copy of a cluster.
+pub const ALREADY_IN_CLUSTER: &str = "This node is already part of a swarm. \"wardroom swarm info\" shows which one; \
+    \"wardroom help cluster\" explains how to add and remove nodes.";
+/// This message suggests another machine, because leaving would delete what may be the only copy of the cluster.
 pub const RESTORE_ELSEWHERE: &str = "This node is already part of a swarm. Restore on a machine that is not in a \
                                      swarm; `wardroom help recovery` explains how to replace this node's data.";
-pub const NOT_PART: &str = "This node is not part of a swarm";
+pub const NOT_IN_CLUSTER: &str = "This node is not part of a swarm";
 pub const NOT_INITIALISED: &str = "This node is not a swarm manager. Use \"wardroom swarm init\" or \"wardroom swarm \
                                    join\" to connect this node to swarm and try again.";
 pub const NOT_READY: &str = "This node is not a swarm manager. Manager is being prepared or has trouble connecting to \
                              the cluster. If this persists, see the daemon's log.";
-pub const WORKER: &str = "This node is not a swarm manager. Worker nodes can't be used to view or modify cluster \
-    state. Please run this command on a manager node or promote the current node to a manager.";
+pub const WORKER_IS_NOT_MANAGER: &str = "This node is not a swarm manager. Worker nodes can't be used to view or \
+    modify cluster state. Please run this command on a manager node or promote the current node to a manager.";
 pub const LOCKED: &str = "Swarm is encrypted and needs to be unlocked before it can be used. Please use \"wardroom \
     swarm unlock\" to unlock it.";
 pub const NOT_LOCKED: &str = "swarm is not locked";
@@ -29,18 +29,19 @@ pub const BROKEN_LEAVE: &str = "This manager is not running, and leaving erases 
 /// Prefix of errors for requests that need an unlocked manager.
 pub const UNLOCK_FIRST: &str = "This manager is locked. Unlock it first with \"wardroom swarm unlock\"";
 pub const ONLY_MANAGERS_LOCK: &str = "only managers can be locked: a worker has no encrypted data on its disk";
-pub const EXPIRED: &str = "Swarm certificates have expired. To replace them, leave the swarm and join again.";
+pub const CERTIFICATES_EXPIRED: &str =
+    "Swarm certificates have expired. To replace them, leave the swarm and join again.";
 pub const JOIN_TIMED_OUT: &str = "Timeout was reached before node joined. The attempt to join the swarm will continue \
-    in the background. Use the \"wardroom swarm info\" command to see the current swarm \
-                                  status of your node.";
+    in the background. Use the \"wardroom swarm info\" command to see the current swarm status of your node.";
 
-const LEAVING: &str = "You are attempting to leave the swarm on a node that is participating as a manager. ";
-const LAST: &str = "Removing the last manager erases all current state of the swarm, including every secret. \
-                    Save it with `wardroom backup create FILE` first. Use `--force` to ignore this message. ";
-const CLOSING: &str = "The only way to restore a swarm that has lost consensus is to reinitialize it with \
-                       `--force-new-cluster`. Use `--force` to suppress this message.";
+const LEAVE_INTRO: &str = "You are attempting to leave the swarm on a node that is participating as a manager. ";
+const LEAVE_LAST_MANAGER: &str = "Removing the last manager erases all current state of the swarm, including every \
+    secret. Save it with `wardroom backup create FILE` first. Use `--force` to ignore this message. ";
+const LEAVE_OUTRO: &str = "The only way to restore a swarm that has lost consensus is to reinitialize it with \
+    `--force-new-cluster`. Use `--force` to suppress this message.";
 
-pub fn locked(kept_tasks: usize) -> String {
+/// Returns the message of a locked manager. It mentions the tasks that keep running from before a restart, if any.
+pub fn locked_message(kept_tasks: usize) -> String {
     let (tasks, their) = match kept_tasks {
         0 => return LOCKED.to_owned(),
         1 => ("1 task".to_owned(), "its"),
@@ -49,44 +50,49 @@ pub fn locked(kept_tasks: usize) -> String {
     format!("{LOCKED} This manager keeps {tasks} running; {their} files cannot be revoked until it is unlocked.")
 }
 
-/// Returns the error for a cluster command on a node where no manager answers.
-pub fn no_manager(local: &NodeStatus) -> Refusal {
-    match (&local.membership, local.role) {
-        (MembershipState::Changing(step), _) => {
-            Refusal::unreachable(format!("This node is {step}: try again in a moment."))
+/// Returns the error for a command that needs a manager, on a node that has no manager ready to answer it.
+pub fn no_manager_error(status: &NodeStatus) -> Refusal {
+    match (&status.membership, status.role) {
+        (MembershipState::Changing(activity), _) => {
+            Refusal::unreachable(format!("This node is {activity}: try again in a moment."))
         }
-        (MembershipState::Inactive, _) => Refusal::state(NOT_INITIALISED),
-        (MembershipState::Error(why), _) => Refusal::state(why.clone()),
-        (MembershipState::Locked, _) => Refusal::state(locked(local.kept_tasks)),
-        (MembershipState::Active | MembershipState::Pending, Some(NodeRole::Worker)) => Refusal::state(WORKER),
-        (MembershipState::Active | MembershipState::Pending, _) => Refusal::state(NOT_READY),
+        (MembershipState::Inactive, _) => Refusal::wrong_state(NOT_INITIALISED),
+        (MembershipState::Error(reason), _) => Refusal::wrong_state(reason.clone()),
+        (MembershipState::Locked, _) => Refusal::wrong_state(locked_message(status.kept_tasks)),
+        (MembershipState::Active | MembershipState::Pending, Some(NodeRole::Worker)) => {
+            Refusal::wrong_state(WORKER_IS_NOT_MANAGER)
+        }
+        (MembershipState::Active | MembershipState::Pending, _) => Refusal::wrong_state(NOT_READY),
     }
 }
 
 /// How many managers this one can and cannot reach, itself included.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Managers {
+pub struct ManagerCounts {
     pub reachable: usize,
     pub unreachable: usize,
 }
 
-/// Returns why a manager does not leave without `--force`. `managers` is `None` if this manager is not a voter.
-pub fn manager_leaves(managers: Option<Managers>) -> String {
-    let Some(Managers { reachable, unreachable }) = managers else {
-        return format!("{LEAVING}Doing so may lose the consensus of your cluster. {CLOSING}");
+/// Returns the warning with which a manager refuses to leave without `--force`. `counts` is `None` if this manager is
+/// not a voter.
+pub fn manager_leave_warning(counts: Option<ManagerCounts>) -> String {
+    let Some(ManagerCounts { reachable, unreachable }) = counts else {
+        return format!("{LEAVE_INTRO}Doing so may lose the consensus of your cluster. {LEAVE_OUTRO}");
     };
-    // Docker's rule: warn if the remaining managers are no more than half of all.
-    if reachable > unreachable + 2 {
-        return format!("{LEAVING}{CLOSING}");
+    // As in Docker, the quorum is safe if more than half of all managers are still reachable without this one.
+    let keeps_quorum = reachable > unreachable + 2;
+    if keeps_quorum {
+        return format!("{LEAVE_INTRO}{LEAVE_OUTRO}");
     }
-    if reachable == 1 && unreachable == 0 {
-        return format!("{LEAVING}{LAST}");
+    let is_last_manager = reachable == 1 && unreachable == 0;
+    if is_last_manager {
+        return format!("{LEAVE_INTRO}{LEAVE_LAST_MANAGER}");
     }
-    let left = reachable.saturating_sub(1);
-    let all = reachable + unreachable;
+    let remaining = reachable.saturating_sub(1);
+    let total = reachable + unreachable;
     format!(
-        "{LEAVING}Removing this node leaves {left} managers out of {all}. Without a Raft quorum your swarm will be \
-         inaccessible. {CLOSING}"
+        "{LEAVE_INTRO}Removing this node leaves {remaining} managers out of {total}. Without a Raft quorum your swarm \
+         will be inaccessible. {LEAVE_OUTRO}"
     )
 }
 
@@ -102,22 +108,25 @@ mod tests {
 
     #[test]
     fn every_state_without_a_manager_has_its_message() {
-        let answer = |membership, role| no_manager(&local(membership, role)).text;
+        let answer = |membership, role| no_manager_error(&local(membership, role)).text;
         assert!(answer(MembershipState::Inactive, None).contains("\"wardroom swarm init\" or \"wardroom swarm join\""));
         assert_eq!(
             answer(MembershipState::Changing("starting"), None),
             "This node is starting: try again in a moment."
         );
-        assert_eq!(answer(MembershipState::Active, Some(NodeRole::Worker)), WORKER);
-        assert_eq!(answer(MembershipState::Pending, Some(NodeRole::Worker)), WORKER);
+        assert_eq!(answer(MembershipState::Active, Some(NodeRole::Worker)), WORKER_IS_NOT_MANAGER);
+        assert_eq!(answer(MembershipState::Pending, Some(NodeRole::Worker)), WORKER_IS_NOT_MANAGER);
         assert_eq!(answer(MembershipState::Pending, Some(NodeRole::Manager)), NOT_READY);
         assert_eq!(answer(MembershipState::Locked, Some(NodeRole::Manager)), LOCKED);
-        assert_eq!(answer(MembershipState::Error(EXPIRED.into()), Some(NodeRole::Worker)), EXPIRED);
+        assert_eq!(
+            answer(MembershipState::Error(CERTIFICATES_EXPIRED.into()), Some(NodeRole::Worker)),
+            CERTIFICATES_EXPIRED
+        );
     }
 
     #[test]
     fn a_leaving_manager_gets_a_warning_about_the_consequences() {
-        let leave = |reachable, unreachable| manager_leaves(Some(Managers { reachable, unreachable }));
+        let leave = |reachable, unreachable| manager_leave_warning(Some(ManagerCounts { reachable, unreachable }));
         let closing = "The only way to restore a swarm that has lost consensus is to reinitialize it with \
                        `--force-new-cluster`. Use `--force` to suppress this message.";
         let last = leave(1, 0);
@@ -133,13 +142,13 @@ mod tests {
                 )
             );
         }
-        let apart = manager_leaves(None);
+        let apart = manager_leave_warning(None);
         assert!(apart.contains("may lose the consensus of your cluster. The only way"), "{apart}");
     }
 
     #[test]
     fn clients_recognise_a_node_that_is_no_manager() {
-        for message in [NOT_INITIALISED, NOT_READY, WORKER] {
+        for message in [NOT_INITIALISED, NOT_READY, WORKER_IS_NOT_MANAGER] {
             assert_eq!(CallError::Precondition(message.to_owned()).cause(), Some(Cause::NotAManager), "{message}");
         }
     }

@@ -2,11 +2,11 @@
 
 use tokio::sync::watch;
 
-/// Updates a published value. Its receivers are woken only by a change.
+/// Stores `value` in a watch channel. The receivers are only woken if it differs from the previous value.
 pub fn publish<T: PartialEq>(sender: &watch::Sender<T>, value: T) {
-    sender.send_if_modified(|known| {
-        let is_changed = *known != value;
-        *known = value;
+    sender.send_if_modified(|current| {
+        let is_changed = *current != value;
+        *current = value;
         is_changed
     });
 }

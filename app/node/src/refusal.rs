@@ -5,15 +5,20 @@ use tokio::sync::{mpsc, oneshot};
 use tonic::{Code, Status};
 use wardroom_report::{Exit, Report};
 
-/// The receiver of a reply. It is not an error if the caller has gone.
+/// The channel on which a request is answered. Sending fails if the caller no longer waits, which can be ignored.
 pub type Reply<T> = oneshot::Sender<Result<T, Refusal>>;
 
-pub async fn ask<Q, T>(queue: &mpsc::Sender<Q>, request: impl FnOnce(Reply<T>) -> Q) -> Result<T, Refusal> {
-    let (reply, answer) = oneshot::channel();
-    queue.send(request(reply)).await.map_err(|_closed| Refusal::stopping())?;
-    answer.await.unwrap_or_else(|_closed| Err(Refusal::stopping()))
+/// Puts a request into `queue`, and waits for its reply. `build_request` gets the channel for that reply.
+pub async fn send_request<Q, T>(
+    queue: &mpsc::Sender<Q>,
+    build_request: impl FnOnce(Reply<T>) -> Q,
+) -> Result<T, Refusal> {
+    let (reply, response) = oneshot::channel();
+    queue.send(build_request(reply)).await.map_err(|_closed| Refusal::stopping())?;
+    response.await.map_err(|_closed| Refusal::stopping())?
 }
 
+/// The error with which a node answers a request: a gRPC status code and a message for the user.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{text}")]
 pub struct Refusal {
@@ -28,7 +33,7 @@ impl Refusal {
     }
 
     /// The state of this node does not allow the request.
-    pub fn state(text: impl Into<String>) -> Self {
+    pub fn wrong_state(text: impl Into<String>) -> Self {
         Self::new(Code::FailedPrecondition, text)
     }
 
@@ -36,17 +41,17 @@ impl Refusal {
         Self::new(Code::InvalidArgument, text)
     }
 
-    /// A manager that is needed for the request does not answer.
+    /// The request needs a manager that is unreachable.
     pub fn unreachable(text: impl Into<String>) -> Self {
         Self::new(Code::Unavailable, text)
     }
 
-    /// An error of this machine, such as a full disk.
+    /// Something has failed on this machine, for example because the disk is full.
     pub fn failure(text: impl Into<String>) -> Self {
         Self::new(Code::Internal, text)
     }
 
-    /// This process stops before it has answered.
+    /// This process is stopping, and will not answer the request.
     pub fn stopping() -> Self {
         Self::unreachable("the daemon is stopping: try again after it has restarted")
     }
@@ -60,7 +65,7 @@ impl From<Report> for Refusal {
         };
         match report.exit {
             Exit::Usage => Self::invalid(text),
-            Exit::Conflict | Exit::Locked => Self::state(text),
+            Exit::Conflict | Exit::Locked => Self::wrong_state(text),
             Exit::NoQuorum => Self::unreachable(text),
             _ => Self::failure(text),
         }
@@ -86,7 +91,7 @@ mod tests {
     #[test]
     fn a_report_keeps_its_hint() {
         let report = Report::new(Exit::Conflict, "it is taken").hint("choose another");
-        assert_eq!(Refusal::from(report), Refusal::state("it is taken: choose another"));
+        assert_eq!(Refusal::from(report), Refusal::wrong_state("it is taken: choose another"));
         let refusal = Refusal::from(Report::failure("the disk is full"));
         assert_eq!(Status::from(refusal).code(), Code::Internal);
     }

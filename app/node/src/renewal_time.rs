@@ -1,5 +1,5 @@
-//! Picks the time to renew a certificate, at random in the second half of its life. A new random point each time
-//! spreads the renewals of nodes that were created together.
+//! Picks the time to renew a certificate, at random in the second half of its lifetime. The randomness spreads out the
+//! renewals of nodes that were created together.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -7,33 +7,35 @@ use std::time::Duration;
 use wardroom_ca::{BACKDATE, CertificateInfo, Clock};
 use wardroom_keys::Random;
 
-/// Range in which the timer renews, in percent of a certificate's lifetime.
-const PERCENT: Range<u64> = 50..81;
+/// A certificate is renewed when the elapsed percentage of its lifetime reaches a random number in this range.
+const RENEWAL_PERCENT: Range<u64> = 50..81;
 /// The clock is checked at least this often, because it may be set, and timers stop while the machine is suspended.
 const LONGEST_SLEEP: Duration = Duration::from_secs(5);
 
-pub fn random_percent(random: &dyn Random) -> u64 {
-    PERCENT.start + random.next_u64() % (PERCENT.end - PERCENT.start)
+/// Picks the percentage of its lifetime after which a certificate is renewed.
+pub fn random_renewal_percent(random: &dyn Random) -> u64 {
+    RENEWAL_PERCENT.start + random.next_u64() % (RENEWAL_PERCENT.end - RENEWAL_PERCENT.start)
 }
 
-/// Returns the time at which `percent` of a certificate's lifetime are over. The lifetime starts when the certificate
-/// was issued, which is later than its backdated start.
-pub fn point_ms(facts: &CertificateInfo, percent: u64) -> i64 {
-    let end = i128::from(facts.not_after_ms);
-    let backdated = i128::try_from(BACKDATE.as_millis()).expect("an hour fits");
-    let made = (i128::from(facts.not_before_ms) + backdated).min(end);
-    let point = made + (end - made) * i128::from(percent) / 100;
-    i64::try_from(point).unwrap_or(i64::MAX)
+/// Returns the time at which `percent` of a certificate's lifetime has elapsed. The lifetime is counted from when the
+/// certificate was issued, not from its `not_before` date, which is backdated.
+pub fn renewal_time_ms(certificate: &CertificateInfo, percent: u64) -> i64 {
+    let expires_at = i128::from(certificate.not_after_ms);
+    let backdate = i128::try_from(BACKDATE.as_millis()).expect("an hour fits");
+    let issued_at = (i128::from(certificate.not_before_ms) + backdate).min(expires_at);
+    let renew_at = issued_at + (expires_at - issued_at) * i128::from(percent) / 100;
+    i64::try_from(renew_at).unwrap_or(i64::MAX)
 }
 
-/// Sleeps while the clock shows a time in that range.
+/// Sleeps until the clock shows a time outside `range_ms`, either because time has passed or because the clock was set.
 pub async fn sleep_during(clock: &dyn Clock, range_ms: Range<i64>) {
     loop {
         let now_ms = clock.now_ms();
         if !range_ms.contains(&now_ms) {
             return;
         }
-        tokio::time::sleep(Duration::from_millis(range_ms.end.abs_diff(now_ms)).min(LONGEST_SLEEP)).await;
+        let remaining = Duration::from_millis(range_ms.end.abs_diff(now_ms));
+        tokio::time::sleep(remaining.min(LONGEST_SLEEP)).await;
     }
 }
 
@@ -46,7 +48,7 @@ mod tests {
 
     use super::*;
 
-    fn facts(not_before_ms: i64, not_after_ms: i64) -> CertificateInfo {
+    fn certificate(not_before_ms: i64, not_after_ms: i64) -> CertificateInfo {
         CertificateInfo {
             fingerprint: String::new(),
             not_before_ms,
@@ -59,19 +61,19 @@ mod tests {
     #[test]
     fn the_lifetime_begins_when_the_certificate_was_issued() {
         const HOUR_MS: i64 = 3_600_000;
-        assert_eq!(point_ms(&facts(1000 - HOUR_MS, 3000), 50), 2000);
+        assert_eq!(renewal_time_ms(&certificate(1000 - HOUR_MS, 3000), 50), 2000);
     }
 
     #[test]
     fn invalid_lifetimes_do_not_cause_an_overflow() {
-        assert_eq!(point_ms(&facts(5, 1), 80), 1, "it ends before it begins");
-        assert_eq!(point_ms(&facts(i64::MIN, i64::MAX), 100), i64::MAX);
+        assert_eq!(renewal_time_ms(&certificate(5, 1), 80), 1, "it ends before it begins");
+        assert_eq!(renewal_time_ms(&certificate(i64::MIN, i64::MAX), 100), i64::MAX);
     }
 
     #[test]
     fn the_timer_renews_between_50_and_80_percent_of_the_lifetime() {
         let random = SeededRandom::new(1);
-        let drawn: Vec<u64> = (0..200).map(|_| random_percent(&random)).collect();
+        let drawn: Vec<u64> = (0..200).map(|_| random_renewal_percent(&random)).collect();
         assert!(drawn.iter().all(|percent| (50..=80).contains(percent)));
         assert!(drawn.iter().min() < Some(&55) && drawn.iter().max() > Some(&75));
     }

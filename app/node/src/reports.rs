@@ -5,11 +5,12 @@ use std::error::Error;
 use wardroom_agent::manager_client::chain;
 use wardroom_report::Report;
 
-/// Converts an error to a report. The error's text already says what to do next; its causes are appended.
+/// Converts an error to a report that also lists its causes. No hint is added: the error says what to do next.
 pub fn explain(error: &dyn Error) -> Report {
     Report::failure(chain(error))
 }
 
-pub fn explain_with(what: &str, error: &dyn Error) -> Report {
-    Report::failure(format!("{what}: {}", chain(error)))
+/// Like [`explain`], but puts `context` in front of the error.
+pub fn explain_with(context: &str, error: &dyn Error) -> Report {
+    Report::failure(format!("{context}: {}", chain(error)))
 }

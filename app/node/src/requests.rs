@@ -13,70 +13,75 @@ use wardroom_manager::state::command::Actor;
 
 use crate::refusal::Reply;
 
-/// A request with a channel for its reply. The actor is recorded in the audit chain for changes of the cluster.
+/// A request to the supervisor, with a channel for the reply. The `Actor` is the user whom the audit log records.
 pub enum DaemonRequest {
     Init(v1::InitRequest, Actor, Reply<v1::InitResponse>),
     Join(v1::JoinRequest, Reply<v1::JoinResponse>),
     Leave(v1::LeaveRequest, Actor, Reply<v1::LeaveResponse>),
     Restore(Restore, Actor, Reply<v1::RestoreResponse>),
-    /// Locks the manager, which deletes its keys from memory. `None` if the audit chain has a record of it already.
-    Close(Option<Actor>, Reply<()>),
-    /// Unlocks the manager with the right key. The text tells the audit chain how that was entered.
-    Open(Arc<UnlockKey>, Actor, String, Reply<()>),
+    /// Locks the manager, which removes its keys from memory. The actor is `None` if the caller has already recorded
+    /// the lock in the audit log.
+    Lock(Option<Actor>, Reply<()>),
+    /// Unlocks the manager with a key that was already checked. The string describes for the audit log how the key was
+    /// entered.
+    Unlock(Arc<UnlockKey>, Actor, String, Reply<()>),
 }
 
 impl DaemonRequest {
-    /// What the node reports while it handles this request. Completes the sentence "this node is".
-    pub fn step(&self) -> &'static str {
+    /// Describes what the node does while it handles this request. The text completes the sentence "This node is ...".
+    pub fn activity(&self) -> &'static str {
         match self {
             Self::Init(..) => "initializing a swarm",
             Self::Join(..) => "joining a swarm",
             Self::Leave(..) => "leaving its swarm",
             Self::Restore(..) => "restoring a swarm from a backup",
-            Self::Close(..) => "being locked",
-            Self::Open(..) => "being unlocked",
+            Self::Lock(..) => "being locked",
+            Self::Unlock(..) => "being unlocked",
         }
     }
 }
 
+/// A complete request to restore a backup: its options and the contents of the backup file.
 pub struct Restore {
     pub head: v1::RestoreHead,
     pub file: Vec<u8>,
 }
 
+/// What the background tasks of a running node report to its supervisor.
 pub enum NodeEvent {
     /// The managers have sent new instructions.
-    Instructions,
-    /// A manager serves the node's agent.
-    Served,
+    NewInstructions,
+    /// The node's agent has opened a session with a manager.
+    AgentConnected,
     /// The node's manager has become a voter.
-    Votes,
+    BecameVoter,
     /// The node's manager has failed, for this reason.
-    Failed(String),
+    ManagerFailed(String),
     /// The certificate has to be renewed.
-    Due,
-    /// A failed action may be retried.
-    Retry,
+    RenewalDue,
+    /// The pause after a failed action is over, so the action may be retried.
+    RetryDue,
     /// The `join` request has waited too long for the node to become active.
     JoinTimedOut,
-    /// The answer to a request for a certificate with this key.
-    Renewed(KeyRequest, Result<v1::RenewResponse, CallFailure>),
-    /// The answer to a request for the cluster's keys. A worker that is being promoted installs its new files with
-    /// them.
-    Keys(Option<Box<NodeFiles>>, Result<Keyring, FetchError>),
+    /// A request for a new certificate has finished. Contains the key for that certificate, and the result.
+    RenewalFinished(KeyRequest, Result<v1::RenewResponse, CallFailure>),
+    /// A request for the cluster's keys has finished. If a worker is being promoted, the files are its new identity,
+    /// which it installs together with the keys.
+    KeysFetched(Option<Box<NodeFiles>>, Result<Keyring, FetchError>),
 }
 
-/// Sends the events of one node to the supervisor. The number of the node comes with each, so that late events of an
-/// earlier node are ignored.
+/// Sends the events of one running node to the supervisor.
 #[derive(Clone)]
 pub struct EventSender {
-    pub number: u64,
+    /// The supervisor counts how often it has started a node. Each event carries this count, so that the supervisor can
+    /// ignore late events from a node that it has stopped.
+    pub generation: u64,
     pub channel: mpsc::UnboundedSender<(u64, NodeEvent)>,
 }
 
 impl EventSender {
     pub fn send(&self, event: NodeEvent) {
         // Fails only if the supervisor has stopped.
-        let _ = self.channel.send((self.number, event));
+        let _ = self.channel.send((self.generation, event));
     }
 }

@@ -11,11 +11,11 @@ use nix::net::if_::InterfaceFlags;
 use nix::sys::socket::SockaddrStorage;
 use wardroom_api::{PORT, SPARE_PORTS};
 
-const EVERYWHERE: &str = "0.0.0.0";
+const ALL_INTERFACES: &str = "0.0.0.0";
 /// The advice in every error that asks the administrator to choose.
 const SPECIFY: &str = "specify one with --advertise-addr";
-/// Has a folder for each interface, with the link `device` if it is a hardware interface.
-const INTERFACES: &str = "/sys/class/net";
+/// Contains a directory for each network interface. That of a hardware interface has a link named `device`.
+const SYSFS_INTERFACES: &str = "/sys/class/net";
 
 /// A network interface with its addresses, in the kernel's order.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,27 +28,35 @@ pub struct Interface {
     pub addresses: Vec<IpAddr>,
 }
 
-pub fn interfaces() -> io::Result<Vec<Interface>> {
-    let mut found: Vec<Interface> = Vec::new();
+/// Lists the network interfaces of this machine.
+pub fn list_interfaces() -> io::Result<Vec<Interface>> {
+    let mut interfaces: Vec<Interface> = Vec::new();
+    // The kernel returns one entry for each address of an interface.
     for entry in getifaddrs()? {
-        let address = entry.address.as_ref().and_then(ip);
-        match found.iter_mut().find(|known| known.name == entry.interface_name) {
-            Some(known) => known.addresses.extend(address),
-            None => found.push(Interface {
+        let addresses = match entry.address.as_ref().and_then(ip_address) {
+            Some(ip) => vec![ip],
+            None => Vec::new(),
+        };
+        match interfaces.iter_mut().find(|interface| interface.name == entry.interface_name) {
+            Some(interface) => interface.addresses.extend(addresses),
+            None => interfaces.push(Interface {
                 is_up: entry.flags.contains(InterfaceFlags::IFF_UP),
                 is_loopback: entry.flags.contains(InterfaceFlags::IFF_LOOPBACK),
-                is_device: Path::new(INTERFACES).join(&entry.interface_name).join("device").exists(),
+                is_device: Path::new(SYSFS_INTERFACES).join(&entry.interface_name).join("device").exists(),
                 name: entry.interface_name,
-                addresses: address.into_iter().collect(),
+                addresses,
             }),
         }
     }
-    Ok(found)
+    Ok(interfaces)
 }
 
-fn ip(address: &SockaddrStorage) -> Option<IpAddr> {
-    let v4 = address.as_sockaddr_in().map(|address| address.ip().into());
-    v4.or_else(|| address.as_sockaddr_in6().map(|address| address.ip().into()))
+/// Returns `None` for an address that is neither IPv4 nor IPv6, such as a MAC address.
+fn ip_address(address: &SockaddrStorage) -> Option<IpAddr> {
+    if let Some(v4) = address.as_sockaddr_in() {
+        return Some(v4.ip().into());
+    }
+    address.as_sockaddr_in6().map(|v6| v6.ip().into())
 }
 
 /// Why an address cannot be used. The messages are Docker's where Docker has one.
@@ -65,11 +73,11 @@ pub enum AddressError {
     #[error(
         "interface {interface} has more than one {family} address ({first} and {second}): specify the address instead"
     )]
-    Several { interface: String, family: &'static str, first: IpAddr, second: IpAddr },
+    SeveralAddresses { interface: String, family: &'static str, first: IpAddr, second: IpAddr },
     #[error("interface {0} has no usable IPv4 or IPv6 address: specify an address instead")]
-    None(String),
+    NoUsableAddress(String),
     #[error("could not choose an IP address to advertise since this system has multiple addresses on {0} - {SPECIFY}")]
-    Choice(String),
+    Ambiguous(String),
     #[error("could not find the system's IP address - {SPECIFY}")]
     NoAddress,
     #[error(
@@ -85,94 +93,107 @@ pub enum AddressError {
     AllTaken,
 }
 
-/// Returns the address to listen at. `given` is an address or an interface, with or without a port, or empty.
-pub fn listen(given: &str, default_port: u16, interfaces: &[Interface]) -> Result<SocketAddr, AddressError> {
-    let (host, port) = split(if given.is_empty() { EVERYWHERE } else { given })?;
-    let ip = resolve(host, interfaces, AddressError::Listen(given.to_owned()))?;
+/// Resolves the value of `--listen-addr`: an IP address or an interface, with an optional port. An empty value means
+/// all interfaces.
+pub fn resolve_listen(arg: &str, default_port: u16, interfaces: &[Interface]) -> Result<SocketAddr, AddressError> {
+    let (host, port) = split_host_port(if arg.is_empty() { ALL_INTERFACES } else { arg })?;
+    let ip = resolve_host(host, interfaces, AddressError::Listen(arg.to_owned()))?;
     Ok(SocketAddr::new(ip, port.unwrap_or(default_port)))
 }
 
-/// Returns a free address for a new node to listen at. A port that the administrator has given is never replaced.
-pub fn free_listen(
-    given: &str,
-    advertise: &str,
+/// Resolves the listen address of a new node, which must be free. If it is taken, tries the port that the administrator
+/// has specified in either argument. A spare port is only chosen if neither argument has a port.
+pub fn resolve_free_listen(
+    listen_arg: &str,
+    advertise_arg: &str,
     interfaces: &[Interface],
     is_taken: impl Fn(SocketAddr) -> bool,
 ) -> Result<SocketAddr, AddressError> {
-    let wanted = listen(given, PORT, interfaces)?;
-    if !is_taken(wanted) {
-        return Ok(wanted);
+    let preferred = resolve_listen(listen_arg, PORT, interfaces)?;
+    if !is_taken(preferred) {
+        return Ok(preferred);
     }
-    let Some(port) = split(given)?.1.or(split(advertise)?.1) else {
-        return spare(wanted.ip(), is_taken).ok_or(AddressError::AllTaken);
+
+    let (_, listen_port) = split_host_port(listen_arg)?;
+    let (_, advertise_port) = split_host_port(advertise_arg)?;
+    let Some(port) = listen_port.or(advertise_port) else {
+        return find_spare_port(preferred.ip(), is_taken).ok_or(AddressError::AllTaken);
     };
-    let named = SocketAddr::new(wanted.ip(), port);
-    if is_taken(named) { Err(AddressError::Taken(port)) } else { Ok(named) }
+    let address = SocketAddr::new(preferred.ip(), port);
+    if is_taken(address) { Err(AddressError::Taken(port)) } else { Ok(address) }
 }
 
-pub fn spare(ip: IpAddr, is_taken: impl Fn(SocketAddr) -> bool) -> Option<SocketAddr> {
+/// Returns `ip` with the first of the [`SPARE_PORTS`] that is free.
+pub fn find_spare_port(ip: IpAddr, is_taken: impl Fn(SocketAddr) -> bool) -> Option<SocketAddr> {
     SPARE_PORTS.map(|port| SocketAddr::new(ip, port)).find(|address| !is_taken(*address))
 }
 
-/// Whether another program listens there. Other errors are reported when the manager starts.
+/// Whether another program listens at `address`. Other errors are ignored here, and reported when the manager starts.
 pub fn is_taken(address: SocketAddr) -> bool {
     TcpListener::bind(address).is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse)
 }
 
-pub fn named(given: &str, listen: SocketAddr, interfaces: &[Interface]) -> Result<SocketAddr, AddressError> {
-    let refused = || AddressError::Advertise(given.to_owned());
-    let (host, port) = split(given)?;
-    let ip = resolve(host, interfaces, refused())?;
+/// Resolves the value of `--advertise-addr`: an IP address or an interface. The port defaults to that of `listen`.
+pub fn resolve_advertise(arg: &str, listen: SocketAddr, interfaces: &[Interface]) -> Result<SocketAddr, AddressError> {
+    let (host, port) = split_host_port(arg)?;
+    let ip = resolve_host(host, interfaces, AddressError::Advertise(arg.to_owned()))?;
     if ip.is_unspecified() || ip.is_multicast() {
-        return Err(refused());
+        return Err(AddressError::Advertise(arg.to_owned()));
     }
     Ok(SocketAddr::new(ip, port.unwrap_or(listen.port())))
 }
 
-/// Returns the listen address if it is a specific one, else the only address of this machine.
-pub fn chosen(listen: SocketAddr, interfaces: &[Interface]) -> Result<SocketAddr, AddressError> {
+/// Chooses the address to advertise if the administrator has specified none: the listen address if that is a specific
+/// one, and otherwise the only address of this machine.
+pub fn default_advertise(listen: SocketAddr, interfaces: &[Interface]) -> Result<SocketAddr, AddressError> {
     if !listen.ip().is_unspecified() {
         return Ok(listen);
     }
-    let ip = only(interfaces)?;
+    let ip = machine_address(interfaces)?;
     Ok(SocketAddr::new(ip, listen.port()))
 }
 
-/// Splits `host`, `host:port`, `[v6]`, `[v6]:port` or a bare IPv6 address.
-fn split(given: &str) -> Result<(&str, Option<u16>), AddressError> {
-    if given.parse::<IpAddr>().is_ok() {
-        return Ok((given, None));
+/// Splits `host`, `host:port`, `[v6]`, `[v6]:port` or a bare IPv6 address into the host and the port.
+fn split_host_port(text: &str) -> Result<(&str, Option<u16>), AddressError> {
+    if text.parse::<IpAddr>().is_ok() {
+        return Ok((text, None));
     }
-    let (host, port) = match given.rsplit_once(':') {
-        Some((host, port)) if !given.ends_with(']') => (host, Some(port)),
-        _ => (given, None),
-    };
-    let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
-    let port = port.map(|text| match text.parse() {
-        Ok(port @ 1..) => Ok(port),
-        _ => Err(AddressError::Port(text.escape_default().to_string())),
-    });
-    Ok((host, port.transpose()?))
+    match text.rsplit_once(':') {
+        Some((host, port)) if !text.ends_with(']') => Ok((strip_brackets(host), Some(parse_port(port)?))),
+        _ => Ok((strip_brackets(text), None)),
+    }
 }
 
-/// Resolves the name of an interface first, then an address, as Docker does.
-fn resolve(host: &str, interfaces: &[Interface], refused: AddressError) -> Result<IpAddr, AddressError> {
+fn strip_brackets(host: &str) -> &str {
+    host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host)
+}
+
+fn parse_port(text: &str) -> Result<u16, AddressError> {
+    match text.parse() {
+        Ok(port @ 1..) => Ok(port),
+        _ => Err(AddressError::Port(text.escape_default().to_string())),
+    }
+}
+
+/// Resolves `host` as the name of an interface, or else as an IP address, as Docker does. Fails with `if_invalid` if it
+/// is neither.
+fn resolve_host(host: &str, interfaces: &[Interface], if_invalid: AddressError) -> Result<IpAddr, AddressError> {
     let Some(interface) = interfaces.iter().find(|interface| interface.name == host) else {
-        return host.parse().map_err(|_| refused);
+        return host.parse().map_err(|_| if_invalid);
     };
     let name = interface.name.clone();
-    match usable(interface)[..] {
-        [] => Err(AddressError::None(name)),
-        [only] => Ok(only),
+    match usable_addresses(interface)[..] {
+        [] => Err(AddressError::NoUsableAddress(name)),
+        [ip] => Ok(ip),
         [first, second, ..] => {
             let family = if first.is_ipv4() { "IPv4" } else { "IPv6" };
-            Err(AddressError::Several { interface: name, family, first, second })
+            Err(AddressError::SeveralAddresses { interface: name, family, first, second })
         }
     }
 }
 
-/// Returns the IPv4 addresses of an interface, or else its IPv6 addresses.
-fn usable(interface: &Interface) -> Vec<IpAddr> {
+/// Returns the usable IPv4 addresses of an interface. If it has none, returns its usable IPv6 addresses.
+fn usable_addresses(interface: &Interface) -> Vec<IpAddr> {
     let addresses = interface.addresses.iter().copied().filter(|ip| is_usable(*ip));
     let (v4, v6): (Vec<_>, Vec<_>) = addresses.partition(IpAddr::is_ipv4);
     if v4.is_empty() { v6 } else { v4 }
@@ -185,41 +206,54 @@ fn is_usable(ip: IpAddr) -> bool {
     }
 }
 
-/// Returns the only address of the machine's hardware interfaces, else of its virtual ones, because a network namespace
-/// has no hardware interface, else the loopback address, which is enough for a cluster on one machine.
-fn only(interfaces: &[Interface]) -> Result<IpAddr, AddressError> {
-    // Other machines do not reach the bridges of a Docker Engine.
-    let up = || {
-        interfaces.iter().filter(|interface| interface.is_up && !wardroom_engine::is_bridge_of_engine(&interface.name))
-    };
-    let devices: Vec<_> = up().filter(|one| one.is_device && !one.is_loopback).collect();
-    let others: Vec<_> = up().filter(|one| !one.is_device && !one.is_loopback).collect();
-    let loopback: Vec<_> = up().filter(|one| one.is_loopback).collect();
-    for group in [devices, others, loopback] {
-        if let Some(ip) = only_of(&group)? {
+/// Returns the address of this machine, and fails if there are several candidates.
+///
+/// Hardware interfaces are tried first. Virtual ones come next, because a network namespace has no hardware interface.
+/// The last resort is the loopback address, which is enough for a cluster on one machine.
+fn machine_address(interfaces: &[Interface]) -> Result<IpAddr, AddressError> {
+    let mut hardware_interfaces = Vec::new();
+    let mut virtual_interfaces = Vec::new();
+    let mut loopback_interfaces = Vec::new();
+    for interface in interfaces {
+        // Other machines cannot reach the bridges of a Docker Engine.
+        if !interface.is_up || wardroom_engine::is_bridge_of_engine(&interface.name) {
+            continue;
+        }
+        if interface.is_loopback {
+            loopback_interfaces.push(interface);
+        } else if interface.is_device {
+            hardware_interfaces.push(interface);
+        } else {
+            virtual_interfaces.push(interface);
+        }
+    }
+
+    for group in [hardware_interfaces, virtual_interfaces, loopback_interfaces] {
+        if let Some(ip) = unique_address(&group)? {
             return Ok(ip);
         }
     }
     Err(AddressError::NoAddress)
 }
 
-fn only_of(group: &[&Interface]) -> Result<Option<IpAddr>, AddressError> {
-    let mut found = Vec::new();
-    for interface in group {
-        match usable(interface)[..] {
+/// Returns the only usable address of these interfaces, or `None` if they have none. Fails if they have several.
+fn unique_address(interfaces: &[&Interface]) -> Result<Option<IpAddr>, AddressError> {
+    let mut candidates = Vec::new();
+    for interface in interfaces {
+        match usable_addresses(interface)[..] {
             [] => {}
-            [ip] => found.push((ip, &interface.name)),
+            [ip] => candidates.push((ip, &interface.name)),
             [first, second, ..] => {
                 let text = format!("interface {} ({first} and {second})", interface.name);
-                return Err(AddressError::Choice(text));
+                return Err(AddressError::Ambiguous(text));
             }
         }
     }
-    if found.len() > 1 {
-        let listed: Vec<_> = found.iter().map(|(ip, interface)| format!("{ip} on {interface}")).collect();
-        return Err(AddressError::Choice(format!("different interfaces ({})", listed.join(" and "))));
+    if candidates.len() > 1 {
+        let choices: Vec<_> = candidates.iter().map(|(ip, interface)| format!("{ip} on {interface}")).collect();
+        return Err(AddressError::Ambiguous(format!("different interfaces ({})", choices.join(" and "))));
     }
-    Ok(found.pop().map(|(ip, _)| ip))
+    Ok(candidates.pop().map(|(ip, _)| ip))
 }
 
 #[cfg(test)]
@@ -256,7 +290,7 @@ mod tests {
 
     #[test]
     fn the_listen_address_has_dockers_defaults() {
-        let listen = |given| listen(given, PORT, &machine());
+        let listen = |arg| resolve_listen(arg, PORT, &machine());
         assert_eq!(listen(""), Ok(any()));
         assert_eq!(listen("0.0.0.0"), Ok(any()));
         assert_eq!(listen("127.0.0.1:4000"), Ok(at("127.0.0.1:4000")));
@@ -274,7 +308,7 @@ mod tests {
     #[test]
     fn a_taken_port_is_replaced_unless_it_was_given() {
         let free = |listen, advertise, taken: &[u16]| {
-            free_listen(listen, advertise, &machine(), |address| taken.contains(&address.port()))
+            resolve_free_listen(listen, advertise, &machine(), |address| taken.contains(&address.port()))
         };
         assert_eq!(free("", "", &[]), Ok(any()));
         assert_eq!(free("", "192.0.2.9:4000", &[]), Ok(any()), "a router forwards the advertised port");
@@ -283,38 +317,38 @@ mod tests {
         assert_eq!(free("", "eth0:4000", &[2377]), Ok(at("0.0.0.0:4000")));
         assert_eq!(free("", "eth0:2377", &[2377]), Err(AddressError::Taken(2377)));
         assert_eq!(free("eth0:4000", "eth0:5000", &[4000]), Err(AddressError::Taken(4000)));
-        assert_eq!(free_listen("", "", &machine(), |_| true), Err(AddressError::AllTaken));
+        assert_eq!(resolve_free_listen("", "", &machine(), |_| true), Err(AddressError::AllTaken));
     }
 
     #[test]
     fn an_advertise_address_must_be_usable_for_other_machines() {
-        let named = |given| named(given, at("0.0.0.0:4000"), &machine());
-        assert_eq!(named("192.0.2.9"), Ok(at("192.0.2.9:4000")), "the default is the listen port");
-        assert_eq!(named("eth0:5000"), Ok(at("192.0.2.2:5000")));
-        assert_eq!(named("fd00::2"), Ok(at("[fd00::2]:4000")));
-        assert_eq!(named("[fd00::2]:1"), Ok(at("[fd00::2]:1")));
+        let advertise = |arg| resolve_advertise(arg, at("0.0.0.0:4000"), &machine());
+        assert_eq!(advertise("192.0.2.9"), Ok(at("192.0.2.9:4000")), "the default is the listen port");
+        assert_eq!(advertise("eth0:5000"), Ok(at("192.0.2.2:5000")));
+        assert_eq!(advertise("fd00::2"), Ok(at("[fd00::2]:4000")));
+        assert_eq!(advertise("[fd00::2]:1"), Ok(at("[fd00::2]:1")));
         for wrong in ["0.0.0.0", "[::]:1", "224.0.0.1", "example.org", ""] {
-            assert_eq!(named(wrong), Err(AddressError::Advertise(wrong.into())), "{wrong}");
+            assert_eq!(advertise(wrong), Err(AddressError::Advertise(wrong.into())), "{wrong}");
         }
     }
 
     #[test]
     fn the_only_address_is_the_default_and_several_are_an_error() {
-        assert_eq!(chosen(any(), &machine()), Ok(at("192.0.2.2:2377")), "a bridge is ignored");
-        assert_eq!(chosen(at("127.0.0.2:9"), &machine()), Ok(at("127.0.0.2:9")));
+        assert_eq!(default_advertise(any(), &machine()), Ok(at("192.0.2.2:2377")), "a bridge is ignored");
+        assert_eq!(default_advertise(at("127.0.0.2:9"), &machine()), Ok(at("127.0.0.2:9")));
         let names = [("eth0", "10.0.0.1"), ("docker0", "172.17.0.1"), ("br-0123456789ab", "172.18.0.1")];
         let without_hardware = names.map(|(name, address)| interface(name, false, &[address]));
-        assert_eq!(chosen(any(), &without_hardware), Ok(at("10.0.0.1:2377")));
+        assert_eq!(default_advertise(any(), &without_hardware), Ok(at("10.0.0.1:2377")));
         let mut two = machine();
         two.push(interface("eth1", true, &["10.0.0.1"]));
-        let text = chosen(any(), &two).unwrap_err().to_string();
+        let text = default_advertise(any(), &two).unwrap_err().to_string();
         assert_eq!(
             text,
             "could not choose an IP address to advertise since this system has multiple addresses on different \
              interfaces (192.0.2.2 on eth0 and 10.0.0.1 on eth1) - specify one with --advertise-addr"
         );
         let several = [interface("eth0", true, &["10.0.0.1", "10.0.0.2"])];
-        let text = chosen(any(), &several).unwrap_err().to_string();
+        let text = default_advertise(any(), &several).unwrap_err().to_string();
         assert!(text.contains("on interface eth0 (10.0.0.1 and 10.0.0.2)"), "{text}");
     }
 
@@ -323,24 +357,24 @@ mod tests {
         let mut namespace = machine();
         namespace.remove(1);
         namespace[1].name = "veth0".into();
-        assert_eq!(chosen(any(), &namespace), Ok(at("172.17.0.1:2377")));
+        assert_eq!(default_advertise(any(), &namespace), Ok(at("172.17.0.1:2377")));
         namespace.pop();
-        assert_eq!(chosen(any(), &namespace), Ok(at("127.0.0.1:2377")));
+        assert_eq!(default_advertise(any(), &namespace), Ok(at("127.0.0.1:2377")));
         namespace[0].is_up = false;
-        assert_eq!(chosen(any(), &namespace), Err(AddressError::NoAddress));
+        assert_eq!(default_advertise(any(), &namespace), Err(AddressError::NoAddress));
     }
 
     #[test]
     fn an_interface_without_a_unique_address_is_reported() {
         let several = [interface("eth0", true, &["10.0.0.1", "10.0.0.2"]), interface("eth1", true, &["fe80::1"])];
-        assert!(matches!(named("eth0", any(), &several), Err(AddressError::Several { .. })));
-        assert_eq!(named("eth1", any(), &several), Err(AddressError::None("eth1".into())));
+        assert!(matches!(resolve_advertise("eth0", any(), &several), Err(AddressError::SeveralAddresses { .. })));
+        assert_eq!(resolve_advertise("eth1", any(), &several), Err(AddressError::NoUsableAddress("eth1".into())));
     }
 
     #[test]
     fn the_loopback_interface_is_found() {
-        let found = interfaces().unwrap();
-        let loopback = found.iter().find(|interface| interface.is_loopback).unwrap();
+        let interfaces = list_interfaces().unwrap();
+        let loopback = interfaces.iter().find(|interface| interface.is_loopback).unwrap();
         assert_eq!((loopback.name.as_str(), loopback.is_device), ("lo", false));
         assert!(!loopback.is_up || loopback.addresses.contains(&std::net::Ipv4Addr::LOCALHOST.into()));
     }

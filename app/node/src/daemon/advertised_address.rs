@@ -18,21 +18,22 @@ use crate::files::manifest::Manifest;
 use crate::publish::publish;
 
 /// Pause between two checks of this machine's addresses.
-const LOOK: Duration = Duration::from_secs(30);
-/// How long the node's own manager may take to answer.
-const ANSWER: Duration = Duration::from_secs(3);
+const CHECK_INTERVAL: Duration = Duration::from_secs(30);
+/// How long the node's own manager may take to accept a connection at the advertised address.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Connects to this node's advertised address locally, because the machine may not be able to reach it.
+/// A network that redirects connections to this node's advertised address to a local address of its manager. A machine
+/// cannot always reach its own advertised address, for example behind a router.
 pub struct LoopbackNet {
     net: Arc<dyn Net>,
     advertised: String,
     /// The local address at which the manager listens.
-    here: String,
+    local: String,
 }
 
 impl LoopbackNet {
     pub fn new(net: Arc<dyn Net>, manifest: &Manifest) -> Self {
-        Self { net, advertised: manifest.advertise.clone(), here: here(&manifest.listen) }
+        Self { net, advertised: manifest.advertise.clone(), local: local_address(&manifest.listen) }
     }
 }
 
@@ -43,17 +44,18 @@ impl Net for LoopbackNet {
     }
 
     async fn connect(&self, address: &str) -> io::Result<BoxStream> {
-        let address = if address == self.advertised { &self.here } else { address };
+        let address = if address == self.advertised { &self.local } else { address };
         self.net.connect(address).await
     }
 }
 
-/// Returns a local address of the manager. If it listens on all addresses, that is the loopback address.
-fn here(listen: &str) -> String {
+/// Returns the address at which this machine can reach a manager that listens at `listen`. If the manager listens on
+/// all interfaces, that is the loopback address.
+fn local_address(listen: &str) -> String {
     match listen.parse::<SocketAddr>() {
-        Ok(at) if at.ip().is_unspecified() => {
-            let here = if at.is_ipv4() { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() };
-            SocketAddr::new(here, at.port()).to_string()
+        Ok(address) if address.ip().is_unspecified() => {
+            let loopback = if address.is_ipv4() { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() };
+            SocketAddr::new(loopback, address.port()).to_string()
         }
         _ => listen.to_owned(),
     }
@@ -62,45 +64,48 @@ fn here(listen: &str) -> String {
 /// Whether the advertised IP address belongs to no interface. That is normal behind a router, so it does not prove that
 /// the address is lost.
 fn is_foreign(advertised: &str, interfaces: &[Interface]) -> bool {
-    let Ok(ip) = advertised.parse().map(|at: SocketAddr| at.ip()) else {
-        return false;
-    };
+    let Ok(address) = advertised.parse::<SocketAddr>() else { return false };
+    let ip = address.ip();
     // All of 127.0.0.0/8 belongs to this machine, although the interface has only one address.
     !ip.is_loopback() && !interfaces.iter().any(|interface| interface.addresses.contains(&ip))
 }
 
-/// Checks the advertised address as long as the manager runs, and reports an error in the manager's status.
-pub async fn watch(
-    troubles: Sender<Vec<String>>,
+/// Checks the advertised address regularly as long as the manager runs. While the address is lost, `problems` contains
+/// a message for the manager's status.
+pub async fn monitor(
+    problems: Sender<Vec<String>>,
     net: Arc<dyn Net>,
     tls: NodeTls,
     manifest: Manifest,
     hostname: String,
 ) {
-    while !troubles.is_closed() {
-        let is_gone = is_gone(&*net, &tls, &manifest).await;
-        let found = is_gone.then(|| gone(&hostname, &manifest.advertise)).into_iter().collect();
-        publish(&troubles, found);
-        sleep(LOOK).await;
+    while !problems.is_closed() {
+        let mut messages = Vec::new();
+        if is_lost(&*net, &tls, &manifest).await {
+            messages.push(lost_address_message(&hostname, &manifest.advertise));
+        }
+        publish(&problems, messages);
+        sleep(CHECK_INTERVAL).await;
     }
 }
 
 /// Whether the advertised address neither belongs to this machine nor leads to its manager.
-pub async fn is_gone(net: &dyn Net, tls: &NodeTls, manifest: &Manifest) -> bool {
-    let is_foreign = address::interfaces().is_ok_and(|known| is_foreign(&manifest.advertise, &known));
-    is_foreign && !answers(net, tls, manifest).await
+pub async fn is_lost(net: &dyn Net, tls: &NodeTls, manifest: &Manifest) -> bool {
+    let Ok(interfaces) = address::list_interfaces() else { return false };
+    is_foreign(&manifest.advertise, &interfaces) && !leads_to_own_node(net, tls, manifest).await
 }
 
-/// Whether this node answers at the address. Another machine may have the address now.
-async fn answers(net: &dyn Net, tls: &NodeTls, manifest: &Manifest) -> bool {
-    let reaching = async {
+/// Whether this very node answers at the advertised address. The TLS handshake checks the node's id, because another
+/// machine may have taken over the address.
+async fn leads_to_own_node(net: &dyn Net, tls: &NodeTls, manifest: &Manifest) -> bool {
+    let handshake = async {
         let stream = net.connect(&manifest.advertise).await.ok()?;
         tls.connect(stream, ExpectPeer::Node(manifest.node_id.clone())).await.ok()
     };
-    matches!(timeout(ANSWER, reaching).await, Ok(Some(_)))
+    matches!(timeout(CONNECT_TIMEOUT, handshake).await, Ok(Some(_)))
 }
 
-fn gone(hostname: &str, advertised: &str) -> String {
+fn lost_address_message(hostname: &str, advertised: &str) -> String {
     format!(
         "other nodes expect manager {hostname} at {advertised}, but its machine no longer has this address: restore \
          the address, or start that daemon with the new address in --advertise-addr"
@@ -115,9 +120,9 @@ mod tests {
 
     #[test]
     fn a_manager_that_listens_everywhere_is_reached_on_loopback() {
-        assert_eq!(here("0.0.0.0:2377"), "127.0.0.1:2377");
-        assert_eq!(here("[::]:2377"), "[::1]:2377");
-        assert_eq!(here("192.0.2.1:2377"), "192.0.2.1:2377");
+        assert_eq!(local_address("0.0.0.0:2377"), "127.0.0.1:2377");
+        assert_eq!(local_address("[::]:2377"), "[::1]:2377");
+        assert_eq!(local_address("192.0.2.1:2377"), "192.0.2.1:2377");
     }
 
     #[test]

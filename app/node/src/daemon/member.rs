@@ -13,7 +13,6 @@ use wardroom_api::Backoff;
 use wardroom_api::v1;
 use wardroom_ca::{NodeTls, Role};
 use wardroom_manager::Manager;
-use wardroom_manager::state::State;
 use wardroom_manager::state::model::ids::NodeId;
 
 use super::advertised_address;
@@ -23,19 +22,19 @@ use crate::files::manifest::{Manifest, NodeRole};
 use crate::messages;
 use crate::node_status::MembershipState;
 use crate::refusal::Reply;
-use crate::renewal_time::{point_ms, random_percent, sleep_during};
+use crate::renewal_time::{random_renewal_percent, renewal_time_ms, sleep_during};
 use crate::requests::{EventSender, NodeEvent};
 use crate::server::{group_users, renamed_users};
 
-/// A manager that has not become a voter within this time requests a new certificate, because the answer contains its
-/// desired role.
-const NEWCOMER: Duration = Duration::from_secs(30);
+/// A manager that has not become a voter within this time requests a new certificate. The response shows whether the
+/// cluster still wants the node to be a manager.
+const VOTER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The shortest and the longest pause between two attempts.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 
-/// Delays the next attempt at what has failed. Each failure doubles the pause.
+/// Tracks when a failed action may be tried again. Each failure doubles the pause.
 pub struct Retry {
     backoff: Backoff,
     not_before: Option<Instant>,
@@ -50,57 +49,68 @@ impl Default for Retry {
 }
 
 impl Retry {
+    /// Whether the next attempt may start now.
     pub fn is_due(&self) -> bool {
-        self.not_before.is_none_or(|at| at <= Instant::now())
+        self.not_before.is_none_or(|time| time <= Instant::now())
     }
 
-    /// Waits until the next attempt. Never returns if nothing has failed.
-    pub async fn due(&self) {
+    /// Waits until the pause after a failure is over. Never returns if nothing has failed.
+    pub async fn wait_until_due(&self) {
         match self.not_before {
-            Some(at) => tokio::time::sleep_until(at).await,
+            Some(time) => tokio::time::sleep_until(time).await,
             None => pending().await,
         }
     }
 
-    pub fn succeeded(&mut self) {
+    /// Forgets all failures.
+    pub fn reset(&mut self) {
         *self = Self::default();
     }
 
-    pub fn failed(&mut self) -> Duration {
+    /// Records a failed attempt, and returns the pause until the next one.
+    pub fn record_failure(&mut self) -> Duration {
         let pause = self.backoff.fail();
         self.not_before = Some(Instant::now() + pause);
         pause
     }
 }
 
-/// Whether a manager is a voter. A new manager is only a learner.
-pub fn votes(status: &v1::ManagerStatus) -> bool {
+/// Whether a manager is a voter in Raft. A new manager is only a learner at first.
+pub fn is_voter(status: &v1::ManagerStatus) -> bool {
     matches!(status.role.as_str(), "leader" | "follower" | "candidate")
 }
 
+/// A `join` request that is answered once the node is active.
+pub struct PendingJoin {
+    pub response: v1::JoinResponse,
+    pub reply: Reply<v1::JoinResponse>,
+}
+
+/// A running node that belongs to a cluster.
 pub struct Member {
     pub manifest: Manifest,
     pub tls: NodeTls,
     /// The trusted roots as saved on disk, newest first.
     pub roots_pem: String,
+    /// `None` for a worker, and for a manager that has not received the cluster's keys yet.
     pub keys: Option<OpenManagerKeys>,
     pub manager: Option<Manager>,
     pub agent: Option<Agent>,
-    /// Whether the cluster has accepted this node since its start: a manager serves its agent.
-    pub is_served: bool,
-    pub votes: bool,
-    /// Whether a request to a manager is still unanswered.
+    /// Whether the agent has opened a session with a manager since this node started.
+    pub has_connected: bool,
+    /// Whether the node's manager has become a voter.
+    pub is_voter: bool,
+    /// Whether a request for a certificate or for the cluster's keys is still unanswered.
     pub is_waiting_for_manager: bool,
-    pub renewing: Retry,
-    /// Failed attempts to start the manager.
-    pub starting: Retry,
-    pub agent_starting: Retry,
-    /// The `join` request that waits until the node is active.
-    pub waiting: Option<(v1::JoinResponse, Reply<v1::JoinResponse>)>,
+    pub renewal_retry: Retry,
+    pub manager_retry: Retry,
+    pub agent_retry: Retry,
+    pub pending_join: Option<PendingJoin>,
     pub events: EventSender,
+    /// The background tasks of this node. They are aborted when the node is dropped.
     watchers: JoinSet<()>,
-    /// Runs until the certificate has to be renewed.
-    pub timer: Option<AbortHandle>,
+    /// The task that waits for the next renewal of the certificate. `None` means that the renewal is due.
+    renewal_timer: Option<AbortHandle>,
 }
 
 impl Member {
@@ -112,96 +122,107 @@ impl Member {
             keys: None,
             manager: None,
             agent: None,
-            is_served: false,
-            votes: false,
+            has_connected: false,
+            is_voter: false,
             is_waiting_for_manager: false,
-            renewing: Retry::default(),
-            starting: Retry::default(),
-            agent_starting: Retry::default(),
-            waiting: None,
+            renewal_retry: Retry::default(),
+            manager_retry: Retry::default(),
+            agent_retry: Retry::default(),
+            pending_join: None,
             events,
             watchers: JoinSet::new(),
-            timer: None,
+            renewal_timer: None,
         }
     }
 
+    /// Returns the role in the node's current certificate.
     pub fn role(&self) -> Role {
         self.tls.identity().role
     }
 
+    /// Returns the state that `swarm info` reports for this node.
     pub fn membership(&self, now_ms: i64) -> MembershipState {
         if self.tls.facts().not_after_ms <= now_ms {
             return MembershipState::Error(format!(
                 "{} Or run `wardroom swarm join` here with a token: the node then keeps its id.",
-                messages::EXPIRED
+                messages::CERTIFICATES_EXPIRED
             ));
         }
-        match (&self.starting.last_error, &self.agent_starting.last_error) {
-            (Some(why), _) | (None, Some(why)) => return MembershipState::Error(why.clone()),
-            (None, None) => {}
+        if let Some(error) = &self.manager_retry.last_error {
+            return MembershipState::Error(error.clone());
         }
-        let is_heard = match self.manifest.role {
-            NodeRole::Manager => self.votes,
-            NodeRole::Worker => self.is_served,
+        if let Some(error) = &self.agent_retry.last_error {
+            return MembershipState::Error(error.clone());
+        }
+
+        let is_active = match self.manifest.role {
+            NodeRole::Manager => self.is_voter,
+            NodeRole::Worker => self.has_connected,
         };
-        if is_heard { MembershipState::Active } else { MembershipState::Pending }
+        if is_active { MembershipState::Active } else { MembershipState::Pending }
     }
 
-    /// Whether the cluster still has an old address of this node's manager.
-    pub fn has_moved(&self) -> bool {
+    /// Whether the replicated state has another address for this node's manager than the one that it advertises.
+    pub fn has_new_address(&self) -> bool {
+        let Some(manager) = &self.manager else { return false };
         let id = NodeId::new(&self.manifest.node_id);
-        let recorded = self.manager.as_ref().and_then(|manager| {
-            let read = |state: &State| state.nodes().get(&id).map(|node| node.address.clone());
-            manager.replica().read(read)
-        });
-        recorded.is_some_and(|address| address != self.manifest.advertise)
+        manager
+            .replica()
+            .read(|state| state.nodes().get(&id).is_some_and(|node| node.address != self.manifest.advertise))
     }
 
+    /// Returns the latest instructions that the agent has received from the managers. They are empty without an agent.
     pub fn instructions(&self) -> Instructions {
-        let receiver = self.agent.as_ref().map(Agent::instructions);
-        receiver.map(|receiver| receiver.borrow().clone()).unwrap_or_default()
+        match &self.agent {
+            Some(agent) => agent.instructions().borrow().clone(),
+            None => Instructions::default(),
+        }
     }
 
-    /// Sends an event for every new instruction to the agent, and when a manager serves it.
-    pub fn watch_agent(&mut self, agent: Agent) {
+    /// Stores the agent, and reports to the supervisor when it connects to a manager and when it gets new instructions.
+    pub fn attach_agent(&mut self, agent: Agent) {
         let mut instructions = agent.instructions();
         let mut served_by = agent.served_by();
-        let events = self.events.clone();
         self.agent = Some(agent);
+
+        let events = self.events.clone();
         self.watchers.spawn(async move {
             while instructions.changed().await.is_ok() {
-                events.send(NodeEvent::Instructions);
+                events.send(NodeEvent::NewInstructions);
             }
         });
+
         let events = self.events.clone();
         self.watchers.spawn(async move {
             if served_by.wait_for(Option::is_some).await.is_ok() {
-                events.send(NodeEvent::Served);
+                events.send(NodeEvent::AgentConnected);
             }
         });
     }
 
-    /// A node key that was on the disk in clear has to be replaced once it is encrypted.
-    pub fn take_keys(&mut self, keys: OpenManagerKeys) {
-        let mut exposed = keys.exposed();
+    /// Stores the manager's keys. Requests a renewal whenever the node's TLS key turns out to have been on disk in
+    /// plaintext before it was encrypted, because a renewal replaces that key.
+    pub fn attach_keys(&mut self, keys: OpenManagerKeys) {
+        let mut exposure = keys.watch_key_exposure();
         let events = self.events.clone();
         self.keys = Some(keys);
         self.watchers.spawn(async move {
-            while exposed.wait_for(|was| *was).await.is_ok() {
-                events.send(NodeEvent::Due);
-                if exposed.wait_for(|was| !*was).await.is_err() {
+            while exposure.wait_for(|is_exposed| *is_exposed).await.is_ok() {
+                events.send(NodeEvent::RenewalDue);
+                if exposure.wait_for(|is_exposed| !*is_exposed).await.is_err() {
                     return;
                 }
             }
         });
     }
 
-    pub fn watch_manager(&mut self, manager: Manager, store: PathBuf, environment: &DaemonEnvironment) {
-        self.watchers.spawn(renamed_users::record(manager.replica().clone(), store.clone()));
-        self.watchers.spawn(group_users::write_marker(manager.replica().clone(), store));
-        let mut status = manager.status();
+    /// Stores the manager, and starts the background tasks that depend on it.
+    pub fn attach_manager(&mut self, manager: Manager, manager_dir: PathBuf, environment: &DaemonEnvironment) {
+        self.watchers.spawn(renamed_users::keep_uids_recorded(manager.replica().clone(), manager_dir.clone()));
+        self.watchers.spawn(group_users::write_marker_when_needed(manager.replica().clone(), manager_dir));
+        let status = manager.status();
         let failure = manager.failure();
-        self.watchers.spawn(advertised_address::watch(
+        self.watchers.spawn(advertised_address::monitor(
             manager.problems(),
             environment.net.clone(),
             self.tls.clone(),
@@ -209,73 +230,80 @@ impl Member {
             environment.hostname.clone(),
         ));
         self.manager = Some(manager);
-        let events = self.events.clone();
-        self.watchers.spawn(async move {
-            if tokio::time::timeout(NEWCOMER, status.wait_for(votes)).await.is_err() {
-                events.send(NodeEvent::Due);
-            }
-            if status.wait_for(votes).await.is_ok() {
-                events.send(NodeEvent::Votes);
-            }
-        });
+        self.watchers.spawn(report_becoming_voter(status, self.events.clone()));
         self.watchers.spawn(report_failure(failure, self.events.clone()));
     }
 
-    /// Without its timer, the certificate counts as due for renewal.
-    pub fn stop_timer(&mut self) {
-        if let Some(timer) = self.timer.take() {
+    pub fn is_renewal_due(&self) -> bool {
+        self.renewal_timer.is_none()
+    }
+
+    /// Stops the renewal timer, so that the supervisor renews the certificate as soon as it can.
+    pub fn mark_renewal_due(&mut self) {
+        if let Some(timer) = self.renewal_timer.take() {
             timer.abort();
         }
     }
 
-    /// Starts the timer for the next renewal, at a new random time.
-    pub fn watch_certificate(&mut self, environment: &DaemonEnvironment) {
-        self.stop_timer();
-        let due_ms = point_ms(&self.tls.facts(), random_percent(&*environment.random));
-        // Only a manager can replace a certificate that is not valid yet, because the others refuse it.
-        let from_ms = if self.role() == Role::Manager { self.tls.facts().not_before_ms } else { i64::MIN };
+    /// Starts the timer for the next renewal of the certificate, at a new random time.
+    pub fn schedule_renewal(&mut self, environment: &DaemonEnvironment) {
+        if let Some(old_timer) = self.renewal_timer.take() {
+            old_timer.abort();
+        }
+        let due_ms = renewal_time_ms(&self.tls.facts(), random_renewal_percent(&*environment.random));
+        // If the clock is set back to before the certificate is valid, a manager renews at once, because it can issue
+        // its own certificate. A worker cannot, and the managers would refuse its request.
+        let earliest_ms = if self.role() == Role::Manager { self.tls.facts().not_before_ms } else { i64::MIN };
+
         let clock = environment.clock.clone();
         let events = self.events.clone();
-        self.timer = Some(self.watchers.spawn(async move {
-            sleep_during(&*clock, from_ms..due_ms).await;
-            events.send(NodeEvent::Due);
+        self.renewal_timer = Some(self.watchers.spawn(async move {
+            sleep_during(&*clock, earliest_ms..due_ms).await;
+            events.send(NodeEvent::RenewalDue);
         }));
     }
 
-    /// Sends a request to the managers in the background. Only one request may be open at a time.
-    pub fn ask(&mut self, question: impl Future<Output = NodeEvent> + Send + 'static) {
+    /// Runs a call to the managers in the background, and sends its result to the supervisor as an event. Only one such
+    /// call may run at a time.
+    pub fn spawn_manager_call(&mut self, call: impl Future<Output = NodeEvent> + Send + 'static) {
         self.is_waiting_for_manager = true;
         let events = self.events.clone();
-        self.watchers.spawn(async move { events.send(question.await) });
+        self.watchers.spawn(async move { events.send(call.await) });
     }
 
-    pub fn retry_later(&mut self, failed: impl FnOnce(&mut Self) -> &mut Retry) {
-        let pause = failed(self).failed();
-        let events = self.events.clone();
-        self.watchers.spawn(async move {
-            tokio::time::sleep(pause).await;
-            events.send(NodeEvent::Retry);
-        });
+    /// Records a failed renewal, and wakes the supervisor when it may try again.
+    pub fn retry_renewal_later(&mut self) {
+        let pause = self.renewal_retry.record_failure();
+        self.send_event_after(pause, NodeEvent::RetryDue);
     }
 
-    /// Answers `reply` when the node is active, or after `timeout` with Docker's timeout message.
-    pub fn wait(&mut self, answer: v1::JoinResponse, reply: Reply<v1::JoinResponse>, timeout: Duration) {
-        self.waiting = Some((answer, reply));
+    pub fn send_event_after(&mut self, delay: Duration, event: NodeEvent) {
         let events = self.events.clone();
         self.watchers.spawn(async move {
-            tokio::time::sleep(timeout).await;
-            events.send(NodeEvent::JoinTimedOut);
+            tokio::time::sleep(delay).await;
+            events.send(event);
         });
     }
 }
 
+/// Sends an event when the manager becomes a voter. If that takes too long, also requests a new certificate.
+async fn report_becoming_voter(mut status: watch::Receiver<v1::ManagerStatus>, events: EventSender) {
+    if tokio::time::timeout(VOTER_TIMEOUT, status.wait_for(is_voter)).await.is_err() {
+        events.send(NodeEvent::RenewalDue);
+    }
+    if status.wait_for(is_voter).await.is_ok() {
+        events.send(NodeEvent::BecameVoter);
+    }
+}
+
+/// Sends an event if the manager fails.
 async fn report_failure(mut failure: watch::Receiver<Option<String>>, events: EventSender) {
     let reason = match failure.wait_for(Option::is_some).await {
         Ok(reason) => reason.clone().unwrap_or_default(),
         // The manager was stopped and has not failed.
         Err(_closed) => return,
     };
-    events.send(NodeEvent::Failed(reason));
+    events.send(NodeEvent::ManagerFailed(reason));
 }
 
 #[cfg(test)]
@@ -286,12 +314,12 @@ mod tests {
     async fn what_fails_is_tried_later_and_later() {
         let mut retry = Retry::default();
         assert!(retry.is_due());
-        let pauses: Vec<u64> = (0..8).map(|_| retry.failed().as_secs()).collect();
+        let pauses: Vec<u64> = (0..8).map(|_| retry.record_failure().as_secs()).collect();
         assert_eq!(pauses, [1, 2, 4, 8, 16, 32, 60, 60]);
         assert!(!retry.is_due());
         tokio::time::advance(PAUSE_MAX).await;
         assert!(retry.is_due());
-        retry.succeeded();
-        assert_eq!(retry.failed(), PAUSE_MIN);
+        retry.reset();
+        assert_eq!(retry.record_failure(), PAUSE_MIN);
     }
 }

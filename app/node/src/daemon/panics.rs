@@ -8,30 +8,37 @@ use wardroom_report::Report;
 
 use super::supervisor::RunningNode;
 
-/// How long the node may take to stop. It may wait for the part that has panicked.
+/// How long the node may take to stop after a panic. Without a limit, it could hang on the task that panicked.
 const STOP_DEADLINE: Duration = Duration::from_secs(30);
 
-/// Watches for panics from now on, and returns the place of the first one.
-pub fn first() -> impl Future<Output = String> {
-    let (sender, mut place) = watch::channel(None);
-    let print = std::panic::take_hook();
+/// Installs a panic hook. The returned future completes with the source location of the first panic from which the
+/// agent cannot recover.
+pub fn first_panic() -> impl Future<Output = String> {
+    let (sender, mut receiver) = watch::channel(None);
+    let previous_hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
-        print(panic);
-        if !wardroom_agent::recovers_from_panic() {
-            let here = || panic.location().map(ToString::to_string).unwrap_or_default();
-            sender.send_modify(|place| _ = place.get_or_insert_with(here));
+        previous_hook(panic);
+        if wardroom_agent::recovers_from_panic() {
+            return;
         }
+        sender.send_modify(|first_location| {
+            if first_location.is_none() {
+                *first_location = Some(panic.location().map(ToString::to_string).unwrap_or_default());
+            }
+        });
     }));
     async move {
-        let first = place.wait_for(Option::is_some).await;
-        first.ok().and_then(|place| place.clone()).unwrap_or_default()
+        match receiver.wait_for(Option::is_some).await {
+            Ok(location) => location.clone().unwrap_or_default(),
+            Err(_closed) => String::new(),
+        }
     }
 }
 
-/// Stops the node, and returns the error with which the daemon ends.
-pub async fn stop_after(place: &str, node: RunningNode) -> Report {
-    // Ignore the result: the panic is the cause.
+/// Stops the node after a panic at `location`, and returns the error with which the daemon exits.
+pub async fn stop_after_panic(location: &str, node: RunningNode) -> Report {
+    // An error while stopping is ignored, because the panic is what has to be reported.
     let _ = tokio::time::timeout(STOP_DEADLINE, node.stop_for_restart()).await;
-    Report::failure(format!("the daemon has stopped after a panic at {place}"))
+    Report::failure(format!("the daemon has stopped after a panic at {location}"))
         .hint("start it again; this is a bug, please report it with the daemon's log")
 }

@@ -12,7 +12,7 @@ use wardroom_report::Report;
 
 use super::address;
 use super::changes::resume::start_agent;
-use super::member::{Member, votes};
+use super::member::{Member, is_voter};
 use super::start_node::DaemonEnvironment;
 use super::state_dir::StateDir;
 use super::supervisor::{Node, Supervisor, stop_agent};
@@ -21,44 +21,51 @@ use crate::refusal::Refusal;
 use crate::reports::explain;
 use crate::requests::NodeEvent;
 
+/// What a node has to do to match the managers' instructions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NeededAction {
     Nothing,
+    /// Request a new certificate, which may also change the node's role.
     Renew,
     /// Stop, because the cluster has removed this node. Contains the manager's message.
-    Gone(String),
-    /// Keep running: a manager reports a removal, but belongs to a cluster that was split off with
-    /// `--force-new-cluster`.
-    Doubt,
+    AcceptRemoval(String),
+    /// Keep running, although a manager reports that this node was removed. That manager belongs to a cluster that was
+    /// split off with `--force-new-cluster`.
+    IgnoreRemoval,
 }
 
+/// What [`needed_action`] has to know about a node and its certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CertificateState {
     pub role: Role,
-    /// Whether the newest root that the node knows has issued it.
-    pub is_of_newest_root: bool,
+    /// Whether the certificate was issued by the newest root that the node knows.
+    pub is_from_newest_root: bool,
+    /// Whether it is time to renew the certificate.
     pub is_due: bool,
     /// Whether the node's own manager is a voter and has a leader.
-    pub is_led: bool,
+    pub is_voter_with_leader: bool,
 }
 
-/// Ignores instructions that the certificate already fulfils, because they are outdated. A manager is demoted before it
-/// can be removed. Therefore a manager that is still a voter with a leader was not removed by its own cluster, and must
-/// not delete its data.
-pub fn needed_action(shown: CertificateState, instructions: &Instructions) -> NeededAction {
-    if let Some(words) = &instructions.removed {
-        return if shown.is_led { NeededAction::Doubt } else { NeededAction::Gone(words.clone()) };
+/// Decides what a node has to do. Instructions that its certificate already fulfils are outdated, and are ignored.
+pub fn needed_action(current: CertificateState, instructions: &Instructions) -> NeededAction {
+    if let Some(message) = &instructions.removed {
+        // A manager is demoted before it can be removed. Therefore a manager that is still a voter with a leader was
+        // not removed by its own cluster, and must not delete its data.
+        if current.is_voter_with_leader {
+            return NeededAction::IgnoreRemoval;
+        }
+        return NeededAction::AcceptRemoval(message.clone());
     }
-    let has_other_role = instructions.desired_role.is_some_and(|desired| desired != shown.role);
-    let has_old_root = instructions.renew && !shown.is_of_newest_root;
-    if has_other_role || has_old_root || shown.is_due { NeededAction::Renew } else { NeededAction::Nothing }
+    let needs_other_role = instructions.desired_role.is_some_and(|desired| desired != current.role);
+    let needs_new_root = instructions.renew && !current.is_from_newest_root;
+    if needs_other_role || needs_new_root || current.is_due { NeededAction::Renew } else { NeededAction::Nothing }
 }
 
-/// The managers' addresses without duplicates. Those from the session come first, because they begin with the leader.
-pub fn managers_to_ask(announced: &[String], known: &[String]) -> Vec<String> {
+/// Joins two lists of addresses, with `preferred` first. Leaves out duplicates and empty addresses.
+pub fn merge_addresses(preferred: &[String], others: &[String]) -> Vec<String> {
     let mut addresses: Vec<String> = Vec::new();
-    for address in announced.iter().chain(known).filter(|address| !address.is_empty()) {
-        if !addresses.contains(address) {
+    for address in preferred.iter().chain(others) {
+        if !address.is_empty() && !addresses.contains(address) {
             addresses.push(address.clone());
         }
     }
@@ -66,135 +73,153 @@ pub fn managers_to_ask(announced: &[String], known: &[String]) -> Vec<String> {
 }
 
 impl Supervisor {
-    /// Saves the managers' addresses and the trusted roots. Roots are durable before they are used.
+    /// Saves the managers' addresses and the trusted roots from the latest instructions, if they have changed.
     pub fn apply_instructions(&mut self) {
         let Node::Member(member) = &mut self.node else { return };
         let instructions = member.instructions();
-        // Their order only tells which one leads, which changes too often to be saved.
-        let known = &member.manifest.managers;
-        let is_same = instructions.managers.len() == known.len()
-            && instructions.managers.iter().all(|address| known.contains(address));
-        if !instructions.managers.is_empty() && !is_same {
+
+        // The order of the addresses is ignored. It only shows which manager leads, which changes too often to be
+        // saved.
+        let saved_managers = &member.manifest.managers;
+        let has_same_managers = instructions.managers.len() == saved_managers.len()
+            && instructions.managers.iter().all(|address| saved_managers.contains(address));
+        if !instructions.managers.is_empty() && !has_same_managers {
             member.manifest.managers.clone_from(&instructions.managers);
-            if let Err(error) = member.manifest.write(self.home.dir()) {
+            if let Err(error) = member.manifest.write(self.state_dir.dir()) {
                 tracing::warn!(%error, "cannot save the managers' addresses; the next start uses the previous ones");
             }
         }
-        if !instructions.roots_pem.is_empty() && instructions.roots_pem != member.roots_pem {
-            let trusted = trust(member, &self.home.identity(), instructions.roots_pem);
-            if let Err(report) = trusted {
-                tracing::error!(%report, "cannot install the cluster's new roots; the previous ones stay trusted");
-            }
+
+        let has_new_roots = !instructions.roots_pem.is_empty() && instructions.roots_pem != member.roots_pem;
+        if has_new_roots
+            && let Err(report) = install_roots(member, &self.state_dir.identity_dir(), instructions.roots_pem)
+        {
+            tracing::error!(%report, "cannot install the cluster's new roots; the previous ones stay trusted");
         }
     }
 
-    /// Takes the next steps, or sends a request to the managers. Their answer leads to another call.
+    /// Brings the node closer to its desired state: handles its removal, starts its manager and its agent, or requests
+    /// a new certificate. The response to a request arrives as an event, after which this function is called again.
     pub async fn reconcile(&mut self) {
         let Node::Member(member) = &self.node else { return };
-        let action = needed_action(shown(member), &member.instructions());
+        let action = needed_action(certificate_state(member), &member.instructions());
         match &action {
-            NeededAction::Gone(words) => return self.handle_removal(words).await,
-            NeededAction::Doubt => return self.restart_agent().await,
+            NeededAction::AcceptRemoval(message) => return self.handle_removal(message).await,
+            NeededAction::IgnoreRemoval => return self.ignore_foreign_removal().await,
             NeededAction::Nothing | NeededAction::Renew => {}
         }
-        if wants_manager(member) {
+
+        if should_start_manager(member) {
             self.start_manager().await;
         }
         let Node::Member(member) = &mut self.node else { return };
-        if member.agent.is_none() && member.agent_starting.is_due() {
+        if member.agent.is_none() && member.agent_retry.is_due() {
             start_agent(&self.environment, member);
         }
-        if action == NeededAction::Renew && !member.is_waiting_for_manager && member.renewing.is_due() {
-            if member.role() == Role::Worker && member.instructions().desired_role == Some(Role::Manager) {
+
+        if action == NeededAction::Renew && !member.is_waiting_for_manager && member.renewal_retry.is_due() {
+            let is_being_promoted =
+                member.role() == Role::Worker && member.instructions().desired_role == Some(Role::Manager);
+            if is_being_promoted {
                 avoid_taken_port(&mut member.manifest);
             }
-            ask_for_certificate(member, &self.environment);
+            request_certificate(member, &self.environment);
         }
     }
 
-    /// Starts the manager if it has its keys. Otherwise requests the cluster's keys.
+    /// Starts the manager if it has its keys. Otherwise requests the cluster's keys from the other managers.
     async fn start_manager(&mut self) {
         let Node::Member(member) = &mut self.node else { return };
-        if !member.starting.is_due() || member.is_waiting_for_manager {
+        if !member.manager_retry.is_due() || member.is_waiting_for_manager {
             return;
         }
         let Some(keys) = member.keys.clone() else {
             let tls = member.tls.clone();
-            if let Err(report) = ask_for_keys(member, tls, None, self.environment.dependencies(&self.home)) {
-                did_not_start(member, report);
+            match self.environment.dependencies(&self.state_dir) {
+                Ok(dependencies) => request_keys(member, tls, None, dependencies),
+                Err(report) => retry_manager_later(member, report),
             }
             return;
         };
-        let started = self.environment.start_manager(&self.home, &member.manifest, &keys, &member.tls).await;
-        match started {
+        let result = self.environment.start_manager(&self.state_dir, &member.manifest, &keys, &member.tls).await;
+        match result {
             Ok(manager) => {
-                member.starting.succeeded();
-                self.take_manager(manager);
+                member.manager_retry.reset();
+                self.register_manager(manager);
             }
-            Err(report) => did_not_start(member, report),
+            Err(report) => retry_manager_later(member, report),
         }
     }
 
-    /// Follows the node's manager, which has just started.
-    pub fn take_manager(&mut self, manager: Manager) {
+    /// Adds a manager that has just started to the router and to the node. If it was just unlocked, has it record that
+    /// in the audit log.
+    pub fn register_manager(&mut self, manager: Manager) {
         let Node::Member(member) = &mut self.node else { return };
-        self.router.started(&manager);
-        if let Some(note) = self.unlocked.take() {
-            manager.note(note);
+        self.router.add_manager(&manager);
+        if let Some(event) = self.pending_unlock_event.take() {
+            manager.note(event);
         }
-        member.watch_manager(manager, self.home.store(), &self.environment);
+        member.attach_manager(manager, self.state_dir.manager_dir(), &self.environment);
         self.replace_refused_certificate();
     }
 
-    /// Replaces a certificate that the other managers refuse. This manager has the root's key, and can issue its own
-    /// certificate.
+    /// Replaces this manager's certificate if the other managers would refuse it. A manager has the root's key, so it
+    /// can issue its own certificate. Does nothing on a node without a running manager.
     pub fn replace_refused_certificate(&mut self) {
         let Node::Member(member) = &mut self.node else { return };
         let Some(manager) = &member.manager else { return };
-        let facts = member.tls.facts();
+        let certificate = member.tls.facts();
         let now_ms = self.environment.clock.now_ms();
         let node_id = &member.manifest.node_id;
         let random = &*self.environment.random;
-        let shown = match issuer::replacement(manager, node_id, member.role(), Some(&facts), now_ms, random) {
+
+        let result = match issuer::replacement(manager, node_id, member.role(), Some(&certificate), now_ms, random) {
             Ok(None) => return,
-            // With a clock that is years behind, the new certificate may not fit its root. It must not be saved then.
-            Ok(Some((files, _))) => {
-                self.environment.tls(&files).and_then(|_| show(member, &self.home, &files, NodeRole::Manager))
-            }
+            Ok(Some((files, _))) => install_own_certificate(member, &self.environment, &self.state_dir, &files),
             Err(error) => Err(explain(&error)),
         };
-        match shown {
+        match result {
             Ok(()) => {
                 tracing::warn!("this manager's certificate was not valid; the manager has issued a new one for itself");
-                // The new certificate is not recorded in the cluster yet.
-                member.stop_timer();
+                // The cluster only records a certificate that results from a regular renewal.
+                member.mark_renewal_due();
             }
             Err(report) => tracing::error!(%report, "the invalid certificate of this manager could not be replaced"),
         }
     }
 
-    /// `files` is the new identity of a worker that is being promoted.
-    pub fn keys_received(&mut self, files: Option<Box<NodeFiles>>, answer: Result<wardroom_keys::Keyring, FetchError>) {
+    /// Handles the response to a request for the cluster's keys: saves them, or schedules another attempt. If a worker
+    /// is being promoted, `promotion_files` is its new identity.
+    pub fn handle_fetched_keys(
+        &mut self,
+        promotion_files: Option<Box<NodeFiles>>,
+        response: Result<wardroom_keys::Keyring, FetchError>,
+    ) {
         let Node::Member(member) = &mut self.node else { return };
         member.is_waiting_for_manager = false;
-        let made = answer
-            .map_err(|error| explain(&error))
-            .and_then(|keyring| self.environment.create_keys(&self.home, keyring));
-        match (files, made) {
-            (Some(files), made) => self.promoted(&files, made),
-            (None, Ok(keys)) => {
-                // Saves the node's own key in the form that the keyring requires.
-                if let Err(error) = keys.load_node() {
-                    did_not_start(member, explain(&error));
+        let keys = match response {
+            Ok(keyring) => self.environment.create_keys(&self.state_dir, keyring),
+            Err(error) => Err(explain(&error)),
+        };
+        if let Some(files) = promotion_files {
+            self.finish_promotion(&files, keys);
+            return;
+        }
+
+        match keys {
+            Ok(keys) => {
+                // Loading the node's files also encrypts its key on disk if autolock is on.
+                if let Err(error) = keys.load_node_files() {
+                    retry_manager_later(member, explain(&error));
                 }
-                member.take_keys(keys);
+                member.attach_keys(keys);
             }
-            (None, Err(report)) => did_not_start(member, report),
+            Err(report) => retry_manager_later(member, report),
         }
     }
 
-    /// Restarts the agent, which has stopped because it trusted a manager of another cluster.
-    async fn restart_agent(&mut self) {
+    /// Restarts the agent, which has stopped because a manager of another cluster reported that this node was removed.
+    async fn ignore_foreign_removal(&mut self) {
         tracing::error!(
             "a manager reports that this node was removed, but the node's own cluster still lists it: another cluster \
              was split off with --force-new-cluster while this cluster was running. Remove that manager's address, or \
@@ -205,74 +230,104 @@ impl Supervisor {
         start_agent(&self.environment, member);
     }
 
-    /// Stops a node that the cluster has removed. Its keys and secrets are erased at once, and the reason is kept.
-    pub async fn handle_removal(&mut self, words: &str) {
+    /// Stops a node that the cluster has removed. Its keys and secrets are erased at once, and the manager's `message`
+    /// is kept as the reason.
+    pub async fn handle_removal(&mut self, message: &str) {
         let Node::Member(member) = &self.node else { return };
-        let why = format!("{words}. Run `wardroom swarm leave` here, then `wardroom swarm join` with a token.");
-        tracing::error!(why, "this node was removed from its cluster");
+        let reason = format!("{message}. Run `wardroom swarm leave` here, then `wardroom swarm join` with a token.");
+        tracing::error!(why = reason, "this node was removed from its cluster");
+
         let mut manifest = member.manifest.clone();
         manifest.phase = Phase::Removed;
-        manifest.reason.clone_from(&why);
-        if let Err(error) = manifest.write(self.home.dir()) {
+        manifest.reason.clone_from(&reason);
+        if let Err(error) = manifest.write(self.state_dir.dir()) {
             tracing::error!(%error, "cannot save the removal; the managers report it again after the next start");
         }
+
         self.stop_node().await;
-        self.node = Node::Broken { manifest, why };
-        self.erase_removed();
+        self.node = Node::Broken { manifest, reason };
+        self.erase_removed_node();
     }
 }
 
-/// Whether a manager has to be started and no other step is about to start one.
-fn wants_manager(member: &Member) -> bool {
+/// Whether the node should run a manager but has none. In any phase but [`Phase::Member`], the change that is in
+/// progress starts the manager itself.
+fn should_start_manager(member: &Member) -> bool {
     let is_manager = member.role() == Role::Manager && member.manifest.raft_id != 0;
     is_manager && member.manifest.phase == Phase::Member && member.manager.is_none()
 }
 
-fn shown(member: &Member) -> CertificateState {
+fn certificate_state(member: &Member) -> CertificateState {
     CertificateState {
         role: member.role(),
-        is_of_newest_root: member.tls.facts().issuer == member.tls.root_key_id(),
-        is_due: member.timer.is_none(),
-        is_led: member.manager.as_ref().is_some_and(is_led),
+        is_from_newest_root: member.tls.facts().issuer == member.tls.root_key_id(),
+        is_due: member.is_renewal_due(),
+        is_voter_with_leader: member.manager.as_ref().is_some_and(is_voter_with_leader),
     }
 }
 
-fn is_led(manager: &Manager) -> bool {
-    votes(&manager.status().borrow()) && manager.leadership().borrow().leader.is_some()
+fn is_voter_with_leader(manager: &Manager) -> bool {
+    is_voter(&manager.status().borrow()) && manager.leadership().borrow().leader.is_some()
 }
 
-fn trust(member: &mut Member, identity: &std::path::Path, roots_pem: String) -> Result<(), Report> {
-    // Check the roots first, so that those of another cluster are never saved.
+/// Trusts new root certificates, and saves them.
+fn install_roots(member: &mut Member, identity_dir: &std::path::Path, roots_pem: String) -> Result<(), Report> {
+    // Trusting the roots also checks them. It comes first, so that the roots of another cluster are never saved.
     member.tls.trust(&roots_pem).map_err(|error| explain(&error))?;
-    NodeFiles::save_roots(identity, &roots_pem).map_err(|error| explain(&error))?;
+    NodeFiles::save_roots(identity_dir, &roots_pem).map_err(|error| explain(&error))?;
     member.roots_pem = roots_pem;
     Ok(())
 }
 
-/// Saves new files of this node, then uses them for new connections. Existing connections stay open.
-pub fn show(member: &mut Member, home: &StateDir, files: &NodeFiles, role: NodeRole) -> Result<(), Report> {
-    home.save_files(files, member.keys.as_ref().filter(|_| role == NodeRole::Manager))?;
+/// Installs a certificate that this node's manager has issued for itself.
+fn install_own_certificate(
+    member: &mut Member,
+    environment: &DaemonEnvironment,
+    state_dir: &StateDir,
+    files: &NodeFiles,
+) -> Result<(), Report> {
+    // If the clock is years behind, the new certificate may not be valid under its root, and must not be saved.
+    environment.tls(files)?;
+    install_certificate(member, state_dir, files, NodeRole::Manager)
+}
+
+/// Saves a new certificate for `role`, with its key and roots, then uses it for new connections. Existing connections
+/// stay open.
+pub fn install_certificate(
+    member: &mut Member,
+    state_dir: &StateDir,
+    files: &NodeFiles,
+    role: NodeRole,
+) -> Result<(), Report> {
+    // A worker has no keyring with which it could decrypt its key at the next start.
+    let keys = if role == NodeRole::Manager { member.keys.as_ref() } else { None };
+    state_dir.save_files(files, keys)?;
+
     member.tls.trust(&files.root_pem).map_err(|error| explain(&error))?;
-    let reloaded = member.tls.reload(&files.certificate_pem, &files.key);
-    reloaded.map_err(|error| explain(&error))?;
+    member.tls.reload(&files.certificate_pem, &files.key).map_err(|error| explain(&error))?;
     member.roots_pem.clone_from(&files.root_pem);
     Ok(())
 }
 
-fn did_not_start(member: &mut Member, report: Report) {
+/// Records why the manager could not be started, and wakes the supervisor when it may try again.
+fn retry_manager_later(member: &mut Member, report: Report) {
     tracing::error!(%report, "the manager of this node could not be started; retrying");
-    member.starting.last_error = Some(Refusal::from(report).text);
-    member.retry_later(|member| &mut member.starting);
+    member.manager_retry.last_error = Some(Refusal::from(report).text);
+    let pause = member.manager_retry.record_failure();
+    member.send_event_after(pause, NodeEvent::RetryDue);
 }
 
-/// A worker does not listen, so a Docker Swarm may have taken the default port since it joined. The request for the
-/// manager's certificate reports the new address, and the manifest is saved with that certificate.
+/// Moves a worker that is being promoted to a spare port if the default port is taken. A worker does not listen, so a
+/// Docker Swarm may have taken that port since the worker joined.
+///
+/// The manifest is only changed in memory. The certificate request reports the new address to the cluster, and the
+/// manifest is saved when the certificate arrives.
 fn avoid_taken_port(manifest: &mut Manifest) {
     let Ok(listen) = manifest.listen.parse::<SocketAddr>() else { return };
     let Some(host) = manifest.advertise.strip_suffix(&format!(":{PORT}")) else { return };
     if listen.port() == PORT
         && address::is_taken(listen)
-        && let Some(spare) = address::spare(listen.ip(), address::is_taken)
+        && let Some(spare) = address::find_spare_port(listen.ip(), address::is_taken)
     {
         tracing::warn!("port {PORT} is in use, so this node becomes a manager at port {}", spare.port());
         manifest.advertise = format!("{host}:{}", spare.port());
@@ -280,48 +335,48 @@ fn avoid_taken_port(manifest: &mut Manifest) {
     }
 }
 
-/// Requests a certificate, with a new key each time.
-fn ask_for_certificate(member: &mut Member, environment: &DaemonEnvironment) {
-    let asked = KeyRequest::generate(&*environment.random);
-    let message = wardroom_api::v1::RenewRequest {
-        csr_pem: asked.csr_pem.clone(),
-        // The state does not keep the address of a worker, but needs it when the worker is promoted again.
+/// Requests a certificate for a new key, in the background.
+fn request_certificate(member: &mut Member, environment: &DaemonEnvironment) {
+    let key_request = KeyRequest::generate(&*environment.random);
+    let request = wardroom_api::v1::RenewRequest {
+        csr_pem: key_request.csr_pem.clone(),
+        // The replicated state does not keep the address of a worker, but needs it when the worker is promoted.
         address: member.manifest.advertise.clone(),
     };
     let environment = environment.clone();
     let tls = member.tls.clone();
-    let addresses = addresses(member);
-    member.ask(async move {
-        let answer = manager_client::call(&*environment.net, &tls, &addresses, &message).await;
-        NodeEvent::Renewed(asked, answer)
+    let addresses = manager_addresses(member);
+    member.spawn_manager_call(async move {
+        let response = manager_client::call(&*environment.net, &tls, &addresses, &request).await;
+        NodeEvent::RenewalFinished(key_request, response)
     });
 }
 
-/// `files` is the new identity of a worker that is being promoted.
-pub fn ask_for_keys(
+/// Requests the cluster's keys from the other managers, in the background. `tls` must have a manager's certificate. If
+/// a worker is being promoted, `promotion_files` is its new identity, which is handed back together with the keys.
+pub fn request_keys(
     member: &mut Member,
     tls: NodeTls,
-    files: Option<Box<NodeFiles>>,
-    dependencies: Result<Dependencies, Report>,
-) -> Result<(), Report> {
-    let dependencies = dependencies?;
+    promotion_files: Option<Box<NodeFiles>>,
+    dependencies: Dependencies,
+) {
     let manifest = member.manifest.clone();
-    let addresses = addresses(member);
+    let addresses = manager_addresses(member);
     tracing::info!(node = manifest.node_id, "requesting the cluster's keys");
-    member.ask(async move {
-        let answer = fetch_keys(&dependencies, &tls, &manifest.cluster_id, &manifest.node_id, &addresses).await;
-        NodeEvent::Keys(files, answer)
+    member.spawn_manager_call(async move {
+        let response = fetch_keys(&dependencies, &tls, &manifest.cluster_id, &manifest.node_id, &addresses).await;
+        NodeEvent::KeysFetched(promotion_files, response)
     });
-    Ok(())
 }
 
-/// Returns the managers' addresses. The node's own manager comes last, because it may be the one that does not run.
-pub fn addresses(member: &Member) -> Vec<String> {
-    let own = &member.manifest.advertise;
-    let mut addresses = managers_to_ask(&member.instructions().managers, &member.manifest.managers);
-    addresses.retain(|address| address != own);
+/// Returns the managers' addresses in the order in which to try them. Those from the agent's session come first,
+/// because they begin with the leader. The node's own manager comes last, and only if it runs.
+pub fn manager_addresses(member: &Member) -> Vec<String> {
+    let own_address = &member.manifest.advertise;
+    let mut addresses = merge_addresses(&member.instructions().managers, &member.manifest.managers);
+    addresses.retain(|address| address != own_address);
     if member.manager.is_some() {
-        addresses.push(own.clone());
+        addresses.push(own_address.clone());
     }
     addresses
 }
@@ -333,7 +388,12 @@ mod tests {
     #[test]
     fn a_certificate_is_requested_for_a_new_role_a_new_root_or_by_age() {
         let instructions = Instructions::default();
-        let worker = CertificateState { role: Role::Worker, is_of_newest_root: true, is_due: false, is_led: false };
+        let worker = CertificateState {
+            role: Role::Worker,
+            is_from_newest_root: true,
+            is_due: false,
+            is_voter_with_leader: false,
+        };
         let due = CertificateState { is_due: true, ..worker };
         assert_eq!(needed_action(worker, &instructions), NeededAction::Nothing);
         assert_eq!(needed_action(due, &instructions), NeededAction::Renew);
@@ -342,7 +402,7 @@ mod tests {
         assert_eq!(needed_action(worker, &promoted), NeededAction::Renew);
         assert_eq!(needed_action(manager, &promoted), NeededAction::Nothing, "the node has this role already");
         let rotated = Instructions { renew: true, ..instructions.clone() };
-        let old = CertificateState { is_of_newest_root: false, ..worker };
+        let old = CertificateState { is_from_newest_root: false, ..worker };
         assert_eq!(needed_action(old, &rotated), NeededAction::Renew);
         assert_eq!(
             needed_action(worker, &rotated),
@@ -350,14 +410,14 @@ mod tests {
             "the certificate is of the new root already"
         );
         let removed = Instructions { removed: Some("bye".into()), ..promoted };
-        assert_eq!(needed_action(due, &removed), NeededAction::Gone("bye".into()));
-        let led = CertificateState { is_led: true, ..manager };
-        assert_eq!(needed_action(led, &removed), NeededAction::Doubt);
+        assert_eq!(needed_action(due, &removed), NeededAction::AcceptRemoval("bye".into()));
+        let led = CertificateState { is_voter_with_leader: true, ..manager };
+        assert_eq!(needed_action(led, &removed), NeededAction::IgnoreRemoval);
     }
 
     #[test]
     fn each_manager_is_asked_once() {
         let list = |names: &[&str]| names.iter().map(ToString::to_string).collect::<Vec<_>>();
-        assert_eq!(managers_to_ask(&list(&["b", "a"]), &list(&["a", "", "c"])), list(&["b", "a", "c"]));
+        assert_eq!(merge_addresses(&list(&["b", "a"]), &list(&["a", "", "c"])), list(&["b", "a", "c"]));
     }
 }

@@ -3,26 +3,28 @@
 use std::path::{Path, PathBuf};
 
 use sd_notify::NotifyState;
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::signal::unix::{Signal, SignalKind, signal};
 use wardroom_api::host_files::SERVICE_PATHS_FACT;
 use wardroom_docker::api::Access;
 use wardroom_keys::process_hardening;
+use wardroom_manager::SocketGroup;
 use wardroom_report::{Exit, Report};
 
 use super::panics;
 use super::self_test;
 use super::start_node::DaemonEnvironment;
 use super::state_dir::{StateDir, cannot_use};
-use super::supervisor::Supervisor;
+use super::supervisor::{RunningNode, Supervisor};
 use crate::files::engine_file;
 use crate::files::manifest::Manifest;
 use crate::reports::explain;
 use crate::server::local_server::{self, LocalServer};
-use crate::server::socket;
+use crate::server::socket::{self, Socket};
+use crate::unlocking::Locks;
 use crate::{logging, unlocking};
 
-/// The exit code after a request to restart. The unit counts it as a success, and starts the daemon again even if the
-/// signal was not its own.
+/// The exit code after a signal that asks for a restart. The systemd unit counts it as a success, and starts the daemon
+/// again even if systemd did not send the signal.
 const EXIT_RESTART: u8 = 75;
 
 #[derive(Debug)]
@@ -30,13 +32,13 @@ pub struct DaemonOptions {
     pub state_dir: PathBuf,
     /// The socket for commands on this machine.
     pub socket: PathBuf,
-    /// The group whose members may use the socket. Without it `wardroom`, if that group exists.
+    /// The group whose members may use the socket. Defaults to `wardroom`, if that group exists.
     pub group: Option<String>,
-    /// Whether to serve Docker's clients on further sockets.
+    /// Whether to also serve Docker's API, on additional sockets.
     pub docker_socket: bool,
-    /// The name of the node. Without it the hostname of this machine.
+    /// The name of the node. Defaults to the hostname of this machine.
     pub hostname: Option<String>,
-    /// The folder of hooks. Without it `hooks` in the state directory.
+    /// The directory of hook programs. Defaults to `hooks` in the state directory.
     pub hooks_dir: Option<PathBuf>,
     /// The new address at which other nodes reach this one, if it has changed.
     pub advertise: Option<String>,
@@ -48,10 +50,10 @@ pub fn run(options: DaemonOptions) -> Result<u8, Report> {
     if !process_hardening::lock_all_memory() {
         tracing::info!("cannot lock all memory: secret values may be swapped out; keys are locked separately");
     }
-    let runtime =
-        tokio::runtime::Builder::new_multi_thread().thread_name("wardroom").enable_all().build().map_err(|error| {
-            Report::failure(format!("cannot start: {error}")).hint("check the limits on threads and open files")
-        })?;
+    let runtime = tokio::runtime::Builder::new_multi_thread().thread_name("wardroom").enable_all().build();
+    let runtime = runtime.map_err(|error| {
+        Report::failure(format!("cannot start: {error}")).hint("check the limits on threads and open files")
+    })?;
     runtime.block_on(serve(options))
 }
 
@@ -62,89 +64,122 @@ pub fn end_tasks(state_dir: &Path, socket: &Path) -> Result<(), Report> {
         return Err(Report::failure(format!("no task was stopped, because {} does not exist", state_dir.display()))
             .hint("specify the --state-dir that the daemon was started with"));
     }
-    let home = StateDir::open(state_dir)?;
-    let Some(manifest) = Manifest::read(home.dir())? else { return Ok(()) };
+    let state_dir = StateDir::open(state_dir)?;
+    let Some(manifest) = Manifest::read(state_dir.dir())? else { return Ok(()) };
+
     let mut environment = DaemonEnvironment::real()?;
-    environment.service_paths = Some(service_paths(&absolute(socket)?));
+    environment.service_paths = Some(service_paths_dir(&absolute(socket)?));
     let mut host = environment.host(&manifest);
-    if let Some(engine) = engine_file::read(home.dir()).map_err(|error| cannot_use(home.dir(), &error))? {
+    if let Some(engine) = engine_file::read(state_dir.dir()).map_err(|error| cannot_use(state_dir.dir(), &error))? {
         host.engine = engine;
     }
     host.end_tasks().map_err(|error| explain(&error))
 }
 
-fn service_paths(socket: &Path) -> PathBuf {
+/// Returns the directory next to the socket in which each service of the files executor gets a stable path.
+fn service_paths_dir(socket: &Path) -> PathBuf {
     local_server::sibling_path(socket, "files")
 }
 
+/// Opens the state directory and the sockets, then runs the node until a signal, a panic or a fatal error. Returns the
+/// exit code.
 async fn serve(options: DaemonOptions) -> Result<u8, Report> {
-    let asked = asked_to_end()?;
-    let panicked = panics::first();
+    let stop_signal = asked_to_end()?;
+    let first_panic = panics::first_panic();
+
     let mut environment = DaemonEnvironment::real()?;
     if let Some(hostname) = options.hostname {
         environment.hostname = hostname;
     }
-    environment.hooks = options.hooks_dir.as_deref().map(absolute).transpose()?;
-    let home = StateDir::open(&options.state_dir)?;
-    environment.state_dir = Some(absolute(&options.state_dir)?);
-    let guests = socket::guests(options.group.as_deref())?;
-    let path = absolute(&options.socket)?;
-    let socket = socket::bind_unused(&path, guests.clone()).await?.with_roles(home.store());
-    let mut docker_sockets = Vec::new();
-    if options.docker_socket {
-        local_server::check_engine(&path)?;
-        let full = socket::bind_unused(&local_server::docker_socket(&path), guests.clone()).await?;
-        let readers = socket::readers().or(guests);
-        let read_only = socket::bind_unused(&local_server::read_only_socket(&path), readers).await?;
-        docker_sockets.extend([(full.with_roles(home.store()), Access::Full), (read_only, Access::ReadOnly)]);
+    if let Some(hooks_dir) = &options.hooks_dir {
+        environment.hooks_dir = Some(absolute(hooks_dir)?);
     }
-    let service_paths = service_paths(&path);
-    environment.facts = self_test::at_start(service_paths.clone()).await;
-    environment.facts.insert(SERVICE_PATHS_FACT.to_owned(), service_paths.display().to_string());
+    let state_dir = StateDir::open(&options.state_dir)?;
+    environment.state_dir = Some(absolute(&options.state_dir)?);
+
+    let group = socket::find_group(options.group.as_deref())?;
+    let socket_path = absolute(&options.socket)?;
+    let socket = socket::bind_unused(&socket_path, group.clone()).await?;
+    let socket = socket.refusing_renamed_users(state_dir.manager_dir());
+    let docker_sockets =
+        if options.docker_socket { bind_docker_sockets(&socket_path, group, &state_dir).await? } else { Vec::new() };
+
+    let service_paths = service_paths_dir(&socket_path);
+    environment.machine_info = self_test::run_at_start(service_paths.clone()).await;
+    environment.machine_info.insert(SERVICE_PATHS_FACT.to_owned(), service_paths.display().to_string());
     environment.service_paths = Some(service_paths);
 
     let locks = environment.locks.clone();
-    let mut supervisor = Supervisor::new(environment, home);
-    supervisor.advertise = options.advertise;
-    let mut server = LocalServer::start(local_server::queue(), supervisor.routes());
-    server.open(socket, docker_sockets);
+    let mut supervisor = Supervisor::new(environment, state_dir);
+    supervisor.new_advertise = options.advertise;
+    let mut server = LocalServer::start(local_server::connection_queue(), supervisor.routes());
+    server.add_sockets(socket, docker_sockets);
+
     let mut node = supervisor.start();
-    let mut status = node.status.clone();
     let outcome = tokio::select! {
         biased;
-        signal = asked => {
-            notify_systemd(NotifyState::Stopping);
-            if is_restart(signal) {
-                tracing::info!("received a signal, stopping the daemon for a restart; its tasks keep running");
-                node.stop_for_restart().await.map(|()| EXIT_RESTART)
-            } else {
-                tracing::info!("received a signal, stopping the daemon");
-                node.stop().await.map(|()| Exit::Ok as u8)
-            }
-        }
-        place = panicked => Err(panics::stop_after(&place, node).await),
-        begun = async {
-            node.begun().await?;
-            locks.try_credential(unlocking::credential()).await;
-            notify_systemd(NotifyState::Ready);
-            while status.changed().await.is_ok() {
-                let line = status.borrow_and_update().line();
-                notify_systemd(NotifyState::Status(&line));
-            }
-            Err(node.failed().await)
-        } => begun,
+        signal = stop_signal => stop_on_signal(node, signal).await,
+        location = first_panic => Err(panics::stop_after_panic(&location, node).await),
+        report = run_until_failure(&mut node, &locks) => Err(report),
     };
     server.stop().await;
     outcome
 }
 
-/// SIGHUP is the unit's `RestartKillSignal=`, because daemons of earlier releases end cleanly on it. Without systemd it
-/// means that the terminal has closed, and nobody will start the daemon again.
+/// Binds the two sockets for Docker's API next to `socket_path`: one with full access, and a read-only one.
+async fn bind_docker_sockets(
+    socket_path: &Path,
+    group: Option<SocketGroup>,
+    state_dir: &StateDir,
+) -> Result<Vec<(Socket, Access)>, Report> {
+    local_server::check_engine(socket_path)?;
+    let full = socket::bind_unused(&local_server::docker_socket(socket_path), group.clone()).await?;
+    let full = full.refusing_renamed_users(state_dir.manager_dir());
+
+    let read_only_group = socket::find_read_only_group().or(group);
+    let read_only = socket::bind_unused(&local_server::read_only_socket(socket_path), read_only_group).await?;
+    Ok(vec![(full, Access::Full), (read_only, Access::ReadOnly)])
+}
+
+/// Waits until the node has started, tries to unlock it with the systemd credential, and then keeps systemd informed of
+/// its status. Only returns when the node has failed, with the reason.
+async fn run_until_failure(node: &mut RunningNode, locks: &Locks) -> Report {
+    let mut status = node.status.clone();
+    if let Err(report) = node.wait_until_started().await {
+        return report;
+    }
+    locks.try_credential(unlocking::read_systemd_credential()).await;
+
+    notify_systemd(NotifyState::Ready);
+    while status.changed().await.is_ok() {
+        let line = status.borrow_and_update().status_line();
+        notify_systemd(NotifyState::Status(&line));
+    }
+    node.wait_for_failure().await
+}
+
+/// Stops the node after a signal, and returns the daemon's exit code.
+async fn stop_on_signal(node: RunningNode, signal: SignalKind) -> Result<u8, Report> {
+    notify_systemd(NotifyState::Stopping);
+    if is_restart(signal) {
+        tracing::info!("received a signal, stopping the daemon for a restart; its tasks keep running");
+        node.stop_for_restart().await?;
+        Ok(EXIT_RESTART)
+    } else {
+        tracing::info!("received a signal, stopping the daemon");
+        node.stop().await?;
+        Ok(Exit::Ok as u8)
+    }
+}
+
+/// Whether a signal means that systemd is restarting the daemon. The unit's `RestartKillSignal=` is SIGHUP, because
+/// daemons of earlier releases also exit cleanly on it. Without systemd, SIGHUP means that the terminal has closed, and
+/// nobody will start the daemon again.
 fn is_restart(signal: SignalKind) -> bool {
     signal == SignalKind::hangup() && std::env::var_os("NOTIFY_SOCKET").is_some()
 }
 
-/// Does nothing without systemd.
+/// Reports the daemon's state to systemd. Does nothing if the daemon does not run under systemd.
 fn notify_systemd(state: NotifyState<'_>) {
     if let Err(error) = sd_notify::notify(&[state]) {
         tracing::debug!(%error, "systemd could not be notified");
@@ -157,12 +192,12 @@ fn absolute(path: &Path) -> Result<PathBuf, Report> {
     })
 }
 
-/// Listens from now on for the signals that ask this process to end, and waits for the first one.
+/// Installs handlers for SIGTERM, SIGINT and SIGHUP. The returned future completes with the first signal that arrives.
+// RENAME: shutdown_signal
 pub fn asked_to_end() -> Result<impl Future<Output = SignalKind> + Send, Report> {
-    let listen = |kind| signal(kind).map_err(|error| Report::failure(format!("cannot listen for signals: {error}")));
-    let mut terminate = listen(SignalKind::terminate())?;
-    let mut interrupt = listen(SignalKind::interrupt())?;
-    let mut hangup = listen(SignalKind::hangup())?;
+    let mut terminate = listen_for(SignalKind::terminate())?;
+    let mut interrupt = listen_for(SignalKind::interrupt())?;
+    let mut hangup = listen_for(SignalKind::hangup())?;
     Ok(async move {
         tokio::select! {
             _ = terminate.recv() => SignalKind::terminate(),
@@ -170,4 +205,8 @@ pub fn asked_to_end() -> Result<impl Future<Output = SignalKind> + Send, Report>
             _ = hangup.recv() => SignalKind::hangup(),
         }
     })
+}
+
+fn listen_for(kind: SignalKind) -> Result<Signal, Report> {
+    signal(kind).map_err(|error| Report::failure(format!("cannot listen for signals: {error}")))
 }

@@ -1,5 +1,5 @@
-//! Tests this machine from inside the daemon, under the restrictions of its unit: at the start, and for `wardroom
-//! doctor`.
+//! Tests this machine from inside the daemon, so that the restrictions of its systemd unit apply. The test runs when
+//! the daemon starts, and for `wardroom doctor`.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -30,9 +30,9 @@ pub struct Connections {
     pub managers: Vec<String>,
 }
 
-/// Logs what this daemon cannot do, and returns the same as facts for the managers. Leaves containers out, because the
-/// engine may still be starting.
-pub async fn at_start(service_paths: PathBuf) -> BTreeMap<String, String> {
+/// Runs the self-test, and logs what this daemon cannot do. Returns the same results as key-value pairs for the
+/// managers. Containers are not tested, because the engine may still be starting.
+pub async fn run_at_start(service_paths: PathBuf) -> BTreeMap<String, String> {
     let test = SelfTest::run(OWN_EXECUTABLE.into(), Some(service_paths), None).await;
     for trial in test.trials.iter().filter(|trial| !trial.problem.is_empty()) {
         tracing::warn!("this node cannot {}: {}", trial.ability().action(), trial.problem);
@@ -40,8 +40,9 @@ pub async fn at_start(service_paths: PathBuf) -> BTreeMap<String, String> {
     test.trials.iter().filter_map(v1::Trial::fact).collect()
 }
 
-/// The file in the answer exists until the returned test is dropped.
-pub async fn on_request(
+/// Runs the self-test for `wardroom doctor`, including containers and the connections to the managers. The response
+/// names a test file, which exists until the returned [`SelfTest`] is dropped.
+pub async fn run_on_request(
     connections: Option<Connections>,
     service_paths: Option<PathBuf>,
 ) -> (v1::SelfTestResponse, SelfTest) {
@@ -54,22 +55,24 @@ pub async fn on_request(
         ..v1::SelfTestResponse::default()
     };
     if let Some(Connections { net, tls, manifest, managers }) = connections {
-        if advertised_address::is_gone(&*net, &tls, &manifest).await {
+        if advertised_address::is_lost(&*net, &tls, &manifest).await {
             response.address_problem = format!("this machine no longer has the address {}", manifest.advertise);
         }
         let net = LoopbackNet::new(net, &manifest);
-        response.managers = join_all(managers.into_iter().map(|address| contact(&net, &tls, address))).await;
+        response.managers = join_all(managers.into_iter().map(|address| probe_manager(&net, &tls, address))).await;
     }
     (response, test)
 }
 
-async fn contact(net: &dyn Net, tls: &NodeTls, address: String) -> v1::ManagerContact {
+/// Tries a TLS handshake with the manager at `address`. If it succeeds, the `problem` in the result is empty.
+async fn probe_manager(net: &dyn Net, tls: &NodeTls, address: String) -> v1::ManagerContact {
     let connect = async {
         let stream = net.connect(&address).await.map_err(|error| error.to_string())?;
         tls.connect(stream, ExpectPeer::AnyManager).await.map_err(|error| error.to_string())
     };
     let problem = match timeout(CONNECT_TIMEOUT, connect).await {
-        Ok(connected) => connected.err().unwrap_or_default(),
+        Ok(Ok(_stream)) => String::new(),
+        Ok(Err(error)) => error,
         Err(_elapsed) => format!("no response within {} s", CONNECT_TIMEOUT.as_secs()),
     };
     v1::ManagerContact { address, problem }

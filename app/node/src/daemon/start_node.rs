@@ -1,12 +1,11 @@
 //! Starts the manager and the agent of this node.
 
 use std::collections::BTreeMap;
-use std::error::Error;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use wardroom_agent::{Agent, AgentConfig, AgentDependencies, Host, TaskTimings as AgentPace};
+use wardroom_agent::{Agent, AgentConfig, AgentDependencies, Host, TaskTimings};
 use wardroom_api::{Net, TcpNet};
 use wardroom_ca::{Clock, NodeFiles, NodeTls, SystemClock};
 use wardroom_engine::LocalEngine;
@@ -16,13 +15,13 @@ use wardroom_manager::{Dependencies, Manager, ManagerConfig, StartError, Timing}
 use wardroom_report::Report;
 
 use super::advertised_address::LoopbackNet;
-use super::reconcile::managers_to_ask;
+use super::reconcile::merge_addresses;
 use super::state_dir::{StateDir, cannot_use};
 use crate::faults::Faults;
 use crate::files::engine_file;
 use crate::files::key_store::OpenManagerKeys;
 use crate::files::manifest::{Manifest, NodeRole};
-use crate::hooks::FolderHooks;
+use crate::hooks::DirectoryHooks;
 use crate::reports::explain_with;
 use crate::unlocking::Locks;
 
@@ -32,20 +31,22 @@ pub const OWN_EXECUTABLE: &str = "/proc/self/exe";
 /// See [`ManagerConfig::kept_entries`].
 const KEPT_ENTRIES: u64 = 1000;
 
+/// The settings of a node, and the clock, randomness and network that its manager and agent use.
 #[derive(Clone)]
 pub struct DaemonEnvironment {
     pub clock: Arc<dyn Clock>,
     pub random: Arc<dyn Random>,
     pub net: Arc<dyn Net>,
     pub hostname: String,
-    /// The folder of hooks. `None` for the one in the state directory.
-    pub hooks: Option<PathBuf>,
-    /// The folder in which services of the files executor get a path that stays. Nodes that share a machine have none.
+    /// The directory of hook programs. `None` stands for `hooks` in the state directory.
+    pub hooks_dir: Option<PathBuf>,
+    /// The directory in which each service of the files executor gets a stable path. `None` for embedded nodes, which
+    /// share a machine.
     pub service_paths: Option<PathBuf>,
-    /// The state directory of a daemon, whose next run adopts its tasks. Embedded nodes have none.
+    /// The state directory of a daemon, whose next run adopts its tasks. `None` for embedded nodes.
     pub state_dir: Option<PathBuf>,
-    /// What the daemon has found out about this machine, for the managers.
-    pub facts: BTreeMap<String, String>,
+    /// What the daemon has found out about this machine. The agent reports it to the managers.
+    pub machine_info: BTreeMap<String, String>,
     pub timing: Timing,
     pub faults: Faults,
     /// Whether the node shares its process with the others of a demo or a local cluster.
@@ -54,6 +55,7 @@ pub struct DaemonEnvironment {
 }
 
 impl DaemonEnvironment {
+    /// Returns the default environment of a daemon, with this machine's hostname, clock, randomness and network.
     pub fn real() -> Result<Self, Report> {
         let hostname = wardroom_api::hostname().map_err(|error| {
             Report::failure(format!("cannot read the hostname of this machine: {error}"))
@@ -66,26 +68,28 @@ impl DaemonEnvironment {
             random: Arc::new(OsRandom),
             net: Arc::new(TcpNet),
             hostname,
-            hooks: None,
+            hooks_dir: None,
             service_paths: None,
             state_dir: None,
-            facts: BTreeMap::new(),
+            machine_info: BTreeMap::new(),
             timing: Timing::fast(),
             faults: Faults::default(),
             is_embedded: false,
         })
     }
 
-    pub fn dependencies(&self, home: &StateDir) -> Result<Dependencies, Report> {
-        let store = home.store();
-        let disk = RealDisk::new(&store).map_err(|error| cannot_use(&store, &error))?;
+    /// Returns everything through which a manager does I/O, with its disk in the state directory.
+    pub fn dependencies(&self, state_dir: &StateDir) -> Result<Dependencies, Report> {
+        let manager_dir = state_dir.manager_dir();
+        let disk = RealDisk::new(&manager_dir).map_err(|error| cannot_use(&manager_dir, &error))?;
+        let hooks_dir = self.hooks_dir.clone().unwrap_or_else(|| state_dir.hooks_dir());
         Ok(Dependencies {
             clock: Arc::clone(&self.clock),
             random: Arc::clone(&self.random),
             net: Arc::clone(&self.net),
             disk: Arc::new(disk.full_while(Arc::clone(&self.faults.is_disk_full))),
             spawn: Spawn::Thread,
-            hooks: Arc::new(FolderHooks::new(self.hooks.clone().unwrap_or_else(|| home.hooks()))),
+            hooks: Arc::new(DirectoryHooks::new(hooks_dir)),
         })
     }
 
@@ -104,23 +108,25 @@ impl DaemonEnvironment {
     }
 
     /// Loads the node's identity from disk. An expired certificate is accepted, because it may have to be renewed.
-    pub fn identity(&self, home: &StateDir, keys: Option<&OpenManagerKeys>) -> Result<NodeTls, Report> {
-        self.tls(&home.files(keys)?)
+    pub fn load_identity(&self, state_dir: &StateDir, keys: Option<&OpenManagerKeys>) -> Result<NodeTls, Report> {
+        let files = state_dir.load_files(keys)?;
+        self.tls(&files)
     }
 
-    /// Returns the keys of a keyring that is on this machine's disk already.
-    pub fn open_keys(&self, home: &StateDir, keyring: Keyring) -> Result<OpenManagerKeys, Report> {
-        let disk = self.dependencies(home)?.disk;
-        Ok(OpenManagerKeys::open(keyring, disk, home.identity(), Arc::clone(&self.random)))
+    /// Prepares a keyring that was read from the state directory for use by the manager.
+    pub fn open_keys(&self, state_dir: &StateDir, keyring: Keyring) -> Result<OpenManagerKeys, Report> {
+        let disk = self.dependencies(state_dir)?.disk;
+        Ok(OpenManagerKeys::open(keyring, disk, state_dir.identity_dir(), Arc::clone(&self.random)))
     }
 
-    /// Saves a new keyring, and returns its keys. Durable on return.
-    pub fn create_keys(&self, home: &StateDir, keyring: Keyring) -> Result<OpenManagerKeys, Report> {
-        let disk = self.dependencies(home)?.disk;
-        let made = OpenManagerKeys::create(keyring, disk, home.identity(), Arc::clone(&self.random));
-        made.map_err(|error| cannot_use(home.dir(), &error))
+    /// Saves a new keyring durably in the state directory, and prepares it for use by the manager.
+    pub fn create_keys(&self, state_dir: &StateDir, keyring: Keyring) -> Result<OpenManagerKeys, Report> {
+        let disk = self.dependencies(state_dir)?.disk;
+        OpenManagerKeys::create(keyring, disk, state_dir.identity_dir(), Arc::clone(&self.random))
+            .map_err(|error| cannot_use(state_dir.dir(), &error))
     }
 
+    /// Builds the node's TLS configuration. Fails if the certificate, the key and the roots do not belong together.
     pub fn tls(&self, files: &NodeFiles) -> Result<NodeTls, Report> {
         let tls = NodeTls::new(&files.root_pem, &files.certificate_pem, &files.key, Arc::clone(&self.clock));
         tls.map_err(|error| explain_with("cannot use the certificate and key of this node", &error))
@@ -129,25 +135,21 @@ impl DaemonEnvironment {
     /// Starts the manager with its data on disk. If there is none, the manager waits until the leader contacts it.
     pub async fn start_manager(
         &self,
-        home: &StateDir,
+        state_dir: &StateDir,
         manifest: &Manifest,
         keys: &OpenManagerKeys,
         tls: &NodeTls,
     ) -> Result<Manager, Report> {
-        let about = |error: &dyn Error| explain_with("the manager failed to start", error);
-        let started =
-            Manager::start(self.manager_config(manifest), keys.ring(), tls.clone(), self.dependencies(home)?).await;
-        let manager = started.map_err(|error| match &error {
-            StartError::Bind { .. } => about(&error).hint(
-                "check which process is listening on the address with `ss -ltnp`, and that this machine has the \
-                 address",
-            ),
-            _ => about(&error),
-        })?;
+        let config = self.manager_config(manifest);
+        let dependencies = self.dependencies(state_dir)?;
+        let manager = Manager::start(config, keys.keyring(), tls.clone(), dependencies)
+            .await
+            .map_err(|error| manager_start_report(&error))?;
         manager.set_slow_motion(self.faults.is_slowed.load(Ordering::Relaxed));
         Ok(manager)
     }
 
+    /// Describes where on this machine the node runs its tasks and keeps their files.
     pub fn host(&self, manifest: &Manifest) -> Host {
         Host {
             cluster_id: manifest.cluster_id.clone(),
@@ -158,9 +160,9 @@ impl DaemonEnvironment {
         }
     }
 
-    /// Ends the tasks of an earlier process that could not be adopted, for a node whose agent cannot run yet. Returns
-    /// how many others there are.
-    pub fn keep_tasks(&self, manifest: &Manifest) -> usize {
+    /// For a node whose agent cannot run yet: stops those tasks of an earlier process that the agent could not adopt.
+    /// Returns how many tasks keep running.
+    pub fn keep_adoptable_tasks(&self, manifest: &Manifest) -> usize {
         self.host(manifest).keep_tasks().unwrap_or_else(|error| {
             tracing::error!(%error, "secrets that an earlier process left in memory could not be erased");
             0
@@ -169,16 +171,15 @@ impl DaemonEnvironment {
 
     /// Starts the agent, which adopts or ends the tasks that an earlier process has left, and connects to a manager.
     pub fn start_agent(&self, manifest: &Manifest, tls: &NodeTls) -> Result<Agent, Report> {
-        let about = |error: &dyn Error| explain_with("the agent failed to start", error);
         let config = AgentConfig {
             cluster_id: manifest.cluster_id.clone(),
             node_id: manifest.node_id.clone(),
             hostname: self.hostname.clone(),
             version: VERSION.to_owned(),
-            managers: managers(manifest),
+            managers: managers_for_agent(manifest),
             shim: PathBuf::from(OWN_EXECUTABLE),
-            pace: AgentPace::default(),
-            facts: self.facts.clone(),
+            pace: TaskTimings::default(),
+            facts: self.machine_info.clone(),
         };
         let host = self.host(manifest);
         if let Some(dir) = &self.state_dir
@@ -186,16 +187,32 @@ impl DaemonEnvironment {
         {
             tracing::warn!(%error, "cannot record the container engine; --end-tasks may miss containers");
         }
-        let mut dependencies = AgentDependencies::real(&config, &host).map_err(|error| about(&error))?;
+
+        let mut dependencies = AgentDependencies::real(&config, &host).map_err(|error| agent_start_report(&error))?;
         dependencies.net = Arc::new(LoopbackNet::new(Arc::clone(&self.net), manifest));
-        Agent::start(config, tls.clone(), dependencies).map_err(|error| about(&error))
+        Agent::start(config, tls.clone(), dependencies).map_err(|error| agent_start_report(&error))
     }
 }
 
-/// A manager's own address comes first, because that manager knows the current leader.
-fn managers(manifest: &Manifest) -> Vec<String> {
+fn manager_start_report(error: &StartError) -> Report {
+    let report = explain_with("the manager failed to start", error);
+    match error {
+        StartError::Bind { .. } => report.hint(
+            "check which process is listening on the address with `ss -ltnp`, and that this machine has the address",
+        ),
+        _ => report,
+    }
+}
+
+fn agent_start_report(error: &dyn std::error::Error) -> Report {
+    explain_with("the agent failed to start", error)
+}
+
+/// Returns the addresses that the agent tries. On a manager, the node's own address comes first, because that manager
+/// knows the current leader.
+fn managers_for_agent(manifest: &Manifest) -> Vec<String> {
     match manifest.role {
-        NodeRole::Manager => managers_to_ask(std::slice::from_ref(&manifest.advertise), &manifest.managers),
+        NodeRole::Manager => merge_addresses(std::slice::from_ref(&manifest.advertise), &manifest.managers),
         NodeRole::Worker => manifest.managers.clone(),
     }
 }

@@ -19,139 +19,142 @@ use wardroom_report::private_file::{self, LOST_AND_FOUND};
 use wardroom_report::{Exit, Report};
 
 use crate::files::delete::{delete_file, shred};
-use crate::files::dir_lock::{self, LOCK, Lock, LockOutcome};
-use crate::files::engine_file::ENGINE;
+use crate::files::dir_lock::{self, LOCK_FILE, Lock, LockOutcome};
+use crate::files::engine_file::ENGINE_FILE;
 use crate::files::key_store::{KEYRING, OpenManagerKeys};
 use crate::files::manifest::{CLUSTER_MANIFEST, MANIFEST, Manifest};
 use crate::hooks;
 use crate::reports::{explain, explain_with};
 
-pub const IDENTITY: &str = "identity";
-pub const STORE: &str = "manager";
+pub const IDENTITY_DIR: &str = "identity";
+pub const MANAGER_DIR: &str = "manager";
 
+/// A node's state directory, which this process has locked.
 pub struct StateDir {
     dir: PathBuf,
     _lock: Lock,
 }
 
 impl StateDir {
-    /// Opens the directory. Creates it for its owner only if it does not exist.
-    pub fn open(dir: &Path) -> Result<Self, Report> {
-        let cannot = |error: io::Error| cannot_use(dir, &error);
-        DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(cannot)?;
-        let dir = dir.canonicalize().map_err(cannot)?;
-        private_file::close_if_empty(&dir).map_err(cannot)?;
+    /// Opens and locks the directory. If it does not exist, creates it so that only its owner has access.
+    pub fn open(path: &Path) -> Result<Self, Report> {
+        let dir = prepare_dir(path).map_err(|error| cannot_use(path, &error))?;
         check_contents(&dir)?;
         check_private(&dir)?;
-        let lock = match dir_lock::take(&dir).map_err(cannot)? {
-            LockOutcome::Mine(lock) => lock,
-            LockOutcome::Held(pid) => return Err(busy(&dir, pid)),
+
+        let lock = match dir_lock::try_lock(&dir).map_err(|error| cannot_use(path, &error))? {
+            LockOutcome::Acquired(lock) => lock,
+            LockOutcome::Held(pid) => return Err(already_running_report(&dir, pid)),
         };
-        let home = Self { dir, _lock: lock };
-        for folder in [home.identity(), home.store()] {
-            make(&folder).map_err(cannot)?;
+        let state_dir = Self { dir, _lock: lock };
+        for subdir in [state_dir.identity_dir(), state_dir.manager_dir()] {
+            ensure_private_dir(&subdir).map_err(|error| cannot_use(path, &error))?;
         }
-        Ok(home)
+        Ok(state_dir)
     }
 
     pub fn dir(&self) -> &Path {
         &self.dir
     }
 
-    pub fn save(&self, manifest: &Manifest) -> Result<(), Report> {
+    pub fn save_manifest(&self, manifest: &Manifest) -> Result<(), Report> {
         manifest.write(&self.dir).map_err(|error| cannot_use(&self.dir, &error))
     }
 
-    pub fn identity(&self) -> PathBuf {
-        self.dir.join(IDENTITY)
+    pub fn identity_dir(&self) -> PathBuf {
+        self.dir.join(IDENTITY_DIR)
     }
 
-    /// Reads this node's certificate. Works even if its key is encrypted.
-    pub fn certificate(&self) -> Result<(Identity, CertificateInfo), Report> {
-        NodeFiles::identity(&self.identity()).map_err(|error| explain(&error))
+    /// Reads this node's certificate. This also works while the node's key is encrypted.
+    pub fn read_certificate(&self) -> Result<(Identity, CertificateInfo), Report> {
+        NodeFiles::identity(&self.identity_dir()).map_err(|error| explain(&error))
     }
 
-    /// With autolock, the node's key can only be decrypted with the manager's keys.
-    pub fn files(&self, keys: Option<&OpenManagerKeys>) -> Result<NodeFiles, Report> {
+    /// Loads the certificate, key and roots of this node. With autolock, the manager's `keys` are needed to decrypt the
+    /// node's own key.
+    pub fn load_files(&self, keys: Option<&OpenManagerKeys>) -> Result<NodeFiles, Report> {
         let files = match keys {
-            Some(keys) => keys.load_node(),
-            None => NodeFiles::load(&self.identity(), None),
+            Some(keys) => keys.load_node_files(),
+            None => NodeFiles::load(&self.identity_dir(), None),
         };
         files.map_err(|error| explain(&error))
     }
 
     /// Saves the certificate, key and roots of this node. With autolock, the manager's keys encrypt the node's own key.
     pub fn save_files(&self, files: &NodeFiles, keys: Option<&OpenManagerKeys>) -> Result<(), Report> {
-        let saved = match keys {
-            Some(keys) => keys.save_node(files),
-            None => files.save(&self.identity(), &KeyStorage::Clear),
+        let result = match keys {
+            Some(keys) => keys.save_node_files(files),
+            None => files.save(&self.identity_dir(), &KeyStorage::Clear),
         };
-        saved.map_err(|error| explain(&error))
+        result.map_err(|error| explain(&error))
     }
 
-    pub fn store(&self) -> PathBuf {
-        self.dir.join(STORE)
+    pub fn manager_dir(&self) -> PathBuf {
+        self.dir.join(MANAGER_DIR)
     }
 
-    pub fn hooks(&self) -> PathBuf {
-        self.dir.join(hooks::FOLDER)
+    pub fn hooks_dir(&self) -> PathBuf {
+        self.dir.join(hooks::HOOKS_DIR)
     }
 
-    pub fn keyring(&self) -> PathBuf {
-        self.store().join(KEYRING)
+    pub fn keyring_path(&self) -> PathBuf {
+        self.manager_dir().join(KEYRING)
     }
 
-    /// Whether there are files of a manager, complete or not.
-    pub fn has_store(&self) -> io::Result<bool> {
-        match fs::read_dir(self.store()) {
+    /// Whether the manager's directory contains any file, even one from an interrupted write.
+    pub fn has_manager_files(&self) -> io::Result<bool> {
+        match fs::read_dir(self.manager_dir()) {
             Ok(mut entries) => Ok(entries.next().is_some()),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
             Err(error) => Err(error),
         }
     }
 
-    /// Returns the key to join with: that of an earlier attempt, or a new one, which is durable on return.
+    /// Returns the key with which this machine joins a cluster. That is the key of an earlier attempt if there was one,
+    /// so that the cluster recognizes the node. Otherwise a new key is generated and saved durably.
     pub fn joining_key(&self, random: &dyn Random) -> Result<KeyRequest, Report> {
-        let identity = self.identity();
-        let staged = NodeFiles::staged_key(&identity).map_err(|error| explain(&error))?;
-        if let Some(key) = staged {
+        let identity_dir = self.identity_dir();
+        let earlier_key = NodeFiles::staged_key(&identity_dir).map_err(|error| explain(&error))?;
+        if let Some(key) = earlier_key {
             return KeyRequest::with_key(key).map_err(|error| {
-                explain_with("the key from an earlier join attempt cannot be used", &error)
-                    .hint(format!("delete the files in {}; this machine then joins as a new node", identity.display()))
+                let hint =
+                    format!("delete the files in {}; this machine then joins as a new node", identity_dir.display());
+                explain_with("the key from an earlier join attempt cannot be used", &error).hint(hint)
             });
         }
-        let asked = KeyRequest::generate(random);
-        NodeFiles::stage_key(&identity, &asked.key).map_err(|error| explain(&error))?;
-        Ok(asked)
+        let key_request = KeyRequest::generate(random);
+        NodeFiles::stage_key(&identity_dir, &key_request.key).map_err(|error| explain(&error))?;
+        Ok(key_request)
     }
 
-    /// Deletes all files of a manager, its keys first. Durable on return.
-    pub fn wipe_store(&self) -> io::Result<()> {
-        shred(&self.keyring())?;
-        shred(&self.store())?;
-        make(&self.store())
+    /// Deletes all files of the manager durably. The keyring goes first, because the others are unreadable without it.
+    pub fn wipe_manager_files(&self) -> io::Result<()> {
+        shred(&self.keyring_path())?;
+        shred(&self.manager_dir())?;
+        ensure_private_dir(&self.manager_dir())
     }
 
+    /// Deletes all files of the manager, and the node's own certificate and key. Keeps the manifest.
     pub fn wipe_keys(&self) -> io::Result<()> {
-        self.wipe_store()?;
-        shred(&self.identity())?;
-        make(&self.identity())
+        self.wipe_manager_files()?;
+        shred(&self.identity_dir())?;
+        ensure_private_dir(&self.identity_dir())
     }
 
     /// Deletes all files of a node. The manifest is deleted last, so that the next start can finish an interrupted
     /// deletion.
     pub fn wipe(&self) -> io::Result<()> {
         self.wipe_keys()?;
-        delete_file(&self.dir.join(ENGINE))?;
+        delete_file(&self.dir.join(ENGINE_FILE))?;
         Manifest::remove(&self.dir)
     }
 
-    /// Refuses a directory with data of a node but without a manifest: it was copied, or its manifest was lost. A new
-    /// node would overwrite the data.
+    /// Fails if the directory contains the data of a node, which a new node would overwrite. Callers have found no
+    /// manifest, so such data was copied here or has lost its manifest.
     pub fn check_empty(&self) -> Result<(), Report> {
-        let has_certificate = NodeFiles::exist(&self.identity());
-        let has_store = self.has_store().map_err(|error| cannot_use(&self.dir, &error))?;
-        if !has_certificate && !has_store {
+        let has_certificate = NodeFiles::exist(&self.identity_dir());
+        let has_manager_files = self.has_manager_files().map_err(|error| cannot_use(&self.dir, &error))?;
+        if !has_certificate && !has_manager_files {
             return Ok(());
         }
         Err(Report::new(
@@ -165,14 +168,23 @@ impl StateDir {
     }
 }
 
-fn make(folder: &Path) -> io::Result<()> {
-    match DirBuilder::new().mode(0o700).create(folder) {
+/// Creates a state directory if it is missing, and makes it private if it is empty. Returns its canonical path.
+fn prepare_dir(path: &Path) -> io::Result<PathBuf> {
+    DirBuilder::new().recursive(true).mode(0o700).create(path)?;
+    let dir = path.canonicalize()?;
+    private_file::close_if_empty(&dir)?;
+    Ok(dir)
+}
+
+/// Creates a directory that only its owner can access, unless it exists already.
+fn ensure_private_dir(dir: &Path) -> io::Result<()> {
+    match DirBuilder::new().mode(0o700).create(dir) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error),
         _ => Ok(()),
     }
 }
 
-/// Refuses a directory that has no manifest, but files that no node would create.
+/// Refuses the directory of an embedded cluster, and a directory that has no manifest but files that no node creates.
 fn check_contents(dir: &Path) -> Result<(), Report> {
     if dir.join(CLUSTER_MANIFEST).exists() {
         return Err(Report::new(
@@ -184,10 +196,11 @@ fn check_contents(dir: &Path) -> Result<(), Report> {
     if Manifest::read(dir)?.is_some() {
         return Ok(());
     }
-    // The last one is a temporary file that was to replace the manifest.
-    let replacement = format!("{MANIFEST}.new");
-    let known = [LOCK, ENGINE, IDENTITY, STORE, hooks::FOLDER, LOST_AND_FOUND, &replacement];
-    match dir_lock::unknown_file(dir, &known).map_err(|error| cannot_use(dir, &error))? {
+
+    let temporary_manifest = format!("{MANIFEST}.new");
+    let expected_names =
+        [LOCK_FILE, ENGINE_FILE, IDENTITY_DIR, MANAGER_DIR, hooks::HOOKS_DIR, LOST_AND_FOUND, &temporary_manifest];
+    match dir_lock::find_unexpected_file(dir, &expected_names).map_err(|error| cannot_use(dir, &error))? {
         None => Ok(()),
         Some(name) => Err(Report::new(
             Exit::Conflict,
@@ -199,26 +212,30 @@ fn check_contents(dir: &Path) -> Result<(), Report> {
 
 /// Refuses a directory that belongs to another user, or that others can access, because it will contain keys.
 fn check_private(dir: &Path) -> Result<(), Report> {
-    let found = fs::metadata(dir).map_err(|error| cannot_use(dir, &error))?;
-    let (text, hint) = if found.uid() != rustix::process::geteuid().as_raw() {
-        (
-            "it belongs to another user",
-            "run the daemon as that user, or choose another directory with --state-dir".to_owned(),
-        )
-    } else if found.permissions().mode() & 0o077 != 0 {
-        ("other users can access it", format!("run `chmod 700 {}`, then start the daemon again", dir.display()))
-    } else {
-        return Ok(());
-    };
-    Err(Report::new(Exit::Permission, format!("cannot use {}: {text}", dir.display())).hint(hint))
+    let metadata = fs::metadata(dir).map_err(|error| cannot_use(dir, &error))?;
+    if metadata.uid() != rustix::process::geteuid().as_raw() {
+        return Err(permission_report(dir, "it belongs to another user")
+            .hint("run the daemon as that user, or choose another directory with --state-dir"));
+    }
+    if metadata.permissions().mode() & 0o077 != 0 {
+        return Err(permission_report(dir, "other users can access it")
+            .hint(format!("run `chmod 700 {}`, then start the daemon again", dir.display())));
+    }
+    Ok(())
 }
 
-fn busy(dir: &Path, pid: u32) -> Report {
+fn permission_report(dir: &Path, problem: &str) -> Report {
+    Report::new(Exit::Permission, format!("cannot use {}: {problem}", dir.display()))
+}
+
+/// Reports that another daemon has locked the directory. `pid` is 0 if its process id is unknown.
+fn already_running_report(dir: &Path, pid: u32) -> Report {
     let process = if pid == 0 { "another process".to_owned() } else { format!("process {pid}") };
     Report::new(Exit::Conflict, format!("a daemon is already running in {} ({process})", dir.display()))
         .hint("stop it first, or choose another directory with --state-dir")
 }
 
+/// Reports why the state directory cannot be used, and suggests what to do.
 pub fn cannot_use(dir: &Path, error: &io::Error) -> Report {
     dir_lock::cannot_use(dir, error, "--state-dir")
 }
@@ -240,12 +257,12 @@ mod tests {
     #[test]
     fn a_directory_is_private_and_has_one_daemon() {
         let scratch = tempfile::tempdir().unwrap();
-        let home = opened(scratch.path());
-        assert_eq!(fs::metadata(home.dir()).unwrap().permissions().mode() & 0o777, 0o700);
-        let report = StateDir::open(home.dir()).err().unwrap();
+        let state_dir = opened(scratch.path());
+        assert_eq!(fs::metadata(state_dir.dir()).unwrap().permissions().mode() & 0o777, 0o700);
+        let report = StateDir::open(state_dir.dir()).err().unwrap();
         assert!(report.message.contains(&std::process::id().to_string()), "{}", report.message);
-        let dir = home.dir().to_owned();
-        drop(home);
+        let dir = state_dir.dir().to_owned();
+        drop(state_dir);
         fs::set_permissions(&dir, fs::Permissions::from_mode(0o750)).unwrap();
         let report = StateDir::open(&dir).err().unwrap();
         assert!(report.hint.unwrap().contains("chmod 700"));
@@ -283,26 +300,26 @@ mod tests {
     #[test]
     fn the_same_key_is_used_to_join_until_it_is_deleted() {
         let scratch = tempfile::tempdir().unwrap();
-        let home = opened(scratch.path());
-        let key = || home.joining_key(&wardroom_keys::OsRandom).unwrap().key_fingerprint;
+        let state_dir = opened(scratch.path());
+        let key = || state_dir.joining_key(&wardroom_keys::OsRandom).unwrap().key_fingerprint;
         let first = key();
         assert_eq!(first, key(), "a repeated attempt is for the same node");
-        home.wipe_keys().unwrap();
+        state_dir.wipe_keys().unwrap();
         assert_ne!(first, key());
     }
 
     #[test]
     fn a_wiped_directory_is_empty_and_can_be_used_again() {
         let scratch = tempfile::tempdir().unwrap();
-        let home = opened(scratch.path());
-        fs::write(home.keyring(), "keys").unwrap();
-        assert!(home.check_empty().is_err(), "a store without a manifest");
-        Manifest::new(Phase::Member, "c1".into(), "n1".into(), NodeRole::Worker).write(home.dir()).unwrap();
-        home.joining_key(&SeededRandom::new(1)).unwrap();
-        home.wipe().unwrap();
-        assert!(home.check_empty().is_ok());
-        assert_eq!(Manifest::read(home.dir()).unwrap(), None);
-        assert_eq!(fs::read_dir(home.identity()).unwrap().count(), 0);
+        let state_dir = opened(scratch.path());
+        fs::write(state_dir.keyring_path(), "keys").unwrap();
+        assert!(state_dir.check_empty().is_err(), "a store without a manifest");
+        Manifest::new(Phase::Member, "c1".into(), "n1".into(), NodeRole::Worker).write(state_dir.dir()).unwrap();
+        state_dir.joining_key(&SeededRandom::new(1)).unwrap();
+        state_dir.wipe().unwrap();
+        assert!(state_dir.check_empty().is_ok());
+        assert_eq!(Manifest::read(state_dir.dir()).unwrap(), None);
+        assert_eq!(fs::read_dir(state_dir.identity_dir()).unwrap().count(), 0);
     }
 
     #[test]
@@ -333,15 +350,15 @@ mod tests {
     #[test]
     fn a_folder_is_deleted_with_its_contents_but_not_the_targets_of_links() {
         let dir = tempfile::tempdir().unwrap();
-        let folder = dir.path().join("raft");
+        let raft_dir = dir.path().join("raft");
         let outside = dir.path().join("outside");
-        fs::create_dir_all(folder.join("deep")).unwrap();
-        fs::write(folder.join("deep/segment"), vec![7; 100_000]).unwrap();
+        fs::create_dir_all(raft_dir.join("deep")).unwrap();
+        fs::write(raft_dir.join("deep/segment"), vec![7; 100_000]).unwrap();
         fs::write(&outside, "stays").unwrap();
-        std::os::unix::fs::symlink(&outside, folder.join("link")).unwrap();
-        shred(&folder).unwrap();
-        shred(&folder).unwrap();
-        assert!(!folder.exists());
+        std::os::unix::fs::symlink(&outside, raft_dir.join("link")).unwrap();
+        shred(&raft_dir).unwrap();
+        shred(&raft_dir).unwrap();
+        assert!(!raft_dir.exists());
         assert_eq!(fs::read_to_string(&outside).unwrap(), "stays");
     }
 

@@ -6,11 +6,12 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tonic::Code;
 use tonic::service::Routes;
+use wardroom_agent::manager_client::chain;
 use wardroom_manager::LockEvent;
 use wardroom_report::Report;
 
 use super::member::{Member, Retry};
-use super::reconcile::addresses;
+use super::reconcile::manager_addresses;
 use super::self_test::Connections;
 use super::start_node::DaemonEnvironment;
 use super::state_dir::StateDir;
@@ -19,120 +20,131 @@ use crate::files::manifest::Manifest;
 use crate::messages;
 use crate::node_status::{MembershipState, NodeStatus};
 use crate::publish::publish;
-use crate::refusal::{Refusal, Reply, ask};
+use crate::refusal::{Refusal, Reply, send_request};
 use crate::requests::{DaemonRequest, EventSender, NodeEvent};
 use crate::server::control_router::ControlRouter;
 use crate::server::group_users;
-use crate::unlocking::{self, Listed};
-use wardroom_agent::manager_client::chain;
+use crate::unlocking::{self, LockRegistration};
 
-const ORDERS: usize = 16;
-/// The state of a node until its directory was read.
+const REQUEST_QUEUE_LENGTH: usize = 16;
+/// The state that a node reports until its state directory has been read.
 const STARTING: MembershipState = MembershipState::Changing("starting");
 
+/// The node that a supervisor owns.
 pub enum Node {
+    /// This machine is not part of a cluster.
     None,
     Member(Box<Member>),
+    /// The node is a manager that waits for its unlock key.
     Locked {
         manifest: Manifest,
-        certificate_ends_ms: i64,
-        /// The tasks of the last run, which go on until an agent adopts them.
+        certificate_not_after_ms: i64,
+        /// The number of tasks from before a restart that keep running until an agent can adopt them.
         kept_tasks: usize,
-        _listed: Listed,
+        _registration: LockRegistration,
     },
-    /// The node was removed from its cluster or cannot run. `why` includes what to do.
+    /// The node was removed from its cluster or cannot run. `reason` also says what to do.
     Broken {
         manifest: Manifest,
-        why: String,
+        reason: String,
     },
 }
 
 pub struct Supervisor {
     pub environment: DaemonEnvironment,
-    pub home: StateDir,
+    pub state_dir: StateDir,
     pub node: Node,
     pub router: ControlRouter,
-    /// Failed attempts to erase a removed node.
-    pub erasing: Retry,
-    /// The node's new advertise address, if the administrator has set one.
-    pub advertise: Option<String>,
-    /// The audit record of the unlock, until the manager runs and can write it.
-    pub unlocked: Option<LockEvent>,
-    /// Cancelled when the node has to stop. Every wait inside a change ends then.
+    /// Schedules the next attempt to erase the keys and secrets of a removed node.
+    pub erasure_retry: Retry,
+    /// The value of the daemon's `--advertise-addr`, which replaces the address in the manifest.
+    pub new_advertise: Option<String>,
+    /// The audit record of an unlock. It is kept here until the manager runs and can write it.
+    pub pending_unlock_event: Option<LockEvent>,
+    /// Cancelled when the node has to stop. That also interrupts a change that is waiting for something.
     pub stop: CancellationToken,
     /// Cancelled before `stop` if the daemon is going to start again.
     restart: CancellationToken,
-    local: watch::Sender<NodeStatus>,
-    /// `None` unless the node runs, because it contains the node's key.
+    status: watch::Sender<NodeStatus>,
+    /// What the self-test needs to connect to the managers. It contains the node's key, so it is `None` unless the node
+    /// runs.
     connections: watch::Sender<Option<Connections>>,
-    /// Takes the requests that [`Self::serve`] handles.
-    orders: mpsc::Sender<DaemonRequest>,
-    ordered: mpsc::Receiver<DaemonRequest>,
+    request_sender: mpsc::Sender<DaemonRequest>,
+    request_receiver: mpsc::Receiver<DaemonRequest>,
     event_receiver: mpsc::UnboundedReceiver<(u64, NodeEvent)>,
-    events: mpsc::UnboundedSender<(u64, NodeEvent)>,
-    numbers: u64,
+    event_sender: mpsc::UnboundedSender<(u64, NodeEvent)>,
+    /// How many times a node was started. See [`EventSender::generation`].
+    generation: u64,
 }
 
 impl Supervisor {
-    pub fn new(environment: DaemonEnvironment, home: StateDir) -> Self {
-        let machine = NodeStatus::inactive(&environment.hostname, home.dir());
-        let local = watch::Sender::new(NodeStatus { membership: STARTING, ..machine });
-        let (orders, ordered) = mpsc::channel(ORDERS);
-        let (events, event_receiver) = mpsc::unbounded_channel();
+    pub fn new(environment: DaemonEnvironment, state_dir: StateDir) -> Self {
+        let machine = NodeStatus::inactive(&environment.hostname, state_dir.dir());
+        let status = watch::Sender::new(NodeStatus { membership: STARTING, ..machine });
+        let (request_sender, request_receiver) = mpsc::channel(REQUEST_QUEUE_LENGTH);
+        let (event_sender, event_receiver) = mpsc::unbounded_channel();
         Self {
-            router: ControlRouter::new(local.subscribe(), NodeStatus::is_transient, messages::no_manager),
+            router: ControlRouter::new(status.subscribe(), NodeStatus::is_transient, messages::no_manager_error),
             environment,
-            home,
+            state_dir,
             node: Node::None,
-            erasing: Retry::default(),
-            advertise: None,
-            unlocked: None,
+            erasure_retry: Retry::default(),
+            new_advertise: None,
+            pending_unlock_event: None,
             stop: CancellationToken::new(),
             restart: CancellationToken::new(),
-            local,
+            status,
             connections: watch::Sender::new(None),
-            orders,
-            ordered,
+            request_sender,
+            request_receiver,
             event_receiver,
-            events,
-            numbers: 0,
+            event_sender,
+            generation: 0,
         }
     }
 
-    pub fn requests(&self) -> mpsc::Sender<DaemonRequest> {
-        self.orders.clone()
+    pub fn request_sender(&self) -> mpsc::Sender<DaemonRequest> {
+        self.request_sender.clone()
     }
 
-    /// What programs on this machine can call: the services of the daemon itself, then those of its manager.
+    /// Returns the routes of the local socket: the daemon's own services, and for all other calls its manager.
     pub fn routes(&self) -> Routes {
-        let close = |by, reply| DaemonRequest::Close(Some(by), reply);
-        let locks = self.environment.locks.clone();
-        let own = Routes::new(super::grpc_service::service(
-            self.requests(),
-            self.local.subscribe(),
+        let daemon_service = super::grpc_service::service(
+            self.request_sender(),
+            self.status.subscribe(),
             self.connections.subscribe(),
             self.environment.service_paths.clone(),
-        ));
-        let own = own.add_service(unlocking::service(locks, self.router.clone(), self.requests(), close));
-        self.router.clone().behind(group_users::guarded(own, self.router.clone(), &self.home.store()))
+        );
+        let lock_service = unlocking::service(
+            self.environment.locks.clone(),
+            self.router.clone(),
+            self.request_sender(),
+            |actor, reply| DaemonRequest::Lock(Some(actor), reply),
+        );
+        let routes = Routes::new(daemon_service).add_service(lock_service);
+        let routes = group_users::with_role_check(routes, self.router.clone(), &self.state_dir.manager_dir());
+        self.router.clone().into_fallback_of(routes)
     }
 
+    /// Runs the supervisor in a new task, and returns a handle to it.
     pub fn start(self) -> RunningNode {
-        let status = self.local.subscribe();
-        let orders = self.requests();
+        let status = self.status.subscribe();
+        let requests = self.request_sender();
         let stop = self.stop.clone();
         let restart = self.restart.clone();
-        RunningNode { status, orders, stop, restart, running: tokio::spawn(self.run()) }
+        RunningNode { status, requests, stop, restart, task: tokio::spawn(self.run()) }
     }
 
-    /// Runs until `stop` or a fatal error. Stops the manager and the agent in both cases. An error is followed by a
-    /// restart, so it leaves the tasks running.
+    /// Runs the node until `stop` is cancelled or a fatal error occurs, then stops its manager and its agent.
     async fn run(mut self) -> Result<(), Report> {
-        self.begin().await?;
-        let outcome = Box::pin(self.serve()).await;
-        self.router.stopped();
-        if outcome.is_err() || self.restart.is_cancelled() {
-            self.leave_tasks().await;
+        self.resume().await?;
+        let outcome = Box::pin(self.event_loop()).await;
+
+        self.router.remove_manager();
+        // The daemon is also restarted after a fatal error, and then adopts the tasks that are still running.
+        let will_restart = outcome.is_err() || self.restart.is_cancelled();
+        if will_restart {
+            self.stop_agent_for_restart().await;
         } else {
             self.end_tasks().await;
         }
@@ -141,7 +153,8 @@ impl Supervisor {
         outcome
     }
 
-    async fn leave_tasks(&mut self) {
+    /// Stops the agent, but leaves the tasks running that the daemon's next run can adopt.
+    async fn stop_agent_for_restart(&mut self) {
         if let Node::Member(member) = &mut self.node
             && let Some(agent) = member.agent.take()
         {
@@ -149,7 +162,8 @@ impl Supervisor {
         }
     }
 
-    /// Also ends the tasks of the last run that no agent has adopted yet.
+    /// Stops all tasks of this node and erases their files. That includes tasks from before a restart that no agent has
+    /// adopted yet.
     pub async fn end_tasks(&mut self) {
         let host = match &self.node {
             Node::None => return,
@@ -159,148 +173,177 @@ impl Supervisor {
         host.stop_units().await;
         match &mut self.node {
             Node::Member(member) if member.agent.is_some() => stop_agent(member).await,
-            Node::Locked { kept_tasks, .. } => log_failed_erasure(host.end_tasks().map(|()| *kept_tasks = 0)),
+            Node::Locked { kept_tasks, .. } => {
+                let result = host.end_tasks();
+                if result.is_ok() {
+                    *kept_tasks = 0;
+                }
+                log_failed_erasure(result);
+            }
             _ => log_failed_erasure(host.end_tasks()),
         }
     }
 
-    async fn serve(&mut self) -> Result<(), Report> {
+    /// Handles events and requests one at a time, until `stop` is cancelled or the manager fails.
+    async fn event_loop(&mut self) -> Result<(), Report> {
         let stop = self.stop.clone();
         loop {
             tokio::select! {
                 biased;
                 () = stop.cancelled() => return Ok(()),
-                () = self.erasing.due() => self.erase_removed(),
-                Some((number, event)) = self.event_receiver.recv() => self.handle_event(number, event).await?,
-                Some(order) = self.ordered.recv() => Box::pin(self.handle_request(order)).await,
+                () = self.erasure_retry.wait_until_due() => self.erase_removed_node(),
+                Some((generation, event)) = self.event_receiver.recv() => self.handle_event(generation, event).await?,
+                Some(request) = self.request_receiver.recv() => Box::pin(self.handle_request(request)).await,
             }
-            self.publish();
+            self.publish_status();
         }
     }
 
-    pub fn member(&mut self, manifest: Manifest, tls: wardroom_ca::NodeTls, keys: Option<OpenManagerKeys>) -> Member {
-        self.numbers += 1;
-        let events = EventSender { number: self.numbers, channel: self.events.clone() };
+    /// Creates a [`Member`] that sends its events to this supervisor, and schedules the renewal of its certificate. Its
+    /// manager and its agent are not started yet.
+    pub fn new_member(
+        &mut self,
+        manifest: Manifest,
+        tls: wardroom_ca::NodeTls,
+        keys: Option<OpenManagerKeys>,
+    ) -> Member {
+        self.generation += 1;
+        let events = EventSender { generation: self.generation, channel: self.event_sender.clone() };
         let mut member = Member::new(manifest, tls, events);
-        member.watch_certificate(&self.environment);
+        member.schedule_renewal(&self.environment);
         if let Some(keys) = keys {
-            member.take_keys(keys);
+            member.attach_keys(keys);
         }
         member
     }
 
-    /// Publishes the new state of the node before the reply, so that the caller can query it at once.
-    async fn handle_request(&mut self, order: DaemonRequest) {
-        let step = order.step();
-        self.local.send_modify(|local| local.membership = MembershipState::Changing(step));
-        match order {
+    /// Carries out a request and replies to it. Meanwhile, the node's status says what the node is doing.
+    async fn handle_request(&mut self, request: DaemonRequest) {
+        let activity = request.activity();
+        self.status.send_modify(|status| status.membership = MembershipState::Changing(activity));
+        match request {
             DaemonRequest::Init(request, actor, reply) => {
                 let outcome = Box::pin(self.init(request, &actor)).await;
-                self.answer(reply, outcome);
+                self.send_reply(reply, outcome);
             }
             DaemonRequest::Join(request, reply) => self.join(request, reply).await,
             DaemonRequest::Leave(request, actor, reply) => {
                 tracing::info!(by = actor.name, force = request.force, "this node is leaving its cluster");
                 let outcome = self.leave(request.force).await;
-                self.answer(reply, outcome);
+                self.send_reply(reply, outcome);
             }
             DaemonRequest::Restore(restore, actor, reply) => {
                 let outcome = self.restore(restore, &actor).await;
-                self.answer(reply, outcome);
+                self.send_reply(reply, outcome);
             }
-            DaemonRequest::Close(by, reply) => {
-                let outcome = self.close(by).await;
-                self.answer(reply, outcome);
+            DaemonRequest::Lock(actor, reply) => {
+                let outcome = self.lock(actor).await;
+                self.send_reply(reply, outcome);
             }
-            DaemonRequest::Open(key, by, how, reply) => {
-                let outcome = self.open(&key, by, how).await;
-                self.answer(reply, outcome);
+            DaemonRequest::Unlock(key, actor, audit_detail, reply) => {
+                let outcome = self.unlock(&key, actor, audit_detail).await;
+                self.send_reply(reply, outcome);
             }
         }
     }
 
-    pub fn answer<T>(&mut self, reply: Reply<T>, outcome: Result<T, Refusal>) {
-        self.publish();
-        // It is not an error if the caller has gone.
+    /// Replies to a request. The node's new status is published first, so that the caller can query it at once.
+    pub fn send_reply<T>(&mut self, reply: Reply<T>, outcome: Result<T, Refusal>) {
+        self.publish_status();
+        // This only fails if the caller no longer waits.
         let _ = reply.send(outcome);
     }
 
-    /// Handles an event of the current node. Fails only if the process has to be restarted.
-    async fn handle_event(&mut self, number: u64, event: NodeEvent) -> Result<(), Report> {
+    /// Handles an event, unless it comes from a node that was stopped since. Fails only if the daemon has to restart.
+    async fn handle_event(&mut self, generation: u64, event: NodeEvent) -> Result<(), Report> {
         let Node::Member(member) = &mut self.node else {
             return Ok(());
         };
-        if member.events.number != number {
+        if member.events.generation != generation {
             return Ok(());
         }
         match event {
-            NodeEvent::Instructions => self.apply_instructions(),
-            NodeEvent::Served => member.is_served = true,
-            NodeEvent::Votes => {
-                member.votes = true;
-                // A new certificate reports the new address to the cluster.
-                if member.has_moved() {
-                    member.stop_timer();
+            NodeEvent::NewInstructions => self.apply_instructions(),
+            NodeEvent::AgentConnected => member.has_connected = true,
+            NodeEvent::BecameVoter => {
+                member.is_voter = true;
+                // The cluster learns a node's new address from its request for a certificate.
+                if member.has_new_address() {
+                    member.mark_renewal_due();
                 }
-                self.router.answers();
+                self.router.enable_calls();
             }
-            NodeEvent::Failed(reason) => {
+            NodeEvent::ManagerFailed(reason) => {
                 return Err(Report::failure(format!("the manager has stopped: {reason}")).hint(format!(
                     "keep {}, and follow `wardroom help recovery`; if the disk was full, just free up space and start \
                      the daemon again",
-                    self.home.dir().display()
+                    self.state_dir.dir().display()
                 )));
             }
-            NodeEvent::Due => member.stop_timer(),
-            NodeEvent::Retry => {}
+            NodeEvent::RenewalDue => member.mark_renewal_due(),
+            // The call of `reconcile` below makes the next attempt.
+            NodeEvent::RetryDue => {}
             NodeEvent::JoinTimedOut => {
-                if let Some((_, reply)) = member.waiting.take() {
-                    let _ = reply.send(Err(Refusal::new(Code::DeadlineExceeded, messages::JOIN_TIMED_OUT)));
+                if let Some(join) = member.pending_join.take() {
+                    let _ = join.reply.send(Err(Refusal::new(Code::DeadlineExceeded, messages::JOIN_TIMED_OUT)));
                 }
             }
-            NodeEvent::Renewed(asked, answer) => self.renewed(asked, answer).await,
-            NodeEvent::Keys(files, answer) => self.keys_received(files, answer),
+            NodeEvent::RenewalFinished(key_request, response) => self.handle_renewal(key_request, response).await,
+            NodeEvent::KeysFetched(promotion_files, response) => self.handle_fetched_keys(promotion_files, response),
         }
         self.reconcile().await;
         Ok(())
     }
 
-    pub fn publish(&mut self) {
-        let now_ms = self.environment.clock.now_ms();
-        let machine = NodeStatus::inactive(&self.environment.hostname, self.home.dir());
-        let local = match &self.node {
-            Node::None => machine,
-            Node::Member(member) => {
-                let ends = member.tls.facts().not_after_ms;
-                machine.of(&member.manifest, member.membership(now_ms), ends)
-            }
-            Node::Locked { manifest, certificate_ends_ms, kept_tasks, .. } => NodeStatus {
-                kept_tasks: *kept_tasks,
-                ..machine.of(manifest, MembershipState::Locked, *certificate_ends_ms)
-            },
-            Node::Broken { manifest, why } => machine.of(manifest, MembershipState::Error(why.clone()), 0),
-        };
-        self.connections.send_replace(self.joined().ok().map(|member| Connections {
-            net: self.environment.net.clone(),
-            tls: member.tls.clone(),
-            manifest: member.manifest.clone(),
-            managers: addresses(member),
-        }));
-        let membership = local.membership.clone();
-        self.environment.locks.set_cluster(&local.facts.cluster_id);
-        publish(&self.local, local);
+    /// Makes the node's current state visible to clients and to systemd, and answers a `join` request that waits for
+    /// it.
+    pub fn publish_status(&mut self) {
+        let status = self.current_status();
+        let membership = status.membership.clone();
+        self.connections.send_replace(self.current_connections());
+        self.environment.locks.set_cluster(&status.details.cluster_id);
+        publish(&self.status, status);
         if let Node::Member(member) = &mut self.node {
-            answer_waiting(member, &membership);
+            answer_pending_join(member, &membership);
         }
     }
 
-    /// Returns the node's keys. The agent stops first, because its last receipts go through the manager.
+    fn current_status(&self) -> NodeStatus {
+        let now_ms = self.environment.clock.now_ms();
+        let machine = NodeStatus::inactive(&self.environment.hostname, self.state_dir.dir());
+        match &self.node {
+            Node::None => machine,
+            Node::Member(member) => {
+                let certificate_not_after_ms = member.tls.facts().not_after_ms;
+                machine.with_node(&member.manifest, member.membership(now_ms), certificate_not_after_ms)
+            }
+            Node::Locked { manifest, certificate_not_after_ms, kept_tasks, .. } => NodeStatus {
+                kept_tasks: *kept_tasks,
+                ..machine.with_node(manifest, MembershipState::Locked, *certificate_not_after_ms)
+            },
+            Node::Broken { manifest, reason } => machine.with_node(manifest, MembershipState::Error(reason.clone()), 0),
+        }
+    }
+
+    /// Returns what the self-test needs to connect to the managers, or `None` if the node does not run.
+    fn current_connections(&self) -> Option<Connections> {
+        let Node::Member(member) = &self.node else { return None };
+        Some(Connections {
+            net: self.environment.net.clone(),
+            tls: member.tls.clone(),
+            manifest: member.manifest.clone(),
+            managers: manager_addresses(member),
+        })
+    }
+
+    /// Stops the agent and the manager, and leaves the supervisor without a node. Returns the manager's keys, if any.
     pub async fn stop_node(&mut self) -> Option<OpenManagerKeys> {
-        self.router.stopped();
+        self.router.remove_manager();
         self.connections.send_replace(None);
         let Node::Member(mut member) = std::mem::replace(&mut self.node, Node::None) else {
             return None;
         };
+        // The agent stops first, because it sends its last receipts through the manager.
         stop_agent(&mut member).await;
         if let Some(manager) = member.manager.take() {
             manager.shutdown().await;
@@ -308,34 +351,37 @@ impl Supervisor {
         member.keys.take()
     }
 
+    /// Stops only the manager. The agent and its tasks keep running.
     pub async fn stop_manager(&mut self) {
-        self.router.stopped();
+        self.router.remove_manager();
         if let Node::Member(member) = &mut self.node {
-            member.votes = false;
-            member.starting.succeeded();
+            member.is_voter = false;
+            member.manager_retry.reset();
             if let Some(manager) = member.manager.take() {
                 manager.shutdown().await;
             }
         }
     }
 
-    pub fn joined(&self) -> Result<&Member, Refusal> {
+    /// Returns the running node. Fails if there is none, or if it is locked or broken.
+    pub fn require_member(&self) -> Result<&Member, Refusal> {
         match &self.node {
             Node::Member(member) => Ok(member),
-            _ => Err(Refusal::state(messages::NOT_PART)),
+            _ => Err(Refusal::wrong_state(messages::NOT_IN_CLUSTER)),
         }
     }
 
-    pub fn cannot_use(&self, error: &std::io::Error) -> Report {
-        super::state_dir::cannot_use(self.home.dir(), error)
+    /// Converts an I/O error in the state directory to a report that suggests what to do.
+    pub fn state_dir_error(&self, error: &std::io::Error) -> Report {
+        super::state_dir::cannot_use(self.state_dir.dir(), error)
     }
 
-    /// Waits for `work`, but stops waiting when the node stops.
-    pub async fn unless_stopped<T>(&self, work: impl Future<Output = T>) -> Result<T, Refusal> {
+    /// Waits for `future`, but fails as soon as the node has to stop.
+    pub async fn unless_stopped<T>(&self, future: impl Future<Output = T>) -> Result<T, Refusal> {
         tokio::select! {
             biased;
             () = self.stop.cancelled() => Err(Refusal::stopping()),
-            done = work => Ok(done),
+            output = future => Ok(output),
         }
     }
 }
@@ -347,62 +393,68 @@ pub async fn stop_agent(member: &mut Member) {
     }
 }
 
-fn log_failed_erasure(erased: Result<(), impl std::error::Error>) {
-    if let Err(error) = erased {
+fn log_failed_erasure(result: Result<(), impl std::error::Error>) {
+    if let Err(error) = result {
         let error = chain(&error);
         tracing::error!(error, "the agent could not erase all its files; it retries at its next start");
     }
 }
 
-/// Answers a waiting `join` request once the node is active, or with the reason why it cannot run.
-fn answer_waiting(member: &mut Member, membership: &MembershipState) {
-    let answer = match membership {
+/// Answers a waiting `join` request if the node has become active, or has an error. Otherwise the request keeps
+/// waiting.
+fn answer_pending_join(member: &mut Member, membership: &MembershipState) {
+    let outcome = match membership {
         MembershipState::Active => Ok(()),
-        MembershipState::Error(why) => Err(Refusal::state(why.clone())),
+        MembershipState::Error(reason) => Err(Refusal::wrong_state(reason.clone())),
         _ => return,
     };
-    if let Some((response, reply)) = member.waiting.take() {
-        let _ = reply.send(answer.map(|()| response));
+    if let Some(join) = member.pending_join.take() {
+        let _ = join.reply.send(outcome.map(|()| join.response));
     }
 }
 
+/// A handle to a [`Supervisor`] that runs in its own task.
 pub struct RunningNode {
     pub status: watch::Receiver<NodeStatus>,
-    orders: mpsc::Sender<DaemonRequest>,
+    requests: mpsc::Sender<DaemonRequest>,
     stop: CancellationToken,
     restart: CancellationToken,
-    running: JoinHandle<Result<(), Report>>,
+    task: JoinHandle<Result<(), Report>>,
 }
 
 impl RunningNode {
-    /// Waits until the node has resumed what its state directory describes. After an error it has ended.
-    pub async fn begun(&mut self) -> Result<(), Report> {
-        let begun = self.status.wait_for(|status| status.membership != STARTING).await.is_ok();
-        if begun { Ok(()) } else { Err(self.failed().await) }
+    /// Waits until the supervisor has resumed the node in its state directory. An error means that it has exited.
+    pub async fn wait_until_started(&mut self) -> Result<(), Report> {
+        let has_started = self.status.wait_for(|status| status.membership != STARTING).await.is_ok();
+        if has_started { Ok(()) } else { Err(self.wait_for_failure().await) }
     }
 
-    pub async fn ask<T>(&self, request: impl FnOnce(Reply<T>) -> DaemonRequest) -> Result<T, Refusal> {
-        ask(&self.orders, request).await
+    /// Sends a request to the supervisor, and waits for its reply.
+    pub async fn request<T>(&self, build_request: impl FnOnce(Reply<T>) -> DaemonRequest) -> Result<T, Refusal> {
+        send_request(&self.requests, build_request).await
     }
 
-    /// Waits until the node has ended on its own, and returns the reason.
-    pub async fn failed(&mut self) -> Report {
-        match (&mut self.running).await {
+    /// Waits until the supervisor exits on its own, and returns the reason.
+    pub async fn wait_for_failure(&mut self) -> Report {
+        match (&mut self.task).await {
             Ok(Err(report)) => report,
             Ok(Ok(())) => Report::failure("the node was stopped"),
             Err(panic) => Report::failure(format!("the node has stopped: {panic}")),
         }
     }
 
-    /// Stops the node, and leaves the tasks that its next run can adopt.
+    /// Stops the node, but leaves the tasks running that its next run can adopt.
     pub async fn stop_for_restart(self) -> Result<(), Report> {
         self.restart.cancel();
         self.stop().await
     }
 
-    /// Stops the node as SIGTERM stops a daemon.
+    /// Stops the node and its tasks, as SIGTERM stops a daemon.
     pub async fn stop(self) -> Result<(), Report> {
         self.stop.cancel();
-        self.running.await.unwrap_or_else(|panic| Err(Report::failure(format!("the node has stopped: {panic}"))))
+        match self.task.await {
+            Ok(outcome) => outcome,
+            Err(panic) => Err(Report::failure(format!("the node has stopped: {panic}"))),
+        }
     }
 }

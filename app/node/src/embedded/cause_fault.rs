@@ -1,4 +1,4 @@
-//! Causes faults in the nodes of a demo, and reports for how long a fault of the leader leaves the cluster without one.
+//! Causes faults in the nodes of a demo. If a fault hits the leader, reports how long the cluster had no leader.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -15,87 +15,93 @@ use wardroom_view::time;
 use super::cluster_node::ClusterNode;
 use super::embedded_cluster::{Cluster, ClusterRequest};
 use crate::faults::Link;
-use crate::initial_state::system;
-use crate::refusal::{Refusal, ask};
+use crate::initial_state::system_actor;
+use crate::refusal::{Refusal, send_request};
 use crate::server::control_router::ControlRouter;
 
-/// How long the managers may take to accept a write after a fault. Shorter than the default deadline of a call. The
-/// test sets its own deadline, because an election takes long on a machine that runs many tests.
-const RECOVERY: Duration = Duration::from_secs(if cfg!(test) { 50 } else { 8 });
-/// Pause between two writes during a fault.
-const BETWEEN: Duration = Duration::from_millis(2);
-/// How long a manager may take to publish its status, and that status to reach the clients.
-const STATUS_WAIT: Duration = Duration::from_millis(400);
-const STATUS_DELIVERY: Duration = Duration::from_millis(50);
+/// How long the managers may take to accept a write after a fault. This is shorter than the default deadline of a call.
+/// Tests allow more time, because an election can be slow on a machine that runs many tests.
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(if cfg!(test) { 50 } else { 8 });
+/// The pause between two writes during a fault.
+const WRITE_INTERVAL: Duration = Duration::from_millis(2);
+/// How long a manager may take to publish its status.
+const STATUS_TIMEOUT: Duration = Duration::from_millis(400);
+/// The time that a published status is given to reach the clients.
+const STATUS_DELIVERY_TIME: Duration = Duration::from_millis(50);
 
-/// What happens to the node. Completes a sentence that begins with its name.
-const EFFECTS: [(Fault, &str); 8] = [
-    (Fault::Stop, "has stopped"),
-    (Fault::Start, "is running again"),
-    (Fault::Freeze, "is no longer responding, but its connections stay open"),
-    (Fault::Thaw, "is responding again"),
-    (Fault::Cut, "is disconnected from all other nodes"),
-    (Fault::Join, "can reach the other nodes again"),
-    (Fault::FillDisk, "has a full disk"),
-    (Fault::FreeDisk, "has free disk space again"),
-];
-
+/// Returns the Demo API, which sends its requests to the cluster through `requests`.
 pub fn service(requests: mpsc::Sender<ClusterRequest>) -> DemoServer<impl Demo> {
-    DemoServer::new(Service(requests))
+    DemoServer::new(DemoService { requests })
 }
 
-struct Service(mpsc::Sender<ClusterRequest>);
+struct DemoService {
+    requests: mpsc::Sender<ClusterRequest>,
+}
 
 #[tonic::async_trait]
-impl Demo for Service {
+impl Demo for DemoService {
     async fn cause_fault(&self, request: Request<FaultRequest>) -> Result<Response<FaultResponse>, Status> {
-        Ok(Response::new(ask(&self.0, |reply| ClusterRequest::Fault(request.into_inner(), reply)).await?))
+        let request = request.into_inner();
+        let response = send_request(&self.requests, |reply| ClusterRequest::Fault(request, reply)).await?;
+        Ok(Response::new(response))
     }
 }
 
 impl Cluster {
+    /// Causes or ends a fault, and describes the effect. If the fault takes the leader out, and the other managers can
+    /// replace it, also waits for the new leader.
     pub(super) async fn cause_fault(&mut self, request: &FaultRequest) -> Result<FaultResponse, Refusal> {
         let fault = request.fault();
         if matches!(fault, Fault::SlowDown | Fault::SpeedUp) {
             return Ok(self.set_slow_motion(fault == Fault::SlowDown));
         }
-        let effect = EFFECTS.iter().find(|(known, _)| *known == fault).map(|(_, effect)| *effect);
-        let effect = effect.ok_or_else(|| Refusal::invalid("this version of wardroom does not support that fault"))?;
-        let Some(place) = self.nodes.iter().position(|node| node.hostname() == request.node) else {
-            let names: Vec<&str> = self.nodes.iter().map(ClusterNode::hostname).collect();
-            let text = format!("node {} not found; the nodes are {}", sanitize(&request.node), names.join(", "));
-            return Err(Refusal::new(Code::NotFound, text));
+        let Some(effect) = describe_effect(fault) else {
+            return Err(Refusal::invalid("this version of wardroom does not support that fault"));
         };
-        let node = &self.nodes[place];
-        check(node, fault)?;
-        // A manager that was cut off may still believe that it leads, while another one leads in a later term.
-        let leads =
-            leading_term(node).is_some_and(|own| self.nodes.iter().filter_map(leading_term).all(|term| term <= own));
+        let index = self.find_node(&request.node)?;
+        let node = &self.nodes[index];
+        check_fault_applies(node, fault)?;
         let text = format!("{} {effect}", node.hostname());
-        let ends_writes = leads && matches!(fault, Fault::Stop | Fault::Freeze | Fault::Cut);
-        let can_write = |node: &ClusterNode| {
-            let is_up = node.environment.faults.link() == Link::Up;
-            node.hostname() != request.node && node.router.manager().is_some() && is_up && !is_disk_full(node)
-        };
-        if !ends_writes || !self.is_most_of_managers(can_write) {
-            self.apply(place, fault).await?;
-            let why = "; it was the leader, and too few managers remain to accept writes";
-            return Ok(FaultResponse { text: text + if ends_writes { why } else { "" }, gap_ms: 0 });
+
+        let removes_leader = self.is_leader(node) && matches!(fault, Fault::Stop | Fault::Freeze | Fault::Cut);
+        if !removes_leader {
+            self.apply_fault(index, fault).await?;
+            return Ok(FaultResponse { text, gap_ms: 0 });
         }
-        // The caller wants to watch a slow election, and not to wait for its end.
+
+        let keeps_quorum = self.is_true_for_most_managers(|other| other.hostname() != request.node && can_write(other));
+        if !keeps_quorum {
+            self.apply_fault(index, fault).await?;
+            let text = text + "; it was the leader, and too few managers remain to accept writes";
+            return Ok(FaultResponse { text, gap_ms: 0 });
+        }
+
+        // In slow motion the caller wants to watch the election, so the response does not wait for its end.
         if node.environment.faults.is_slowed.load(Ordering::Relaxed) {
-            self.apply(place, fault).await?;
+            self.apply_fault(index, fault).await?;
             return Ok(FaultResponse { text: text + "; it was the leader", gap_ms: 0 });
         }
+
         let router = self.router.clone();
-        while_writing(&router, self.apply(place, fault)).await?;
-        let Ok((successor, gap_ms)) = timeout(RECOVERY, election(&router)).await else {
-            let text = format!("{text}; it was the leader, and no write was accepted for {} s", RECOVERY.as_secs());
-            return Ok(FaultResponse { text, gap_ms: 0 });
-        };
-        let gap = time::precise(gap_ms);
-        let text = format!("{text}; {successor} replaced it as the leader, after {gap} without a leader");
-        Ok(FaultResponse { text, gap_ms })
+        while_writing(&router, self.apply_fault(index, fault)).await?;
+        Ok(report_election(&router, &text).await)
+    }
+
+    /// Returns the index of the node with this hostname. The error lists all hostnames.
+    fn find_node(&self, hostname: &str) -> Result<usize, Refusal> {
+        if let Some(index) = self.nodes.iter().position(|node| node.hostname() == hostname) {
+            return Ok(index);
+        }
+        let hostnames: Vec<&str> = self.nodes.iter().map(ClusterNode::hostname).collect();
+        let text = format!("node {} not found; the nodes are {}", sanitize(hostname), hostnames.join(", "));
+        Err(Refusal::new(Code::NotFound, text))
+    }
+
+    /// Whether the node's manager is the leader of the latest term. A manager that was cut off may still believe that
+    /// it leads, while another one leads in a later term.
+    fn is_leader(&self, node: &ClusterNode) -> bool {
+        let Some(own_term) = leading_term(node) else { return false };
+        self.nodes.iter().filter_map(leading_term).all(|term| term <= own_term)
     }
 
     fn set_slow_motion(&self, is_on: bool) -> FaultResponse {
@@ -113,8 +119,9 @@ impl Cluster {
         FaultResponse { text: text.to_owned(), gap_ms: 0 }
     }
 
-    async fn apply(&mut self, place: usize, fault: Fault) -> Result<(), Refusal> {
-        let node = &mut self.nodes[place];
+    /// Causes or ends a fault in the node at `index`.
+    async fn apply_fault(&mut self, index: usize, fault: Fault) -> Result<(), Refusal> {
+        let node = &mut self.nodes[index];
         let link = match fault {
             Fault::Stop => {
                 node.stop().await;
@@ -127,7 +134,7 @@ impl Cluster {
             Fault::SlowDown | Fault::SpeedUp | Fault::Unspecified => return Ok(()),
             Fault::FillDisk | Fault::FreeDisk => {
                 node.environment.faults.is_disk_full.store(fault == Fault::FillDisk, Ordering::Relaxed);
-                // The manager notices the state of its disk when it needs room.
+                // A manager only notices the state of its disk when it needs space, so make it write a snapshot.
                 if let Some(manager) = node.router.manager() {
                     let _ = manager.take_snapshot().await;
                 }
@@ -143,15 +150,31 @@ impl Cluster {
     }
 }
 
-/// Lets the clients of a leader that was just cut off see that it still accepts an entry, which it cannot commit. They
-/// are sent to another manager afterwards, and could never learn that there.
+/// Says what a fault does to a node, in words that follow the node's name. `None` if the fault does not concern one
+/// node.
+fn describe_effect(fault: Fault) -> Option<&'static str> {
+    match fault {
+        Fault::Stop => Some("has stopped"),
+        Fault::Start => Some("is running again"),
+        Fault::Freeze => Some("is no longer responding, but its connections stay open"),
+        Fault::Thaw => Some("is responding again"),
+        Fault::Cut => Some("is disconnected from all other nodes"),
+        Fault::Join => Some("can reach the other nodes again"),
+        Fault::FillDisk => Some("has a full disk"),
+        Fault::FreeDisk => Some("has free disk space again"),
+        Fault::SlowDown | Fault::SpeedUp | Fault::Unspecified => None,
+    }
+}
+
+/// Waits briefly until a leader that was just cut off has shown its clients an entry that it has accepted but cannot
+/// commit. The clients are then moved to another manager, where they would never see that entry.
 async fn report_uncommitted_entry(node: &ClusterNode) {
     let Some(manager) = node.router.manager() else { return };
     let mut status = manager.status();
-    let before = status.borrow().last_index;
-    let reported = status.wait_for(|status| status.last_index > status.committed.max(before));
-    if timeout(STATUS_WAIT, reported).await.is_ok() {
-        sleep(STATUS_DELIVERY).await;
+    let old_last_index = status.borrow().last_index;
+    let has_new_uncommitted_entry = status.wait_for(|status| status.last_index > status.committed.max(old_last_index));
+    if timeout(STATUS_TIMEOUT, has_new_uncommitted_entry).await.is_ok() {
+        sleep(STATUS_DELIVERY_TIME).await;
     }
 }
 
@@ -159,23 +182,27 @@ fn is_disk_full(node: &ClusterNode) -> bool {
     node.environment.faults.is_disk_full.load(Ordering::Relaxed)
 }
 
-/// The term in which the node's manager leads, as far as it knows.
-fn leading_term(node: &ClusterNode) -> Option<u64> {
-    let manager = node.router.manager()?;
-    let leadership = manager.leadership();
-    let known = leadership.borrow();
-    known.mine.then_some(known.term)
+/// Whether the node has a manager that can take part in a write: it runs, is connected, and has free disk space.
+fn can_write(node: &ClusterNode) -> bool {
+    node.router.manager().is_some() && node.environment.faults.link() == Link::Up && !is_disk_full(node)
 }
 
-/// Refuses a fault that the node has already, or that it cannot have now.
-fn check(node: &ClusterNode, fault: Fault) -> Result<(), Refusal> {
-    let is_full = is_disk_full(node);
+/// Returns the term in which the node's manager believes that it leads, or `None` if it does not.
+fn leading_term(node: &ClusterNode) -> Option<u64> {
+    let manager = node.router.manager()?;
+    let receiver = manager.leadership();
+    let leadership = receiver.borrow();
+    if leadership.mine { Some(leadership.term) } else { None }
+}
+
+/// Refuses a fault that makes no sense in the node's current state. The error lists the faults that do.
+fn check_fault_applies(node: &ClusterNode, fault: Fault) -> Result<(), Refusal> {
     let is_manager = node.router.manager().is_some();
-    let (state, possible): (&str, &[Fault]) = match (&node.running, node.environment.faults.link()) {
+    let (state, possible_faults): (&str, &[Fault]) = match (&node.running, node.environment.faults.link()) {
         (None, _) => ("is not running", &[Fault::Start]),
         (Some(_), Link::Frozen) => ("is frozen", &[Fault::Stop, Fault::Thaw]),
         (Some(_), Link::Cut) => ("is disconnected", &[Fault::Stop, Fault::Join]),
-        (Some(_), Link::Up) if is_full => {
+        (Some(_), Link::Up) if is_disk_full(node) => {
             ("has a full disk", &[Fault::Stop, Fault::Freeze, Fault::Cut, Fault::FreeDisk])
         }
         (Some(_), Link::Up) if is_manager => {
@@ -183,47 +210,61 @@ fn check(node: &ClusterNode, fault: Fault) -> Result<(), Refusal> {
         }
         (Some(_), Link::Up) => ("is running normally, and is not a manager", &[Fault::Stop, Fault::Freeze, Fault::Cut]),
     };
-    if possible.contains(&fault) {
+    if possible_faults.contains(&fault) {
         return Ok(());
     }
-    let words: Vec<String> = possible.iter().map(|fault| word(*fault)).collect();
-    Err(Refusal::state(format!("{} {state}; available actions: {}", node.hostname(), words.join(", "))))
+    let names: Vec<String> = possible_faults.iter().map(|fault| command_line_name(*fault)).collect();
+    Err(Refusal::wrong_state(format!("{} {state}; available actions: {}", node.hostname(), names.join(", "))))
 }
 
-/// The name of a fault on the command line.
-fn word(fault: Fault) -> String {
+/// Returns the name of a fault on the command line, such as `fill-disk`.
+fn command_line_name(fault: Fault) -> String {
     fault.as_str_name().trim_start_matches("FAULT_").to_lowercase().replace('_', "-")
 }
 
-/// Carries out `fault` while changes arrive, as they do in a cluster that is in use.
-async fn while_writing<T>(router: &ControlRouter, fault: impl Future<Output = T>) -> T {
-    tokio::pin!(fault);
+/// Runs `future` while constantly writing to the cluster, to imitate a cluster that is in use.
+async fn while_writing<T>(router: &ControlRouter, future: impl Future<Output = T>) -> T {
+    tokio::pin!(future);
     loop {
         tokio::select! {
             biased;
-            outcome = &mut fault => return outcome,
-            () = write(router) => {}
+            output = &mut future => return output,
+            () = commit_harmless_write(router) => {}
         }
     }
 }
 
-/// Waits until a new leader accepts writes. Returns its hostname, and the time without a leader that it has measured.
-async fn election(router: &ControlRouter) -> (String, u64) {
+/// Waits for a limited time until the old leader is replaced. Returns a response that continues `text` with the result.
+async fn report_election(router: &ControlRouter, text: &str) -> FaultResponse {
+    let Ok((successor, gap_ms)) = timeout(RECOVERY_TIMEOUT, wait_for_new_leader(router)).await else {
+        let text = format!("{text}; it was the leader, and no write was accepted for {} s", RECOVERY_TIMEOUT.as_secs());
+        return FaultResponse { text, gap_ms: 0 };
+    };
+    let gap = time::precise(gap_ms);
+    let text = format!("{text}; {successor} replaced it as the leader, after {gap} without a leader");
+    FaultResponse { text, gap_ms }
+}
+
+/// Waits until a new leader accepts writes. Returns its hostname, and for how many milliseconds there was no leader.
+async fn wait_for_new_leader(router: &ControlRouter) -> (String, u64) {
     loop {
-        write(router).await;
+        commit_harmless_write(router).await;
         let leader = router.leader().await;
         let term = leader.leadership().borrow().term;
         let status = leader.status().borrow().clone();
-        if let Some(won) = status.elections.last().filter(|election| election.term == term) {
-            return (status.hostname.clone(), won.gap_ms);
+        if let Some(election) = status.elections.last()
+            && election.term == term
+        {
+            return (status.hostname.clone(), election.gap_ms);
         }
     }
 }
 
-/// Has a real change accepted, which repeats what the state has already. Retries until then.
-async fn write(router: &ControlRouter) {
+/// Commits a command that changes nothing: it sets a node's hostname and version to their current values. Retries until
+/// a leader accepts it.
+async fn commit_harmless_write(router: &ControlRouter) {
     loop {
-        sleep(BETWEEN).await;
+        sleep(WRITE_INTERVAL).await;
         let leader = router.leader().await;
         let command = leader.replica().read(|state| {
             let node = state.nodes().values().next()?;
@@ -232,7 +273,7 @@ async fn write(router: &ControlRouter) {
             Some(Command::DescribeNode { node: node.id.clone(), hostname, version })
         });
         let Some(command) = command else { return };
-        if leader.proposer().propose(system(), command).await.is_ok() {
+        if leader.proposer().propose(system_actor(), command).await.is_ok() {
             return;
         }
     }

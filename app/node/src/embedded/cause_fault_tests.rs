@@ -35,8 +35,9 @@ async fn another_manager_replaces_a_leader_with_a_fault() {
         let caused = cause(&client, fault, &node).await.unwrap();
         let successor = leader(&cluster).await;
         let statuses = cluster.managers().into_iter().map(|manager| manager.status().borrow().clone());
-        let won = statuses.filter(|status| status.hostname == successor).find_map(|it| it.elections.last().cloned());
-        assert_eq!(caused.gap_ms, won.unwrap().gap_ms, "the console shows the same figure");
+        let election =
+            statuses.filter(|status| status.hostname == successor).find_map(|status| status.elections.last().cloned());
+        assert_eq!(caused.gap_ms, election.unwrap().gap_ms, "the console shows the same figure");
         let replaced = format!("{successor} replaced it as the leader, after {}", time::precise(caused.gap_ms));
         assert!(successor != node && caused.text.starts_with(&node) && caused.text.contains(&replaced), "{caused:?}");
         let refused = cause(&client, fault, &node).await.unwrap_err().to_string();

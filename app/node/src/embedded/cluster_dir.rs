@@ -14,12 +14,12 @@ use wardroom_manager::state::command::Command;
 use wardroom_report::Report;
 use wardroom_report::private_file::LOST_AND_FOUND;
 
-use super::create_cluster::{self, EARLIER_MARK, NewCluster, cannot_write};
+use super::create_cluster::{self, LEGACY_CREATION_MARKER, NewCluster, cannot_write};
 use super::earlier_clock::EarlierClock;
 use super::manifest::Manifest;
 use super::temp_dir::EPHEMERAL;
-use crate::daemon::state_dir::{IDENTITY, STORE};
-use crate::files::dir_lock::{self, LOCK, Lock, LockOutcome};
+use crate::daemon::state_dir::{IDENTITY_DIR, MANAGER_DIR};
+use crate::files::dir_lock::{self, LOCK_FILE, Lock, LockOutcome};
 use crate::files::key_store::KEYRING;
 use crate::files::manifest::CLUSTER_MANIFEST;
 use crate::files::manifest::MANIFEST as NODE_MANIFEST;
@@ -28,24 +28,26 @@ use crate::hooks;
 /// The longest path that a unix socket can have.
 const SOCKET_PATH_BYTES: usize = 107;
 
+/// The directory of an embedded cluster, which this process has locked.
 pub struct ClusterDir {
-    /// Absolute.
+    /// The absolute path of the directory.
     pub dir: PathBuf,
     pub manifest: Manifest,
-    /// The first change of a cluster that was just created. None of its nodes has run yet.
+    /// The command that bootstraps a cluster that was just created. `None` once the managers have committed it.
     pub first_change: Option<Command>,
-    /// The clock of its nodes. Only that of a new cluster can be behind.
+    /// The clock of the cluster's nodes. It only starts in the past if the cluster was just created.
     pub(super) clock: EarlierClock,
     _lock: Lock,
 }
 
+/// The result of opening the directory of a cluster.
+// RENAME: OpenOutcome
 pub enum Opened {
+    /// This process has locked the directory, and may run the cluster.
+    // RENAME: Acquired
     Mine(Box<ClusterDir>),
     /// Another process runs this cluster. `pid` is 0 if it is unknown.
-    Running {
-        pid: u32,
-        socket: PathBuf,
-    },
+    Running { pid: u32, socket: PathBuf },
 }
 
 impl ClusterDir {
@@ -59,114 +61,142 @@ impl ClusterDir {
 
     /// Creates a hook that the managers of this cluster can run.
     pub fn add_hook(&self, name: &str, script: &str) -> io::Result<()> {
-        let folder = self.dir.join(hooks::FOLDER);
-        DirBuilder::new().recursive(true).mode(0o700).create(&folder)?;
-        durable_file::replace(&folder.join(name), script.as_bytes(), 0o700)
+        let hooks_dir = self.dir.join(hooks::HOOKS_DIR);
+        DirBuilder::new().recursive(true).mode(0o700).create(&hooks_dir)?;
+        durable_file::replace(&hooks_dir.join(name), script.as_bytes(), 0o700)
     }
 
-    /// Saves the manifest of a new cluster, whose first change is committed.
-    pub fn keep(&self) -> Result<(), Report> {
-        let kept = self.manifest.clone().finished().write(&self.dir);
-        kept.map_err(|error| cannot_write(&self.dir, &error))
+    /// Saves the manifest of a new cluster as finished, so that the next start keeps the cluster. Its first change must
+    /// be committed.
+    pub fn mark_finished(&self) -> Result<(), Report> {
+        let manifest = self.manifest.clone().into_finished();
+        manifest.write(&self.dir).map_err(|error| cannot_write(&self.dir, &error))
     }
 }
 
-/// Opens the cluster in `dir`. Creates the wanted cluster if the directory is empty or does not exist.
-pub fn open(dir: &Path, wanted: &NewCluster, random: &dyn Random) -> Result<Opened, Report> {
-    let new_folders: Vec<&Path> = dir.ancestors().take_while(|folder| !folder.exists()).collect();
-    let made = DirBuilder::new().recursive(true).mode(0o700).create(dir);
-    let opened = made.map_err(|error| cannot_write(dir, &error)).and_then(|()| open_existing(dir, wanted, random));
-    if opened.is_err() {
-        for folder in new_folders {
-            // Fails, without any change, if another process has created files there meanwhile.
-            let _ = fs::remove_dir(folder);
+/// Opens the cluster in `dir`. If the directory is empty or does not exist, creates the cluster that `spec` describes.
+/// After an error, the directories that this call has created are removed again.
+pub fn open(dir: &Path, spec: &NewCluster, random: &dyn Random) -> Result<Opened, Report> {
+    let missing_dirs: Vec<&Path> = dir.ancestors().take_while(|ancestor| !ancestor.exists()).collect();
+    let result = create_dir_and_open(dir, spec, random);
+    if result.is_err() {
+        for missing_dir in missing_dirs {
+            // This fails, and changes nothing, if another process has created files there in the meantime.
+            let _ = fs::remove_dir(missing_dir);
         }
     }
-    opened
+    result
 }
 
-fn open_existing(dir: &Path, wanted: &NewCluster, random: &dyn Random) -> Result<Opened, Report> {
+/// Creates `dir` if it does not exist, and opens the cluster in it unless another process has locked it.
+fn create_dir_and_open(dir: &Path, spec: &NewCluster, random: &dyn Random) -> Result<Opened, Report> {
+    DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(|error| cannot_write(dir, &error))?;
     let dir = dir.canonicalize().map_err(|error| cannot_write(dir, &error))?;
+
     let socket = dir.join(SOCKET);
     if socket.as_os_str().len() > SOCKET_PATH_BYTES {
-        return Err(Report::failure(format!("the path {} is too long for a socket", socket.display())).hint(format!(
-            "choose a directory whose path is at most {} bytes long",
-            SOCKET_PATH_BYTES - SOCKET.len() - 1
-        )));
+        let max_dir_bytes = SOCKET_PATH_BYTES - SOCKET.len() - 1;
+        return Err(Report::failure(format!("the path {} is too long for a socket", socket.display()))
+            .hint(format!("choose a directory whose path is at most {max_dir_bytes} bytes long")));
     }
-    match dir_lock::take(&dir).map_err(|error| cannot_write(&dir, &error))? {
-        LockOutcome::Mine(lock) => enter(&dir, lock, wanted, random).map(Opened::Mine),
+
+    match dir_lock::try_lock(&dir).map_err(|error| cannot_write(&dir, &error))? {
+        LockOutcome::Acquired(lock) => enter(&dir, lock, spec, random).map(Opened::Mine),
         LockOutcome::Held(pid) => Ok(Opened::Running { pid, socket }),
     }
 }
 
-/// Opens or creates the cluster in a directory whose lock is held; `dir` is absolute. The directory is only read under
-/// the lock, because another process could be creating a cluster in it.
-pub fn enter(dir: &Path, lock: Lock, wanted: &NewCluster, random: &dyn Random) -> Result<Box<ClusterDir>, Report> {
-    match read_or_create(dir, wanted, random) {
+/// Opens or creates the cluster in a directory whose lock is held. `dir` must be absolute. The directory is only read
+/// under the lock, because another process could be creating a cluster in it.
+// RENAME: open_with_lock
+pub fn enter(dir: &Path, lock: Lock, spec: &NewCluster, random: &dyn Random) -> Result<Box<ClusterDir>, Report> {
+    match read_or_create(dir, spec, random) {
         Ok((manifest, first_change)) => {
-            let clock = EarlierClock::new(if first_change.is_some() { wanted.age } else { Duration::ZERO });
+            let is_new = first_change.is_some();
+            let clock = EarlierClock::new(if is_new { spec.age } else { Duration::ZERO });
             Ok(Box::new(ClusterDir { dir: dir.to_owned(), manifest, first_change, clock, _lock: lock }))
         }
         Err(report) => {
             if matches!(Manifest::read(dir), Ok(None)) {
-                // There is no cluster, so this call has created the lock file. Remove it while the lock is still held.
-                let _ = fs::remove_file(dir.join(LOCK));
+                // A directory without a cluster needs no lock file. Remove it while the lock is still held.
+                let _ = fs::remove_file(dir.join(LOCK_FILE));
             }
             Err(report)
         }
     }
 }
 
-/// Returns the manifest, and the first change if the cluster was just created.
-fn read_or_create(dir: &Path, wanted: &NewCluster, random: &dyn Random) -> Result<(Manifest, Option<Command>), Report> {
+/// Reads the manifest of the cluster in `dir`, or creates a cluster if there is no finished one. Returns the manifest,
+/// and for a new cluster also its first change.
+fn read_or_create(dir: &Path, spec: &NewCluster, random: &dyn Random) -> Result<(Manifest, Option<Command>), Report> {
     match Manifest::read(dir)? {
-        Some(manifest) if !manifest.is_unfinished() => return Ok((upgrade(dir, manifest, random)?, None)),
-        Some(_) => {}
-        None => check_free(dir)?,
+        // An earlier creation was interrupted, so it starts again.
+        Some(manifest) if manifest.is_unfinished() => {}
+        Some(manifest) => return Ok((upgrade_if_needed(dir, manifest, random)?, None)),
+        None => check_unused(dir)?,
     }
-    let (manifest, first_change) = create_cluster::create_cluster(dir, wanted, random)?;
+    let (manifest, first_change) = create_cluster::create_cluster(dir, spec, random)?;
     Ok((manifest, Some(first_change)))
 }
 
-/// Converts the directory of an earlier release. The manifest is written last, so that the next start can finish this.
-fn upgrade(dir: &Path, mut manifest: Manifest, random: &dyn Random) -> Result<Manifest, Report> {
-    if !manifest.is_current() {
-        manifest.upgrade(|known| create_cluster::free_address(random, &known.nodes().collect::<Vec<_>>()))?;
-        let moved = manifest.nodes().try_for_each(|entry| move_files(&dir.join(&entry.hostname)));
-        let written = moved.and_then(|()| manifest.write_nodes(dir)).and_then(|()| manifest.write(dir));
-        written.map_err(|error| cannot_write(dir, &error))?;
-        // A crash may have left it. Without the manifest, it would allow the next start to delete the cluster.
-        let _ = fs::remove_dir(dir.join(EARLIER_MARK));
+/// Converts a directory that an earlier release has written to the current format. Returns the current manifest.
+fn upgrade_if_needed(dir: &Path, mut manifest: Manifest, random: &dyn Random) -> Result<Manifest, Report> {
+    if manifest.has_current_format() {
+        return Ok(manifest);
     }
+    manifest.upgrade(|manifest| create_cluster::free_address(random, manifest))?;
+    upgrade_files(dir, &manifest).map_err(|error| cannot_write(dir, &error))?;
+    // A crash of the earlier release may have left this marker. If the manifest were ever lost, the marker would allow
+    // the next start to delete the cluster.
+    let _ = fs::remove_dir(dir.join(LEGACY_CREATION_MARKER));
     Ok(manifest)
 }
 
-/// Moves the files of a node to the folders of a state directory. Earlier releases had all of them in one folder.
-fn move_files(node: &Path) -> io::Result<()> {
-    let folders = [IDENTITY, STORE].map(|name| node.join(name));
-    for folder in &folders {
-        DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
+/// Moves the files of all nodes to their current locations, and writes the manifests. That of the cluster is written
+/// last, so that the next start can finish an interrupted upgrade.
+fn upgrade_files(dir: &Path, manifest: &Manifest) -> io::Result<()> {
+    for entry in manifest.nodes() {
+        move_files_to_subdirs(&dir.join(&entry.hostname))?;
     }
-    for entry in fs::read_dir(node)? {
+    manifest.write_node_manifests(dir)?;
+    manifest.write(dir)
+}
+
+/// Moves the files of a node into the subdirectories that a state directory has. Earlier releases kept all of them
+/// directly in `node_dir`.
+fn move_files_to_subdirs(node_dir: &Path) -> io::Result<()> {
+    let identity_dir = node_dir.join(IDENTITY_DIR);
+    let manager_dir = node_dir.join(MANAGER_DIR);
+    for dir in [&identity_dir, &manager_dir] {
+        DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
+    }
+
+    for entry in fs::read_dir(node_dir)? {
         let entry = entry?;
         let name = entry.file_name();
         let name = name.to_string_lossy();
-        if ![IDENTITY, STORE, NODE_MANIFEST].contains(&&*name) {
-            let is_of_manager = entry.file_type()?.is_dir() || name.starts_with(KEYRING) || name == "refounded";
-            fs::rename(entry.path(), folders[usize::from(is_of_manager)].join(&*name))?;
+        if [IDENTITY_DIR, MANAGER_DIR, NODE_MANIFEST].contains(&&*name) {
+            continue;
         }
+        let belongs_to_manager = entry.file_type()?.is_dir() || name.starts_with(KEYRING) || name == "refounded";
+        let target_dir = if belongs_to_manager { &manager_dir } else { &identity_dir };
+        fs::rename(entry.path(), target_dir.join(&*name))?;
     }
-    folders.iter().map(PathBuf::as_path).chain([node]).try_for_each(|folder| File::open(folder)?.sync_all())
+
+    for dir in [&identity_dir, &manager_dir, node_dir] {
+        File::open(dir)?.sync_all()?;
+    }
+    Ok(())
 }
 
-fn check_free(dir: &Path) -> Result<(), Report> {
-    if dir.join(EARLIER_MARK).exists() {
+/// Fails if a directory without a manifest contains files that do not come from an interrupted creation of a cluster.
+fn check_unused(dir: &Path) -> Result<(), Report> {
+    if dir.join(LEGACY_CREATION_MARKER).exists() {
         return Ok(());
     }
-    // The last one is a temporary file that was to become the manifest.
-    let known = [LOCK, EPHEMERAL, LOST_AND_FOUND, &format!("{CLUSTER_MANIFEST}.new")];
-    match dir_lock::unknown_file(dir, &known).map_err(|error| cannot_write(dir, &error))? {
+    let temporary_manifest = format!("{CLUSTER_MANIFEST}.new");
+    let expected_names = [LOCK_FILE, EPHEMERAL, LOST_AND_FOUND, &temporary_manifest];
+    match dir_lock::find_unexpected_file(dir, &expected_names).map_err(|error| cannot_write(dir, &error))? {
         None => Ok(()),
         Some(name) => {
             Err(Report::failure(format!("{} does not contain a cluster, and is not empty ({name})", dir.display()))
@@ -184,8 +214,8 @@ mod tests {
     use super::*;
 
     fn open_with_one_manager(dir: &Path) -> Result<Opened, Report> {
-        let wanted = NewCluster { name: "test".into(), managers: 1, workers: 0, age: Duration::ZERO };
-        open(dir, &wanted, &SeededRandom::new(1))
+        let spec = NewCluster { name: "test".into(), managers: 1, workers: 0, age: Duration::ZERO };
+        open(dir, &spec, &SeededRandom::new(1))
     }
 
     #[test]
@@ -196,7 +226,7 @@ mod tests {
             panic!("another process has the lock")
         };
         assert!(cluster_dir.first_change.is_some());
-        cluster_dir.keep().unwrap();
+        cluster_dir.mark_finished().unwrap();
         let id = cluster_dir.manifest.cluster_id.clone();
         match open_with_one_manager(&dir).unwrap() {
             Opened::Running { pid, socket } => {
@@ -218,13 +248,15 @@ mod tests {
         let letter = dir.join("letter.txt");
         // Another process has created the directory and holds its lock.
         fs::create_dir(&dir).unwrap();
-        let LockOutcome::Mine(theirs) = dir_lock::take(&dir).unwrap() else { panic!("another process has the lock") };
+        let LockOutcome::Acquired(theirs) = dir_lock::try_lock(&dir).unwrap() else {
+            panic!("another process has the lock")
+        };
         fs::write(&letter, "dear").unwrap();
         assert!(matches!(open_with_one_manager(&dir), Ok(Opened::Running { .. })), "the other process has the lock");
-        assert!(dir.join(LOCK).exists());
+        assert!(dir.join(LOCK_FILE).exists());
         drop(theirs);
         assert!(open_with_one_manager(&dir).is_err(), "the other process has ended without a cluster");
-        assert!(!dir.join(LOCK).exists() && letter.exists());
+        assert!(!dir.join(LOCK_FILE).exists() && letter.exists());
     }
 
     #[test]
@@ -240,17 +272,17 @@ mod tests {
             "workers": [{"node_id": "n2", "hostname": "worker-1"}],
             "managers": [{"node_id": "n1", "hostname": "manager-1", "raft_id": 1, "address": "127.0.0.1:21000"}]}"#;
         fs::write(scratch.path().join(CLUSTER_MANIFEST), text).unwrap();
-        fs::create_dir(scratch.path().join(EARLIER_MARK)).unwrap();
+        fs::create_dir(scratch.path().join(LEGACY_CREATION_MARKER)).unwrap();
         for round in 0..2 {
             let Opened::Mine(cluster_dir) = open_with_one_manager(scratch.path()).unwrap() else {
                 panic!("the lock is not free")
             };
-            assert!(cluster_dir.first_change.is_none() && cluster_dir.manifest.is_current());
+            assert!(cluster_dir.first_change.is_none() && cluster_dir.manifest.has_current_format());
             for file in ["manager-1/identity/key.der", "manager-1/manager/keyring", "manager-1/manager/log"] {
                 assert!(scratch.path().join(file).exists(), "{file} in round {round}");
             }
             assert!(scratch.path().join("worker-1/identity/cert.pem").exists());
-            assert!(!scratch.path().join(EARLIER_MARK).exists());
+            assert!(!scratch.path().join(LEGACY_CREATION_MARKER).exists());
         }
     }
 
@@ -281,7 +313,7 @@ mod tests {
             let mut mount = std::process::Command::new("mount");
             mount.args(["-t", "tmpfs", "-o", options, "none"]).arg(dir);
             let mounted = mount.status().is_ok_and(|status| status.success());
-            mounted.then(|| Self(dir.to_owned()))
+            if mounted { Some(Self(dir.to_owned())) } else { None }
         }
     }
 

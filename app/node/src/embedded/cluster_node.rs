@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use wardroom_api::TcpNet;
 use wardroom_ca::Clock;
-use wardroom_keys::{OsRandom, SeededRandom};
+use wardroom_keys::{OsRandom, Random, SeededRandom};
 use wardroom_manager::Timing;
 use wardroom_report::Report;
 
@@ -21,12 +21,13 @@ use crate::node_status::MembershipState;
 use crate::server::control_router::ControlRouter;
 use crate::unlocking::Locks;
 
+/// One node of an embedded cluster, which may be running or stopped.
 pub struct ClusterNode {
     pub dir: PathBuf,
     pub environment: DaemonEnvironment,
     pub router: ControlRouter,
     pub running: Option<RunningNode>,
-    /// Whether it has ended on its own since its last start.
+    /// Whether the node has stopped because of an error since it was last started.
     pub has_failed: bool,
 }
 
@@ -40,22 +41,23 @@ impl ClusterNode {
         router: &ControlRouter,
     ) -> Self {
         let faults = Faults::default();
-        let seed = options.seed.filter(|_| cluster.first_change.is_some());
+        let is_new_cluster = cluster.first_change.is_some();
+        let random: Arc<dyn Random> = match options.seed {
+            Some(seed) if is_new_cluster => Arc::new(SeededRandom::new(seed).derive(hostname)),
+            _ => Arc::new(OsRandom),
+        };
         Self {
             dir: cluster.dir.join(hostname),
             environment: DaemonEnvironment {
                 is_embedded: true,
                 clock: Arc::clone(clock),
-                random: match seed {
-                    Some(seed) => Arc::new(SeededRandom::new(seed).derive(hostname)),
-                    None => Arc::new(OsRandom),
-                },
-                net: if options.has_faults { faults.net(Arc::new(TcpNet)) } else { Arc::new(TcpNet) },
+                random,
+                net: if options.has_faults { faults.wrap_net(Arc::new(TcpNet)) } else { Arc::new(TcpNet) },
                 hostname: hostname.to_owned(),
-                hooks: Some(cluster.dir.join(hooks::FOLDER)),
+                hooks_dir: Some(cluster.dir.join(hooks::HOOKS_DIR)),
                 service_paths: None,
                 state_dir: None,
-                facts: [].into(),
+                machine_info: [].into(),
                 timing: Timing::default(),
                 faults,
                 locks: locks.clone(),
@@ -70,32 +72,40 @@ impl ClusterNode {
         &self.environment.hostname
     }
 
-    /// Returns the current role, or `None` if the cluster has removed the node.
+    /// Returns the node's current role. For a stopped node, it is read from the manifest, and is `None` if the cluster
+    /// has removed the node or the manifest cannot be read.
     pub fn role(&self) -> Option<NodeRole> {
         if let Some(running) = &self.running {
             return running.status.borrow().role;
         }
-        let manifest = Manifest::read(&self.dir).ok().flatten()?;
-        (manifest.phase != Phase::Removed).then_some(manifest.role)
+        match Manifest::read(&self.dir) {
+            Ok(Some(manifest)) if manifest.phase != Phase::Removed => Some(manifest.role),
+            _ => None,
+        }
     }
 
     pub fn is_locked(&self) -> bool {
-        self.environment.locks.has(self.hostname())
+        self.environment.locks.is_manager_locked(self.hostname())
     }
 
-    /// Starts the node. Returns once its manager runs or waits for its unlock key. If it cannot run, stops it.
+    /// Starts the node, and returns once it runs or waits for its unlock key. A node that reports an error is stopped
+    /// again.
     pub async fn start(&mut self) -> Result<(), Report> {
         let mut supervisor = Supervisor::new(self.environment.clone(), StateDir::open(&self.dir)?);
         supervisor.router = self.router.clone();
         self.has_failed = false;
         let running = self.running.insert(supervisor.start());
-        if let Err(report) = running.begun().await {
+        if let Err(report) = running.wait_until_started().await {
             self.running = None;
             return Err(report);
         }
-        let MembershipState::Error(why) = running.status.borrow().membership.clone() else { return Ok(()) };
-        self.stop().await;
-        Err(Report::failure(format!("{} failed to start: {why}", self.hostname())))
+
+        let membership = running.status.borrow().membership.clone();
+        if let MembershipState::Error(reason) = membership {
+            self.stop().await;
+            return Err(Report::failure(format!("{} failed to start: {reason}", self.hostname())));
+        }
+        Ok(())
     }
 
     pub async fn stop(&mut self) {

@@ -8,7 +8,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 use std::time::Duration;
 
-use wardroom_ca::{Clock, FilesError, IssueError, KeyStorage, Role, Root, durable_file};
+use wardroom_ca::{Clock, FilesError, IssueError, KeyStorage, NodeFiles, Role, Root, durable_file};
 use wardroom_keys::{Keyring, MasterKey, Random};
 use wardroom_manager::issuer::Issuer;
 use wardroom_manager::state::command::Command;
@@ -17,99 +17,118 @@ use wardroom_report::Report;
 
 use super::earlier_clock::EarlierClock;
 use super::manifest::{Manifest, NodeEntry};
-use crate::daemon::state_dir::{IDENTITY, STORE};
+use crate::daemon::state_dir::{IDENTITY_DIR, MANAGER_DIR};
 use crate::files::dir_lock::cannot_use;
 use crate::files::key_store::KEYRING;
 use crate::files::manifest::CLUSTER_MANIFEST;
-use crate::initial_state::{id, new_cluster, new_node};
+use crate::initial_state::{new_cluster, new_node, random_id};
+use crate::reports::explain;
 
-/// Earlier releases had this folder while they created a cluster, because they wrote the manifest last.
-pub const EARLIER_MARK: &str = "founding";
-/// Below the range from which the kernel assigns ports to outgoing connections, so that the ports stay free.
+/// The name of a directory that marked an unfinished cluster in earlier releases, which wrote the manifest last.
+pub const LEGACY_CREATION_MARKER: &str = "founding";
+/// The ports that nodes listen on. They are below the range that the kernel uses for outgoing connections, so they stay
+/// free while a node is stopped.
 const PORTS: std::ops::Range<u16> = 20_000..32_000;
-/// The addresses from 127.0.0.2 on. Among so many, another cluster hardly ever takes the port of a node that is down.
+/// The last byte of a node's address `127.0.0.X`. With this many addresses, it is unlikely that another cluster takes
+/// the address and port of a stopped node.
 const HOSTS: std::ops::Range<u8> = 2..255;
 
+/// Describes the cluster to create.
 pub struct NewCluster {
     pub name: String,
     pub managers: u8,
     pub workers: u8,
-    /// How far the clock of its nodes is behind at first.
+    /// How far in the past the clock of the cluster's nodes starts.
     pub age: Duration,
 }
 
-/// Creates the files of a cluster in an empty directory. Returns its manifest and its first change. On failure
-/// everything that was created is deleted.
-pub fn create_cluster(dir: &Path, wanted: &NewCluster, random: &dyn Random) -> Result<(Manifest, Command), Report> {
-    let cannot = |error: io::Error| cannot_write(dir, &error);
-    sweep(dir).map_err(cannot)?;
-    let manifest = Manifest::unfinished(id(random));
-    manifest.write(dir).map_err(cannot)?;
-    let made = make(dir, manifest, wanted, random);
-    if made.is_err() {
+/// Creates the files of a cluster in `dir`, after deleting those of an interrupted attempt. Returns the cluster's
+/// manifest and its first change. On failure everything that was created is deleted.
+pub fn create_cluster(dir: &Path, spec: &NewCluster, random: &dyn Random) -> Result<(Manifest, Command), Report> {
+    delete_unfinished_cluster(dir).map_err(|error| cannot_write(dir, &error))?;
+    let manifest = Manifest::unfinished(random_id(random));
+    manifest.write(dir).map_err(|error| cannot_write(dir, &error))?;
+
+    let result = create_nodes(dir, manifest, spec, random);
+    if result.is_err() {
         // The next start deletes what cannot be deleted now.
-        let _ = sweep(dir);
+        let _ = delete_unfinished_cluster(dir);
     }
-    made
+    result
 }
 
-fn make(
+/// Generates the cluster's root and master key, and writes the state directory of each node. Returns the manifest with
+/// these nodes, and the command that bootstraps the cluster.
+fn create_nodes(
     dir: &Path,
     mut manifest: Manifest,
-    wanted: &NewCluster,
+    spec: &NewCluster,
     random: &dyn Random,
 ) -> Result<(Manifest, Command), Report> {
-    let io = |error: io::Error| cannot_write(dir, &error);
-    let refused = |error: IssueError| Report::failure(format!("cannot create the cluster's certificates: {error}"));
-    let clock = EarlierClock::new(wanted.age);
-    let root = Root::create(&manifest.cluster_id, &clock, random).map_err(refused)?;
+    let clock = EarlierClock::new(spec.age);
+    let root = Root::create(&manifest.cluster_id, &clock, random).map_err(|error| certificate_report(&error))?;
     let master_key = MasterKey::generate(random);
     let now_ms = clock.now_ms();
-    let (cluster, _token) = new_cluster(&root, &master_key, &wanted.name, now_ms, random);
+    let (cluster, _token) = new_cluster(&root, &master_key, &spec.name, now_ms, random);
     let issuer = Issuer::new(root, &cluster);
-    let managers = (1..=wanted.managers).map(|number| (Role::Manager, number));
-    let workers = (1..=wanted.workers).map(|number| (Role::Worker, number));
+
+    let managers = (1..=spec.managers).map(|number| (Role::Manager, number));
+    let workers = (1..=spec.workers).map(|number| (Role::Worker, number));
     let mut nodes = Vec::new();
     for (role, number) in managers.chain(workers) {
         let is_manager = role == Role::Manager;
         let entry = NodeEntry {
-            node_id: id(random),
+            node_id: random_id(random),
             hostname: format!("{}-{number}", if is_manager { "manager" } else { "worker" }),
             raft_id: if is_manager { number.into() } else { 0 },
-            address: free_address(random, &manifest.nodes().collect::<Vec<_>>())?,
+            address: free_address(random, &manifest)?,
         };
-        let node = dir.join(&entry.hostname);
-        let identity = node.join(IDENTITY);
-        let store = node.join(STORE);
-        [&node, &identity, &store].into_iter().try_for_each(|path| folder(path)).map_err(io)?;
-        let (files, certificate) = issuer.issue(&entry.node_id, role, now_ms, random).map_err(refused)?;
-        files.save(&identity, &KeyStorage::Clear).map_err(|error| match error {
-            FilesError::Write { source, .. } => cannot_write(&node, &source),
-            other => crate::reports::explain(&other),
-        })?;
+
+        let node_dir = dir.join(&entry.hostname);
+        create_state_dir(&node_dir).map_err(|error| cannot_write(dir, &error))?;
+        let (files, certificate) =
+            issuer.issue(&entry.node_id, role, now_ms, random).map_err(|error| certificate_report(&error))?;
+        save_identity(&node_dir, &files)?;
         if is_manager {
             let keyring = Keyring::create(random, &manifest.cluster_id, &entry.node_id, &master_key, now_ms);
-            durable_file::create(&store.join(KEYRING), keyring.encode().expose(), 0o600).map_err(io)?;
+            durable_file::create(&node_dir.join(MANAGER_DIR).join(KEYRING), keyring.encode().expose(), 0o600)
+                .map_err(|error| cannot_write(dir, &error))?;
         }
-        let described = new_node(&manifest.of_node(&entry), &entry.hostname, certificate, now_ms);
-        // Each node is either a manager or a worker, as on separate machines.
-        nodes.push(Node { runs_tasks: !is_manager, ..described });
-        let list = if is_manager { &mut manifest.managers } else { &mut manifest.workers };
-        list.push(entry);
+
+        let record = new_node(&manifest.node_manifest(&entry), &entry.hostname, certificate, now_ms);
+        // In an embedded cluster, only the workers run tasks.
+        nodes.push(Node { runs_tasks: !is_manager, ..record });
+        if is_manager {
+            manifest.managers.push(entry);
+        } else {
+            manifest.workers.push(entry);
+        }
     }
-    manifest.write_nodes(dir).map_err(io)?;
+
+    manifest.write_node_manifests(dir).map_err(|error| cannot_write(dir, &error))?;
     Ok((manifest, Command::Bootstrap { cluster, nodes }))
 }
 
-/// Returns a loopback address at which no program listens, and that none of these nodes has.
-pub(super) fn free_address(random: &dyn Random, nodes: &[&NodeEntry]) -> Result<String, Report> {
+fn save_identity(node_dir: &Path, files: &NodeFiles) -> Result<(), Report> {
+    files.save(&node_dir.join(IDENTITY_DIR), &KeyStorage::Clear).map_err(|error| match error {
+        FilesError::Write { source, .. } => cannot_write(node_dir, &source),
+        other => explain(&other),
+    })
+}
+
+fn certificate_report(error: &IssueError) -> Report {
+    Report::failure(format!("cannot create the cluster's certificates: {error}"))
+}
+
+/// Returns a random loopback address and port at which no program listens, and that no node in `manifest` has.
+pub(super) fn free_address(random: &dyn Random, manifest: &Manifest) -> Result<String, Report> {
     const TRIES: usize = 200;
     for _ in 0..TRIES {
-        let [host, low, high, ..] = random.next_u64().to_le_bytes();
-        let host = HOSTS.start + host % (HOSTS.end - HOSTS.start);
-        let port = PORTS.start + u16::from_le_bytes([low, high]) % (PORTS.end - PORTS.start);
+        let [host_byte, port_low, port_high, ..] = random.next_u64().to_le_bytes();
+        let host = HOSTS.start + host_byte % (HOSTS.end - HOSTS.start);
+        let port = PORTS.start + u16::from_le_bytes([port_low, port_high]) % (PORTS.end - PORTS.start);
         let address = format!("127.0.0.{host}:{port}");
-        if nodes.iter().all(|entry| entry.address != address) && TcpListener::bind(&address).is_ok() {
+        if manifest.nodes().all(|entry| entry.address != address) && TcpListener::bind(&address).is_ok() {
             return Ok(address);
         }
     }
@@ -117,8 +136,8 @@ pub(super) fn free_address(random: &dyn Random, nodes: &[&NodeEntry]) -> Result<
         .hint("check which ports are in use with `ss -ltn`"))
 }
 
-/// Deletes what an interrupted creation has left, the manifest last.
-fn sweep(dir: &Path) -> io::Result<()> {
+/// Deletes what an interrupted creation has left. The manifest goes last, because it marks the cluster as unfinished.
+fn delete_unfinished_cluster(dir: &Path) -> io::Result<()> {
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
         let name = entry.file_name();
@@ -127,13 +146,17 @@ fn sweep(dir: &Path) -> io::Result<()> {
             fs::remove_dir_all(entry.path())?;
         }
     }
-    let _ = fs::remove_dir(dir.join(EARLIER_MARK));
+    let _ = fs::remove_dir(dir.join(LEGACY_CREATION_MARKER));
     durable_file::remove(&dir.join(CLUSTER_MANIFEST))
 }
 
-/// Creates a folder for its owner only. Fails if it exists, because it could belong to another user.
-fn folder(path: &Path) -> io::Result<()> {
-    DirBuilder::new().mode(0o700).create(path)
+/// Creates a node's state directory and its subdirectories, which only their owner can access. Fails if one of them
+/// exists, because it could belong to another user.
+fn create_state_dir(node_dir: &Path) -> io::Result<()> {
+    for dir in [node_dir, &node_dir.join(IDENTITY_DIR), &node_dir.join(MANAGER_DIR)] {
+        DirBuilder::new().mode(0o700).create(dir)?;
+    }
+    Ok(())
 }
 
 /// Reports why a directory cannot be written, and suggests what to do.
@@ -145,26 +168,25 @@ pub fn cannot_write(dir: &Path, error: &io::Error) -> Report {
 mod tests {
     #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
-    use wardroom_ca::NodeFiles;
     use wardroom_keys::{KeyringFile, SeededRandom};
 
     use super::*;
 
-    fn wanted() -> NewCluster {
+    fn spec() -> NewCluster {
         NewCluster { name: "test".into(), managers: 3, workers: 2, age: Duration::ZERO }
     }
 
     #[test]
     fn a_new_cluster_has_the_files_of_every_node() {
         let dir = tempfile::tempdir().unwrap();
-        let (manifest, first_change) = create_cluster(dir.path(), &wanted(), &SeededRandom::new(1)).unwrap();
+        let (manifest, first_change) = create_cluster(dir.path(), &spec(), &SeededRandom::new(1)).unwrap();
         for manager in &manifest.managers {
             let node = dir.path().join(&manager.hostname);
-            let file = KeyringFile::decode(&fs::read(node.join(STORE).join(KEYRING)).unwrap()).unwrap();
+            let file = KeyringFile::decode(&fs::read(node.join(MANAGER_DIR).join(KEYRING)).unwrap()).unwrap();
             assert!(Keyring::open(file, &manifest.cluster_id, &manager.node_id).is_ok());
-            assert!(NodeFiles::load(&node.join(IDENTITY), None).is_ok());
+            assert!(NodeFiles::load(&node.join(IDENTITY_DIR), None).is_ok());
         }
-        assert!(NodeFiles::load(&dir.path().join("worker-2").join(IDENTITY), None).is_ok());
+        assert!(NodeFiles::load(&dir.path().join("worker-2").join(IDENTITY_DIR), None).is_ok());
         let Command::Bootstrap { nodes, .. } = first_change else { panic!("another change") };
         assert_eq!(nodes.iter().filter(|node| node.runs_tasks).count(), 2);
         let written = Manifest::read(dir.path()).unwrap().unwrap();
@@ -175,7 +197,7 @@ mod tests {
     fn the_same_seed_gives_the_same_ids() {
         let ids = |seed| {
             let dir = tempfile::tempdir().unwrap();
-            let (manifest, _) = create_cluster(dir.path(), &wanted(), &SeededRandom::new(seed)).unwrap();
+            let (manifest, _) = create_cluster(dir.path(), &spec(), &SeededRandom::new(seed)).unwrap();
             (manifest.cluster_id, manifest.managers[0].node_id.clone())
         };
         assert_eq!(ids(7), ids(7));
@@ -185,21 +207,21 @@ mod tests {
     #[test]
     fn an_interrupted_creation_starts_again() {
         let dir = tempfile::tempdir().unwrap();
-        fs::create_dir(dir.path().join(EARLIER_MARK)).unwrap();
+        fs::create_dir(dir.path().join(LEGACY_CREATION_MARKER)).unwrap();
         fs::create_dir(dir.path().join("manager-1")).unwrap();
         fs::write(dir.path().join("manager-1/half"), "").unwrap();
         for _ in 0..2 {
-            assert!(create_cluster(dir.path(), &wanted(), &SeededRandom::new(1)).is_ok());
+            assert!(create_cluster(dir.path(), &spec(), &SeededRandom::new(1)).is_ok());
         }
-        assert!(!dir.path().join(EARLIER_MARK).exists());
+        assert!(!dir.path().join(LEGACY_CREATION_MARKER).exists());
     }
 
     #[test]
     fn a_failed_creation_leaves_nothing() {
         let dir = tempfile::tempdir().unwrap();
-        // A file has the name of a worker's folder.
+        // A file has the name of a worker's directory.
         fs::write(dir.path().join("worker-2"), "mine").unwrap();
-        assert!(create_cluster(dir.path(), &wanted(), &SeededRandom::new(1)).is_err());
+        assert!(create_cluster(dir.path(), &spec(), &SeededRandom::new(1)).is_err());
         let left: Vec<_> = fs::read_dir(dir.path()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
         assert!(!left.contains(&"manager-1".into()), "{left:?}");
         assert_eq!(Manifest::read(dir.path()).unwrap(), None);

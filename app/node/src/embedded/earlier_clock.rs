@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use wardroom_ca::{Clock, SystemClock};
 
-/// Runs as the system's clock does, but behind it. Clones are the same clock.
+/// A clock that runs at the speed of the system clock, but shows an earlier time. Clones share the same offset.
 #[derive(Clone)]
 pub struct EarlierClock {
     behind_ms: Arc<AtomicI64>,
@@ -17,7 +17,7 @@ impl EarlierClock {
         Self { behind_ms: Arc::new(AtomicI64::new(milliseconds(behind))) }
     }
 
-    /// Sets the clock ahead until it is only so far behind. It never goes back.
+    /// Moves the clock forward, so that it is at most `behind` behind the system clock. It is never moved back.
     pub fn catch_up(&self, behind: Duration) {
         self.behind_ms.fetch_min(milliseconds(behind), Ordering::Relaxed);
     }

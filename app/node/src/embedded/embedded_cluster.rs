@@ -1,5 +1,5 @@
-//! Starts and stops a whole cluster in this process. Its nodes are those that `wardroom daemon` runs on separate
-//! machines, and use mutual TLS too.
+//! Starts and stops a whole cluster in this process. Each node runs the same code as `wardroom daemon` on a separate
+//! machine, and the nodes also talk to each other over mutual TLS.
 //!
 //! ```text
 //! managers ──more than half are unlocked──> leader, sockets, workers ──> everything runs
@@ -30,175 +30,197 @@ use super::cluster_dir::ClusterDir;
 use super::cluster_node::ClusterNode;
 use super::create_cluster::cannot_write;
 use super::earlier_clock::EarlierClock;
-use super::node_care::{self, ELECTION};
+use super::node_care::{self, ELECTION_TIMEOUT};
+use crate::daemon::supervisor::RunningNode;
 use crate::files::manifest::NodeRole;
-use crate::initial_state::system;
+use crate::initial_state::system_actor;
 use crate::messages;
 use crate::node_status::MembershipState;
 use crate::refusal::{Refusal, Reply};
 use crate::reports::explain;
 use crate::requests::DaemonRequest;
 use crate::server::control_router::ControlRouter;
-use crate::server::local_server::{self, LocalServer, Queue};
-use crate::server::socket;
-use crate::unlocking::{self, Locks};
+use crate::server::local_server::{self, ConnectionQueue, LocalServer};
+use crate::server::socket::{self, Socket};
+use crate::unlocking::{self, Locks, UnlockAttempts};
 
-/// How long the start waits until a leader serves each worker. After that the start continues anyway.
-const WORKERS: Duration = Duration::from_secs(2);
-const ORDERS: usize = 4;
+/// How long the start waits for each worker to connect to the leader. After that the start continues anyway.
+const WORKER_CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+const REQUEST_QUEUE_LENGTH: usize = 4;
 
+/// A handle to an embedded cluster that runs in its own task.
+// RENAME: EmbeddedCluster
 pub struct Embedded {
     clock: EarlierClock,
-    is_complete: watch::Receiver<bool>,
+    is_ready: watch::Receiver<bool>,
     locks: Locks,
     router: ControlRouter,
     stop: CancellationToken,
-    running: JoinHandle<()>,
+    task: JoinHandle<()>,
     failure: Option<oneshot::Receiver<Report>>,
 }
 
-/// A request that the cluster handles by itself.
+/// A request that concerns the whole embedded cluster, and is therefore not handled by one of its nodes.
 pub enum ClusterRequest {
-    Close(Actor, Reply<()>),
+    Lock(Actor, Reply<()>),
     Fault(v1::FaultRequest, Reply<v1::FaultResponse>),
 }
 
 #[derive(Clone, Copy, Default)]
 pub struct DemoOptions {
-    /// Makes the first run of a cluster repeatable. Ignored later, because it repeats the nonces too.
+    /// The seed for all random numbers, which makes the first run of a cluster repeatable. Later runs ignore it,
+    /// because they would reuse the nonces of the first run.
     pub seed: Option<u64>,
     /// Whether programs on this machine can cause faults in the nodes.
     pub has_faults: bool,
 }
 
+/// The nodes of an embedded cluster, and the server through which clients reach them.
 pub(super) struct Cluster {
     pub(super) dir: Box<ClusterDir>,
     pub(super) nodes: Vec<ClusterNode>,
     pub(super) router: ControlRouter,
     locks: Locks,
     /// Whether the cluster has a leader, and the workers run.
-    is_complete: watch::Sender<bool>,
-    orders: mpsc::Receiver<ClusterRequest>,
-    /// The connections of this process and the services for them, until the server starts.
-    closed: Option<(Queue, Routes)>,
+    is_ready: watch::Sender<bool>,
+    requests: mpsc::Receiver<ClusterRequest>,
+    /// The connections and the routes for the server. `None` once the server has started.
+    server_setup: Option<(ConnectionQueue, Routes)>,
     server: Option<LocalServer>,
 }
 
-/// Starts the nodes of a cluster directory. Connections are served, and the socket is created, when the cluster has a
-/// leader or waits for its unlock key, so that a client that finds the socket can use it.
+/// Starts the nodes of a cluster directory. The socket is only created, and `connections` are only served, once the
+/// cluster has a leader or waits for its unlock key. So a client that finds the socket can use it.
 pub fn start(
     cluster_dir: Box<ClusterDir>,
     options: DemoOptions,
-    connections: Queue,
+    connections: ConnectionQueue,
 ) -> BoxFuture<'static, Result<Embedded, Report>> {
     let clock = Arc::new(cluster_dir.clock.clone());
-    start_at(cluster_dir, options, connections, clock).boxed()
+    start_with_clock(cluster_dir, options, connections, clock).boxed()
 }
 
 /// Does the same as [`start`], with the given clock.
-async fn start_at(
+async fn start_with_clock(
     cluster_dir: Box<ClusterDir>,
     options: DemoOptions,
-    connections: Queue,
+    connections: ConnectionQueue,
     clock: Arc<dyn Clock>,
 ) -> Result<Embedded, Report> {
     let mut cluster = Cluster::new(cluster_dir, options, connections, &clock);
-    let (locks, router) = (cluster.locks.clone(), cluster.router.clone());
-    let is_complete = cluster.is_complete.subscribe();
-    if let Err(report) = cluster.begin().await {
-        cluster.end().await;
+    let locks = cluster.locks.clone();
+    let router = cluster.router.clone();
+    let is_ready = cluster.is_ready.subscribe();
+    if let Err(report) = cluster.start().await {
+        cluster.stop().await;
         return Err(report);
     }
+
     let clock = cluster.dir.clock.clone();
     let stop = CancellationToken::new();
-    let (failed, failure) = oneshot::channel();
-    let stopped = stop.clone();
-    let running = tokio::spawn(async move {
-        let outcome = cluster.run(&stopped).await;
-        cluster.end().await;
+    let (failure_sender, failure) = oneshot::channel();
+    let task_stop = stop.clone();
+    let task = tokio::spawn(async move {
+        let outcome = cluster.run(&task_stop).await;
+        cluster.stop().await;
         tracing::info!(dir = %cluster.dir.dir.display(), "the cluster has stopped");
         if let Err(report) = outcome {
-            // Nobody waits for the reason while the program ends.
-            let _ = failed.send(report);
+            // This fails if the program is exiting and nobody waits for the reason any more.
+            let _ = failure_sender.send(report);
         }
     });
-    Ok(Embedded { clock, is_complete, locks, router, stop, running, failure: Some(failure) })
+    Ok(Embedded { clock, is_ready, locks, router, stop, task, failure: Some(failure) })
 }
 
 impl Cluster {
-    fn new(cluster_dir: Box<ClusterDir>, options: DemoOptions, connections: Queue, clock: &Arc<dyn Clock>) -> Self {
+    fn new(
+        cluster_dir: Box<ClusterDir>,
+        options: DemoOptions,
+        connections: ConnectionQueue,
+        clock: &Arc<dyn Clock>,
+    ) -> Self {
         let locks = Locks::new(Arc::clone(clock));
-        let router = ControlRouter::new(
-            locks.changes(),
-            |locked| !locked.is_locked(),
-            |locked| {
-                if locked.is_locked() {
-                    return Refusal::state(messages::LOCKED);
-                }
-                Refusal::unreachable("no manager of this cluster is responding: try again in a moment")
-            },
-        );
-        let (order, orders) = mpsc::channel(ORDERS);
-        let lock_api = unlocking::service(locks.clone(), router.clone(), order.clone(), ClusterRequest::Close);
+        // Unless managers are locked, one of them may be ready in a moment, so calls wait for it.
+        let router = ControlRouter::new(locks.subscribe(), |attempts| !attempts.is_locked(), no_manager_error);
+
+        let (request_sender, requests) = mpsc::channel(REQUEST_QUEUE_LENGTH);
+        let lock_api = unlocking::service(locks.clone(), router.clone(), request_sender.clone(), ClusterRequest::Lock);
         let mut services = Routes::new(lock_api);
         if options.has_faults {
-            services = services.add_service(cause_fault::service(order));
+            services = services.add_service(cause_fault::service(request_sender));
         }
-        let node = |hostname: &str| ClusterNode::new(&cluster_dir, hostname, options, clock, &locks, &router);
+
+        let nodes = cluster_dir
+            .manifest
+            .nodes()
+            .map(|entry| ClusterNode::new(&cluster_dir, &entry.hostname, options, clock, &locks, &router))
+            .collect();
         Self {
-            nodes: cluster_dir.manifest.nodes().map(|entry| node(&entry.hostname)).collect(),
-            closed: Some((connections, router.clone().behind(services))),
+            nodes,
+            server_setup: Some((connections, router.clone().into_fallback_of(services))),
             dir: cluster_dir,
             router,
             locks,
-            is_complete: watch::Sender::new(false),
-            orders,
+            is_ready: watch::Sender::new(false),
+            requests,
             server: None,
         }
     }
 
-    async fn begin(&mut self) -> Result<(), Report> {
+    /// Starts the managers, and then the rest of the cluster unless too many managers are locked.
+    async fn start(&mut self) -> Result<(), Report> {
         self.start_nodes(NodeRole::Manager).await?;
         if self.locks.is_locked() {
-            self.serve()?;
-            self.locks.try_credential(unlocking::credential()).await;
+            // The user needs the socket to enter the unlock key.
+            self.start_server()?;
+            self.locks.try_credential(unlocking::read_systemd_credential()).await;
         }
-        self.complete_with_quorum().await
+        self.finish_start_if_unlocked().await
     }
 
-    /// Runs until `stop`, or until so many managers have failed that there is no quorum.
+    /// Handles requests, unlocks and failures of nodes, until `stop` is cancelled or most managers have failed.
     async fn run(&mut self, stop: &CancellationToken) -> Result<(), Report> {
-        let mut lock_changes = self.locks.changes();
+        let mut lock_changes = self.locks.subscribe();
         loop {
             tokio::select! {
                 biased;
                 () = stop.cancelled() => return Ok(()),
-                completed = self.complete_with_quorum() => completed?,
+                result = self.finish_start_if_unlocked() => result?,
             }
             tokio::select! {
                 biased;
                 () = stop.cancelled() => return Ok(()),
-                (place, report) = failed(&mut self.nodes) => self.node_failed(place, &report)?,
-                Some(order) = self.orders.recv() => match order {
-                    // It is not an error if the caller has gone.
-                    ClusterRequest::Close(by, reply) => drop(reply.send(self.close(by).await)),
-                    ClusterRequest::Fault(request, reply) => drop(reply.send(self.cause_fault(&request).await)),
-                },
+                (index, report) = wait_for_node_failure(&mut self.nodes) => self.handle_node_failure(index, &report)?,
+                Some(request) = self.requests.recv() => self.handle_request(request).await,
                 Ok(()) = lock_changes.changed() => {}
+                // These two never finish. They do their work while the loop waits for one of the events above.
                 never = node_care::unlock_with_stored_keys(&self.router, &self.locks) => match never {},
                 never = node_care::let_workers_run_tasks(&self.router) => match never {},
             }
         }
     }
 
-    /// Starts all nodes with this role that do not run, in parallel.
+    async fn handle_request(&mut self, request: ClusterRequest) {
+        // Sending a reply only fails if the caller no longer waits.
+        match request {
+            ClusterRequest::Lock(actor, reply) => {
+                let _ = reply.send(self.lock(actor).await);
+            }
+            ClusterRequest::Fault(request, reply) => {
+                let _ = reply.send(self.cause_fault(&request).await);
+            }
+        }
+    }
+
+    /// Starts all stopped nodes that have this role, in parallel.
     async fn start_nodes(&mut self, role: NodeRole) -> Result<(), Report> {
-        let chosen = self.nodes.iter_mut().filter(|node| node.running.is_none() && node.role() == Some(role));
-        let started = join_all(chosen.map(ClusterNode::start)).await.into_iter().collect::<Result<(), Report>>();
-        started.map_err(|report| match report.hint {
-            None => report.hint(format!("see {}, then start wardroom again", self.dir.log_file().display())),
-            Some(_) => report,
-        })
+        let stopped_nodes = self.nodes.iter_mut().filter(|node| node.running.is_none() && node.role() == Some(role));
+        let results = join_all(stopped_nodes.map(ClusterNode::start)).await;
+        let Some(report) = results.into_iter().find_map(Result::err) else { return Ok(()) };
+        if report.hint.is_some() {
+            return Err(report);
+        }
+        Err(report.hint(format!("see {}, then start wardroom again", self.dir.log_file().display())))
     }
 
     async fn stop_workers(&mut self) {
@@ -206,43 +228,55 @@ impl Cluster {
         join_all(workers.map(ClusterNode::stop)).await;
     }
 
-    /// Ends tasks and erases their files first, then stops the managers.
-    async fn end(&mut self) {
+    /// Stops the workers first, which ends their tasks and erases their files, then the managers.
+    async fn stop(&mut self) {
         self.stop_workers().await;
         join_all(self.nodes.iter_mut().map(ClusterNode::stop)).await;
     }
 
-    /// Once more than half of the managers are unlocked, creates the cluster or waits for its leader, then starts the
-    /// workers. They start last, so that an earlier error leaves no files to erase.
-    async fn complete_with_quorum(&mut self) -> Result<(), Report> {
-        if *self.is_complete.borrow() || !self.is_most_of_managers(|node| !node.is_locked()) {
+    /// Bootstraps the cluster if it is new, waits for its leader, and starts the server and the workers. Does nothing
+    /// if that was done already, or as long as half of the managers or more are locked.
+    async fn finish_start_if_unlocked(&mut self) -> Result<(), Report> {
+        if *self.is_ready.borrow() || !self.is_true_for_most_managers(|node| !node.is_locked()) {
             return Ok(());
         }
         if let Some(first_change) = self.dir.first_change.clone() {
-            self.found(first_change).await?;
+            self.create(first_change).await?;
         }
+
         let leader = self.wait_for_leader().await?;
-        // Its node does this too, but perhaps only after the cluster counts as complete.
-        let leads =
-            |node: &&ClusterNode| node.router.manager().is_some_and(|manager| manager.leadership().borrow().mine);
-        self.nodes.iter().filter(leads).for_each(|node| node.router.answers());
-        self.serve()?;
-        for node in self.nodes.iter().filter(|node| node.running.is_none() && node.role() == Some(NodeRole::Worker)) {
-            node_care::replace_refused_certificate(&self.router, &leader, node).await?;
+        // The leader's own node enables calls too, but perhaps only after the cluster counts as ready.
+        for node in &self.nodes {
+            if node.router.manager().is_some_and(|manager| manager.leadership().borrow().mine) {
+                node.router.enable_calls();
+            }
         }
-        self.start_nodes(NodeRole::Worker).await?;
-        let workers = self.nodes.iter_mut().filter(|node| node.role() == Some(NodeRole::Worker));
-        join_all(workers.filter_map(|node| node.running.as_mut()).map(|running| async move {
-            let served = running.status.wait_for(|status| status.membership == MembershipState::Active);
-            let _ = tokio::time::timeout(WORKERS, served).await;
-        }))
-        .await;
-        self.is_complete.send_replace(true);
+        self.start_server()?;
+
+        // The workers start last, so that an earlier error leaves no files to erase.
+        self.start_workers(&leader).await?;
+        self.is_ready.send_replace(true);
         Ok(())
     }
 
-    /// The managers that the directory lists, by their Raft ids.
-    fn members(&self) -> BTreeMap<u64, Peer> {
+    /// Starts the stopped workers, with a new certificate if they need one. Then waits briefly until they have
+    /// connected.
+    async fn start_workers(&mut self, leader: &Manager) -> Result<(), Report> {
+        for node in &self.nodes {
+            if node.running.is_none() && node.role() == Some(NodeRole::Worker) {
+                node_care::replace_refused_certificate(&self.router, leader, node).await?;
+            }
+        }
+        self.start_nodes(NodeRole::Worker).await?;
+
+        let workers = self.nodes.iter_mut().filter(|node| node.role() == Some(NodeRole::Worker));
+        let running_workers = workers.filter_map(|node| node.running.as_mut());
+        join_all(running_workers.map(wait_until_connected)).await;
+        Ok(())
+    }
+
+    /// Returns the managers in the cluster's manifest, by their Raft ids.
+    fn raft_members(&self) -> BTreeMap<u64, Peer> {
         let mut members = BTreeMap::new();
         for entry in &self.dir.manifest.managers {
             members.insert(entry.raft_id, Peer { address: entry.address.clone(), node_id: entry.node_id.clone() });
@@ -250,25 +284,33 @@ impl Cluster {
         members
     }
 
-    /// Commits the first change of a new cluster through its first manager.
-    async fn found(&mut self, first_change: Command) -> Result<(), Report> {
-        let first = self.nodes.first().map(|node| &node.router).and_then(|router| Some((router, router.manager()?)));
-        let (router, manager) = first.ok_or_else(|| Report::failure("a cluster without a manager cannot run"))?;
-        match manager.initialize(self.members(), system(), first_change.clone()).await {
-            Ok(_) => router.answers(),
+    /// Creates the cluster in Raft: commits its first change through the first manager, and marks it as finished on
+    /// disk.
+    async fn create(&mut self, first_change: Command) -> Result<(), Report> {
+        let Some((first_node, manager)) = self.first_node_with_its_manager() else {
+            return Err(Report::failure("a cluster without a manager cannot run"));
+        };
+        match manager.initialize(self.raft_members(), system_actor(), first_change.clone()).await {
+            Ok(_) => first_node.router.enable_calls(),
             // On a busy machine, the first leader may be replaced at once.
             Err(InitializeError::Bootstrap(ProposeError::NotLeader { .. })) => {
                 self.initialize_on_new_leader(first_change).await?;
             }
-            Err(InitializeError::NoQuorum) => return Err(self.no_leader()),
+            Err(InitializeError::NoQuorum) => return Err(self.no_leader_report()),
             Err(error) => return Err(explain(&error)),
         }
-        self.dir.keep()?;
+        self.dir.mark_finished()?;
         self.dir.first_change = None;
         Ok(())
     }
 
-    /// Makes those changes of [`Manager::initialize`] that the first manager could not make any more.
+    fn first_node_with_its_manager(&self) -> Option<(&ClusterNode, Manager)> {
+        let node = self.nodes.first()?;
+        let manager = node.router.manager()?;
+        Some((node, manager))
+    }
+
+    /// Finishes [`Manager::initialize`] through the current leader, after the first manager has lost its leadership.
     async fn initialize_on_new_leader(&self, first_change: Command) -> Result<(), Report> {
         let leader = self.wait_for_leader().await?;
         if leader.replica().read(|state| state.cluster().is_none()) {
@@ -278,63 +320,73 @@ impl Cluster {
     }
 
     async fn wait_for_leader(&self) -> Result<Manager, Report> {
-        tokio::time::timeout(ELECTION, self.router.leader()).await.map_err(|_elapsed| self.no_leader())
+        tokio::time::timeout(ELECTION_TIMEOUT, self.router.leader()).await.map_err(|_elapsed| self.no_leader_report())
     }
 
-    fn no_leader(&self) -> Report {
+    fn no_leader_report(&self) -> Report {
         Report::new(Exit::NoQuorum, NO_LEADER).hint(format!("see {}", self.dir.log_file().display()))
     }
 
-    /// Starts to serve this process and others. Does nothing if that is so already.
-    fn serve(&mut self) -> Result<(), Report> {
+    /// Creates the sockets, and starts to serve clients in this process and in others. Does nothing the second time.
+    fn start_server(&mut self) -> Result<(), Report> {
         let path = self.dir.socket();
         local_server::check_engine(&path)?;
-        let Some((connections, routes)) = self.closed.take() else { return Ok(()) };
-        let bind = |path: &Path| socket::bind(path, None).map_err(|error| cannot_write(&self.dir.dir, &error));
-        let socket = bind(&path)?;
-        let docker_socket = bind(&local_server::docker_socket(&path))?;
+        let Some((connections, routes)) = self.server_setup.take() else { return Ok(()) };
+        let socket = self.bind_socket(&path)?;
+        let docker_socket = self.bind_socket(&local_server::docker_socket(&path))?;
         let mut server = LocalServer::start(connections, routes);
-        server.open(socket, vec![(docker_socket, Access::Full)]);
+        server.add_sockets(socket, vec![(docker_socket, Access::Full)]);
         self.server = Some(server);
         Ok(())
     }
 
-    /// Implements `wardroom swarm lock`, which also ends the workers' tasks.
-    async fn close(&mut self, by: Actor) -> Result<(), Refusal> {
+    fn bind_socket(&self, path: &Path) -> Result<Socket, Report> {
+        socket::bind(path, None).map_err(|error| cannot_write(&self.dir.dir, &error))
+    }
+
+    /// Implements `wardroom swarm lock` for all managers. The workers are stopped too, which ends their tasks.
+    async fn lock(&mut self, actor: Actor) -> Result<(), Refusal> {
         let managers = self.router.managers();
-        let Some(first) = managers.first() else { return Ok(()) };
-        let locks = |manager: &Manager| manager.status().borrow().keys.as_ref().is_some_and(|keys| keys.autolock);
-        if !managers.iter().all(locks) {
-            return Err(Refusal::state(messages::AUTOLOCK_OFF));
+        let Some(first_manager) = managers.first() else { return Ok(()) };
+        if !managers.iter().all(has_autolock) {
+            return Err(Refusal::wrong_state(messages::AUTOLOCK_OFF));
         }
-        let running = self.nodes.iter().filter(|node| node.router.manager().is_some());
-        let hostnames: Vec<&str> = running.map(ClusterNode::hostname).collect();
-        unlocking::note_lock(first, by, &hostnames).await;
-        drop(managers); // they have the keys
+
+        let nodes_with_manager = self.nodes.iter().filter(|node| node.router.manager().is_some());
+        let hostnames: Vec<&str> = nodes_with_manager.map(ClusterNode::hostname).collect();
+        unlocking::audit_lock(first_manager, actor, &hostnames).await;
+        // These handles would keep the managers' keys in memory.
+        drop(managers);
+
         self.stop_workers().await;
-        self.is_complete.send_replace(false);
-        let managers = self.nodes.iter().filter(|node| node.role() == Some(NodeRole::Manager));
-        let closing = managers
+        self.is_ready.send_replace(false);
+        let lock_requests = self
+            .nodes
+            .iter()
+            .filter(|node| node.role() == Some(NodeRole::Manager))
             .filter_map(|node| node.running.as_ref())
-            .map(|running| running.ask(|reply| DaemonRequest::Close(None, reply)));
-        join_all(closing).await.into_iter().collect::<Result<(), Refusal>>()?;
+            .map(|running| running.request(|reply| DaemonRequest::Lock(None, reply)));
+        for result in join_all(lock_requests).await {
+            result?;
+        }
         tracing::warn!("the cluster is locked: run `wardroom swarm unlock` with the unlock key");
         Ok(())
     }
 
-    pub(super) fn is_most_of_managers(&self, matches: impl Fn(&ClusterNode) -> bool) -> bool {
-        let (matching, others): (Vec<_>, Vec<_>) =
-            self.nodes.iter().filter(|node| node.role() == Some(NodeRole::Manager)).partition(|node| matches(node));
+    /// Whether more than half of the managers, running or not, fulfil `condition`.
+    pub(super) fn is_true_for_most_managers(&self, condition: impl Fn(&ClusterNode) -> bool) -> bool {
+        let managers = self.nodes.iter().filter(|node| node.role() == Some(NodeRole::Manager));
+        let (matching, others): (Vec<_>, Vec<_>) = managers.partition(|node| condition(node));
         matching.len() > others.len()
     }
 
-    /// Handles the end of a node that nobody has stopped. Fails if too many managers have failed.
-    fn node_failed(&mut self, place: usize, report: &Report) -> Result<(), Report> {
-        let node = &mut self.nodes[place];
+    /// Records that the node at `index` has stopped because of an error. Fails if most managers have stopped that way.
+    fn handle_node_failure(&mut self, index: usize, report: &Report) -> Result<(), Report> {
+        let node = &mut self.nodes[index];
         tracing::error!(node = node.hostname(), reason = report.message, "a node has stopped");
         node.running = None;
         node.has_failed = true;
-        if !self.is_most_of_managers(|node| node.has_failed) {
+        if !self.is_true_for_most_managers(|node| node.has_failed) {
             return Ok(());
         }
         Err(Report::failure(format!("too many managers have stopped: {}", report.message))
@@ -342,23 +394,46 @@ impl Cluster {
     }
 }
 
-/// Waits until a node has ended on its own. Returns its place in the list and the reason.
-async fn failed(nodes: &mut [ClusterNode]) -> (usize, Report) {
-    let running = nodes.iter_mut().enumerate().filter_map(|(place, node)| Some((place, node.running.as_mut()?)));
-    let failing: Vec<_> =
-        running.map(|(place, running)| async move { (place, running.failed().await) }.boxed()).collect();
-    if failing.is_empty() {
+/// Returns the error for a call that no manager of the cluster can take.
+fn no_manager_error(attempts: &UnlockAttempts) -> Refusal {
+    if attempts.is_locked() {
+        Refusal::wrong_state(messages::LOCKED)
+    } else {
+        Refusal::unreachable("no manager of this cluster is responding: try again in a moment")
+    }
+}
+
+fn has_autolock(manager: &Manager) -> bool {
+    manager.status().borrow().keys.as_ref().is_some_and(|keys| keys.autolock)
+}
+
+/// Waits until a worker has connected to a manager, but no longer than [`WORKER_CONNECT_TIMEOUT`].
+async fn wait_until_connected(worker: &mut RunningNode) {
+    let connected = worker.status.wait_for(|status| status.membership == MembershipState::Active);
+    let _ = tokio::time::timeout(WORKER_CONNECT_TIMEOUT, connected).await;
+}
+
+/// Waits until one of the running nodes stops on its own. Returns its index in `nodes` and the reason.
+async fn wait_for_node_failure(nodes: &mut [ClusterNode]) -> (usize, Report) {
+    let mut failures = Vec::new();
+    for (index, node) in nodes.iter_mut().enumerate() {
+        if let Some(running) = &mut node.running {
+            failures.push(async move { (index, running.wait_for_failure().await) }.boxed());
+        }
+    }
+    if failures.is_empty() {
         return pending().await;
     }
-    select_all(failing).await.0
+    let (first_failure, _, _) = select_all(failures).await;
+    first_failure
 }
 
 impl Embedded {
-    /// Waits until the cluster fails, and returns the reason. Only the first call gets it.
+    /// Returns a future that completes with the reason when the cluster fails. It never completes if the cluster is
+    /// stopped normally, or if this method was called before.
     pub fn failure(&mut self) -> impl Future<Output = Report> + use<> {
         let failure = self.failure.take();
         async move {
-            // Without a report, the cluster was stopped and has not failed.
             if let Some(failure) = failure
                 && let Ok(report) = failure.await
             {
@@ -369,7 +444,8 @@ impl Embedded {
         }
     }
 
-    /// Returns a function that sets the nodes' clock ahead, until it is only so far behind.
+    /// Returns a function that moves the nodes' clock forward. Its argument is how far that clock may still be behind
+    /// the system clock.
     pub fn clock_setter(&self) -> impl Fn(Duration) + use<> {
         let clock = self.clock.clone();
         let router = self.router.clone();
@@ -379,25 +455,26 @@ impl Embedded {
         }
     }
 
-    /// Whether only the Lock API answers.
+    /// Whether the cluster waits for its unlock key and no manager runs, so that only the Lock API works.
     pub fn is_locked(&self) -> bool {
-        self.locks.facts(&self.router).locked
+        self.locks.status(&self.router).locked
     }
 
-    /// Waits until the cluster has a leader. Never returns if it stops before.
+    /// Waits until the cluster has a leader and its workers run. Never returns if the cluster stops before that.
+    // RENAME: wait_until_ready
     pub fn led(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            if self.is_complete.clone().wait_for(|is_complete| *is_complete).await.is_err() {
+            if self.is_ready.clone().wait_for(|is_ready| *is_ready).await.is_err() {
                 pending::<()>().await;
             }
         })
     }
 
-    /// Ends tasks and erases their files first, then stops the managers and removes the socket.
+    /// Ends all tasks and erases their files first, then stops the managers and removes the socket.
     pub fn shutdown(self) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             self.stop.cancel();
-            if let Err(panic) = self.running.await {
+            if let Err(panic) = self.task.await {
                 tracing::error!(%panic, "the cluster did not stop cleanly");
             }
         })

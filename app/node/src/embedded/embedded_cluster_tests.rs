@@ -9,7 +9,7 @@ use wardroom_manager::state::model::ids::NodeId;
 
 use super::fixture::{list, open, started_at};
 use super::*;
-use crate::daemon::state_dir::IDENTITY;
+use crate::daemon::state_dir::IDENTITY_DIR;
 use crate::embedded::in_process_client;
 use crate::embedded::manifest::{Manifest, NodeEntry};
 use crate::files::manifest::Manifest as NodeManifest;
@@ -46,13 +46,13 @@ async fn a_cluster_is_created_even_if_its_first_manager_is_not_the_leader() {
     cluster.start_nodes(NodeRole::Manager).await.unwrap();
     // The second manager wins the first election. Its change is refused, because there is no cluster yet.
     let second = cluster.nodes[1].router.manager().unwrap();
-    let refused = second.initialize(cluster.members(), system(), Command::OrderDek).await;
+    let refused = second.initialize(cluster.raft_members(), system_actor(), Command::OrderDek).await;
     assert!(matches!(refused, Err(InitializeError::Bootstrap(_))), "{refused:?}");
 
-    cluster.complete_with_quorum().await.unwrap();
+    cluster.finish_start_if_unlocked().await.unwrap();
     let leader = cluster.router.leader().await;
     assert_eq!(leader.replica().read(|state| (state.cluster().is_some(), state.format())), (true, FORMAT));
-    cluster.end().await;
+    cluster.stop().await;
 }
 
 /// Starts a cluster and stops its worker.
@@ -66,13 +66,13 @@ async fn started_without_worker(dir: &Path, clock: &Arc<ManualClock>) -> (Embedd
 fn certificates(dir: &Path) -> BTreeMap<NodeId, CertificateInfo> {
     let manifest = Manifest::read(dir).unwrap().unwrap();
     let certificate = |node: &NodeEntry| {
-        let (identity, facts) = NodeFiles::identity(&dir.join(&node.hostname).join(IDENTITY)).unwrap();
-        (NodeId::new(identity.node_id), facts)
+        let (identity, info) = NodeFiles::identity(&dir.join(&node.hostname).join(IDENTITY_DIR)).unwrap();
+        (NodeId::new(identity.node_id), info)
     };
     manifest.nodes().map(certificate).collect()
 }
 
-/// Waits until the state has the certificate in every node's folder, and all of them are valid. Returns the earliest
+/// Waits until the state has the certificate in every node's directory, and all of them are valid. Returns the earliest
 /// expiry.
 async fn recorded(dir: &Path, cluster: &Embedded, clock: &ManualClock) -> i64 {
     let managers = cluster.managers();
@@ -80,12 +80,12 @@ async fn recorded(dir: &Path, cluster: &Embedded, clock: &ManualClock) -> i64 {
     let all_are = async {
         loop {
             let certificates = certificates(dir);
-            let is_recorded = |(node, facts): (&NodeId, &CertificateInfo)| {
-                facts.not_after_ms > clock.now_ms()
-                    && replica.read(|state| state.nodes()[node].certificate.fingerprint == facts.fingerprint)
+            let is_recorded = |(node, info): (&NodeId, &CertificateInfo)| {
+                info.not_after_ms > clock.now_ms()
+                    && replica.read(|state| state.nodes()[node].certificate.fingerprint == info.fingerprint)
             };
             if certificates.iter().all(is_recorded) {
-                return certificates.values().map(|facts| facts.not_after_ms).min().unwrap();
+                return certificates.values().map(|info| info.not_after_ms).min().unwrap();
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
@@ -147,7 +147,7 @@ async fn a_promotion_that_an_earlier_release_has_not_finished_is_finished() {
         issuer.issue(&worker.node_id, Role::Manager, clock.now_ms(), &OsRandom).unwrap().0
     };
     cluster.shutdown().await;
-    files.save(&scratch.path().join("worker-1").join(IDENTITY), &KeyStorage::Clear).unwrap();
+    files.save(&scratch.path().join("worker-1").join(IDENTITY_DIR), &KeyStorage::Clear).unwrap();
     let path = scratch.path().join("cluster.json");
     let text = std::fs::read_to_string(&path).unwrap();
     std::fs::write(&path, text.replace("\"format\": 3", "\"format\": 2")).unwrap();
@@ -187,7 +187,7 @@ async fn an_interrupted_first_start_begins_again() {
 async fn if_the_socket_cannot_be_bound_no_worker_is_left_running() {
     let scratch = tempfile::tempdir().unwrap();
     let cluster_dir = open(scratch.path(), 1, 1);
-    // A socket cannot replace a folder.
+    // A socket cannot replace a directory.
     std::fs::create_dir(cluster_dir.socket()).unwrap();
     let (_client, streams) = in_process_client::open("embedded".to_owned());
     let report = start(cluster_dir, DemoOptions::default(), streams).await.err().unwrap();

@@ -14,8 +14,8 @@ use crate::embedded::in_process_client;
 pub const DEADLINE: Duration = Duration::from_secs(60);
 
 pub fn open(dir: &Path, managers: u8, workers: u8) -> Box<ClusterDir> {
-    let wanted = NewCluster { name: "test".into(), managers, workers, age: Duration::ZERO };
-    match cluster_dir::open(dir, &wanted, &OsRandom).unwrap() {
+    let spec = NewCluster { name: "test".into(), managers, workers, age: Duration::ZERO };
+    match cluster_dir::open(dir, &spec, &OsRandom).unwrap() {
         Opened::Mine(cluster_dir) => cluster_dir,
         Opened::Running { .. } => panic!("another process has the lock"),
     }
@@ -29,7 +29,7 @@ pub async fn started(dir: &Path, has_faults: bool) -> (Embedded, Client) {
 pub async fn started_at(dir: &Path, has_faults: bool, clock: Arc<dyn Clock>) -> (Embedded, Client) {
     let (client, streams) = in_process_client::open("embedded".to_owned());
     let options = DemoOptions { seed: None, has_faults };
-    (start_at(open(dir, 3, 1), options, streams, clock).await.unwrap(), client)
+    (start_with_clock(open(dir, 3, 1), options, streams, clock).await.unwrap(), client)
 }
 
 pub async fn list<T: ClusterObject>(client: &Client) -> Vec<T> {
@@ -40,24 +40,24 @@ pub async fn list<T: ClusterObject>(client: &Client) -> Vec<T> {
 impl Embedded {
     /// Returns the managers of a cluster that has a leader.
     pub fn managers(&self) -> Vec<Manager> {
-        assert!(*self.is_complete.borrow(), "the cluster has no leader");
+        assert!(*self.is_ready.borrow(), "the cluster has no leader");
         self.router.managers()
     }
 
     /// Waits until no manager is locked, and returns how many run then.
     pub async fn running_when_unlocked(&self) -> usize {
-        self.locks.changes().wait_for(|locked| !locked.is_locked()).await.unwrap();
+        self.locks.subscribe().wait_for(|locked| !locked.is_locked()).await.unwrap();
         self.router.managers().len()
     }
 
     /// Waits until the replicated state fulfils a condition.
-    pub async fn state_is(&self, what: &str, wanted: impl Fn(&State) -> bool) {
+    pub async fn state_is(&self, what: &str, condition: impl Fn(&State) -> bool) {
         let managers = self.managers();
         let replica = managers[0].replica();
         let mut moving = replica.indices();
         let settles = async {
             // Do not read the state while the index is borrowed: an apply locks the state and then waits for the index.
-            while !replica.read(&wanted) {
+            while !replica.read(&condition) {
                 moving.changed().await.unwrap();
             }
         };

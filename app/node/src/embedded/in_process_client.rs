@@ -1,33 +1,39 @@
 //! Connects this process to its own cluster over pairs of unix sockets. The kernel identifies the user, as for every
 //! other local connection. The console may connect before the cluster has started.
 
+use std::io;
+
 use tokio::net::UnixStream;
+use tokio::sync::mpsc;
 use wardroom_api::Client;
 use wardroom_api::channel::ConnectFailure;
 use wardroom_manager::LocalConnection;
 
-use crate::server::local_server::{self, Queue};
+use crate::server::local_server::{self, ConnectionQueue};
 
-/// Returns a client, and the connections that the cluster serves. `address` is how other programs reach the same
-/// cluster.
-pub fn open(address: String) -> (Client, Queue) {
-    let connections = local_server::queue();
-    let sender = connections.0.clone();
-    let name = address.clone();
-    let connector = move || {
-        let sender = sender.clone();
-        let address = name.clone();
-        async move {
-            let pair = UnixStream::pair().and_then(|(near, far)| Ok((near, LocalConnection::unix(far, None)?)));
-            let cause = match pair {
-                Ok((near, far)) => match sender.send(far).await {
-                    Ok(()) => return Ok(near),
-                    Err(_closed) => "the embedded cluster has stopped".to_owned(),
-                },
-                Err(error) => error.to_string(),
-            };
-            Err(ConnectFailure::new(address, cause, "start wardroom again"))
-        }
+/// Returns a client, and the queue in which its connections arrive, which the cluster has to serve. `address` is how
+/// other programs reach the same cluster.
+pub fn open(address: String) -> (Client, ConnectionQueue) {
+    let queue = local_server::connection_queue();
+    let sender = queue.sender.clone();
+    let client = Client::over(address.clone(), move || connect(sender.clone(), address.clone()));
+    (client, queue)
+}
+
+/// Opens a connection to the cluster that serves `queue`. `address` is only used in errors.
+async fn connect(queue: mpsc::Sender<LocalConnection>, address: String) -> Result<UnixStream, ConnectFailure> {
+    let cause = match socket_pair() {
+        Ok((client_end, server_end)) => match queue.send(server_end).await {
+            Ok(()) => return Ok(client_end),
+            Err(_closed) => "the embedded cluster has stopped".to_owned(),
+        },
+        Err(error) => error.to_string(),
     };
-    (Client::over(address, connector), connections)
+    Err(ConnectFailure::new(address, cause, "start wardroom again"))
+}
+
+/// Returns the client's end and the server's end of a new connection.
+fn socket_pair() -> io::Result<(UnixStream, LocalConnection)> {
+    let (client_end, server_end) = UnixStream::pair()?;
+    Ok((client_end, LocalConnection::unix(server_end, None)?))
 }

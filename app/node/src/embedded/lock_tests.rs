@@ -113,17 +113,18 @@ fn keyring(dir: &Path, number: u8) -> KeyringFile {
     KeyringFile::decode(&std::fs::read(path).unwrap()).unwrap()
 }
 
-/// Waits until the audit chain has this record.
-async fn is_noted(cluster: &Embedded, action: &str, object: &str, detail: &str) {
-    let said = (action, object, detail);
+/// Waits until the audit log has this record.
+async fn wait_for_audit_record(cluster: &Embedded, action: &str, object: &str, detail: &str) {
+    let expected_record = (action, object, detail);
     let exists = |state: &State| {
         let mut records = state.audit();
-        records.any(|record| (record.action.as_str(), record.object.as_str(), record.detail.as_str()) == said)
+        records
+            .any(|record| (record.action.as_str(), record.object.as_str(), record.detail.as_str()) == expected_record)
     };
     cluster.state_is("the audit chain has the record", exists).await;
 }
 
-/// Waits until every manager's keyring is locked under `epoch`, and no node key is or was in clear. After that no
+/// Waits until every manager's keyring is locked under `epoch`, and no node key is or was in plaintext. After that no
 /// manager writes its keyring.
 async fn all_locked(cluster: &Embedded, dir: &Path, epoch: u32) {
     let have_followed = |state: &State| {
@@ -135,13 +136,13 @@ async fn all_locked(cluster: &Embedded, dir: &Path, epoch: u32) {
     for number in 1..=3 {
         let file = keyring(dir, number);
         assert!(file.is_locked() && file.kek_epoch == epoch, "manager-{number}");
-        let folder = dir.join(format!("manager-{number}/identity"));
-        assert!(folder.join("key.sealed").exists() && !folder.join("key.der").exists());
+        let identity_dir = dir.join(format!("manager-{number}/identity"));
+        assert!(identity_dir.join("key.sealed").exists() && !identity_dir.join("key.der").exists());
     }
-    // A key that was in clear is replaced by a certificate renewal, which is not part of the DEK rotation.
+    // A key that was in plaintext is replaced by a certificate renewal, which is not part of the DEK rotation.
     let is_fresh = |number: u8| {
-        let folder = dir.join(format!("manager-{number}/identity"));
-        matches!(wardroom_ca::NodeFiles::was_exposed(&folder), Ok(false))
+        let identity_dir = dir.join(format!("manager-{number}/identity"));
+        matches!(wardroom_ca::NodeFiles::was_exposed(&identity_dir), Ok(false))
     };
     let settles = async {
         while !(1..=3).all(is_fresh) {
@@ -178,11 +179,11 @@ async fn one_key_unlocks_all_managers_which_count_as_locked_until_they_run() {
     assert!(unlocked.unwrap().managers.is_empty());
     assert_eq!(running, 3);
     led(&cluster).await;
-    is_noted(&cluster, "swarm.lock", "manager-1, manager-2, manager-3", "").await;
+    wait_for_audit_record(&cluster, "swarm.lock", "manager-1, manager-2, manager-3", "").await;
     // The wrong key was entered once for all of them.
-    is_noted(&cluster, "swarm.unlock", "manager-1", "with the key, after 1 wrong key").await;
+    wait_for_audit_record(&cluster, "swarm.unlock", "manager-1", "with the key, after 1 wrong key").await;
     for manager in ["manager-2", "manager-3"] {
-        is_noted(&cluster, "swarm.unlock", manager, "with the key").await;
+        wait_for_audit_record(&cluster, "swarm.unlock", manager, "with the key").await;
     }
     cluster.shutdown().await;
 }
@@ -210,8 +211,8 @@ async fn a_manager_under_an_earlier_key_is_unlocked_with_the_key_that_the_others
     let (cluster, client) = started(dir, false).await;
     assert!(cluster.is_locked());
     // The earlier key unlocks only the third manager, which is no quorum.
-    let facts = client.call(unlock(&first)).await.unwrap();
-    assert_eq!(facts.managers.len(), 2);
+    let info = client.call(unlock(&first)).await.unwrap();
+    assert_eq!(info.managers.len(), 2);
     assert!(!cluster.is_locked(), "one manager runs and waits for the others");
     cluster.shutdown().await;
 

@@ -1,5 +1,5 @@
-//! Reads and writes `cluster.json`, which lists the nodes of an embedded cluster as they were created. What a node is
-//! now is in its own manifest.
+//! Reads and writes `cluster.json`, which lists the nodes of an embedded cluster as they were created. The current role
+//! of a node is in the node's own manifest.
 
 use std::io;
 use std::path::Path;
@@ -7,10 +7,10 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 use wardroom_report::Report;
 
-use crate::files::json_file::{ContentError, JsonFile, is_plain};
+use crate::files::json_file::{ContentError, JsonFile, is_safe_name};
 use crate::files::manifest::{CLUSTER_MANIFEST, Manifest as NodeManifest, NodeRole, Phase};
 
-/// Since format 3, the folder of a node is the state directory of a daemon.
+/// Since format 3, the directory of each node has the same layout as the state directory of a daemon.
 const FILE: JsonFile = JsonFile {
     name: CLUSTER_MANIFEST,
     format: 3,
@@ -25,7 +25,8 @@ pub struct Manifest {
     pub cluster_id: String,
     pub managers: Vec<NodeEntry>,
     pub workers: Vec<NodeEntry>,
-    /// Set until the first change is committed. Earlier formats contain that change.
+    /// Marks an unfinished cluster, whose first change is not committed yet. Only its presence matters: it is `true` in
+    /// the current format, while earlier formats stored the change itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     founding: Option<serde_json::Value>,
 }
@@ -33,17 +34,19 @@ pub struct Manifest {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeEntry {
     pub node_id: String,
-    /// Also the name of the node's folder.
+    /// The node's hostname, which is also the name of its directory.
     pub hostname: String,
-    /// 0 for a worker.
+    /// The manager's id in Raft, or 0 for a worker.
     #[serde(default)]
     pub raft_id: u64,
-    /// `host:port` on loopback, also for a worker, because it can be promoted. Empty in earlier formats.
+    /// The node's loopback address as `host:port`. A worker has one too, because it can be promoted, but earlier
+    /// formats left it empty.
     #[serde(default)]
     pub address: String,
 }
 
 impl Manifest {
+    /// Returns the manifest of a cluster that is being created, and has no nodes yet.
     pub fn unfinished(cluster_id: String) -> Self {
         let founding = Some(true.into());
         Self { format: FILE.format, cluster_id, managers: Vec::new(), workers: Vec::new(), founding }
@@ -53,44 +56,44 @@ impl Manifest {
         FILE.read(dir, Self::check)
     }
 
-    /// Checks the names, because they are parts of paths, and the Raft ids.
+    /// Checks that a finished cluster has managers with Raft ids, and that its names are safe to use in paths.
     fn check(&self) -> Result<(), ContentError> {
-        let are_plain = self.nodes().all(|entry| is_plain(&entry.hostname) && is_plain(&entry.node_id));
-        let has_managers = !self.managers.is_empty() && self.managers.iter().all(|entry| entry.raft_id > 0);
-        if self.is_unfinished() || (is_plain(&self.cluster_id) && are_plain && has_managers) {
-            Ok(())
-        } else {
-            Err(ContentError::NotACluster)
+        if self.is_unfinished() {
+            return Ok(());
         }
+        let has_safe_names = is_safe_name(&self.cluster_id)
+            && self.nodes().all(|entry| is_safe_name(&entry.hostname) && is_safe_name(&entry.node_id));
+        let has_managers = !self.managers.is_empty() && self.managers.iter().all(|entry| entry.raft_id > 0);
+        if has_safe_names && has_managers { Ok(()) } else { Err(ContentError::NotACluster) }
     }
 
-    /// Replaces the manifest of a directory. Durable on return.
+    /// Replaces the manifest in `dir` atomically, and syncs it to disk.
     pub fn write(&self, dir: &Path) -> io::Result<()> {
         FILE.write(dir, self)
     }
 
-    /// Whether the creation of this cluster was interrupted, so that it has never served anybody.
+    /// Whether the creation of this cluster has not finished. Such a cluster has no user data, and may be deleted.
     pub fn is_unfinished(&self) -> bool {
         self.founding.is_some()
     }
 
     #[must_use]
-    pub fn finished(self) -> Self {
+    pub fn into_finished(self) -> Self {
         Self { founding: None, ..self }
     }
 
-    pub fn is_current(&self) -> bool {
+    pub fn has_current_format(&self) -> bool {
         self.format == FILE.format
     }
 
-    /// Converts an earlier format, which listed a promoted worker twice. `free_address` returns an address for each
-    /// worker.
+    /// Converts the manifest from an earlier format. Such formats listed a promoted worker as both a manager and a
+    /// worker, and had no addresses for workers. `free_address` is called to choose one for each worker.
     pub fn upgrade(&mut self, mut free_address: impl FnMut(&Self) -> Result<String, Report>) -> Result<(), Report> {
         self.format = FILE.format;
         let managers = &self.managers;
         self.workers.retain(|worker| managers.iter().all(|manager| manager.node_id != worker.node_id));
-        for place in 0..self.workers.len() {
-            self.workers[place].address = free_address(self)?;
+        for index in 0..self.workers.len() {
+            self.workers[index].address = free_address(self)?;
         }
         Ok(())
     }
@@ -100,11 +103,16 @@ impl Manifest {
         self.managers.iter().chain(&self.workers)
     }
 
-    pub fn write_nodes(&self, dir: &Path) -> io::Result<()> {
-        self.nodes().try_for_each(|entry| self.of_node(entry).write(&dir.join(&entry.hostname)))
+    /// Writes the manifest of each node into that node's directory below `dir`.
+    pub fn write_node_manifests(&self, dir: &Path) -> io::Result<()> {
+        for entry in self.nodes() {
+            self.node_manifest(entry).write(&dir.join(&entry.hostname))?;
+        }
+        Ok(())
     }
 
-    pub fn of_node(&self, entry: &NodeEntry) -> NodeManifest {
+    /// Builds the manifest with which one of the cluster's nodes starts for the first time.
+    pub fn node_manifest(&self, entry: &NodeEntry) -> NodeManifest {
         let role = if entry.raft_id == 0 { NodeRole::Worker } else { NodeRole::Manager };
         NodeManifest {
             raft_id: entry.raft_id,
@@ -127,7 +135,7 @@ mod tests {
     #[test]
     fn a_name_that_leaves_the_folder_is_refused() {
         let dir = tempfile::tempdir().unwrap();
-        let mut wrong = Manifest::unfinished("c1".into()).finished();
+        let mut wrong = Manifest::unfinished("c1".into()).into_finished();
         wrong.managers.push(NodeEntry {
             node_id: "n1".into(),
             hostname: "../elsewhere".into(),
@@ -146,10 +154,10 @@ mod tests {
             "workers": [{"node_id": "n2", "hostname": "worker-1"}, {"node_id": "n3", "hostname": "worker-2"}]}"#;
         fs::write(dir.path().join(CLUSTER_MANIFEST), text).unwrap();
         let mut manifest = Manifest::read(dir.path()).unwrap().unwrap();
-        assert!(!manifest.is_current());
-        manifest.upgrade(|known| Ok(format!("127.0.0.1:{}", 22000 + known.workers.len()))).unwrap();
+        assert!(!manifest.has_current_format());
+        manifest.upgrade(|manifest| Ok(format!("127.0.0.1:{}", 22000 + manifest.workers.len()))).unwrap();
         let nodes: Vec<_> = manifest.nodes().map(|entry| (entry.node_id.as_str(), entry.address.as_str())).collect();
         assert_eq!(nodes, [("n2", "127.0.0.1:21000"), ("n3", "127.0.0.1:22001")]);
-        assert!(manifest.is_current());
+        assert!(manifest.has_current_format());
     }
 }

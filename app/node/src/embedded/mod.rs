@@ -1,4 +1,4 @@
-//! Runs an embedded cluster: several nodes in this process, each with its own state directory below one folder.
+//! Runs an embedded cluster: several nodes in this process, each with its own state directory.
 //!
 //! ```text
 //! cluster_dir (lock, manifest) ─> create_cluster (root, keys) ─> embedded_cluster (nodes) ─> node_care

@@ -1,11 +1,13 @@
-//! Does for the nodes of an embedded cluster what needs a running manager, which the same process has.
+//! Looks after the nodes of an embedded cluster with the help of the managers in the same process: unlocks managers,
+//! replaces certificates, and lets demoted managers run tasks.
 
 use std::convert::Infallible;
 use std::future::pending;
 use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
-use wardroom_ca::{KeyStorage, NodeFiles, Role as Certified};
+use wardroom_ca::{KeyStorage, NodeFiles, Role as CertificateRole};
+use wardroom_keys::UnlockKey;
 use wardroom_manager::state::State;
 use wardroom_manager::state::command::Command;
 use wardroom_manager::state::model::ids::NodeId;
@@ -14,45 +16,52 @@ use wardroom_manager::{Manager, ProposeError, issuer};
 use wardroom_report::Report;
 
 use super::cluster_node::ClusterNode;
-use crate::daemon::state_dir::IDENTITY;
-use crate::initial_state::system;
+use crate::daemon::state_dir::IDENTITY_DIR;
+use crate::initial_state::system_actor;
 use crate::reports::explain;
 use crate::server::control_router::ControlRouter;
 use crate::unlocking::Locks;
 
-const AGAIN: Duration = Duration::from_secs(5);
+/// The pause before a refused command is proposed again.
+const RETRY_PAUSE: Duration = Duration::from_secs(5);
 /// How long the managers may take to elect a leader.
-pub const ELECTION: Duration = Duration::from_secs(15);
-/// Lets a manager notice that it no longer leads.
-const NEXT_LEADER: Duration = Duration::from_millis(50);
+pub const ELECTION_TIMEOUT: Duration = Duration::from_secs(15);
+/// The pause after a proposal to a former leader, in which that manager can notice that it no longer leads.
+const LEADER_CHANGE_PAUSE: Duration = Duration::from_millis(50);
 
-/// Makes a change through the leader, or through its successor if it is replaced before it has made the change.
+/// Proposes a command through the leader. If the leader is replaced in the meantime, tries again with its successor.
 pub async fn propose(router: &ControlRouter, command: Command) -> Result<(), Report> {
-    let proposing = async {
+    let attempts = async {
         loop {
-            match router.leader().await.proposer().propose(system(), command.clone()).await {
-                Err(ProposeError::NotLeader { .. }) => sleep(NEXT_LEADER).await,
-                result => return result.map(drop),
+            match router.leader().await.proposer().propose(system_actor(), command.clone()).await {
+                Ok(_) => return Ok(()),
+                Err(ProposeError::NotLeader { .. }) => sleep(LEADER_CHANGE_PAUSE).await,
+                Err(error) => return Err(explain(&error)),
             }
         }
     };
-    let result = timeout(ELECTION, proposing).await.unwrap_or(Err(ProposeError::NotLeader { leader: None }));
-    result.map_err(|error| explain(&error))
+    match timeout(ELECTION_TIMEOUT, attempts).await {
+        Ok(result) => result,
+        Err(_elapsed) => Err(explain(&ProposeError::NotLeader { leader: None })),
+    }
 }
 
-/// A crash can leave a manager under an earlier unlock key. Unlocks it as soon as a running manager stores that key.
-/// After an error it keeps waiting for its key.
+/// Unlocks each locked manager as soon as a running manager has its unlock key in the replicated state. This is needed
+/// because a crash can leave a manager under an earlier unlock key. Each key is tried once. Never returns.
 pub async fn unlock_with_stored_keys(router: &ControlRouter, locks: &Locks) -> Infallible {
-    let mut epochs = locks.epochs();
-    let Some(manager) = router.managers().pop().filter(|_| !epochs.is_empty()) else { return pending().await };
+    let mut epochs = locks.needed_epochs();
+    if epochs.is_empty() {
+        return pending().await;
+    }
+    let Some(manager) = router.managers().pop() else { return pending().await };
+
     let mut indices = manager.replica().indices();
     loop {
-        while let Some((epoch, key)) =
-            epochs.iter().find_map(|epoch| Some((*epoch, manager.stored_unlock_key(*epoch)?)))
-        {
+        while let Some((epoch, key)) = find_stored_key(&manager, &epochs) {
             epochs.retain(|other| *other != epoch);
-            let how = "with the key that the other managers store";
-            if let Err(refusal) = locks.open(key, system(), how, 0).await {
+            let method = "with the key that the other managers store";
+            let wrong_keys = 0;
+            if let Err(refusal) = locks.unlock_managers(key, system_actor(), method, wrong_keys).await {
                 tracing::error!(%refusal, epoch, "a manager that uses an earlier unlock key could not be started");
             }
         }
@@ -62,54 +71,71 @@ pub async fn unlock_with_stored_keys(router: &ControlRouter, locks: &Locks) -> I
     }
 }
 
-/// Replaces the certificate of a stopped worker, if the managers would refuse it, for example because it has expired,
-/// or if it is a manager's.
+/// Returns the first of `epochs` for which `manager` stores the unlock key, together with that key.
+fn find_stored_key(manager: &Manager, epochs: &[u32]) -> Option<(u32, UnlockKey)> {
+    for &epoch in epochs {
+        if let Some(key) = manager.stored_unlock_key(epoch) {
+            return Some((epoch, key));
+        }
+    }
+    None
+}
+
+/// Replaces the certificate of a stopped worker if the managers would refuse it, for example because it has expired, or
+/// if it has the role of a manager.
 pub async fn replace_refused_certificate(
     router: &ControlRouter,
     leader: &Manager,
     worker: &ClusterNode,
 ) -> Result<(), Report> {
-    let identity = worker.dir.join(IDENTITY);
-    let (shown, facts) = NodeFiles::identity(&identity).map_err(|error| explain(&error))?;
-    let clock = &*worker.environment.clock;
+    let identity_dir = worker.dir.join(IDENTITY_DIR);
+    let (identity, old_certificate) = NodeFiles::identity(&identity_dir).map_err(|error| explain(&error))?;
+    // An earlier release saved the certificate of a promoted worker before it listed the node as a manager. Passing no
+    // certificate to the issuer forces a replacement.
+    let old_certificate = if identity.role == CertificateRole::Worker { Some(&old_certificate) } else { None };
+
+    let now_ms = worker.environment.clock.now_ms();
     let random = &*worker.environment.random;
-    // An earlier release saved the certificate of a promoted worker before it listed the node as a manager.
-    let facts = Some(facts).filter(|_| shown.role == Certified::Worker);
-    let made = issuer::replacement(leader, &shown.node_id, Certified::Worker, facts.as_ref(), clock.now_ms(), random);
-    let Some((files, certificate)) = made.map_err(|error| explain(&error))? else { return Ok(()) };
-    files.save(&identity, &KeyStorage::Clear).map_err(|error| explain(&error))?;
-    let node = NodeId::new(&shown.node_id);
+    let replacement =
+        issuer::replacement(leader, &identity.node_id, CertificateRole::Worker, old_certificate, now_ms, random)
+            .map_err(|error| explain(&error))?;
+    let Some((files, certificate)) = replacement else { return Ok(()) };
+    files.save(&identity_dir, &KeyStorage::Clear).map_err(|error| explain(&error))?;
+
+    let node = NodeId::new(&identity.node_id);
     if !leader.replica().read(|state| state.nodes().contains_key(&node)) {
-        // The worker was removed while it was stopped. With its new certificate it can ask the managers, who tell it.
+        // The worker was removed while it was stopped. It only needs the certificate to learn that from the managers.
         return Ok(());
     }
     propose(router, Command::SetCertificate { node, certificate }).await
 }
 
-/// Lets demoted managers run tasks. A node that was created as a manager of an embedded cluster runs none.
+/// Allows each manager that gets demoted to run tasks. This is needed because the nodes that an embedded cluster
+/// creates as managers run none. Never returns.
 pub async fn let_workers_run_tasks(router: &ControlRouter) -> Infallible {
     loop {
         let leader = router.leader().await;
         let mut indices = leader.replica().indices();
         while leader.leadership().borrow().mine {
-            let Some(command) = leader.replica().read(idle_worker) else {
-                if indices.changed().await.is_err() {
-                    break;
+            if let Some(command) = leader.replica().read(command_to_enable_tasks) {
+                if let Err(error) = leader.proposer().propose(system_actor(), command).await {
+                    tracing::warn!(%error, "a demoted manager cannot run tasks yet; retrying");
+                    sleep(RETRY_PAUSE).await;
                 }
-                continue;
-            };
-            if let Err(error) = leader.proposer().propose(system(), command).await {
-                tracing::warn!(%error, "a demoted manager cannot run tasks yet; retrying");
-                sleep(AGAIN).await;
+            } else if indices.changed().await.is_err() {
+                break;
             }
         }
     }
 }
 
-fn idle_worker(state: &State) -> Option<Command> {
+/// Looks for a worker that may not run tasks, and returns a command that admits it again as one that may.
+fn command_to_enable_tasks(state: &State) -> Option<Command> {
     let token_digest = state.cluster()?.token(Role::Worker).digest;
-    let is_idle = |node: &&Node| node.desired_role == Role::Worker && !node.is_in_raft() && !node.runs_tasks;
-    let node = state.nodes().values().find(is_idle)?;
+    let node = state
+        .nodes()
+        .values()
+        .find(|node| node.desired_role == Role::Worker && !node.is_in_raft() && !node.runs_tasks)?;
     Some(Command::AdmitNode { node: Node { runs_tasks: true, ..node.clone() }, token_digest })
 }
 

@@ -13,11 +13,11 @@ use wardroom_report::Report;
 use super::create_cluster::cannot_write;
 use crate::files::dir_lock::{self, Lock, LockOutcome};
 
-/// Number of random characters in the name. Short, because the path of a socket has a limited length.
-const SUFFIX: usize = 8;
+/// The number of random characters in the directory's name. It is small, because the path of a socket must be short.
+const SUFFIX_LENGTH: usize = 8;
 const PREFIX: &str = "wardroom-";
-/// Marker file: any process that gets the lock of a directory with this file may remove the directory. It is created
-/// under the lock.
+/// The name of a file that marks a directory as temporary. Any process that gets the lock of such a directory may
+/// remove it. Therefore the file is only created while the lock is held.
 pub const EPHEMERAL: &str = "ephemeral";
 
 /// A temporary directory, removed when it is dropped.
@@ -30,18 +30,20 @@ impl TempClusterDir {
     /// Creates a temporary directory. With `keep` it is never removed.
     pub fn create(keep: bool) -> Result<Self, Report> {
         let parent = std::env::temp_dir();
-        if let Err(error) = sweep(&parent) {
+        if let Err(error) = remove_abandoned_dirs(&parent) {
             tracing::warn!(%error, "cannot search for the directories of killed demos");
         }
         Self::create_in(&parent, keep).map_err(|error| cannot_write(&parent, &error))
     }
 
     fn create_in(parent: &Path, keep: bool) -> io::Result<Self> {
-        let mut named = Builder::new();
-        named.prefix(PREFIX).rand_bytes(SUFFIX).permissions(Permissions::from_mode(0o700));
-        let mut dir = named.tempdir_in(parent.canonicalize()?)?;
-        let lock = match dir_lock::take(dir.path())? {
-            LockOutcome::Mine(lock) => Some(lock),
+        let mut dir = Builder::new()
+            .prefix(PREFIX)
+            .rand_bytes(SUFFIX_LENGTH)
+            .permissions(Permissions::from_mode(0o700))
+            .tempdir_in(parent.canonicalize()?)?;
+        let lock = match dir_lock::try_lock(dir.path())? {
+            LockOutcome::Acquired(lock) => Some(lock),
             LockOutcome::Held(_) => None,
         };
         if !keep {
@@ -51,44 +53,47 @@ impl TempClusterDir {
         Ok(Self { dir, lock })
     }
 
-    /// An absolute path.
+    /// Returns the absolute path of the directory.
     pub fn path(&self) -> &Path {
         self.dir.path()
     }
 
-    /// Hands over the directory's lock. Returns it only once.
+    /// Hands the directory's lock over to the caller. Returns `None` if the lock was already taken.
+    // RENAME: take_lock
     pub fn lock(&mut self) -> Option<Lock> {
         self.lock.take()
     }
 }
 
-/// Marks a temporary directory as permanent. Its lock must be held.
+/// Marks a temporary directory as permanent. The caller must hold its lock.
+// RENAME: make_permanent
 pub fn retain(dir: &Path) -> io::Result<()> {
     durable_file::remove(&dir.join(EPHEMERAL))
 }
 
 /// Removes the directories that killed processes of this user have left in `parent`.
-fn sweep(parent: &Path) -> io::Result<()> {
+fn remove_abandoned_dirs(parent: &Path) -> io::Result<()> {
     for entry in fs::read_dir(parent)? {
         let entry = entry?;
-        let is_named_so = entry.file_name().to_str().is_some_and(|name| name.starts_with(PREFIX));
-        if is_named_so && let Err(error) = sweep_one(&entry.path()) {
+        let has_prefix = entry.file_name().to_str().is_some_and(|name| name.starts_with(PREFIX));
+        if has_prefix && let Err(error) = remove_if_abandoned(&entry.path()) {
             tracing::warn!(%error, path = %entry.path().display(), "cannot remove the directory of a killed demo");
         }
     }
     Ok(())
 }
 
-fn sweep_one(dir: &Path) -> io::Result<()> {
-    let found = fs::symlink_metadata(dir)?;
-    let is_ours = found.is_dir() && found.uid() == rustix::process::geteuid().as_raw();
+/// Removes a directory if it belongs to this user, is marked as temporary, and is not locked by a running demo.
+fn remove_if_abandoned(dir: &Path) -> io::Result<()> {
+    let metadata = fs::symlink_metadata(dir)?;
+    let is_ours = metadata.is_dir() && metadata.uid() == rustix::process::geteuid().as_raw();
     if !is_ours || !dir.join(EPHEMERAL).exists() {
         return Ok(());
     }
-    match dir_lock::take(dir)? {
+    match dir_lock::try_lock(dir)? {
         // Check again under the lock, because the owner may have marked the directory as permanent.
-        LockOutcome::Mine(_lock) if dir.join(EPHEMERAL).exists() => fs::remove_dir_all(dir),
-        LockOutcome::Mine(_) | LockOutcome::Held(_) => Ok(()),
+        LockOutcome::Acquired(_lock) if dir.join(EPHEMERAL).exists() => fs::remove_dir_all(dir),
+        LockOutcome::Acquired(_) | LockOutcome::Held(_) => Ok(()),
     }
 }
 
@@ -139,7 +144,7 @@ mod tests {
         fs::create_dir(&elsewhere).unwrap();
         fs::write(elsewhere.join(EPHEMERAL), "").unwrap();
         std::os::unix::fs::symlink(&elsewhere, parent.path().join("wardroom-link")).unwrap();
-        sweep(parent.path()).unwrap();
+        remove_abandoned_dirs(parent.path()).unwrap();
         assert!(!dead.exists());
         for stays in [kept.as_path(), &retained, live.path(), &foreign, &elsewhere] {
             assert!(stays.exists(), "{}", stays.display());

@@ -1,4 +1,4 @@
-//! Deletes files and folders durably.
+//! Deletes files and directories durably.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -6,34 +6,35 @@ use std::path::Path;
 
 use wardroom_ca::durable_file::{overwrite, remove, sync_folder_of};
 
-/// Deletes a file if it exists. Durable on return.
+/// Deletes a file if it exists, and syncs the deletion to disk.
 pub fn delete_file(path: &Path) -> io::Result<()> {
     remove(path)?;
     sync_folder_of(path)
 }
 
-/// Deletes a folder with its contents, and overwrites each file first. Durable on return. Does nothing if the folder
-/// does not exist.
+/// Deletes a file, or a directory with its contents, and syncs the deletion to disk. Each file is overwritten first.
+/// Does nothing if the path does not exist.
 ///
-/// Overwriting may not reach the old blocks on disks that relocate them. Therefore secret data is encrypted, and its
-/// keys are deleted first.
-pub fn shred(folder: &Path) -> io::Result<()> {
-    match fs::symlink_metadata(folder) {
+/// Overwriting may not reach the old blocks on disks that relocate them. Therefore secret data is also encrypted, and
+/// callers delete its keys first.
+pub fn shred(path: &Path) -> io::Result<()> {
+    let metadata = match fs::symlink_metadata(path) {
+        Ok(metadata) => metadata,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         Err(error) => return Err(error),
-        Ok(found) if !found.is_dir() => {
-            // Links are not followed, and special files have no content.
-            if found.is_file() {
-                overwrite(&OpenOptions::new().write(true).open(folder)?)?;
-            }
-            return delete_file(folder);
+    };
+    if !metadata.is_dir() {
+        // Only regular files are overwritten: links must not be followed, and special files have no content.
+        if metadata.is_file() {
+            overwrite(&OpenOptions::new().write(true).open(path)?)?;
         }
-        Ok(_) => {}
+        return delete_file(path);
     }
-    for entry in fs::read_dir(folder)? {
+
+    for entry in fs::read_dir(path)? {
         shred(&entry?.path())?;
     }
-    File::open(folder)?.sync_all()?;
-    fs::remove_dir(folder)?;
-    sync_folder_of(folder)
+    File::open(path)?.sync_all()?;
+    fs::remove_dir(path)?;
+    sync_folder_of(path)
 }

@@ -7,21 +7,21 @@ use std::{fs, io};
 use wardroom_ca::durable_file;
 use wardroom_engine::LocalEngine;
 
-pub const ENGINE: &str = "engine";
+pub const ENGINE_FILE: &str = "engine";
 
-/// `None` if the daemon has run no tasks yet, or is of an earlier release.
+/// Reads the recorded engine. Returns `None` if no agent has run in this directory, or only one of an earlier release.
 pub fn read(dir: &Path) -> io::Result<Option<LocalEngine>> {
-    match fs::read_to_string(dir.join(ENGINE)) {
+    match fs::read_to_string(dir.join(ENGINE_FILE)) {
         Ok(address) => Ok(Some(LocalEngine::at(&address))),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error),
     }
 }
 
-/// Writes only after a change, so that a full disk keeps the record right. Durable on return.
+/// Records the engine durably. An unchanged record is not written again, so that this also succeeds on a full disk.
 pub fn write(dir: &Path, engine: &LocalEngine) -> io::Result<()> {
     if matches!(read(dir), Ok(Some(recorded)) if recorded == *engine) {
         return Ok(());
     }
-    durable_file::replace(&dir.join(ENGINE), engine.address().as_bytes(), 0o600)
+    durable_file::replace(&dir.join(ENGINE_FILE), engine.address().as_bytes(), 0o600)
 }

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use wardroom_ca::durable_file;
 use wardroom_report::Report;
 
-/// The name and format of a file, and what to do about each error.
+/// The name and format of a JSON file, and the hints that are shown if it cannot be loaded.
 pub struct JsonFile {
     pub name: &'static str,
     /// The format that this program writes. Newer formats are refused.
@@ -20,12 +20,13 @@ pub struct JsonFile {
     pub if_damaged: &'static str,
 }
 
+/// The only field that every format of a file has.
 #[derive(Deserialize)]
 struct FormatOnly {
     format: u32,
 }
 
-/// What is wrong with a file that has the right fields.
+/// Why the content of a file is invalid, although it could be parsed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ContentError {
     #[error("it does not describe a cluster")]
@@ -37,7 +38,7 @@ pub enum ContentError {
 }
 
 impl JsonFile {
-    /// Reads the file of a directory. `None` if there is none. `check` says what is wrong with the content.
+    /// Reads the file in `dir`, and validates its content with `check`. Returns `None` if the file does not exist.
     pub fn read<T: DeserializeOwned>(
         &self,
         dir: &Path,
@@ -48,15 +49,13 @@ impl JsonFile {
             Ok(text) => text,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) => {
-                return Err(
-                    Report::failure(format!("cannot read {}: {error}", path.display())).hint(self.if_unreadable)
-                );
+                let message = format!("cannot read {}: {error}", path.display());
+                return Err(Report::failure(message).hint(self.if_unreadable));
             }
         };
-        let damaged =
-            |what: String| Report::failure(format!("{} is damaged: {what}", path.display())).hint(self.if_damaged);
-        // The other fields of a newer format may be unknown, so the number is read first.
-        let FormatOnly { format } = serde_json::from_slice(&text).map_err(|error| damaged(error.to_string()))?;
+
+        // A newer format may have other fields, so the format number is checked before the rest is parsed.
+        let FormatOnly { format } = serde_json::from_slice(&text).map_err(|error| self.damage_report(&path, &error))?;
         if format > self.format {
             return Err(Report::failure(format!(
                 "{} has format {format}, which this wardroom does not support (the newest supported format is {})",
@@ -65,12 +64,17 @@ impl JsonFile {
             ))
             .hint(self.if_newer));
         }
-        let content = serde_json::from_slice(&text).map_err(|error| damaged(error.to_string()))?;
-        check(&content).map_err(|error| damaged(error.to_string()))?;
+
+        let content = serde_json::from_slice(&text).map_err(|error| self.damage_report(&path, &error))?;
+        check(&content).map_err(|error| self.damage_report(&path, &error))?;
         Ok(Some(content))
     }
 
-    /// Replaces the file of a directory. Durable on return.
+    fn damage_report(&self, path: &Path, error: &dyn std::error::Error) -> Report {
+        Report::failure(format!("{} is damaged: {error}", path.display())).hint(self.if_damaged)
+    }
+
+    /// Replaces the file in `dir` atomically, and syncs it to disk.
     pub fn write(&self, dir: &Path, content: &impl Serialize) -> io::Result<()> {
         let mut text = serde_json::to_vec_pretty(content)?;
         text.push(b'\n');
@@ -78,7 +82,7 @@ impl JsonFile {
     }
 }
 
-/// Whether an id or a hostname can be part of a path.
-pub fn is_plain(name: &str) -> bool {
+/// Whether an id or a hostname is safe to use as part of a path.
+pub fn is_safe_name(name: &str) -> bool {
     !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')
 }

@@ -1,5 +1,5 @@
-//! Stores a running manager's keyring and TLS key; with autolock neither opens without the unlock key. Certificate
-//! renewals and key rotations change the same files, so a mutex serializes them.
+//! Stores a running manager's keyring and its node's TLS key. With autolock, neither can be decrypted without the
+//! unlock key. Certificate renewals and key rotations change the same files, so a mutex serializes them.
 
 use std::fs;
 use std::io;
@@ -19,211 +19,227 @@ use crate::reports::explain_with;
 
 pub const KEYRING: &str = "keyring";
 
-/// The open keys of a manager in this process. Clones share the same keys.
+/// The decrypted keys of a manager in this process. Clones share the same keys.
 #[derive(Clone)]
 pub struct OpenManagerKeys {
-    ring: Arc<SharedKeyring>,
-    store: Arc<Store>,
+    keyring: Arc<SharedKeyring>,
+    store: Arc<DiskKeyStore>,
 }
 
 impl OpenManagerKeys {
-    /// Takes an open keyring that nothing else in this process uses, and deletes temporary files that a crash has left
-    /// beside it. `disk` is the manager's, `identity` the folder of its node.
-    pub fn open(keyring: Keyring, disk: Arc<dyn Disk>, identity: PathBuf, random: Arc<dyn Random>) -> Self {
-        let store = Arc::new(Store {
+    /// Takes over a decrypted keyring, and deletes temporary files that a crash has left next to its file. Nothing else
+    /// in this process may be using that file. `disk` is the manager's disk, and `identity_dir` has the node's key.
+    pub fn open(keyring: Keyring, disk: Arc<dyn Disk>, identity_dir: PathBuf, random: Arc<dyn Random>) -> Self {
+        let store = Arc::new(DiskKeyStore {
             keyring: DiskKeyring::new(disk, KEYRING),
-            identity,
-            cluster: keyring.cluster().to_owned(),
-            node: keyring.node().to_owned(),
+            identity_dir,
+            cluster_id: keyring.cluster().to_owned(),
+            node_id: keyring.node().to_owned(),
             random,
-            own: Mutex::new(None),
-            exposed: watch::Sender::new(false),
+            node_key: Mutex::new(None),
+            is_key_exposed: watch::Sender::new(false),
         });
         if let Err(error) = store.keyring.sweep() {
             tracing::warn!(%error, "temporary files next to the keyring could not be removed; the next start retries");
         }
-        let ring = SharedKeyring::new(keyring, Arc::<Store>::clone(&store));
-        Self { ring: Arc::new(ring), store }
+        let keyring = SharedKeyring::new(keyring, Arc::<DiskKeyStore>::clone(&store));
+        Self { keyring: Arc::new(keyring), store }
     }
 
-    /// Saves a new keyring, durably. The keyring itself defines whether autolock is on.
+    /// Like [`Self::open`], but for a new keyring, which is saved durably. The keyring defines whether autolock is on.
     pub fn create(
         keyring: Keyring,
         disk: Arc<dyn Disk>,
-        identity: PathBuf,
+        identity_dir: PathBuf,
         random: Arc<dyn Random>,
     ) -> io::Result<Self> {
         let bytes = keyring.encode();
-        let keys = Self::open(keyring, disk, identity, random);
+        let keys = Self::open(keyring, disk, identity_dir, random);
         keys.store.save_keyring(&bytes)?;
         Ok(keys)
     }
 
-    pub fn ring(&self) -> Arc<SharedKeyring> {
-        Arc::clone(&self.ring)
+    pub fn keyring(&self) -> Arc<SharedKeyring> {
+        Arc::clone(&self.keyring)
     }
 
-    /// Returns whether the keys have left this process's memory, because no part of the manager uses them any more.
-    pub fn forget(self) -> bool {
-        let ring = Arc::downgrade(&self.ring);
+    /// Drops this handle. Returns `true` if it was the last reference to the keyring, so that the keys are erased from
+    /// memory.
+    pub fn release(self) -> bool {
+        let keyring = Arc::downgrade(&self.keyring);
         drop(self);
-        ring.strong_count() == 0
+        keyring.strong_count() == 0
     }
 
-    pub fn locks(&self) -> bool {
-        self.ring.status().autolock
+    pub fn has_autolock(&self) -> bool {
+        self.keyring.status().autolock
     }
 
-    /// Saves the node's key again as the keyring requires, because a crash may have come between the two.
-    pub fn load_node(&self) -> Result<NodeFiles, FilesError> {
-        let mut own = self.store.own();
-        let files = NodeFiles::load(&self.store.identity, Some(&*self.ring))?;
+    /// Loads the node's certificate, key and roots. Also makes sure that the key is stored encrypted exactly if
+    /// autolock is on, because a crash may have interrupted a change of that setting.
+    pub fn load_node_files(&self) -> Result<NodeFiles, FilesError> {
+        let mut node_key = self.store.lock_node_key();
+        let files = NodeFiles::load(&self.store.identity_dir, Some(&*self.keyring))?;
         let key = SecretBytes::new(files.key.expose().to_vec());
-        let dek = self.ring.dek();
-        let rested = self.store.rest(&key, self.locks().then_some(&*dek));
-        if let Err(error) = rested {
-            // The manager's key rotation tries again.
+
+        let dek = self.keyring.dek();
+        let encrypt_with = if self.has_autolock() { Some(&*dek) } else { None };
+        if let Err(error) = self.store.rewrite_node_key(&key, encrypt_with) {
+            // The node can run anyway, and the manager's key rotation tries again.
             tracing::error!(
                 error = chain(&error),
                 "the node's key could not be saved in the form that autolock requires"
             );
         }
-        *own = Some(key);
+        *node_key = Some(key);
         Ok(files)
     }
 
-    /// Saves new files of this node. With autolock their key is never on the disk in clear.
-    pub fn save_node(&self, files: &NodeFiles) -> Result<(), FilesError> {
-        let mut own = self.store.own();
-        let dek = self.ring.dek();
-        let rest = self.store.form(self.locks().then_some(&*dek));
-        files.save(&self.store.identity, &rest)?;
-        *own = Some(SecretBytes::new(files.key.expose().to_vec()));
-        self.store.warn_of_exposed_key();
+    /// Saves a new certificate, key and roots of this node. With autolock, the key is only written in encrypted form.
+    pub fn save_node_files(&self, files: &NodeFiles) -> Result<(), FilesError> {
+        let mut node_key = self.store.lock_node_key();
+        let dek = self.keyring.dek();
+        let encrypt_with = if self.has_autolock() { Some(&*dek) } else { None };
+        files.save(&self.store.identity_dir, &self.store.key_storage(encrypt_with))?;
+        *node_key = Some(SecretBytes::new(files.key.expose().to_vec()));
+        self.store.publish_key_exposure();
         Ok(())
     }
 
-    /// Whether the key in use was on this disk in clear before it was encrypted. Such a key has to be replaced.
-    pub fn exposed(&self) -> watch::Receiver<bool> {
-        self.store.exposed.subscribe()
+    /// Returns a channel that says whether the node's current key was on disk in plaintext before it was encrypted.
+    /// Such a key has to be replaced.
+    pub fn watch_key_exposure(&self) -> watch::Receiver<bool> {
+        self.store.is_key_exposed.subscribe()
     }
 }
 
-struct Store {
+/// Writes the keyring and the node's key to disk whenever the [`SharedKeyring`] asks for it.
+struct DiskKeyStore {
     keyring: DiskKeyring,
-    identity: PathBuf,
-    cluster: String,
-    node: String,
+    identity_dir: PathBuf,
+    cluster_id: String,
+    node_id: String,
     random: Arc<dyn Random>,
-    /// The node's key in use. It is kept here so that it can be saved in another form without reading the old file.
-    own: Mutex<Option<SecretBytes>>,
-    exposed: watch::Sender<bool>,
+    /// The node's current TLS key. It is kept here so that it can be re-encrypted without reading the old file.
+    node_key: Mutex<Option<SecretBytes>>,
+    is_key_exposed: watch::Sender<bool>,
 }
 
-impl Store {
-    fn own(&self) -> MutexGuard<'_, Option<SecretBytes>> {
+impl DiskKeyStore {
+    fn lock_node_key(&self) -> MutexGuard<'_, Option<SecretBytes>> {
         // A poisoned lock still contains a complete key, because the key is replaced in one step.
-        self.own.lock().unwrap_or_else(PoisonError::into_inner)
+        self.node_key.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn form<'a>(&'a self, dek: Option<&'a Dek>) -> KeyStorage<'a> {
-        dek.map_or(KeyStorage::Clear, |dek| {
-            KeyStorage::Encrypted(KeyEncryption {
-                dek,
-                cluster: &self.cluster,
-                node: &self.node,
-                random: &*self.random,
-            })
+    /// Describes how to store the node's key: encrypted with `dek`, or in plaintext if that is `None`.
+    fn key_storage<'a>(&'a self, dek: Option<&'a Dek>) -> KeyStorage<'a> {
+        let Some(dek) = dek else { return KeyStorage::Clear };
+        KeyStorage::Encrypted(KeyEncryption {
+            dek,
+            cluster: &self.cluster_id,
+            node: &self.node_id,
+            random: &*self.random,
         })
     }
 
-    fn rest(&self, key: &SecretBytes, dek: Option<&Dek>) -> Result<(), FilesError> {
-        NodeFiles::rest_key(&self.identity, key, &self.form(dek))?;
-        self.warn_of_exposed_key();
+    /// Stores the node's existing key encrypted with `dek`, or in plaintext if that is `None`.
+    fn rewrite_node_key(&self, key: &SecretBytes, dek: Option<&Dek>) -> Result<(), FilesError> {
+        NodeFiles::rest_key(&self.identity_dir, key, &self.key_storage(dek))?;
+        self.publish_key_exposure();
         Ok(())
     }
 
-    fn warn_of_exposed_key(&self) {
-        match NodeFiles::was_exposed(&self.identity) {
-            Ok(was) => publish(&self.exposed, was),
+    /// Checks whether the node's key was on disk in plaintext before it was encrypted, and publishes the answer.
+    fn publish_key_exposure(&self) {
+        match NodeFiles::was_exposed(&self.identity_dir) {
+            Ok(was_exposed) => publish(&self.is_key_exposed, was_exposed),
             Err(error) => tracing::warn!(%error, "cannot check whether this node's key was stored on disk unencrypted"),
         }
     }
 }
 
-impl KeyStore for Store {
+impl KeyStore for DiskKeyStore {
     fn save_keyring(&self, bytes: &SecretBytes) -> io::Result<()> {
         self.keyring.save(bytes)
     }
 
     fn save_node_key(&self, dek: Option<&Dek>) -> io::Result<()> {
-        let own = self.own();
-        let key = own.as_ref().ok_or_else(|| io::Error::other("this node has no identity yet"))?;
-        self.rest(key, dek).map_err(|error| io::Error::other(chain(&error)))
+        let node_key = self.lock_node_key();
+        let key = node_key.as_ref().ok_or_else(|| io::Error::other("this node has no identity yet"))?;
+        self.rewrite_node_key(key, dek).map_err(|error| io::Error::other(chain(&error)))
     }
 }
 
+/// A keyring as it was read from disk.
 pub enum StoredKeyring {
-    /// Autolock is off: the key that opens the keyring is in the same file.
+    /// Autolock is off, so the keyring could be decrypted with a key from the same file.
     Open(Keyring),
+    /// Autolock is on, so the unlock key is needed to decrypt the keyring.
     Locked(KeyringFile),
 }
 
-/// Reads the keyring at `path`, which must belong to the given node and cluster.
-pub fn inspect(path: &Path, cluster_id: &str, node_id: &str) -> Result<StoredKeyring, Report> {
-    let file = decode(path)?;
-    if file.is_locked() && (&*file.cluster, &*file.node) == (cluster_id, node_id) {
+/// Reads the keyring at `path`, and decrypts it unless it is locked. Fails if it belongs to another node or cluster.
+pub fn load(path: &Path, cluster_id: &str, node_id: &str) -> Result<StoredKeyring, Report> {
+    let file = read_keyring_file(path)?;
+    let belongs_to_node = file.cluster == cluster_id && file.node == node_id;
+    if file.is_locked() && belongs_to_node {
         return Ok(StoredKeyring::Locked(file));
     }
-    let opened = Keyring::open(file, cluster_id, node_id).map_err(|error| about(path, &error));
-    opened.map(StoredKeyring::Open)
+    let keyring = Keyring::open(file, cluster_id, node_id).map_err(|error| keyring_report(path, &error))?;
+    Ok(StoredKeyring::Open(keyring))
 }
 
-/// Opens a locked keyring with its unlock key.
+/// Reads a locked keyring, and decrypts it with its unlock key.
 pub fn unlock(path: &Path, cluster_id: &str, node_id: &str, key: &UnlockKey) -> Result<Keyring, Report> {
-    Keyring::unlock(decode(path)?, key, cluster_id, node_id).map_err(|error| about(path, &error))
+    let file = read_keyring_file(path)?;
+    Keyring::unlock(file, key, cluster_id, node_id).map_err(|error| keyring_report(path, &error))
 }
 
-fn decode(path: &Path) -> Result<KeyringFile, Report> {
-    KeyringFile::decode(read(path)?.expose()).map_err(|error| about(path, &error))
+fn read_keyring_file(path: &Path) -> Result<KeyringFile, Report> {
+    let bytes = read_private_file(path)?;
+    KeyringFile::decode(bytes.expose()).map_err(|error| keyring_report(path, &error))
 }
 
-fn about(path: &Path, error: &KeyringError) -> Report {
+fn keyring_report(path: &Path, error: &KeyringError) -> Report {
     explain_with(&path.display().to_string(), error)
 }
 
-/// Whether no manager has ever started at `path`: the folder contains neither a keyring nor files that need one.
-/// Temporary files of an interrupted write do not count.
-pub fn is_missing(path: &Path) -> io::Result<bool> {
-    let entries = match path.parent().map(fs::read_dir) {
-        Some(Ok(entries)) => entries,
-        Some(Err(error)) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        _ => return Ok(true),
+/// Whether no manager has ever started in the keyring's directory: it contains neither a keyring nor files that need
+/// one. Temporary files of an interrupted write do not count.
+pub fn is_missing(keyring_path: &Path) -> io::Result<bool> {
+    let Some(dir) = keyring_path.parent() else { return Ok(true) };
+    let entries = match fs::read_dir(dir) {
+        Ok(entries) => entries,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(true),
+        Err(error) => return Err(error),
     };
-    // The names of temporary files, of this release and of an earlier one.
-    let halves = [path.with_extension("tmp"), durable_file::temporary_path(path)];
+
+    // A keyring's temporary file can have either name, depending on the release that wrote it.
+    let temporary_files = [keyring_path.with_extension("tmp"), durable_file::temporary_path(keyring_path)];
     for entry in entries {
-        if !halves.contains(&entry?.path()) {
+        if !temporary_files.contains(&entry?.path()) {
             return Ok(false);
         }
     }
     Ok(true)
 }
 
-fn read(path: &Path) -> Result<SecretBytes, Report> {
-    let unreadable = |error: io::Error| {
-        Report::failure(format!("cannot read {}: {error}", path.display()))
-            .hint("restore the file: without it this manager's log cannot be read")
-    };
-    let mode = fs::metadata(path).map_err(unreadable)?.permissions().mode();
-    if mode & 0o077 != 0 {
+/// Reads a file that contains keys. Fails if anyone but its owner has access to it.
+fn read_private_file(path: &Path) -> Result<SecretBytes, Report> {
+    let metadata = fs::metadata(path).map_err(|error| unreadable_report(path, &error))?;
+    if metadata.permissions().mode() & 0o077 != 0 {
         return Err(Report::failure(format!("{} contains keys, and other users can read or write it", path.display()))
             .hint(format!(
                 "run `chmod 600 {}`, then start again; if others may have read it, rotate every secret",
                 path.display()
             )));
     }
-    fs::read(path).map(SecretBytes::new).map_err(unreadable)
+    fs::read(path).map(SecretBytes::new).map_err(|error| unreadable_report(path, &error))
+}
+
+fn unreadable_report(path: &Path, error: &io::Error) -> Report {
+    Report::failure(format!("cannot read {}: {error}", path.display()))
+        .hint("restore the file: without it this manager's log cannot be read")
 }
 
 #[cfg(test)]

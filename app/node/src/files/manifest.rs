@@ -1,5 +1,5 @@
-//! Reads and writes `node.json`, which names this node and any unfinished step. It is replaced before and after every
-//! step that must not stay half done, so that the next start finishes or undoes the step.
+//! Reads and writes `node.json`, the manifest that identifies this node and records any unfinished change. It is
+//! replaced before and after each change that must not stay half done, so that the next start can finish or undo it.
 
 use std::io;
 use std::path::Path;
@@ -10,10 +10,10 @@ use wardroom_ca::Role;
 use wardroom_report::Report;
 
 use super::delete::delete_file;
-use crate::files::json_file::{ContentError, JsonFile, is_plain};
+use crate::files::json_file::{ContentError, JsonFile, is_safe_name};
 
 pub const MANIFEST: &str = "node.json";
-/// The manifest of an embedded cluster, which is beside the folders of its nodes.
+/// The file name of an embedded cluster's manifest, which is stored next to the directories of its nodes.
 pub const CLUSTER_MANIFEST: &str = "cluster.json";
 const FILE: JsonFile = JsonFile {
     name: MANIFEST,
@@ -30,9 +30,9 @@ pub struct Manifest {
     pub phase: Phase,
     pub cluster_id: String,
     pub node_id: String,
-    /// The role in the node's certificate. If they differ, the certificate is right.
+    /// A copy of the role in the node's certificate. If the two differ after a crash, the certificate counts.
     pub role: NodeRole,
-    /// 0 for a worker.
+    /// The manager's id in Raft, or 0 for a worker.
     pub raft_id: u64,
     /// The `ip:port` at which a manager listens.
     pub listen: String,
@@ -45,19 +45,20 @@ pub struct Manifest {
     pub reason: String,
 }
 
-/// The unfinished step of a node.
+/// Whether a node is a member of its cluster, or in the middle of a change that a crash could interrupt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Phase {
     /// A cluster is being created or restored, and this was not confirmed to the caller yet. The next start undoes it.
     Founding,
-    /// The cluster has admitted the node. The next start finishes the step if the certificate was saved, else undoes
-    /// it.
+    /// The cluster has admitted the node. The next start finishes the join if the certificate was saved, and otherwise
+    /// undoes it.
     Joining,
+    /// The node belongs to its cluster, and no change is in progress.
     Member,
-    /// This manager is becoming the only one of its cluster. The next start finishes the step.
+    /// `--force-new-cluster` is making this manager the only one of its cluster. The next start finishes that.
     Refounding,
-    /// The node is leaving its cluster. The next start finishes the step.
+    /// The node is leaving its cluster. The next start finishes that.
     Leaving,
     /// The cluster has removed the node. Its keys are erased, and only the reason is kept.
     Removed,
@@ -80,8 +81,8 @@ impl From<NodeRole> for v1::Role {
 }
 
 impl NodeRole {
-    /// `None` for an operator, which is not a node.
-    pub fn of(role: Role) -> Option<Self> {
+    /// Converts the role in a certificate. Returns `None` for the role of an operator, who is not a node.
+    pub fn from_certificate_role(role: Role) -> Option<Self> {
         match role {
             Role::Manager => Some(Self::Manager),
             Role::Worker => Some(Self::Worker),
@@ -110,18 +111,18 @@ impl Manifest {
         FILE.read(dir, Self::check)
     }
 
-    /// Replaces the manifest of a directory. Durable on return.
+    /// Replaces the manifest in `dir` atomically, and syncs it to disk.
     pub fn write(&self, dir: &Path) -> io::Result<()> {
         FILE.write(dir, self)
     }
 
-    /// Deletes the manifest, after which the directory has no node. Durable on return.
+    /// Deletes the manifest durably. After that, the directory no longer describes a node.
     pub fn remove(dir: &Path) -> io::Result<()> {
         delete_file(&dir.join(MANIFEST))
     }
 
     fn check(&self) -> Result<(), ContentError> {
-        if !is_plain(&self.cluster_id) || !is_plain(&self.node_id) {
+        if !is_safe_name(&self.cluster_id) || !is_safe_name(&self.node_id) {
             return Err(ContentError::NotANode);
         }
         if self.role == NodeRole::Manager && self.raft_id == 0 {

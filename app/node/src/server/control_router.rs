@@ -24,97 +24,120 @@ use crate::refusal::Refusal;
 /// own deadline.
 const START_TIMEOUT: Duration = Duration::from_secs(8);
 /// Path prefix of the service that only managers provide.
-const CONTROL: &str = "/wardroom.v1.Control/";
+const CONTROL_PATH_PREFIX: &str = "/wardroom.v1.Control/";
 
+/// A manager that runs in this process.
 struct LocalManager {
     node: Arc<str>,
+    /// Only tests leave this empty.
     manager: Option<Manager>,
-    /// Set as soon as it can answer calls.
+    /// The manager's API. `None` until the manager is ready to answer calls.
     routes: Option<AxumRouter>,
-    /// Cancelled while the other managers cannot reach it. Its calls and streams end then, so that clients repeat them.
-    lost: CancellationToken,
+    /// Cancelled when the manager is cut off from the other managers. That ends its calls and streams, so that clients
+    /// repeat them with another manager.
+    cut_off: CancellationToken,
 }
 
-/// Clones route to the same managers.
+impl LocalManager {
+    fn is_reachable(&self) -> bool {
+        !self.cut_off.is_cancelled()
+    }
+
+    fn accepts_calls(&self) -> bool {
+        self.routes.is_some() && self.is_reachable()
+    }
+}
+
+/// The manager to which a call is sent. See [`LocalManager`] for the fields.
+struct CallTarget {
+    routes: AxumRouter,
+    cut_off: CancellationToken,
+}
+
+/// Passes calls of the Control API to a manager of this process. Clones route to the same managers.
 #[derive(Clone)]
 pub struct ControlRouter {
-    /// Calls go to the first one that answers. It stays the same as long as it runs, so that clients can read what they
-    /// have written.
+    /// Calls go to the first manager in this list that accepts calls. It stays the same one as long as it runs, so that
+    /// clients can read what they have written.
     managers: watch::Sender<Vec<LocalManager>>,
     /// The node whose manager this clone adds and removes.
     node: Arc<str>,
-    why_none: Arc<dyn Fn() -> BoxFuture<'static, Refusal> + Send + Sync>,
+    /// Waits for a limited time while a manager may still start, then returns the error that explains why there is
+    /// none.
+    no_manager_error: Arc<dyn Fn() -> BoxFuture<'static, Refusal> + Send + Sync>,
 }
 
 impl ControlRouter {
-    /// Starts without a manager. `why_none` returns the reason for a state of the process. While the state is passing,
-    /// a manager may still start, so calls wait.
+    /// Creates a router without a manager. While it has none, the `state` of the process decides what happens to a
+    /// call: the call waits as long as `is_transient` says that a manager may still start, and then fails with the
+    /// error that `error_for_state` returns.
     pub fn new<S: Send + Sync + 'static>(
         state: watch::Receiver<S>,
         is_transient: fn(&S) -> bool,
-        why_none: fn(&S) -> Refusal,
+        error_for_state: fn(&S) -> Refusal,
     ) -> Self {
-        let why_none = move || {
+        let no_manager_error = Arc::new(move || {
             let mut state = state.clone();
             async move {
                 // After a timeout, or when the process stops, the current state is reported.
                 let _ = tokio::time::timeout(START_TIMEOUT, state.wait_for(|state| !is_transient(state))).await;
-                why_none(&state.borrow())
+                error_for_state(&state.borrow())
             }
             .boxed()
-        };
-        Self { managers: watch::Sender::default(), node: "".into(), why_none: Arc::new(why_none) }
+        });
+        Self { managers: watch::Sender::default(), node: "".into(), no_manager_error }
     }
 
-    /// Waits for a limited time until the state of the process is no longer passing.
-    pub async fn settled(&self) {
-        (self.why_none)().await;
+    /// Waits for a limited time until the process is no longer in a transient state, such as starting.
+    pub async fn wait_until_settled(&self) {
+        (self.no_manager_error)().await;
     }
 
-    /// Returns the same router for the manager of another node.
+    /// Returns a clone of this router that adds and removes the manager of `node`.
     pub fn for_node(&self, node: &str) -> Self {
         Self { node: node.into(), ..self.clone() }
     }
 
-    pub fn started(&self, manager: &Manager) {
-        self.add(Some(manager.clone()), None);
+    /// Adds the node's manager, which has just started. It gets no calls until [`Self::enable_calls`].
+    pub fn add_manager(&self, manager: &Manager) {
+        self.replace_entry(Some(manager.clone()), None);
     }
 
-    /// Routes calls to the node's manager from now on. Does nothing if that is so already.
-    pub fn answers(&self) {
-        let answers = |known: &LocalManager| known.node == self.node && known.routes.is_some();
-        let has_answered = self.managers.borrow().iter().any(answers);
-        if let Some(manager) = self.manager().filter(|_| !has_answered) {
+    /// Routes calls to the node's manager from now on. Does nothing if calls are already enabled.
+    pub fn enable_calls(&self) {
+        let is_enabled = self.managers.borrow().iter().any(|entry| entry.node == self.node && entry.routes.is_some());
+        if !is_enabled && let Some(manager) = self.manager() {
             let routes = manager.local_routes().prepare().into_axum_router();
-            self.add(Some(manager), Some(routes));
+            self.replace_entry(Some(manager), Some(routes));
         }
     }
 
     /// Removes the node's manager, which is about to stop.
-    pub fn stopped(&self) {
-        self.managers.send_modify(|managers| managers.retain(|known| known.node != self.node));
+    pub fn remove_manager(&self) {
+        self.managers.send_modify(|managers| managers.retain(|entry| entry.node != self.node));
     }
 
-    fn add(&self, manager: Option<Manager>, routes: Option<AxumRouter>) {
+    /// Removes the node's entry from the list of managers, and appends a new one.
+    fn replace_entry(&self, manager: Option<Manager>, routes: Option<AxumRouter>) {
         self.managers.send_modify(|managers| {
-            managers.retain(|known| known.node != self.node);
+            managers.retain(|entry| entry.node != self.node);
             managers.push(LocalManager {
                 node: Arc::clone(&self.node),
                 manager,
                 routes,
-                lost: CancellationToken::new(),
+                cut_off: CancellationToken::new(),
             });
         });
     }
 
-    /// Sets whether the other managers can reach the node's manager.
+    /// Sets whether the other managers can reach the node's manager. If not, its calls end and it gets no new ones.
     pub fn set_reachable(&self, is_reachable: bool) {
         self.managers.send_modify(|managers| {
-            for known in managers.iter_mut().filter(|known| known.node == self.node) {
+            for entry in managers.iter_mut().filter(|entry| entry.node == self.node) {
                 if is_reachable {
-                    known.lost = CancellationToken::new();
+                    entry.cut_off = CancellationToken::new();
                 } else {
-                    known.lost.cancel();
+                    entry.cut_off.cancel();
                 }
             }
         });
@@ -122,73 +145,87 @@ impl ControlRouter {
 
     /// Returns the node's own manager, if it runs.
     pub fn manager(&self) -> Option<Manager> {
-        self.managers.borrow().iter().find(|known| known.node == self.node).and_then(|known| known.manager.clone())
+        let managers = self.managers.borrow();
+        let entry = managers.iter().find(|entry| entry.node == self.node)?;
+        entry.manager.clone()
     }
 
+    /// Returns all managers that run in this process.
     pub fn managers(&self) -> Vec<Manager> {
-        self.managers.borrow().iter().filter_map(|known| known.manager.clone()).collect()
+        self.managers.borrow().iter().filter_map(|entry| entry.manager.clone()).collect()
     }
 
-    /// Waits for a manager of this process that leads and has applied all earlier entries, and returns it.
+    fn reachable_managers(&self) -> Vec<Manager> {
+        let managers = self.managers.borrow();
+        managers.iter().filter(|entry| entry.is_reachable()).filter_map(|entry| entry.manager.clone()).collect()
+    }
+
+    /// Waits until a reachable manager of this process is the leader and has applied all earlier entries. Returns it.
     pub async fn leader(&self) -> Manager {
         let mut changes = self.managers.subscribe();
         loop {
             changes.mark_unchanged();
-            let reachable = |known: &LocalManager| known.manager.clone().filter(|_| !known.lost.is_cancelled());
-            let managers: Vec<Manager> = self.managers.borrow().iter().filter_map(reachable).collect();
-            let mut leading: FuturesUnordered<_> = managers.into_iter().map(leads).collect();
+            let mut candidates: FuturesUnordered<_> =
+                self.reachable_managers().into_iter().map(wait_until_leading).collect();
             tokio::select! {
                 biased;
-                Some(leader) = leading.next() => return leader,
+                Some(leader) = candidates.next() => return leader,
                 _ = changes.changed() => {}
             }
         }
     }
 
-    /// Returns the routes of the local socket: `own` first, then those of the current manager.
-    pub fn behind(self, own: Routes) -> Routes {
-        own.into_axum_router().fallback_service(self).into()
+    /// Adds this router to `routes` as their fallback, so that it gets all calls that they do not handle.
+    pub fn into_fallback_of(self, routes: Routes) -> Routes {
+        routes.into_axum_router().fallback_service(self).into()
     }
 
-    fn current(&self) -> Option<(AxumRouter, CancellationToken)> {
-        let reachable = |known: &LocalManager| known.routes.clone().filter(|_| !known.lost.is_cancelled());
-        self.managers.borrow().iter().find_map(|known| Some((reachable(known)?, known.lost.clone())))
+    /// Returns the first manager that accepts calls.
+    fn current_target(&self) -> Option<CallTarget> {
+        let managers = self.managers.borrow();
+        for entry in managers.iter() {
+            if let Some(routes) = &entry.routes
+                && entry.is_reachable()
+            {
+                return Some(CallTarget { routes: routes.clone(), cut_off: entry.cut_off.clone() });
+            }
+        }
+        None
     }
 
-    /// Returns the manager. Without one, waits until a manager answers or the reason for its absence is known.
-    async fn wait_for_manager(&self) -> Result<(AxumRouter, CancellationToken), Refusal> {
+    /// Waits until a manager accepts calls. Fails as soon as it is known why there is no such manager.
+    async fn wait_for_target(&self) -> Result<CallTarget, Refusal> {
         let mut managers = self.managers.subscribe();
-        let answers = |managers: &Vec<LocalManager>| {
-            managers.iter().any(|known| known.routes.is_some() && !known.lost.is_cancelled())
-        };
         let refusal = tokio::select! {
             biased;
-            Ok(_) = managers.wait_for(answers) => Refusal::stopping(),
-            refusal = (self.why_none)() => refusal,
+            // This error is only returned if the manager is removed again at once.
+            Ok(_) = managers.wait_for(|entries| entries.iter().any(LocalManager::accepts_calls)) => Refusal::stopping(),
+            refusal = (self.no_manager_error)() => refusal,
         };
-        self.current().ok_or(refusal)
+        self.current_target().ok_or(refusal)
     }
 }
 
-/// Makes a call. It fails, and its answer breaks off, as soon as the manager is `lost`.
-async fn call(
-    mut manager: AxumRouter,
-    request: Request<AxumBody>,
-    lost: CancellationToken,
-) -> Result<Response<AxumBody>, Infallible> {
+/// Sends a call to a manager. If the manager is cut off from the others, the call fails or its response stream ends.
+async fn forward_call(target: CallTarget, request: Request<AxumBody>) -> Result<Response<AxumBody>, Infallible> {
+    let CallTarget { mut routes, cut_off } = target;
     tokio::select! {
         biased;
-        Ok(response) = manager.call(request) => Ok(response.map(|body| {
-            AxumBody::new(StreamBody::new(BodyStream::new(body).take_until(lost.cancelled_owned())))
-        })),
-        () = lost.cancelled() => {
+        Ok(response) = routes.call(request) => Ok(response.map(|body| end_body_on_cancel(body, cut_off))),
+        () = cut_off.cancelled() => {
             let message = "this manager can no longer reach the other managers: repeat the command";
             Ok(tonic::Status::unavailable(message).into_http())
         }
     }
 }
 
-async fn leads(manager: Manager) -> Manager {
+fn end_body_on_cancel(body: AxumBody, token: CancellationToken) -> AxumBody {
+    let frames = BodyStream::new(body).take_until(token.cancelled_owned());
+    AxumBody::new(StreamBody::new(frames))
+}
+
+/// Returns `manager` once it is the leader. Never returns if the manager stops before that.
+async fn wait_until_leading(manager: Manager) -> Manager {
     let mut leadership = manager.leadership();
     let has_stopped = leadership.wait_for(|leadership| leadership.mine).await.is_err();
     if has_stopped {
@@ -207,19 +244,19 @@ impl Service<Request<AxumBody>> for ControlRouter {
     }
 
     fn call(&mut self, request: Request<AxumBody>) -> Self::Future {
-        if !request.uri().path().starts_with(CONTROL) {
+        if !request.uri().path().starts_with(CONTROL_PATH_PREFIX) {
             let status = tonic::Status::unimplemented(
                 "this socket does not provide this service: use the same version of wardroom as the daemon",
             );
             return Box::pin(std::future::ready(Ok(status.into_http())));
         }
-        if let Some((manager, lost)) = self.current() {
-            return Box::pin(call(manager, request, lost));
+        if let Some(target) = self.current_target() {
+            return Box::pin(forward_call(target, request));
         }
         let router = self.clone();
         Box::pin(async move {
-            match router.wait_for_manager().await {
-                Ok((manager, lost)) => call(manager, request, lost).await,
+            match router.wait_for_target().await {
+                Ok(target) => forward_call(target, request).await,
                 Err(refusal) => Ok(tonic::Status::from(refusal).into_http()),
             }
         })
@@ -250,7 +287,7 @@ mod tests {
     #[tokio::test]
     async fn without_a_manager_the_error_gives_the_reason() {
         let (reason, why) = tokio::sync::watch::channel("locked");
-        let router = ControlRouter::new(why, |_| false, |why| Refusal::state(*why));
+        let router = ControlRouter::new(why, |_| false, |why| Refusal::wrong_state(*why));
         let answer = ask(&router, LIST).await;
         assert_eq!((answer.code(), answer.message()), (Code::FailedPrecondition, "locked"));
         reason.send_replace("a worker");
@@ -260,26 +297,26 @@ mod tests {
 
     #[tokio::test]
     async fn each_call_goes_to_a_manager_that_answers_now() {
-        let router = ControlRouter::new(watch::channel(()).1, |()| false, |()| Refusal::state("nobody"));
+        let router = ControlRouter::new(watch::channel(()).1, |()| false, |()| Refusal::wrong_state("nobody"));
         let first = router.for_node("first");
         let second = router.for_node("second");
-        first.add(None, None);
+        first.replace_entry(None, None);
         assert_eq!(ask(&router, LIST).await.code(), Code::FailedPrecondition, "it does not answer yet");
-        second.add(None, Some(empty()));
+        second.replace_entry(None, Some(empty()));
         assert_eq!(ask(&router, LIST).await.code(), Code::Unimplemented);
-        first.stopped();
+        first.remove_manager();
         assert_eq!(ask(&router, LIST).await.code(), Code::Unimplemented);
-        second.stopped();
+        second.remove_manager();
         assert_eq!(ask(&router, LIST).await.code(), Code::FailedPrecondition);
     }
 
     #[tokio::test]
     async fn a_call_waits_while_the_manager_is_starting() {
         let (_starting, state) = watch::channel(());
-        let router = ControlRouter::new(state, |()| true, |()| Refusal::state("too late"));
+        let router = ControlRouter::new(state, |()| true, |()| Refusal::wrong_state("too late"));
         let mut early = Box::pin(ask(&router, LIST));
         assert!(early.as_mut().now_or_never().is_none(), "the call still waits");
-        router.add(None, Some(empty()));
+        router.replace_entry(None, Some(empty()));
         assert_eq!(early.await.code(), Code::Unimplemented, "the manager has answered");
     }
 }

@@ -1,6 +1,7 @@
-//! Keeps users of the socket's group who are no admins from changing this machine's node.
+//! Prevents members of the socket's group from changing this machine's node, unless they are admins.
 //!
-//! A running manager knows their roles. A locked one does not, so a file says that its cluster has given out roles.
+//! A running manager knows the role of each user. A locked manager does not, so a marker file records that some members
+//! of the group are not admins.
 
 use std::path::{Path, PathBuf};
 
@@ -13,28 +14,31 @@ use wardroom_manager::{Replica, is_by_group};
 
 use crate::server::control_router::ControlRouter;
 
-/// An empty file in the manager's folder.
-const MARKER: &str = "has-roles";
-/// These change nothing, or need the unlock key.
-const FOR_EVERYBODY: [&str; 3] = ["/wardroom.v1.Daemon/Info", "/wardroom.v1.Lock/GetLock", "/wardroom.v1.Lock/Unlock"];
+/// The name of an empty file in the manager's directory. It exists once some members of the group are not admins.
+const MARKER_FILE: &str = "has-roles";
+/// The methods that every member of the group may call, because they change nothing or require the unlock key.
+const UNRESTRICTED_METHODS: [&str; 3] =
+    ["/wardroom.v1.Daemon/Info", "/wardroom.v1.Lock/GetLock", "/wardroom.v1.Lock/Unlock"];
 
-/// Puts the daemon's own services behind the check. `store` is the manager's folder.
-pub fn guarded(own: Routes, router: ControlRouter, store: &Path) -> Routes {
-    let marker = store.join(MARKER);
-    let checked = move |mut request: Request, next: Next| {
-        let admitted = admit(&mut request, &router, &marker);
+/// Wraps the daemon's own services, so that each call is checked with [`authorize`] first.
+pub fn with_role_check(services: Routes, router: ControlRouter, manager_dir: &Path) -> Routes {
+    let marker = manager_dir.join(MARKER_FILE);
+    let role_check = middleware::from_fn(move |mut request: Request, next: Next| {
+        let authorization = authorize(&mut request, &router, &marker);
         async move {
-            match admitted {
+            match authorization {
                 Ok(()) => next.run(request).await,
                 Err(status) => status.into_http(),
             }
         }
-    };
-    own.into_axum_router().route_layer(middleware::from_fn(checked)).into()
+    });
+    services.into_axum_router().route_layer(role_check).into()
 }
 
-fn admit(request: &mut Request, router: &ControlRouter, marker: &Path) -> Result<(), Status> {
-    if !is_by_group(request) || FOR_EVERYBODY.contains(&request.uri().path()) {
+/// Checks the role of a caller who only has access through the socket's group. If no manager runs to look up the role,
+/// the call is refused if the `marker` file exists.
+fn authorize(request: &mut Request, router: &ControlRouter, marker: &Path) -> Result<(), Status> {
+    if !is_by_group(request) || UNRESTRICTED_METHODS.contains(&request.uri().path()) {
         return Ok(());
     }
     match router.manager() {
@@ -47,16 +51,20 @@ fn admit(request: &mut Request, router: &ControlRouter, marker: &Path) -> Result
     }
 }
 
-/// Writes the file once the cluster limits the group.
-pub async fn write_marker(replica: Replica, store: PathBuf) {
+/// Waits until the cluster has group members who are not admins, then writes the marker file.
+pub async fn write_marker_when_needed(replica: Replica, manager_dir: PathBuf) {
     let mut indices = replica.indices();
     while !replica.read(|state| state.teams().limits_group()) {
         if indices.changed().await.is_err() {
             return;
         }
     }
-    let marker = store.join(MARKER);
-    if let Err(error) = std::fs::write(&marker, "").and_then(|()| durable_file::sync_folder_of(&marker)) {
+    if let Err(error) = write_marker(&manager_dir.join(MARKER_FILE)) {
         tracing::warn!(%error, "could not record that the socket's group is limited while this manager is locked");
     }
+}
+
+fn write_marker(path: &Path) -> std::io::Result<()> {
+    std::fs::write(path, "")?;
+    durable_file::sync_folder_of(path)
 }

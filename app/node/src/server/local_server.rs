@@ -1,9 +1,10 @@
-//! Serves the API to programs on this machine: on wardroom's socket, and on further ones in the form that Docker's
-//! clients expect. Each connection on those is forwarded to wardroom's API in the name of the same user.
+//! Serves wardroom's API to programs on this machine, and Docker's API on additional sockets. Calls of Docker's API are
+//! translated to wardroom's API, in the name of the same user.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use tokio::io::DuplexStream;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio_stream::wrappers::ReceiverStream;
@@ -13,22 +14,26 @@ use wardroom_agent::executor::LocalEngine;
 use wardroom_api::channel::ConnectFailure;
 use wardroom_api::{Client, EngineHost};
 use wardroom_docker::api::Access;
-use wardroom_manager::{LocalConnection, serve_local};
+use wardroom_manager::{LocalConnection, LocalUser, serve_local};
 use wardroom_report::Report;
 
 use crate::server::socket::{Socket, SocketFile};
 
-const QUEUE: usize = 16;
-/// How long running calls may take to finish.
-const FAREWELL: Duration = Duration::from_secs(1);
-/// Bytes in flight per direction between Docker's API and wardroom's.
-const PIPE: usize = 64 * 1024;
+const QUEUE_LENGTH: usize = 16;
+/// How long running calls may take to finish when the server stops.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
+/// The buffer size, in each direction, of the in-memory connection from Docker's API to wardroom's API.
+const PIPE_BYTES: usize = 64 * 1024;
 
-/// Connections that wait for a server, and the end that adds some.
-pub type Queue = (mpsc::Sender<LocalConnection>, mpsc::Receiver<LocalConnection>);
+/// Both ends of a queue of connections that wait to be served.
+pub struct ConnectionQueue {
+    pub sender: mpsc::Sender<LocalConnection>,
+    receiver: mpsc::Receiver<LocalConnection>,
+}
 
-pub fn queue() -> Queue {
-    mpsc::channel(QUEUE)
+pub fn connection_queue() -> ConnectionQueue {
+    let (sender, receiver) = mpsc::channel(QUEUE_LENGTH);
+    ConnectionQueue { sender, receiver }
 }
 
 /// A server that accepts connections until it is dropped.
@@ -36,30 +41,31 @@ pub struct LocalServer {
     incoming: mpsc::Sender<LocalConnection>,
     sockets: Vec<SocketFile>,
     stop: CancellationToken,
-    serving: JoinHandle<()>,
+    task: JoinHandle<()>,
 }
 
 impl LocalServer {
-    pub fn start((incoming, connections): Queue, routes: Routes) -> Self {
+    /// Starts to serve `routes` on each connection that arrives in `queue`.
+    pub fn start(queue: ConnectionQueue, routes: Routes) -> Self {
         let stop = CancellationToken::new();
-        let serving = tokio::spawn(serve_local(ReceiverStream::new(connections), routes, stop.clone()));
-        Self { incoming, sockets: Vec::new(), stop, serving }
+        let task = tokio::spawn(serve_local(ReceiverStream::new(queue.receiver), routes, stop.clone()));
+        Self { incoming: queue.sender, sockets: Vec::new(), stop, task }
     }
 
-    /// Also serves the connections of a socket, and Docker's clients on further ones.
-    pub fn open(&mut self, socket: Socket, docker_sockets: Vec<(Socket, Access)>) {
+    /// Starts to serve wardroom's API on `socket`, and Docker's API on each of `docker_sockets`.
+    pub fn add_sockets(&mut self, socket: Socket, docker_sockets: Vec<(Socket, Access)>) {
         self.sockets.push(socket.serve(self.incoming.clone()));
         for (socket, access) in docker_sockets {
-            let (sender, clients) = queue();
-            self.sockets.push(socket.serve(sender));
-            tokio::spawn(serve_docker(clients, self.incoming.clone(), access));
+            let docker_clients = connection_queue();
+            self.sockets.push(socket.serve(docker_clients.sender));
+            tokio::spawn(serve_docker(docker_clients.receiver, self.incoming.clone(), access));
         }
     }
 
-    /// Lets running calls finish, then removes the sockets.
+    /// Gives running calls a moment to finish, then removes the sockets.
     pub async fn stop(mut self) {
         self.stop.cancel();
-        let _ = tokio::time::timeout(FAREWELL, &mut self.serving).await;
+        let _ = tokio::time::timeout(SHUTDOWN_TIMEOUT, &mut self.task).await;
     }
 }
 
@@ -69,8 +75,8 @@ impl Drop for LocalServer {
     }
 }
 
-/// Returns `name` beside `wardroom.sock`, and `NAME.name` beside any other socket `NAME.sock`, so that several clusters
-/// can have their sockets in one folder.
+/// Returns the path of a file next to the socket. Next to `wardroom.sock` the file is called `name`, and next to any
+/// other socket `STEM.sock` it is called `STEM.name`, so that several clusters can have their sockets in one directory.
 pub fn sibling_path(socket: &Path, name: &str) -> PathBuf {
     match socket.file_stem().and_then(|stem| stem.to_str()) {
         None | Some("wardroom") => socket.with_file_name(name),
@@ -82,8 +88,8 @@ pub fn docker_socket(socket: &Path) -> PathBuf {
     sibling_path(socket, "docker.sock")
 }
 
-/// This socket is alone in its folder, so that a container can mount the folder and get nothing else. A mount of the
-/// socket itself would not outlive the daemon.
+/// Returns the path of the read-only Docker socket. It has a directory of its own, so that a container can mount that
+/// directory and get nothing else. A mount of the socket itself would stop working when the daemon restarts.
 pub fn read_only_socket(socket: &Path) -> PathBuf {
     sibling_path(socket, "readonly").join("docker.sock")
 }
@@ -91,50 +97,68 @@ pub fn read_only_socket(socket: &Path) -> PathBuf {
 /// Refuses to start if `DOCKER_HOST` names this cluster's own Docker socket. The cluster would send its requests for
 /// containers to itself, in an endless loop.
 pub fn check_engine(socket: &Path) -> Result<(), Report> {
-    let engine = LocalEngine::from_environment().socket();
-    let is_engine = |own: &PathBuf| engine.as_ref().is_some_and(|engine| is_same(engine, own));
-    let Some(own) = [docker_socket(socket), read_only_socket(socket)].into_iter().find(is_engine) else {
+    let Some(engine_socket) = LocalEngine::from_environment().socket() else { return Ok(()) };
+    let own_sockets = [docker_socket(socket), read_only_socket(socket)];
+    let Some(own_socket) = own_sockets.iter().find(|path| is_same_path(&engine_socket, path)) else {
         return Ok(());
     };
     Err(Report::usage(format!(
         "DOCKER_HOST is set to {}, which is this cluster's own Docker API socket, not a container engine",
-        own.display()
+        own_socket.display()
     ))
     .hint("start wardroom with `env -u DOCKER_HOST`, or set DOCKER_HOST to the socket of the engine"))
 }
 
-/// Also true if the paths differ only by a link to the folder, such as /var/run for /run.
-fn is_same(one: &Path, other: &Path) -> bool {
-    let folder = |path: &Path| path.parent().and_then(|folder| folder.canonicalize().ok());
-    one == other || (one.file_name() == other.file_name() && folder(one).is_some_and(|one| Some(one) == folder(other)))
+/// Whether two paths are equal, or only differ by a symbolic link to their directory, such as /var/run for /run.
+fn is_same_path(one: &Path, other: &Path) -> bool {
+    if one == other {
+        return true;
+    }
+    if one.file_name() != other.file_name() {
+        return false;
+    }
+    let Some(dir) = canonical_parent(one) else { return false };
+    canonical_parent(other) == Some(dir)
 }
 
-/// Serves Docker's clients until the receiver of `incoming` is closed.
+fn canonical_parent(path: &Path) -> Option<PathBuf> {
+    path.parent()?.canonicalize().ok()
+}
+
+/// Serves Docker's API on each connection from `clients`, until that queue is closed. The calls are answered through
+/// wardroom's API, whose server takes its connections from `api_queue`.
 async fn serve_docker(
     mut clients: mpsc::Receiver<LocalConnection>,
-    incoming: mpsc::Sender<LocalConnection>,
+    api_queue: mpsc::Sender<LocalConnection>,
     access: Access,
 ) {
-    let engine = LocalEngine::from_environment().socket();
-    let engine = engine.and_then(|path| wardroom_engine::Engine::find(&EngineHost::Socket(path), &|_| None).ok());
-    while let Some(local) = clients.recv().await {
-        let LocalConnection { stream, mut user } = local;
-        // The read-only socket has a group and limits of its own.
-        user.is_by_group &= access == Access::Full;
-        let incoming = incoming.clone();
-        let connector = move || {
-            let incoming = incoming.clone();
-            let user = user.clone();
-            async move {
-                let (near, far) = tokio::io::duplex(PIPE);
-                let handed = incoming.send(LocalConnection { stream: Box::new(far), user }).await;
-                handed
-                    .map(|()| near)
-                    .map_err(|_closed| ConnectFailure::new("the cluster", "the cluster has stopped", ""))
-            }
-        };
-        let client = Client::over("docker.sock", connector);
+    let engine = find_local_engine();
+    while let Some(LocalConnection { stream, mut user }) = clients.recv().await {
+        if access != Access::Full {
+            // The read-only socket has a group and limits of its own, so the rules for wardroom's group do not apply.
+            user.is_by_group = false;
+        }
+        let api_queue = api_queue.clone();
+        let client = Client::over("docker.sock", move || connect_in_memory(api_queue.clone(), user.clone()));
         tokio::spawn(wardroom_docker::api::answer(stream, client, engine.clone(), access));
+    }
+}
+
+/// Returns a client for this machine's container engine, if that is configured with a unix socket.
+fn find_local_engine() -> Option<wardroom_engine::Engine> {
+    let path = LocalEngine::from_environment().socket()?;
+    wardroom_engine::Engine::find(&EngineHost::Socket(path), &|_| None).ok()
+}
+
+/// Opens an in-memory connection to wardroom's API, in the name of `user`.
+async fn connect_in_memory(
+    api_queue: mpsc::Sender<LocalConnection>,
+    user: LocalUser,
+) -> Result<DuplexStream, ConnectFailure> {
+    let (client_end, server_end) = tokio::io::duplex(PIPE_BYTES);
+    match api_queue.send(LocalConnection { stream: Box::new(server_end), user }).await {
+        Ok(()) => Ok(client_end),
+        Err(_closed) => Err(ConnectFailure::new("the cluster", "the cluster has stopped", "")),
     }
 }
 
@@ -146,13 +170,13 @@ mod tests {
 
     #[test]
     fn a_socket_is_recognized_through_a_linked_folder() {
-        let folder = tempfile::tempdir().unwrap();
-        let run = folder.path().join("run");
-        let link = folder.path().join("link");
+        let dir = tempfile::tempdir().unwrap();
+        let run = dir.path().join("run");
+        let link = dir.path().join("link");
         std::fs::create_dir(&run).unwrap();
         std::os::unix::fs::symlink(&run, &link).unwrap();
-        assert!(is_same(&link.join("docker.sock"), &run.join("docker.sock")));
-        assert!(!is_same(&link.join("docker.sock"), &run.join("a.docker.sock")));
-        assert!(!is_same(Path::new("/no/a.sock"), Path::new("/none/a.sock")));
+        assert!(is_same_path(&link.join("docker.sock"), &run.join("docker.sock")));
+        assert!(!is_same_path(&link.join("docker.sock"), &run.join("a.docker.sock")));
+        assert!(!is_same_path(Path::new("/no/a.sock"), Path::new("/none/a.sock")));
     }
 }

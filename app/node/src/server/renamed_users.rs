@@ -1,7 +1,8 @@
-//! Keeps a Unix account with a role from becoming an admin by the socket's group when it is renamed.
+//! Prevents a Unix account with a limited role from becoming an admin by being renamed. Without this check, the new
+//! name would have no role, and members of the socket's group who have no role are admins.
 //!
-//! The cluster knows such accounts by name, because their ids differ between machines. So each manager notes in a file
-//! which id each name has here, and refuses that id under a name that has no role.
+//! The cluster knows Unix accounts by name, because their ids differ between machines. So each manager records in a
+//! file which id each name has on its machine, and refuses that id under a name that has no role.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -10,26 +11,27 @@ use std::path::{Path, PathBuf};
 use wardroom_ca::durable_file;
 use wardroom_manager::{LocalUser, Replica};
 
-/// In the manager's folder. A JSON object with the ids by name; `null` for an account that was never seen here.
+/// The name of the file in the manager's directory that stores the [`UidsByName`] as a JSON object.
 const FILE: &str = "unix-users.json";
 
-type Ids = BTreeMap<String, Option<u32>>;
+/// The user id of each account that has a role. The id is `None` if the account was never seen on this machine.
+type UidsByName = BTreeMap<String, Option<u32>>;
 
-fn read(store: &Path) -> io::Result<Ids> {
-    match std::fs::read(store.join(FILE)) {
+fn read_uids(manager_dir: &Path) -> io::Result<UidsByName> {
+    match std::fs::read(manager_dir.join(FILE)) {
         Ok(bytes) => Ok(serde_json::from_slice(&bytes)?),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Ids::new()),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(UidsByName::new()),
         Err(error) => Err(error),
     }
 }
 
-/// Fails if the user has the id of an account with a role, and another name.
-pub fn check(store: &Path, user: &LocalUser, uid: u32) -> io::Result<()> {
-    let path = store.join(FILE);
-    let ids = read(store).map_err(|error| {
+/// Fails if the user's name has no role, but `uid` was recorded for another name that has one.
+pub fn check_not_renamed(manager_dir: &Path, user: &LocalUser, uid: u32) -> io::Result<()> {
+    let path = manager_dir.join(FILE);
+    let uids = read_uids(manager_dir).map_err(|error| {
         io::Error::other(format!("cannot read {}: {error}; as root, remove it and restart the daemon", path.display()))
     })?;
-    let Some(former) = former_name(&ids, &user.name, uid) else { return Ok(()) };
+    let Some(former) = former_name(&uids, &user.name, uid) else { return Ok(()) };
     let name = &user.name;
     Err(io::Error::other(format!(
         "Unix user {name} has the id that {former} had, and no role of its own; an admin can assign one with `wardroom \
@@ -37,25 +39,31 @@ pub fn check(store: &Path, user: &LocalUser, uid: u32) -> io::Result<()> {
     )))
 }
 
-fn former_name<'a>(ids: &'a Ids, name: &str, uid: u32) -> Option<&'a str> {
-    let found = ids.iter().find(|(_, id)| **id == Some(uid)).filter(|_| !ids.contains_key(name));
-    found.map(|(former, _)| former.as_str())
+/// Returns the name under which `uid` was recorded, unless the account's current `name` is recorded too.
+fn former_name<'a>(uids: &'a UidsByName, name: &str, uid: u32) -> Option<&'a str> {
+    if uids.contains_key(name) {
+        return None;
+    }
+    let (former, _) = uids.iter().find(|(_, recorded_uid)| **recorded_uid == Some(uid))?;
+    Some(former)
 }
 
-/// Writes the file at the manager's start, and whenever the cluster names other accounts.
-pub async fn record(replica: Replica, store: PathBuf) {
+/// Records the user ids of the accounts that have a role: when the manager starts, and whenever these accounts change.
+pub async fn keep_uids_recorded(replica: Replica, manager_dir: PathBuf) {
     let mut indices = replica.indices();
-    let mut recorded: Vec<String> = Vec::new();
+    let mut recorded_names: Vec<String> = Vec::new();
     loop {
-        let names = replica.read(|state| {
-            let names = state.teams().unix_users.keys();
-            names.clone().ne(&recorded).then(|| names.cloned().collect())
+        let changed_names = replica.read(|state| {
+            let accounts = &state.teams().unix_users;
+            if accounts.keys().eq(&recorded_names) { None } else { Some(accounts.keys().cloned().collect()) }
         });
-        if let Some(names) = names {
-            recorded = names;
-            let (store, names) = (store.clone(), recorded.clone());
-            // The name service may be on another machine.
-            if let Ok(Err(error)) = tokio::task::spawn_blocking(move || write(&store, names, LocalUser::id_of)).await {
+        if let Some(names) = changed_names {
+            recorded_names = names;
+            let manager_dir = manager_dir.clone();
+            let names = recorded_names.clone();
+            // Looking up a user can block, because the name service may be on another machine.
+            let task = tokio::task::spawn_blocking(move || record_uids(&manager_dir, names, LocalUser::id_of));
+            if let Ok(Err(error)) = task.await {
                 tracing::warn!(%error, "could not record the ids of Unix users; a renamed account may become an admin");
             }
         }
@@ -65,15 +73,21 @@ pub async fn record(replica: Replica, store: PathBuf) {
     }
 }
 
-/// A name that no longer exists keeps its last id.
-fn write(store: &Path, names: Vec<String>, id_of: impl Fn(&str) -> Option<u32>) -> io::Result<()> {
-    let before = read(store)?;
-    let mut ids = before.clone();
+/// Looks up the user id of each name, and updates the file. A name that no longer exists keeps its last id.
+fn record_uids(manager_dir: &Path, names: Vec<String>, look_up_uid: impl Fn(&str) -> Option<u32>) -> io::Result<()> {
+    let old_uids = read_uids(manager_dir)?;
+    let mut uids = old_uids.clone();
     for name in names {
-        let id = id_of(&name).or(before.get(&name).copied().flatten());
-        ids.insert(name, id);
+        let current_uid = look_up_uid(&name);
+        let recorded_uid = uids.entry(name).or_default();
+        if current_uid.is_some() {
+            *recorded_uid = current_uid;
+        }
     }
-    if ids == before { Ok(()) } else { durable_file::replace(&store.join(FILE), &serde_json::to_vec(&ids)?, 0o600) }
+    if uids == old_uids {
+        return Ok(());
+    }
+    durable_file::replace(&manager_dir.join(FILE), &serde_json::to_vec(&uids)?, 0o600)
 }
 
 #[cfg(test)]
@@ -84,14 +98,15 @@ mod tests {
     fn a_renamed_account_is_refused_until_its_new_name_has_a_role() -> io::Result<()> {
         let store = tempfile::tempdir()?;
         let passes = |name: &str, uid| {
-            check(store.path(), &LocalUser { name: name.into(), login: None, is_by_group: true }, uid).is_ok()
+            check_not_renamed(store.path(), &LocalUser { name: name.into(), login: None, is_by_group: true }, uid)
+                .is_ok()
         };
         assert!(passes("clara", 1001), "no account has a role yet");
-        write(store.path(), vec!["cleo".into()], |_| Some(1001))?;
+        record_uids(store.path(), vec!["cleo".into()], |_| Some(1001))?;
         let after_rename = |name: &str| (name == "clara").then_some(1001);
-        write(store.path(), vec!["cleo".into()], after_rename)?;
+        record_uids(store.path(), vec!["cleo".into()], after_rename)?;
         assert_eq!([passes("cleo", 1001), passes("clara", 1001), passes("zed", 1002)], [true, false, true]);
-        write(store.path(), vec!["clara".into(), "cleo".into()], after_rename)?;
+        record_uids(store.path(), vec!["clara".into(), "cleo".into()], after_rename)?;
         assert!(passes("clara", 1001));
         Ok(())
     }

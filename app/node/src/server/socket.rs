@@ -1,5 +1,5 @@
 //! Opens the unix sockets for programs on this machine. The kernel checks the file's mode and reports the user of each
-//! connection, who is recorded in the audit chain.
+//! connection, who is recorded in the audit log.
 
 use std::fs::{self, DirBuilder, Permissions};
 use std::io;
@@ -21,27 +21,28 @@ use wardroom_report::Report;
 use crate::server::renamed_users;
 
 /// The default group whose members have access to a daemon. It need not exist.
-const GROUP: &str = "wardroom";
+const DEFAULT_GROUP: &str = "wardroom";
 /// The group whose members may use only the read-only socket. It need not exist.
-const READERS: &str = "wardroom-readonly";
-/// How long a user without access gets the reason.
+const READ_ONLY_GROUP: &str = "wardroom-readonly";
+/// How long the connection of a user without access stays open, so that the client can learn why it is refused.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(2);
 /// Pause after a failed accept, so that a lack of file descriptors does not cause a busy loop.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// The group whose members may connect, besides root and the user of this process: the given one, which must exist, or
-/// the default group if it exists.
-pub fn guests(named: Option<&str>) -> Result<Option<SocketGroup>, Report> {
-    let Some(name) = named else { return Ok(SocketGroup::of(GROUP)) };
-    let found = SocketGroup::of(name).ok_or_else(|| {
-        Report::usage(format!("there is no group `{}` on this machine", wardroom_report::sanitize::sanitize(name)))
-            .hint("create it with `groupadd --system`, or specify an existing group with --group")
-    });
-    found.map(Some)
+/// Returns the group whose members may connect, besides root and the user of this process. If `name` is given, that
+/// group must exist. Otherwise the default group is used if it exists.
+pub fn find_group(name: Option<&str>) -> Result<Option<SocketGroup>, Report> {
+    let Some(name) = name else { return Ok(SocketGroup::of(DEFAULT_GROUP)) };
+    let Some(group) = SocketGroup::of(name) else {
+        let message = format!("there is no group `{}` on this machine", wardroom_report::sanitize::sanitize(name));
+        return Err(Report::usage(message)
+            .hint("create it with `groupadd --system`, or specify an existing group with --group"));
+    };
+    Ok(Some(group))
 }
 
-pub fn readers() -> Option<SocketGroup> {
-    SocketGroup::of(READERS)
+pub fn find_read_only_group() -> Option<SocketGroup> {
+    SocketGroup::of(READ_ONLY_GROUP)
 }
 
 /// A bound socket. Its file is removed when this is dropped.
@@ -54,17 +55,20 @@ pub struct Socket {
 /// Who may connect, besides root and the user of this process.
 #[derive(Clone)]
 struct Admission {
-    guests: Option<SocketGroup>,
-    /// The manager's folder, if the guests' roles depend on their names.
-    store: Option<PathBuf>,
+    group: Option<SocketGroup>,
+    /// The directory in which the manager records user ids. If it is set, renamed group members are refused.
+    manager_dir: Option<PathBuf>,
 }
 
 impl Admission {
-    /// This can block, because the name service may be on another machine.
-    fn user(&self, peer: UCred) -> io::Result<LocalUser> {
-        let user = LocalUser::of(peer, self.guests.as_ref())?;
-        if let Some(store) = self.store.as_ref().filter(|_| user.is_by_group) {
-            renamed_users::check(store, &user, peer.uid())?;
+    /// Identifies the user of a connection, and fails if that user has no access. This can block, because the name
+    /// service may be on another machine.
+    fn authenticate(&self, peer: UCred) -> io::Result<LocalUser> {
+        let user = LocalUser::of(peer, self.group.as_ref())?;
+        if user.is_by_group
+            && let Some(manager_dir) = &self.manager_dir
+        {
+            renamed_users::check_not_renamed(manager_dir, &user, peer.uid())?;
         }
         Ok(user)
     }
@@ -78,87 +82,95 @@ pub struct SocketFile {
 }
 
 fn inode(path: &Path) -> Option<u64> {
-    fs::symlink_metadata(path).ok().map(|found| found.ino())
+    fs::symlink_metadata(path).ok().map(|metadata| metadata.ino())
 }
 
 impl Drop for SocketFile {
     fn drop(&mut self) {
-        // The next start replaces a file that could not be removed.
         if inode(&self.path) == self.inode {
+            // An error is ignored, because the next start replaces a file that is still there.
             let _ = fs::remove_file(&self.path);
         }
     }
 }
 
 /// Binds a daemon's socket. Replaces a file that a crash has left, but fails if another process listens there.
-pub async fn bind_unused(path: &Path, guests: Option<SocketGroup>) -> Result<Socket, Report> {
+pub async fn bind_unused(path: &Path, group: Option<SocketGroup>) -> Result<Socket, Report> {
     if UnixStream::connect(path).await.is_ok() {
         return Err(Report::failure(format!("another process is listening on {}", path.display()))
             .hint("stop it, or specify another path with --socket"));
     }
-    bind(path, guests).map_err(|error| {
+    bind(path, group).map_err(|error| {
         Report::failure(format!("cannot listen on {}: {error}", path.display()))
             .hint("make its directory writable by the daemon's user, or specify another path with --socket")
     })
 }
 
-/// Binds a socket, and replaces an existing file.
-pub fn bind(path: &Path, guests: Option<SocketGroup>) -> io::Result<Socket> {
-    if let Some(folder) = path.parent() {
-        DirBuilder::new().recursive(true).mode(0o755).create(folder)?;
+/// Binds a socket that the user of this process and the members of `group` can use. Replaces an existing file.
+pub fn bind(path: &Path, group: Option<SocketGroup>) -> io::Result<Socket> {
+    if let Some(dir) = path.parent() {
+        DirBuilder::new().recursive(true).mode(0o755).create(dir)?;
     }
     durable_file::remove(path)?;
     let listener = UnixListener::bind(path)?;
     let file = SocketFile { path: path.to_owned(), inode: inode(path) };
-    if let Some(group) = &guests
+
+    if let Some(group) = &group
         && let Err(error) = std::os::unix::fs::chown(path, None, Some(group.gid))
     {
         // A daemon without root's rights may not be able to change the group. Then only root and its own user have
         // access.
         tracing::warn!(group = group.name, %error, "cannot give the group access to the socket");
     }
-    let mode = if guests.is_none() { 0o600 } else { 0o660 };
+    let mode = if group.is_none() { 0o600 } else { 0o660 };
     fs::set_permissions(path, Permissions::from_mode(mode))?;
-    Ok(Socket { listener, admission: Admission { guests, store: None }, file })
+    Ok(Socket { listener, admission: Admission { group, manager_dir: None }, file })
 }
 
 impl Socket {
-    /// Refuses accounts that were renamed after they got a role. `store` is the manager's folder.
+    /// Makes the socket refuse accounts that were renamed after they got a role.
     #[must_use]
-    pub fn with_roles(mut self, store: PathBuf) -> Self {
-        self.admission.store = Some(store);
+    pub fn refusing_renamed_users(mut self, manager_dir: PathBuf) -> Self {
+        self.admission.manager_dir = Some(manager_dir);
         self
     }
 
     /// Sends the connections of users with access to `incoming`. Returns the socket's file, which must be kept as long
     /// as the socket is in use.
     pub fn serve(self, incoming: mpsc::Sender<LocalConnection>) -> SocketFile {
-        tokio::spawn(accept(self.listener, self.admission, incoming));
+        tokio::spawn(accept_connections(self.listener, self.admission, incoming));
         self.file
     }
 }
 
-/// Passes a connection on, or answers its calls with the reason why its user has no access.
-async fn admit(stream: UnixStream, admission: Admission, sender: mpsc::Sender<LocalConnection>) {
+/// Sends a connection to `sender` if its user has access, and refuses it otherwise.
+async fn admit_connection(stream: UnixStream, admission: Admission, sender: mpsc::Sender<LocalConnection>) {
     let Ok(peer) = stream.peer_cred() else { return };
-    let Ok(user) = tokio::task::spawn_blocking(move || admission.user(peer)).await else { return };
+    let Ok(user) = tokio::task::spawn_blocking(move || admission.authenticate(peer)).await else { return };
     match user {
-        Ok(user) => drop(sender.send(LocalConnection { stream: Box::new(stream), user }).await),
+        Ok(user) => {
+            // This only fails if the server has stopped.
+            let _ = sender.send(LocalConnection { stream: Box::new(stream), user }).await;
+        }
         Err(error) => {
             tracing::warn!(%error, "a local connection was refused");
-            let status = Status::permission_denied(format!("Permission denied: {error}"));
-            let refuse = move || std::future::ready(status.clone().into_http::<axum::body::Body>());
-            let only = tokio_stream::once(Ok::<_, io::Error>(stream)).chain(tokio_stream::pending());
-            let routes = Routes::from(axum::Router::new().fallback(refuse));
-            let _ =
-                tokio::time::timeout(REFUSAL_TIMEOUT, Server::builder().add_routes(routes).serve_with_incoming(only))
-                    .await;
+            refuse_calls(stream, Status::permission_denied(format!("Permission denied: {error}"))).await;
         }
     }
 }
 
-/// Accepts connections until the receiver is closed.
-async fn accept(listener: UnixListener, admission: Admission, sender: mpsc::Sender<LocalConnection>) {
+/// Answers every call on a connection with `status`, for a limited time.
+async fn refuse_calls(stream: UnixStream, status: Status) {
+    let router =
+        axum::Router::new().fallback(move || std::future::ready(status.clone().into_http::<axum::body::Body>()));
+    // The server would stop at the end of its stream of connections, so the stream never ends.
+    let connections = tokio_stream::once(Ok::<_, io::Error>(stream)).chain(tokio_stream::pending());
+    let server = Server::builder().add_routes(Routes::from(router)).serve_with_incoming(connections);
+    let _ = tokio::time::timeout(REFUSAL_TIMEOUT, server).await;
+}
+
+/// Accepts connections until the receiver of `sender` is closed.
+async fn accept_connections(listener: UnixListener, admission: Admission, sender: mpsc::Sender<LocalConnection>) {
     loop {
         let accepted = tokio::select! {
             biased;
@@ -166,7 +178,9 @@ async fn accept(listener: UnixListener, admission: Admission, sender: mpsc::Send
             accepted = listener.accept() => accepted,
         };
         match accepted {
-            Ok((stream, _)) => drop(tokio::spawn(admit(stream, admission.clone(), sender.clone()))),
+            Ok((stream, _)) => {
+                tokio::spawn(admit_connection(stream, admission.clone(), sender.clone()));
+            }
             Err(error) => {
                 tracing::warn!(%error, "a local connection failed");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
@@ -185,11 +199,11 @@ mod tests {
     async fn a_socket_replaces_a_stale_file_accepts_its_user_and_is_removed_when_dropped() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("run/wardroom.sock");
-        for (guests, mode) in [(SocketGroup::of("root"), 0o660), (None, 0o600)] {
+        for (group, mode) in [(SocketGroup::of("root"), 0o660), (None, 0o600)] {
             fs::create_dir_all(dir.path().join("run")).unwrap();
             drop(std::os::unix::net::UnixListener::bind(&path).unwrap());
             assert!(path.exists(), "a crash leaves the file");
-            let socket = bind_unused(&path, guests).await.unwrap();
+            let socket = bind_unused(&path, group).await.unwrap();
             assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, mode);
             let (incoming, mut connections) = mpsc::channel(1);
             let file = socket.serve(incoming);
@@ -204,8 +218,8 @@ mod tests {
 
     #[test]
     fn a_given_group_must_exist() {
-        assert!(guests(None).is_ok());
-        assert!(guests(Some("no-such-group")).err().unwrap().message.contains("no-such-group"));
-        assert_eq!(guests(Some("root")).unwrap().map(|group| group.gid), Some(0));
+        assert!(find_group(None).is_ok());
+        assert!(find_group(Some("no-such-group")).err().unwrap().message.contains("no-such-group"));
+        assert_eq!(find_group(Some("root")).unwrap().map(|group| group.gid), Some(0));
     }
 }

@@ -1,5 +1,6 @@
-//! Checks unlock keys and shares against the keyrings of locked managers. Tells malformed keys from wrong ones,
-//! collects shares, and limits the rate of wrong keys. The caller passes the time, and opens the keyrings.
+//! Checks unlock keys and shares against the keyrings of locked managers. Distinguishes malformed keys from wrong ones,
+//! collects shares, and limits the rate of wrong keys. Does no I/O: the caller passes the time and unlocks the
+//! managers.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,35 +17,38 @@ use crate::messages;
 use crate::refusal::Refusal;
 use crate::requests::DaemonRequest;
 
-const SHARE: &str = "SWMSHARE-";
-/// Number of wrong keys without a pause. The next one causes the shortest pause, and each further one doubles it.
-const FREE: u32 = 2;
+const SHARE_PREFIX: &str = "SWMSHARE-";
+/// How many wrong keys may be entered without a pause. The next one causes the shortest pause, and each further one
+/// doubles the pause.
+const FREE_ATTEMPTS: u32 = 2;
 const PAUSES: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
 
+/// The keyring of a manager that waits for its unlock key.
 pub struct LockedKeyring {
     pub hostname: String,
     /// The node's keyring file, as it is on the disk.
     pub file: KeyringFile,
-    /// Takes the request to open the keyring.
-    pub node: mpsc::Sender<DaemonRequest>,
+    /// The request queue of the node's supervisor, which unlocks the manager.
+    pub supervisor: mpsc::Sender<DaemonRequest>,
 }
 
 /// A key that unlocks at least one manager.
-pub(super) struct RightKey {
+pub(super) struct AcceptedKey {
     pub(super) key: UnlockKey,
-    /// How it was entered, for the audit chain.
-    pub(super) how: &'static str,
-    /// The number of wrong keys before it.
-    pub(super) wrong: u32,
+    /// Describes for the audit log whether the key was entered as a whole or as shares.
+    pub(super) method: &'static str,
+    /// How many wrong keys were entered before this one.
+    pub(super) wrong_keys: u32,
 }
 
 /// The locked managers of this process, and the unlock attempts so far.
 #[derive(Default)]
 pub struct UnlockAttempts {
+    /// Empty if this process is not part of a cluster.
     pub cluster_id: String,
-    /// In the order of their hostnames.
+    /// The keyrings of the locked managers, sorted by hostname.
     keyrings: Vec<LockedKeyring>,
-    pace: Throttle,
+    throttle: Throttle,
     pub(super) shares: Shares,
 }
 
@@ -54,49 +58,58 @@ impl UnlockAttempts {
         self.keyrings.sort_by(|one, other| one.hostname.cmp(&other.hostname));
     }
 
+    /// Removes a manager that is no longer locked. With the last one, all shares and wrong attempts are forgotten.
     pub(super) fn remove(&mut self, node_id: &str) {
         self.keyrings.retain(|keyring| keyring.file.node != node_id);
         if self.keyrings.is_empty() {
-            (self.pace, self.shares) = Default::default();
+            self.throttle = Throttle::default();
+            self.shares = Shares::default();
         }
     }
 
-    /// Returns the key if it unlocks at least one manager, or `None` after a share if more are needed. While attempts
-    /// are refused, the text is not even parsed.
-    pub(super) fn attempt(&mut self, text: &SecretBytes, now_ms: i64) -> Result<Option<RightKey>, Refusal> {
+    /// Tries `text` as an unlock key or as a share of one. Returns the key if it unlocks at least one manager, or
+    /// `None` if more shares are needed. During the pause after too many wrong keys, the text is not even parsed.
+    pub(super) fn attempt(&mut self, text: &SecretBytes, now_ms: i64) -> Result<Option<AcceptedKey>, Refusal> {
         if self.keyrings.is_empty() {
-            let is_part = !self.cluster_id.is_empty();
-            return Err(Refusal::state(if is_part { messages::NOT_LOCKED } else { messages::NOT_PART }));
+            let message = if self.cluster_id.is_empty() { messages::NOT_IN_CLUSTER } else { messages::NOT_LOCKED };
+            return Err(Refusal::wrong_state(message));
         }
-        self.pace.follow(now_ms);
-        let left_ms = self.pace.left_ms(now_ms);
-        if left_ms > 0 {
-            let text = format!("too many wrong keys were entered: try again in {} s", left_ms.div_ceil(1000));
+
+        self.throttle.adjust_to_clock(now_ms);
+        let pause_ms = self.throttle.remaining_pause_ms(now_ms);
+        if pause_ms > 0 {
+            let text = format!("too many wrong keys were entered: try again in {} s", pause_ms.div_ceil(1000));
             return Err(Refusal::new(Code::ResourceExhausted, text));
         }
-        let malformed = || Refusal::invalid(wardroom_keys::UnlockKeyError.to_string());
-        let text = std::str::from_utf8(text.expose()).map_err(|_| malformed())?;
-        if text.trim_start().starts_with(SHARE) {
-            return self.share(text, now_ms);
+
+        let text = std::str::from_utf8(text.expose()).map_err(|_| malformed_key_error())?;
+        if text.trim_start().starts_with(SHARE_PREFIX) {
+            return self.add_share(text, now_ms);
         }
-        let key = UnlockKey::parse(text).map_err(|_| malformed())?;
+        let key = UnlockKey::parse(text).map_err(|_| malformed_key_error())?;
         self.check_unlock_key(key, "with the key", now_ms).map(Some)
     }
 
-    fn share(&mut self, text: &str, now_ms: i64) -> Result<Option<RightKey>, Refusal> {
+    /// Adds a share to the collected ones. Returns the key once there are enough shares, and `None` until then.
+    fn add_share(&mut self, text: &str, now_ms: i64) -> Result<Option<AcceptedKey>, Refusal> {
         let share = Share::parse(text).map_err(|error| Refusal::invalid(error.to_string()))?;
-        let fits =
-            |keyring: &LockedKeyring| (keyring.file.kek_epoch, keyring.file.kek_check) == (share.epoch, share.check);
-        if !self.keyrings.iter().any(fits) {
-            // This is no attempt to guess a key: epoch and check value are readable in both the share and the keyring.
-            let text = format!("{WRONG_KEY}: the share belongs to unlock key epoch {}, {}", share.epoch, self.needed());
+        let is_for_needed_key = self
+            .keyrings
+            .iter()
+            .any(|keyring| keyring.file.kek_epoch == share.epoch && keyring.file.kek_check == share.check);
+        if !is_for_needed_key {
+            // This does not count as a wrong key, because it reveals nothing: the epoch and the check value are stored
+            // in plaintext in both the share and the keyring.
+            let needed_keys = self.describe_needed_keys();
+            let text = format!("{WRONG_KEY}: the share belongs to unlock key epoch {}, {needed_keys}", share.epoch);
             return Err(Refusal::new(Code::Unauthenticated, text));
         }
+
         match self.shares.add(share, now_ms)? {
-            Collected::Some => Ok(None),
+            Collected::Incomplete => Ok(None),
             Collected::Key(key) => self.check_unlock_key(key, "with shares", now_ms).map(Some),
             Collected::Forged => {
-                self.pace.failed(now_ms);
+                self.throttle.record_wrong_key(now_ms);
                 let text = format!(
                     "{WRONG_KEY}: one of the shares is forged; enter all shares again, and use different shares if you \
                      can"
@@ -106,94 +119,113 @@ impl UnlockAttempts {
         }
     }
 
-    fn check_unlock_key(&mut self, key: UnlockKey, how: &'static str, now_ms: i64) -> Result<RightKey, Refusal> {
-        let mut damaged = None;
+    /// Accepts a key if it fits at least one keyring. Otherwise counts it as a wrong key, unless a keyring is damaged.
+    fn check_unlock_key(&mut self, key: UnlockKey, method: &'static str, now_ms: i64) -> Result<AcceptedKey, Refusal> {
+        let mut damage = None;
         for keyring in &self.keyrings {
             match keyring.file.check_key(&key) {
                 Ok(()) => {
-                    return Ok(RightKey { key, how, wrong: std::mem::take(&mut self.pace).wrong });
+                    let wrong_keys = self.throttle.wrong_keys;
+                    self.throttle = Throttle::default();
+                    return Ok(AcceptedKey { key, method, wrong_keys });
                 }
                 Err(KeyringError::WrongKey) => {}
-                Err(error) => damaged = Some(error),
+                Err(error) => damage = Some(error),
             }
         }
-        if let Some(error) = damaged {
+        if let Some(error) = damage {
             return Err(Refusal::failure(error.to_string()));
         }
-        self.pace.failed(now_ms);
-        Err(Refusal::new(Code::Unauthenticated, format!("{WRONG_KEY}: {}", self.needed())))
+        self.throttle.record_wrong_key(now_ms);
+        Err(Refusal::new(Code::Unauthenticated, format!("{WRONG_KEY}: {}", self.describe_needed_keys())))
     }
 
-    /// Returns, for example, `the key of epoch 3 opens manager-1, manager-2; that of epoch 2 opens manager-3`.
-    fn needed(&self) -> String {
-        let mut by_epoch: BTreeMap<u32, Vec<&str>> = BTreeMap::new();
+    /// Says which manager needs which key, for example `the key of epoch 3 opens manager-1, manager-2; that of epoch 2
+    /// opens manager-3`.
+    fn describe_needed_keys(&self) -> String {
+        let mut hostnames_by_epoch: BTreeMap<u32, Vec<&str>> = BTreeMap::new();
         for keyring in &self.keyrings {
-            by_epoch.entry(keyring.file.kek_epoch).or_default().push(&keyring.hostname);
+            hostnames_by_epoch.entry(keyring.file.kek_epoch).or_default().push(&keyring.hostname);
         }
-        let opens = |(epoch, names): (&u32, &Vec<&str>)| format!("of epoch {epoch} opens {}", names.join(", "));
-        format!("the key {}", by_epoch.iter().rev().map(opens).collect::<Vec<_>>().join("; that "))
+        let clauses: Vec<String> = hostnames_by_epoch
+            .iter()
+            .rev()
+            .map(|(epoch, hostnames)| format!("of epoch {epoch} opens {}", hostnames.join(", ")))
+            .collect();
+        format!("the key {}", clauses.join("; that "))
     }
 
-    pub(super) fn opened_by(&self, key: &UnlockKey) -> impl Iterator<Item = &LockedKeyring> {
+    pub(super) fn keyrings_opened_by(&self, key: &UnlockKey) -> impl Iterator<Item = &LockedKeyring> {
         self.keyrings.iter().filter(|keyring| keyring.file.check_key(key).is_ok())
     }
 
-    pub fn epochs(&self) -> Vec<u32> {
+    /// Returns, for each locked manager, the epoch of the unlock key that it needs.
+    pub fn needed_epochs(&self) -> Vec<u32> {
         self.keyrings.iter().map(|keyring| keyring.file.kek_epoch).collect()
     }
 
+    /// Whether at least one manager of this process is locked.
     pub fn is_locked(&self) -> bool {
         !self.keyrings.is_empty()
     }
 
-    pub fn has(&self, hostname: &str) -> bool {
+    pub fn is_manager_locked(&self, hostname: &str) -> bool {
         self.keyrings.iter().any(|keyring| keyring.hostname == hostname)
     }
 
-    /// Describes the lock to clients, without any key.
-    pub(super) fn facts(&self, now_ms: i64) -> v1::LockStatus {
-        let manager = |keyring: &LockedKeyring| v1::LockedManager {
+    /// Describes the locked managers and the attempts so far for clients. The result contains no key and no share.
+    pub(super) fn status(&self, now_ms: i64) -> v1::LockStatus {
+        let managers = self.keyrings.iter().map(|keyring| v1::LockedManager {
             node_id: keyring.file.node.clone(),
             hostname: keyring.hostname.clone(),
             unlock_key_epoch: keyring.file.kek_epoch,
             unlock_key_check: hex(&keyring.file.kek_check),
-        };
-        let (shares_have, shares_need) = self.shares.progress(now_ms);
+        });
+        let shares = self.shares.progress(now_ms);
         v1::LockStatus {
             locked: self.is_locked(),
             cluster_id: self.cluster_id.clone(),
-            managers: self.keyrings.iter().map(manager).collect(),
-            shares_have,
-            shares_need,
-            wait_ms: self.pace.left_ms(now_ms),
-            wrong: self.pace.wrong,
+            managers: managers.collect(),
+            shares_have: shares.collected,
+            shares_need: shares.needed,
+            wait_ms: self.throttle.remaining_pause_ms(now_ms),
+            wrong: self.throttle.wrong_keys,
         }
     }
 }
 
-/// The wrong keys since the last right one. They cause a pause in which attempts are refused.
+fn malformed_key_error() -> Refusal {
+    Refusal::invalid(wardroom_keys::UnlockKeyError.to_string())
+}
+
+/// Counts the wrong keys since the last correct one. Too many cause a pause, during which all attempts are refused.
 #[derive(Default)]
 pub(super) struct Throttle {
-    wrong: u32,
-    last_ms: i64,
+    wrong_keys: u32,
+    last_wrong_key_ms: i64,
 }
 
 impl Throttle {
-    pub(super) fn failed(&mut self, now_ms: i64) {
-        self.wrong = self.wrong.saturating_add(1);
-        self.last_ms = now_ms;
+    pub(super) fn record_wrong_key(&mut self, now_ms: i64) {
+        self.wrong_keys = self.wrong_keys.saturating_add(1);
+        self.last_wrong_key_ms = now_ms;
     }
 
-    /// Returns how long attempts are still refused, or 0. If the clock was set back, that is never longer than one
-    /// pause.
-    pub(super) fn left_ms(&self, now_ms: i64) -> u64 {
-        let pause = self.wrong.checked_sub(FREE + 1).map_or(Duration::ZERO, |earlier| PAUSES.pause_after(earlier));
-        let passed = Duration::from_millis(u64::try_from(now_ms.saturating_sub(self.last_ms)).unwrap_or(0));
-        u64::try_from(pause.saturating_sub(passed).as_millis()).unwrap_or(u64::MAX)
+    /// Returns for how long attempts are still refused, or 0. Even if the clock was set back, the result is never
+    /// longer than the whole pause.
+    pub(super) fn remaining_pause_ms(&self, now_ms: i64) -> u64 {
+        if self.wrong_keys <= FREE_ATTEMPTS {
+            return 0;
+        }
+        let earlier_pauses = self.wrong_keys - FREE_ATTEMPTS - 1;
+        let pause = PAUSES.pause_after(earlier_pauses);
+        let elapsed_ms = u64::try_from(now_ms.saturating_sub(self.last_wrong_key_ms)).unwrap_or(0);
+        let remaining = pause.saturating_sub(Duration::from_millis(elapsed_ms));
+        u64::try_from(remaining.as_millis()).unwrap_or(u64::MAX)
     }
 
-    /// Adjusts to a clock that was set back: if the last wrong key is in the future, it counts as entered now.
-    pub(super) fn follow(&mut self, now_ms: i64) {
-        self.last_ms = self.last_ms.min(now_ms);
+    /// Handles a clock that was set back: a wrong key whose time is in the future counts as entered now.
+    pub(super) fn adjust_to_clock(&mut self, now_ms: i64) {
+        self.last_wrong_key_ms = self.last_wrong_key_ms.min(now_ms);
     }
 }

@@ -26,20 +26,20 @@ use wardroom_keys::{SecretBytes, UnlockKey};
 use wardroom_manager::state::command::Actor;
 use wardroom_manager::{LockEvent, Manager, actor_of, actor_without_role};
 
-use attempt::RightKey;
+use attempt::AcceptedKey;
 pub use attempt::{LockedKeyring, UnlockAttempts};
-pub use systemd_credential::credential;
+pub use systemd_credential::read_systemd_credential;
 
-use crate::initial_state::system;
-use crate::refusal::{Refusal, Reply, ask};
+use crate::initial_state::system_actor;
+use crate::refusal::{Refusal, Reply, send_request};
 use crate::renewal_time::sleep_during;
 use crate::requests::DaemonRequest;
 use crate::server::control_router::ControlRouter;
 
-/// How long a manager tries to record that it is being locked. After that its keys are deleted anyway.
-const LAST_WORD: Duration = Duration::from_secs(1);
+/// How long a manager tries to record in the audit log that it is being locked. After that it is locked anyway.
+const AUDIT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The locked managers of this process, and the attempts to unlock them. Clones are the same.
+/// The locked managers of this process, and the attempts to unlock them. Clones share the same state.
 #[derive(Clone)]
 pub struct Locks {
     attempts: watch::Sender<UnlockAttempts>,
@@ -47,12 +47,12 @@ pub struct Locks {
 }
 
 /// Keeps a manager in the list of locked ones until it is dropped.
-pub struct Listed {
+pub struct LockRegistration {
     locks: Locks,
     node_id: String,
 }
 
-impl Drop for Listed {
+impl Drop for LockRegistration {
     fn drop(&mut self) {
         self.locks.attempts.send_modify(|attempts| attempts.remove(&self.node_id));
     }
@@ -63,13 +63,14 @@ impl Locks {
         Self { attempts: watch::Sender::default(), clock }
     }
 
-    pub fn add(&self, keyring: LockedKeyring) -> Listed {
-        let listed = Listed { locks: self.clone(), node_id: keyring.file.node.clone() };
+    /// Registers a locked manager, so that it can be unlocked. It stays registered until the result is dropped.
+    pub fn add(&self, keyring: LockedKeyring) -> LockRegistration {
+        let registration = LockRegistration { locks: self.clone(), node_id: keyring.file.node.clone() };
         self.attempts.send_modify(|attempts| attempts.add(keyring));
-        listed
+        registration
     }
 
-    /// Notes to which cluster this process belongs. Empty without one.
+    /// Sets the id of the cluster to which this process belongs. An empty id means that it belongs to none.
     pub fn set_cluster(&self, id: &str) {
         self.attempts.send_if_modified(|attempts| {
             let is_changed = attempts.cluster_id != id;
@@ -78,149 +79,170 @@ impl Locks {
         });
     }
 
+    /// Whether at least one manager of this process is locked.
     pub fn is_locked(&self) -> bool {
         self.attempts.borrow().is_locked()
     }
 
-    pub fn has(&self, hostname: &str) -> bool {
-        self.attempts.borrow().has(hostname)
+    pub fn is_manager_locked(&self, hostname: &str) -> bool {
+        self.attempts.borrow().is_manager_locked(hostname)
     }
 
-    /// The epochs of the keys that unlock managers here.
-    pub fn epochs(&self) -> Vec<u32> {
-        self.attempts.borrow().epochs()
+    /// Returns, for each locked manager, the epoch of the unlock key that it needs.
+    pub fn needed_epochs(&self) -> Vec<u32> {
+        self.attempts.borrow().needed_epochs()
     }
 
-    pub fn changes(&self) -> watch::Receiver<UnlockAttempts> {
+    pub fn subscribe(&self) -> watch::Receiver<UnlockAttempts> {
         self.attempts.subscribe()
     }
 
-    /// Describes the lock to clients. It counts as open if other managers of this process answer.
-    pub fn facts(&self, router: &ControlRouter) -> v1::LockStatus {
-        let facts = self.attempts.borrow().facts(self.clock.now_ms());
-        v1::LockStatus { locked: facts.locked && router.managers().is_empty(), ..facts }
+    /// Describes the locked managers for clients. The process as a whole only counts as locked if no manager runs in
+    /// it.
+    pub fn status(&self, router: &ControlRouter) -> v1::LockStatus {
+        let status = self.attempts.borrow().status(self.clock.now_ms());
+        v1::LockStatus { locked: status.locked && router.managers().is_empty(), ..status }
     }
 
-    /// Tries a key or a share. `means` begins the detail in the audit chain.
-    pub async fn unlock(&self, text: &SecretBytes, by: Actor, means: &str) -> Result<(), Refusal> {
-        let mut tried = Ok(None);
-        self.attempts.send_modify(|attempts| tried = attempts.attempt(text, self.clock.now_ms()));
-        if let Some(RightKey { key, how, wrong }) = tried? {
-            return self.open(key, by, &format!("{means}{how}"), wrong).await;
+    /// Tries `text` as an unlock key or as a share of one, and unlocks the managers that the key fits. `audit_prefix`
+    /// is put in front of the detail of the audit record.
+    pub async fn unlock(&self, text: &SecretBytes, actor: Actor, audit_prefix: &str) -> Result<(), Refusal> {
+        let mut result = Ok(None);
+        self.attempts.send_modify(|attempts| result = attempts.attempt(text, self.clock.now_ms()));
+        if let Some(AcceptedKey { key, method, wrong_keys }) = result? {
+            return self.unlock_managers(key, actor, &format!("{audit_prefix}{method}"), wrong_keys).await;
         }
-        tokio::spawn(self.clone().forget_shares());
+        // The text was a share, and more are needed. Shares must not stay in memory forever.
+        tokio::spawn(self.clone().expire_shares());
         Ok(())
     }
 
-    /// Starts every manager that this key unlocks. Each then records that in the audit chain, because it could not
-    /// while it was locked. The first one also records the wrong keys, which were entered once for all of them.
-    pub async fn open(&self, key: UnlockKey, by: Actor, how: &str, mut wrong: u32) -> Result<(), Refusal> {
-        let nodes: Vec<_> = self.attempts.borrow().opened_by(&key).map(|keyring| keyring.node.clone()).collect();
+    /// Unlocks and starts every manager that `key` fits. Each manager records its unlock in the audit log once it runs.
+    /// `method` describes for that record how the key was entered.
+    pub async fn unlock_managers(
+        &self,
+        key: UnlockKey,
+        actor: Actor,
+        method: &str,
+        wrong_keys: u32,
+    ) -> Result<(), Refusal> {
+        let supervisors: Vec<_> =
+            self.attempts.borrow().keyrings_opened_by(&key).map(|keyring| keyring.supervisor.clone()).collect();
         let key = Arc::new(key);
-        let opening = nodes.iter().map(|node| {
+        let requests = supervisors.iter().enumerate().map(|(index, supervisor)| {
             let key = Arc::clone(&key);
-            let by = by.clone();
-            let how = Unlock { means: how, wrong_keys: std::mem::take(&mut wrong) }.to_string();
-            ask(node, |reply| DaemonRequest::Open(key, by, how, reply))
+            let actor = actor.clone();
+            // The wrong keys were entered once for all managers, so only the first manager records them.
+            let wrong_keys = if index == 0 { wrong_keys } else { 0 };
+            let detail = Unlock { means: method, wrong_keys }.to_string();
+            send_request(supervisor, |reply| DaemonRequest::Unlock(key, actor, detail, reply))
         });
-        join_all(opening).await.into_iter().collect()
+        join_all(requests).await.into_iter().collect()
     }
 
-    /// Tries the lines of the systemd credential until no manager is locked.
+    /// Tries each line of the systemd credential as a key or share. Stops at the first error, or when no manager is
+    /// locked any more.
     pub async fn try_credential(&self, lines: Vec<SecretBytes>) {
-        for text in lines {
+        for line in lines {
             if !self.is_locked() {
                 return;
             }
-            match self.unlock(&text, system(), "by the systemd credential, ").await {
-                Ok(()) if self.is_locked() => {}
-                Ok(()) => tracing::info!("unlocked with the systemd credential"),
-                Err(refusal) => {
-                    tracing::error!(%refusal, "the systemd credential is not a valid unlock key: the manager stays \
-                                               locked");
-                    return;
-                }
+            if let Err(refusal) = self.unlock(&line, system_actor(), "by the systemd credential, ").await {
+                tracing::error!(%refusal, "the systemd credential is not a valid unlock key: the manager stays locked");
+                return;
+            }
+            if !self.is_locked() {
+                tracing::info!("unlocked with the systemd credential");
             }
         }
     }
 
-    /// Deletes shares as soon as they have expired.
-    async fn forget_shares(self) {
-        let next_end = || self.attempts.borrow().shares.end_ms();
-        while let Some(end_ms) = next_end() {
-            sleep_during(&*self.clock, i64::MIN..end_ms).await;
-            self.attempts.send_modify(|attempts| attempts.shares.forget_old(self.clock.now_ms()));
+    /// Deletes each set of shares when it expires. Returns when no shares are left.
+    async fn expire_shares(self) {
+        while let Some(expiry_ms) = self.next_share_expiry_ms() {
+            sleep_during(&*self.clock, i64::MIN..expiry_ms).await;
+            self.attempts.send_modify(|attempts| attempts.shares.remove_expired(self.clock.now_ms()));
         }
+    }
+
+    fn next_share_expiry_ms(&self) -> Option<i64> {
+        self.attempts.borrow().shares.next_expiry_ms()
     }
 }
 
-/// Records that these managers are being locked, if there is a leader.
-pub async fn note_lock(manager: &Manager, by: Actor, hostnames: &[&str]) {
+/// Records in the audit log that these managers are being locked. Without a leader, only logs a warning.
+pub async fn audit_lock(manager: &Manager, actor: Actor, hostnames: &[&str]) {
     let object = hostnames.join(", ");
-    let note = LockEvent { actor: by, action: LockEvent::LOCKED, object, detail: String::new() };
-    if tokio::time::timeout(LAST_WORD, manager.noted(&note)).await.is_err() {
+    let event = LockEvent { actor, action: LockEvent::LOCKED, object, detail: String::new() };
+    if tokio::time::timeout(AUDIT_TIMEOUT, manager.noted(&event)).await.is_err() {
         tracing::warn!(
-            by = note.actor.name,
+            by = event.actor.name,
             "there is no leader, so only this log records that the manager was locked"
         );
     }
 }
 
-/// Serves the Lock API on the local socket, even while managers are locked. `close` makes the request to lock them.
-pub fn service<O: Send + 'static>(
+/// Returns the Lock API for the local socket, which also works while the managers are locked. To lock them, the service
+/// builds a request with `build_lock_request` and sends it to `requests`.
+pub fn service<R: Send + 'static>(
     locks: Locks,
     router: ControlRouter,
-    orders: mpsc::Sender<O>,
-    close: fn(Actor, Reply<()>) -> O,
+    requests: mpsc::Sender<R>,
+    build_lock_request: fn(Actor, Reply<()>) -> R,
 ) -> LockServer<impl Lock> {
-    LockServer::new(Service { locks, router, orders, close })
+    LockServer::new(LockService { locks, router, requests, build_lock_request })
 }
 
-struct Service<O> {
+/// `R` is the request type of whatever owns the managers: a daemon's supervisor or an embedded cluster.
+struct LockService<R> {
     locks: Locks,
     router: ControlRouter,
-    orders: mpsc::Sender<O>,
-    close: fn(Actor, Reply<()>) -> O,
+    requests: mpsc::Sender<R>,
+    build_lock_request: fn(Actor, Reply<()>) -> R,
 }
 
-impl<O> Service<O> {
-    /// A process that is starting does not know yet whether its manager is locked.
-    async fn await_start(&self) {
-        let facts = self.locks.facts(&self.router);
-        if !facts.locked && facts.cluster_id.is_empty() {
-            self.router.settled().await;
+impl<R> LockService<R> {
+    /// Waits for a limited time while the process is starting, because it does not know yet whether it is locked.
+    async fn wait_until_started(&self) {
+        let status = self.locks.status(&self.router);
+        let may_be_starting = !status.locked && status.cluster_id.is_empty();
+        if may_be_starting {
+            self.router.wait_until_settled().await;
         }
     }
 }
 
 #[tonic::async_trait]
-impl<O: Send + 'static> Lock for Service<O> {
+impl<R: Send + 'static> Lock for LockService<R> {
     async fn get_lock(&self, _: Request<v1::GetLockRequest>) -> Result<Response<v1::LockStatus>, Status> {
-        self.await_start().await;
-        Ok(Response::new(self.locks.facts(&self.router)))
+        self.wait_until_started().await;
+        Ok(Response::new(self.locks.status(&self.router)))
     }
 
     async fn unlock(&self, request: Request<v1::UnlockRequest>) -> Result<Response<v1::LockStatus>, Status> {
-        self.await_start().await;
-        let by = actor_without_role(&request).unwrap_or_else(system);
+        self.wait_until_started().await;
+        let actor = actor_without_role(&request).unwrap_or_else(system_actor);
         let key = SecretBytes::new(request.into_inner().key.unwrap_or_default().take());
-        let tried = self.locks.unlock(&key, by.clone(), "").await;
-        let facts = self.locks.facts(&self.router);
-        match tried {
-            Ok(()) if facts.locked => tracing::info!(by = by.name, "a share, or the key of some managers, was entered"),
-            Ok(()) => tracing::info!(by = by.name, "the unlock key was entered"),
-            Err(refusal) => {
-                tracing::warn!(by = by.name, reason = refusal.text, "an unlock attempt failed");
-                return Err(refusal.into());
-            }
+
+        let result = self.locks.unlock(&key, actor.clone(), "").await;
+        let status = self.locks.status(&self.router);
+        if let Err(refusal) = result {
+            tracing::warn!(by = actor.name, reason = refusal.text, "an unlock attempt failed");
+            return Err(refusal.into());
         }
-        Ok(Response::new(facts))
+        if status.locked {
+            tracing::info!(by = actor.name, "a share, or the key of some managers, was entered");
+        } else {
+            tracing::info!(by = actor.name, "the unlock key was entered");
+        }
+        Ok(Response::new(status))
     }
 
+    /// Implements `wardroom swarm lock`.
     async fn close(&self, request: Request<v1::CloseRequest>) -> Result<Response<v1::LockStatus>, Status> {
-        let by = actor_of(&request).unwrap_or_else(system);
-        tracing::info!(by = by.name, "locking this manager");
-        ask(&self.orders, |reply| (self.close)(by, reply)).await?;
-        Ok(Response::new(self.locks.facts(&self.router)))
+        let actor = actor_of(&request).unwrap_or_else(system_actor);
+        tracing::info!(by = actor.name, "locking this manager");
+        send_request(&self.requests, |reply| (self.build_lock_request)(actor, reply)).await?;
+        Ok(Response::new(self.locks.status(&self.router)))
     }
 }

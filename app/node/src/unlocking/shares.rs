@@ -4,72 +4,93 @@ use wardroom_keys::{Share, ShareCollection, UnlockKey};
 
 use crate::refusal::Refusal;
 
-/// Time after which an incomplete set of shares is deleted.
-const SHARES_KEPT_MS: i64 = 15 * 60 * 1000;
-/// Number of sets that are collected in parallel, because a key may have been split more than once.
+/// An incomplete set of shares is deleted this long after its last share was entered.
+const SET_LIFETIME_MS: i64 = 15 * 60 * 1000;
+/// How many sets are collected at the same time. A key has several sets of shares if it was split more than once.
 const SETS_MAX: usize = 4;
 
-/// The collected shares, with the newest set last.
+/// The shares that were entered so far.
 #[derive(Default)]
-pub struct Shares(Vec<Set>);
-
-struct Set {
-    of: [u8; 4],
-    shares: ShareCollection,
-    last_ms: i64,
+pub struct Shares {
+    /// The set that got a share most recently is the last one.
+    sets: Vec<ShareSet>,
 }
 
-impl Set {
-    fn end_ms(&self) -> i64 {
-        self.last_ms.saturating_add(SHARES_KEPT_MS)
+/// The collected shares that come from the same split of a key.
+struct ShareSet {
+    id: [u8; 4],
+    shares: ShareCollection,
+    last_share_ms: i64,
+}
+
+impl ShareSet {
+    fn expiry_ms(&self) -> i64 {
+        self.last_share_ms.saturating_add(SET_LIFETIME_MS)
     }
 }
 
+/// The result of adding a share.
 pub enum Collected {
-    /// More are needed.
-    Some,
+    /// More shares are needed.
+    Incomplete,
     Key(UnlockKey),
-    /// There are enough shares, but they give another key than they name.
+    /// There are enough shares, but the key that they combine to does not match their check value.
     Forged,
 }
 
+/// How many shares of a set were entered, and how many it takes to recover the key.
+#[derive(Default)]
+pub struct ShareProgress {
+    pub collected: u32,
+    pub needed: u32,
+}
+
 impl Shares {
+    /// Adds a share to its set. If that completes the set, combines its shares and deletes them, whatever the result.
     pub fn add(&mut self, share: Share, now_ms: i64) -> Result<Collected, Refusal> {
-        self.forget_old(now_ms);
-        let of = share.set;
-        let mut set = match self.0.iter().position(|set| set.of == of) {
-            Some(place) => self.0.remove(place),
-            None => Set { of, shares: ShareCollection::default(), last_ms: now_ms },
+        self.remove_expired(now_ms);
+        let mut set = match self.sets.iter().position(|set| set.id == share.set) {
+            Some(index) => self.sets.remove(index),
+            None => ShareSet { id: share.set, shares: ShareCollection::default(), last_share_ms: now_ms },
         };
-        let added = set.shares.add(share);
+        let result = set.shares.add(share);
+        set.last_share_ms = now_ms;
+
         let progress = set.shares.progress();
-        set.last_ms = now_ms;
-        if added.is_ok() && progress.have >= progress.need {
-            // The set is complete. Its shares are deleted, whatever the result.
-            return Ok(set.shares.combine().map_or(Collected::Forged, Collected::Key));
+        if result.is_ok() && progress.have >= progress.need {
+            return match set.shares.combine() {
+                Some(key) => Ok(Collected::Key(key)),
+                None => Ok(Collected::Forged),
+            };
         }
-        self.0.push(set);
-        if self.0.len() > SETS_MAX {
-            self.0.remove(0);
+
+        self.sets.push(set);
+        if self.sets.len() > SETS_MAX {
+            self.sets.remove(0);
         }
-        match added {
-            Ok(_) => Ok(Collected::Some),
+        match result {
+            Ok(_) => Ok(Collected::Incomplete),
             Err(error) => Err(Refusal::invalid(error.to_string())),
         }
     }
 
-    /// Returns how many shares of the newest set there are, and how many are needed.
-    pub fn progress(&self, now_ms: i64) -> (u32, u32) {
-        let set = self.0.last().filter(|set| now_ms < set.end_ms());
-        set.map(|set| set.shares.progress()).map_or((0, 0), |progress| (progress.have.into(), progress.need.into()))
+    /// Returns the progress of the set that got a share most recently, or zeros if there is none or it has expired.
+    pub fn progress(&self, now_ms: i64) -> ShareProgress {
+        match self.sets.last() {
+            Some(set) if now_ms < set.expiry_ms() => {
+                let progress = set.shares.progress();
+                ShareProgress { collected: progress.have.into(), needed: progress.need.into() }
+            }
+            _ => ShareProgress::default(),
+        }
     }
 
-    /// Returns when the next set expires, or `None` if there is none.
-    pub fn end_ms(&self) -> Option<i64> {
-        self.0.iter().map(Set::end_ms).min()
+    /// Returns when the next set expires, or `None` if there is no set.
+    pub fn next_expiry_ms(&self) -> Option<i64> {
+        self.sets.iter().map(ShareSet::expiry_ms).min()
     }
 
-    pub fn forget_old(&mut self, now_ms: i64) {
-        self.0.retain(|set| now_ms < set.end_ms());
+    pub fn remove_expired(&mut self, now_ms: i64) {
+        self.sets.retain(|set| now_ms < set.expiry_ms());
     }
 }

@@ -1,6 +1,6 @@
 //! Creates a cluster with this machine as its first manager. The root, the keys and the identity are saved first. The
-//! reply is sent only after the manager has committed the first change. After an earlier crash the next start deletes
-//! everything.
+//! reply is sent only after the manager has committed the first change. If the daemon crashes before that, the next
+//! start deletes everything.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -12,80 +12,97 @@ use wardroom_manager::issuer::{Issuer, recorded};
 use wardroom_manager::state::command::{Actor, Command, NewUnlockKey};
 use wardroom_manager::state::model::cluster::Cluster;
 use wardroom_manager::state::model::keys::FIRST_UNLOCK_KEY;
-use wardroom_manager::state::model::node::{Availability, Node as Member};
-use wardroom_manager::state::refusal::Refusal as StateRefusal;
+use wardroom_manager::state::model::node::{Availability, Node as StateNode};
 use wardroom_manager::state::{State, validate};
 use wardroom_manager::{Manager, Peer};
 use wardroom_report::Report;
 
 use super::resume::start_agent;
-use crate::daemon::address;
+use crate::daemon::address::{self, AddressError};
 use crate::daemon::start_node::DaemonEnvironment;
 use crate::daemon::supervisor::{Node, Supervisor};
 use crate::files::key_store::OpenManagerKeys;
 use crate::files::manifest::{Manifest, NodeRole, Phase};
-use crate::initial_state::{id, new_cluster, new_node};
+use crate::initial_state::{new_cluster, new_node, random_id};
 use crate::messages;
 use crate::refusal::Refusal;
 use crate::reports::explain;
 
-const NAME: &str = "default";
+const DEFAULT_CLUSTER_NAME: &str = "default";
 
+/// The address at which a manager listens, and the one at which other nodes reach it.
 pub struct Addresses {
     pub listen: SocketAddr,
     pub advertise: SocketAddr,
 }
 
-/// The addresses as far as the operator has decided them.
-pub struct GivenAddresses {
+/// The addresses that follow from the administrator's arguments alone.
+pub struct RequestedAddresses {
     pub listen: SocketAddr,
-    /// Set if it was given, or if the listen address is a specific one.
+    /// `None` if no address to advertise was specified, and the node listens on all interfaces.
     pub advertise: Option<SocketAddr>,
     interfaces: Vec<address::Interface>,
 }
 
-/// The port of a listen address that is given without one.
+/// Which port to use if the listen address is specified without one.
 #[derive(Clone, Copy)]
 pub enum ListenPort {
-    /// For a new node. A worker needs one too, because it can be promoted.
+    /// Choose a free port, for a new node. A worker needs one too, because it can be promoted.
     Free,
-    /// That of an existing node, whose own manager may be listening there.
+    /// Keep the port of an existing node. It is not checked, because the node's own manager may be listening there.
     Current(u16),
 }
 
 impl ListenPort {
-    pub fn of(manifest: &Manifest) -> Self {
-        Self::Current(manifest.listen.parse().map_or(PORT, |listen: SocketAddr| listen.port()))
+    pub fn from_manifest(manifest: &Manifest) -> Self {
+        match manifest.listen.parse::<SocketAddr>() {
+            Ok(listen) => Self::Current(listen.port()),
+            Err(_) => Self::Current(PORT),
+        }
+    }
+}
+
+impl RequestedAddresses {
+    /// Resolves the values of `--listen-addr` and `--advertise-addr`. An empty value means that the option is missing.
+    pub fn resolve(listen_arg: &str, advertise_arg: &str, port: ListenPort) -> Result<Self, Refusal> {
+        let interfaces = address::list_interfaces()
+            .map_err(|error| Refusal::failure(format!("cannot list the addresses of this machine: {error}")))?;
+        let listen = match port {
+            ListenPort::Free => {
+                address::resolve_free_listen(listen_arg, advertise_arg, &interfaces, address::is_taken)?
+            }
+            ListenPort::Current(port) => address::resolve_listen(listen_arg, port, &interfaces)?,
+        };
+        let advertise = if !advertise_arg.is_empty() {
+            Some(address::resolve_advertise(advertise_arg, listen, &interfaces)?)
+        } else if listen.ip().is_unspecified() {
+            None
+        } else {
+            Some(listen)
+        };
+        Ok(Self { listen, advertise, interfaces })
+    }
+}
+
+impl From<AddressError> for Refusal {
+    fn from(error: AddressError) -> Self {
+        Self::invalid(error.to_string())
     }
 }
 
 impl Addresses {
-    /// Resolves the addresses by Docker's rules. Empty texts stand for the defaults.
-    pub fn resolve(listen: &str, advertise: &str, port: ListenPort) -> Result<Self, Refusal> {
-        let GivenAddresses { listen, advertise, interfaces } = Self::given(listen, advertise, port)?;
-        let advertise = advertise.map_or_else(|| address::chosen(listen, &interfaces), Ok);
-        Ok(Self { listen, advertise: advertise.map_err(|error| Refusal::invalid(error.to_string()))? })
+    /// Like [`RequestedAddresses::resolve`], but chooses an address to advertise if the arguments leave that open.
+    pub fn resolve(listen_arg: &str, advertise_arg: &str, port: ListenPort) -> Result<Self, Refusal> {
+        let requested = RequestedAddresses::resolve(listen_arg, advertise_arg, port)?;
+        let advertise = match requested.advertise {
+            Some(advertise) => advertise,
+            None => address::default_advertise(requested.listen, &requested.interfaces)?,
+        };
+        Ok(Self { listen: requested.listen, advertise })
     }
 
-    /// Resolves the addresses, and does not choose one to advertise.
-    pub fn given(listen: &str, advertise: &str, port: ListenPort) -> Result<GivenAddresses, Refusal> {
-        let known = address::interfaces()
-            .map_err(|error| Refusal::failure(format!("cannot list the addresses of this machine: {error}")))?;
-        let refused = |error: address::AddressError| Refusal::invalid(error.to_string());
-        let listen = match port {
-            ListenPort::Free => address::free_listen(listen, advertise, &known, address::is_taken),
-            ListenPort::Current(port) => address::listen(listen, port, &known),
-        };
-        let listen = listen.map_err(refused)?;
-        let advertise = match advertise {
-            "" => (!listen.ip().is_unspecified()).then_some(listen),
-            given => Some(address::named(given, listen, &known).map_err(refused)?),
-        };
-        Ok(GivenAddresses { listen, advertise, interfaces: known })
-    }
-
-    /// The manifest of the only manager of a new or restored cluster, at these addresses.
-    pub fn only_manager(&self, cluster_id: String, node_id: String, raft_id: u64) -> Manifest {
+    /// Returns the manifest for the first manager of a new or restored cluster, at these addresses.
+    pub fn first_manager_manifest(&self, cluster_id: String, node_id: String, raft_id: u64) -> Manifest {
         Manifest {
             raft_id,
             listen: self.listen.to_string(),
@@ -97,46 +114,57 @@ impl Addresses {
 }
 
 impl Supervisor {
+    /// Implements `wardroom swarm init`. If the cluster cannot be created, everything that was written is deleted.
     pub async fn init(&mut self, request: v1::InitRequest, actor: &Actor) -> Result<v1::InitResponse, Refusal> {
-        match &self.node {
-            Node::None => {}
-            Node::Locked { .. } if request.force_new_cluster => {
-                let text = format!("{}, then repeat --force-new-cluster.", messages::UNLOCK_FIRST);
-                return Err(Refusal::state(text));
+        if !matches!(self.node, Node::None) {
+            if !request.force_new_cluster {
+                return Err(Refusal::wrong_state(messages::ALREADY_IN_CLUSTER));
             }
-            _ if request.force_new_cluster => return self.force_new_cluster(&request, actor).await,
-            _ => return Err(Refusal::state(messages::ALREADY)),
+            if matches!(self.node, Node::Locked { .. }) {
+                return Err(Refusal::wrong_state(format!(
+                    "{}, then repeat --force-new-cluster.",
+                    messages::UNLOCK_FIRST
+                )));
+            }
+            return self.force_new_cluster(&request, actor).await;
         }
-        self.home.check_empty()?;
+
+        self.state_dir.check_empty()?;
         validate::hostname(&self.environment.hostname).map_err(|refusal| Refusal::invalid(refusal.to_string()))?;
         let addresses = Addresses::resolve(&request.listen, &request.advertise, ListenPort::Free)?;
-        let founded = self.found(&request, &addresses, actor).await;
-        if founded.is_err() {
-            self.undo().await;
+        let result = self.create_cluster(&request, &addresses, actor).await;
+        if result.is_err() {
+            self.undo_creation().await;
         }
-        founded
+        result
     }
 
-    async fn found(
+    /// Generates the root and the keys of a new cluster, starts its first manager, and commits its first state.
+    async fn create_cluster(
         &mut self,
         request: &v1::InitRequest,
         addresses: &Addresses,
         actor: &Actor,
     ) -> Result<v1::InitResponse, Refusal> {
         let environment = self.environment.clone();
-        let now_ms = self.environment.clock.now_ms();
+        let now_ms = environment.clock.now_ms();
         let random = &*environment.random;
-        let manifest = addresses.only_manager(id(random), id(random), random.next_u64().max(1));
-        self.home.save(&manifest)?;
+        let cluster_id = random_id(random);
+        let node_id = random_id(random);
+        let raft_id = random.next_u64().max(1);
+        let manifest = addresses.first_manager_manifest(cluster_id, node_id, raft_id);
+        self.state_dir.save_manifest(&manifest)?;
+
         let root = Root::create(&manifest.cluster_id, &*environment.clock, random).map_err(|error| explain(&error))?;
         let master_key = MasterKey::generate(random);
-        let name = if request.name.is_empty() { NAME } else { &request.name };
-        let (mut cluster, token) = new_cluster(&root, &master_key, name, now_ms, random);
-        change_settings(&mut cluster, request)?;
+        let name = if request.name.is_empty() { DEFAULT_CLUSTER_NAME } else { &request.name };
+        let (mut cluster, worker_token) = new_cluster(&root, &master_key, name, now_ms, random);
+        apply_settings(&mut cluster, request)?;
         let keyring = first_keyring(&manifest, &master_key, request.autolock, &environment);
-        let keys = environment.create_keys(&self.home, keyring)?;
-        let manager = self.first_manager(&manifest, &keys, &Issuer::new(root, &cluster)).await?;
-        let mut node = self.own_node(&manifest)?;
+        let keys = environment.create_keys(&self.state_dir, keyring)?;
+        let manager = self.start_first_manager(&manifest, &keys, &Issuer::new(root, &cluster)).await?;
+
+        let mut node = self.own_node_record(&manifest)?;
         node.availability = match request.availability() {
             v1::Availability::Unspecified | v1::Availability::Active => Availability::Active,
             v1::Availability::Pause => Availability::Pause,
@@ -145,55 +173,59 @@ impl Supervisor {
         let first_change = Command::Bootstrap { cluster, nodes: vec![node] };
         let peer = Peer { address: manifest.advertise.clone(), node_id: manifest.node_id.clone() };
         let members = BTreeMap::from([(manifest.raft_id, peer)]);
-        let begun = self.unless_stopped(manager.initialize(members, actor.clone(), first_change)).await?;
-        begun.map_err(|error| Refusal::failure(error.to_string()))?;
-        let mut response = response(&manifest, &token);
+        let result = self.unless_stopped(manager.initialize(members, actor.clone(), first_change)).await?;
+        result.map_err(|error| Refusal::failure(error.to_string()))?;
+
+        let mut response = init_response(&manifest, &worker_token);
         if request.autolock {
-            response.unlock_key = Some(self.lock_cluster(&manager, &keys, actor).await?);
+            response.unlock_key = Some(self.enable_autolock(&manager, &keys, actor).await?);
         }
         let cluster = manifest.cluster_id.clone();
-        self.complete(manifest)?;
+        self.activate_cluster(manifest)?;
         tracing::info!(cluster, node = response.node_id, address = response.address, "a cluster was created");
         Ok(response)
     }
 
-    /// Issues an identity and starts the first manager of a new or restored cluster. Stores it in `self.node`, so that
-    /// a later error can undo it.
-    pub async fn first_manager(
+    /// Issues a certificate for the first manager of a new or restored cluster, and starts that manager. The node is
+    /// stored in `self.node`, so that [`Self::undo_creation`] can stop it after a later error.
+    pub async fn start_first_manager(
         &mut self,
         manifest: &Manifest,
         keys: &OpenManagerKeys,
         issuer: &Issuer,
     ) -> Result<Manager, Report> {
         let now_ms = self.environment.clock.now_ms();
-        let made = issuer.issue(&manifest.node_id, wardroom_ca::Role::Manager, now_ms, &*self.environment.random);
-        let (files, _) = made.map_err(|error| explain(&error))?;
-        self.home.save_files(&files, Some(keys))?;
+        let (files, _) = issuer
+            .issue(&manifest.node_id, wardroom_ca::Role::Manager, now_ms, &*self.environment.random)
+            .map_err(|error| explain(&error))?;
+        self.state_dir.save_files(&files, Some(keys))?;
+
         let tls = self.environment.tls(&files)?;
-        let manager = self.environment.start_manager(&self.home, manifest, keys, &tls).await?;
-        self.node = Node::Member(Box::new(self.member(manifest.clone(), tls, Some(keys.clone()))));
-        self.take_manager(manager.clone());
+        let manager = self.environment.start_manager(&self.state_dir, manifest, keys, &tls).await?;
+        let member = self.new_member(manifest.clone(), tls, Some(keys.clone()));
+        self.node = Node::Member(Box::new(member));
+        self.register_manager(manager.clone());
         Ok(manager)
     }
 
-    /// Returns this machine's node for the replicated state, with its current certificate.
-    pub fn own_node(&self, manifest: &Manifest) -> Result<Member, Refusal> {
-        let member = self.joined()?;
+    /// Builds the record of this node for the replicated state, with its current certificate.
+    pub fn own_node_record(&self, manifest: &Manifest) -> Result<StateNode, Refusal> {
+        let member = self.require_member()?;
         let certificate = recorded(member.tls.facts(), member.tls.key_fingerprint());
         Ok(new_node(manifest, &self.environment.hostname, certificate, self.environment.clock.now_ms()))
     }
 
-    /// Marks the cluster as complete in the manifest, so that the next start keeps it. Then starts the agent, and
-    /// routes calls to the manager, which is the leader already.
-    pub fn complete(&mut self, mut manifest: Manifest) -> Result<(), Refusal> {
+    /// Finishes the creation or recovery of a cluster whose only manager is already the leader. Records that in the
+    /// manifest, so that the next start keeps the cluster. Then routes calls to the manager, and starts the agent.
+    pub fn activate_cluster(&mut self, mut manifest: Manifest) -> Result<(), Refusal> {
         manifest.phase = Phase::Member;
-        self.home.save(&manifest)?;
+        self.state_dir.save_manifest(&manifest)?;
         let Node::Member(mut member) = std::mem::replace(&mut self.node, Node::None) else {
-            return Err(Refusal::state(messages::NOT_PART));
+            return Err(Refusal::wrong_state(messages::NOT_IN_CLUSTER));
         };
         member.manifest = manifest;
-        member.votes = true;
-        self.router.answers();
+        member.is_voter = true;
+        self.router.enable_calls();
         if member.agent.is_none() {
             start_agent(&self.environment, &mut member);
         }
@@ -201,73 +233,88 @@ impl Supervisor {
         Ok(())
     }
 
-    /// Turns autolock on with the unlock key that the first manager's keyring already uses. The key is returned once it
-    /// is in the state. After an earlier crash the cluster is deleted, so the key is not needed.
-    async fn lock_cluster(
+    /// Turns autolock on in the replicated state of a new cluster, with the unlock key that the first manager's keyring
+    /// already uses. Returns that key. If the daemon crashes before the user gets it, the next start deletes the
+    /// cluster.
+    async fn enable_autolock(
         &self,
         manager: &Manager,
         keys: &OpenManagerKeys,
         actor: &Actor,
     ) -> Result<v1::Confidential, Refusal> {
-        let ring = keys.ring();
-        let key = ring.unlock_key();
-        let epoch = ring.kek_epoch();
-        let root = ring.master_key();
-        let encrypted = root.encrypt_unlock_key(&*self.environment.random, ring.cluster(), epoch, &key);
-        let new = NewUnlockKey { epoch, check: key.check(), encrypted: encrypted.into() };
-        let turn_on = Command::SetLock { autolock: true, unlock_key: Some(new), expected: None };
-        for change in [turn_on, Command::KeepUnlockKey { epoch }] {
-            let proposed = self.unless_stopped(manager.proposer().propose(actor.clone(), change)).await?;
-            proposed.map_err(|error| Refusal::failure(error.to_string()))?;
-        }
+        let keyring = keys.keyring();
+        let key = keyring.unlock_key();
+        let epoch = keyring.kek_epoch();
+        let master_key = keyring.master_key();
+        let encrypted = master_key.encrypt_unlock_key(&*self.environment.random, keyring.cluster(), epoch, &key);
+        let unlock_key = Some(NewUnlockKey { epoch, check: key.check(), encrypted: encrypted.into() });
+
+        self.propose(manager, actor, Command::SetLock { autolock: true, unlock_key, expected: None }).await?;
+        self.propose(manager, actor, Command::KeepUnlockKey { epoch }).await?;
         Ok(v1::Confidential::new(key.text().expose().to_vec()))
     }
 
+    /// Proposes a command through `manager`, and waits until it is applied or the node has to stop.
+    pub async fn propose(&self, manager: &Manager, actor: &Actor, command: Command) -> Result<(), Refusal> {
+        match self.unless_stopped(manager.proposer().propose(actor.clone(), command)).await? {
+            Ok(_) => Ok(()),
+            Err(error) => Err(Refusal::failure(error.to_string())),
+        }
+    }
+
     /// Stops and deletes a node whose creation has failed.
-    pub async fn undo(&mut self) {
+    pub async fn undo_creation(&mut self) {
         self.stop_node().await;
-        if let Err(error) = self.home.wipe() {
+        if let Err(error) = self.state_dir.wipe() {
             tracing::error!(%error, "the incomplete node could not be deleted; the next start retries");
         }
     }
 }
 
-fn first_keyring(manifest: &Manifest, root: &MasterKey, autolock: bool, environment: &DaemonEnvironment) -> Keyring {
+/// Creates the keyring of a new cluster's first manager. With `autolock`, it is locked with a new unlock key from the
+/// start, so that no key is ever on disk in plaintext.
+fn first_keyring(
+    manifest: &Manifest,
+    master_key: &MasterKey,
+    autolock: bool,
+    environment: &DaemonEnvironment,
+) -> Keyring {
     let random = &*environment.random;
     let now_ms = environment.clock.now_ms();
-    let cluster = &manifest.cluster_id;
-    let node = &manifest.node_id;
+    let cluster_id = &manifest.cluster_id;
+    let node_id = &manifest.node_id;
     if !autolock {
-        return Keyring::create(random, cluster, node, root, now_ms);
+        return Keyring::create(random, cluster_id, node_id, master_key, now_ms);
     }
-    let key = UnlockKey::generate(random);
-    let mut keyring = Keyring::join(random, cluster, node, root, &key, FIRST_UNLOCK_KEY + 1, now_ms);
+    let unlock_key = UnlockKey::generate(random);
+    let epoch = FIRST_UNLOCK_KEY + 1;
+    let mut keyring = Keyring::join(random, cluster_id, node_id, master_key, &unlock_key, epoch, now_ms);
     keyring.set_autolock(true);
     keyring
 }
 
-/// Uses the confirmed unlock key, and is locked if the state requires it.
+/// Creates the keyring of a manager that restores the `state` from a backup. It uses the newest confirmed unlock key in
+/// that state, and has autolock on if the state requires it.
 pub fn restored_keyring(
     manifest: &Manifest,
-    root: &MasterKey,
+    master_key: &MasterKey,
     state: &State,
     environment: &DaemonEnvironment,
 ) -> Result<Keyring, Report> {
     let random = &*environment.random;
     let now_ms = environment.clock.now_ms();
-    let cluster = &manifest.cluster_id;
-    let node = &manifest.node_id;
+    let cluster_id = &manifest.cluster_id;
+    let node_id = &manifest.node_id;
     let (epoch, Some(encrypted)) = state.keys().kept_unlock_key() else {
-        return Ok(Keyring::create(random, cluster, node, root, now_ms));
+        return Ok(Keyring::create(random, cluster_id, node_id, master_key, now_ms));
     };
-    let key = root.decrypt_unlock_key(cluster, epoch, encrypted);
-    let key = key.map_err(|error| explain(&error))?;
-    let mut keyring = Keyring::join(random, cluster, node, root, &key, epoch, now_ms);
+    let unlock_key = master_key.decrypt_unlock_key(cluster_id, epoch, encrypted).map_err(|error| explain(&error))?;
+    let mut keyring = Keyring::join(random, cluster_id, node_id, master_key, &unlock_key, epoch, now_ms);
     keyring.set_autolock(state.disks_need_unlock_key());
     Ok(keyring)
 }
 
-pub fn response(manifest: &Manifest, worker_token: &JoinToken) -> v1::InitResponse {
+pub fn init_response(manifest: &Manifest, worker_token: &JoinToken) -> v1::InitResponse {
     v1::InitResponse {
         node_id: manifest.node_id.clone(),
         worker_token: Some(v1::Confidential::new(worker_token.text().expose().to_vec())),
@@ -276,20 +323,23 @@ pub fn response(manifest: &Manifest, worker_token: &JoinToken) -> v1::InitRespon
     }
 }
 
-/// Applies the requested settings. 0 keeps the default.
-fn change_settings(cluster: &mut Cluster, asked: &v1::InitRequest) -> Result<(), Refusal> {
-    type Check = fn(u64) -> Result<(), StateRefusal>;
-    let settings: [(&mut u64, u64, Check); 3] = [
-        (&mut cluster.certificate_lifetime_ms, asked.certificate_lifetime_ms, validate::certificate_lifetime),
-        (&mut cluster.heartbeat_ms, asked.heartbeat_ms, validate::heartbeat),
-        (&mut cluster.snapshot_every, asked.snapshot_every, validate::snapshot_every),
-    ];
-    for (value, asked, check) in settings.into_iter().filter(|(_, asked, _)| *asked != 0) {
-        check(asked).map_err(|refusal| Refusal::invalid(refusal.to_string()))?;
-        *value = asked;
+/// Validates the settings in `request`, and copies them to `cluster`. A setting of 0 keeps the default.
+fn apply_settings(cluster: &mut Cluster, request: &v1::InitRequest) -> Result<(), Refusal> {
+    if request.certificate_lifetime_ms != 0 {
+        validate::certificate_lifetime(request.certificate_lifetime_ms)
+            .map_err(|refusal| Refusal::invalid(refusal.to_string()))?;
+        cluster.certificate_lifetime_ms = request.certificate_lifetime_ms;
     }
-    if asked.task_history != 0 {
-        cluster.task_history = asked.task_history;
+    if request.heartbeat_ms != 0 {
+        validate::heartbeat(request.heartbeat_ms).map_err(|refusal| Refusal::invalid(refusal.to_string()))?;
+        cluster.heartbeat_ms = request.heartbeat_ms;
+    }
+    if request.snapshot_every != 0 {
+        validate::snapshot_every(request.snapshot_every).map_err(|refusal| Refusal::invalid(refusal.to_string()))?;
+        cluster.snapshot_every = request.snapshot_every;
+    }
+    if request.task_history != 0 {
+        cluster.task_history = request.task_history;
     }
     Ok(())
 }

@@ -10,8 +10,10 @@ use wardroom_ca::{JoinTls, JoinToken, KeyRequest, NodeFiles};
 use wardroom_keys::SecretBytes;
 use wardroom_report::Report;
 
-use super::init::{Addresses, GivenAddresses, ListenPort};
-use crate::daemon::reconcile::managers_to_ask;
+use super::init::{ListenPort, RequestedAddresses};
+use super::renew::certified_role;
+use crate::daemon::member::PendingJoin;
+use crate::daemon::reconcile::merge_addresses;
 use crate::daemon::start_node::VERSION;
 use crate::daemon::supervisor::{Node, Supervisor};
 use crate::files::key_store::OpenManagerKeys;
@@ -19,174 +21,215 @@ use crate::files::manifest::{Manifest, NodeRole, Phase};
 use crate::messages;
 use crate::refusal::{Refusal, Reply};
 use crate::reports::explain;
+use crate::requests::NodeEvent;
 
 /// How long the `join` command waits for the node to become active. After that the node keeps trying in the background.
 const ACTIVATION_TIMEOUT: Duration = Duration::from_secs(20);
 
+/// The addresses with which a machine joins.
+struct JoinAddresses {
+    listen: String,
+    /// `host:port`, or only `:port`, in which case the managers use the host from which the request comes.
+    advertise: String,
+}
+
+impl JoinAddresses {
+    /// Resolves the values of `--listen-addr` and `--advertise-addr`. An empty value means that the option is missing.
+    fn resolve(listen_arg: &str, advertise_arg: &str, port: ListenPort) -> Result<Self, Refusal> {
+        let requested = RequestedAddresses::resolve(listen_arg, advertise_arg, port)?;
+        let advertise = match requested.advertise {
+            Some(address) => address.to_string(),
+            None => format!(":{}", requested.listen.port()),
+        };
+        Ok(Self { listen: requested.listen.to_string(), advertise })
+    }
+}
+
 impl Supervisor {
+    /// Implements `wardroom swarm join`. If the cluster admits the node, the reply is delayed until the node is active.
     pub async fn join(&mut self, request: v1::JoinRequest, reply: Reply<v1::JoinResponse>) {
         match self.enter_cluster(request).await {
             Ok(response) => {
                 if let Node::Member(member) = &mut self.node {
-                    member.wait(response, reply, ACTIVATION_TIMEOUT);
+                    member.pending_join = Some(PendingJoin { response, reply });
+                    member.send_event_after(ACTIVATION_TIMEOUT, NodeEvent::JoinTimedOut);
                 }
             }
-            Err(refusal) => self.answer(reply, Err(refusal)),
+            Err(refusal) => self.send_reply(reply, Err(refusal)),
         }
     }
 
+    /// Asks a manager to admit this machine, then saves the certificate that it gets and starts the node.
     async fn enter_cluster(&mut self, mut request: v1::JoinRequest) -> Result<v1::JoinResponse, Refusal> {
-        let before = self.rejoining_node()?;
-        if before.is_none() {
-            self.home.check_empty()?;
+        let old_manifest = self.check_can_join()?;
+        let is_rejoin = old_manifest.is_some();
+        if !is_rejoin {
+            self.state_dir.check_empty()?;
         }
-        let text = SecretBytes::new(request.token.take().map(|mut token| token.take()).unwrap_or_default());
-        let token = JoinToken::parse(text.expose()).map_err(|error| Refusal::invalid(error.to_string()))?;
+        let token_text = SecretBytes::new(request.token.take().unwrap_or_default().take());
+        let token = JoinToken::parse(token_text.expose()).map_err(|error| Refusal::invalid(error.to_string()))?;
         if request.remotes.is_empty() {
             return Err(Refusal::invalid("no manager was specified: add the HOST:PORT of a manager"));
         }
-        let (listen, address, key) = if let Some(manifest) = &before {
-            let key = KeyRequest::with_key(self.own_files()?.key).map_err(|error| explain(&error))?;
-            (manifest.listen.clone(), manifest.advertise.clone(), key)
-        } else {
-            let (listen, address) = addresses(&request.listen, &request.advertise, ListenPort::Free)?;
-            (listen, address, self.home.joining_key(&*self.environment.random)?)
-        };
-        let message = v1::AdmitRequest {
-            token: Some(v1::Confidential::new(text.expose().to_vec())),
-            csr_pem: key.csr_pem.clone(),
+
+        let (addresses, key_request) = self.addresses_and_key(&request, old_manifest.as_ref())?;
+        let admit_request = v1::AdmitRequest {
+            token: Some(v1::Confidential::new(token_text.expose().to_vec())),
+            csr_pem: key_request.csr_pem.clone(),
             hostname: self.environment.hostname.clone(),
-            address,
+            address: addresses.advertise,
             availability: request.availability,
             runs_tasks: true,
             version: VERSION.to_owned(),
             identity: None,
         };
         let tls = JoinTls::new(token.pin(), self.environment.clock.clone());
-        // A node that rejoins sends its certificate request only to its own cluster.
-        let check = |root_pem: &str| if before.is_some() { self.check_own_cluster(root_pem) } else { Ok(()) };
-        let admission = manager_client::join(&*self.environment.net, &tls, &request.remotes, &message, check);
-        let answer = self.unless_stopped(admission).await?.map_err(|failure| match failure {
-            CallFailure::Refused(status) => Refusal::from(status),
-            CallFailure::Unanswered(Obstacle::Unproven | Obstacle::OtherRoot, reason) => Refusal::state(reason),
-            other => {
-                Refusal::unreachable(format!("{other}. Nothing was changed on this machine; repeat the same command"))
-            }
-        })?;
-        drop((token, text, message));
+        let call = manager_client::join(&*self.environment.net, &tls, &request.remotes, &admit_request, |root_pem| {
+            // A node that rejoins sends its certificate request only to its own cluster.
+            if is_rejoin { self.check_own_cluster(root_pem) } else { Ok(()) }
+        });
+        let admission = self.unless_stopped(call).await?.map_err(admission_error)?;
+        // Erase all copies of the token from memory, now that it is no longer needed.
+        drop((token, token_text, admit_request));
+
         let files = NodeFiles {
-            root_pem: answer.roots_pem.clone(),
-            certificate_pem: answer.certificate_pem.clone(),
-            key: key.key,
+            root_pem: admission.roots_pem.clone(),
+            certificate_pem: admission.certificate_pem.clone(),
+            key: key_request.key,
         };
-        self.install_identity(before, files, answer, listen, &request.remotes).await
+        self.install_identity(old_manifest, files, admission, addresses.listen, &request.remotes).await
     }
 
-    /// Allows to join on a machine without a node, and to rejoin on a node whose certificate has expired or is not
-    /// valid yet.
-    fn rejoining_node(&self) -> Result<Option<Manifest>, Refusal> {
+    /// Fails unless this machine may join a cluster. It may if it has no node, or if its node's certificate has expired
+    /// or is not valid yet. In the latter case the node rejoins, and its manifest is returned.
+    fn check_can_join(&self) -> Result<Option<Manifest>, Refusal> {
         match &self.node {
             Node::None => Ok(None),
             Node::Member(member) if !member.tls.facts().is_valid_at(self.environment.clock.now_ms()) => {
                 Ok(Some(member.manifest.clone()))
             }
             Node::Locked { .. } => {
-                Err(Refusal::state(format!("{}, or leave its cluster with `--force`.", messages::UNLOCK_FIRST)))
+                Err(Refusal::wrong_state(format!("{}, or leave its cluster with `--force`.", messages::UNLOCK_FIRST)))
             }
-            _ => Err(Refusal::state(messages::ALREADY)),
+            _ => Err(Refusal::wrong_state(messages::ALREADY_IN_CLUSTER)),
         }
     }
 
-    fn check_own_cluster(&self, root_pem: &str) -> Result<(), tonic::Status> {
-        let tls = self.own_files().and_then(|files| self.environment.tls(&files));
-        let is_own = tls.map_err(Refusal::from)?.trust(root_pem).is_ok();
-        if is_own { Ok(()) } else { Err(Refusal::state(messages::ALREADY).into()) }
+    /// Returns the addresses and the key with which this machine joins. A node that rejoins, and therefore has an
+    /// `old_manifest`, keeps both.
+    fn addresses_and_key(
+        &self,
+        request: &v1::JoinRequest,
+        old_manifest: Option<&Manifest>,
+    ) -> Result<(JoinAddresses, KeyRequest), Refusal> {
+        if let Some(manifest) = old_manifest {
+            let key_request = KeyRequest::with_key(self.load_own_files()?.key).map_err(|error| explain(&error))?;
+            let addresses = JoinAddresses { listen: manifest.listen.clone(), advertise: manifest.advertise.clone() };
+            return Ok((addresses, key_request));
+        }
+        let addresses = JoinAddresses::resolve(&request.listen, &request.advertise, ListenPort::Free)?;
+        let key_request = self.state_dir.joining_key(&*self.environment.random)?;
+        Ok((addresses, key_request))
     }
 
-    /// Saves the new identity and starts the node. The order of the steps allows the next start to finish or undo them.
+    /// Fails unless `root_pem` is a root of the cluster to which this node already belongs.
+    fn check_own_cluster(&self, root_pem: &str) -> Result<(), tonic::Status> {
+        let files = self.load_own_files().map_err(Refusal::from)?;
+        // This is a separate TLS configuration, so the running node does not start to trust the root.
+        let tls = self.environment.tls(&files).map_err(Refusal::from)?;
+        if tls.trust(root_pem).is_ok() {
+            Ok(())
+        } else {
+            Err(Refusal::wrong_state(messages::ALREADY_IN_CLUSTER).into())
+        }
+    }
+
+    /// Checks and saves the identity that a manager has issued, and starts the node with it. `old_manifest` is set if
+    /// the node rejoins. The order of the steps allows the next start to finish or undo them.
     async fn install_identity(
         &mut self,
-        before: Option<Manifest>,
+        old_manifest: Option<Manifest>,
         files: NodeFiles,
-        answer: v1::AdmitResponse,
+        admission: v1::AdmitResponse,
         listen: String,
         remotes: &[String],
     ) -> Result<v1::JoinResponse, Refusal> {
-        let verified = self.environment.tls(&files)?.identity();
-        let role = NodeRole::of(verified.role);
-        let is_ours = verified.node_id == answer.node_id && verified.cluster_id == answer.cluster_id;
-        let Some(role) = role.filter(|_| is_ours) else {
-            return Err(Refusal::failure(format!(
-                "a manager sent a certificate for {verified}, which is not this node"
-            )));
-        };
-        let phase = if before.is_some() { Phase::Member } else { Phase::Joining };
+        let identity = self.environment.tls(&files)?.identity();
+        let role = certified_role(&identity, &admission.cluster_id, &admission.node_id)?;
+        let phase = if old_manifest.is_some() { Phase::Member } else { Phase::Joining };
         let manifest = Manifest {
-            raft_id: answer.raft_id,
+            raft_id: admission.raft_id,
             listen,
-            advertise: answer.address,
-            managers: managers_to_ask(&answer.managers, remotes),
-            ..Manifest::new(phase, answer.cluster_id, answer.node_id, role)
+            advertise: admission.address,
+            managers: merge_addresses(&admission.managers, remotes),
+            ..Manifest::new(phase, admission.cluster_id, admission.node_id, role)
         };
+
         let mut keys = None;
-        if let Some(before) = &before {
+        if let Some(old_manifest) = &old_manifest {
             keys = self.stop_node().await;
-            if before.raft_id != manifest.raft_id || role == NodeRole::Worker {
-                keys = None; // they belong to a Raft member that was removed
+            if old_manifest.raft_id != manifest.raft_id || role == NodeRole::Worker {
+                // The old keys belong to a Raft member that was removed.
+                keys = None;
             }
         }
-        if let Err(report) = self.write_down(before.as_ref(), &manifest, &files, keys.as_ref()) {
+
+        if let Err(report) = self.save_admitted_node(old_manifest.as_ref(), &manifest, &files, keys.as_ref()) {
             let refusal = Refusal::from(report);
-            if before.is_some() || self.is_saved(&manifest) {
-                let why = format!("{}. Then start the daemon again, or run `wardroom swarm leave`", refusal.text);
-                self.node = Node::Broken { manifest, why };
+            let is_node_on_disk = old_manifest.is_some() || self.has_saved_certificate(&manifest);
+            if is_node_on_disk {
+                let reason = format!("{}. Then start the daemon again, or run `wardroom swarm leave`", refusal.text);
+                self.node = Node::Broken { manifest, reason };
             }
             return Err(refusal);
         }
+
         let response = v1::JoinResponse { node_id: manifest.node_id.clone(), role: v1::Role::from(role).into() };
         tracing::info!(cluster = manifest.cluster_id, node = manifest.node_id, ?role, "this node was admitted");
-        self.run_node(manifest, keys).await;
+        self.start_node(manifest, keys).await;
         match &self.node {
             Node::Member(_) => Ok(response),
-            Node::Locked { .. } => Err(Refusal::state(messages::LOCKED)),
-            Node::Broken { why, .. } => Err(Refusal::state(why.clone())),
-            Node::None => Err(Refusal::state(messages::NOT_PART)),
+            Node::Locked { .. } => Err(Refusal::wrong_state(messages::LOCKED)),
+            Node::Broken { reason, .. } => Err(Refusal::wrong_state(reason.clone())),
+            Node::None => Err(Refusal::wrong_state(messages::NOT_IN_CLUSTER)),
         }
     }
 
-    /// Saves the node. After an error, the files on disk may still describe a valid node: the one that rejoined, or the
-    /// new one if its certificate was saved.
-    pub fn write_down(
+    /// Saves the manifest and the identity of a node that the cluster has admitted. After an error, the files on disk
+    /// may still describe a valid node: the one that rejoined, or the new one if its certificate was saved.
+    pub fn save_admitted_node(
         &self,
-        before: Option<&Manifest>,
+        old_manifest: Option<&Manifest>,
         manifest: &Manifest,
         files: &NodeFiles,
         keys: Option<&OpenManagerKeys>,
     ) -> Result<(), Report> {
-        if before.is_some_and(|before| before.raft_id != manifest.raft_id) {
+        if old_manifest.is_some_and(|old| old.raft_id != manifest.raft_id) {
             // The node was removed from Raft while it was away. Its old log belongs to another Raft id, so it is
             // deleted.
-            self.home.wipe_store().map_err(|error| self.cannot_use(&error))?;
+            self.state_dir.wipe_manager_files().map_err(|error| self.state_dir_error(&error))?;
         }
-        self.home.save(manifest)?;
-        self.home.save_files(files, keys)
+        self.state_dir.save_manifest(manifest)?;
+        self.state_dir.save_files(files, keys)
     }
 
-    fn own_files(&self) -> Result<NodeFiles, Report> {
+    /// Loads the node's current certificate, key and roots from disk.
+    fn load_own_files(&self) -> Result<NodeFiles, Report> {
         let keys = match &self.node {
             Node::Member(member) => member.keys.as_ref(),
             _ => None,
         };
-        self.home.files(keys)
+        self.state_dir.load_files(keys)
     }
 }
 
-/// Returns the address at which this machine listens, and the one for the managers. Without a host in the latter, they
-/// use the one that they see.
-fn addresses(listen: &str, advertise: &str, port: ListenPort) -> Result<(String, String), Refusal> {
-    let GivenAddresses { listen, advertise, .. } = Addresses::given(listen, advertise, port)?;
-    let address = advertise.map_or_else(|| format!(":{}", listen.port()), |address| address.to_string());
-    Ok((listen.to_string(), address))
+/// Converts a failed call for admission to the error of the `join` command.
+fn admission_error(failure: CallFailure) -> Refusal {
+    match failure {
+        CallFailure::Refused(status) => Refusal::from(status),
+        CallFailure::Unanswered(Obstacle::Unproven | Obstacle::OtherRoot, reason) => Refusal::wrong_state(reason),
+        other => Refusal::unreachable(format!("{other}. Nothing was changed on this machine; repeat the same command")),
+    }
 }
 
 #[cfg(test)]
@@ -197,8 +240,9 @@ mod tests {
 
     #[test]
     fn the_advertise_address_is_given_or_detected_by_the_managers() {
-        let address =
-            |listen, advertise| addresses(listen, advertise, ListenPort::Current(2377)).map(|(_, address)| address);
+        let address = |listen, advertise| {
+            JoinAddresses::resolve(listen, advertise, ListenPort::Current(2377)).map(|addresses| addresses.advertise)
+        };
         assert_eq!(address("", "").unwrap(), ":2377", "the managers see where the call comes from");
         assert_eq!(address("0.0.0.0:4000", "").unwrap(), ":4000");
         assert_eq!(address("127.0.0.2:4000", "").unwrap(), "127.0.0.2:4000");

@@ -10,57 +10,67 @@ use wardroom_manager::{Manager, StatusEntry};
 use wardroom_report::Report;
 
 use crate::daemon::member::Member;
-use crate::daemon::reconcile::addresses;
+use crate::daemon::reconcile::manager_addresses;
 use crate::daemon::supervisor::{Node, Supervisor};
 use crate::files::manifest::{Manifest, NodeRole, Phase};
-use crate::messages::{self, Managers};
+use crate::messages::{self, ManagerCounts};
 use crate::refusal::Refusal;
 use crate::reports::explain;
 
-/// How long to wait until a manager accepts the departure. The node also leaves if the cluster no longer exists.
-const ANNOUNCEMENT: Duration = Duration::from_secs(5);
+/// How long a leaving node waits for a manager to confirm that. It then leaves anyway, because the cluster may no
+/// longer exist.
+const DEPARTURE_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Supervisor {
+    /// Implements `wardroom swarm leave`: stops the node and erases all its data. A manager only leaves with `force`.
     pub async fn leave(&mut self, force: bool) -> Result<v1::LeaveResponse, Refusal> {
-        let mut manifest = match &self.node {
-            Node::None => return Err(Refusal::state(messages::NOT_PART)),
-            Node::Locked { .. } if !force => return Err(Refusal::state(messages::LOCKED_LEAVE)),
-            Node::Broken { manifest, .. } if !force && has_managers_data(manifest) => {
-                return Err(Refusal::state(messages::BROKEN_LEAVE));
-            }
-            Node::Broken { manifest, .. } | Node::Locked { manifest, .. } => manifest.clone(),
-            Node::Member(member) => {
-                check(member, force)?;
-                member.manifest.clone()
-            }
-        };
+        let mut manifest = self.check_can_leave(force)?.clone();
         manifest.phase = Phase::Leaving;
-        if let Node::Member(_) | Node::Locked { .. } = &self.node {
-            // From here on the next start finishes the departure.
-            self.home.save(&manifest)?;
+        if matches!(self.node, Node::Member(_) | Node::Locked { .. }) {
+            // If the daemon crashes after this, the next start finishes leaving.
+            self.state_dir.save_manifest(&manifest)?;
         }
+
         self.announce_and_stop().await;
-        if let Err(report) = self.wipe(&manifest) {
+        if let Err(report) = self.wipe_node(&manifest) {
             let refusal = Refusal::from(report);
-            let why = format!("{}. Then run `wardroom swarm leave` again", refusal.text);
-            self.node = Node::Broken { manifest, why };
+            let reason = format!("{}. Then run `wardroom swarm leave` again", refusal.text);
+            self.node = Node::Broken { manifest, reason };
             return Err(refusal);
         }
+
         self.node = Node::None;
-        self.erasing.succeeded();
+        self.erasure_retry.reset();
         tracing::info!("this node has left its cluster");
         Ok(v1::LeaveResponse {})
     }
 
-    /// Stops the agent before the managers remove the node, so that they get its last receipts.
+    /// Returns the node's manifest if the node may leave. As in Docker, a manager may only leave with `force`.
+    fn check_can_leave(&self, force: bool) -> Result<&Manifest, Refusal> {
+        match &self.node {
+            Node::None => Err(Refusal::wrong_state(messages::NOT_IN_CLUSTER)),
+            Node::Locked { .. } if !force => Err(Refusal::wrong_state(messages::LOCKED_LEAVE)),
+            Node::Broken { manifest, .. } if !force && has_manager_data(manifest) => {
+                Err(Refusal::wrong_state(messages::BROKEN_LEAVE))
+            }
+            Node::Member(member) if !force && member.manifest.role == NodeRole::Manager => {
+                Err(manager_leave_error(member))
+            }
+            Node::Broken { manifest, .. } | Node::Locked { manifest, .. } => Ok(manifest),
+            Node::Member(member) => Ok(&member.manifest),
+        }
+    }
+
+    /// Ends the node's tasks, tells the managers that the node is leaving, and stops it. The tasks end first, so that
+    /// the managers get the last receipts before they remove the node.
     async fn announce_and_stop(&mut self) {
-        self.router.stopped();
+        self.router.remove_manager();
         self.end_tasks().await;
         let Node::Member(member) = &mut self.node else { return };
-        if !is_alone(member) {
-            let last_managers = addresses(member);
-            let call = manager_client::call(&*self.environment.net, &member.tls, &last_managers, &v1::DepartRequest {});
-            match tokio::time::timeout(ANNOUNCEMENT, call).await {
+        if !is_only_manager(member) {
+            let addresses = manager_addresses(member);
+            let call = manager_client::call(&*self.environment.net, &member.tls, &addresses, &v1::DepartRequest {});
+            match tokio::time::timeout(DEPARTURE_TIMEOUT, call).await {
                 Ok(Ok(_)) => {}
                 Ok(Err(failure)) => {
                     tracing::warn!(%failure, "could not notify the managers that this node is leaving");
@@ -71,63 +81,74 @@ impl Supervisor {
         self.stop_node().await;
     }
 
-    /// Erases everything of this node, whose manager and agent must have stopped. The manifest is deleted last, so that
+    /// Erases all data of this node, whose manager and agent must have stopped. The manifest is deleted last, so that
     /// the next start can finish an interrupted attempt.
-    pub fn wipe(&self, manifest: &Manifest) -> Result<(), Report> {
-        self.erase(manifest)?;
-        self.home.wipe().map_err(|error| self.cannot_use(&error))
+    pub fn wipe_node(&self, manifest: &Manifest) -> Result<(), Report> {
+        self.erase_keys_and_secrets(manifest)?;
+        self.state_dir.wipe().map_err(|error| self.state_dir_error(&error))
     }
 
-    /// Erases everything of a removed node except the reason. Failures are reported and retried.
-    pub fn erase_removed(&mut self) {
-        let erased = match &self.node {
-            Node::Broken { manifest, .. } if manifest.phase == Phase::Removed => self.erase(manifest),
-            _ => return self.erasing.succeeded(),
+    /// Erases the keys and secrets of a node that the cluster has removed. Its manifest stays, because that contains
+    /// the reason for the removal. A failure is added to the node's status, and retried later.
+    pub fn erase_removed_node(&mut self) {
+        let result = match &self.node {
+            Node::Broken { manifest, .. } if manifest.phase == Phase::Removed => self.erase_keys_and_secrets(manifest),
+            _ => {
+                self.erasure_retry.reset();
+                return;
+            }
         };
-        let Node::Broken { manifest, why } = &mut self.node else {
+        let Node::Broken { manifest, reason } = &mut self.node else {
             return;
         };
-        why.clone_from(&manifest.reason);
-        match erased {
-            Ok(()) => self.erasing.succeeded(),
+        match result {
+            Ok(()) => {
+                reason.clone_from(&manifest.reason);
+                self.erasure_retry.reset();
+            }
             Err(report) => {
                 tracing::error!(%report, "the secrets and keys of this node are not erased yet; retrying");
-                *why = format!("{why} Its secrets and keys are not erased yet: {}", Refusal::from(report).text);
-                self.erasing.failed();
+                let error = Refusal::from(report).text;
+                *reason = format!("{} Its secrets and keys are not erased yet: {error}", manifest.reason);
+                self.erasure_retry.record_failure();
             }
         }
     }
 
-    /// Erases keys and secrets. If one of them fails, the other is still erased.
-    fn erase(&self, manifest: &Manifest) -> Result<(), Report> {
-        let keys = self.home.wipe_keys().map_err(|error| self.cannot_use(&error));
-        let memory = self.environment.host(manifest).end_tasks().map_err(|error| explain(&error));
-        keys.and(memory)
+    /// Erases the node's keys on disk, and its tasks' secrets in memory. Both are attempted, even if the first fails.
+    fn erase_keys_and_secrets(&self, manifest: &Manifest) -> Result<(), Report> {
+        let keys_result = self.state_dir.wipe_keys().map_err(|error| self.state_dir_error(&error));
+        let secrets_result = self.environment.host(manifest).end_tasks().map_err(|error| explain(&error));
+        keys_result.and(secrets_result)
     }
 }
 
-/// False once the node was removed or has begun to leave, because its data is then given up already.
-fn has_managers_data(manifest: &Manifest) -> bool {
+/// Whether the node has a manager's data that is worth protecting. The data of a node that was removed, or has begun to
+/// leave, is already being erased.
+fn has_manager_data(manifest: &Manifest) -> bool {
     manifest.role == NodeRole::Manager && !matches!(manifest.phase, Phase::Removed | Phase::Leaving)
 }
 
-/// Refuses to remove a manager without `--force`, as Docker does.
-fn check(member: &Member, force: bool) -> Result<(), Refusal> {
-    if force || member.manifest.role == NodeRole::Worker {
-        return Ok(());
-    }
-    let counted = member.manager.as_ref().filter(|_| member.votes).map(count);
-    Err(Refusal::state(messages::manager_leaves(counted)))
+/// Returns the error for a manager that tries to leave without `--force`. It explains the effect on the quorum.
+fn manager_leave_error(member: &Member) -> Refusal {
+    let counts = match &member.manager {
+        Some(manager) if member.is_voter => Some(count_managers(manager)),
+        _ => None,
+    };
+    Refusal::wrong_state(messages::manager_leave_warning(counts))
 }
 
-fn is_alone(member: &Member) -> bool {
-    let counted = member.manager.as_ref().map(count);
-    counted.is_some_and(|managers| managers.reachable + managers.unreachable <= 1)
+fn is_only_manager(member: &Member) -> bool {
+    let Some(manager) = &member.manager else { return false };
+    let counts = count_managers(manager);
+    counts.reachable + counts.unreachable <= 1
 }
 
-fn count(manager: &Manager) -> Managers {
-    let table = manager.managers().subscribe();
-    let known = table.borrow();
-    let reachable = known.since(0).filter(|(_, entry)| matches!(entry, StatusEntry::Status(_))).count();
-    Managers { reachable, unreachable: known.since(0).count() - reachable }
+/// Counts the managers that `manager` can and cannot reach, including itself.
+fn count_managers(manager: &Manager) -> ManagerCounts {
+    let receiver = manager.managers().subscribe();
+    let statuses = receiver.borrow();
+    let total = statuses.since(0).count();
+    let reachable = statuses.since(0).filter(|(_, entry)| matches!(entry, StatusEntry::Status(_))).count();
+    ManagerCounts { reachable, unreachable: total - reachable }
 }

@@ -1,6 +1,5 @@
-//! Locks the manager of this machine, and opens it with the right key. A locked manager has no open port, no agent and
-//! no keys in memory. The unlock key opens its keyring, which decrypts the node's own key. Then the node starts as
-//! usual.
+//! Locks and unlocks the manager of this machine. A locked manager has no open port, no agent and no keys in memory.
+//! The unlock key decrypts its keyring, which in turn decrypts the node's own key. Then the node starts as usual.
 
 use wardroom_keys::{KeyringFile, UnlockKey};
 use wardroom_manager::LockEvent;
@@ -11,84 +10,96 @@ use crate::files::key_store::{self, OpenManagerKeys, StoredKeyring};
 use crate::files::manifest::{Manifest, NodeRole};
 use crate::messages;
 use crate::refusal::Refusal;
-use crate::unlocking::{LockedKeyring, note_lock};
+use crate::unlocking::{LockedKeyring, audit_lock};
 
 impl Supervisor {
-    pub fn wait_for_key(&mut self, manifest: Manifest, certificate_ends_ms: i64, file: KeyringFile) {
-        let kept_tasks = self.environment.keep_tasks(&manifest);
+    /// Puts the node into the locked state, in which it waits for the unlock key of the keyring `file`.
+    pub fn enter_locked_state(&mut self, manifest: Manifest, certificate_not_after_ms: i64, file: KeyringFile) {
+        let kept_tasks = self.environment.keep_adoptable_tasks(&manifest);
         tracing::warn!(
             epoch = file.kek_epoch,
             "this manager is locked: run `wardroom swarm unlock` with the unlock key of that epoch"
         );
-        let keyring = LockedKeyring { hostname: self.environment.hostname.clone(), file, node: self.requests() };
-        let listed = self.environment.locks.add(keyring);
-        self.node = Node::Locked { manifest, certificate_ends_ms, kept_tasks, _listed: listed };
+        let hostname = self.environment.hostname.clone();
+        let keyring = LockedKeyring { hostname, file, supervisor: self.request_sender() };
+        let registration = self.environment.locks.add(keyring);
+        self.node = Node::Locked { manifest, certificate_not_after_ms, kept_tasks, _registration: registration };
     }
 
-    /// Opens the keyring with the right key and starts the node, whose manager then writes the audit record. After an
-    /// error the node stays locked, so that its files can be repaired.
-    pub async fn open(&mut self, key: &UnlockKey, by: Actor, how: String) -> Result<(), Refusal> {
+    /// Decrypts the keyring with `key` and starts the node, whose manager then records the unlock in the audit log.
+    /// After an error the node stays locked, so that its files can be repaired.
+    pub async fn unlock(&mut self, key: &UnlockKey, actor: Actor, audit_detail: String) -> Result<(), Refusal> {
         let Node::Locked { manifest, .. } = &self.node else { return Ok(()) };
         let manifest = manifest.clone();
-        let keyring = key_store::unlock(&self.home.keyring(), &manifest.cluster_id, &manifest.node_id, key)?;
-        let keys = self.environment.open_keys(&self.home, keyring)?;
-        self.environment.identity(&self.home, Some(&keys))?;
+        let keyring = key_store::unlock(&self.state_dir.keyring_path(), &manifest.cluster_id, &manifest.node_id, key)?;
+        let keys = self.environment.open_keys(&self.state_dir, keyring)?;
+        // Check that the node's own key can be loaded too, while an error still leaves the node locked.
+        self.environment.load_identity(&self.state_dir, Some(&keys))?;
+
         let object = self.environment.hostname.clone();
-        self.unlocked = Some(LockEvent { actor: by, action: LockEvent::UNLOCKED, object, detail: how });
-        // The manager counts as locked until it runs, which takes long with a long log.
-        let _locked = std::mem::replace(&mut self.node, Node::None);
-        self.run_node(manifest, Some(keys)).await;
+        self.pending_unlock_event =
+            Some(LockEvent { actor, action: LockEvent::UNLOCKED, object, detail: audit_detail });
+        // Clients see the manager as locked until this value is dropped. It is kept until the manager runs, because
+        // starting takes a while if the log is long.
+        let _locked_node = std::mem::replace(&mut self.node, Node::None);
+        self.start_node(manifest, Some(keys)).await;
         Ok(())
     }
 
-    /// Implements `wardroom swarm lock`: stops the node and removes its keys from memory. Without an actor, the caller
-    /// has recorded it in the audit chain.
-    pub async fn close(&mut self, by: Option<Actor>) -> Result<(), Refusal> {
+    /// Implements `wardroom swarm lock`: stops the node and removes its keys from memory. `actor` is `None` if the
+    /// caller has already recorded the lock in the audit log.
+    pub async fn lock(&mut self, actor: Option<Actor>) -> Result<(), Refusal> {
         let member = match &self.node {
             Node::Member(member) => member,
             Node::Locked { .. } => {
-                // It may have kept tasks through a restart.
+                // A manager that is locked since a restart may still have tasks from its previous run.
                 self.end_tasks().await;
                 return Ok(());
             }
-            Node::None => return Err(Refusal::state(messages::NOT_PART)),
-            Node::Broken { why, .. } => return Err(Refusal::state(why.clone())),
+            Node::None => return Err(Refusal::wrong_state(messages::NOT_IN_CLUSTER)),
+            Node::Broken { reason, .. } => return Err(Refusal::wrong_state(reason.clone())),
         };
         if member.manifest.role != NodeRole::Manager {
-            return Err(Refusal::state(messages::ONLY_MANAGERS_LOCK));
+            return Err(Refusal::wrong_state(messages::ONLY_MANAGERS_LOCK));
         }
-        if !member.keys.as_ref().is_some_and(OpenManagerKeys::locks) {
-            return Err(Refusal::state(messages::AUTOLOCK_OFF));
+        if !member.keys.as_ref().is_some_and(OpenManagerKeys::has_autolock) {
+            return Err(Refusal::wrong_state(messages::AUTOLOCK_OFF));
         }
+
         let manifest = member.manifest.clone();
-        let ends_ms = member.tls.facts().not_after_ms;
-        if let (Some(by), Some(manager)) = (by, member.manager.clone()) {
-            note_lock(&manager, by, &[self.environment.hostname.as_str()]).await;
+        let certificate_not_after_ms = member.tls.facts().not_after_ms;
+        if let Some(actor) = actor
+            && let Some(manager) = member.manager.clone()
+        {
+            audit_lock(&manager, actor, &[self.environment.hostname.as_str()]).await;
         }
+
         let Some(keys) = self.stop_node().await else {
-            return Err(Refusal::state(messages::AUTOLOCK_OFF));
+            return Err(Refusal::wrong_state(messages::AUTOLOCK_OFF));
         };
-        let file = keys.ring().file();
-        let still_locks = keys.locks();
-        if !keys.forget() {
+        let file_from_memory = keys.keyring().file();
+        let still_has_autolock = keys.has_autolock();
+        let are_keys_erased = keys.release();
+        if !are_keys_erased {
             tracing::error!("a part of this manager still has its keys in memory; restart the daemon to erase them");
         }
-        if !still_locks {
+        if !still_has_autolock {
             // Autolock was turned off while the manager was stopping.
-            self.run_node(manifest, None).await;
-            return Err(Refusal::state(messages::AUTOLOCK_OFF));
+            self.start_node(manifest, None).await;
+            return Err(Refusal::wrong_state(messages::AUTOLOCK_OFF));
         }
-        // Read the file only now, because nothing replaces it any more. An error is only logged, because the file is
-        // not needed before the unlock.
-        let file = match self.find_keys(&manifest) {
-            Ok(Some(StoredKeyring::Locked(on_disk))) => on_disk,
-            Ok(_) => file,
+
+        // The keyring file is only read after the manager has stopped, because a running manager may replace it. An
+        // error is only logged, because the file is not needed before the unlock.
+        let file = match self.load_keyring(&manifest) {
+            Ok(Some(StoredKeyring::Locked(file_on_disk))) => file_on_disk,
+            Ok(_) => file_from_memory,
             Err(report) => {
                 tracing::error!(%report, "the keyring of this manager cannot be read; repair it before you unlock");
-                file
+                file_from_memory
             }
         };
-        self.wait_for_key(manifest, ends_ms, file);
+        self.enter_locked_state(manifest, certificate_not_after_ms, file);
         Ok(())
     }
 }

@@ -5,148 +5,177 @@
 use wardroom_agent::manager_client::CallFailure;
 use wardroom_agent::removal;
 use wardroom_api::v1;
-use wardroom_ca::{KeyRequest, NodeFiles, Role};
+use wardroom_ca::{Identity, KeyRequest, NodeFiles, Role};
 use wardroom_keys::SecretBytes;
 use wardroom_report::Report;
 
-use crate::daemon::reconcile::{ask_for_keys, show};
+use crate::daemon::member::Member;
+use crate::daemon::reconcile::{install_certificate, request_keys};
+use crate::daemon::state_dir::StateDir;
 use crate::daemon::supervisor::{Node, Supervisor};
 use crate::files::key_store::OpenManagerKeys;
 use crate::files::manifest::NodeRole;
 
 impl Supervisor {
-    pub async fn renewed(&mut self, asked: KeyRequest, answer: Result<v1::RenewResponse, CallFailure>) {
+    /// Handles the response to a request for a new certificate: installs the certificate, stops the node if it was
+    /// removed from the cluster, or schedules another attempt.
+    pub async fn handle_renewal(&mut self, key_request: KeyRequest, response: Result<v1::RenewResponse, CallFailure>) {
         let Node::Member(member) = &mut self.node else { return };
         member.is_waiting_for_manager = false;
-        let taken = match answer {
-            Ok(answer) => self.take_certificate(asked.key, answer).await,
+        let result = match response {
+            Ok(response) => self.apply_renewal(key_request.key, response).await,
             Err(CallFailure::Refused(status)) if removal(&status).is_some() => {
                 return self.handle_removal(status.message()).await;
             }
             Err(failure) => {
-                self.replace_certificate_out_of_date();
+                self.replace_invalid_certificate();
                 Err(Report::failure(failure.to_string()))
             }
         };
-        if let (Err(report), Node::Member(member)) = (taken, &mut self.node) {
+        if let Err(report) = result
+            && let Node::Member(member) = &mut self.node
+        {
             tracing::warn!(%report, "the certificate could not be renewed; retrying");
-            member.retry_later(|member| &mut member.renewing);
+            member.retry_renewal_later();
         }
     }
 
-    /// Has a manager replace a certificate that has expired or is not valid yet.
-    fn replace_certificate_out_of_date(&mut self) {
+    /// If this node is a manager whose certificate has expired or is not valid yet, it issues itself a new one.
+    fn replace_invalid_certificate(&mut self) {
         let Node::Member(member) = &self.node else { return };
         if !member.tls.facts().is_valid_at(self.environment.clock.now_ms()) {
             self.replace_refused_certificate();
         }
     }
 
-    /// Ends the renewal, or retries if the certificate has not the desired role. A demoted manager gets a worker's
-    /// certificate only after it has left Raft.
-    fn note_renewal(&mut self) {
-        // If the issuer's clock is far from this one, asking it again would not help.
-        self.replace_certificate_out_of_date();
+    /// Schedules the next renewal after a new certificate was installed. If the certificate does not have the desired
+    /// role yet, the node soon asks again: a demoted manager only gets a worker's certificate after it has left Raft.
+    fn finish_renewal(&mut self) {
+        // The new certificate can be invalid here if the issuer's clock is far from this machine's. Asking the issuer
+        // again would not help then.
+        self.replace_invalid_certificate();
+
         let Node::Member(member) = &mut self.node else { return };
-        member.watch_certificate(&self.environment);
+        member.schedule_renewal(&self.environment);
         let role = member.role();
         if member.instructions().desired_role.is_some_and(|desired| desired != role) {
-            member.retry_later(|member| &mut member.renewing);
+            member.retry_renewal_later();
         } else {
-            member.renewing.succeeded();
+            member.renewal_retry.reset();
         }
         tracing::info!(role = role.unit(), "this node has a new certificate");
     }
 
-    async fn take_certificate(&mut self, key: SecretBytes, answer: v1::RenewResponse) -> Result<(), Report> {
+    /// Installs the certificate that a manager has issued for `key`. If it has another role than the old one, demotes
+    /// the node or begins its promotion.
+    async fn apply_renewal(&mut self, key: SecretBytes, response: v1::RenewResponse) -> Result<(), Report> {
         let Node::Member(member) = &mut self.node else { return Ok(()) };
-        let files = NodeFiles { root_pem: answer.roots_pem, certificate_pem: answer.certificate_pem, key };
-        let verified = self.environment.tls(&files)?.identity();
-        let of_this_node =
-            verified.node_id == member.manifest.node_id && verified.cluster_id == member.manifest.cluster_id;
-        let Some(role) = NodeRole::of(verified.role).filter(|_| of_this_node) else {
-            return Err(Report::failure(format!(
-                "a manager sent a certificate for {verified}, which is not this node"
-            )));
-        };
+        let files = NodeFiles { root_pem: response.roots_pem, certificate_pem: response.certificate_pem, key };
+        let identity = self.environment.tls(&files)?.identity();
+        let role = certified_role(&identity, &member.manifest.cluster_id, &member.manifest.node_id)?;
         let was_manager = member.role() == Role::Manager;
         let is_manager = role == NodeRole::Manager;
-        // The Raft id is saved before the certificate. After a crash in between, the node is still a worker and asks
-        // again.
-        let is_another = member.manifest.raft_id != 0 && member.manifest.raft_id != answer.raft_id;
-        if is_manager && is_another {
+
+        let has_other_raft_id = member.manifest.raft_id != 0 && member.manifest.raft_id != response.raft_id;
+        if is_manager && has_other_raft_id {
             // The node was removed from Raft and promoted again while it was away. Its old log belongs to another Raft
             // id, so it is deleted.
-            self.end_manager().await?;
+            self.stop_and_wipe_manager().await?;
         }
+
+        // The manifest with the Raft id is saved before the certificate. After a crash in between, the node is still a
+        // worker and asks again.
         let Node::Member(member) = &mut self.node else { return Ok(()) };
         if is_manager {
-            member.manifest.raft_id = answer.raft_id;
-            if !answer.address.is_empty() {
-                member.manifest.advertise = answer.address;
+            member.manifest.raft_id = response.raft_id;
+            if !response.address.is_empty() {
+                member.manifest.advertise = response.address;
             }
         }
-        if !answer.managers.is_empty() {
-            member.manifest.managers = answer.managers;
+        if !response.managers.is_empty() {
+            member.manifest.managers = response.managers;
         }
-        self.home.save(&member.manifest)?;
+        self.state_dir.save_manifest(&member.manifest)?;
+
         if is_manager && !was_manager {
-            // With autolock this node's key must never be on the disk in clear, so the keyring that encrypts it is
+            // With autolock, a manager's key must never be on disk in plaintext. So the keyring that encrypts it is
             // needed before the new certificate is saved. Until then the node stays a worker.
             let tls = self.environment.tls(&files)?;
-            return ask_for_keys(member, tls, Some(Box::new(files)), self.environment.dependencies(&self.home));
+            let dependencies = self.environment.dependencies(&self.state_dir)?;
+            request_keys(member, tls, Some(Box::new(files)), dependencies);
+            return Ok(());
         }
-        show(member, &self.home, &files, role)?;
+
+        install_certificate(member, &self.state_dir, &files, role)?;
         if was_manager && !is_manager {
             self.demote().await?;
         }
-        self.note_renewal();
+        self.finish_renewal();
         Ok(())
     }
 
-    /// If there are no keys, the node requests another certificate later.
-    pub fn promoted(&mut self, files: &NodeFiles, keys: Result<OpenManagerKeys, Report>) {
+    /// Makes this worker a manager, with its new identity `files` and the cluster's `keys`. If the keys could not be
+    /// fetched, or another step fails, the node stays a worker and requests another certificate later.
+    pub fn finish_promotion(&mut self, files: &NodeFiles, keys: Result<OpenManagerKeys, Report>) {
         let Node::Member(member) = &mut self.node else { return };
-        let shown = keys.and_then(|keys| {
-            member.take_keys(keys);
-            member.manifest.role = NodeRole::Manager;
-            self.home.save(&member.manifest)?;
-            show(member, &self.home, files, NodeRole::Manager)
-        });
-        match shown {
+        let result = keys.and_then(|keys| install_manager_identity(member, &self.state_dir, files, keys));
+        match result {
             Ok(()) => {
                 tracing::info!("this node is becoming a manager");
-                self.note_renewal();
+                self.finish_renewal();
             }
             Err(report) => {
                 tracing::warn!(%report, "this node could not be promoted to a manager; retrying");
-                // Delete the received keys, because the next attempt gets new ones.
                 member.manifest.role = NodeRole::Worker;
+                // Delete the received keys, because the next attempt fetches them again.
                 member.keys = None;
-                if let Err(error) = self.home.wipe_store() {
+                if let Err(error) = self.state_dir.wipe_manager_files() {
                     tracing::warn!(%error, "cannot delete the manager's incomplete files; the next attempt retries");
                 }
-                member.retry_later(|member| &mut member.renewing);
+                member.retry_renewal_later();
             }
         }
     }
 
-    /// Stops the manager and deletes its files. The node has left Raft and uses a worker's certificate already.
+    /// Stops the manager and deletes its files. The node must have left Raft, and use a worker's certificate already.
     async fn demote(&mut self) -> Result<(), Report> {
-        self.end_manager().await?;
+        self.stop_and_wipe_manager().await?;
         let Node::Member(member) = &mut self.node else { return Ok(()) };
         member.manifest.role = NodeRole::Worker;
         member.manifest.raft_id = 0;
-        self.home.save(&member.manifest)?;
+        self.state_dir.save_manifest(&member.manifest)?;
         tracing::info!("this node was demoted to a worker");
         Ok(())
     }
 
-    async fn end_manager(&mut self) -> Result<(), Report> {
+    async fn stop_and_wipe_manager(&mut self) -> Result<(), Report> {
         self.stop_manager().await;
         if let Node::Member(member) = &mut self.node {
             member.keys = None;
         }
-        self.home.wipe_store().map_err(|error| self.cannot_use(&error))
+        self.state_dir.wipe_manager_files().map_err(|error| self.state_dir_error(&error))
+    }
+}
+
+/// Gives a promoted worker the cluster's keys, and saves its new role and certificate.
+fn install_manager_identity(
+    member: &mut Member,
+    state_dir: &StateDir,
+    files: &NodeFiles,
+    keys: OpenManagerKeys,
+) -> Result<(), Report> {
+    member.attach_keys(keys);
+    member.manifest.role = NodeRole::Manager;
+    state_dir.save_manifest(&member.manifest)?;
+    install_certificate(member, state_dir, files, NodeRole::Manager)
+}
+
+/// Returns the role in a certificate that a manager has sent. Fails unless the certificate is for the given node and
+/// cluster, and has the role of a node.
+pub fn certified_role(identity: &Identity, cluster_id: &str, node_id: &str) -> Result<NodeRole, Report> {
+    let is_for_this_node = identity.node_id == node_id && identity.cluster_id == cluster_id;
+    match NodeRole::from_certificate_role(identity.role) {
+        Some(role) if is_for_this_node => Ok(role),
+        _ => Err(Report::failure(format!("a manager sent a certificate for {identity}, which is not this node"))),
     }
 }

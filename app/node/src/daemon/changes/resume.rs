@@ -9,125 +9,153 @@ use crate::daemon::supervisor::{Node, Supervisor};
 use crate::files::key_store::{self, OpenManagerKeys, StoredKeyring};
 use crate::files::manifest::{Manifest, NodeRole, Phase};
 use crate::refusal::Refusal;
+use crate::requests::NodeEvent;
 
 impl Supervisor {
-    /// Reads the manifest, and resumes, finishes or undoes what it describes.
-    pub async fn begin(&mut self) -> Result<(), Report> {
-        if let Some(mut manifest) = Manifest::read(self.home.dir())? {
-            self.move_address(&mut manifest)?;
-            match manifest.phase {
-                Phase::Founding | Phase::Leaving => {
-                    tracing::warn!("undoing a change that the last run did not finish");
-                    self.wipe(&manifest)?;
-                }
-                // The cluster has admitted the node, but its certificate was not saved. The key stays, so that the next
-                // join request is for the same node.
-                Phase::Joining if !self.is_saved(&manifest) => {
-                    tracing::warn!("this machine has not finished joining; repeat `wardroom swarm join`");
-                    Manifest::remove(self.home.dir()).map_err(|error| self.cannot_use(&error))?;
-                }
-                Phase::Joining | Phase::Member | Phase::Refounding => self.run_node(manifest, None).await,
-                Phase::Removed => {
-                    let why = manifest.reason.clone();
-                    self.node = Node::Broken { manifest, why };
-                    // The last run may have stopped before everything was erased.
-                    self.erase_removed();
-                }
+    /// Resumes the node in the state directory, if there is one, and publishes its first status.
+    pub async fn resume(&mut self) -> Result<(), Report> {
+        if let Some(mut manifest) = Manifest::read(self.state_dir.dir())? {
+            self.apply_new_advertise(&mut manifest)?;
+            self.resume_phase(manifest).await?;
+        }
+        self.publish_status();
+        Ok(())
+    }
+
+    /// Continues where the last run has stopped: starts the node, or cleans up after an interrupted change.
+    async fn resume_phase(&mut self, manifest: Manifest) -> Result<(), Report> {
+        match manifest.phase {
+            Phase::Founding | Phase::Leaving => {
+                tracing::warn!("undoing a change that the last run did not finish");
+                self.wipe_node(&manifest)?;
+            }
+            // The cluster has admitted the node, but its certificate was not saved. The key stays, so that the next
+            // join request is for the same node.
+            Phase::Joining if !self.has_saved_certificate(&manifest) => {
+                tracing::warn!("this machine has not finished joining; repeat `wardroom swarm join`");
+                Manifest::remove(self.state_dir.dir()).map_err(|error| self.state_dir_error(&error))?;
+            }
+            Phase::Joining | Phase::Member | Phase::Refounding => self.start_node(manifest, None).await,
+            Phase::Removed => {
+                let reason = manifest.reason.clone();
+                self.node = Node::Broken { manifest, reason };
+                // The last run may have stopped before everything was erased.
+                self.erase_removed_node();
             }
         }
-        self.publish();
         Ok(())
     }
 
-    /// Sets the new advertise address, if the administrator has given one. The manager reports it to the cluster.
-    fn move_address(&self, manifest: &mut Manifest) -> Result<(), Report> {
-        let Some(given) = &self.advertise else { return Ok(()) };
-        let moved = Addresses::resolve(&manifest.listen, given, ListenPort::of(manifest)).map_err(|refusal| {
+    /// Puts the address from the daemon's `--advertise-addr` into the manifest, if that option was given. The manager
+    /// reports the address to the cluster later.
+    fn apply_new_advertise(&self, manifest: &mut Manifest) -> Result<(), Report> {
+        let Some(advertise) = &self.new_advertise else { return Ok(()) };
+        let port = ListenPort::from_manifest(manifest);
+        let addresses = Addresses::resolve(&manifest.listen, advertise, port).map_err(|refusal| {
             Report::usage(refusal.text).hint("specify an address of this machine with --advertise-addr")
         })?;
-        manifest.advertise = moved.advertise.to_string();
+        manifest.advertise = addresses.advertise.to_string();
         Ok(())
     }
 
-    /// Whether the certificate of the manifest's node is on disk.
-    pub fn is_saved(&self, manifest: &Manifest) -> bool {
-        let certificate = self.home.certificate();
-        certificate.is_ok_and(|(identity, _)| identity.node_id == manifest.node_id)
+    /// Whether the state directory contains a certificate for the node in `manifest`.
+    pub fn has_saved_certificate(&self, manifest: &Manifest) -> bool {
+        self.state_dir.read_certificate().is_ok_and(|(identity, _)| identity.node_id == manifest.node_id)
     }
 
-    /// Starts the node of a manifest, or waits for the unlock key if there are neither `keys` nor open ones on the
-    /// disk. A manager or agent that does not start is retried; other errors stop the node.
-    pub async fn run_node(&mut self, mut manifest: Manifest, keys: Option<OpenManagerKeys>) {
-        if let Err(report) = self.try_to_run(&mut manifest, keys).await {
-            let why = format!("{}. Then start the daemon again", Refusal::from(report).text.trim_end_matches('.'));
-            tracing::error!(why, "this node cannot run");
-            self.environment.keep_tasks(&manifest);
-            self.node = Node::Broken { manifest, why };
+    /// Starts the node that `manifest` describes. A manager or agent that fails to start is retried later. Any other
+    /// error leaves the node in the state [`Node::Broken`].
+    pub async fn start_node(&mut self, mut manifest: Manifest, keys: Option<OpenManagerKeys>) {
+        if let Err(report) = self.try_start_node(&mut manifest, keys).await {
+            let error = Refusal::from(report).text;
+            let reason = format!("{}. Then start the daemon again", error.trim_end_matches('.'));
+            tracing::error!(why = reason, "this node cannot run");
+            self.environment.keep_adoptable_tasks(&manifest);
+            self.node = Node::Broken { manifest, reason };
         }
     }
 
-    async fn try_to_run(&mut self, manifest: &mut Manifest, mut keys: Option<OpenManagerKeys>) -> Result<(), Report> {
-        let (identity, facts) = self.home.certificate()?;
-        // The certificate determines the role, because the manifest may be one step ahead or behind.
-        manifest.role = NodeRole::of(identity.role).unwrap_or(NodeRole::Worker);
+    /// Loads the node's identity and starts the node. A manager without `keys` reads its keyring from disk. If that is
+    /// locked, the node waits for the unlock key instead of starting.
+    async fn try_start_node(
+        &mut self,
+        manifest: &mut Manifest,
+        mut keys: Option<OpenManagerKeys>,
+    ) -> Result<(), Report> {
+        let (identity, certificate) = self.state_dir.read_certificate()?;
+        // The certificate determines the role, because a crash may have left the manifest one step ahead or behind.
+        manifest.role = NodeRole::from_certificate_role(identity.role).unwrap_or(NodeRole::Worker);
         if manifest.role == NodeRole::Worker {
             manifest.raft_id = 0;
             keys = None;
         } else if keys.is_none() {
-            keys = match self.find_keys(manifest)? {
+            keys = match self.load_keyring(manifest)? {
                 None => None,
-                Some(StoredKeyring::Open(keyring)) => Some(self.environment.open_keys(&self.home, keyring)?),
+                Some(StoredKeyring::Open(keyring)) => Some(self.environment.open_keys(&self.state_dir, keyring)?),
                 Some(StoredKeyring::Locked(file)) => {
-                    self.wait_for_key(manifest.clone(), facts.not_after_ms, file);
+                    self.enter_locked_state(manifest.clone(), certificate.not_after_ms, file);
                     return Ok(());
                 }
             };
         }
-        let tls = self.environment.identity(&self.home, keys.as_ref())?;
+
+        let tls = self.environment.load_identity(&self.state_dir, keys.as_ref())?;
         if manifest.phase == Phase::Refounding {
-            self.finish_refounding(manifest.clone(), tls, keys).await;
+            self.resume_force_new_cluster(manifest.clone(), tls, keys).await;
             return Ok(());
         }
+
         manifest.phase = Phase::Member;
-        self.settle(manifest)?;
-        self.node = Node::Member(Box::new(self.member(manifest.clone(), tls, keys)));
-        // Starts the manager and the agent.
+        if manifest.role == NodeRole::Worker {
+            self.wipe_leftover_manager_files().map_err(|error| self.state_dir_error(&error))?;
+        }
+        self.save_manifest_if_changed(manifest)?;
+        let member = self.new_member(manifest.clone(), tls, keys);
+        self.node = Node::Member(Box::new(member));
+        // Reconciling starts the manager and the agent.
         self.reconcile().await;
         Ok(())
     }
 
-    /// Reads the keyring on this disk. `None` if the manager has none yet.
-    pub fn find_keys(&self, manifest: &Manifest) -> Result<Option<StoredKeyring>, Report> {
-        let path = self.home.keyring();
-        if key_store::is_missing(&path).map_err(|error| self.cannot_use(&error))? {
+    /// Reads the manager's keyring from disk. Returns `None` if the manager has not received its keys yet.
+    pub fn load_keyring(&self, manifest: &Manifest) -> Result<Option<StoredKeyring>, Report> {
+        let path = self.state_dir.keyring_path();
+        if key_store::is_missing(&path).map_err(|error| self.state_dir_error(&error))? {
             return Ok(None);
         }
-        key_store::inspect(&path, &manifest.cluster_id, &manifest.node_id).map(Some)
+        key_store::load(&path, &manifest.cluster_id, &manifest.node_id).map(Some)
     }
 
-    /// Writes the manifest if it has changed, and deletes a manager's files if the node is a worker. Without a change,
-    /// the node also starts on a full disk.
-    fn settle(&self, manifest: &Manifest) -> Result<(), Report> {
-        let wipe = || if self.home.has_store()? { self.home.wipe_store() } else { Ok(()) };
-        if manifest.role == NodeRole::Worker {
-            wipe().map_err(|error| self.cannot_use(&error))?;
+    /// Deletes the manager's files that an interrupted promotion or demotion has left on a worker.
+    fn wipe_leftover_manager_files(&self) -> std::io::Result<()> {
+        if self.state_dir.has_manager_files()? {
+            self.state_dir.wipe_manager_files()?;
         }
-        let is_saved = Manifest::read(self.home.dir()).is_ok_and(|saved| saved.as_ref() == Some(manifest));
-        if is_saved { Ok(()) } else { self.home.save(manifest) }
+        Ok(())
+    }
+
+    /// Saves the manifest unless the file already has this content, so that a node can also start on a full disk.
+    fn save_manifest_if_changed(&self, manifest: &Manifest) -> Result<(), Report> {
+        match Manifest::read(self.state_dir.dir()) {
+            Ok(Some(saved)) if saved == *manifest => Ok(()),
+            _ => self.state_dir.save_manifest(manifest),
+        }
     }
 }
 
-/// Without an agent, a worker reports an error, while a manager continues to run.
+/// Starts the node's agent. If that fails, the node reports the error in its status and tries again later. A manager
+/// keeps running meanwhile.
 pub fn start_agent(environment: &DaemonEnvironment, member: &mut Member) {
     match environment.start_agent(&member.manifest, &member.tls) {
         Ok(agent) => {
-            member.agent_starting.succeeded();
-            member.watch_agent(agent);
+            member.agent_retry.reset();
+            member.attach_agent(agent);
         }
         Err(report) => {
             tracing::error!(%report, "the agent of this node could not be started; retrying");
-            member.agent_starting.last_error = Some(Refusal::from(report).text);
-            member.retry_later(|member| &mut member.agent_starting);
+            member.agent_retry.last_error = Some(Refusal::from(report).text);
+            let pause = member.agent_retry.record_failure();
+            member.send_event_after(pause, NodeEvent::RetryDue);
         }
     }
 }

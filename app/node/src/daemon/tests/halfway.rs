@@ -21,7 +21,7 @@ async fn an_unfinished_cluster_is_deleted() {
     machine.stop().await;
     halfway(&dir, Phase::Founding);
     let machine = Machine::start(&dir, &clock).await;
-    assert_eq!(machine.local.borrow().membership, MembershipState::Inactive);
+    assert_eq!(machine.status.borrow().membership, MembershipState::Inactive);
     machine.init().await;
     machine.stop().await;
 }
@@ -38,7 +38,7 @@ async fn an_interrupted_join_is_finished_if_the_certificate_was_saved() {
     worker.stop().await;
     halfway(&dir, Phase::Joining);
     let worker = Machine::start(&dir, &clock).await;
-    assert_eq!(worker.is_active().await.facts.node_id, joined.node_id);
+    assert_eq!(worker.wait_until_active().await.details.node_id, joined.node_id);
     worker.stop().await;
     assert_eq!(Manifest::read(&dir).unwrap().unwrap().phase, Phase::Member);
     manager.stop().await;
@@ -49,13 +49,13 @@ async fn a_repeated_join_is_for_the_same_node() {
     let scratch = tempfile::tempdir().unwrap();
     let clock = clock();
     let dir = scratch.path().join("w1");
-    let key = || home(&dir).joining_key(&OsRandom).unwrap().key_fingerprint;
+    let key = || open_state_dir(&dir).joining_key(&OsRandom).unwrap().key_fingerprint;
     let first = key();
     // The node was admitted, but its certificate was not saved.
     let manifest = Manifest::new(Phase::Joining, "c1".into(), "n1".into(), NodeRole::Worker);
     manifest.write(&dir).unwrap();
     let worker = Machine::start(&dir, &clock).await;
-    assert_eq!(worker.local.borrow().membership, MembershipState::Inactive);
+    assert_eq!(worker.status.borrow().membership, MembershipState::Inactive);
     worker.stop().await;
     assert_eq!(key(), first, "the manager recognizes the node by its key");
 }
@@ -74,8 +74,8 @@ async fn an_interrupted_force_new_cluster_is_finished() {
     survivor.stop().await;
     halfway(&dir, Phase::Refounding);
     let survivor = Machine::start(&dir, &clock).await;
-    survivor.is_active().await;
-    survivor.sees("it is the only manager", |view| view.nodes.len() == 1).await;
+    survivor.wait_until_active().await;
+    survivor.wait_for_view("it is the only manager", |view| view.nodes.len() == 1).await;
     survivor.stop().await;
 }
 

@@ -1,4 +1,4 @@
-//! Tests that a machine can be locked and unlocked, and that with autolock no key is ever on its disk in clear.
+//! Tests that a machine can be locked and unlocked, and that with autolock no key is ever on its disk in plaintext.
 
 use std::fs;
 use std::path::PathBuf;
@@ -16,22 +16,22 @@ impl Machine {
     /// Creates a cluster with autolock. Returns its address and its unlock key.
     async fn init_locked(&self) -> (String, Vec<u8>) {
         let message = v1::InitRequest { listen: address(), autolock: true, ..v1::InitRequest::default() };
-        let mut founded = self.order(|reply| DaemonRequest::Init(message, system(), reply)).await.unwrap();
-        (founded.address.clone(), founded.unlock_key.take().unwrap().take())
+        let mut response = self.request(|reply| DaemonRequest::Init(message, system_actor(), reply)).await.unwrap();
+        (response.address.clone(), response.unlock_key.take().unwrap().take())
     }
 
     async fn unlock(&self, text: &[u8]) -> Result<v1::LockStatus, Refusal> {
-        self.locks.unlock(&SecretBytes::new(text.to_vec()), system(), "").await?;
+        self.locks.unlock(&SecretBytes::new(text.to_vec()), system_actor(), "").await?;
         Ok(self.client.call(v1::GetLockRequest {}).await.unwrap())
     }
 
     async fn close(&self) -> Result<v1::LockStatus, Refusal> {
-        self.order(|reply| DaemonRequest::Close(Some(system()), reply)).await?;
+        self.request(|reply| DaemonRequest::Lock(Some(system_actor()), reply)).await?;
         Ok(self.client.call(v1::GetLockRequest {}).await.unwrap())
     }
 
     async fn is_locked(&self) {
-        self.is("locked", |local| local.membership == MembershipState::Locked).await;
+        self.wait_for_status("locked", |status| status.membership == MembershipState::Locked).await;
     }
 
     /// Confirms the unlock key. From now on the managers' disks need it.
@@ -53,16 +53,16 @@ impl Machine {
 
 /// Returns all files below the directory.
 fn files(dir: &Path) -> Vec<PathBuf> {
-    let mut found = Vec::new();
+    let mut result = Vec::new();
     for entry in fs::read_dir(dir).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() {
-            found.extend(files(&path));
+            result.extend(files(&path));
         } else {
-            found.push(path);
+            result.push(path);
         }
     }
-    found
+    result
 }
 
 /// Asserts that no file contains a private key (PKCS#8 of Ed25519) or an unlock key, and that the node's own key is
@@ -85,28 +85,29 @@ fn has_key_in_clear(dir: &Path) -> bool {
     dir.join("identity/key.der").exists()
 }
 
-/// Waits until the audit chain has this record.
-async fn is_noted(machine: &Machine, action: &str, object: &str, detail: &str) {
-    let said = (action, object, detail);
+/// Waits until the audit log has this record.
+async fn wait_for_audit_record(machine: &Machine, action: &str, object: &str, detail: &str) {
+    let expected_record = (action, object, detail);
     let exists = |view: &ClusterView| {
         let mut records = view.audit.values();
-        records.any(|record| (record.action.as_str(), record.object.as_str(), record.detail.as_str()) == said)
+        records
+            .any(|record| (record.action.as_str(), record.object.as_str(), record.detail.as_str()) == expected_record)
     };
-    machine.sees("the audit chain has the record", exists).await;
+    machine.wait_for_view("the audit chain has the record", exists).await;
 }
 
 /// Waits until the manager has finished its key rotation. After that it does not write its keyring.
-async fn has_followed(machine: &Machine) {
+async fn wait_for_key_rotation(machine: &Machine) {
     let is_done = |view: &ClusterView| {
         let keys = view.cluster.as_ref().and_then(|cluster| cluster.keys.as_ref());
-        keys.is_some_and(|keys| !keys.orders.is_empty() && keys.orders.iter().all(|order| order.owing.is_empty()))
+        keys.is_some_and(|keys| !keys.orders.is_empty() && keys.orders.iter().all(|request| request.owing.is_empty()))
     };
-    machine.sees("the key rotation is finished", is_done).await;
+    machine.wait_for_view("the key rotation is finished", is_done).await;
 }
 
 /// Waits until the node's certificate and key were renewed.
-async fn renewed(machine: &Machine, before: i64) {
-    machine.is("renewed", |local| local.facts.certificate_not_after_ms > before).await;
+async fn wait_for_renewal(machine: &Machine, before: i64) {
+    machine.wait_for_status("renewed", |status| status.details.certificate_not_after_ms > before).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -116,7 +117,7 @@ async fn a_cluster_created_with_autolock_needs_its_unlock_key() {
     let dir = scratch.path().join("m1");
     let machine = Machine::start(&dir, &clock).await;
     let (_, key) = machine.init_locked().await;
-    machine.is_active().await;
+    machine.wait_until_active().await;
     assert_no_key_in_clear(&dir);
     assert_eq!(machine.unlock_key().await, key);
     machine.create_secret("kept").await;
@@ -134,16 +135,16 @@ async fn a_cluster_created_with_autolock_needs_its_unlock_key() {
     assert_eq!(refusal.code, Code::Unauthenticated);
     assert!(refusal.text.contains("the key of epoch 2 opens m1"), "{}", refusal.text);
     let again = v1::InitRequest { force_new_cluster: true, ..v1::InitRequest::default() };
-    let refusal = machine.order(|reply| DaemonRequest::Init(again, system(), reply)).await.unwrap_err();
+    let refusal = machine.request(|reply| DaemonRequest::Init(again, system_actor(), reply)).await.unwrap_err();
     assert!(refusal.text.contains("Unlock it first"), "{}", refusal.text);
     let joined = machine.join(b"SWMTKN-1-x", "127.0.0.1:1").await.unwrap_err();
     assert!(joined.text.contains("Unlock it first"), "{}", joined.text);
 
     let facts = machine.unlock(&key).await.unwrap();
     assert!(!facts.locked && facts.managers.is_empty());
-    machine.is_active().await;
+    machine.wait_until_active().await;
     assert_eq!(machine.secrets().await, ["kept"]);
-    is_noted(&machine, "swarm.unlock", "m1", "with the key, after 1 wrong key").await;
+    wait_for_audit_record(&machine, "swarm.unlock", "m1", "with the key, after 1 wrong key").await;
     machine.stop().await;
     assert_no_key_in_clear(&dir);
 }
@@ -155,7 +156,7 @@ async fn turning_autolock_on_leaves_no_key_in_clear_and_replaces_the_node_key() 
     let dir = scratch.path().join("m1");
     let machine = Machine::start(&dir, &clock).await;
     machine.init().await;
-    let before = machine.is_active().await.facts.certificate_not_after_ms;
+    let before = machine.wait_until_active().await.details.certificate_not_after_ms;
     assert!(has_key_in_clear(&dir));
     assert_eq!(machine.close().await.unwrap_err().text, messages::AUTOLOCK_OFF);
 
@@ -163,16 +164,16 @@ async fn turning_autolock_on_leaves_no_key_in_clear_and_replaces_the_node_key() 
     machine.autolock(true).await;
     let key = machine.unlock_key().await;
     machine.keep_unlock_key(2).await;
-    renewed(&machine, before).await;
-    has_followed(&machine).await;
+    wait_for_renewal(&machine, before).await;
+    wait_for_key_rotation(&machine).await;
     assert_no_key_in_clear(&dir);
     machine.close().await.unwrap();
     machine.is_locked().await;
     assert!(machine.close().await.unwrap().locked, "locking a locked manager succeeds");
     machine.unlock(&key).await.unwrap();
-    machine.is_active().await;
-    is_noted(&machine, "swarm.lock", "m1", "").await;
-    is_noted(&machine, "swarm.unlock", "m1", "with the key").await;
+    machine.wait_until_active().await;
+    wait_for_audit_record(&machine, "swarm.lock", "m1", "").await;
+    wait_for_audit_record(&machine, "swarm.unlock", "m1", "with the key").await;
 
     machine.autolock(false).await;
     let settles = async {
@@ -183,7 +184,7 @@ async fn turning_autolock_on_leaves_no_key_in_clear_and_replaces_the_node_key() 
     tokio::time::timeout(DEADLINE, settles).await.unwrap();
     machine.stop().await;
     let machine = Machine::start(&dir, &clock).await;
-    machine.is_active().await;
+    machine.wait_until_active().await;
     machine.stop().await;
 }
 
@@ -195,13 +196,13 @@ async fn a_manager_can_be_locked_while_its_keyring_is_being_replaced() {
     let dir = scratch.path().join("m1");
     let machine = Machine::start(&dir, &clock).await;
     let (_, key) = machine.init_locked().await;
-    machine.is_active().await;
+    machine.wait_until_active().await;
     // After that, only this test writes the keyring.
     let is_at_rest = |view: &ClusterView| {
         let keys = view.cluster.as_ref().and_then(|cluster| cluster.keys.as_ref());
-        keys.is_some_and(|keys| !keys.managers.is_empty() && keys.orders.iter().all(|order| order.owing.is_empty()))
+        keys.is_some_and(|keys| !keys.managers.is_empty() && keys.orders.iter().all(|request| request.owing.is_empty()))
     };
-    machine.sees("the manager has reported its keys", is_at_rest).await;
+    machine.wait_for_view("the manager has reported its keys", is_at_rest).await;
     let path = dir.join("manager/keyring");
     let keyring = fs::read(&path).unwrap();
     fs::write(&path, vec![0; keyring.len()]).unwrap();
@@ -212,7 +213,7 @@ async fn a_manager_can_be_locked_while_its_keyring_is_being_replaced() {
     machine.is_locked().await;
     fs::write(&path, keyring).unwrap();
     machine.unlock(&key).await.unwrap();
-    machine.is_active().await;
+    machine.wait_until_active().await;
     machine.stop().await;
 }
 
@@ -226,33 +227,33 @@ async fn a_promoted_node_never_has_its_key_in_clear() {
     let (remote, key) = manager.init_locked().await;
     let token = manager.token(v1::Role::Worker).await;
     let id = node.join(&token, &remote).await.unwrap().node_id;
-    node.is_active().await;
+    node.wait_until_active().await;
     assert!(has_key_in_clear(&dir), "a worker's");
 
     manager.set_role(&id, v1::Role::Manager).await;
     let is_manager =
-        |local: &NodeStatus| local.role == Some(NodeRole::Manager) && local.membership == MembershipState::Active;
-    node.is("a manager that votes", is_manager).await;
+        |status: &NodeStatus| status.role == Some(NodeRole::Manager) && status.membership == MembershipState::Active;
+    node.wait_for_status("a manager that votes", is_manager).await;
     assert_no_key_in_clear(&dir);
     node.stop().await;
     let node = Machine::start(&dir, &clock).await;
     node.is_locked().await;
     node.unlock(&key).await.unwrap();
-    node.is("a manager again", is_manager).await;
+    node.wait_for_status("a manager again", is_manager).await;
     // The leader writes the record.
-    is_noted(&manager, "swarm.unlock", "w1", "with the key").await;
+    wait_for_audit_record(&manager, "swarm.unlock", "w1", "with the key").await;
 
     let both = |view: &ClusterView| view.managers.len() == 2 && view.lost_managers.is_empty();
-    manager.sees("both managers answer", both).await;
+    manager.wait_for_view("both managers answer", both).await;
     manager.set_role(&id, v1::Role::Worker).await;
     let is_worker =
-        |local: &NodeStatus| local.role == Some(NodeRole::Worker) && local.membership == MembershipState::Active;
-    node.is("a worker", is_worker).await;
+        |status: &NodeStatus| status.role == Some(NodeRole::Worker) && status.membership == MembershipState::Active;
+    node.wait_for_status("a worker", is_worker).await;
     assert!(has_key_in_clear(&dir) && !dir.join("identity/key.sealed").exists());
     assert_eq!(fs::read_dir(dir.join("manager")).unwrap().count(), 0, "its keyring was deleted");
     node.stop().await;
     let node = Machine::start(&dir, &clock).await;
-    node.is_active().await;
+    node.wait_until_active().await;
     node.stop().await;
     manager.stop().await;
 }
@@ -267,13 +268,13 @@ async fn a_node_that_joins_as_a_manager_encrypts_and_replaces_its_key() {
     let (remote, key) = first.init_locked().await;
     let token = first.token(v1::Role::Manager).await;
     second.join(&token, &remote).await.unwrap();
-    second.is_active().await;
-    // The key with which the node joined was on its disk in clear, so it is replaced.
+    second.wait_until_active().await;
+    // The key with which the node joined was on its disk in plaintext, so it is replaced.
     let is_renewed = |view: &ClusterView| {
         let mut records = view.audit.values();
         records.any(|record| record.action == "node.certificate" && record.object == "m2")
     };
-    first.sees("the node has another certificate", is_renewed).await;
+    first.wait_for_view("the node has another certificate", is_renewed).await;
     let identity = dir.join("identity");
     let settles = async {
         while identity.join("key.exposed").exists() {
@@ -286,7 +287,7 @@ async fn a_node_that_joins_as_a_manager_encrypts_and_replaces_its_key() {
     let second = Machine::start(&dir, &clock).await;
     second.is_locked().await;
     second.unlock(&key).await.unwrap();
-    second.is_active().await;
+    second.wait_until_active().await;
     second.stop().await;
     first.stop().await;
 }
@@ -304,8 +305,8 @@ async fn a_manager_is_unlocked_with_its_systemd_credential() {
     machine.is_locked().await;
     machine.stop().await;
     let machine = Machine::start_with(&dir, &clock, vec![SecretBytes::new(key)]).await;
-    machine.is_active().await;
-    is_noted(&machine, "swarm.unlock", "m1", "by the systemd credential, with the key").await;
+    machine.wait_until_active().await;
+    wait_for_audit_record(&machine, "swarm.unlock", "m1", "by the systemd credential, with the key").await;
     machine.stop().await;
 }
 
@@ -325,9 +326,9 @@ async fn an_interrupted_force_new_cluster_is_finished_after_the_unlock() {
     let machine = Machine::start(&dir, &clock).await;
     machine.is_locked().await;
     machine.unlock(&key).await.unwrap();
-    machine.is_active().await;
+    machine.wait_until_active().await;
     let message = v1::InitRequest { force_new_cluster: true, ..v1::InitRequest::default() };
-    machine.order(|reply| DaemonRequest::Init(message, system(), reply)).await.unwrap();
+    machine.request(|reply| DaemonRequest::Init(message, system_actor(), reply)).await.unwrap();
     assert_eq!(machine.secrets().await, ["kept"]);
     assert_no_key_in_clear(&dir);
     machine.stop().await;
@@ -344,25 +345,25 @@ async fn a_cluster_restored_from_a_backup_keeps_autolock() {
     let message = v1::BackupRequest { passphrase: passphrase(), ..v1::BackupRequest::default() };
     let pieces = old.client.control().backup(message).await.unwrap().into_inner();
     let pieces: Vec<_> = pieces.map(|piece| piece.unwrap().data).collect().await;
-    let cluster = old.local.borrow().facts.cluster_id.clone();
+    let cluster = old.status.borrow().details.cluster_id.clone();
     old.stop().await;
     let dir = scratch.path().join("m2");
     let new = Machine::start(&dir, &clock).await;
     let restore = |passphrase| {
         let head = v1::RestoreHead { passphrase, listen: address(), ..v1::RestoreHead::default() };
         let restore = Restore { head, file: pieces.concat() };
-        new.order(|reply| DaemonRequest::Restore(restore, system(), reply))
+        new.request(|reply| DaemonRequest::Restore(restore, system_actor(), reply))
     };
     assert!(restore(Some(v1::Confidential::new(b"another passphrase".to_vec()))).await.is_err());
-    assert_eq!(new.local.borrow().membership, MembershipState::Inactive);
+    assert_eq!(new.status.borrow().membership, MembershipState::Inactive);
     assert_eq!(restore(passphrase()).await.unwrap().secrets, 1);
-    assert_eq!(new.is_active().await.facts.cluster_id, cluster, "it is the same cluster");
+    assert_eq!(new.wait_until_active().await.details.cluster_id, cluster, "it is the same cluster");
     assert_no_key_in_clear(&dir);
     new.stop().await;
     let new = Machine::start(&dir, &clock).await;
     new.is_locked().await;
     new.unlock(&key).await.unwrap();
-    new.is_active().await;
+    new.wait_until_active().await;
     assert_eq!(new.secrets().await, ["kept"]);
     new.stop().await;
 }
@@ -377,7 +378,7 @@ async fn a_locked_manager_can_leave_with_force_and_no_files_remain() {
     machine.close().await.unwrap();
     machine.is_locked().await;
     machine.leave(true).await.unwrap();
-    assert_eq!(machine.local.borrow().membership, MembershipState::Inactive);
+    assert_eq!(machine.status.borrow().membership, MembershipState::Inactive);
     assert_eq!(fs::read_dir(dir.join("manager")).unwrap().count(), 0);
     machine.init().await;
     machine.stop().await;

@@ -23,7 +23,7 @@ use super::state_dir::StateDir;
 use super::supervisor::{RunningNode, Supervisor};
 use crate::embedded::in_process_client;
 use crate::faults::Faults;
-use crate::initial_state::system;
+use crate::initial_state::system_actor;
 use crate::node_status::{MembershipState, NodeStatus};
 use crate::refusal::{Refusal, Reply};
 use crate::requests::DaemonRequest;
@@ -35,7 +35,7 @@ const DEADLINE: Duration = Duration::from_secs(60);
 
 /// A running daemon without its socket.
 struct Machine {
-    local: watch::Receiver<NodeStatus>,
+    status: watch::Receiver<NodeStatus>,
     client: Client,
     locks: Locks,
     running: RunningNode,
@@ -50,7 +50,7 @@ fn address() -> String {
     wardroom_workbench::ports::reserved_address()
 }
 
-fn home(dir: &Path) -> StateDir {
+fn open_state_dir(dir: &Path) -> StateDir {
     StateDir::open(dir).unwrap()
 }
 
@@ -69,30 +69,30 @@ impl Machine {
             random: Arc::new(OsRandom),
             net: Arc::new(TcpNet),
             hostname: dir.file_name().unwrap().to_string_lossy().into_owned(),
-            hooks: None,
+            hooks_dir: None,
             service_paths: None,
             state_dir: None,
-            facts: [].into(),
+            machine_info: [].into(),
             timing: Timing::fast(),
             faults: Faults::default(),
             locks: locks.clone(),
             is_embedded: false,
         };
-        let supervisor = Supervisor::new(environment, home(dir));
+        let supervisor = Supervisor::new(environment, open_state_dir(dir));
         let (client, connections) = in_process_client::open("machine".to_owned());
         let server = LocalServer::start(connections, supervisor.routes());
         let mut running = supervisor.start();
-        tokio::time::timeout(DEADLINE, running.begun()).await.expect("it begins").unwrap();
+        tokio::time::timeout(DEADLINE, running.wait_until_started()).await.expect("it begins").unwrap();
         locks.try_credential(credentials).await;
-        Self { local: running.status.clone(), client, locks, running, _server: server }
+        Self { status: running.status.clone(), client, locks, running, _server: server }
     }
 
     /// Creates a cluster on this machine, at a free port. Returns its address and the workers' token.
     async fn init(&self) -> (String, Vec<u8>) {
         let listen = address();
         let message = v1::InitRequest { listen, ..v1::InitRequest::default() };
-        let mut founded = self.order(|reply| DaemonRequest::Init(message, system(), reply)).await.unwrap();
-        (founded.address.clone(), founded.worker_token.take().unwrap().take())
+        let mut response = self.request(|reply| DaemonRequest::Init(message, system_actor(), reply)).await.unwrap();
+        (response.address.clone(), response.worker_token.take().unwrap().take())
     }
 
     async fn join(&self, token: &[u8], remote: &str) -> Result<v1::JoinResponse, Refusal> {
@@ -102,28 +102,28 @@ impl Machine {
             listen: address(),
             ..v1::JoinRequest::default()
         };
-        self.order(|reply| DaemonRequest::Join(message, reply)).await
+        self.request(|reply| DaemonRequest::Join(message, reply)).await
     }
 
     async fn leave(&self, force: bool) -> Result<v1::LeaveResponse, Refusal> {
-        self.order(|reply| DaemonRequest::Leave(v1::LeaveRequest { force }, system(), reply)).await
+        self.request(|reply| DaemonRequest::Leave(v1::LeaveRequest { force }, system_actor(), reply)).await
     }
 
-    async fn order<T>(&self, order: impl FnOnce(Reply<T>) -> DaemonRequest) -> Result<T, Refusal> {
-        let answered = tokio::time::timeout(DEADLINE, self.running.ask(order)).await;
+    async fn request<T>(&self, request: impl FnOnce(Reply<T>) -> DaemonRequest) -> Result<T, Refusal> {
+        let answered = tokio::time::timeout(DEADLINE, self.running.request(request)).await;
         answered.expect("the request is answered in time")
     }
 
     /// Waits until this machine's state fulfils a condition.
-    async fn is(&self, what: &str, wanted: impl FnMut(&NodeStatus) -> bool) -> NodeStatus {
-        let mut local = self.local.clone();
-        let found = tokio::time::timeout(DEADLINE, local.wait_for(wanted)).await;
-        let Ok(found) = found else { panic!("waited in vain until it is {what}: {:?}", self.local.borrow()) };
-        found.expect("the supervisor is running").clone()
+    async fn wait_for_status(&self, what: &str, condition: impl FnMut(&NodeStatus) -> bool) -> NodeStatus {
+        let mut status = self.status.clone();
+        let result = tokio::time::timeout(DEADLINE, status.wait_for(condition)).await;
+        let Ok(result) = result else { panic!("waited in vain until it is {what}: {:?}", self.status.borrow()) };
+        result.expect("the supervisor is running").clone()
     }
 
-    async fn is_active(&self) -> NodeStatus {
-        self.is("active", |local| local.membership == MembershipState::Active).await
+    async fn wait_until_active(&self) -> NodeStatus {
+        self.wait_for_status("active", |status| status.membership == MembershipState::Active).await
     }
 
     /// Returns this manager's join token for a role.
@@ -148,11 +148,11 @@ impl Machine {
     }
 
     /// Waits until the cluster fulfils a condition, as this manager sees it.
-    async fn sees(&self, what: &str, wanted: impl Fn(&ClusterView) -> bool) {
+    async fn wait_for_view(&self, what: &str, condition: impl Fn(&ClusterView) -> bool) {
         let mut feed = WatchFeed::everything(self.client.clone());
         let mut view = ClusterView::default();
         let looking = async {
-            while view.index == 0 || !wanted(&view) {
+            while view.index == 0 || !condition(&view) {
                 if let FeedEvent::Message(message) = feed.event().await {
                     view.apply(&message);
                 }
