@@ -6,35 +6,40 @@ use wardroom_api::{CallError, CallKind, Cause};
 use crate::sanitize::clean_lines;
 use crate::{Exit, Report};
 
-/// An invalid request exits with 2, a request that the cluster refuses with 3 or more.
 impl From<CallError> for Report {
     fn from(error: CallError) -> Self {
-        let exit = match error.kind() {
-            CallKind::Invalid if error.cause() == Some(Cause::GrantedSecretNotFound) => Exit::NotFound,
-            CallKind::Invalid => Exit::Usage,
-            CallKind::NotFound => Exit::NotFound,
-            CallKind::PermissionDenied => Exit::Permission,
-            CallKind::Locked => Exit::Locked,
-            CallKind::NoQuorum => Exit::NoQuorum,
-            CallKind::AlreadyExists | CallKind::Precondition | CallKind::Conflict => Exit::Conflict,
-            CallKind::SourceUnavailable => Exit::SourceUnavailable,
-            CallKind::Timeout => Exit::Timeout,
-            CallKind::Socket if matches!(&error, CallError::Socket(failure) if failure.is_denied) => Exit::Permission,
-            CallKind::Socket | CallKind::Unavailable | CallKind::Internal => Exit::Failure,
-        };
-        let report = Report::new(exit, clean_lines(&error.to_string()));
-        match error.hint() {
-            // Reading commands need a leader, too, unless `--stale` allows old answers.
-            _ if error.kind() == CallKind::NoQuorum => report.hint(
+        let report = Report::new(exit_code(&error), clean_lines(&error.to_string()));
+        match error.kind() {
+            // Even commands that only read need a leader, unless `--stale` allows outdated answers.
+            CallKind::NoQuorum => report.hint(
                 "an election may be in progress: try again. If the error persists, start managers until more than half \
                  of them are reachable. With --stale, `ls` and `inspect` show the state of the connected manager",
             ),
-            _ if error.kind() == CallKind::Locked => report.hint(
+            CallKind::Locked => report.hint(
                 "run `wardroom swarm unlock` on the manager's machine, with the unlock key or enough of its shares",
             ),
-            Some(hint) => report.hint(hint),
-            None => report,
+            _ => match error.hint() {
+                Some(hint) => report.hint(hint),
+                None => report,
+            },
         }
+    }
+}
+
+/// Returns the exit code of a command that has failed because of this error.
+fn exit_code(error: &CallError) -> Exit {
+    match error.kind() {
+        CallKind::Invalid if error.cause() == Some(Cause::GrantedSecretNotFound) => Exit::NotFound,
+        CallKind::Invalid => Exit::Usage,
+        CallKind::NotFound => Exit::NotFound,
+        CallKind::PermissionDenied => Exit::Permission,
+        CallKind::Locked => Exit::Locked,
+        CallKind::NoQuorum => Exit::NoQuorum,
+        CallKind::AlreadyExists | CallKind::Precondition | CallKind::Conflict => Exit::Conflict,
+        CallKind::SourceUnavailable => Exit::SourceUnavailable,
+        CallKind::Timeout => Exit::Timeout,
+        CallKind::Socket if matches!(error, CallError::Socket(failure) if failure.is_denied) => Exit::Permission,
+        CallKind::Socket | CallKind::Unavailable | CallKind::Internal => Exit::Failure,
     }
 }
 

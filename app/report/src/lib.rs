@@ -1,5 +1,5 @@
-//! Defines the program's error type, with its exit code and the next step. The text never contains a part of a value.
-//! Its modules print text safely, and read and replace private files.
+//! Defines [`Report`], the error of a command: a message, an exit code and a hint about what to do next. A report never
+//! contains any part of a secret value. The modules make text safe to print, and check private files and directories.
 
 mod call_error;
 pub mod lookalike;
@@ -11,7 +11,7 @@ use std::io;
 
 pub use sanitize::sanitize;
 
-/// Exit codes. They are documented in the manual's page `scripting`, and do not change.
+/// The exit codes of the program. Scripts depend on them, so they never change. The manual lists them in `scripting`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Exit {
@@ -25,19 +25,19 @@ pub enum Exit {
     NoQuorum = 6,
     /// The current state does not allow the change, or the object has changed meanwhile.
     Conflict = 7,
-    /// The source of a value does not answer. The same command may succeed later.
+    /// The external source of a value is unreachable. The same command may succeed later.
     SourceUnavailable = 8,
-    /// Like timeout(1). Also for a change whose outcome is unknown.
+    /// The command has timed out, or the outcome of its change is unknown. timeout(1) uses the same code.
     Timeout = 124,
-    /// Like a shell: the program of `run` exists but cannot be executed.
+    /// The program given to `wardroom run` exists but cannot be executed. Shells use the same code.
     CannotRun = 126,
-    /// Like a shell: the program does not exist.
+    /// The program given to `wardroom run` does not exist. Shells use the same code.
     NoProgram = 127,
-    /// Like a shell: ended by SIGINT.
+    /// The command was stopped by SIGINT. Shells use the same code.
     Interrupted = 130,
 }
 
-/// The text about [`Exit`] in `--help`.
+/// The explanation of the exit codes in `--help`.
 pub const EXIT_CODES: &str = "Exit codes: 0 ok, 1 failure, 2 usage, 3 not found, 4 permission, 5 locked, 6 no quorum, \
                               7 conflict or precondition, 8 source unavailable, 124 timeout or unknown outcome; `run` \
                               exits with the status of its program, or with 126 or 127 if the program cannot be run";
@@ -47,9 +47,9 @@ pub const EXIT_CODES: &str = "Exit codes: 0 ok, 1 failure, 2 usage, 3 not found,
 pub struct Report {
     pub exit: Exit,
     pub message: String,
-    /// A sentence or a command, printed on its own line.
+    /// What the user should do next: a sentence or a command, which is printed on its own line.
     pub hint: Option<String>,
-    /// Print nothing: the reader of a pipe has closed it, or the output contains the error already.
+    /// If true, the report is not printed, because the output pipe is closed or the output already shows the error.
     pub quiet: bool,
 }
 
@@ -72,29 +72,37 @@ impl Report {
         self
     }
 
-    /// Puts what the command was doing before the message.
+    /// Prefixes the message with what the command was doing, as in `CONTEXT: MESSAGE`.
     #[must_use]
-    pub fn after(mut self, what: impl fmt::Display) -> Self {
-        self.message = format!("{what}: {}", self.message);
+    // RENAME: with_context
+    pub fn after(mut self, context: impl fmt::Display) -> Self {
+        self.message = format!("{context}: {}", self.message);
         self
     }
 
-    /// Combines the errors of several arguments. The exit code is theirs if they agree, or if an outcome is unknown.
-    ///
-    /// # Panics
-    /// Never: an empty list becomes a plain failure.
+    /// Combines several reports into one that has all their messages, one per line, and the first hint.
+    // RENAME: combine
     pub fn joined(mut reports: Vec<Report>) -> Report {
         if reports.len() == 1 {
             return reports.remove(0);
         }
-        let exit = match reports.split_first() {
-            Some((first, rest)) if rest.iter().all(|report| report.exit == first.exit) => first.exit,
-            _ if reports.iter().any(|report| report.exit == Exit::Timeout) => Exit::Timeout,
-            _ => Exit::Failure,
-        };
+        let exit = combined_exit_code(&reports);
         let hint = reports.iter().find_map(|report| report.hint.clone());
-        let message = reports.into_iter().map(|report| report.message).collect::<Vec<_>>().join("\n");
-        Report { exit, message, hint, quiet: false }
+        let messages: Vec<String> = reports.into_iter().map(|report| report.message).collect();
+        Report { exit, message: messages.join("\n"), hint, quiet: false }
+    }
+}
+
+/// Returns the exit code that all the reports share. If their codes differ, a timeout takes priority, because a script
+/// must learn that the outcome of a change is unknown.
+fn combined_exit_code(reports: &[Report]) -> Exit {
+    let Some(first) = reports.first() else { return Exit::Failure };
+    if reports.iter().all(|report| report.exit == first.exit) {
+        first.exit
+    } else if reports.iter().any(|report| report.exit == Exit::Timeout) {
+        Exit::Timeout
+    } else {
+        Exit::Failure
     }
 }
 
@@ -110,7 +118,7 @@ impl fmt::Display for Report {
 
 impl std::error::Error for Report {}
 
-/// For errors while writing the output. A closed pipe is not reported.
+/// Converts an error from writing the command's output. A closed pipe, as in `wardroom ... | head`, is not a failure.
 impl From<io::Error> for Report {
     fn from(error: io::Error) -> Self {
         if error.kind() == io::ErrorKind::BrokenPipe {

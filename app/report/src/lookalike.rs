@@ -1,7 +1,8 @@
-//! Names characters that word processors and web pages put in the place of ASCII ones. A parser's own error does not
-//! help, because the line looks right.
+//! Detects characters that word processors and web pages substitute for ASCII spaces and quotes. A parser's own error
+//! message does not help with them, because the line looks correct.
 
-/// The character and its cure, for a message.
+/// If the character is a lookalike, returns a phrase for an error message that says what it is and how to fix it.
+// RENAME: describe
 pub fn name(character: char) -> Option<&'static str> {
     match character {
         '\u{a0}' | '\u{2007}' | '\u{202f}' => Some("a no-break space; replace it with a plain space"),
@@ -12,11 +13,17 @@ pub fn name(character: char) -> Option<&'static str> {
     }
 }
 
-/// Adds the first such character of the line at this offset to a parser's error.
+/// Returns a parser's error message. If the line at byte `offset` of the parsed `text` contains lookalike characters,
+/// a description of the first one is appended.
 pub fn explain(error: &str, text: &str, offset: usize) -> String {
-    let start = text.get(..offset).and_then(|before| before.rfind('\n')).map_or(0, |end| end + 1);
-    match text[start..].lines().next().and_then(|line| line.chars().find_map(name)) {
-        Some(found) => format!("{error}; the line has {found}"),
+    let text_before = text.get(..offset).unwrap_or_default();
+    let line_start = match text_before.rfind('\n') {
+        Some(newline) => newline + 1,
+        None => 0,
+    };
+    let line = text[line_start..].lines().next().unwrap_or_default();
+    match line.chars().find_map(name) {
+        Some(lookalike) => format!("{error}; the line has {lookalike}"),
         None => error.to_owned(),
     }
 }

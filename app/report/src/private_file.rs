@@ -1,4 +1,4 @@
-//! Reads files that only their owner may write, and checks their folders.
+//! Reads files that only their owner may write, and checks the permissions of their directories.
 
 use std::fs::{self, File};
 use std::io::{self, Read};
@@ -7,68 +7,81 @@ use std::path::Path;
 
 use crate::Report;
 
-/// The size limit, far above that of any list of contexts.
+/// At most this many bytes of a file are read. That is far more than any list of contexts needs.
 const BYTES_MAX: u64 = 1024 * 1024;
 
-/// Reads a file, if there is one. Refuses it if users other than its owner and root could have written it.
+/// The permission bits that give the group or other users any access.
+const GROUP_AND_OTHERS_ACCESS: u32 = 0o077;
+/// The permission bits that let the group or other users write.
+const GROUP_AND_OTHERS_WRITE: u32 = 0o022;
+
+/// Reads a file, or returns `None` if it does not exist. Fails if anyone except the current user and root could have
+/// written it.
 pub fn read(path: &Path) -> Result<Option<Vec<u8>>, Report> {
-    let refused = |error: &io::Error| {
-        Report::failure(format!("cannot read {}: {error}", path.display())).hint("check its permissions")
-    };
     let file = match File::open(path) {
         Ok(file) => file,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(refused(&error)),
+        Err(error) => return Err(cannot_read(path, &error)),
     };
-    let metadata = file.metadata().map_err(|error| refused(&error))?;
-    check_owner(path, &metadata, "600")?;
+    let metadata = file.metadata().map_err(|error| cannot_read(path, &error))?;
+    check_owner_and_mode(path, &metadata, "600")?;
+
     let mut bytes = Vec::new();
-    file.take(BYTES_MAX).read_to_end(&mut bytes).map_err(|error| refused(&error))?;
+    file.take(BYTES_MAX).read_to_end(&mut bytes).map_err(|error| cannot_read(path, &error))?;
     Ok(Some(bytes))
 }
 
-/// The folder that `mkfs` creates in a new file system.
+/// The directory that `mkfs` creates in a new file system.
 pub const LOST_AND_FOUND: &str = "lost+found";
 
-/// Removes the permissions of other users from an empty folder of this user. In a folder with files, other users may
-/// have read or replaced them, which only the owner can judge.
-pub fn close_if_empty(folder: &Path) -> io::Result<()> {
-    let metadata = fs::metadata(folder)?;
-    let is_own = metadata.uid() == rustix::process::geteuid().as_raw();
-    if !is_own || metadata.mode().trailing_zeros() >= 6 {
+/// Sets the mode of a directory to 700 if it is empty and belongs to the current user. A directory that contains files
+/// is left alone: other users may already have read or replaced them, and only the owner can judge that risk.
+// RENAME: make_private_if_empty
+pub fn close_if_empty(directory: &Path) -> io::Result<()> {
+    let metadata = fs::metadata(directory)?;
+    let belongs_to_current_user = metadata.uid() == rustix::process::geteuid().as_raw();
+    let is_already_private = metadata.mode() & GROUP_AND_OTHERS_ACCESS == 0;
+    if !belongs_to_current_user || is_already_private {
         return Ok(());
     }
-    for entry in fs::read_dir(folder)? {
+    for entry in fs::read_dir(directory)? {
         if entry?.file_name() != LOST_AND_FOUND {
             return Ok(());
         }
     }
-    fs::set_permissions(folder, fs::Permissions::from_mode(0o700))
+    fs::set_permissions(directory, fs::Permissions::from_mode(0o700))
 }
 
-/// Refuses a folder in which other users could replace files.
-pub fn check_folder(folder: &Path) -> Result<(), Report> {
-    let metadata = fs::metadata(folder).map_err(|error| cannot_write(folder, &error))?;
-    check_owner(folder, &metadata, "700")
+/// Fails if other users could replace files in the directory.
+// RENAME: check_directory
+pub fn check_folder(directory: &Path) -> Result<(), Report> {
+    let metadata = fs::metadata(directory).map_err(|error| cannot_write(directory, &error))?;
+    check_owner_and_mode(directory, &metadata, "700")
 }
 
-fn check_owner(path: &Path, metadata: &fs::Metadata, mode: &str) -> Result<(), Report> {
-    let own = rustix::process::geteuid().as_raw();
-    if metadata.uid() != own && metadata.uid() != 0 {
+/// Fails if anyone except the current user and root can write to the file or directory. The error's hint recommends
+/// `chmod` with `suggested_mode`.
+fn check_owner_and_mode(path: &Path, metadata: &fs::Metadata, suggested_mode: &str) -> Result<(), Report> {
+    let current_user = rustix::process::geteuid().as_raw();
+    if metadata.uid() != current_user && metadata.uid() != 0 {
         return Err(Report::failure(format!(
             "{} belongs to another user, but determines which clusters are trusted",
             path.display()
         ))
         .hint("move it away and create the contexts again"));
     }
-    if metadata.mode() & 0o022 != 0 {
+    if metadata.mode() & GROUP_AND_OTHERS_WRITE != 0 {
         return Err(Report::failure(format!(
             "{} is writable by other users, but determines which clusters are trusted",
             path.display()
         ))
-        .hint(format!("check its contents, then run `chmod {mode} {}`", path.display())));
+        .hint(format!("check its contents, then run `chmod {suggested_mode} {}`", path.display())));
     }
     Ok(())
+}
+
+fn cannot_read(path: &Path, error: &io::Error) -> Report {
+    Report::failure(format!("cannot read {}: {error}", path.display())).hint("check its permissions")
 }
 
 pub fn cannot_write(path: &Path, error: &io::Error) -> Report {

@@ -1,46 +1,52 @@
-//! Replaces control characters and bidirectional overrides in text that goes to a terminal. So text from outside cannot
-//! move the cursor, change colours or reverse the reading direction.
+//! Replaces control characters and bidirectional overrides in text that is written to a terminal, so that untrusted
+//! text cannot move the cursor, change colors or reverse the reading direction.
 
 use std::borrow::Cow;
 use std::fmt::Write;
 
-/// Replaces control characters and bidirectional overrides by the replacement character, and keeps all others.
+/// Replaces control characters, bidirectional overrides and zero-width characters with the replacement character.
 pub fn sanitize(text: &str) -> Cow<'_, str> {
-    if text.chars().all(harmless) {
+    if text.chars().all(is_harmless) {
         return Cow::Borrowed(text);
     }
-    Cow::Owned(text.chars().map(|c| if harmless(c) { c } else { '\u{fffd}' }).collect())
+    Cow::Owned(text.chars().map(|c| if is_harmless(c) { c } else { '\u{fffd}' }).collect())
 }
 
-/// Like [`sanitize`], but keeps line ends.
+/// Like [`sanitize`], but keeps the line breaks between lines.
+// RENAME: sanitize_lines
 pub fn clean_lines(text: &str) -> String {
     text.lines().map(sanitize).collect::<Vec<_>>().join("\n")
 }
 
-/// Writes the same characters in a JSON text as escapes, which keeps its meaning. Encoders escape only those of ASCII.
+/// Makes JSON safe to print without changing its meaning, by writing harmful characters as `\uXXXX`. This is needed
+/// because JSON encoders escape only the control characters of ASCII.
 pub fn escape_json(json: &str) -> Cow<'_, str> {
-    let is_kept = |c: char| c == '\n' || harmless(c);
-    if json.chars().all(is_kept) {
+    if !json.chars().any(needs_json_escape) {
         return Cow::Borrowed(json);
     }
     let mut escaped = String::with_capacity(json.len());
     for c in json.chars() {
-        if is_kept(c) {
-            escaped.push(c);
-        } else {
+        if needs_json_escape(c) {
             // Writing to a string cannot fail.
             let _ = write!(escaped, "\\u{:04x}", u32::from(c));
+        } else {
+            escaped.push(c);
         }
     }
     Cow::Owned(escaped)
 }
 
-fn harmless(c: char) -> bool {
-    let turns = matches!(
+fn needs_json_escape(c: char) -> bool {
+    c != '\n' && !is_harmless(c)
+}
+
+/// Whether the character can be written to a terminal without hiding or rearranging other text.
+fn is_harmless(c: char) -> bool {
+    let is_invisible_or_directional = matches!(
         c,
         '\u{061c}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}'
     );
-    !c.is_control() && !turns
+    !c.is_control() && !is_invisible_or_directional
 }
 
 #[cfg(test)]
