@@ -1,16 +1,20 @@
-//! Decodes runs of base64 and hex digits.
+//! Finds runs of base64 and hex digits in a text, and decodes them.
 
 use std::ops::Range;
 
-/// Shorter runs of digits cannot contain a value.
-const SHORTEST: usize = 11;
-const LINE_END: u8 = 64;
-const NO_DIGIT: u8 = 65;
+use wardroom_api::scan::WINDOW;
 
-/// The value of each base64 digit, in both alphabets. Comparisons would take several times as long as this table,
-/// because the processor cannot predict them.
-const SEXTETS: [u8; 256] = {
-    let mut table = [NO_DIGIT; 256];
+/// The number of base64 digits that encode [`WINDOW`] bytes. A shorter run of digits cannot contain a secret value.
+const BASE64_RUN_MIN: usize = 11;
+/// The entry in [`BASE64_VALUES`] for CR and LF, which may appear between the digits of a run.
+const LINE_BREAK: u8 = 64;
+/// The entry in [`BASE64_VALUES`] for a byte that ends a run.
+const NOT_A_DIGIT: u8 = 65;
+
+/// Maps each byte to its six-bit value as a base64 digit, in the standard or the URL-safe alphabet. A table lookup is
+/// several times faster than comparisons, whose branches the CPU cannot predict.
+const BASE64_VALUES: [u8; 256] = {
+    let mut table = [NOT_A_DIGIT; 256];
     let mut byte = 0_u8;
     while byte.is_ascii() {
         table[byte as usize] = match byte {
@@ -19,79 +23,94 @@ const SEXTETS: [u8; 256] = {
             b'0'..=b'9' => byte - b'0' + 52,
             b'+' | b'-' => 62,
             b'/' | b'_' => 63,
-            b'\n' | b'\r' => LINE_END,
-            _ => NO_DIGIT,
+            b'\n' | b'\r' => LINE_BREAK,
+            _ => NOT_A_DIGIT,
         };
         byte += 1;
     }
     table
 };
 
-/// Passes on the name of the encoding and the decoded bytes, for each run and each way to group its digits.
-pub(crate) fn decode(text: &[u8], look: &mut dyn FnMut(&'static str, &[u8])) {
-    let mut digits = Vec::new();
-    let mut bytes = Vec::new();
-    for run in runs(text, SHORTEST, |byte| SEXTETS[usize::from(byte)] != NO_DIGIT) {
-        let run = &text[run];
-        digits.clear();
-        digits.extend(run.iter().map(|byte| SEXTETS[usize::from(*byte)]));
-        if digits.contains(&LINE_END) {
-            digits.retain(|digit| *digit != LINE_END);
+/// Decodes every run of base64 or hex digits in the text, and calls `visit` with the name of the encoding and the
+/// decoded bytes. Unrelated letters may directly precede the encoded data, so each run is decoded once for every
+/// offset at which a group of digits could start.
+pub(crate) fn decode_runs(text: &[u8], visit: &mut dyn FnMut(&'static str, &[u8])) {
+    let mut sextets = Vec::new();
+    let mut decoded = Vec::new();
+    for range in find_runs(text, BASE64_RUN_MIN, |byte| BASE64_VALUES[usize::from(byte)] != NOT_A_DIGIT) {
+        let run = &text[range];
+        sextets.clear();
+        sextets.extend(run.iter().map(|byte| BASE64_VALUES[usize::from(*byte)]));
+        if sextets.contains(&LINE_BREAK) {
+            sextets.retain(|sextet| *sextet != LINE_BREAK);
         }
-        // Other text can run into the digits, so a group of four can begin anywhere.
-        for skipped in 0..4 {
-            if digits.len() >= skipped + SHORTEST {
-                from_base64(&digits[skipped..], &mut bytes);
-                look("base64", &bytes);
+        for offset in 0..4 {
+            if sextets.len() >= offset + BASE64_RUN_MIN {
+                decode_base64(&sextets[offset..], &mut decoded);
+                visit("base64", &decoded);
             }
         }
-        // Every hex digit is a base64 digit, and a byte takes two.
-        for hex in runs(run, 2 * wardroom_api::scan::WINDOW, |byte| byte.is_ascii_hexdigit()) {
-            for skipped in 0..2 {
-                from_hex(&run[hex.start + skipped..hex.end], &mut bytes);
-                look("hex", &bytes);
+
+        // Every hex digit is also a base64 digit, so every run of hex digits lies inside a base64 run.
+        for hex_range in find_runs(run, 2 * WINDOW, |byte| byte.is_ascii_hexdigit()) {
+            for offset in 0..2 {
+                decode_hex(&run[hex_range.start + offset..hex_range.end], &mut decoded);
+                visit("hex", &decoded);
             }
         }
     }
 }
 
-/// The runs of at least `shortest` bytes that fit.
-pub(crate) fn runs(text: &[u8], shortest: usize, fits: impl Fn(u8) -> bool) -> impl Iterator<Item = Range<usize>> {
+/// Returns the range of each run of at least `min_length` consecutive bytes that `accepts` returns true for.
+pub(crate) fn find_runs(
+    text: &[u8],
+    min_length: usize,
+    accepts: impl Fn(u8) -> bool,
+) -> impl Iterator<Item = Range<usize>> {
     let mut start = 0;
     std::iter::from_fn(move || {
-        // No run begins before the last byte that does not fit, so most bytes of other data are never read.
-        while let Some(misfit) = text.get(start..start + shortest)?.iter().rposition(|byte| !fits(*byte)) {
-            start += misfit + 1;
+        // Test the next `min_length` bytes from the back. A run can only start after the last rejected byte, so most
+        // bytes outside of runs are skipped without being read.
+        while let Some(rejected_index) = text.get(start..start + min_length)?.iter().rposition(|byte| !accepts(*byte)) {
+            start += rejected_index + 1;
         }
-        let length = text[start..].iter().take_while(|byte| fits(**byte)).count();
-        start += length;
-        Some(start - length..start)
+        let length = text[start..].iter().take_while(|byte| accepts(**byte)).count();
+        let run = start..start + length;
+        start = run.end;
+        Some(run)
     })
 }
 
-fn from_base64(sextets: &[u8], bytes: &mut Vec<u8>) {
-    let group = |[a, b, c, d]: [u8; 4]| {
-        let [_, bytes @ ..] =
-            (u32::from(a) << 18 | u32::from(b) << 12 | u32::from(c) << 6 | u32::from(d)).to_be_bytes();
-        bytes
-    };
-    let (groups, rest) = sextets.as_chunks::<4>();
-    let mut last = [0; 4];
-    last[..rest.len()].copy_from_slice(rest);
-    bytes.clear();
-    bytes.extend(groups.iter().copied().flat_map(group));
-    bytes.extend(group(last));
-    bytes.truncate(sextets.len() * 3 / 4);
+/// Replaces the contents of `decoded` with the bytes that these six-bit values encode.
+fn decode_base64(sextets: &[u8], decoded: &mut Vec<u8>) {
+    let (groups, remainder) = sextets.as_chunks::<4>();
+    let mut padded_remainder = [0; 4];
+    padded_remainder[..remainder.len()].copy_from_slice(remainder);
+
+    decoded.clear();
+    decoded.extend(groups.iter().copied().flat_map(decode_base64_group));
+    decoded.extend(decode_base64_group(padded_remainder));
+    // Remove the bytes that came from the padding.
+    decoded.truncate(sextets.len() * 3 / 4);
 }
 
-fn from_hex(digits: &[u8], bytes: &mut Vec<u8>) {
-    bytes.clear();
-    bytes.extend(digits.as_chunks::<2>().0.iter().map(|pair| hex_byte(*pair)));
+/// Packs four six-bit values into three bytes.
+fn decode_base64_group([a, b, c, d]: [u8; 4]) -> [u8; 3] {
+    let bits = u32::from(a) << 18 | u32::from(b) << 12 | u32::from(c) << 6 | u32::from(d);
+    let [_, bytes @ ..] = bits.to_be_bytes();
+    bytes
 }
 
-/// The byte that two hex digits stand for.
-pub(crate) fn hex_byte(digits: [u8; 2]) -> u8 {
-    // In ASCII, `1`, `A` and `a` end with the same four bits.
+/// Replaces the contents of `decoded` with the bytes that these hex digits encode. An unpaired last digit is ignored.
+fn decode_hex(digits: &[u8], decoded: &mut Vec<u8>) {
+    let (pairs, _) = digits.as_chunks::<2>();
+    decoded.clear();
+    decoded.extend(pairs.iter().map(|pair| decode_hex_pair(*pair)));
+}
+
+/// Returns the byte that two hex digits encode. The caller must have checked that both are hex digits.
+pub(crate) fn decode_hex_pair(digits: [u8; 2]) -> u8 {
+    // The low four bits of an ASCII digit are its value. Those of `A` and `a` are 1, so letters need 9 more.
     let [high, low] = digits.map(|digit| (digit & 0xf) + if digit > b'9' { 9 } else { 0 });
     high << 4 | low
 }

@@ -1,52 +1,62 @@
-//! Decodes scanned text, up to two encodings deep. Only the parts that are encoded are decoded and searched again,
-//! because the number of pairs of encodings would otherwise multiply the work.
+//! Decodes scanned text, up to two nested encodings deep. Only the parts that look encoded are decoded and searched
+//! again, because decoding the whole text with every pair of encodings would multiply the work.
 
 use std::ops::Range;
 
 use wardroom_api::scan::WINDOW;
 
-use crate::digits::{self, runs};
+use crate::digits::{self, find_runs};
 use crate::escapes::{ESCAPES, Escape};
 
-/// How far a value can reach from one of its escapes. The managers compare 64 bytes of it, which may be encoded again.
-const REACH: usize = 256;
+/// The number of bytes that are decoded before and after an escape sequence. The managers compare 64 bytes of a secret
+/// value, and those bytes take more space if they are encoded a second time.
+const MARGIN: usize = 256;
 
-/// Passes the text on unchanged, and then each decoded part of it with the names of its encodings, innermost first.
-pub fn each(text: &[u8], look: &mut dyn FnMut(&[&'static str], &[u8])) {
-    look(&[], text);
-    decode(text, &mut |outer, decoded| {
-        look(&[outer], decoded);
-        // Most decoded bytes are noise, but every encoding is written in ASCII, and is longer than what it encodes.
-        let texts = runs(decoded, WINDOW + 1, |byte| byte.is_ascii() && (byte >= b' ' || byte == 0));
-        for part in around(decoded, texts) {
-            decode(part, &mut |inner, decoded| look(&[inner, outer], decoded));
+/// Calls `visit` with the text itself, and then with each part of it that can be decoded once or twice. The first
+/// argument of `visit` lists the encodings that were removed, innermost first.
+// RENAME: for_each_decoding
+pub fn each_encoding(text: &[u8], visit: &mut dyn FnMut(&[&'static str], &[u8])) {
+    visit(&[], text);
+    decode_once(text, &mut |outer_encoding, decoded| {
+        visit(&[outer_encoding], decoded);
+        // Most decoded bytes are noise. Only runs of ASCII text that are longer than a window can hold a value in a
+        // second encoding, because every encoding is written in ASCII and makes the value longer.
+        let ascii_runs = find_runs(decoded, WINDOW + 1, |byte| byte.is_ascii() && (byte >= b' ' || byte == 0));
+        for part in parts_around(decoded, ascii_runs) {
+            decode_once(part, &mut |inner_encoding, decoded| visit(&[inner_encoding, outer_encoding], decoded));
         }
     });
 }
 
-fn decode(text: &[u8], look: &mut dyn FnMut(&'static str, &[u8])) {
-    digits::decode(text, look);
+/// Decodes each part of the text that looks encoded, and calls `visit` with the name of the encoding and the result.
+fn decode_once(text: &[u8], visit: &mut dyn FnMut(&'static str, &[u8])) {
+    digits::decode_runs(text, visit);
     for escape in &ESCAPES {
-        for part in around(text, places(text, escape)) {
-            look(escape.name, &(escape.decode)(part));
+        for part in parts_around(text, find_escapes(text, escape)) {
+            visit(escape.name, &(escape.decode)(part));
         }
     }
 }
 
-fn places(text: &[u8], escape: &Escape) -> impl Iterator<Item = Range<usize>> {
-    let marks = memchr::memchr_iter(escape.mark, text);
-    marks.filter(|at| (escape.is_before)(&text[at + 1..])).map(|at| at..at + 1)
+/// Returns the position of the first byte of each escape sequence of this kind, as a range of one byte.
+fn find_escapes(text: &[u8], escape: &Escape) -> impl Iterator<Item = Range<usize>> {
+    memchr::memchr_iter(escape.marker, text)
+        .filter(|index| (escape.is_sequence)(&text[index + 1..]))
+        .map(|index| index..index + 1)
 }
 
-/// The parts of the text within reach of these places, which are in order. The parts do not overlap.
-fn around(text: &[u8], places: impl Iterator<Item = Range<usize>>) -> impl Iterator<Item = &[u8]> {
-    let mut places = places.peekable();
+/// Returns the parts of the text that lie within [`MARGIN`] bytes of the `ranges`, which must be sorted. Parts that
+/// would overlap are joined into one.
+fn parts_around(text: &[u8], ranges: impl Iterator<Item = Range<usize>>) -> impl Iterator<Item = &[u8]> {
+    let mut ranges = ranges.peekable();
     std::iter::from_fn(move || {
-        let mut part = places.next()?;
-        while let Some(next) = places.next_if(|next| next.start <= part.end + 2 * REACH) {
-            part.end = next.end;
+        let mut joined = ranges.next()?;
+        while let Some(next) = ranges.next_if(|next| next.start <= joined.end + 2 * MARGIN) {
+            joined.end = next.end;
         }
-        Some(&text[part.start.saturating_sub(REACH)..text.len().min(part.end + REACH)])
+        let start = joined.start.saturating_sub(MARGIN);
+        let end = text.len().min(joined.end + MARGIN);
+        Some(&text[start..end])
     })
 }
 
@@ -61,16 +71,16 @@ mod tests {
 
     const VALUE: &str = "pä\"ss&w0rd/Zq8vT2mB";
 
-    /// The forms with the fewest encodings in which the text has the value.
+    /// Returns the shortest chains of encodings under which the text contains the value.
     fn forms_of(value: &str, text: &[u8]) -> Vec<String> {
-        let mut found = BTreeSet::new();
-        each(text, &mut |form, text| {
+        let mut matches = BTreeSet::new();
+        each_encoding(text, &mut |form, text| {
             if memchr::memmem::find(text, value.as_bytes()).is_some() {
-                found.insert((form.len(), form.join(", ")));
+                matches.insert((form.len(), form.join(", ")));
             }
         });
-        let fewest = found.first().map(|(count, _)| *count);
-        found.into_iter().filter(|(count, _)| Some(*count) == fewest).map(|(_, form)| form).collect()
+        let fewest = matches.first().map(|(count, _)| *count);
+        matches.into_iter().filter(|(count, _)| Some(*count) == fewest).map(|(_, form)| form).collect()
     }
 
     fn forms(text: &str) -> Vec<String> {
@@ -117,7 +127,7 @@ mod tests {
         ("doubled quotes", |text| replace(text, b"\"", |_| "\"\"".to_owned())),
     ];
 
-    /// The same bytes in each run, which contain every encoding only by chance.
+    /// Returns pseudo-random bytes, which are the same in every test run.
     fn noise(length: usize) -> Vec<u8> {
         (0..length as u64).map(|at| wardroom_api::scan::mark(at.to_le_bytes(), 1, 8).to_le_bytes()[0]).collect()
     }
@@ -145,7 +155,7 @@ mod tests {
         let noise = noise(300_000);
         for (text, times) in [(STANDARD.encode(&noise).into_bytes(), 5), (noise, 2)] {
             let mut searched = 0;
-            each(&text, &mut |_, text| searched += text.len());
+            each_encoding(&text, &mut |_, text| searched += text.len());
             assert!(searched < times * text.len(), "{searched} of {}", text.len());
         }
     }

@@ -1,126 +1,159 @@
-//! Decodes the encodings that replace single characters and leave the others as they are.
+//! Decodes the encodings that replace some characters with escape sequences and leave all other characters unchanged.
 
-use crate::digits::hex_byte;
+use crate::digits::decode_hex_pair;
 
+/// An encoding whose escape sequences all start with the same byte.
 pub(crate) struct Escape {
+    /// The name of the encoding in the results of a scan.
     pub(crate) name: &'static str,
-    /// The byte with which an escape begins.
-    pub(crate) mark: u8,
-    /// Whether the bytes after a mark make it an escape.
-    pub(crate) is_before: fn(&[u8]) -> bool,
+    /// The first byte of every escape sequence.
+    pub(crate) marker: u8,
+    /// Receives the bytes that follow a marker, and returns whether they form an escape sequence with it.
+    pub(crate) is_sequence: fn(&[u8]) -> bool,
     pub(crate) decode: fn(&[u8]) -> Vec<u8>,
 }
 
 pub(crate) const ESCAPES: [Escape; 7] = [
-    // Without its zero bytes, the UTF-16 of Windows is plain text.
+    // Windows programs often write UTF-16. For ASCII characters, removing the zero bytes is enough to decode it.
     Escape {
         name: "UTF-16",
-        mark: 0,
-        is_before: |rest| matches!(rest, [1..=0x7f, 0, ..] | [0, 0, 1..=0x7f, 0, ..]),
+        marker: 0,
+        is_sequence: |after_marker| matches!(after_marker, [1..=0x7f, 0, ..] | [0, 0, 1..=0x7f, 0, ..]),
         decode: |text| text.iter().copied().filter(|byte| *byte != 0).collect(),
     },
-    Escape { name: "percent-encoded", mark: b'%', is_before: |rest| percent(rest).is_some(), decode: without_percents },
     Escape {
-        name: "escaped",
-        mark: b'\\',
-        is_before: |rest| rest.first().is_some_and(|next| next.is_ascii_punctuation() || b" nrtu".contains(next)),
-        decode: without_backslashes,
+        name: "percent-encoded",
+        marker: b'%',
+        is_sequence: |after_marker| parse_percent_escape(after_marker).is_some(),
+        decode: decode_percent_escapes,
     },
-    Escape { name: "XML-escaped", mark: b'&', is_before: |rest| entity(rest).is_some(), decode: without_entities },
-    // Compose files and makefiles.
-    doubled::<b'$'>("Compose-escaped"),
-    // YAML and SQL.
-    doubled::<b'\''>("doubled apostrophes"),
-    // CSV.
-    doubled::<b'"'>("doubled quotes"),
+    Escape { name: "escaped", marker: b'\\', is_sequence: is_backslash_escape, decode: decode_backslash_escapes },
+    Escape {
+        name: "XML-escaped",
+        marker: b'&',
+        is_sequence: |after_marker| parse_entity(after_marker).is_some(),
+        decode: decode_entities,
+    },
+    // Compose files and makefiles write a dollar sign twice.
+    escape_by_doubling::<b'$'>("Compose-escaped"),
+    // YAML and SQL write an apostrophe twice inside a single-quoted string.
+    escape_by_doubling::<b'\''>("doubled apostrophes"),
+    // CSV writes a quote twice inside a quoted field.
+    escape_by_doubling::<b'"'>("doubled quotes"),
 ];
 
-const fn doubled<const MARK: u8>(name: &'static str) -> Escape {
-    Escape { name, mark: MARK, is_before: |rest| rest.starts_with(&[MARK]), decode: |text| undoubled(text, MARK) }
-}
-
-/// Copies the text. For each mark, `replace` gets the bytes after it, writes what the escape stands for, and returns
-/// the bytes after the escape.
-fn replaced(mut text: &[u8], mark: u8, replace: impl for<'t> Fn(&'t [u8], &mut Vec<u8>) -> &'t [u8]) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(text.len());
-    while let Some(at) = memchr::memchr(mark, text) {
-        bytes.extend_from_slice(&text[..at]);
-        text = replace(&text[at + 1..], &mut bytes);
+/// Describes an encoding that escapes the character `MARKER` by writing it twice.
+const fn escape_by_doubling<const MARKER: u8>(name: &'static str) -> Escape {
+    Escape {
+        name,
+        marker: MARKER,
+        is_sequence: |after_marker| after_marker.starts_with(&[MARKER]),
+        decode: |text| decode_doubled(text, MARKER),
     }
-    bytes.extend_from_slice(text);
-    bytes
 }
 
-fn undoubled(text: &[u8], mark: u8) -> Vec<u8> {
-    replaced(text, mark, |rest, bytes| {
-        bytes.push(mark);
-        rest.strip_prefix(&[mark]).unwrap_or(rest)
+/// Returns a copy of the text in which the escape sequences are decoded. At each `marker`, `decode_sequence` receives
+/// the bytes after the marker, appends the decoded bytes to the output, and returns the bytes after the sequence.
+fn decode_sequences(
+    mut text: &[u8],
+    marker: u8,
+    decode_sequence: impl for<'t> Fn(&'t [u8], &mut Vec<u8>) -> &'t [u8],
+) -> Vec<u8> {
+    let mut decoded = Vec::with_capacity(text.len());
+    while let Some(index) = memchr::memchr(marker, text) {
+        decoded.extend_from_slice(&text[..index]);
+        text = decode_sequence(&text[index + 1..], &mut decoded);
+    }
+    decoded.extend_from_slice(text);
+    decoded
+}
+
+/// Replaces each pair of `marker` bytes with a single one.
+fn decode_doubled(text: &[u8], marker: u8) -> Vec<u8> {
+    decode_sequences(text, marker, |after_marker, decoded| {
+        decoded.push(marker);
+        after_marker.strip_prefix(&[marker]).unwrap_or(after_marker)
     })
 }
 
-/// Decodes `%2F` in URLs.
-fn without_percents(text: &[u8]) -> Vec<u8> {
-    replaced(text, b'%', |rest, bytes| {
-        let (byte, rest) = percent(rest).unwrap_or((b'%', rest));
-        bytes.push(byte);
-        rest
+/// Decodes the escapes of URLs, such as `%2F`.
+fn decode_percent_escapes(text: &[u8]) -> Vec<u8> {
+    decode_sequences(text, b'%', |after_marker, decoded| {
+        let (byte, remaining) = parse_percent_escape(after_marker).unwrap_or((b'%', after_marker));
+        decoded.push(byte);
+        remaining
     })
 }
 
-/// The byte of the digits that follow a `%`, and the text after them.
-fn percent(text: &[u8]) -> Option<(u8, &[u8])> {
-    let (digits, rest) = text.split_first_chunk::<2>()?;
-    digits.iter().all(u8::is_ascii_hexdigit).then(|| (hex_byte(*digits), rest))
+/// Parses the two hex digits that follow a `%`. Returns the byte that they encode, and the remaining text.
+fn parse_percent_escape(text: &[u8]) -> Option<(u8, &[u8])> {
+    let (digits, remaining) = text.split_first_chunk::<2>()?;
+    if !digits.iter().all(u8::is_ascii_hexdigit) {
+        return None;
+    }
+    Some((decode_hex_pair(*digits), remaining))
 }
 
-/// Decodes `\"`, `\n` and `\u0026` in JSON and shells.
-fn without_backslashes(text: &[u8]) -> Vec<u8> {
-    replaced(text, b'\\', |rest, bytes| {
-        if let Some((letter, rest)) = code_point(rest) {
-            bytes.extend_from_slice(letter.encode_utf8(&mut [0; 4]).as_bytes());
-            return rest;
+fn is_backslash_escape(after_backslash: &[u8]) -> bool {
+    after_backslash.first().is_some_and(|next| next.is_ascii_punctuation() || b" nrtu".contains(next))
+}
+
+/// Decodes the escapes of JSON and shells, such as `\"`, `\n` and `\u0026`.
+fn decode_backslash_escapes(text: &[u8]) -> Vec<u8> {
+    decode_sequences(text, b'\\', |after_marker, decoded| {
+        if let Some((character, remaining)) = parse_unicode_escape(after_marker) {
+            decoded.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
+            return remaining;
         }
-        let Some((byte, rest)) = rest.split_first() else { return rest };
-        bytes.push(match byte {
+        let Some((byte, remaining)) = after_marker.split_first() else { return after_marker };
+        decoded.push(match byte {
             b'n' => b'\n',
             b'r' => b'\r',
             b't' => b'\t',
             other => *other,
         });
-        rest
+        remaining
     })
 }
 
-/// The character of the `u0026` that follows a backslash, and the text after it.
-fn code_point(text: &[u8]) -> Option<(char, &[u8])> {
-    let (digits, rest) = text.strip_prefix(b"u")?.split_first_chunk::<4>()?;
-    let number = u32::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok()?;
-    Some((char::from_u32(number)?, rest))
+/// Parses the `u` and the four hex digits that follow a backslash. Returns their character, and the remaining text.
+fn parse_unicode_escape(text: &[u8]) -> Option<(char, &[u8])> {
+    let (digits, remaining) = text.strip_prefix(b"u")?.split_first_chunk::<4>()?;
+    let digits = std::str::from_utf8(digits).ok()?;
+    let code_point = u32::from_str_radix(digits, 16).ok()?;
+    Some((char::from_u32(code_point)?, remaining))
 }
 
-/// Decodes `&amp;`, `&#38;` and `&#x26;` in XML and HTML.
-fn without_entities(text: &[u8]) -> Vec<u8> {
-    replaced(text, b'&', |rest, bytes| {
-        let (letter, rest) = entity(rest).unwrap_or(('&', rest));
-        bytes.extend_from_slice(letter.encode_utf8(&mut [0; 4]).as_bytes());
-        rest
+/// Decodes the entities of XML and HTML, such as `&amp;`, `&#38;` and `&#x26;`.
+fn decode_entities(text: &[u8]) -> Vec<u8> {
+    decode_sequences(text, b'&', |after_marker, decoded| {
+        let (character, remaining) = parse_entity(after_marker).unwrap_or(('&', after_marker));
+        decoded.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
+        remaining
     })
 }
 
-/// The character of the entity that follows an `&`, and the text after it.
-fn entity(text: &[u8]) -> Option<(char, &[u8])> {
-    let end = text.iter().take("#x0010ffff;".len()).position(|byte| *byte == b';')?;
-    let letter = match std::str::from_utf8(&text[..end]).ok()? {
+/// Parses the XML entity that follows an `&`. Returns its character, and the text after its semicolon.
+fn parse_entity(text: &[u8]) -> Option<(char, &[u8])> {
+    const LONGEST_ENTITY: &str = "#x0010ffff;";
+    let semicolon = text.iter().take(LONGEST_ENTITY.len()).position(|byte| *byte == b';')?;
+    let character = match std::str::from_utf8(&text[..semicolon]).ok()? {
         "amp" => '&',
         "lt" => '<',
         "gt" => '>',
         "quot" => '"',
         "apos" => '\'',
-        name => {
-            let digits = name.strip_prefix('#')?;
-            let (digits, radix) = digits.strip_prefix(['x', 'X']).map_or((digits, 10), |digits| (digits, 16));
-            char::from_u32(u32::from_str_radix(digits, radix).ok()?)?
-        }
+        other => parse_numeric_entity(other)?,
     };
-    Some((letter, &text[end + 1..]))
+    Some((character, &text[semicolon + 1..]))
+}
+
+/// Returns the character for the name of a numeric entity, such as `#38` or `#x26`.
+fn parse_numeric_entity(name: &str) -> Option<char> {
+    let digits = name.strip_prefix('#')?;
+    let code_point = match digits.strip_prefix(['x', 'X']) {
+        Some(hex_digits) => u32::from_str_radix(hex_digits, 16).ok()?,
+        None => digits.parse().ok()?,
+    };
+    char::from_u32(code_point)
 }

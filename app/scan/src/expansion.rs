@@ -1,54 +1,70 @@
-//! Limits how much an archive may expand, and how much of it is read into memory.
+//! Protects the scan against archive bombs: limits how far an archive may expand, and how much of it is kept in memory.
 
 use std::cell::{Cell, RefCell};
 use std::io::{self, Read};
 
-/// What every input may expand to.
-const BYTES_FREE: u64 = 64 * 1024 * 1024;
-/// What each of its bytes adds to that. One layer of gzip expands 1,032 times at most, and is counted again as the
-/// entries of its tar file. Only nested layers and sparse files reach this.
-const GROWTH_MAX: u64 = 2_100;
-/// The tar library reads long names and extended headers into memory as a whole.
+/// Every input may expand to this many bytes, however small it is.
+const INITIAL_BUDGET_BYTES: u64 = 64 * 1024 * 1024;
+/// Each byte of an input allows this many more unpacked bytes. One layer of gzip expands at most 1,032 times, and the
+/// contents of a compressed tar file are counted twice, so only nested archives and sparse files exceed the budget.
+const BUDGET_PER_INPUT_BYTE: u64 = 2_100;
+/// The size limit of a tar header. The tar library reads long names and extended headers into memory as a whole.
 const HEADER_BYTES_MAX: usize = 1024 * 1024;
 
-/// The bytes that one input may still expand to.
-pub(crate) struct Expansion(Cell<Option<u64>>);
+/// Tracks how many more bytes may be unpacked from one input.
+pub(crate) struct ExpansionBudget {
+    /// Becomes `None` when the budget is exceeded, and then stays `None`.
+    remaining_bytes: Cell<Option<u64>>,
+}
 
-impl Expansion {
+impl ExpansionBudget {
     pub(crate) fn new() -> Self {
-        Self(Cell::new(Some(BYTES_FREE)))
+        Self { remaining_bytes: Cell::new(Some(INITIAL_BUDGET_BYTES)) }
     }
 
-    /// Reads the input itself, whose bytes allow more expansion.
-    pub(crate) fn input(&self, reader: impl Read) -> impl Read {
-        Inspected(reader, |bytes: &[u8]| {
-            self.0.set(self.0.get().map(|left| left.saturating_add(bytes.len() as u64 * GROWTH_MAX)));
+    /// Wraps the reader of the original input, so that every byte read from it increases the budget.
+    pub(crate) fn wrap_input(&self, reader: impl Read) -> impl Read {
+        InspectingReader::new(reader, |bytes| {
+            if let Some(remaining) = self.remaining_bytes.get() {
+                let increase = bytes.len() as u64 * BUDGET_PER_INPUT_BYTE;
+                self.remaining_bytes.set(Some(remaining.saturating_add(increase)));
+            }
             Ok(())
         })
     }
 
-    /// Reads something that was unpacked from the input.
-    pub(crate) fn unpacked(&self, reader: impl Read) -> impl Read {
-        Inspected(reader, |bytes: &[u8]| {
-            self.0.set(self.0.get().and_then(|left| left.checked_sub(bytes.len() as u64)));
+    /// Wraps a reader of unpacked data, so that every byte read from it uses up the budget. Reads fail once the budget
+    /// is exceeded.
+    pub(crate) fn wrap_unpacked(&self, reader: impl Read) -> impl Read {
+        InspectingReader::new(reader, |bytes| {
+            if let Some(remaining) = self.remaining_bytes.get() {
+                self.remaining_bytes.set(remaining.checked_sub(bytes.len() as u64));
+            }
             self.check()
         })
     }
 
+    /// Fails if the budget has been exceeded.
     pub(crate) fn check(&self) -> io::Result<()> {
-        self.0.get().map(drop).ok_or_else(|| io::Error::other("it expands to more than 1,000 times its size"))
+        match self.remaining_bytes.get() {
+            Some(_) => Ok(()),
+            None => Err(io::Error::other("it expands to more than 1,000 times its size")),
+        }
     }
 }
 
-/// Collects what a tar file has between the contents of its entries: names, link targets and attributes.
+/// Records the raw headers of a tar file, so that names, link targets and attributes can be searched too.
 #[derive(Default)]
-pub(crate) struct Headers(RefCell<Option<Vec<u8>>>);
+pub(crate) struct HeaderRecorder {
+    /// The bytes of the header that is being read. It is `None` while the contents of an entry are read.
+    header: RefCell<Option<Vec<u8>>>,
+}
 
-impl Headers {
-    /// Reads the tar file. Fails if a header is too large.
-    pub(crate) fn reader(&self, tar: impl Read) -> impl Read {
-        Inspected(tar, |bytes: &[u8]| {
-            let Some(header) = &mut *self.0.borrow_mut() else { return Ok(()) };
+impl HeaderRecorder {
+    /// Wraps the reader of a tar file, so that [`Self::record`] can see its bytes. Reads fail if a header is too large.
+    pub(crate) fn wrap(&self, tar: impl Read) -> impl Read {
+        InspectingReader::new(tar, |bytes| {
+            let Some(header) = &mut *self.header.borrow_mut() else { return Ok(()) };
             header.extend_from_slice(bytes);
             if header.len() > HEADER_BYTES_MAX {
                 return Err(io::Error::other("a name or header is larger than 1 MiB"));
@@ -57,19 +73,31 @@ impl Headers {
         })
     }
 
-    /// Returns the result of `next_entry`, and the bytes that it has read.
-    pub(crate) fn collect<T>(&self, next_entry: impl FnOnce() -> T) -> (T, Vec<u8>) {
-        self.0.replace(Some(Vec::new()));
-        (next_entry(), self.0.take().unwrap_or_default())
+    /// Calls `next_entry`, and returns its result together with the bytes that it has read from the tar file.
+    pub(crate) fn record<T>(&self, next_entry: impl FnOnce() -> T) -> (T, Vec<u8>) {
+        self.header.replace(Some(Vec::new()));
+        let entry = next_entry();
+        let header = self.header.take().unwrap_or_default();
+        (entry, header)
     }
 }
 
-/// Passes the bytes of each read to a function, which can refuse them.
-struct Inspected<R, F>(R, F);
+/// A reader that passes the bytes of each read to `inspect`. If `inspect` returns an error, the read fails with it.
+struct InspectingReader<R, F> {
+    reader: R,
+    inspect: F,
+}
 
-impl<R: Read, F: FnMut(&[u8]) -> io::Result<()>> Read for Inspected<R, F> {
+impl<R: Read, F: FnMut(&[u8]) -> io::Result<()>> InspectingReader<R, F> {
+    fn new(reader: R, inspect: F) -> Self {
+        Self { reader, inspect }
+    }
+}
+
+impl<R: Read, F: FnMut(&[u8]) -> io::Result<()>> Read for InspectingReader<R, F> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let bytes = self.0.read(buffer)?;
-        (self.1)(&buffer[..bytes]).map(|()| bytes)
+        let length = self.reader.read(buffer)?;
+        (self.inspect)(&buffer[..length])?;
+        Ok(length)
     }
 }

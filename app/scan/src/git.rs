@@ -1,70 +1,110 @@
-//! Finds git repositories, what they lack, the commit of an object, and whether a file can get into a commit.
+//! Answers questions about git: where a repository is, whether its history is complete, which commit added an object,
+//! and whether a file is tracked or ignored.
 
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// More than the longest path.
-const POINTER_BYTES_MAX: u64 = 8 * 1024;
+/// At most this many bytes are read from a git file that contains a path. That is more than the longest possible path.
+const PATH_FILE_BYTES_MAX: u64 = 8 * 1024;
+/// The number of hex digits in a SHA-1 object id. SHA-256 ids are longer.
+const OBJECT_ID_LENGTH_MIN: usize = 40;
 
+/// Whether the path is a `.git` directory or a bare repository.
 pub(crate) fn is_repository(path: &Path) -> bool {
     path.join("objects").is_dir() && path.join("HEAD").is_file()
 }
 
-/// The repository that the file `.git` of a submodule or worktree names. `None` for any other file.
-pub(crate) fn named_repository(file: &Path) -> Option<io::Result<PathBuf>> {
+/// In a submodule or worktree, `.git` is a file that points to the real repository. Returns that repository if `file`
+/// is such a file, and `None` otherwise. Fails if the file points to something that is not a repository.
+pub(crate) fn linked_repository(file: &Path) -> io::Result<Option<PathBuf>> {
+    let Some(git_dir) = read_git_dir_link(file) else { return Ok(None) };
+    // A worktree shares the objects of its main repository, whose path is in the file `commondir`.
+    let path_to_main_repository = read_first_line(&git_dir.join("commondir")).unwrap_or_default();
+    if let Ok(repository) = fs::canonicalize(git_dir.join(path_to_main_repository))
+        && is_repository(&repository)
+    {
+        return Ok(Some(repository));
+    }
+    Err(io::Error::other(format!("its history should be in {}, which is not a repository", git_dir.display())))
+}
+
+/// If the file is named `.git` and starts with the line `gitdir: PATH`, returns that path.
+fn read_git_dir_link(file: &Path) -> Option<PathBuf> {
     if file.file_name()? != ".git" {
         return None;
     }
-    let own = file.parent()?.join(first_line(file)?.strip_prefix("gitdir: ")?);
-    // The objects of a worktree are in the repository that it was made from.
-    let common = own.join(first_line(&own.join("commondir")).unwrap_or_default());
-    Some(match fs::canonicalize(&common) {
-        Ok(repository) if is_repository(&repository) => Ok(repository),
-        _ => Err(io::Error::other(format!("its history should be in {}, which is not a repository", own.display()))),
-    })
+    let work_tree = file.parent()?;
+    let line = read_first_line(file)?;
+    let git_dir = line.strip_prefix("gitdir: ")?;
+    Some(work_tree.join(git_dir))
 }
 
-fn first_line(path: &Path) -> Option<String> {
-    let file = path.is_file().then(|| File::open(path))?.ok()?;
-    let text = io::read_to_string(file.take(POINTER_BYTES_MAX)).ok()?;
+/// Returns the first line of a regular file, or `None` if it cannot be read.
+fn read_first_line(path: &Path) -> Option<String> {
+    if !path.is_file() {
+        return None;
+    }
+    let file = File::open(path).ok()?;
+    let text = io::read_to_string(file.take(PATH_FILE_BYTES_MAX)).ok()?;
     text.lines().next().map(str::to_owned)
 }
 
-/// Which part of its history a repository has not fetched.
-pub(crate) fn not_fetched(repository: &Path) -> Option<&'static str> {
+/// If the repository is a shallow or partial clone, returns a note that says what is missing and how to fetch it.
+pub(crate) fn incomplete_history_note(repository: &Path) -> Option<&'static str> {
     if repository.join("shallow").is_file() {
-        return Some("a shallow clone does not contain the older commits; `git fetch --unshallow` fetches them");
+        Some("a shallow clone does not contain the older commits; `git fetch --unshallow` fetches them")
+    } else if is_partial_clone(repository) {
+        Some("a partial clone does not contain the files of other commits; clone it without --filter")
+    } else {
+        None
     }
-    let mut packs = fs::read_dir(repository.join("objects/pack")).ok()?.flatten();
-    let is_partial = packs.any(|pack| pack.path().extension().is_some_and(|ending| ending == "promisor"));
-    is_partial.then_some("a partial clone does not contain the files of other commits; clone it without --filter")
 }
 
-/// Finds the commit and file of a git object: `commit 1a2b3c4, app.env`.
-pub fn in_history(place: &str) -> Option<String> {
-    let (path, rest) = place.split_once(" blob ")?;
-    let end = rest.find(|letter: char| !letter.is_ascii_hexdigit());
-    // The name of an entry follows, if the object is an archive.
-    let (id, entry) = rest.split_at(end.unwrap_or(rest.len()));
-    if id.len() < 40 {
+/// Whether the repository was cloned with `--filter`. Git puts a `.promisor` file next to each pack of such a clone.
+fn is_partial_clone(repository: &Path) -> bool {
+    let Ok(pack_files) = fs::read_dir(repository.join("objects/pack")) else { return false };
+    pack_files.flatten().any(|file| file.path().extension().is_some_and(|extension| extension == "promisor"))
+}
+
+/// Converts the location of a git blob, `REPOSITORY blob ID`, into one that a person can look up, such as
+/// `REPOSITORY commit 1a2b3c4, app.env`. Returns `None` for any other location, or if git cannot be run.
+// RENAME: describe_blob_location
+pub fn in_history(location: &str) -> Option<String> {
+    let (repository, after_type) = location.split_once(" blob ")?;
+    // If the blob is an archive, its id is followed by the name of an entry in it.
+    let id_length = after_type.find(|c: char| !c.is_ascii_hexdigit()).unwrap_or(after_type.len());
+    let (id, archive_entry) = after_type.split_at(id_length);
+    if id.len() < OBJECT_ID_LENGTH_MIN {
         return None;
     }
-    let object = format!("--find-object={id}");
-    let search = "log --all --reflog -m --no-show-signature --reverse --format=commit%x20%h --name-only".split(' ');
-    let output = Command::new("git").arg("--git-dir").arg(path).args(search).arg(object).output().ok()?;
-    let text = String::from_utf8_lossy(&output.stdout).into_owned();
-    let mut lines = text.lines().filter(|line| !line.is_empty());
-    Some(match (lines.next(), lines.next()) {
-        (Some(commit), Some(file)) => format!("{path} {commit}, {file}{entry}"),
-        _ => format!(
-            "{path} blob {id}{entry}, which is not in any commit; `git gc --prune=now` removes it unless it is staged"
-        ),
-    })
+
+    let log = log_commits_of_object(repository, id)?;
+    let mut lines = log.lines().filter(|line| !line.is_empty());
+    match (lines.next(), lines.next()) {
+        (Some(commit), Some(file)) => Some(format!("{repository} {commit}, {file}{archive_entry}")),
+        _ => Some(format!(
+            "{repository} blob {id}{archive_entry}, which is not in any commit; `git gc --prune=now` removes it unless \
+             it is staged"
+        )),
+    }
 }
 
-/// What git does with a file of a work tree.
+/// Asks git for the commits that add or remove an object, oldest first. For each commit, the output has the line
+/// `commit HASH`, followed by the names of the affected files.
+fn log_commits_of_object(repository: &str, id: &str) -> Option<String> {
+    let output = Command::new("git")
+        .arg("--git-dir")
+        .arg(repository)
+        .args("log --all --reflog -m --no-show-signature --reverse --format=commit%x20%h --name-only".split(' '))
+        .arg(format!("--find-object={id}"))
+        .output()
+        .ok()?;
+    Some(String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+/// How git treats a file in a work tree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GitStatus {
     Tracked,
@@ -72,23 +112,29 @@ pub enum GitStatus {
     Ignored,
 }
 
-/// `None` if the file is in no work tree, or if git cannot tell. For a link, this is the status of its target.
+/// Returns the git status of a file, following symbolic links. Returns `None` if the file is not in a work tree, or if
+/// git fails.
 pub fn git_status(file: &Path) -> Option<GitStatus> {
     let file = fs::canonicalize(file).ok()?;
-    // A name that begins with a colon would be a pattern.
-    let name = Path::new(".").join(file.file_name()?);
-    let exit_code = |arguments: &[&str]| {
-        let mut git = Command::new("git");
-        // The place of the file selects the repository, whose settings must not start a program.
-        git.current_dir(file.parent()?).env_remove("GIT_DIR").env_remove("GIT_WORK_TREE").env_remove("GIT_INDEX_FILE");
-        git.args(["-c", "core.fsmonitor="]).args(arguments).arg(&name).output().ok()?.status.code()
-    };
-    if exit_code(&["--literal-pathspecs", "ls-files", "--error-unmatch"])? == 0 {
+    if git_exit_code(&["--literal-pathspecs", "ls-files", "--error-unmatch"], &file)? == 0 {
         return Some(GitStatus::Tracked);
     }
-    match exit_code(&["check-ignore", "--no-index"])? {
+    match git_exit_code(&["check-ignore", "--no-index"], &file)? {
         0 => Some(GitStatus::Ignored),
         1 => Some(GitStatus::Untracked),
         _ => None,
     }
+}
+
+/// Runs git in the file's directory, with the file's name as the last argument, and returns git's exit code.
+fn git_exit_code(arguments: &[&str], file: &Path) -> Option<i32> {
+    // Without `./`, git would read a name that starts with a colon as a pattern.
+    let file_name = Path::new(".").join(file.file_name()?);
+    let mut git = Command::new("git");
+    // The file's directory must select the repository, so the variables that would override that are removed.
+    git.current_dir(file.parent()?).env_remove("GIT_DIR").env_remove("GIT_WORK_TREE").env_remove("GIT_INDEX_FILE");
+    // An untrusted repository could use this setting to make git start any program.
+    git.args(["-c", "core.fsmonitor="]);
+    let output = git.args(arguments).arg(&file_name).output().ok()?;
+    output.status.code()
 }

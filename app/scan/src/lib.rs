@@ -1,5 +1,5 @@
-//! Searches files, folders, archives, git histories and images for secret values, in plain text and encoded. This is a
-//! crate of its own because it computes for every byte, so it is fully optimised in every release.
+//! Searches files, directories, archives, git histories and images for secret values, both in plain text and encoded.
+//! This code processes every scanned byte, so it is a separate crate that release builds can optimize for speed.
 
 mod digits;
 mod encodings;
@@ -15,39 +15,48 @@ use std::io;
 
 use aho_corasick::AhoCorasick;
 
-pub use encodings::each as each_encoding;
+pub use encodings::each_encoding;
 pub use git::{GitStatus, git_status, in_history};
 pub use passages::{Marks, PassagePlaces, Place, find_passages};
 pub use staged::{StagedFile, staged_files};
 pub use walk::Search;
 
+/// The result of [`find_in_image`].
 pub struct ImageSearch {
-    /// The number of the first text that was found. The search ends there.
+    /// The index of the first value that was found in the image. The search stops at that point.
+    // RENAME: leaked_index
     pub leaked: Option<usize>,
+    // RENAME: bytes_searched
     pub bytes: u64,
-    /// The places that were not searched completely, each with the reason.
+    /// One line for each location that could not be searched completely, with the reason.
+    // RENAME: failures
     pub missed: Vec<String>,
 }
 
-/// Searches an image of an engine for these texts. `engine` is the command that reaches the engine.
-pub fn find_in_image(engine: &[String], image: &str, texts: &[&[u8]]) -> io::Result<ImageSearch> {
-    let patterns = AhoCorasick::new(texts).map_err(io::Error::other)?;
-    let mut leaked = None;
-    let mut look = |_: &str, text: &[u8]| {
-        encodings::each(text, &mut |_, text| {
-            leaked = leaked.or(patterns.find(text).map(|found| found.pattern().as_usize()));
+/// Searches a container image for any of the `values`. `engine` is the command line of the engine's client, such as
+/// `["docker"]`.
+pub fn find_in_image(engine: &[String], image: &str, values: &[&[u8]]) -> io::Result<ImageSearch> {
+    let matcher = AhoCorasick::new(values).map_err(io::Error::other)?;
+    let mut leaked_index = None;
+    let mut stop_at_first_match = |_: &str, chunk: &[u8]| {
+        each_encoding(chunk, &mut |_, decoded| {
+            if leaked_index.is_none() {
+                leaked_index = matcher.find(decoded).map(|hit| hit.pattern().as_usize());
+            }
         });
-        match leaked {
+        match leaked_index {
             None => Ok(()),
             Some(_) => Err(io::ErrorKind::Interrupted.into()),
         }
     };
-    let mut search = walk::Search::new(&mut look);
-    let searched = search.image(engine, image);
-    let bytes = search.bytes;
-    let missed = search.missed;
-    if leaked.is_none() {
-        searched?;
+
+    let mut search = Search::new(&mut stop_at_first_match);
+    let result = search.search_image(engine, image);
+    let bytes_searched = search.bytes_searched;
+    let failures = search.missed;
+    // After a match, the error only means that the search was stopped on purpose.
+    if leaked_index.is_none() {
+        result?;
     }
-    Ok(ImageSearch { leaked, bytes, missed })
+    Ok(ImageSearch { leaked: leaked_index, bytes: bytes_searched, missed: failures })
 }

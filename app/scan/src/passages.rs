@@ -1,4 +1,7 @@
-//! Finds the passages of a text that match a mark: a few bits of a hash of each value.
+//! Finds the passages of a text that may contain a secret value, without knowing the values.
+//!
+//! The managers provide marks. A mark is a few bits of the hash of a window, which is eight consecutive bytes of a
+//! value. Where a window of the text has such a mark, the surrounding passage is sent to the managers, which check it.
 
 use std::collections::HashMap;
 use std::collections::hash_map::{DefaultHasher, Entry};
@@ -10,188 +13,230 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use wardroom_api::scan::{CONTEXT_BYTES, PASSAGES_MAX, WINDOW, mark};
 use wardroom_api::v1::ScanResponse;
 
-use crate::encodings;
+use crate::encodings::each_encoding;
 use crate::staged::StagedFile;
 use crate::walk::Search;
 
-/// The most places that are stored for one passage.
-const PLACES_MAX: usize = 20;
+/// The maximum number of locations that are stored for one passage.
+const LOCATIONS_MAX: usize = 20;
 
-/// The marks of all values, as a table of bits.
+/// The set of the marks of all secret values.
 pub struct Marks {
-    key: u64,
-    bits: u32,
-    table: Vec<u64>,
-    /// The bits that no window of a value has.
-    foreign_bits: u64,
+    hash_key: u64,
+    bits_per_mark: u32,
+    /// Has one bit for each possible mark, which is set if a value has that mark.
+    bitset: Vec<u64>,
+    /// If all values are ASCII, this mask has the high bit of each byte of a window. Otherwise it is 0.
+    non_ascii_mask: u64,
 }
 
 impl Marks {
-    pub fn new(answer: &ScanResponse) -> Self {
-        let bits = answer.bits.clamp(6, 28);
-        let mut table = vec![0; 1 << (bits - 6)];
-        for mark in &answer.marks {
-            if let Some(word) = table.get_mut(*mark as usize / 64) {
-                *word |= 1 << (mark % 64);
+    pub fn new(response: &ScanResponse) -> Self {
+        let bits_per_mark = response.bits.clamp(6, 28);
+        // Each element of the bitset holds 2^6 marks.
+        let mut bitset = vec![0; 1 << (bits_per_mark - 6)];
+        for mark in &response.marks {
+            if let Some(element) = bitset.get_mut(*mark as usize / 64) {
+                *element |= 1 << (mark % 64);
             }
         }
-        let foreign_bits = if answer.only_ascii { u64::from_le_bytes([0x80; WINDOW]) } else { 0 };
-        Self { key: answer.key, bits, table, foreign_bits }
+        let non_ascii_mask = if response.only_ascii { u64::from_le_bytes([0x80; WINDOW]) } else { 0 };
+        Self { hash_key: response.key, bits_per_mark, bitset, non_ascii_mask }
     }
 
-    fn has(&self, window: [u8; WINDOW]) -> bool {
-        // The managers delay each passage. Without this, binary data and decoded base64 would mostly wait for them.
-        if u64::from_le_bytes(window) & self.foreign_bits != 0 {
+    /// Whether the window has the mark of a secret value. Unrelated text can have such a mark by chance.
+    fn matches(&self, window: [u8; WINDOW]) -> bool {
+        // The managers delay their answer for each passage. Without this check, a scan of binary data or decoded base64
+        // would spend most of its time waiting for answers about chance matches.
+        if u64::from_le_bytes(window) & self.non_ascii_mask != 0 {
             return false;
         }
-        let mark = mark(window, self.key, self.bits);
-        self.table[mark as usize / 64] >> (mark % 64) & 1 == 1
+        let mark = mark(window, self.hash_key, self.bits_per_mark);
+        self.bitset[mark as usize / 64] >> (mark % 64) & 1 == 1
     }
 }
 
 /// Where a passage was found.
 #[derive(Debug, PartialEq, Eq)]
+// RENAME: Location
 pub struct Place {
     pub name: String,
     /// The encodings of the passage, innermost first.
     pub encodings: Vec<&'static str>,
 }
 
-/// Receives new passages. An error ends the search.
-type Send<'a> = dyn FnMut(Vec<Vec<u8>>) -> io::Result<()> + 'a;
+/// Sends a batch of passages to the managers. An error ends the search.
+type SendPassages<'a> = dyn FnMut(Vec<Vec<u8>>) -> io::Result<()> + 'a;
 
-/// The passages that match a mark. Each is sent only once, even if it is in several places.
-struct Passages<'a> {
+/// Collects the passages that match a mark. Each passage is sent only once, even if it appears in several locations.
+struct PassageCollector<'a> {
     marks: Marks,
-    known: HashMap<u64, usize>,
-    /// The places of each passage, by its number.
-    places: Vec<Vec<Place>>,
-    waiting: Vec<Vec<u8>>,
-    send: &'a mut Send<'a>,
+    /// Maps the hash of each collected passage to its index in `locations`.
+    index_by_hash: HashMap<u64, usize>,
+    /// The locations of each passage, in the order in which the passages were first seen.
+    locations: Vec<Vec<Place>>,
+    unsent: Vec<Vec<u8>>,
+    send: &'a mut SendPassages<'a>,
 }
 
-impl Passages<'_> {
-    fn look(&mut self, place: &str, text: &[u8]) -> io::Result<()> {
-        encodings::each(text, &mut |encodings, text| {
-            for (at, window) in text.windows(WINDOW).enumerate() {
-                if window.try_into().is_ok_and(|window| self.marks.has(window)) {
-                    let passage =
-                        &text[at.saturating_sub(CONTEXT_BYTES)..(at + WINDOW + CONTEXT_BYTES).min(text.len())];
-                    self.note(place, encodings, passage);
+impl PassageCollector<'_> {
+    /// Collects the matching passages of a chunk and of its decodings. Sends them once there are enough for a batch.
+    fn scan_chunk(&mut self, location: &str, chunk: &[u8]) -> io::Result<()> {
+        each_encoding(chunk, &mut |encodings, text| {
+            for (index, window) in text.windows(WINDOW).enumerate() {
+                if window.try_into().is_ok_and(|window| self.marks.matches(window)) {
+                    let start = index.saturating_sub(CONTEXT_BYTES);
+                    let end = (index + WINDOW + CONTEXT_BYTES).min(text.len());
+                    self.record_passage(location, encodings, &text[start..end]);
                 }
             }
         });
-        if self.waiting.len() >= PASSAGES_MAX {
-            self.send_waiting()?;
+        if self.unsent.len() >= PASSAGES_MAX {
+            self.flush()?;
         }
         Ok(())
     }
 
-    fn note(&mut self, place: &str, encodings: &[&'static str], passage: &[u8]) {
-        let mut hasher = DefaultHasher::new();
-        passage.hash(&mut hasher);
-        let number = match self.known.entry(hasher.finish()) {
-            Entry::Occupied(known) => *known.get(),
-            Entry::Vacant(new) => {
-                self.places.push(Vec::new());
-                self.waiting.push(passage.to_vec());
-                *new.insert(self.places.len() - 1)
+    /// Records where a passage was found. If it appears in the same location again, the fewest encodings are kept.
+    fn record_passage(&mut self, location: &str, encodings: &[&'static str], passage: &[u8]) {
+        let index = self.find_or_queue(passage);
+        let locations = &mut self.locations[index];
+        if let Some(last) = locations.last_mut()
+            && last.name == location
+        {
+            if encodings.len() < last.encodings.len() {
+                last.encodings = encodings.to_vec();
             }
-        };
-        let places = &mut self.places[number];
-        let is_full = places.len() >= PLACES_MAX;
-        match places.last_mut() {
-            Some(last) if last.name == place => {
-                if encodings.len() < last.encodings.len() {
-                    last.encodings = encodings.to_vec();
-                }
-            }
-            _ if is_full => {}
-            _ => places.push(Place { name: place.to_owned(), encodings: encodings.to_vec() }),
+        } else if locations.len() < LOCATIONS_MAX {
+            locations.push(Place { name: location.to_owned(), encodings: encodings.to_vec() });
         }
     }
 
-    fn send_waiting(&mut self) -> io::Result<()> {
-        while !self.waiting.is_empty() {
-            let rest = self.waiting.split_off(self.waiting.len().min(PASSAGES_MAX));
-            (self.send)(std::mem::replace(&mut self.waiting, rest))?;
+    /// Returns the index of a passage in `locations`. A new passage is added there, and is queued for sending.
+    fn find_or_queue(&mut self, passage: &[u8]) -> usize {
+        let mut hasher = DefaultHasher::new();
+        passage.hash(&mut hasher);
+        match self.index_by_hash.entry(hasher.finish()) {
+            Entry::Occupied(entry) => *entry.get(),
+            Entry::Vacant(entry) => {
+                self.locations.push(Vec::new());
+                self.unsent.push(passage.to_vec());
+                *entry.insert(self.locations.len() - 1)
+            }
+        }
+    }
+
+    /// Sends all queued passages, in batches of at most [`PASSAGES_MAX`].
+    fn flush(&mut self) -> io::Result<()> {
+        while !self.unsent.is_empty() {
+            let batch_size = self.unsent.len().min(PASSAGES_MAX);
+            let after_batch = self.unsent.split_off(batch_size);
+            let batch = std::mem::replace(&mut self.unsent, after_batch);
+            (self.send)(batch)?;
         }
         Ok(())
     }
 }
 
+/// The result of [`find_passages`].
+// RENAME: PassageSearch
 pub struct PassagePlaces {
-    /// The places of each passage, in the order in which the passages were sent.
+    /// The locations of each passage, in the order in which the passages were sent.
+    // RENAME: locations
     pub places: Vec<Vec<Place>>,
+    // RENAME: bytes_searched
     pub bytes: u64,
-    /// The places that were not searched completely, each with the reason.
+    /// One line for each location that could not be searched completely, with the reason.
+    // RENAME: failures
     pub missed: Vec<String>,
-    /// Whether one of them does not exist.
+    /// Whether one of the paths or images that the user has specified does not exist.
+    // RENAME: has_missing_target
     pub has_unknown_name: bool,
-    /// The places that were left out on purpose or are not on this machine, each with the reason.
+    /// One note for each symbolic link that was not followed, and for each git history that is not fully fetched.
+    // RENAME: omissions
     pub left_out: Vec<String>,
-    /// The searched places with their type, because a folder and an image can have the same name.
+    /// What was searched, such as `image app`. The type is included because a directory may have an image's name.
+    // RENAME: target_labels
     pub named: Vec<String>,
 }
 
-/// Searches paths, images, `input` (`-`) and staged files, and sends the passages that match a mark, at most
-/// `PASSAGES_MAX` at a time. `progress` counts the bytes that have been searched.
+/// Searches the staged files and the `targets`, and sends the passages that match a mark in batches. A target is a
+/// path, the name of an image, or `-` for `stdin`. `progress` counts the bytes that have been searched.
 pub fn find_passages<'a>(
     marks: Marks,
-    places: &[String],
+    targets: &[String],
     staged: Option<&[StagedFile]>,
-    input: &mut dyn io::Read,
+    stdin: &mut dyn io::Read,
     progress: &AtomicU64,
-    send: &'a mut Send<'a>,
+    send: &'a mut SendPassages<'a>,
 ) -> io::Result<PassagePlaces> {
-    let mut passages = Passages { marks, known: HashMap::new(), places: Vec::new(), waiting: Vec::new(), send };
-    let mut look = |place: &str, text: &[u8]| {
-        progress.fetch_add(text.len() as u64, Ordering::Relaxed);
-        passages.look(place, text)
+    let mut collector =
+        PassageCollector { marks, index_by_hash: HashMap::new(), locations: Vec::new(), unsent: Vec::new(), send };
+    let mut visit_chunk = |location: &str, chunk: &[u8]| {
+        progress.fetch_add(chunk.len() as u64, Ordering::Relaxed);
+        collector.scan_chunk(location, chunk)
     };
-    let mut search = Search::new(&mut look);
-    let mut named = Vec::new();
-    let mut has_unknown_name = false;
+    let mut search = Search::new(&mut visit_chunk);
+
+    let mut target_labels = Vec::new();
+    let mut has_missing_target = false;
     if let Some(files) = staged {
-        search.staged(files)?;
-        named.push(if files.is_empty() { "no file is staged" } else { "the staged files" }.to_owned());
+        search.search_staged_files(files)?;
+        let label = if files.is_empty() { "no file is staged" } else { "the staged files" };
+        target_labels.push(label.to_owned());
     }
-    for place in places {
-        let (kind, found) = match Path::new(place) {
-            _ if place == "-" => ("", search.input("standard input", input)),
-            // Includes paths that exist but cannot be read.
-            path if path.try_exists().unwrap_or(true) => {
-                (if path.is_dir() { "folder " } else { "file " }, search.path(path))
-            }
-            path if is_path(path) => ("", Err(io::Error::new(io::ErrorKind::NotFound, "no such file or directory"))),
-            _ => {
-                let bytes_before = search.bytes;
-                let found = search.image(&["docker".to_owned()], place).map_err(|error| {
-                    if search.bytes > bytes_before {
-                        return error;
-                    }
-                    io::Error::new(
-                        io::ErrorKind::NotFound,
-                        format!("no such file or directory, and no such image ({error})"),
-                    )
-                });
-                ("image ", found)
-            }
-        };
-        named.push(format!("{kind}{place}"));
-        has_unknown_name |= found.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::NotFound);
-        search.skip_on_error(place, found)?;
+    for target in targets {
+        let (type_prefix, result) = search_target(&mut search, target, stdin);
+        target_labels.push(format!("{type_prefix}{target}"));
+        if result.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::NotFound) {
+            has_missing_target = true;
+        }
+        search.record_failure(target, result)?;
     }
-    let left_out = search.left_out(places);
-    let bytes = search.bytes;
-    let missed = search.missed;
-    passages.send_waiting()?;
-    Ok(PassagePlaces { places: passages.places, bytes, missed, has_unknown_name, left_out, named })
+
+    let omissions = search.omissions(targets);
+    let bytes_searched = search.bytes_searched;
+    let failures = search.missed;
+    collector.flush()?;
+    Ok(PassagePlaces {
+        places: collector.locations,
+        bytes: bytes_searched,
+        missed: failures,
+        has_unknown_name: has_missing_target,
+        left_out: omissions,
+        named: target_labels,
+    })
 }
 
-/// Whether a name cannot be that of an image.
-fn is_path(path: &Path) -> bool {
-    let name = path.to_string_lossy();
-    let fits = |letter: char| letter.is_ascii_alphanumeric() || "-_./:@[]".contains(letter);
-    name.starts_with(['/', '.', '-']) || name.ends_with('/') || !name.chars().all(fits)
+/// Searches standard input (`-`), a path or an image. Returns a prefix for the target's label that tells which type it
+/// has, and the result of the search.
+fn search_target(search: &mut Search<'_>, target: &str, stdin: &mut dyn io::Read) -> (&'static str, io::Result<()>) {
+    if target == "-" {
+        return ("", search.input("standard input", stdin));
+    }
+    let path = Path::new(target);
+    // A path that cannot be accessed is treated as existing, so that the search reports the real error.
+    if path.try_exists().unwrap_or(true) {
+        let type_prefix = if path.is_dir() { "folder " } else { "file " };
+        return (type_prefix, search.search_path(path));
+    }
+    if !could_be_image_name(target) {
+        return ("", Err(io::Error::new(io::ErrorKind::NotFound, "no such file or directory")));
+    }
+    ("image ", search_docker_image(search, target))
+}
+
+/// Searches an image of the local Docker engine. If Docker fails before it exports any data, the error is `NotFound`.
+fn search_docker_image(search: &mut Search<'_>, image: &str) -> io::Result<()> {
+    let bytes_before = search.bytes_searched;
+    let Err(error) = search.search_image(&["docker".to_owned()], image) else { return Ok(()) };
+    if search.bytes_searched > bytes_before {
+        return Err(error);
+    }
+    Err(io::Error::new(io::ErrorKind::NotFound, format!("no such file or directory, and no such image ({error})")))
+}
+
+fn could_be_image_name(name: &str) -> bool {
+    let has_valid_characters = name.chars().all(|c| c.is_ascii_alphanumeric() || "-_./:@[]".contains(c));
+    has_valid_characters && !name.starts_with(['/', '.', '-']) && !name.ends_with('/')
 }

@@ -1,5 +1,5 @@
-//! Reads files, folders, archives, git objects and image layers in overlapping pieces. Because of the overlap, a value
-//! across two pieces is found, too.
+//! Reads files, directories, archives, git objects and image layers, and passes their contents to a visitor in chunks.
+//! Consecutive chunks overlap, so that a value is found even if it crosses the boundary between them.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -10,24 +10,28 @@ use std::process::{Command, Stdio};
 use flate2::read::MultiGzDecoder;
 use tar::Archive;
 
-use crate::expansion::{Expansion, Headers};
+use crate::expansion::{ExpansionBudget, HeaderRecorder};
 use crate::git;
-use crate::program::{ended, started};
+use crate::program::{spawn_piped, wait_for_success};
 use crate::staged::StagedFile;
 
-const PIECE: usize = 1024 * 1024;
-/// Longer than the longest encoded passage.
-const OVERLAP: usize = 1024;
-/// The limit for nested archives.
-const DEEPEST: usize = 8;
-/// The longest name of an entry in a place.
+const CHUNK_BYTES: usize = 1024 * 1024;
+/// The number of bytes that consecutive chunks share. It must exceed the length of the longest encoded passage.
+const OVERLAP_BYTES: usize = 1024;
+/// The maximum nesting depth of archives.
+const DEPTH_MAX: usize = 8;
+/// The name of an archive entry is cut to this length when it becomes part of a location.
 const NAME_BYTES_MAX: usize = 512;
-/// The most places that are named as not searched.
-const MISSED_MAX: usize = 10_000;
-/// The position and text that identify a tar file.
-const TAR: (usize, &[u8]) = (257, b"ustar");
-/// The first bytes of file formats that are not searched.
-const CLOSED: &[(&[u8], &str)] = &[
+/// The maximum number of failed locations that are listed.
+const FAILURES_MAX: usize = 10_000;
+
+/// A tar file is recognized by this text at [`TAR_MAGIC_OFFSET`].
+const TAR_MAGIC: &[u8] = b"ustar";
+const TAR_MAGIC_OFFSET: usize = 257;
+/// The first bytes of a gzip file.
+const GZIP_MAGIC: &[u8] = b"\x1f\x8b\x08";
+/// The first bytes and the name of each archive format that the search cannot unpack.
+const UNSUPPORTED_FORMATS: &[(&[u8], &str)] = &[
     (b"PK\x03\x04", "zip"),
     (b"\x28\xb5\x2f\xfd", "zstd"),
     (b"\xfd7zXZ\0", "xz"),
@@ -39,224 +43,297 @@ const CLOSED: &[(&[u8], &str)] = &[
     (b"\xed\xab\xee\xdb", "rpm"),
 ];
 
-/// The `statfs` types of procfs and sysfs.
-const KERNEL: [u64; 2] = [0x9fa0, 0x6265_6572];
+/// The file system types that `statfs` reports for procfs and sysfs.
+const KERNEL_FILE_SYSTEMS: [u64; 2] = [0x9fa0, 0x6265_6572];
 
-/// Receives a place and a piece of its text. An error ends the search.
-pub(crate) type Look<'a> = dyn FnMut(&str, &[u8]) -> io::Result<()> + 'a;
+/// Receives the name of a location and a chunk of its contents. An error of the kind `Interrupted` ends the search.
+pub(crate) type VisitChunk<'a> = dyn FnMut(&str, &[u8]) -> io::Result<()> + 'a;
 
+/// Reads inputs, unpacks the archives in them, and passes all contents to a visitor that looks for values.
 pub struct Search<'a> {
-    look: &'a mut Look<'a>,
-    pub(crate) bytes: u64,
-    /// The places that were not searched completely, each with the reason.
+    visit_chunk: &'a mut VisitChunk<'a>,
+    pub(crate) bytes_searched: u64,
+    /// One line for each location that could not be searched completely, with the reason.
+    // RENAME: failures
     pub missed: Vec<String>,
-    /// The repositories that were searched. Submodules and worktrees lead to the same one in several ways.
-    repositories: BTreeSet<PathBuf>,
-    /// The links in folders, which are not followed: one to a program's secrets is no leak.
-    links: Vec<PathBuf>,
+    /// Used to search each repository only once, although several submodules and worktrees may point to it.
+    searched_repositories: BTreeSet<PathBuf>,
+    /// The symbolic links in the searched directories. They are not followed, because a link to the secret file of a
+    /// running program is not a leak.
+    skipped_links: Vec<PathBuf>,
 }
 
 impl<'a> Search<'a> {
-    pub fn new(look: &'a mut Look<'a>) -> Self {
-        Self { look, bytes: 0, missed: Vec::new(), repositories: BTreeSet::new(), links: Vec::new() }
+    pub fn new(visit_chunk: &'a mut VisitChunk<'a>) -> Self {
+        Self {
+            visit_chunk,
+            bytes_searched: 0,
+            missed: Vec::new(),
+            searched_repositories: BTreeSet::new(),
+            skipped_links: Vec::new(),
+        }
     }
 
-    /// What belongs to these places and was not searched, though nothing has failed.
-    pub(crate) fn left_out(&self, places: &[String]) -> Vec<String> {
-        let searched: Vec<PathBuf> = places.iter().filter_map(|place| fs::canonicalize(place).ok()).collect();
-        let links = self.links.iter().filter_map(|link| {
-            let target = fs::canonicalize(link).ok().filter(|target| target.is_file() || target.is_dir())?;
-            let is_outside = !searched.iter().any(|place| target.starts_with(place));
-            is_outside.then(|| {
-                format!("{}: this is a symbolic link; to search it, specify {}", link.display(), target.display())
-            })
-        });
-        let lacking = |path: &PathBuf| Some(format!("{}: {}", path.display(), git::not_fetched(path)?));
-        self.repositories.iter().filter_map(lacking).chain(links).collect()
+    /// Returns notes about what was not searched although no error occurred: git history that was never fetched, and
+    /// symbolic links that point outside of the searched paths.
+    pub(crate) fn omissions(&self, searched_paths: &[String]) -> Vec<String> {
+        let roots: Vec<PathBuf> = searched_paths.iter().filter_map(|path| fs::canonicalize(path).ok()).collect();
+        let mut notes = Vec::new();
+        for repository in &self.searched_repositories {
+            if let Some(note) = git::incomplete_history_note(repository) {
+                notes.push(format!("{}: {note}", repository.display()));
+            }
+        }
+        for link in &self.skipped_links {
+            let Ok(target) = fs::canonicalize(link) else { continue };
+            let is_searchable = target.is_file() || target.is_dir();
+            let was_searched = roots.iter().any(|root| target.starts_with(root));
+            if is_searchable && !was_searched {
+                notes.push(format!(
+                    "{}: this is a symbolic link; to search it, specify {}",
+                    link.display(),
+                    target.display()
+                ));
+            }
+        }
+        notes
     }
 
-    /// Searches a file, or a folder with everything in it. Links are not followed.
-    pub(crate) fn path(&mut self, path: &Path) -> io::Result<()> {
+    /// Searches a file or a directory. For the `.git` file of a submodule or worktree, also searches its repository.
+    pub(crate) fn search_path(&mut self, path: &Path) -> io::Result<()> {
         if path.is_dir() {
-            return self.folder(path);
+            return self.search_directory(path);
         }
         self.input(&path.display().to_string(), &mut File::open(path)?)?;
-        git::named_repository(path).map_or(Ok(()), |repository| self.folder(&repository?))
+        if let Some(repository) = git::linked_repository(path)? {
+            self.search_directory(&repository)?;
+        }
+        Ok(())
     }
 
-    fn folder(&mut self, path: &Path) -> io::Result<()> {
-        let is_kernels =
-            |about: rustix::fs::StatFs| u64::try_from(about.f_type).is_ok_and(|kind| KERNEL.contains(&kind));
-        if rustix::fs::statfs(path).is_ok_and(is_kernels) {
+    /// Searches a directory recursively, without following symbolic links. If it is a git repository, its compressed
+    /// objects are read through git.
+    fn search_directory(&mut self, directory: &Path) -> io::Result<()> {
+        if is_on_kernel_file_system(directory) {
             return Err(io::Error::other("this is a kernel file system, and some of its files never end"));
         }
-        let mut entries: Vec<_> = fs::read_dir(path)?.collect::<Result<_, _>>()?;
+        let mut entries: Vec<_> = fs::read_dir(directory)?.collect::<Result<_, _>>()?;
         entries.sort_by_key(fs::DirEntry::file_name);
-        let is_repository = git::is_repository(path);
-        if is_repository && !self.repositories.insert(fs::canonicalize(path)?) {
-            return Ok(());
+
+        let is_repository = git::is_repository(directory);
+        if is_repository {
+            let is_first_visit = self.searched_repositories.insert(fs::canonicalize(directory)?);
+            if !is_first_visit {
+                return Ok(());
+            }
         }
+
         for entry in entries {
-            let kind = entry.file_type()?;
-            let inner = entry.path();
+            let file_type = entry.file_type()?;
+            let path = entry.path();
             if is_repository && entry.file_name() == "objects" {
-                let found = self.history(path);
-                self.skip_on_error(&inner.display().to_string(), found)?;
-            } else if kind.is_dir() || kind.is_file() {
-                let found = self.path(&inner);
-                self.skip_on_error(&inner.display().to_string(), found)?;
-            } else if kind.is_symlink() {
-                self.links.push(inner);
+                let result = self.search_git_history(directory);
+                self.record_failure(&path.display().to_string(), result)?;
+            } else if file_type.is_dir() || file_type.is_file() {
+                let result = self.search_path(&path);
+                self.record_failure(&path.display().to_string(), result)?;
+            } else if file_type.is_symlink() {
+                self.skipped_links.push(path);
             }
         }
         Ok(())
     }
 
     /// Searches all objects of a repository, including those that no branch contains any more.
-    fn history(&mut self, path: &Path) -> io::Result<()> {
-        let objects = ["cat-file", "--batch-all-objects", "--unordered", "--buffer", "--batch"];
-        let mut git = started(Command::new("git").arg("--git-dir").arg(path).args(objects), Stdio::null())?;
-        let mut out = BufReader::new(git.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?);
-        while !out.fill_buf()?.is_empty() {
-            self.object(&mut out, |kind, id| format!("{} {kind} {id}", path.display()))?;
+    fn search_git_history(&mut self, repository: &Path) -> io::Result<()> {
+        let arguments = ["cat-file", "--batch-all-objects", "--unordered", "--buffer", "--batch"];
+        let mut git = spawn_piped(Command::new("git").arg("--git-dir").arg(repository).args(arguments), Stdio::null())?;
+        let mut git_output = BufReader::new(git.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?);
+        while !git_output.fill_buf()?.is_empty() {
+            self.search_git_object(&mut git_output, |kind, id| format!("{} {kind} {id}", repository.display()))?;
         }
-        ended(git, "git").map(drop)
+        wait_for_success(git, "git")?;
+        Ok(())
     }
 
-    /// Searches the contents that these files have in the index.
-    pub(crate) fn staged(&mut self, files: &[StagedFile]) -> io::Result<()> {
-        let mut git = started(Command::new("git").args(["cat-file", "--batch"]), Stdio::piped())?;
-        let mut ids = git.stdin.take().ok_or(io::ErrorKind::BrokenPipe)?;
-        let mut out = BufReader::new(git.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?);
-        for StagedFile { name, blob } in files {
-            let Some(blob) = blob else {
-                self.skip_on_error(name, Err(io::Error::other("it has a merge conflict")))?;
+    /// Searches the contents that these files have in git's index, which may differ from those in the work tree.
+    pub(crate) fn search_staged_files(&mut self, files: &[StagedFile]) -> io::Result<()> {
+        let mut git = spawn_piped(Command::new("git").args(["cat-file", "--batch"]), Stdio::piped())?;
+        let mut git_input = git.stdin.take().ok_or(io::ErrorKind::BrokenPipe)?;
+        let mut git_output = BufReader::new(git.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?);
+        for StagedFile { name, blob_id } in files {
+            let Some(blob_id) = blob_id else {
+                self.record_failure(name, Err(io::Error::other("it has a merge conflict")))?;
                 continue;
             };
-            writeln!(ids, "{blob}")?;
-            self.object(&mut out, |_, _| name.clone())?;
+            writeln!(git_input, "{blob_id}")?;
+            self.search_git_object(&mut git_output, |_, _| name.clone())?;
         }
-        drop(ids);
-        ended(git, "git").map(drop)
+        // Git exits when its input is closed.
+        drop(git_input);
+        wait_for_success(git, "git")?;
+        Ok(())
     }
 
-    /// Searches the next object in the output of `git cat-file --batch`. `place` names it, given its type and id.
-    fn object(&mut self, out: &mut impl BufRead, place: impl Fn(&str, &str) -> String) -> io::Result<()> {
-        let mut line = String::new();
-        out.read_line(&mut line)?;
-        let mut words = line.split_whitespace();
-        let (Some(id), Some(kind), Some(size)) = (words.next(), words.next(), words.next()) else {
+    /// Searches the next object in the output of `git cat-file --batch`, unless it is a tree. `format_location`
+    /// receives the type and the id of the object, and returns the location under which it is reported.
+    fn search_git_object(
+        &mut self,
+        git_output: &mut impl BufRead,
+        format_location: impl Fn(&str, &str) -> String,
+    ) -> io::Result<()> {
+        let mut header = String::new();
+        git_output.read_line(&mut header)?;
+        let mut fields = header.split_whitespace();
+        let (Some(id), Some(kind), Some(size)) = (fields.next(), fields.next(), fields.next()) else {
             return Err(io::Error::other("git cannot read an object; `git fsck` shows why"));
         };
         let size: u64 = size.parse().map_err(io::Error::other)?;
-        let mut object = out.by_ref().take(size);
+
+        let mut contents = git_output.by_ref().take(size);
         if kind != "tree" {
-            let place = place(kind, id);
-            let found = self.input(&place, &mut object);
-            self.skip_on_error(&place, found)?;
+            let location = format_location(kind, id);
+            let result = self.input(&location, &mut contents);
+            self.record_failure(&location, result)?;
         }
-        io::copy(&mut object, &mut io::sink())?;
-        // Git writes a newline after each object.
-        out.read_exact(&mut [0])
+
+        // Skip any unread contents, and then the newline that git writes after each object.
+        io::copy(&mut contents, &mut io::sink())?;
+        git_output.read_exact(&mut [0])
     }
 
-    /// Searches an image as the engine exports it: its history and every layer, including files that a later layer has
-    /// deleted.
-    pub(crate) fn image(&mut self, engine: &[String], image: &str) -> io::Result<()> {
-        let (docker, options) = engine.split_first().ok_or(io::ErrorKind::InvalidInput)?;
-        let mut saving = started(Command::new(docker).args(options).args(["save", image]), Stdio::null())?;
-        let mut out = saving.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?;
-        let found = self.input(image, &mut out);
-        // Closes the pipe, because the program would otherwise wait for a reader.
-        drop(out);
-        found.and_then(|()| ended(saving, docker).map(drop))
+    /// Searches an image as `docker save` exports it: its history and every layer, including files that a later layer
+    /// has deleted. `engine` is the command line of the engine's client.
+    pub(crate) fn search_image(&mut self, engine: &[String], image: &str) -> io::Result<()> {
+        let (program, options) = engine.split_first().ok_or(io::ErrorKind::InvalidInput)?;
+        let mut client = spawn_piped(Command::new(program).args(options).args(["save", image]), Stdio::null())?;
+        let mut archive = client.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?;
+        let result = self.input(image, &mut archive);
+        // Close the pipe. Otherwise the client would block forever on output that the search has not read.
+        drop(archive);
+        result?;
+        wait_for_success(client, program)?;
+        Ok(())
     }
 
-    /// Searches a stream. Fails if the text has a format that cannot be opened.
-    pub fn input(&mut self, place: &str, reader: &mut dyn Read) -> io::Result<()> {
-        let expansion = Expansion::new();
-        self.stream(place, &mut expansion.input(reader), 0, &expansion)
+    /// Searches everything that `reader` provides, and unpacks gzip and tar data. Fails for other archive formats.
+    // RENAME: search_input
+    pub fn input(&mut self, location: &str, reader: &mut dyn Read) -> io::Result<()> {
+        let budget = ExpansionBudget::new();
+        self.search_stream(location, &mut budget.wrap_input(reader), 0, &budget)
     }
 
-    fn stream(&mut self, place: &str, reader: &mut dyn Read, depth: usize, expansion: &Expansion) -> io::Result<()> {
+    /// Detects the format of a stream from its first bytes, and searches it. `depth` is the number of archives around
+    /// the stream. An archive that cannot be unpacked is searched as raw bytes, and then reported as an error.
+    fn search_stream(
+        &mut self,
+        location: &str,
+        reader: &mut dyn Read,
+        depth: usize,
+        budget: &ExpansionBudget,
+    ) -> io::Result<()> {
         let mut head = Vec::with_capacity(512);
         if let Err(error) = reader.take(512).read_to_end(&mut head) {
-            self.pieces(place, &mut Cursor::new(head))?;
+            self.search_raw_bytes(location, &mut Cursor::new(head))?;
             return Err(error);
         }
-        let is_tar = head.get(TAR.0..).is_some_and(|rest| rest.starts_with(TAR.1));
-        let is_gzip = head.starts_with(b"\x1f\x8b\x08");
-        let closed = CLOSED.iter().find(|(begins, _)| head.starts_with(begins));
-        let mut closed = closed.map(|(_, kind)| format!("{kind} files are not searched"));
-        let mut whole = Cursor::new(head).chain(reader);
-        if depth >= DEEPEST && (is_tar || is_gzip) {
-            closed = Some("too many nested archives".to_owned());
-        } else if is_gzip {
-            return self.stream(place, &mut expansion.unpacked(MultiGzDecoder::new(whole)), depth + 1, expansion);
-        } else if is_tar {
-            self.entries(place, &mut whole, depth + 1, expansion)?;
-            // More can follow the last entry: text, or another archive.
-            let mut rest = BufReader::new(whole);
-            skip_zeros(&mut rest)?;
-            return self.stream(place, &mut rest, depth + 1, expansion);
+        let is_tar = head.get(TAR_MAGIC_OFFSET..).is_some_and(|bytes| bytes.starts_with(TAR_MAGIC));
+        let is_gzip = head.starts_with(GZIP_MAGIC);
+        let unsupported_format = UNSUPPORTED_FORMATS.iter().find(|(magic, _)| head.starts_with(magic));
+        let mut stream = Cursor::new(head).chain(reader);
+
+        if depth >= DEPTH_MAX && (is_tar || is_gzip) {
+            self.search_raw_bytes(location, &mut stream)?;
+            return Err(io::Error::other("too many nested archives"));
         }
-        self.pieces(place, &mut whole)?;
-        closed.map_or(Ok(()), |why| Err(io::Error::other(why)))
+        if is_gzip {
+            let mut decompressed = budget.wrap_unpacked(MultiGzDecoder::new(stream));
+            return self.search_stream(location, &mut decompressed, depth + 1, budget);
+        }
+        if is_tar {
+            self.search_tar_entries(location, &mut stream, depth + 1, budget)?;
+            // Text or another archive may follow the zeros that end a tar file.
+            let mut trailing_data = BufReader::new(stream);
+            skip_zeros(&mut trailing_data)?;
+            return self.search_stream(location, &mut trailing_data, depth + 1, budget);
+        }
+
+        self.search_raw_bytes(location, &mut stream)?;
+        match unsupported_format {
+            Some((_, name)) => Err(io::Error::other(format!("{name} files are not searched"))),
+            None => Ok(()),
+        }
     }
 
-    fn entries(&mut self, place: &str, tar: &mut dyn Read, depth: usize, expansion: &Expansion) -> io::Result<()> {
-        let headers = Headers::default();
-        let mut archive = Archive::new(headers.reader(tar));
+    /// Searches the header and the contents of each entry in a tar file.
+    fn search_tar_entries(
+        &mut self,
+        location: &str,
+        tar: &mut dyn Read,
+        depth: usize,
+        budget: &ExpansionBudget,
+    ) -> io::Result<()> {
+        let recorder = HeaderRecorder::default();
+        let mut archive = Archive::new(recorder.wrap(tar));
         let mut entries = archive.entries()?;
-        // This place does not name the entry, because the name may be the value.
-        let header_place = format!("{place}: the name or header of an entry");
+        // The location of a header omits the entry's name, because that name may be the secret value itself.
+        let header_location = format!("{location}: the name or header of an entry");
         loop {
-            let (entry, header) = headers.collect(|| entries.next());
-            self.pieces(&header_place, &mut header.as_slice())?;
+            let (entry, header) = recorder.record(|| entries.next());
+            self.search_raw_bytes(&header_location, &mut header.as_slice())?;
             let Some(entry) = entry.transpose()? else { return Ok(()) };
+
             let name = entry.path_bytes();
-            let inner = format!("{place}: {}", String::from_utf8_lossy(&name[..name.len().min(NAME_BYTES_MAX)]));
-            let mut content = expansion.unpacked(entry);
-            let found = self.stream(&inner, &mut content, depth, expansion);
-            expansion.check()?;
-            self.skip_on_error(&inner, found)?;
-            // What an error has left unread must not count as the next header.
-            io::copy(&mut content, &mut io::sink())?;
+            let short_name = String::from_utf8_lossy(&name[..name.len().min(NAME_BYTES_MAX)]);
+            let entry_location = format!("{location}: {short_name}");
+            let mut contents = budget.wrap_unpacked(entry);
+            let result = self.search_stream(&entry_location, &mut contents, depth, budget);
+            budget.check()?;
+            self.record_failure(&entry_location, result)?;
+
+            // Skip any contents that an error has left unread, so that they are not recorded as the next header.
+            io::copy(&mut contents, &mut io::sink())?;
         }
     }
 
-    fn pieces(&mut self, place: &str, reader: &mut dyn Read) -> io::Result<()> {
-        let mut piece = Vec::new();
+    /// Passes everything that `reader` provides to the visitor, in overlapping chunks and without unpacking it.
+    fn search_raw_bytes(&mut self, location: &str, reader: &mut dyn Read) -> io::Result<()> {
+        let mut chunk = Vec::new();
         loop {
-            let kept = piece.len();
-            let outcome = reader.take((PIECE - kept) as u64).read_to_end(&mut piece);
-            let read = piece.len() - kept;
-            if read > 0 {
-                self.bytes += read as u64;
-                // Also after an error, because a value can be in what was read before it.
-                (self.look)(place, &piece)?;
+            let overlap = chunk.len();
+            let read_result = reader.take((CHUNK_BYTES - overlap) as u64).read_to_end(&mut chunk);
+            let new_bytes = chunk.len() - overlap;
+            // Visit the chunk even if the read has failed, because the bytes before the error may contain a value.
+            if new_bytes > 0 {
+                self.bytes_searched += new_bytes as u64;
+                (self.visit_chunk)(location, &chunk)?;
             }
-            if outcome? == 0 {
+            if read_result? == 0 {
                 return Ok(());
             }
-            piece.drain(..piece.len().saturating_sub(OVERLAP));
+            chunk.drain(..chunk.len().saturating_sub(OVERLAP_BYTES));
         }
     }
 
-    /// Records a place that cannot be read, and continues with the others.
-    pub(crate) fn skip_on_error(&mut self, place: &str, found: io::Result<()>) -> io::Result<()> {
-        match found {
-            Err(error) if error.kind() != io::ErrorKind::Interrupted => {
-                match self.missed.len() {
-                    ..MISSED_MAX => self.missed.push(format!("{place}: {error}")),
-                    MISSED_MAX => self.missed.push("more locations, too many to list".to_owned()),
-                    _ => {}
-                }
-                Ok(())
-            }
-            found => found,
+    /// If the search of a location has failed, records the error so that the caller can continue with other locations.
+    /// Only an `Interrupted` error is returned, because it asks to stop the whole search.
+    pub(crate) fn record_failure(&mut self, location: &str, result: io::Result<()>) -> io::Result<()> {
+        let Err(error) = result else { return Ok(()) };
+        if error.kind() == io::ErrorKind::Interrupted {
+            return Err(error);
         }
+        match self.missed.len() {
+            ..FAILURES_MAX => self.missed.push(format!("{location}: {error}")),
+            FAILURES_MAX => self.missed.push("more locations, too many to list".to_owned()),
+            _ => {}
+        }
+        Ok(())
     }
+}
+
+fn is_on_kernel_file_system(path: &Path) -> bool {
+    let Ok(file_system) = rustix::fs::statfs(path) else { return false };
+    u64::try_from(file_system.f_type).is_ok_and(|file_system_type| KERNEL_FILE_SYSTEMS.contains(&file_system_type))
 }
 
 fn skip_zeros(reader: &mut impl BufRead) -> io::Result<()> {
@@ -280,17 +357,17 @@ mod tests {
 
     const VALUE: &[u8] = b"Zq8-vT2mB_x4Kd";
 
-    /// Searches a folder. Returns whether the value was found, and the places that were missed.
-    fn searched(folder: &Path) -> (bool, Vec<String>) {
+    /// Searches a directory. Returns whether the value was found, and the locations that could not be searched.
+    fn search_for_value(directory: &Path) -> (bool, Vec<String>) {
         let mut is_found = false;
-        let mut look = |_: &str, text: &[u8]| {
+        let mut visit_chunk = |_: &str, text: &[u8]| {
             is_found |= text.windows(VALUE.len()).any(|window| window == VALUE);
             Ok(())
         };
-        let mut search = Search::new(&mut look);
-        search.path(folder).unwrap();
-        let missed = search.missed;
-        (is_found, missed)
+        let mut search = Search::new(&mut visit_chunk);
+        search.search_path(directory).unwrap();
+        let failures = search.missed;
+        (is_found, failures)
     }
 
     fn gzipped(text: &[u8]) -> Vec<u8> {
@@ -303,10 +380,10 @@ mod tests {
         wardroom_workbench::skip::installed_or_skip(test, "tools", &["git"])
     }
 
-    fn git(folder: &Path, arguments: &[&str]) {
+    fn git(directory: &Path, arguments: &[&str]) {
         let identity = ["-c", "user.name=t", "-c", "user.email=t@example.org", "-c", "commit.gpgsign=false"];
-        let done = Command::new("git").args(identity).args(arguments).current_dir(folder).output().unwrap();
-        assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
+        let output = Command::new("git").args(identity).args(arguments).current_dir(directory).output().unwrap();
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     }
 
     #[test]
@@ -314,16 +391,16 @@ mod tests {
         if !has_git("a_value_in_a_compressed_file_of_a_history_is_found") {
             return;
         }
-        let folder = tempfile::tempdir().unwrap();
-        git(folder.path(), &["init", "-q"]);
+        let directory = tempfile::tempdir().unwrap();
+        git(directory.path(), &["init", "-q"]);
         for (name, bytes) in [("dump.gz", gzipped(VALUE)), ("other.gz", gzipped(b"nothing")), ("empty", Vec::new())] {
-            std::fs::write(folder.path().join(name), bytes).unwrap();
+            std::fs::write(directory.path().join(name), bytes).unwrap();
         }
-        git(folder.path(), &["add", "."]);
-        git(folder.path(), &["commit", "-qm", "Add"]);
-        git(folder.path(), &["rm", "-rq", "."]);
-        git(folder.path(), &["commit", "-qm", "Remove"]);
-        assert_eq!(searched(folder.path()), (true, Vec::new()));
+        git(directory.path(), &["add", "."]);
+        git(directory.path(), &["commit", "-qm", "Add"]);
+        git(directory.path(), &["rm", "-rq", "."]);
+        git(directory.path(), &["commit", "-qm", "Remove"]);
+        assert_eq!(search_for_value(directory.path()), (true, Vec::new()));
     }
 
     #[test]
@@ -334,9 +411,9 @@ mod tests {
             ("cut off early", whole[..100].to_vec()),
             ("with something behind it", [whole.as_slice(), b"other text"].concat()),
         ] {
-            let folder = tempfile::tempdir().unwrap();
-            std::fs::write(folder.path().join("dump.gz"), bytes).unwrap();
-            let (is_found, missed) = searched(folder.path());
+            let directory = tempfile::tempdir().unwrap();
+            std::fs::write(directory.path().join("dump.gz"), bytes).unwrap();
+            let (is_found, missed) = search_for_value(directory.path());
             assert!(is_found && missed.len() == 1 && missed[0].contains("dump.gz"), "{what}: {missed:?}");
         }
     }
@@ -349,15 +426,15 @@ mod tests {
         builder.into_inner().unwrap()
     }
 
-    fn searched_file(bytes: &[u8]) -> (bool, Vec<String>) {
-        let folder = tempfile::tempdir().unwrap();
-        std::fs::write(folder.path().join("file"), bytes).unwrap();
-        searched(folder.path())
+    fn search_file_for_value(bytes: &[u8]) -> (bool, Vec<String>) {
+        let directory = tempfile::tempdir().unwrap();
+        std::fs::write(directory.path().join("file"), bytes).unwrap();
+        search_for_value(directory.path())
     }
 
     #[test]
     fn long_names_large_entries_and_what_follows_an_archive_are_searched() {
-        let large = [&vec![0; 3 * PIECE], VALUE].concat();
+        let large = [&vec![0; 3 * CHUNK_BYTES], VALUE].concat();
         let clean = tar_of("a", b"nothing");
         for archive in [
             tar_of(&"a".repeat(5_000), VALUE),
@@ -365,7 +442,7 @@ mod tests {
             [&clean, VALUE].concat(),
             [clean.clone(), tar_of("b", &gzipped(VALUE))].concat(),
         ] {
-            assert_eq!(searched_file(&archive), (true, Vec::new()));
+            assert_eq!(search_file_for_value(&archive), (true, Vec::new()));
         }
     }
 
@@ -373,13 +450,13 @@ mod tests {
     fn the_names_of_entries_are_searched() {
         let value = String::from_utf8_lossy(VALUE);
         for name in [format!("token={value}"), format!("{}/{value}", "long".repeat(50))] {
-            assert_eq!(searched_file(&tar_of(&name, b"nothing")), (true, Vec::new()), "{name}");
+            assert_eq!(search_file_for_value(&tar_of(&name, b"nothing")), (true, Vec::new()), "{name}");
         }
     }
 
     #[test]
     fn an_archive_that_would_fill_the_memory_or_never_end_is_refused() {
-        let (_, missed) = searched_file(&tar_of(&"a".repeat(2 * PIECE), VALUE));
+        let (_, missed) = search_file_for_value(&tar_of(&"a".repeat(2 * CHUNK_BYTES), VALUE));
         assert!(missed.len() == 1 && missed[0].ends_with("larger than 1 MiB"), "{missed:?}");
         // A sparse file that is one hole of a petabyte.
         let mut header = tar::Header::new_gnu();
@@ -390,8 +467,8 @@ mod tests {
         gnu.sparse[0].set_offset(1 << 50);
         gnu.sparse[0].set_length(0);
         header.set_cksum();
-        let mut look = |_: &str, _: &[u8]| Ok(());
-        let error = Search::new(&mut look).input("sparse", &mut &header.as_bytes()[..]).unwrap_err();
+        let mut visit_chunk = |_: &str, _: &[u8]| Ok(());
+        let error = Search::new(&mut visit_chunk).input("sparse", &mut &header.as_bytes()[..]).unwrap_err();
         assert_eq!(error.to_string(), "it expands to more than 1,000 times its size");
     }
 
@@ -400,31 +477,31 @@ mod tests {
         if !has_git("the_history_of_a_submodule_or_worktree_is_searched_where_it_is") {
             return;
         }
-        let folder = tempfile::tempdir().unwrap();
-        let at = |name: &str| folder.path().join(name);
-        git(folder.path(), &["init", "-q", "lib"]);
-        git(folder.path(), &["init", "-q", "app"]);
+        let directory = tempfile::tempdir().unwrap();
+        let at = |name: &str| directory.path().join(name);
+        git(directory.path(), &["init", "-q", "lib"]);
+        git(directory.path(), &["init", "-q", "app"]);
         git(&at("lib"), &["commit", "-q", "--allow-empty", "-m", "First"]);
         git(&at("lib"), &["worktree", "add", "-q", "../tree"]);
         git(&at("app"), &["-c", "protocol.file.allow=always", "submodule", "-q", "add", "../lib"]);
-        let places = ["app", "app/lib", "tree"];
-        assert_eq!(places.map(|place| searched(&at(place))), [const { (false, Vec::new()) }; 3]);
+        let locations = ["app", "app/lib", "tree"];
+        assert_eq!(locations.map(|location| search_for_value(&at(location))), [const { (false, Vec::new()) }; 3]);
         for repository in ["lib", "app/lib"] {
             let message = String::from_utf8_lossy(VALUE);
             git(&at(repository), &["commit", "-q", "--allow-empty", "-m", &message]);
             git(&at(repository), &["commit", "-q", "--allow-empty", "-m", "Later"]);
         }
-        assert_eq!(places.map(|place| searched(&at(place))), [const { (true, Vec::new()) }; 3]);
+        assert_eq!(locations.map(|location| search_for_value(&at(location))), [const { (true, Vec::new()) }; 3]);
         std::fs::remove_dir_all(at("lib")).unwrap();
-        assert!(searched(&at("tree")).1.concat().ends_with("which is not a repository"));
+        assert!(search_for_value(&at("tree")).1.concat().ends_with("which is not a repository"));
     }
 
     #[test]
     fn files_of_unknown_formats_are_reported() {
-        let folder = tempfile::tempdir().unwrap();
-        std::fs::write(folder.path().join("a.xz"), b"\xfd7zXZ\0...").unwrap();
-        std::fs::write(folder.path().join("b.zip"), b"PK\x03\x04...").unwrap();
-        let (_, missed) = searched(folder.path());
+        let directory = tempfile::tempdir().unwrap();
+        std::fs::write(directory.path().join("a.xz"), b"\xfd7zXZ\0...").unwrap();
+        std::fs::write(directory.path().join("b.zip"), b"PK\x03\x04...").unwrap();
+        let (_, missed) = search_for_value(directory.path());
         assert!(missed.len() == 2 && missed[1].ends_with("b.zip: zip files are not searched"), "{missed:?}");
     }
 }
