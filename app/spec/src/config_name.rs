@@ -1,3 +1,3 @@
-//! A config is stored as a secret whose name begins with [`CONFIG`]; [`shown`] is its name without that prefix.
+//! A config is stored as a secret whose name starts with [`CONFIG`]. [`shown`] removes that prefix for display.
 
 pub use wardroom_docker::{CONFIG, shown};

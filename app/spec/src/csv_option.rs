@@ -1,6 +1,6 @@
 //! Splits option values such as `source=a,target=b` as CSV, as Docker does.
 
-/// Why a record cannot be split, in the words of Go's parser. Columns count bytes, from 1.
+/// Why a CSV record is invalid. The messages are those of Go's parser, which Docker uses. Columns count bytes from 1.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CsvError {
     #[error("parse error on line 1, column {column}: extraneous or missing \" in quoted-field")]
@@ -9,52 +9,59 @@ pub enum CsvError {
     BareQuote { column: usize },
 }
 
-/// The fields of one record, with Go's quoting rules: a field can be quoted, and `""` is a quote inside quotes.
-pub fn fields(text: &str) -> Result<Vec<String>, CsvError> {
+/// Splits one CSV record into fields, with Go's rules: a field may be quoted, and `""` inside quotes is one quote.
+// RENAME: split_fields
+pub fn fields(record: &str) -> Result<Vec<String>, CsvError> {
     let mut fields = Vec::new();
-    let mut rest = text;
+    let mut remaining = record;
     loop {
-        let column = text.len() - rest.len() + 1;
-        let (field, after) = if let Some(quoted) = rest.strip_prefix('"') {
-            let unclosed = || CsvError::UnbalancedQuote { column: text.len() + 1 };
-            quoted_field(quoted).ok_or_else(unclosed)?
-        } else {
-            let end = rest.find(',').unwrap_or(rest.len());
-            if let Some(quote) = rest[..end].find('"') {
-                return Err(CsvError::BareQuote { column: column + quote });
+        let column = record.len() - remaining.len() + 1;
+        let (field, after_field) = match remaining.strip_prefix('"') {
+            Some(after_quote) => {
+                read_quoted_field(after_quote).ok_or(CsvError::UnbalancedQuote { column: record.len() + 1 })?
             }
-            (rest[..end].to_owned(), &rest[end..])
+            None => read_unquoted_field(remaining, column)?,
         };
         fields.push(field);
-        match after.strip_prefix(',') {
-            Some(next) => rest = next,
-            None if after.is_empty() => return Ok(fields),
-            None => {
-                return Err(CsvError::UnbalancedQuote { column: text.len() - after.len() + 1 });
-            }
+
+        if after_field.is_empty() {
+            return Ok(fields);
         }
+        let Some(after_comma) = after_field.strip_prefix(',') else {
+            return Err(CsvError::UnbalancedQuote { column: record.len() - after_field.len() + 1 });
+        };
+        remaining = after_comma;
     }
 }
 
-/// The field up to its closing quote, and the text after it.
-fn quoted_field(text: &str) -> Option<(String, &str)> {
+/// Reads up to the next comma. Returns the field and the text after it. `column` is where `text` starts in the record.
+fn read_unquoted_field(text: &str, column: usize) -> Result<(String, &str), CsvError> {
+    let end = text.find(',').unwrap_or(text.len());
+    let (field, after_field) = text.split_at(end);
+    if let Some(quote_index) = field.find('"') {
+        return Err(CsvError::BareQuote { column: column + quote_index });
+    }
+    Ok((field.to_owned(), after_field))
+}
+
+/// Reads a field whose opening quote has already been removed. Returns the field and the text after its closing quote,
+/// or `None` if the quote is never closed.
+fn read_quoted_field(text: &str) -> Option<(String, &str)> {
     let mut field = String::new();
-    let mut rest = text;
+    let mut remaining = text;
     loop {
-        let quote = rest.find('"')?;
-        field.push_str(&rest[..quote]);
-        rest = &rest[quote + 1..];
-        match rest.strip_prefix('"') {
-            Some(next) => {
-                field.push('"');
-                rest = next;
-            }
-            None => return Some((field, rest)),
-        }
+        let (before_quote, after_quote) = remaining.split_once('"')?;
+        field.push_str(before_quote);
+        let Some(after_doubled_quote) = after_quote.strip_prefix('"') else {
+            return Some((field, after_quote));
+        };
+        field.push('"');
+        remaining = after_doubled_quote;
     }
 }
 
-/// `key=value` with the key in lower case. A field without `=` has an empty value.
+/// Splits `key=value`, and converts the key to lower case. A field without `=` has an empty value.
+// RENAME: split_key_value
 pub fn pair(field: &str) -> (String, &str) {
     let (key, value) = field.split_once('=').unwrap_or((field, ""));
     (key.trim().to_lowercase(), value)

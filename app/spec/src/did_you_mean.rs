@@ -1,89 +1,132 @@
-//! Suggests the known name that is closest to a mistyped one. A suggested command or option never destroys more than
-//! the typed one.
+//! Suggests the valid name that is closest to a mistyped one. A destructive command or option is suggested only if the
+//! user has typed something equally destructive.
 
-/// The words with which people ask for a removal. The first is wardroom's.
-const REMOVALS: [&str; 8] = ["rm", "remove", "delete", "del", "destroy", "purge", "drop", "unset"];
-/// The other words of commands and options that take something away, or skip a protection.
+/// The word that wardroom's commands and options use for a removal.
+const REMOVE: &str = "rm";
+/// The words that people type when they want to remove something.
+const REMOVALS: [&str; 8] = [REMOVE, "remove", "delete", "del", "destroy", "purge", "drop", "unset"];
+/// Words other than [`REMOVALS`] that mark a command or option as one that takes something away or skips a protection.
 const DESTRUCTIVE: [&str; 15] = [
     "cancel", "demote", "down", "drain", "erase", "force", "gone", "leave", "lock", "off", "over", "prune", "replace",
     "revoke", "shred",
 ];
 const NEGATIONS: [&str; 4] = ["no", "not", "skip", "without"];
 const SUGGESTIONS_MAX: usize = 3;
+/// The rank of a name that is not a misspelling of the typed one, but a longer or shorter form of it.
+const WORST_RANK: usize = usize::MAX;
 
-/// The most similar name, if at most a third of the letters differ.
-pub fn suggest<'a>(wanted: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
-    let wanted = wanted.to_lowercase();
-    let most = (wanted.chars().count() / 3).max(1);
-    names
-        .map(|name| (strsim::osa_distance(&wanted, &name.to_lowercase()), name))
-        .filter(|(distance, name)| *distance <= most || (wanted.len() >= 3 && name.to_lowercase().starts_with(&wanted)))
-        .min()
-        .map(|(_, name)| name)
+/// Returns the name that is most similar to `typed`, ignoring case. A name qualifies if at most a third of the letters
+/// differ, or if `typed` has at least three letters and is a prefix of it.
+pub fn suggest<'a>(typed: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+    let typed = typed.to_lowercase();
+    let max_distance = (typed.chars().count() / 3).max(1);
+    let candidates = names.filter_map(|name| {
+        let lowercase_name = name.to_lowercase();
+        let distance = strsim::osa_distance(&typed, &lowercase_name);
+        let is_prefix = typed.len() >= 3 && lowercase_name.starts_with(&typed);
+        if distance <= max_distance || is_prefix { Some((distance, name)) } else { None }
+    });
+    let (_, closest_name) = candidates.min()?;
+    Some(closest_name)
 }
 
-/// The commands or options that the typed one most likely means: with a typing error, with its words in another order,
-/// or with some words more or less. Options have no leading dashes.
+/// Returns the commands or options that the user most likely meant. It allows for typos, for words in a different
+/// order, and for missing or extra words. Options must be passed without their leading dashes.
+// RENAME: suggest_commands
 pub fn commands<'a>(typed: &str, names: impl IntoIterator<Item = &'a str>) -> Vec<&'a str> {
     let typed = typed.to_lowercase();
-    let allowed = names.into_iter().filter(|name| is_asked_for(name, &typed));
-    let mut ranked: Vec<(usize, &str)> = allowed.filter_map(|name| Some((rank(&typed, name)?, name))).collect();
-    ranked.sort_unstable_by_key(|(rank, name)| (*rank, name.len(), *name));
-    ranked.dedup();
-    let best = ranked.chunk_by(|one, next| one.0 == next.0).next().unwrap_or_default();
-    best.iter().take(SUGGESTIONS_MAX).map(|(_, name)| *name).collect()
+    let mut candidates: Vec<(usize, &str)> = Vec::new();
+    for name in names {
+        if is_asked_for(name, &typed)
+            && let Some(rank) = similarity_rank(&typed, name)
+        {
+            candidates.push((rank, name));
+        }
+    }
+    candidates.sort_unstable_by_key(|(rank, name)| (*rank, name.len(), *name));
+    candidates.dedup();
+
+    let Some(&(best_rank, _)) = candidates.first() else { return Vec::new() };
+    let best_candidates = candidates.iter().take_while(|(rank, _)| *rank == best_rank);
+    best_candidates.take(SUGGESTIONS_MAX).map(|(_, name)| *name).collect()
 }
 
-/// Like [`commands`], for a single typing error. For lists so long that anything is somewhat similar to an entry.
+/// Returns the first name that differs from `typed` by at most one typo and is safe to suggest. Use this instead of
+/// [`commands`] if the list is so long that almost any input resembles one of its names.
+// RENAME: correct_typo
 pub fn typo<'a>(typed: &str, names: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let typed = typed.to_lowercase();
-    names.into_iter().find(|name| is_slip(&typed, name) && is_asked_for(name, &typed))
+    names.into_iter().find(|name| is_within_one_typo(&typed, name) && is_asked_for(name, &typed))
 }
 
-/// Whether each destructive word of the name was typed, in some spelling.
+/// Whether `name` may be suggested for `typed`. If the name contains a destructive word such as `revoke`, the user must
+/// have typed that word too. For a removal, any of its synonyms is enough.
+// RENAME: is_safe_to_suggest
 pub fn is_asked_for(name: &str, typed: &str) -> bool {
-    let is_negated = words(typed).any(|word| NEGATIONS.contains(&word));
-    let is_typed = |wanted: &str| !is_negated && words(typed).any(|word| is_slip(word, wanted));
-    words(name).all(|word| {
+    split_words(name).all(|word| {
         if REMOVALS.contains(&word) {
-            REMOVALS.into_iter().any(is_typed)
+            REMOVALS.iter().any(|synonym| requests_action(typed, synonym))
+        } else if DESTRUCTIVE.contains(&word) {
+            requests_action(typed, word)
         } else {
-            !DESTRUCTIVE.contains(&word) || is_typed(word)
+            true
         }
     })
 }
 
-/// Whether at most one key was wrong. In a short word a different or missing letter makes another word: `rn`, `look`.
-fn is_slip(typed: &str, word: &str) -> bool {
+/// Whether `typed` contains the word `action`, with at most one typo, and contains no negation such as `no`.
+fn requests_action(typed: &str, action: &str) -> bool {
+    let is_negated = split_words(typed).any(|word| NEGATIONS.contains(&word));
+    !is_negated && split_words(typed).any(|word| is_within_one_typo(word, action))
+}
+
+/// Whether `typed` is `word` with at most one typo. For a short word, all its letters must be present, because one
+/// changed letter often makes a different word: `look` is not a typo of `lock`.
+fn is_within_one_typo(typed: &str, word: &str) -> bool {
     let has_all_letters = word.chars().all(|letter| typed.contains(letter));
     strsim::osa_distance(typed, word) <= 1 && (word.len() > 4 || has_all_letters)
 }
 
-fn words(name: &str) -> impl Iterator<Item = &str> {
+fn split_words(name: &str) -> impl Iterator<Item = &str> {
     name.split(['-', '_', ' ', ':', '.']).filter(|word| !word.is_empty())
 }
 
-/// Smaller is more similar. `None` if the name is not similar.
-fn rank(typed: &str, name: &str) -> Option<usize> {
-    // `--secret`, `--secret-add` and `--add-secret` mean the same.
-    let meaning = |name| {
-        let mut words: Vec<&str> = words(name).collect();
-        if words.len() > 1 {
-            words.retain(|word| !["add", "set"].contains(word));
-        }
-        words.iter_mut().filter(|word| REMOVALS.contains(word)).for_each(|word| *word = REMOVALS[0]);
-        words.sort_unstable();
-        words
-    };
-    let (given, known) = (meaning(typed), meaning(name));
-    let distance = strsim::osa_distance(typed, name).min(strsim::osa_distance(&given.concat(), &known.concat()));
-    if distance <= (given.concat().len() / 3).clamp(1, 3) && distance < typed.len() {
+/// Rates how similar a command or option is to the typed one. A smaller rank is more similar. Returns `None` if the
+/// name is too different to be suggested.
+fn similarity_rank(typed: &str, name: &str) -> Option<usize> {
+    let typed_words = normalized_words(typed);
+    let name_words = normalized_words(name);
+
+    let literal_distance = strsim::osa_distance(typed, name);
+    let normalized_distance = strsim::osa_distance(&typed_words.concat(), &name_words.concat());
+    let distance = literal_distance.min(normalized_distance);
+    let max_distance = (typed_words.concat().len() / 3).clamp(1, 3);
+    if distance <= max_distance && distance < typed.len() {
         return Some(distance);
     }
-    let is_shortened = typed.len() >= 3 && (name.starts_with(typed) || given.iter().all(|word| known.contains(word)));
-    let is_opposite = given.iter().any(|word| NEGATIONS.contains(word) || *word == REMOVALS[0]);
-    let is_lengthened = !is_opposite && known.iter().all(|word| given.contains(word));
-    if is_shortened || is_lengthened { Some(usize::MAX) } else { None }
+
+    let name_has_all_typed_words = typed_words.iter().all(|word| name_words.contains(word));
+    let is_shortened = typed.len() >= 3 && (name.starts_with(typed) || name_has_all_typed_words);
+    // An extra word such as `no` or `rm` reverses the meaning, so the name without it would be a bad suggestion.
+    let is_reversed = typed_words.iter().any(|word| NEGATIONS.contains(word) || *word == REMOVE);
+    let is_extended = !is_reversed && name_words.iter().all(|word| typed_words.contains(word));
+    if is_shortened || is_extended { Some(WORST_RANK) } else { None }
+}
+
+/// Reduces a command or option to a sorted list of words that is the same for equivalent spellings, such as `secret`,
+/// `secret-add` and `add-secret`, or `secret-rm` and `remove-secret`.
+fn normalized_words(name: &str) -> Vec<&str> {
+    let mut words: Vec<&str> = split_words(name).collect();
+    if words.len() > 1 {
+        words.retain(|word| !["add", "set"].contains(word));
+    }
+    for word in &mut words {
+        if REMOVALS.contains(word) {
+            *word = REMOVE;
+        }
+    }
+    words.sort_unstable();
+    words
 }
 
 #[cfg(test)]

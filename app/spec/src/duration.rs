@@ -3,11 +3,14 @@
 
 use std::time::Duration;
 
-use crate::size::scaled;
+use crate::size::scale_decimal;
 
-const EXPECTED: &str = "write numbers with units, e.g. 90d, 1h30m or 45s";
+const SYNTAX_HINT: &str = "write numbers with units, e.g. 90d, 1h30m or 45s";
 
+/// One second, in nanoseconds.
 const SECOND: i128 = 1_000_000_000;
+/// The longest accepted duration, which is 100 years.
+const NANOSECONDS_MAX: i64 = 36_500 * 86_400 * 1_000_000_000;
 
 struct Unit {
     spellings: &'static [&'static str],
@@ -28,81 +31,111 @@ const UNITS: &[Unit] = &[
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DurationError {
-    #[error("invalid duration {0:?}: {EXPECTED}")]
+    #[error("invalid duration {0:?}: {SYNTAX_HINT}")]
     Invalid(String),
-    #[error("the duration must be longer than 0: {EXPECTED}")]
+    #[error("the duration must be longer than 0: {SYNTAX_HINT}")]
     Zero,
     #[error("{0:?} is ambiguous: write 1m for a minute, and 30d for a month")]
     Months(String),
 }
 
-/// Parses a duration of whole milliseconds, at most 100 years. `0` needs no unit.
+/// Parses a duration of at most 100 years, and rounds it down to whole milliseconds. Only `0` needs no unit.
 pub fn parse(text: &str) -> Result<Duration, DurationError> {
-    let invalid = || DurationError::Invalid(text.to_owned());
     if text == "0" {
         return Ok(Duration::ZERO);
     }
-    let mut nanoseconds: i64 = 0;
-    let mut rest = text.trim();
-    while !rest.is_empty() {
-        let end = rest.find(|c: char| !c.is_ascii_digit() && c != '.').ok_or_else(invalid)?;
-        let (number, after) = rest.split_at(end);
-        let after = after.trim_start();
-        let end = after.find(|c: char| !c.is_alphabetic()).unwrap_or(after.len());
-        let (unit, after) = after.split_at(end);
-        if unit == "M" || ["mo", "mon", "month", "months"].contains(&unit.to_lowercase().as_str()) {
-            return Err(DurationError::Months(text.to_owned()));
-        }
-        let unit = unit.to_lowercase();
-        let unit = UNITS.iter().find(|known| known.spellings.contains(&unit.as_str())).ok_or_else(invalid)?;
-        nanoseconds =
-            nanoseconds.checked_add(scaled(number, unit.nanoseconds).ok_or_else(invalid)?).ok_or_else(invalid)?;
-        rest = after.trim_start();
-    }
-    if text.trim().is_empty() || nanoseconds > 36_500 * 86_400 * 1_000_000_000 {
+    let invalid = || DurationError::Invalid(text.to_owned());
+    let mut remaining = text.trim();
+    if remaining.is_empty() {
         return Err(invalid());
     }
-    let span = u64::try_from(nanoseconds / 1_000_000).map_err(|_| invalid())?;
-    Ok(Duration::from_millis(span))
+
+    let mut total_nanoseconds: i64 = 0;
+    while !remaining.is_empty() {
+        let number = take_while(&mut remaining, |c| c.is_ascii_digit() || c == '.');
+        let unit_name = take_while(&mut remaining, char::is_alphabetic);
+        if could_mean_months(unit_name) {
+            return Err(DurationError::Months(text.to_owned()));
+        }
+        let unit = find_unit(unit_name).ok_or_else(invalid)?;
+        let nanoseconds = scale_decimal(number, unit.nanoseconds).ok_or_else(invalid)?;
+        total_nanoseconds = total_nanoseconds.checked_add(nanoseconds).ok_or_else(invalid)?;
+    }
+    if total_nanoseconds > NANOSECONDS_MAX {
+        return Err(invalid());
+    }
+
+    let milliseconds = u64::try_from(total_nanoseconds / 1_000_000).map_err(|_| invalid())?;
+    Ok(Duration::from_millis(milliseconds))
+}
+
+/// Returns the leading characters of `text` that `accepts` returns true for. Advances `text` past them and past any
+/// whitespace that follows.
+fn take_while<'t>(text: &mut &'t str, accepts: impl Fn(char) -> bool) -> &'t str {
+    let end = text.find(|c| !accepts(c)).unwrap_or(text.len());
+    let (token, remaining) = text.split_at(end);
+    *text = remaining.trim_start();
+    token
+}
+
+/// Whether the user may have meant months. Units ignore case, so `1M` would otherwise silently become one minute.
+fn could_mean_months(unit_name: &str) -> bool {
+    unit_name == "M" || ["mo", "mon", "month", "months"].contains(&unit_name.to_lowercase().as_str())
+}
+
+fn find_unit(name: &str) -> Option<&'static Unit> {
+    let name = name.to_lowercase();
+    UNITS.iter().find(|unit| unit.spellings.contains(&name.as_str()))
 }
 
 /// Like [`parse`], but refuses 0.
 pub fn parse_positive(text: &str) -> Result<Duration, DurationError> {
     match parse(text)? {
         Duration::ZERO => Err(DurationError::Zero),
-        span => Ok(span),
+        duration => Ok(duration),
     }
 }
 
-/// The duration in milliseconds, as the API expects it.
-pub fn millis(span: Duration) -> u64 {
-    u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
+/// Converts a duration to milliseconds, which is the unit of the API.
+pub fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// Formats a duration as Docker does, for example `2160h0m0s`.
-pub fn text(milliseconds: u64) -> String {
-    let seconds = milliseconds / 1000;
-    let rest = milliseconds % 1000;
-    let fraction = match rest {
+// RENAME: format
+pub fn text(total_milliseconds: u64) -> String {
+    let total_seconds = total_milliseconds / 1000;
+    let hours = total_seconds / 3600;
+    let minutes = total_seconds / 60 % 60;
+    let seconds = total_seconds % 60;
+    let milliseconds = total_milliseconds % 1000;
+    let fraction = match milliseconds {
         0 => String::new(),
-        rest => format!(".{rest:03}").trim_end_matches('0').to_owned(),
+        _ => format!(".{milliseconds:03}").trim_end_matches('0').to_owned(),
     };
-    let hours = seconds / 3600;
-    let minutes = seconds / 60 % 60;
-    let seconds = seconds % 60;
-    match (hours, minutes) {
-        (0, 0) if seconds == 0 && rest != 0 => format!("{rest}ms"),
-        (0, 0) => format!("{seconds}{fraction}s"),
-        (0, _) => format!("{minutes}m{seconds}{fraction}s"),
-        _ => format!("{hours}h{minutes}m{seconds}{fraction}s"),
+
+    if hours > 0 {
+        format!("{hours}h{minutes}m{seconds}{fraction}s")
+    } else if minutes > 0 {
+        format!("{minutes}m{seconds}{fraction}s")
+    } else if seconds == 0 && milliseconds > 0 {
+        format!("{milliseconds}ms")
+    } else {
+        format!("{seconds}{fraction}s")
     }
 }
 
-/// The same without the parts that are zero at its end: `24h`, `1m`.
+/// Formats a duration like [`text`], but omits trailing units that are zero: `24h` instead of `24h0m0s`.
+// RENAME: format_short
 pub fn short(milliseconds: u64) -> String {
-    let text = text(milliseconds);
-    let text = text.strip_suffix("m0s").map_or(text.clone(), |rest| format!("{rest}m"));
-    text.strip_suffix("h0m").map_or(text.clone(), |rest| format!("{rest}h"))
+    let formatted = text(milliseconds);
+    if let Some(hours) = formatted.strip_suffix("h0m0s") {
+        format!("{hours}h")
+    } else if let Some(hours_and_minutes) = formatted.strip_suffix("m0s") {
+        format!("{hours_and_minutes}m")
+    } else {
+        formatted
+    }
 }
 
 #[cfg(test)]

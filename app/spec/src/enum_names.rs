@@ -4,32 +4,39 @@ use wardroom_api::{Word, v1, word_of};
 
 pub use wardroom_view::format::count;
 
-/// A protocol that this version does not know must not be taken for TCP, the default.
+/// Returns the name of a port's protocol. A protocol that this version does not know is shown as `unknown`, so that it
+/// is not mistaken for the default, TCP.
+// RENAME: protocol_name
 pub fn protocol(value: i32) -> &'static str {
     word_of(v1::Protocol::WORDS, value)
 }
 
-/// Docker's tables write these words with a capital letter.
-const CAPITALIZED: &str = "New Pending Assigned Accepted Preparing Ready Starting Running Complete Shutdown Failed \
-                           Rejected Remove Orphaned Down Active Pause Drain";
+/// The names of task states, node states and availabilities, capitalized as in Docker's tables.
+const CAPITALIZED_NAMES: &str = "New Pending Assigned Accepted Preparing Ready Starting Running Complete Shutdown \
+                                 Failed Rejected Remove Orphaned Down Active Pause Drain";
 
-fn capitalized(word: &str) -> &'static str {
-    CAPITALIZED.split(' ').find(|known| known.eq_ignore_ascii_case(word)).unwrap_or("Unknown")
+/// Returns the capitalized form of the name of a state, or `Unknown` if [`CAPITALIZED_NAMES`] does not list it.
+fn capitalize(name: &str) -> &'static str {
+    CAPITALIZED_NAMES.split(' ').find(|capitalized| capitalized.eq_ignore_ascii_case(name)).unwrap_or("Unknown")
 }
 
+// RENAME: task_state_name
 pub fn task_state(state: i32) -> &'static str {
-    capitalized(word_of(v1::TaskState::WORDS, state))
+    capitalize(word_of(v1::TaskState::WORDS, state))
 }
 
+// RENAME: node_state_name
 pub fn node_state(state: i32) -> &'static str {
-    capitalized(word_of(v1::NodeState::WORDS, state))
+    capitalize(word_of(v1::NodeState::WORDS, state))
 }
 
+// RENAME: availability_name
 pub fn availability(availability: i32) -> &'static str {
-    capitalized(word_of(v1::Availability::WORDS, availability))
+    capitalize(word_of(v1::Availability::WORDS, availability))
 }
 
-/// `auto`, `swap`, `restart` or `signal:SIGHUP`, as in `--secret on-change=`.
+/// Formats a grant's `on-change` setting as it is written in `--secret`: `auto`, `swap`, `restart` or `signal:SIGHUP`.
+// RENAME: format_on_change
 pub fn on_change(grant: &v1::Grant) -> String {
     match grant.on_change() {
         v1::OnChange::Signal => format!("signal:{}", grant.signal),
@@ -37,6 +44,8 @@ pub fn on_change(grant: &v1::Grant) -> String {
     }
 }
 
+/// Describes why the managers were ordered to rotate their data encryption keys (DEKs).
+// RENAME: describe_dek_reason
 pub fn dek_reason(order: &v1::DekOrder) -> String {
     match order.reason() {
         v1::DekReason::Autolock => "autolock was turned on".to_owned(),

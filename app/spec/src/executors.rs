@@ -1,9 +1,9 @@
-//! Says which settings apply to which executor: containers, processes or only files.
+//! Defines which settings apply to which executor: one that runs containers, runs processes, or only writes files.
 
 use wardroom_engine::settings::Setting;
 
-/// Keys of a stack file that also apply to programs on the worker, and those that apply to services without a program.
-pub const OF_PROGRAMS: [&str; 9] = [
+/// The keys of a stack file that apply to both containers and processes, but not to a service without a program.
+pub const PROGRAM_KEYS: [&str; 9] = [
     "command",
     "user",
     "group_add",
@@ -15,9 +15,12 @@ pub const OF_PROGRAMS: [&str; 9] = [
     "env_file",
 ];
 
-const OF_ALL: [&str; 3] = ["deploy", "secrets", "configs"];
+/// The keys of a stack file that apply to every executor.
+const UNIVERSAL_KEYS: [&str; 3] = ["deploy", "secrets", "configs"];
 
+/// Whether the setting applies only to services that run containers.
+// RENAME: requires_container
 pub fn is_of_containers(setting: &Setting) -> bool {
-    let key = setting.key.split('.').next().unwrap_or_default();
-    !OF_ALL.contains(&key) && !OF_PROGRAMS.contains(&key)
+    let top_level_key = setting.key.split('.').next().unwrap_or_default();
+    !UNIVERSAL_KEYS.contains(&top_level_key) && !PROGRAM_KEYS.contains(&top_level_key)
 }

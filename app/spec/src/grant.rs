@@ -1,7 +1,7 @@
 //! Parses `--secret` and `--config` options into grants. The format is Docker's (one CSV record), plus `on-change`.
 //!
-//! A single word is both source and target. Keys are case-insensitive. Without a target, the file has the name of the
-//! source. The managers check names and targets; this module refuses only ambiguous values.
+//! A plain name is both the source and the target. Keys are case-insensitive. Without a target, the file is named after
+//! the source. The managers validate names and targets, so this module refuses only values that are ambiguous.
 
 use wardroom_api::Word;
 use wardroom_api::v1::{self, OnChange};
@@ -10,41 +10,50 @@ use wardroom_report::Report;
 
 use crate::{csv_option, did_you_mean};
 
-/// The limit of the managers.
+/// The maximum number of grants of one service. The managers enforce the same limit.
 const GRANTS_MAX: usize = 1_000;
-const GRAMMAR: &str = "--secret NAME, or --secret source=NAME,target=FILE,uid=0,gid=0,mode=0444,on-change=auto";
+const SYNTAX_HINT: &str = "--secret NAME, or --secret source=NAME,target=FILE,uid=0,gid=0,mode=0444,on-change=auto";
+const KEYS: [&str; 7] = ["source", "src", "target", "uid", "gid", "mode", "on-change"];
+
+/// The permissions of a secret's file if the grant specifies none, as in Docker.
+pub(crate) const DEFAULT_MODE: u32 = 0o444;
+
+/// Returns a grant with Docker's default settings, and without a secret or a target.
+pub(crate) fn default_grant() -> v1::Grant {
+    v1::Grant { mode: DEFAULT_MODE, ..v1::Grant::default() }
+}
 
 /// Parses one `--secret` value into a grant that refers to its secret by name.
 pub fn parse(text: &str) -> Result<v1::Grant, Report> {
-    parse_with(text, v1::Grant { mode: 0o444, ..v1::Grant::default() })
+    parse_with(text, default_grant())
 }
 
-/// Like [`parse`]. The text changes only the settings that it names.
+/// Like [`parse`], but the settings that the text does not mention keep the values that they have in `grant`.
+// RENAME: parse_with_defaults
 pub fn parse_with(text: &str, mut grant: v1::Grant) -> Result<v1::Grant, Report> {
-    let fields = csv_option::fields(text).map_err(|error| refuse(error.to_string()))?;
-    if let [bare] = fields.as_slice()
-        && !bare.contains('=')
+    let fields = csv_option::fields(text).map_err(|error| syntax_error(error.to_string()))?;
+
+    // The short form is only the name of the secret.
+    if let [name] = fields.as_slice()
+        && !name.contains('=')
     {
-        if bare.is_empty() {
-            return Err(refuse("source is required"));
+        if name.is_empty() {
+            return Err(syntax_error("source is required"));
         }
-        check_is_name(bare)?;
-        grant.secret_name.clone_from(bare);
-        grant.target.clone_from(bare);
+        check_is_plain_name(name)?;
+        grant.secret_name.clone_from(name);
+        grant.target.clone_from(name);
         return Ok(grant);
     }
+
     for field in &fields {
         match field.split_once('=') {
-            Some((key, value)) if !key.is_empty() => set(&mut grant, &key.to_lowercase(), value)?,
-            _ => {
-                let report = refuse(format!("invalid field '{field}' must be a key=value pair"));
-                let is_list = !text.contains('=');
-                return Err(if is_list { report.hint("repeat the option for each name") } else { report });
-            }
+            Some((key, value)) if !key.is_empty() => set_field(&mut grant, &key.to_lowercase(), value)?,
+            _ => return Err(invalid_field_error(field, text)),
         }
     }
     if grant.secret_name.is_empty() {
-        return Err(refuse("source is required"));
+        return Err(syntax_error("source is required"));
     }
     if grant.target.is_empty() {
         grant.target.clone_from(&grant.secret_name);
@@ -52,132 +61,165 @@ pub fn parse_with(text: &str, mut grant: v1::Grant) -> Result<v1::Grant, Report>
     Ok(grant)
 }
 
-/// Refuses `NAME:FILE` and `NAME@N`, which the managers would look up as names.
-fn check_is_name(word: &str) -> Result<(), Report> {
-    let long_form = match word.split_once(':') {
+/// Returns the error for a field of the option's value that does not have the form `key=value`.
+fn invalid_field_error(field: &str, option_value: &str) -> Report {
+    let report = syntax_error(format!("invalid field '{field}' must be a key=value pair"));
+    let is_list_of_names = !option_value.contains('=');
+    if is_list_of_names { report.hint("repeat the option for each name") } else { report }
+}
+
+/// Refuses `NAME:FILE` and `NAME@N` in the short form, because the managers would treat the whole text as the name of a
+/// secret. If the equivalent long form is valid, the error suggests it.
+fn check_is_plain_name(text: &str) -> Result<(), Report> {
+    let long_form = match text.split_once(':') {
         Some((source, target)) => format!("source={source},target={target}"),
-        None if word.contains('@') => format!("source={word}"),
+        None if text.contains('@') => format!("source={text}"),
         None => return Ok(()),
     };
-    let report = refuse(format!("'{word}' is not a name: a target or a version needs the long form"));
-    Err(match parse(&long_form) {
-        Ok(_) if word.matches(':').count() <= 1 => report.hint(format!("write {long_form} instead")),
-        _ => report,
-    })
+    let report = syntax_error(format!("'{text}' is not a name: a target or a version needs the long form"));
+    if parse(&long_form).is_ok() && text.matches(':').count() <= 1 {
+        return Err(report.hint(format!("write {long_form} instead")));
+    }
+    Err(report)
 }
 
-/// The default target of a config is the root folder in a container, and the folder of the secrets for a process.
+/// Adapts the target of a config to the executor. In a container, configs are placed below the root directory, so the
+/// result is absolute. Otherwise they are placed in the directory of the secrets, so the result is relative.
 pub fn config_target(target: &str, is_container: bool) -> String {
-    let target = target.trim_start_matches('/');
-    format!("{}{target}", if is_container { "/" } else { "" })
+    let relative_target = target.trim_start_matches('/');
+    if is_container { format!("/{relative_target}") } else { relative_target.to_owned() }
 }
 
-/// Refuses a grant beyond the limit, or one whose file has the same path as that of another grant.
-pub fn check_target(grants: &[v1::Grant], grant: &v1::Grant) -> Result<(), Report> {
+/// Checks that `new_grant` can be added to `grants`: there must not be too many, and each needs a target of its own.
+// RENAME: check_can_add
+pub fn check_target(grants: &[v1::Grant], new_grant: &v1::Grant) -> Result<(), Report> {
     if grants.len() >= GRANTS_MAX {
         return Err(Report::usage("a service or a run can have at most 1,000 secrets and configs")
             .hint("put several values into one secret"));
     }
-    let place = normal_target(&grant.target);
-    // Compares the file's name first, which is much faster.
-    let name = place.rsplit('/').next().unwrap_or_default();
-    let Some(other) = grants.iter().find(|other| other.target.contains(name) && normal_target(&other.target) == place)
-    else {
-        return Ok(());
+    let Some(existing) = find_by_target(grants, &new_grant.target) else { return Ok(()) };
+
+    let other_spelling = if existing.target == new_grant.target {
+        String::new()
+    } else {
+        format!(" (also written as {})", existing.target)
     };
-    let one = &other.secret_name;
-    let two = &grant.secret_name;
-    let target = &grant.target;
-    let written = if other.target == *target { String::new() } else { format!(" (also written as {})", other.target) };
-    Err(Report::usage(format!("secret references '{one}' and '{two}' have a conflicting target: '{target}'{written}"))
-        .hint("give each grant its own target: source=NAME,target=FILE"))
+    let message = format!(
+        "secret references '{}' and '{}' have a conflicting target: '{}'{other_spelling}",
+        existing.secret_name, new_grant.secret_name, new_grant.target
+    );
+    Err(Report::usage(message).hint("give each grant its own target: source=NAME,target=FILE"))
 }
 
-/// The normalized path of a target: `x`, `./x` and `/run/secrets/x` are the same file.
-pub fn normal_target(target: &str) -> String {
-    let rooted = target.starts_with('/');
-    let parts: Vec<&str> = target.split('/').filter(|part| !part.is_empty() && *part != ".").collect();
-    match parts.as_slice() {
-        ["run", "secrets", rest @ ..] if rooted => rest.join("/"),
-        parts if rooted => format!("/{}", parts.join("/")),
-        parts => parts.join("/"),
+/// Finds a grant whose target is the same file as `target`, even if the two paths are written differently.
+fn find_by_target<'a>(grants: &'a [v1::Grant], target: &str) -> Option<&'a v1::Grant> {
+    let path = normalize_target(target);
+    // Looking for the file name first is much faster than normalizing every target.
+    let file_name = path.rsplit('/').next().unwrap_or_default();
+    grants.iter().find(|grant| grant.target.contains(file_name) && normalize_target(&grant.target) == path)
+}
+
+/// Normalizes the path of a target, so that `x`, `./x` and `/run/secrets/x` all become `x`. A path outside of
+/// `/run/secrets` stays absolute.
+pub fn normalize_target(target: &str) -> String {
+    let components: Vec<&str> = target.split('/').filter(|part| !part.is_empty() && *part != ".").collect();
+    if !target.starts_with('/') {
+        return components.join("/");
+    }
+    match components.as_slice() {
+        ["run", "secrets", below_secrets @ ..] => below_secrets.join("/"),
+        _ => format!("/{}", components.join("/")),
     }
 }
 
-fn refuse(message: impl Into<String>) -> Report {
-    Report::usage(message).hint(GRAMMAR)
+/// Returns a usage error whose hint shows the syntax of `--secret`.
+fn syntax_error(message: impl Into<String>) -> Report {
+    Report::usage(message).hint(SYNTAX_HINT)
 }
 
-pub fn set(grant: &mut v1::Grant, key: &str, value: &str) -> Result<(), Report> {
+/// Applies one `key=value` field of a `--secret` option to the grant. The key must be in lower case.
+pub fn set_field(grant: &mut v1::Grant, key: &str, value: &str) -> Result<(), Report> {
     match key {
         "source" | "src" => set_source(grant, value)?,
         "target" => value.clone_into(&mut grant.target),
-        "uid" => grant.uid = owner("uid", value)?,
-        "gid" => grant.gid = owner("gid", value)?,
-        "mode" => grant.mode = mode(value)?,
-        "on-change" => on_change(grant, value)?,
-        _ => return Err(unknown(key)),
+        "uid" => grant.uid = parse_owner_id("uid", value)?,
+        "gid" => grant.gid = parse_owner_id("gid", value)?,
+        "mode" => grant.mode = parse_mode(value)?,
+        "on-change" => set_on_change(grant, value)?,
+        _ => return Err(unknown_key_error(key)),
     }
     Ok(())
 }
 
-const KEYS: [&str; 7] = ["source", "src", "target", "uid", "gid", "mode", "on-change"];
-
-fn unknown(key: &str) -> Report {
+fn unknown_key_error(key: &str) -> Report {
     let report = Report::usage(format!("invalid field in secret request: {key}"));
     match did_you_mean::suggest(key, KEYS.into_iter()) {
-        Some(near) => report.hint(format!("did you mean {near}? {GRAMMAR}")),
-        None => report.hint(GRAMMAR),
+        Some(suggestion) => report.hint(format!("did you mean {suggestion}? {SYNTAX_HINT}")),
+        None => report.hint(SYNTAX_HINT),
     }
 }
 
-/// Parses `NAME`, or `NAME@N` for a fixed version.
+/// Sets the grant's secret from `NAME`, or from `NAME@N`, which also pins the grant to version N.
 fn set_source(grant: &mut v1::Grant, value: &str) -> Result<(), Report> {
-    let Some((name, number)) = value.split_once('@') else {
+    let Some((name, version)) = value.split_once('@') else {
         value.clone_into(&mut grant.secret_name);
         grant.pinned = 0;
         return Ok(());
     };
-    let invalid = || refuse(format!("invalid version in source '{value}': expected a positive number after @"));
-    grant.pinned = number.parse().ok().filter(|number| *number > 0).ok_or_else(invalid)?;
+    let Ok(version @ 1..) = version.parse() else {
+        return Err(syntax_error(format!("invalid version in source '{value}': expected a positive number after @")));
+    };
+    grant.pinned = version;
     name.clone_into(&mut grant.secret_name);
     Ok(())
 }
 
-/// Parses an owner. Docker accepts any text here and fails when the task starts; this function refuses it now.
-fn owner(key: &str, value: &str) -> Result<u32, Report> {
-    value.parse().map_err(|_| refuse(format!("invalid {key} '{value}': expected a number (names are not resolved)")))
+/// Parses a numeric user or group id. Docker accepts a name here and fails only when the task starts, but it is more
+/// helpful to refuse the name immediately.
+fn parse_owner_id(key: &str, value: &str) -> Result<u32, Report> {
+    value
+        .parse()
+        .map_err(|_| syntax_error(format!("invalid {key} '{value}': expected a number (names are not resolved)")))
 }
 
-/// Parses permissions. `0400`, `0o400` and `400` are the same mode, because permissions are never decimal.
-fn mode(value: &str) -> Result<u32, Report> {
-    let lower = value.to_ascii_lowercase();
-    let prefixes = [("0x", 16), ("0o", 8), ("0b", 2)];
-    let after = prefixes.iter().find_map(|(prefix, radix)| Some((lower.strip_prefix(prefix)?, *radix)));
-    let (digits, radix) = after.unwrap_or((lower.as_str(), 8));
-    // `from_str_radix` would accept a sign.
-    let parsed = if digits.starts_with(['+', '-']) { None } else { u32::from_str_radix(digits, radix).ok() };
-    let Some(mode) = parsed else {
-        return Err(refuse(format!("invalid mode specified: {value} is not a number such as 0400")));
+/// Parses the permissions of a file. A number without a prefix is octal, so `0400`, `0o400` and `400` are equal.
+fn parse_mode(value: &str) -> Result<u32, Report> {
+    let lowercase = value.to_ascii_lowercase();
+    let (digits, radix) = match lowercase.split_at_checked(2) {
+        Some(("0x", digits)) => (digits, 16),
+        Some(("0o", digits)) => (digits, 8),
+        Some(("0b", digits)) => (digits, 2),
+        _ => (lowercase.as_str(), 8),
+    };
+    // A sign needs its own check, because `from_str_radix` accepts one.
+    let has_sign = digits.starts_with(['+', '-']);
+    let mode = match u32::from_str_radix(digits, radix) {
+        Ok(mode) if !has_sign => mode,
+        _ => return Err(syntax_error(format!("invalid mode specified: {value} is not a number such as 0400"))),
     };
     if mode > 0o777 {
-        return Err(refuse(format!(
+        return Err(syntax_error(format!(
             "invalid mode specified: {value} contains bits other than permission bits (at most 0777)"
         )));
     }
     Ok(mode)
 }
 
-/// Parses `auto`, `swap`, `restart` or `signal:NAME`. Without this field, the cluster decides.
-fn on_change(grant: &mut v1::Grant, value: &str) -> Result<(), Report> {
-    let (word, signal) = value.split_once(':').unwrap_or((value, ""));
-    let choice = OnChange::of_word(word).filter(|choice| signal.is_empty() || *choice == OnChange::Signal);
-    let invalid = || refuse(format!("invalid on-change '{value}': expected auto, swap, restart or signal:NAME"));
-    grant.set_on_change(choice.ok_or_else(invalid)?);
-    if choice == Some(OnChange::Signal) {
-        grant.signal = signal_name(if signal.is_empty() { "HUP" } else { signal });
+/// Sets how the task reacts to a new value: `auto`, `swap`, `restart` or `signal:NAME`. The default signal is SIGHUP.
+fn set_on_change(grant: &mut v1::Grant, value: &str) -> Result<(), Report> {
+    let (action, signal) = value.split_once(':').unwrap_or((value, ""));
+    match OnChange::of_word(action) {
+        Some(OnChange::Signal) => {
+            grant.set_on_change(OnChange::Signal);
+            grant.signal = signal_name(if signal.is_empty() { "HUP" } else { signal });
+            Ok(())
+        }
+        Some(action) if signal.is_empty() => {
+            grant.set_on_change(action);
+            Ok(())
+        }
+        _ => Err(syntax_error(format!("invalid on-change '{value}': expected auto, swap, restart or signal:NAME"))),
     }
-    Ok(())
 }
 
 #[cfg(test)]
@@ -201,7 +243,7 @@ mod tests {
         assert_eq!(hint("db:/run/x"), "write source=db,target=/run/x instead");
         assert_eq!(hint("db@1"), "write source=db@1 instead");
         for without_long_form in ["db@latest", ":x", "db:/run/x:ro"] {
-            assert_eq!(hint(without_long_form), GRAMMAR);
+            assert_eq!(hint(without_long_form), SYNTAX_HINT);
         }
     }
 
@@ -224,11 +266,11 @@ mod tests {
     #[test]
     fn modes_are_octal_with_or_without_a_prefix() {
         for text in ["0400", "0o400", "400", "0x100", "0b100000000"] {
-            assert_eq!(mode(text).unwrap(), 0o400, "{text}");
+            assert_eq!(parse_mode(text).unwrap(), 0o400, "{text}");
         }
-        assert_eq!(mode("0").unwrap(), 0);
+        assert_eq!(parse_mode("0").unwrap(), 0);
         for text in ["", "rw", "+1", "0o", "4294967296", "01000", "288"] {
-            assert!(mode(text).is_err(), "{text}");
+            assert!(parse_mode(text).is_err(), "{text}");
         }
     }
 

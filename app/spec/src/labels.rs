@@ -1,22 +1,22 @@
-//! Parses labels written as `key=value`; the last value of a key counts.
-//!
-//! Docker does the same. Scripts rely on it when they append options to a command line that already has some.
+//! Parses labels that are written as `key=value`.
 
 use std::collections::BTreeMap;
 
 use wardroom_report::Report;
 
-/// Refuses the first text without a key.
-pub fn parse(texts: &[String]) -> Result<BTreeMap<String, String>, Report> {
-    let label = |text: &String| {
-        let (key, value) = text.split_once('=').unwrap_or((text, ""));
+/// Parses `key=value` arguments. A key without `=` has an empty value. If a key is repeated, its last value is used, as
+/// in Docker: scripts rely on that when they append options to an existing command line.
+pub fn parse(arguments: &[String]) -> Result<BTreeMap<String, String>, Report> {
+    let mut labels = BTreeMap::new();
+    for argument in arguments {
+        let (key, value) = argument.split_once('=').unwrap_or((argument, ""));
         if key.trim().is_empty() {
-            let message = format!("invalid label '{text}': the key before = is missing");
+            let message = format!("invalid label '{argument}': the key before = is missing");
             return Err(Report::usage(message).hint("write -l key=value"));
         }
-        Ok((key.to_owned(), value.to_owned()))
-    };
-    texts.iter().map(label).collect()
+        labels.insert(key.to_owned(), value.to_owned());
+    }
+    Ok(labels)
 }
 
 #[cfg(test)]
@@ -27,10 +27,10 @@ mod tests {
 
     #[test]
     fn the_last_value_of_a_key_counts() {
-        let found = parse(&["a=1", "b", "a=2", "c=x=y"].map(String::from)).unwrap();
+        let labels = parse(&["a=1", "b", "a=2", "c=x=y"].map(String::from)).unwrap();
         let expected = [("a", "2"), ("b", ""), ("c", "x=y")];
         let expected = expected.map(|(key, value)| (key.to_owned(), value.to_owned()));
-        assert_eq!(found, BTreeMap::from(expected));
+        assert_eq!(labels, BTreeMap::from(expected));
         let report = parse(&["a=1", " =2"].map(String::from)).unwrap_err();
         assert_eq!(report.message, "invalid label ' =2': the key before = is missing");
     }

@@ -1,4 +1,4 @@
-//! Parses and prints what describes a service: stack files, grants, ports and the values of settings.
+//! Parses and prints descriptions of services: stack files, grants, ports and the values of settings.
 //!
 //! Nothing here does I/O. The caller provides the contents of files and the variables of the environment.
 //!
@@ -8,8 +8,8 @@
 //! | [`setting_text`], [`executors`] | the values of a service's settings, and the executors that they apply to |
 //! | [`grant`], [`ports`], [`mounts`], [`networks`], [`labels`] | the elements of a service's lists |
 //! | [`duration`], [`size`], [`csv_option`] | the syntax of single values |
-//! | [`enum_names`], [`config_name`], [`did_you_mean`] | names for people |
-#![allow(unreachable_pub)] // in a private module, `pub` means "for the other modules"
+//! | [`enum_names`], [`config_name`], [`did_you_mean`] | display names, and suggestions for mistyped names |
+#![allow(unreachable_pub)] // private modules use `pub` for items that other modules of this crate need
 
 pub mod compose;
 pub mod config_name;

@@ -3,15 +3,18 @@
 use wardroom_api::v1;
 
 /// Adds the service to a network, or replaces its settings on that network.
+// RENAME: join_network
 pub fn join(run: &mut v1::RunSpec, network: v1::NetworkUse) {
     if !run.networks.contains(&network.name) {
         run.networks.push(network.name.clone());
     }
-    let is_plain = network == v1::NetworkUse { name: network.name.clone(), ..v1::NetworkUse::default() };
+
+    // `options.networks` lists only the networks on which the service has settings of its own.
     if let Some(options) = &mut run.options {
-        options.networks.retain(|other| other.name != network.name);
+        options.networks.retain(|existing| existing.name != network.name);
     }
-    if !is_plain {
+    let without_settings = v1::NetworkUse { name: network.name.clone(), ..v1::NetworkUse::default() };
+    if network != without_settings {
         run.options.get_or_insert_default().networks.push(network);
     }
 }

@@ -5,10 +5,12 @@ use wardroom_api::v1::{self, Protocol};
 use wardroom_engine::ports::PortBinding;
 use wardroom_report::Report;
 
+/// The hint for an invalid `--publish` option.
+// RENAME: SYNTAX_HINT
 pub const EXAMPLE: &str = "--publish 8080:80, or --publish published=8080,target=80,protocol=tcp";
 
-/// The most ports in a range. A typing error could otherwise create thousands of entries.
-const LONGEST_RANGE: u32 = 1_000;
+/// The maximum number of ports in a range. Without a limit, a typo could create thousands of entries.
+const RANGE_LENGTH_MAX: u32 = 1_000;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PortError {
@@ -20,7 +22,7 @@ pub enum PortError {
     UnequalRanges,
 }
 
-/// Consecutive ports, from 1 to 65535. Never empty.
+/// A non-empty range of ports between 1 and 65535, which includes both ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PortRange {
     first: u32,
@@ -31,13 +33,12 @@ impl PortRange {
     /// Parses `80` or `80-90`.
     pub fn parse(text: &str) -> Option<Self> {
         let (first, last) = text.split_once('-').unwrap_or((text, text));
-        let port = |text: &str| {
-            let digits = text.bytes().all(|byte| byte.is_ascii_digit());
-            text.parse::<u16>().ok().filter(|port| digits && *port > 0).map(u32::from)
-        };
-        let first = port(first)?;
-        let last = port(last)?;
-        (first <= last).then_some(Self { first, last })
+        let first = parse_port_number(first)?;
+        let last = parse_port_number(last)?;
+        if first > last {
+            return None;
+        }
+        Some(Self { first, last })
     }
 
     pub fn count(self) -> u32 {
@@ -45,9 +46,19 @@ impl PortRange {
     }
 }
 
+/// Parses a number from 1 to 65535. Only digits are accepted, so `+80` is invalid.
+fn parse_port_number(text: &str) -> Option<u32> {
+    if !text.bytes().all(|byte| byte.is_ascii_digit()) {
+        return None;
+    }
+    let port: u16 = text.parse().ok()?;
+    if port == 0 { None } else { Some(u32::from(port)) }
+}
+
 /// The parts of `[[ADDRESS:]PUBLISHED:]TARGET[/PROTOCOL]`. Each of the ports may be a range.
 struct ShortForm<'a> {
     address: &'a str,
+    /// Stays text, because `docker run` accepts a published port of `0` and services do not.
     published: &'a str,
     target: PortRange,
     protocol: Protocol,
@@ -55,40 +66,42 @@ struct ShortForm<'a> {
 
 impl<'a> ShortForm<'a> {
     fn parse(text: &'a str) -> Result<Self, PortError> {
-        let (ports, kind) = text.split_once('/').unwrap_or((text, "tcp"));
-        let (published, target) = ports.rsplit_once(':').unwrap_or(("", ports));
-        let (address, published) = published.rsplit_once(':').unwrap_or(("", published));
+        let (ports, protocol_name) = text.split_once('/').unwrap_or((text, "tcp"));
+        let (host_side, target) = ports.rsplit_once(':').unwrap_or(("", ports));
+        let (address, published) = host_side.rsplit_once(':').unwrap_or(("", host_side));
         Ok(Self {
             address: address.trim_start_matches('[').trim_end_matches(']'),
             published,
             target: PortRange::parse(target).ok_or(PortError::Syntax)?,
-            protocol: protocol(kind).map_err(|_| PortError::Syntax)?,
+            protocol: protocol(protocol_name).map_err(|_| PortError::Syntax)?,
         })
     }
 
-    fn published(&self) -> Result<Option<PortRange>, PortError> {
+    /// Parses the published ports. Returns `None` if they were omitted.
+    fn published_range(&self) -> Result<Option<PortRange>, PortError> {
         if self.published.is_empty() {
             return Ok(None);
         }
-        PortRange::parse(self.published).map(Some).ok_or(PortError::Syntax)
-    }
-
-    fn expand(&self, published: Option<PortRange>) -> Result<Vec<v1::Port>, PortError> {
-        expand_ports(published, self.target, self.protocol, self.address)
+        let range = PortRange::parse(self.published).ok_or(PortError::Syntax)?;
+        Ok(Some(range))
     }
 }
 
-/// Parses the short form of a service's ports, on command lines and in stack files.
+/// Parses the short form of a service's ports, such as `8080:80/tcp`. A range results in one entry for each port.
+// RENAME: parse_short_ports
 pub fn short_ports(text: &str) -> Result<Vec<v1::Port>, PortError> {
     let form = ShortForm::parse(text)?;
-    form.expand(form.published()?)
+    expand_ports(form.published_range()?, form.target, form.protocol, form.address)
 }
 
-/// Parses the short form of `docker run`, which also lets the engine choose the host's port: any with `0:80`, or one
-/// of a range with `8000-8010:80`.
+/// Parses the short form of ports as `docker run` does. Unlike a service's ports, it can let the engine choose the port
+/// on the host: any free port with `0:80`, or one from a range with `8000-8010:80`.
+// RENAME: parse_short_bindings
 pub fn short_bindings(text: &str) -> Result<Vec<PortBinding>, PortError> {
     let form = ShortForm::parse(text)?;
-    let mut published = if form.published == "0" { None } else { form.published()? };
+    let mut published = if form.published == "0" { None } else { form.published_range()? };
+
+    // A range that is mapped to a single target is one binding, for which the engine picks a port from that range.
     let mut last_choice = None;
     if let Some(range) = &mut published
         && range.count() > 1
@@ -97,34 +110,41 @@ pub fn short_bindings(text: &str) -> Result<Vec<PortBinding>, PortError> {
         last_choice = Some(range.last);
         range.last = range.first;
     }
-    Ok(form.expand(published)?.into_iter().map(|port| PortBinding { port, last_choice }).collect())
+
+    let ports = expand_ports(published, form.target, form.protocol, form.address)?;
+    Ok(ports.into_iter().map(|port| PortBinding { port, last_choice }).collect())
 }
 
-/// Returns one port for each number of the ranges, which must have the same length. Without `published`, the engine
-/// chooses the ports of the node.
+/// Pairs each target port with the corresponding published port. Both ranges must have the same length. If `published`
+/// is `None`, every published port is 0, which lets the engine choose a port on the node.
 pub fn expand_ports(
     published: Option<PortRange>,
     target: PortRange,
     protocol: Protocol,
     address: &str,
 ) -> Result<Vec<v1::Port>, PortError> {
-    if target.count() > LONGEST_RANGE {
+    if target.count() > RANGE_LENGTH_MAX {
         return Err(PortError::RangeTooLong);
     }
     if published.is_some_and(|published| published.count() != target.count()) {
         return Err(PortError::UnequalRanges);
     }
-    let port = |offset: u32| v1::Port {
-        published: published.map_or(0, |published| published.first + offset),
+    let ports = (0..target.count()).map(|offset| v1::Port {
+        published: match published {
+            Some(range) => range.first + offset,
+            None => 0,
+        },
         target: target.first + offset,
         protocol: protocol.into(),
         address: address.to_owned(),
         on_host: false,
-    };
-    Ok((0..target.count()).map(port).collect())
+    });
+    Ok(ports.collect())
 }
 
+/// Parses `tcp`, `udp` or `sctp`, ignoring case.
+// RENAME: parse_protocol
 pub fn protocol(text: &str) -> Result<Protocol, Report> {
-    let expected = || Report::usage(format!("invalid protocol '{text}': expected tcp, udp or sctp")).hint(EXAMPLE);
-    Protocol::of_word(&text.to_lowercase()).ok_or_else(expected)
+    Protocol::of_word(&text.to_lowercase())
+        .ok_or_else(|| Report::usage(format!("invalid protocol '{text}': expected tcp, udp or sctp")).hint(EXAMPLE))
 }

@@ -3,13 +3,16 @@
 use std::ops::RangeInclusive;
 use std::str::FromStr;
 
-use wardroom_api::v1::{Device, HealthCheck, Ulimit};
+use wardroom_api::v1::{Device, HealthCheck, ServiceSpec, Ulimit};
 use wardroom_api::{MODES, Words, value_of, word_of};
 use wardroom_engine::settings::{Form, constraint, signal_name};
 
 use crate::{duration, size};
 
-/// Why a text is not a value of a setting. The `String` of a variant is that text.
+/// The number of tasks of a replicated service that does not specify one.
+pub(crate) const DEFAULT_REPLICAS: u32 = 1;
+
+/// Why a text is not a valid value for a setting. A variant with a `String` contains the invalid text.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SettingError {
     #[error("expected a number from {} to {}, not {number}", limits.start(), limits.end())]
@@ -39,164 +42,163 @@ pub enum SettingError {
     Duration(#[from] duration::DurationError),
 }
 
-/// Sets a value, or adds it to a list. Replaces an entry with the same name.
-pub fn put<O>(form: &Form<O>, written: &str, to: &mut O) -> Result<(), SettingError> {
+/// Parses `text` as the value of a setting, and stores it in `object`. `form` gives the type of the setting and access
+/// to its field. If the setting is a list, the value is added to it, and replaces any entry with the same name.
+// RENAME: set_value
+pub fn put<O>(form: &Form<O>, text: &str, object: &mut O) -> Result<(), SettingError> {
     match form {
-        Form::Text(at) => written.clone_into(at(to)),
-        Form::Signal(at) => *at(to) = signal(written),
-        Form::Switch(at) => *at(to) = switch(written)?,
-        Form::Number(at, limits) => {
-            let number = whole(written, *limits.start())?;
-            if !limits.contains(&number) {
-                return Err(SettingError::OutOfRange { number, limits: RangeInclusive::clone(limits) });
-            }
-            *at(to) = number;
+        Form::Text(field) => text.clone_into(field(object)),
+        Form::Signal(field) => *field(object) = signal(text),
+        Form::Switch(field) => *field(object) = parse_bool(text)?,
+        Form::Number(field, limits) => *field(object) = parse_integer_within(text, limits)?,
+        Form::Count(field) => *field(object) = parse_integer(text, 0)?,
+        Form::Attempts(field) => *field(object) = parse_integer(text, 0)?,
+        Form::Bytes(field) => *field(object) = size::parse_bytes(text)?,
+        Form::Cpus(field) => *field(object) = size::parse_cpus(text)?,
+        Form::Span(field) => *field(object) = duration::millis(duration::parse(text)?),
+        Form::OptionalSpan(field) => *field(object) = Some(duration::millis(duration::parse(text)?)),
+        Form::Ratio(field) => *field(object) = size::parse_ratio(text)?,
+        Form::Permissions(field) => *field(object) = parse_permissions(text)?,
+        Form::Choice(field, names) => *field(object) = parse_choice(text, names)?,
+        Form::Texts(field) => add_or_replace(field(object), text.to_owned(), Clone::clone),
+        Form::Either(field, opposite_field) => {
+            opposite_field(object).retain(|name| !name.eq_ignore_ascii_case(text));
+            add_or_replace(field(object), text.to_owned(), |name| name.to_uppercase());
         }
-        Form::Count(at) => *at(to) = whole(written, 0)?,
-        Form::Attempts(at) => *at(to) = whole(written, 0)?,
-        Form::Bytes(at) => *at(to) = size::bytes(written)?,
-        Form::Cpus(at) => *at(to) = size::cpus(written)?,
-        Form::Span(at) => *at(to) = duration::parse(written).map(duration::millis)?,
-        Form::OptionalSpan(at) => *at(to) = Some(duration::parse(written).map(duration::millis)?),
-        Form::Ratio(at) => *at(to) = size::ratio(written)?,
-        Form::Permissions(at) => *at(to) = permissions(written)?,
-        Form::Choice(at, words) => {
-            *at(to) = value_of(words, &written.to_lowercase())
-                .ok_or_else(|| SettingError::UnknownChoice { choices: choices(words) })?;
+        Form::Hosts(field) => {
+            let host = parse_host(text)?;
+            add_or_replace(field(object), host, Clone::clone);
         }
-        Form::Texts(at) => put_into(at(to), written.to_owned(), Clone::clone),
-        Form::Either(at, other) => {
-            other(to).retain(|name| !name.eq_ignore_ascii_case(written));
-            put_into(at(to), written.to_owned(), |name| name.to_uppercase());
+        Form::Constraints(field) => {
+            let constraint = constraint(text).ok_or(SettingError::Constraint)?;
+            add_or_replace(field(object), constraint, Clone::clone);
         }
-        Form::Hosts(at) => {
-            // Only an address can contain colons, so the first one ends the name.
-            let host = written.replacen('=', ":", 1);
-            if host.split_once(':').is_none_or(|(name, address)| name.is_empty() || address.is_empty()) {
-                return Err(SettingError::Host(written.to_owned()));
-            }
-            put_into(at(to), host, Clone::clone);
+        Form::Command(field) => *field(object) = shlex::split(text).ok_or(SettingError::UnclosedQuote)?,
+        // As in Docker, an empty command selects the health check that the image defines.
+        Form::Test(field) if text.is_empty() => field(object).clear(),
+        Form::Test(field) => *field(object) = vec!["CMD-SHELL".to_owned(), text.to_owned()],
+        Form::Pairs(field) => {
+            let (name, value) = parse_pair(text)?;
+            field(object).insert(name.to_owned(), value.to_owned());
         }
-        Form::Constraints(at) => {
-            let constraint = constraint(written).ok_or(SettingError::Constraint)?;
-            put_into(at(to), constraint, Clone::clone);
+        Form::Labels(field) | Form::LogOptions(field) => {
+            let (name, value) = parse_label(text)?;
+            field(object).insert(name.to_owned(), value.to_owned());
         }
-        Form::Command(at) => {
-            *at(to) = shlex::split(written).ok_or(SettingError::UnclosedQuote)?;
-        }
-        // As in Docker, an empty command means the check of the image.
-        Form::Test(at) if written.is_empty() => at(to).clear(),
-        Form::Test(at) => *at(to) = vec!["CMD-SHELL".to_owned(), written.to_owned()],
-        Form::Pairs(at) => {
-            let (name, value) = pair(written)?;
-            at(to).insert(name.to_owned(), value.to_owned());
-        }
-        Form::Labels(at) | Form::LogOptions(at) => {
-            let (name, value) = written.split_once('=').unwrap_or((written, ""));
-            if name.is_empty() {
-                return Err(SettingError::Pair(written.to_owned()));
-            }
-            at(to).insert(name.to_owned(), value.to_owned());
-        }
-        Form::Ulimits(at) => put_into(at(to), ulimit(written)?, |limit| limit.name.clone()),
-        Form::Devices(at) => put_into(at(to), device(written), |device| device.container.clone()),
-        Form::NoHealthCheck(at) => {
-            if switch(written)? {
-                *at(to) = Some(HealthCheck { test: vec!["NONE".to_owned()], ..HealthCheck::default() });
+        Form::Ulimits(field) => add_or_replace(field(object), parse_ulimit(text)?, |limit| limit.name.clone()),
+        Form::Devices(field) => add_or_replace(field(object), parse_device(text), |device| device.container.clone()),
+        Form::NoHealthCheck(field) => {
+            if parse_bool(text)? {
+                *field(object) = Some(HealthCheck { test: vec!["NONE".to_owned()], ..HealthCheck::default() });
             }
         }
-        Form::Mode(at) => {
-            let mode = MODES.iter().find(|(word, ..)| *word == written);
-            let (_, global, job) =
-                mode.ok_or_else(|| SettingError::UnknownChoice { choices: MODES.map(|(word, ..)| word).into() })?;
-            let spec = at(to);
-            spec.global = *global;
-            spec.replicas = u32::from(!global);
-            spec.run.get_or_insert_default().options.get_or_insert_default().job = *job;
+        Form::Mode(field) => {
+            let mode = parse_service_mode(text)?;
+            mode.apply_to(field(object));
         }
-        // Their elements have settings of their own.
+        // The callers parse these lists themselves, because one text is not enough to describe their elements.
         Form::Environment(_) | Form::Part(_) => {}
     }
     Ok(())
 }
 
-/// Removes a value from a list, by its name or its full text. Returns whether it was there.
-pub fn remove<O>(form: &Form<O>, written: &str, from: &mut O) -> bool {
-    let named = |text: &str, separator| text == written || text.split(separator).next() == Some(written);
+/// Removes the entries that `text` identifies from a list setting. Returns whether any entry was removed.
+// RENAME: remove_value
+pub fn remove<O>(form: &Form<O>, text: &str, object: &mut O) -> bool {
     match form {
-        Form::Texts(at) | Form::Either(at, _) => take(at(from), |text| text == written),
-        Form::Constraints(at) => take(at(from), |text| constraint(written).as_ref() == Some(text)),
-        Form::Hosts(at) => take(at(from), |host| named(host, ':')),
-        Form::Pairs(at) | Form::Labels(at) | Form::LogOptions(at) => at(from).remove(written).is_some(),
-        Form::Ulimits(at) => take(at(from), |limit| limit.name == written),
-        Form::Devices(at) => take(at(from), |device| device.host == written),
+        Form::Texts(field) | Form::Either(field, _) => remove_matching(field(object), |entry| entry == text),
+        Form::Constraints(field) => remove_matching(field(object), |entry| constraint(text).as_ref() == Some(entry)),
+        // A host is identified by `NAME:ADDRESS`, or by its name alone.
+        Form::Hosts(field) => {
+            remove_matching(field(object), |host| host == text || host.split(':').next() == Some(text))
+        }
+        Form::Pairs(field) | Form::Labels(field) | Form::LogOptions(field) => field(object).remove(text).is_some(),
+        Form::Ulimits(field) => remove_matching(field(object), |limit| limit.name == text),
+        Form::Devices(field) => remove_matching(field(object), |device| device.host == text),
         _ => false,
     }
 }
 
-/// The values as text. Empty if they are those of a new object.
-pub fn texts<O: Default>(form: &Form<O>, of: &mut O) -> Vec<String> {
-    let written = all_texts(form, of);
-    if written == all_texts(form, &mut O::default()) { Vec::new() } else { written }
+/// Formats a setting like [`all_texts`], but returns an empty list if the setting has its default value.
+// RENAME: format_unless_default
+pub fn texts<O: Default>(form: &Form<O>, object: &mut O) -> Vec<String> {
+    let values = all_texts(form, object);
+    let default_values = all_texts(form, &mut O::default());
+    if values == default_values { Vec::new() } else { values }
 }
 
-/// The values as text, also those of a new object.
-pub fn all_texts<O>(form: &Form<O>, of: &mut O) -> Vec<String> {
-    let one = |text: String| if text.is_empty() { Vec::new() } else { vec![text] };
+/// Formats the value that a setting has in `object`. A list setting results in one text for each entry. The object must
+/// be mutable only because the accessors in [`Form`] require that.
+// RENAME: format_values
+pub fn all_texts<O>(form: &Form<O>, object: &mut O) -> Vec<String> {
     match form {
-        Form::Text(at) | Form::Signal(at) => one(at(of).clone()),
-        Form::Switch(at) => one(at(of).to_string()),
-        Form::Number(at, _) | Form::Bytes(at) => one(at(of).to_string()),
-        Form::Count(at) => one(at(of).to_string()),
-        Form::Attempts(at) => one(at(of).to_string()),
-        Form::Cpus(at) => one(size::decimal(*at(of), 1_000_000_000)),
-        Form::Span(at) => one(duration::text(*at(of))),
-        Form::OptionalSpan(at) => at(of).map(duration::text).into_iter().collect(),
-        Form::Ratio(at) => one(size::decimal((*at(of)).into(), 1_000_000)),
-        Form::Permissions(at) => one(format!("{:04o}", at(of))),
-        Form::Choice(at, words) => one(word_of(words, *at(of)).to_owned()),
-        Form::Texts(at)
-        | Form::Either(at, _)
-        | Form::Hosts(at)
-        | Form::Constraints(at)
-        | Form::Command(at)
-        | Form::Test(at)
-        | Form::Environment(at) => at(of).clone(),
-        Form::Pairs(at) | Form::Labels(at) | Form::LogOptions(at) => {
-            at(of).iter().map(|(name, value)| format!("{name}={value}")).collect()
+        Form::Text(field) | Form::Signal(field) => list_unless_empty(field(object).clone()),
+        Form::Switch(field) => list_unless_empty(field(object).to_string()),
+        Form::Number(field, _) | Form::Bytes(field) => list_unless_empty(field(object).to_string()),
+        Form::Count(field) => list_unless_empty(field(object).to_string()),
+        Form::Attempts(field) => list_unless_empty(field(object).to_string()),
+        Form::Cpus(field) => list_unless_empty(size::format_decimal(*field(object), 1_000_000_000)),
+        Form::Span(field) => list_unless_empty(duration::text(*field(object))),
+        Form::OptionalSpan(field) => match *field(object) {
+            Some(milliseconds) => vec![duration::text(milliseconds)],
+            None => Vec::new(),
+        },
+        Form::Ratio(field) => list_unless_empty(size::format_decimal(i64::from(*field(object)), 1_000_000)),
+        Form::Permissions(field) => list_unless_empty(format!("{:04o}", field(object))),
+        Form::Choice(field, names) => list_unless_empty(word_of(names, *field(object)).to_owned()),
+        Form::Texts(field)
+        | Form::Either(field, _)
+        | Form::Hosts(field)
+        | Form::Constraints(field)
+        | Form::Command(field)
+        | Form::Test(field)
+        | Form::Environment(field) => field(object).clone(),
+        Form::Pairs(field) | Form::Labels(field) | Form::LogOptions(field) => {
+            field(object).iter().map(|(name, value)| format!("{name}={value}")).collect()
         }
-        Form::Ulimits(at) => at(of).iter().map(ulimit_text).collect(),
-        Form::Devices(at) => {
-            let text = |it: &Device| format!("{}:{}:{}", it.host, it.container, it.permissions);
-            at(of).iter().map(text).collect()
-        }
-        // The other settings of the health check show it, and the elements of a list have settings of their own.
+        Form::Ulimits(field) => field(object).iter().map(format_ulimit).collect(),
+        Form::Devices(field) => field(object).iter().map(format_device).collect(),
+        // A disabled health check appears as the test `NONE`. The callers format the elements of a `Part` themselves.
         Form::NoHealthCheck(_) | Form::Part(_) => Vec::new(),
-        Form::Mode(at) => one(at(of).mode().to_owned()),
+        Form::Mode(field) => list_unless_empty(field(object).mode().to_owned()),
     }
 }
 
-/// The words of an enum, each once, and without second words for the same value.
-pub fn choices(words: Words) -> Vec<&'static str> {
-    let all = words.iter().copied();
-    let first = all.filter(|&(word, value)| word_of(words, value) == word && value_of(words, word) == Some(value));
-    first.map(|(word, _)| word).collect()
+/// Returns a list that contains only `text`, or an empty list if the text is empty.
+fn list_unless_empty(text: String) -> Vec<String> {
+    if text.is_empty() { Vec::new() } else { vec![text] }
 }
 
-fn put_into<T, K: PartialEq>(list: &mut Vec<T>, value: T, name: impl Fn(&T) -> K) {
-    match list.iter_mut().find(|other| name(other) == name(&value)) {
-        Some(other) => *other = value,
-        None => list.push(value),
+/// Returns the names of an enum's values to offer to the user, without aliases or repeated names.
+// RENAME: choice_names
+pub fn choices(names: Words) -> Vec<&'static str> {
+    let mut choices = Vec::new();
+    for &(name, value) in names {
+        let is_main_name_of_value = word_of(names, value) == name;
+        let is_main_value_of_name = value_of(names, name) == Some(value);
+        if is_main_name_of_value && is_main_value_of_name {
+            choices.push(name);
+        }
+    }
+    choices
+}
+
+/// Replaces the first entry that has the same key as `new_entry`, or appends `new_entry` if there is none.
+fn add_or_replace<T, K: PartialEq>(list: &mut Vec<T>, new_entry: T, key_of: impl Fn(&T) -> K) {
+    match list.iter_mut().find(|entry| key_of(entry) == key_of(&new_entry)) {
+        Some(entry) => *entry = new_entry,
+        None => list.push(new_entry),
     }
 }
 
-fn take<T>(list: &mut Vec<T>, is_selected: impl Fn(&T) -> bool) -> bool {
-    let before = list.len();
-    list.retain(|value| !is_selected(value));
-    list.len() < before
+/// Removes all matching entries, and returns whether there were any.
+fn remove_matching<T>(list: &mut Vec<T>, matches: impl Fn(&T) -> bool) -> bool {
+    let length_before = list.len();
+    list.retain(|entry| !matches(entry));
+    list.len() < length_before
 }
 
-pub fn switch(text: &str) -> Result<bool, SettingError> {
+pub fn parse_bool(text: &str) -> Result<bool, SettingError> {
     match text.to_ascii_lowercase().as_str() {
         "true" | "yes" | "on" | "y" | "1" => Ok(true),
         "false" | "no" | "off" | "n" | "0" => Ok(false),
@@ -204,35 +206,81 @@ pub fn switch(text: &str) -> Result<bool, SettingError> {
     }
 }
 
-fn whole<T: FromStr + PartialOrd + Copy>(text: &str, least: T) -> Result<T, SettingError> {
-    let number = text.parse::<T>().ok().filter(|number| *number >= least);
-    number.ok_or_else(|| SettingError::WholeNumber(text.to_owned()))
+fn parse_integer<T: FromStr + PartialOrd + Copy>(text: &str, minimum: T) -> Result<T, SettingError> {
+    match text.parse::<T>() {
+        Ok(number) if number >= minimum => Ok(number),
+        _ => Err(SettingError::WholeNumber(text.to_owned())),
+    }
 }
 
-/// Parses octal permissions, with the sticky bit and those that set the user or group.
-fn permissions(text: &str) -> Result<u32, SettingError> {
+fn parse_integer_within(text: &str, limits: &RangeInclusive<i64>) -> Result<i64, SettingError> {
+    let number = parse_integer(text, *limits.start())?;
+    if !limits.contains(&number) {
+        return Err(SettingError::OutOfRange { number, limits: limits.clone() });
+    }
+    Ok(number)
+}
+
+/// Returns the enum value that has this name, ignoring case.
+fn parse_choice(text: &str, names: Words) -> Result<i32, SettingError> {
+    value_of(names, &text.to_lowercase()).ok_or_else(|| SettingError::UnknownChoice { choices: choices(names) })
+}
+
+/// Parses octal permissions, which may include the setuid, setgid and sticky bits.
+fn parse_permissions(text: &str) -> Result<u32, SettingError> {
     let digits = text.strip_prefix("0o").unwrap_or(text);
-    let mode = u32::from_str_radix(digits, 8).ok().filter(|mode| *mode <= 0o7777);
-    mode.ok_or_else(|| SettingError::Permissions(text.to_owned()))
+    match u32::from_str_radix(digits, 8) {
+        Ok(mode) if mode <= 0o7777 => Ok(mode),
+        _ => Err(SettingError::Permissions(text.to_owned())),
+    }
 }
 
-/// Converts `HUP`, `sighup`, `SIGHUP` and `1` to the same name.
+/// Returns the standard name of a signal: `HUP`, `sighup` and `1` all become `SIGHUP`.
+// RENAME: normalize_signal
 pub fn signal(text: &str) -> String {
-    let by_number = text.parse().ok().and_then(|number: i32| nix::sys::signal::Signal::try_from(number).ok());
-    by_number.map_or_else(|| signal_name(text), |signal| signal.as_str().to_owned())
+    if let Ok(number) = text.parse::<i32>()
+        && let Ok(signal) = nix::sys::signal::Signal::try_from(number)
+    {
+        return signal.as_str().to_owned();
+    }
+    signal_name(text)
 }
 
-fn pair(text: &str) -> Result<(&str, &str), SettingError> {
-    text.split_once('=').filter(|(name, _)| !name.is_empty()).ok_or_else(|| SettingError::Pair(text.to_owned()))
+/// Parses an entry for `/etc/hosts`, written as `NAME:ADDRESS` or `NAME=ADDRESS`. Returns it as `NAME:ADDRESS`.
+fn parse_host(text: &str) -> Result<String, SettingError> {
+    let host = text.replacen('=', ":", 1);
+    // An IPv6 address contains colons, but a name does not, so the first colon ends the name.
+    match host.split_once(':') {
+        Some((name, address)) if !name.is_empty() && !address.is_empty() => Ok(host),
+        _ => Err(SettingError::Host(text.to_owned())),
+    }
 }
 
-fn ulimit(text: &str) -> Result<Ulimit, SettingError> {
-    let (name, limits) = pair(text)?;
+/// Splits `NAME=VALUE`. The name must not be empty.
+fn parse_pair(text: &str) -> Result<(&str, &str), SettingError> {
+    match text.split_once('=') {
+        Some((name, value)) if !name.is_empty() => Ok((name, value)),
+        _ => Err(SettingError::Pair(text.to_owned())),
+    }
+}
+
+/// Splits `NAME=VALUE`. A name without `=` has an empty value.
+fn parse_label(text: &str) -> Result<(&str, &str), SettingError> {
+    let (name, value) = text.split_once('=').unwrap_or((text, ""));
+    if name.is_empty() {
+        return Err(SettingError::Pair(text.to_owned()));
+    }
+    Ok((name, value))
+}
+
+/// Parses `NAME=SOFT:HARD`, or `NAME=LIMIT` for two equal limits. A limit of -1 means unlimited.
+fn parse_ulimit(text: &str) -> Result<Ulimit, SettingError> {
+    let (name, limits) = parse_pair(text)?;
     let (soft, hard) = limits.split_once(':').unwrap_or((limits, limits));
-    Ok(Ulimit { name: name.to_owned(), soft: whole(soft, -1)?, hard: whole(hard, -1)? })
+    Ok(Ulimit { name: name.to_owned(), soft: parse_integer(soft, -1)?, hard: parse_integer(hard, -1)? })
 }
 
-fn ulimit_text(limit: &Ulimit) -> String {
+fn format_ulimit(limit: &Ulimit) -> String {
     if limit.soft == limit.hard {
         format!("{}={}", limit.name, limit.soft)
     } else {
@@ -240,13 +288,39 @@ fn ulimit_text(limit: &Ulimit) -> String {
     }
 }
 
-fn device(text: &str) -> Device {
+/// Parses `HOST_PATH[:CONTAINER_PATH[:PERMISSIONS]]`. By default, both paths are equal and all access is allowed.
+fn parse_device(text: &str) -> Device {
     let mut parts = text.splitn(3, ':');
-    let host = parts.next().unwrap_or_default().to_owned();
-    Device {
-        container: parts.next().unwrap_or(&host).to_owned(),
-        permissions: parts.next().unwrap_or("rwm").to_owned(),
-        host,
+    let host = parts.next().unwrap_or_default();
+    let container = parts.next().unwrap_or(host);
+    let permissions = parts.next().unwrap_or("rwm");
+    Device { host: host.to_owned(), container: container.to_owned(), permissions: permissions.to_owned() }
+}
+
+fn format_device(device: &Device) -> String {
+    format!("{}:{}:{}", device.host, device.container, device.permissions)
+}
+
+/// The meaning of a service's mode, such as `replicated` or `global-job`.
+#[derive(Clone, Copy)]
+struct ServiceMode {
+    is_global: bool,
+    is_job: bool,
+}
+
+impl ServiceMode {
+    /// Sets the mode of a service, and resets its number of replicas to the default for that mode.
+    fn apply_to(self, spec: &mut ServiceSpec) {
+        spec.global = self.is_global;
+        spec.replicas = if self.is_global { 0 } else { DEFAULT_REPLICAS };
+        spec.run.get_or_insert_default().options.get_or_insert_default().job = self.is_job;
+    }
+}
+
+fn parse_service_mode(text: &str) -> Result<ServiceMode, SettingError> {
+    match MODES.iter().find(|(name, ..)| *name == text) {
+        Some(&(_, is_global, is_job)) => Ok(ServiceMode { is_global, is_job }),
+        None => Err(SettingError::UnknownChoice { choices: MODES.map(|(name, ..)| name).into() }),
     }
 }
 
@@ -255,7 +329,7 @@ mod tests {
     #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
     use wardroom_api::Word;
-    use wardroom_api::v1::{FailureAction, ServiceSpec};
+    use wardroom_api::v1::FailureAction;
     use wardroom_engine::settings::SETTINGS;
 
     use super::*;
@@ -315,8 +389,8 @@ mod tests {
     fn words_signals_and_modes_have_several_spellings() {
         assert_eq!(choices(FailureAction::WORDS), ["pause", "continue", "rollback"]);
         assert_eq!(["hup", "SIGHUP", "9", "40"].map(signal), ["SIGHUP", "SIGHUP", "SIGKILL", "40"]);
-        assert_eq!(["1777", "0o755", "0440"].map(|text| permissions(text).unwrap()), [0o1777, 0o755, 0o440]);
-        assert!(permissions("rwx").is_err() && permissions("99").is_err());
+        assert_eq!(["1777", "0o755", "0440"].map(|text| parse_permissions(text).unwrap()), [0o1777, 0o755, 0o440]);
+        assert!(parse_permissions("rwx").is_err() && parse_permissions("99").is_err());
         let score = SETTINGS.iter().find(|setting| setting.key == "oom_score_adj").unwrap();
         let set = |text| put(&score.form, text, &mut ServiceSpec::default()).is_ok();
         assert_eq!(["-1000", "1000", "-1001", "1001"].map(set), [true, true, false, false]);
