@@ -1,74 +1,89 @@
-//! Makes the paths in a merged compose file absolute, so that the written file can be deployed from any folder.
+//! Makes the paths in a merged compose file absolute, so that the file can be saved and deployed from any directory.
 
 use super::resolve::absolute;
-use super::yaml_tree::{Entry, Node, Scalar, Value};
+use super::yaml_tree::{Entry, Node, Value};
 
-/// `folder` is the absolute folder of the first file, to which all paths are relative.
-pub fn absolute_paths(mut root: Node, folder: &str) -> Node {
-    let change = |scalar: &mut Scalar| {
-        // A path below `~` does not depend on the folder.
-        if !scalar.text.starts_with("~/") {
-            scalar.text = absolute(&scalar.text, folder);
-        }
-    };
-    for top in entries(&mut root) {
-        let objects = entries(&mut top.node).iter_mut().flat_map(|object| entries(&mut object.node));
-        for field in objects {
-            match (top.key.as_str(), field.key.as_str()) {
-                ("secrets" | "configs", "file") => path(&mut field.node, &change),
-                ("services", "env_file") => match &mut field.node.value {
-                    Value::List(files) => files.iter_mut().for_each(|file| path(file, &change)),
-                    _ => path(&mut field.node, &change),
-                },
-                ("services", "volumes") => {
-                    if let Value::List(mounts) = &mut field.node.value {
-                        for mount in mounts {
-                            bind(mount, folder);
-                        }
-                    }
+/// Makes the paths of secrets, configs, env files and bind mounts absolute. `directory` is the absolute directory of
+/// the first compose file, to which all paths are relative.
+// RENAME: make_paths_absolute
+pub fn absolute_paths(mut root: Node, directory: &str) -> Node {
+    for section in entries_mut(&mut root) {
+        for object in entries_mut(&mut section.node) {
+            for field in entries_mut(&mut object.node) {
+                match (section.key.as_str(), field.key.as_str()) {
+                    ("secrets" | "configs", "file") => make_file_absolute(&mut field.node, directory),
+                    ("services", "env_file") => make_env_files_absolute(&mut field.node, directory),
+                    ("services", "volumes") => make_bind_mounts_absolute(&mut field.node, directory),
+                    _ => {}
                 }
-                _ => {}
             }
         }
     }
     root
 }
 
-fn entries(node: &mut Node) -> &mut [Entry] {
+/// Returns the entries of a map, or an empty slice for any other node.
+fn entries_mut(node: &mut Node) -> &mut [Entry] {
     match &mut node.value {
         Value::Map(entries) => entries,
         _ => &mut [],
     }
 }
 
-fn path(node: &mut Node, change: &dyn Fn(&mut Scalar)) {
-    if let Value::Scalar(scalar) = &mut node.value
-        && !scalar.is_null()
+/// Makes the path of a file absolute. A path that starts with `~/` is kept, because it is relative to the home
+/// directory and not to `directory`.
+fn make_file_absolute(node: &mut Node, directory: &str) {
+    if let Value::Scalar(path) = &mut node.value
+        && !path.is_null()
+        && !path.text.starts_with("~/")
     {
-        change(scalar);
+        path.text = absolute(&path.text, directory);
     }
 }
 
-/// Changes the source of a bind mount. One below `~` stays, because it does not depend on the folder.
-fn bind(mount: &mut Node, folder: &str) {
-    match &mut mount.value {
-        Value::Scalar(scalar) if scalar.text.starts_with('.') => {
-            if let Some((source, rest)) = scalar.text.split_once(':') {
-                scalar.text = format!("{}:{rest}", absolute(source, folder));
-            }
+/// Makes the value of `env_file:` absolute, which is either one path or a list of paths.
+fn make_env_files_absolute(env_file: &mut Node, directory: &str) {
+    if let Value::List(files) = &mut env_file.value {
+        for file in files {
+            make_file_absolute(file, directory);
         }
-        Value::Map(entries) => {
-            let is = |node: &Node, word: &str| matches!(&node.value, Value::Scalar(scalar) if scalar.text == word);
-            let is_bind = entries.iter().any(|entry| entry.key == "type" && is(&entry.node, "bind"));
-            for source in entries.iter_mut().filter(|entry| is_bind && entry.key == "source") {
-                path(&mut source.node, &|scalar| {
-                    if !scalar.text.starts_with('~') {
-                        scalar.text = absolute(&scalar.text, folder);
-                    }
-                });
+    } else {
+        make_file_absolute(env_file, directory);
+    }
+}
+
+/// Makes the source of each bind mount in a service's `volumes:` absolute.
+fn make_bind_mounts_absolute(volumes: &mut Node, directory: &str) {
+    let Value::List(mounts) = &mut volumes.value else { return };
+    for mount in mounts {
+        match &mut mount.value {
+            // In the short form `SOURCE:TARGET`, only a source that starts with a dot is a relative path.
+            Value::Scalar(short_form) if short_form.text.starts_with('.') => {
+                if let Some((source, target_and_options)) = short_form.text.split_once(':') {
+                    short_form.text = format!("{}:{target_and_options}", absolute(source, directory));
+                }
             }
+            Value::Map(long_form) => make_bind_source_absolute(long_form, directory),
+            _ => {}
         }
-        _ => {}
+    }
+}
+
+/// If the fields describe a mount with `type: bind`, makes its `source` absolute. A source that starts with `~` is
+/// kept, because it is relative to the home directory.
+fn make_bind_source_absolute(fields: &mut [Entry], directory: &str) {
+    let is_bind = fields.iter().any(|field| field.key == "type" && field.node.as_text() == Some("bind"));
+    if !is_bind {
+        return;
+    }
+    for field in fields {
+        if field.key == "source"
+            && let Value::Scalar(path) = &mut field.node.value
+            && !path.is_null()
+            && !path.text.starts_with('~')
+        {
+            path.text = absolute(&path.text, directory);
+        }
     }
 }
 

@@ -1,6 +1,8 @@
-//! Parses `.env` files as Compose does, and refuses dollar signs whose meaning is unclear. Supports quotes, comments,
-//! `export`, and values of several lines. Warns about lines that other programs read differently. The simpler format of
-//! Docker's `env_file` has one `NAME=value` per line, whose quotes are part of the value.
+//! Parses files of environment variables, in two formats.
+//!
+//! [`parse`] reads `.env` files as Compose does, with quotes, comments, `export` and multi-line values. It warns about
+//! lines that other programs would read differently. [`parse_env_file`] reads the simpler format of Docker's
+//! `env_file`, which has one `NAME=value` per line and treats quotes as part of the value.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,108 +10,143 @@ use std::sync::Arc;
 use wardroom_keys::saved_text;
 use zeroize::Zeroizing;
 
-use super::env_mistakes::{WrappedValues, check_decrypted, refuses_encrypted};
+use super::env_mistakes::{WrappedBase64Detector, refuse_encrypted_file, refuse_encrypted_values};
 use super::fields::At;
-use super::inserted::Inserted;
-use super::interpolate::{Lookup, expand};
+use super::inserted::InsertionBudget;
+use super::interpolate::{Lookup, interpolate_text};
 use super::problem::Problems;
 use super::yaml_tree::SourceLocation;
 
-/// The note about a line of an `env_file` that sets nothing.
+/// The warning for a line of an `env_file` that has only a name, if the user's environment has no value for it either.
+// RENAME: NO_VALUE_WARNING
 pub const NO_VALUE: &str = "this line has no =, and your environment has no variable with this name";
 
-/// The meaning of a dollar sign in a value.
+/// How a dollar sign is treated in a value that is not in single quotes.
 #[derive(Clone, Copy)]
+// RENAME: DollarMode
 pub enum Dollar<'a> {
-    /// The caller has not chosen one, so a dollar sign is refused.
+    /// A dollar sign is an error, because the user has not said which of the other two modes they mean.
+    // RENAME: Refuse
     Unclear,
+    /// A dollar sign is an ordinary character.
     Literal,
-    /// A variable, as in Compose: from the caller's environment or an earlier line.
+    /// A dollar sign starts a variable, as in Compose. Its value comes from this lookup, or else from an earlier line.
     Expand(Lookup<'a>),
 }
 
-/// A name and its value; `None` for a name without a value.
+/// The name and the value of a variable. The value is `None` if the line has no `=`.
 pub type Variable = (String, At<Option<Zeroizing<String>>>);
 
-/// Returns the variables, each once. The last value of a name counts.
+type VariablesByName = BTreeMap<String, At<Option<Zeroizing<String>>>>;
+
+/// Parses a `.env` file, and returns its variables in the order of their lines. If a name is set more than once, only
+/// its last line is returned. `file` is the name of the file for messages.
 pub fn parse(file: &str, bytes: &[u8], dollar: Dollar<'_>, problems: &mut Problems) -> Vec<Variable> {
     let file: Arc<str> = file.into();
-    if refuses_encrypted(&SourceLocation::start_of(&file), bytes, problems) {
+    if refuse_encrypted_file(&SourceLocation::start_of(&file), bytes, problems) {
         return Vec::new();
     }
-    let bytes = with_line_feeds(bytes);
+    let bytes = normalize_text(bytes);
     let Ok(text) = std::str::from_utf8(&bytes) else {
         problems.refuse(&SourceLocation::start_of(&file), "this is not UTF-8 text; save the file as UTF-8");
         return Vec::new();
     };
-    let mut wrapped = WrappedValues::default();
-    let mut variables = Known::new();
-    let inserted = Inserted::default();
-    let mut rest = text;
-    let mut line = 1;
-    while !rest.is_empty() {
-        let place = SourceLocation { file: Arc::clone(&file), line, column: 1 };
-        let before = rest;
-        // The escape for a literal dollar sign, as the expansion expects it.
-        let escaped = if matches!(dollar, Dollar::Expand(_)) { "$$" } else { "$" };
-        let read = variable(&mut rest, escaped);
-        line += before[..before.len() - rest.len()].matches('\n').count();
-        let (name, value) = match read {
-            Ok(Some((name, value))) => (name.to_owned(), value),
+
+    // If variables are expanded later, `\$` must become `$$`, which the expansion turns into a literal dollar sign.
+    let escaped_dollar = if matches!(dollar, Dollar::Expand(_)) { "$$" } else { "$" };
+    let mut wrapped_base64 = WrappedBase64Detector::default();
+    let mut variables = VariablesByName::new();
+    let budget = InsertionBudget::default();
+    let mut remaining = text;
+    let mut line_number = 1;
+    while !remaining.is_empty() {
+        let location = SourceLocation { file: Arc::clone(&file), line: line_number, column: 1 };
+        let from_line_start = remaining;
+        let parsed = parse_assignment(&mut remaining, escaped_dollar);
+        let consumed = &from_line_start[..from_line_start.len() - remaining.len()];
+        line_number += consumed.matches('\n').count();
+
+        let assignment = match parsed {
+            Ok(Some(assignment)) => assignment,
             Ok(None) => continue,
-            Err(reason) => {
-                problems.refuse(&place, reason.to_string());
+            Err(error) => {
+                problems.refuse(&location, error.to_string());
                 continue;
             }
         };
-        let is_quoted = value.as_ref().is_some_and(|value| value.quoting != Quoting::None);
-        let bare = if is_quoted { Some("\"\"") } else { value.as_ref().map(|value| value.text.as_str()) };
-        if wrapped.refuses(&name, bare, &place, problems) {
+        if wrapped_base64.refuse_continuation(assignment.name, assignment.text_outside_quotes(), &location, problems) {
             continue;
         }
+
+        let Assignment { name, value } = assignment;
         if value.as_ref().is_some_and(Value::has_surprising_escape) {
             let cause = r"\n, \r or \t in double quotes, which is read as a newline or tab";
-            problems.warn(&place, format!("{name} has {cause}; use single quotes to keep the backslash"));
+            problems.warn(&location, format!("{name} has {cause}; use single quotes to keep the backslash"));
         }
-        let value = value.map(|value| with_dollars(&name, value, dollar, &variables, &inserted, &place, problems));
-        if let Some(first) = variables.get(&name) {
-            let first = first.place.line;
-            problems.warn(&place, format!("{name} is also set in line {first}; the later value is used"));
+        let value = value.map(|value| resolve_dollars(name, value, dollar, &variables, &budget, &location, problems));
+        if let Some(earlier) = variables.get(name) {
+            let earlier_line = earlier.place.line;
+            problems.warn(&location, format!("{name} is also set in line {earlier_line}; the later value is used"));
         }
-        variables.insert(name, At { place, value });
+        variables.insert(name.to_owned(), At::new(location, value));
     }
+
     let mut variables: Vec<Variable> = variables.into_iter().collect();
-    variables.sort_by_key(|(_, at)| at.place.line);
+    variables.sort_by_key(|(_, variable)| variable.place.line);
     variables
 }
 
-/// Like [`parse`], for values that are used: refuses a file that is still encrypted.
+/// Like [`parse`], but also refuses a file in which sops or dotenvx has encrypted the values. Use this function if you
+/// need the values and not only the names.
 pub fn parse_decrypted(file: &str, bytes: &[u8], dollar: Dollar<'_>, problems: &mut Problems) -> Vec<Variable> {
     let variables = parse(file, bytes, dollar, problems);
-    check_decrypted(variables.iter().filter_map(|(_, at)| Some((&at.place, at.value.as_ref()?.as_str()))), problems);
+    let values = variables.iter().filter_map(|(_, variable)| {
+        let value = variable.value.as_ref()?;
+        Some((&variable.place, value.as_str()))
+    });
+    refuse_encrypted_values(values, problems);
     variables
 }
 
-/// The text as an editor has saved it, in UTF-8 and with LF at the ends of its lines.
-fn with_line_feeds(bytes: &[u8]) -> Zeroizing<Vec<u8>> {
-    let saved = saved_text(bytes);
-    let bytes = saved.as_ref().map_or(bytes, |text| text.expose());
-    // Old programs end a line with CR alone. In other files, that is a part of a value.
-    let has_only_cr = !bytes.trim_ascii_end().contains(&b'\n');
+/// Converts the bytes of a text file to UTF-8 without a byte order mark, and its line endings to LF.
+fn normalize_text(bytes: &[u8]) -> Zeroizing<Vec<u8>> {
+    let utf8 = saved_text(bytes);
+    let bytes = match &utf8 {
+        Some(text) => text.expose(),
+        None => bytes,
+    };
+    // Old programs end lines with CR alone. If the file also has LF between its lines, a lone CR is part of a value.
+    let lines_end_with_cr = !bytes.trim_ascii_end().contains(&b'\n');
+
     let mut text = Zeroizing::new(Vec::with_capacity(bytes.len()));
-    for (at, &byte) in bytes.iter().enumerate() {
+    for (index, &byte) in bytes.iter().enumerate() {
         match byte {
-            b'\r' if matches!(bytes.get(at + 1), Some(b'\n') | None) => {}
-            b'\r' if has_only_cr => text.push(b'\n'),
+            // Drop the CR of CRLF, and a CR at the end of the file.
+            b'\r' if matches!(bytes.get(index + 1), Some(b'\n') | None) => {}
+            b'\r' if lines_end_with_cr => text.push(b'\n'),
             byte => text.push(byte),
         }
     }
     text
 }
 
-/// The variables of the lines so far, by name.
-type Known = BTreeMap<String, At<Option<Zeroizing<String>>>>;
+/// One `NAME=value` of a `.env` file.
+struct Assignment<'t> {
+    name: &'t str,
+    /// `None` if the line has no `=`.
+    value: Option<Value>,
+}
 
+impl Assignment<'_> {
+    /// Returns the value if it is unquoted, and only a pair of quotes if it is quoted. The check for wrapped base64
+    /// uses this, because text inside quotes cannot have been cut off by a line break.
+    fn text_outside_quotes(&self) -> Option<&str> {
+        let value = self.value.as_ref()?;
+        if value.quoting == Quoting::None { Some(value.text.as_str()) } else { Some("\"\"") }
+    }
+}
+
+/// A value whose quotes and backslash escapes have been removed, but whose variables have not been expanded.
 struct Value {
     text: Zeroizing<String>,
     quoting: Quoting,
@@ -118,27 +155,29 @@ struct Value {
 #[derive(Clone, Copy, PartialEq)]
 enum Quoting {
     None,
-    /// Dollar signs are literal.
+    /// In single quotes, a dollar sign is always an ordinary character.
     Single,
     Double,
-    /// Double quotes, in which a backslash and a letter have become a control character.
-    Escapes,
+    /// The value is in double quotes and had `\n`, `\r` or `\t`, which was converted to a control character.
+    DoubleWithControlEscapes,
 }
 
 impl Value {
-    /// Such as in `"C:\new\tools"`. Keys in PEM are usually written with escapes.
+    /// Whether a backslash has probably become a control character by accident, as in `"C:\new\tools"`. PEM keys are
+    /// exempt, because people write their line breaks as `\n` on purpose.
     fn has_surprising_escape(&self) -> bool {
-        self.quoting == Quoting::Escapes && !self.text.contains("-----BEGIN ")
+        self.quoting == Quoting::DoubleWithControlEscapes && !self.text.contains("-----BEGIN ")
     }
 }
 
-fn with_dollars(
+/// Returns the final text of a value, after keeping, expanding or refusing its dollar signs as `dollar` specifies.
+fn resolve_dollars(
     name: &str,
     value: Value,
     dollar: Dollar<'_>,
-    before: &Known,
-    inserted: &Inserted,
-    place: &SourceLocation,
+    earlier_variables: &VariablesByName,
+    budget: &InsertionBudget,
+    location: &SourceLocation,
     problems: &mut Problems,
 ) -> Zeroizing<String> {
     let mut text = value.text;
@@ -146,26 +185,33 @@ fn with_dollars(
         return text;
     }
     match dollar {
-        Dollar::Literal => {}
-        Dollar::Expand(lookup) => {
-            let set = |wanted: &str| {
-                let value = || before.get(wanted)?.value.as_ref().map(|value| value.as_str().to_owned());
-                lookup(wanted).or_else(value)
-            };
-            text = Zeroizing::new(expand(std::mem::take(&mut *text), place, &set, inserted, problems));
+        Dollar::Literal => text,
+        Dollar::Expand(environment) => {
+            let unexpanded = std::mem::take(&mut *text);
+            let lookup: Lookup<'_> = &|name| lookup_variable(name, environment, earlier_variables);
+            Zeroizing::new(interpolate_text(unexpanded, location, lookup, budget, problems))
         }
-        Dollar::Unclear => problems.refuse(
-            place,
-            format!(
+        Dollar::Unclear => {
+            let message = format!(
                 "{name} has a dollar sign, which Compose expands and other programs do not; \
                  use --dollar literal or --dollar expand, or put the value in single quotes"
-            ),
-        ),
+            );
+            problems.refuse(location, message);
+            text
+        }
     }
-    text
 }
 
-/// Why a line sets no variable. Never contains a part of the line.
+/// Returns the value of a variable. As in Compose, the user's environment takes priority over earlier lines.
+fn lookup_variable(name: &str, environment: Lookup<'_>, earlier_variables: &VariablesByName) -> Option<String> {
+    if let Some(value) = environment(name) {
+        return Some(value);
+    }
+    let value = earlier_variables.get(name)?.value.as_ref()?;
+    Some(value.as_str().to_owned())
+}
+
+/// Why a line of a `.env` file is invalid. The messages never quote the line, because it may contain a secret.
 #[derive(Debug, thiserror::Error)]
 enum LineError {
     #[error("expected NAME=value, where NAME contains only letters, digits and _")]
@@ -176,151 +222,224 @@ enum LineError {
     TextAfterQuote,
 }
 
-/// Parses one line, or all lines of a quoted value.
-fn variable<'t>(rest: &mut &'t str, dollar: &str) -> Result<Option<(&'t str, Option<Value>)>, LineError> {
-    let (line, after) = rest.split_once('\n').unwrap_or((*rest, ""));
-    let whole = *rest;
-    *rest = after;
-    let line = line.trim_start();
-    if line.trim_end().is_empty() || line.starts_with('#') {
+/// Parses the next line, or several lines if a quoted value spans them, and advances `remaining` past them even on an
+/// error. Returns `None` for a blank line or a comment. In double quotes, `\$` is replaced with `escaped_dollar`.
+fn parse_assignment<'t>(remaining: &mut &'t str, escaped_dollar: &str) -> Result<Option<Assignment<'t>>, LineError> {
+    let from_line_start = *remaining;
+    let full_line = take_line(remaining);
+    if is_blank_or_comment(full_line) {
         return Ok(None);
     }
-    let line = line.strip_prefix("export ").map_or(line, str::trim_start);
-    let (name, value) = line.split_once('=').map_or((line, None), |(name, value)| (name, Some(value)));
+
+    let (name, raw_value) = split_name_and_value(strip_export(full_line));
     let name = name.trim();
-    let fits = |letter: char| letter.is_ascii_alphanumeric() || "_.-".contains(letter);
-    if name.is_empty() || name.starts_with(|letter: char| letter.is_ascii_digit()) || !name.chars().all(fits) {
+    if !is_variable_name(name) {
         return Err(LineError::InvalidName);
     }
-    let Some(value) = value else {
-        return Ok(Some((name, None)));
+    let Some(raw_value) = raw_value else {
+        return Ok(Some(Assignment { name, value: None }));
     };
-    let trimmed = value.trim_start();
-    if let Some(quote) = trimmed.chars().next().filter(|first| "\"'".contains(*first)) {
-        // Parses from the quote on, across lines.
-        let begin = trimmed.as_ptr() as usize - whole.as_ptr() as usize + 1;
-        let (value, end) = quoted(&whole[begin..], quote, dollar).ok_or(LineError::UnclosedQuote)?;
-        let (behind, after) = whole[begin + end..].split_once('\n').unwrap_or((&whole[begin + end..], ""));
-        *rest = after;
-        let behind = behind.trim();
-        if !behind.is_empty() && !behind.starts_with('#') {
-            return Err(LineError::TextAfterQuote);
-        }
-        return Ok(Some((name, Some(value))));
+    if !raw_value.trim_start().starts_with(['"', '\'']) {
+        return Ok(Some(Assignment { name, value: Some(read_unquoted(raw_value)) }));
     }
-    let begins_comment = |(at, _): &(usize, &str)| value[..*at].ends_with([' ', '\t']);
-    let end = value.match_indices('#').find(begins_comment).map_or(value.len(), |(at, _)| at);
-    let text = Zeroizing::new(value[..end].trim().to_owned());
-    Ok(Some((name, Some(Value { text, quoting: Quoting::None }))))
+
+    // A quoted value may continue on later lines, so it is read from the whole text and not only from this line.
+    let quote_index = full_line.len() - raw_value.trim_start().len();
+    let (value, after_quote) =
+        read_quoted(&from_line_start[quote_index..], escaped_dollar).ok_or(LineError::UnclosedQuote)?;
+    *remaining = after_quote;
+    let end_of_line = take_line(remaining);
+    if !is_blank_or_comment(end_of_line) {
+        return Err(LineError::TextAfterQuote);
+    }
+    Ok(Some(Assignment { name, value: Some(value) }))
 }
 
-/// The text up to the closing quote, and its length including the quote.
-fn quoted(text: &str, quote: char, dollar: &str) -> Option<(Value, usize)> {
-    let mut value = Zeroizing::new(String::with_capacity(text.find(quote)?));
-    let mut quoting = if quote == '"' { Quoting::Double } else { Quoting::Single };
-    let mut letters = text.chars();
-    while let Some(letter) = letters.next() {
-        if letter == quote {
-            // A shell writes a single quote between two quoted parts, of which the second may be missing.
-            let inserted = [r"\'", r#""'""#].iter().find_map(|inserted| letters.as_str().strip_prefix(inserted));
-            if let Some(after) = inserted.filter(|_| quoting == Quoting::Single) {
-                value.push(quote);
-                letters = after.chars();
-                if let Some(reopened) = after.strip_prefix(quote) {
-                    letters = reopened.chars();
-                    continue;
+/// Returns the first line of `text` without its newline, and advances `text` to the start of the next line.
+fn take_line<'t>(text: &mut &'t str) -> &'t str {
+    let (line, later_lines) = text.split_once('\n').unwrap_or((*text, ""));
+    *text = later_lines;
+    line
+}
+
+fn is_blank_or_comment(line: &str) -> bool {
+    let line = line.trim_start();
+    line.is_empty() || line.starts_with('#')
+}
+
+/// Removes leading whitespace from a line, and the shell keyword `export` if it is there.
+fn strip_export(line: &str) -> &str {
+    let line = line.trim_start();
+    line.strip_prefix("export ").unwrap_or(line).trim_start()
+}
+
+/// Splits `NAME=value` at the first `=`. If there is none, the whole line is the name.
+fn split_name_and_value(line: &str) -> (&str, Option<&str>) {
+    match line.split_once('=') {
+        Some((name, value)) => (name, Some(value)),
+        None => (line, None),
+    }
+}
+
+fn is_variable_name(name: &str) -> bool {
+    let has_valid_characters = name.chars().all(|c| c.is_ascii_alphanumeric() || "_.-".contains(c));
+    !name.is_empty() && !name.starts_with(|c: char| c.is_ascii_digit()) && has_valid_characters
+}
+
+/// Reads a value without quotes. A `#` starts a comment only if a space or a tab precedes it.
+fn read_unquoted(text: &str) -> Value {
+    let comment_start = text.match_indices('#').find(|(index, _)| text[..*index].ends_with([' ', '\t']));
+    let without_comment = match comment_start {
+        Some((index, _)) => &text[..index],
+        None => text,
+    };
+    Value { text: Zeroizing::new(without_comment.trim().to_owned()), quoting: Quoting::None }
+}
+
+/// Reads a value that starts with a single or double quote. Returns the value and the text after its closing quote, or
+/// `None` if the quote is never closed.
+fn read_quoted<'t>(text: &'t str, escaped_dollar: &str) -> Option<(Value, &'t str)> {
+    match text.strip_prefix('"') {
+        Some(after_quote) => read_double_quoted(after_quote, escaped_dollar),
+        None => read_single_quoted(text.strip_prefix('\'')?),
+    }
+}
+
+/// Reads the text that follows an opening double quote, and decodes its backslash escapes. Returns the value and the
+/// text after the closing quote, or `None` if there is no closing quote.
+fn read_double_quoted<'t>(text: &'t str, escaped_dollar: &str) -> Option<(Value, &'t str)> {
+    let mut value = Zeroizing::new(String::with_capacity(text.find('"')?));
+    let mut quoting = Quoting::Double;
+    let mut characters = text.chars();
+    loop {
+        match characters.next()? {
+            '"' => return Some((Value { text: value, quoting }, characters.as_str())),
+            '\\' => {
+                let escaped = characters.next()?;
+                match escaped {
+                    'n' => value.push('\n'),
+                    'r' => value.push('\r'),
+                    't' => value.push('\t'),
+                    '$' => value.push_str(escaped_dollar),
+                    '"' | '\\' => value.push(escaped),
+                    other => value.extend(['\\', other]),
+                }
+                if matches!(escaped, 'n' | 'r' | 't') {
+                    quoting = Quoting::DoubleWithControlEscapes;
                 }
             }
-            return Some((Value { text: value, quoting }, text.len() - letters.as_str().len()));
-        }
-        if letter != '\\' {
-            value.push(letter);
-            continue;
-        }
-        let escaped = letters.next()?;
-        match escaped {
-            'n' if quote == '"' => value.push('\n'),
-            'r' if quote == '"' => value.push('\r'),
-            't' if quote == '"' => value.push('\t'),
-            '$' if quote == '"' => value.push_str(dollar),
-            '"' | '\\' if quote == '"' => value.push(escaped),
-            '\'' if quote == '\'' => value.push(escaped),
-            other => value.extend(['\\', other]),
-        }
-        if quote == '"' && "nrt".contains(escaped) {
-            quoting = Quoting::Escapes;
+            other => value.push(other),
         }
     }
-    None
 }
 
-/// Returns the variables in order. One without a value takes the caller's. Messages never contain a line's text, not
-/// even a name, because a line of a key can look like one.
+/// Reads the text that follows an opening single quote, in which `\'` is the only backslash escape. Returns the value
+/// and the text after the closing quote, or `None` if there is no closing quote.
+fn read_single_quoted(text: &str) -> Option<(Value, &str)> {
+    let mut value = Zeroizing::new(String::with_capacity(text.find('\'')?));
+    let mut characters = text.chars();
+    loop {
+        match characters.next()? {
+            '\\' => match characters.next()? {
+                '\'' => value.push('\''),
+                other => value.extend(['\\', other]),
+            },
+            '\'' => {
+                // To write an apostrophe, shells close the quotes, escape the apostrophe, and reopen the quotes if more
+                // text follows: `'it'\''s'`.
+                let Some(after_apostrophe) = strip_escaped_apostrophe(characters.as_str()) else { break };
+                value.push('\'');
+                characters = after_apostrophe.chars();
+                let Some(after_reopening) = after_apostrophe.strip_prefix('\'') else { break };
+                characters = after_reopening.chars();
+            }
+            other => value.push(other),
+        }
+    }
+    Some((Value { text: value, quoting: Quoting::Single }, characters.as_str()))
+}
+
+/// If the text starts with one of the two ways in which shells escape an apostrophe, returns the text after that.
+fn strip_escaped_apostrophe(text: &str) -> Option<&str> {
+    [r"\'", r#""'""#].iter().find_map(|apostrophe| text.strip_prefix(apostrophe))
+}
+
+/// Parses a file in the format of Docker's `env_file`, and returns its variables in order. The value is `None` for a
+/// line without `=`, which means that the value should come from the user's environment.
+///
+/// Messages never quote a line, not even its name, because one line of a private key can look like a name.
 pub fn parse_env_file(file: &Arc<str>, bytes: &[u8], problems: &mut Problems) -> Vec<(String, At<Option<String>>)> {
-    if refuses_encrypted(&SourceLocation::start_of(file), bytes, problems) {
+    if refuse_encrypted_file(&SourceLocation::start_of(file), bytes, problems) {
         return Vec::new();
     }
-    let bytes = with_line_feeds(bytes);
-    let mut wrapped = WrappedValues::default();
-    let mut variables = Vec::new();
+    let bytes = normalize_text(bytes);
     let lines: Vec<&[u8]> = bytes.split(|byte| *byte == b'\n').collect();
-    let mut number = 0;
-    while let Some(&line) = lines.get(number) {
-        let place = SourceLocation { file: Arc::clone(file), line: number + 1, column: 1 };
-        number += 1;
+
+    let mut wrapped_base64 = WrappedBase64Detector::default();
+    let mut variables = Vec::new();
+    let mut lines_read = 0;
+    while let Some(&line) = lines.get(lines_read) {
+        lines_read += 1;
+        let location = SourceLocation { file: Arc::clone(file), line: lines_read, column: 1 };
         let Ok(line) = std::str::from_utf8(line) else {
-            problems.refuse(&place, "this is not UTF-8 text; save the file as UTF-8");
+            problems.refuse(&location, "this is not UTF-8 text; save the file as UTF-8");
             continue;
         };
-        let line = line.trim_start();
-        if line.is_empty() || line.starts_with('#') {
+        if is_blank_or_comment(line) {
             continue;
         }
-        let (name, value) = match line.split_once('=') {
-            Some((name, value)) => (name, Some(value.to_owned())),
-            None => (line, None),
-        };
+
+        let (name, value) = split_name_and_value(line.trim_start());
         if name.is_empty() || name.contains(char::is_whitespace) || line.contains('\0') {
-            problems.refuse(&place, "expected NAME=value, where NAME contains no spaces");
+            problems.refuse(&location, "expected NAME=value, where NAME contains no spaces");
             continue;
         }
-        if let Some(more) = value.as_deref().and_then(|value| lines_until_quote(value, &lines[number..])) {
+        if let Some(value) = value
+            && let Some(extra_lines) = lines_until_closing_quote(value, &lines[lines_read..])
+        {
             problems.refuse(
-                &place,
+                &location,
                 "a quoted value spans several lines, which env_file does not support; store the value in a secret",
             );
-            number += more;
+            lines_read += extra_lines;
             continue;
         }
-        if wrapped.refuses(name, value.as_deref(), &place, problems) {
+        if wrapped_base64.refuse_continuation(name, value, &location, problems) {
             continue;
         }
-        if let Some(odd) = value.as_deref().and_then(kept_as_it_is) {
-            problems.warn_each(&place, format!("{odd}, as in `docker stack`"));
+        if let Some(value) = value
+            && let Some(warning) = literal_value_warning(value)
+        {
+            problems.warn_each(&location, format!("{warning}, as in `docker stack`"));
         }
-        variables.push((name.to_owned(), At { place, value }));
+        variables.push((name.to_owned(), At::new(location, value.map(str::to_owned))));
     }
-    check_decrypted(variables.iter().filter_map(|(_, at)| Some((&at.place, at.value.as_deref()?))), problems);
+
+    let values = variables.iter().filter_map(|(_, variable)| Some((&variable.place, variable.value.as_deref()?)));
+    refuse_encrypted_values(values, problems);
     variables
 }
 
-/// If a value begins with a quote that a later line closes, returns the number of lines up to that one.
-fn lines_until_quote(value: &str, after: &[&[u8]]) -> Option<usize> {
-    let quote = *value.as_bytes().first().filter(|first| b"\"'".contains(first))?;
-    if value.as_bytes()[1..].contains(&quote) {
+/// If the value opens a quote that one of the later lines closes, returns how many of those lines belong to the value.
+fn lines_until_closing_quote(value: &str, later_lines: &[&[u8]]) -> Option<usize> {
+    let (&quote, after_quote) = value.as_bytes().split_first()?;
+    let opens_quote = matches!(quote, b'"' | b'\'') && !after_quote.contains(&quote);
+    if !opens_quote {
         return None;
     }
-    let at = after.iter().position(|line| line.contains(&quote))?;
-    // A later value can have quotes of its own. Then the first quote is a part of its value.
-    let line = after[at].trim_ascii_end();
-    let is_closed = line.iter().position(|byte| *byte == quote) == Some(line.len() - 1);
-    is_closed.then_some(at + 1)
+
+    let index = later_lines.iter().position(|line| line.contains(&quote))?;
+    // The line closes the value only if its first quote is also its last character. Otherwise that quote belongs to
+    // another variable, as in `B="x"`.
+    let line = later_lines[index].trim_ascii_end();
+    let closes_value = line.iter().position(|byte| *byte == quote) == Some(line.len() - 1);
+    if closes_value { Some(index + 1) } else { None }
 }
 
-/// Describes a part of the value that other programs would remove.
-fn kept_as_it_is(value: &str) -> Option<&'static str> {
-    let is_quoted = value.len() > 1
-        && [b'"', b'\''].iter().any(|&quote| value.as_bytes()[0] == quote && value.as_bytes().ends_with(&[quote]));
+/// Returns a warning if the value has quotes, a comment or trailing spaces. Most programs would remove those, but in an
+/// `env_file` they are part of the value.
+fn literal_value_warning(value: &str) -> Option<&'static str> {
+    let is_quoted = matches!(value.as_bytes(), [b'"', .., b'"'] | [b'\'', .., b'\'']);
     if is_quoted {
         Some("the quotes are part of the value")
     } else if value.contains(" #") {
@@ -339,9 +458,9 @@ mod tests {
     fn read(text: &str, dollar: Dollar<'_>) -> (Vec<(String, Option<String>)>, Vec<String>) {
         let mut problems = Problems::default();
         let variables = parse(".env", text.as_bytes(), dollar, &mut problems);
-        let plain = |(name, at): Variable| (name, at.value.map(|value| value.as_str().to_owned()));
         let messages = problems.lines().into_iter().chain(problems.warnings()).collect();
-        (variables.into_iter().map(plain).collect(), messages)
+        let variables = variables.into_iter().map(|(name, variable)| (name, variable.value.as_deref().cloned()));
+        (variables.collect(), messages)
     }
 
     fn value(line: &str) -> Option<String> {
@@ -380,14 +499,14 @@ mod tests {
         let lines = (0..20_000).map(|number| format!("B{number}=$A\n")).collect::<Vec<_>>().concat();
         for (uses, line) in [(lines, 85), (format!("B={}", "$A".repeat(20_000)), 2)] {
             let (_, messages) = read(&(long.clone() + &uses), Dollar::Expand(&|_| None));
-            assert_eq!(messages, [format!(".env:{line}:1: {}", Inserted::TOO_MUCH)]);
+            assert_eq!(messages, [format!(".env:{line}:1: {}", InsertionBudget::EXCEEDED_MESSAGE)]);
         }
     }
 
     #[test]
     fn a_quoted_value_keeps_no_room_for_the_rest_of_the_file() {
-        let read = quoted(&format!("a'\n{}", "B=1\n".repeat(1_000)), '\'', "$");
-        assert_eq!(read.map(|(value, _)| value.text.capacity()), Some(1));
+        let text = format!("a'\n{}", "B=1\n".repeat(1_000));
+        assert_eq!(read_single_quoted(&text).map(|(value, _)| value.text.capacity()), Some(1));
     }
 
     #[test]

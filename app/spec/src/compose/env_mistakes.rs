@@ -1,90 +1,131 @@
-//! Finds lines of `.env` files that can be parsed, but would give wrong values. No message has the text of a line,
-//! which can be a part of a key.
+//! Finds lines of `.env` files that are valid syntax, but would result in wrong values. Messages never quote a line,
+//! because it may be part of a private key.
 
 use wardroom_keys::Placeholder;
 
 use super::problem::Problems;
 use super::yaml_tree::SourceLocation;
 
-/// The widths at which `openssl` and `base64` break their lines.
-const WIDTHS: [usize; 2] = [64, 76];
+/// The widths at which the programs `openssl` and `base64` wrap their output.
+const WRAP_WIDTHS: [usize; 2] = [64, 76];
+/// A shorter text is too likely to be an ordinary word, so it is not treated as base64.
+const BASE64_LENGTH_MIN: usize = 16;
 
-/// What the previous line ends with.
+/// What a line ends with, as far as that matters for detecting wrapped base64.
 #[derive(Clone, Copy, Default, PartialEq)]
-enum Previous {
+enum LineEnd {
     #[default]
     Other,
+    /// Base64 that does not fill a wrapped line.
     Base64,
-    /// As much base64 as fits into a line.
-    FullLine,
-    /// A full line that continues a value, which was refused.
-    Continuation,
+    /// Base64 that exactly fills a wrapped line, so the value may continue in the next line.
+    FullBase64Line,
+    /// A full line of base64 that itself continues a value. An error has already been reported for that value.
+    ReportedContinuation,
 }
 
-/// Finds base64 values that are broken over several lines. Padding makes the last one look like a variable.
+/// Detects base64 values that were wrapped over several lines. Such a file may parse without an error, because the `=`
+/// padding makes the last line of the value look like a variable.
 #[derive(Default)]
-pub struct WrappedValues(Previous);
+pub struct WrappedBase64Detector {
+    previous_line: LineEnd,
+}
 
-impl WrappedValues {
-    /// Takes the next line. If it continues the value of an earlier one, refuses that value once and returns true.
-    pub fn refuses(
+impl WrappedBase64Detector {
+    /// Examines the next line of the file, which was split into `name` and `value`. Returns true if the line continues
+    /// the base64 value of the previous line. In that case it also reports an error, but only once for each value.
+    pub fn refuse_continuation(
         &mut self,
         name: &str,
         value: Option<&str>,
-        place: &SourceLocation,
+        location: &SourceLocation,
         problems: &mut Problems,
     ) -> bool {
-        let continues = self.is_continued_by(name, value);
-        if continues && self.0 != Previous::Continuation {
-            problems.refuse(place, "this line looks like part of the base64 value above; join the lines of that value");
+        let is_continuation = self.is_continuation(name, value);
+        if is_continuation && self.previous_line != LineEnd::ReportedContinuation {
+            let message = "this line looks like part of the base64 value above; join the lines of that value";
+            problems.refuse(location, message);
         }
-        let end = value.unwrap_or(name);
-        // A key in hex has 64 characters, too, and is followed by ordinary variables.
-        let is_full = WIDTHS.contains(&end.len()) && !end.bytes().all(|byte| byte.is_ascii_hexdigit());
-        self.0 = match () {
-            () if end.len() < 16 || !is_base64(end) => Previous::Other,
-            () if is_full && continues => Previous::Continuation,
-            () if is_full => Previous::FullLine,
-            () => Previous::Base64,
-        };
-        continues
+        self.previous_line = classify_line_end(value.unwrap_or(name), is_continuation);
+        is_continuation
     }
 
-    fn is_continued_by(&self, name: &str, value: Option<&str>) -> bool {
-        let follows_full_line = matches!(self.0, Previous::FullLine | Previous::Continuation);
-        let has_both_cases = name.contains(char::is_lowercase) && name.contains(char::is_uppercase);
-        let is_usual_name = !has_both_cases && name.contains('_')
-            || !name.starts_with(|first: char| first.is_ascii_digit())
-                && !name.contains(|c: char| c.is_lowercase() || "+/".contains(c));
-        let length = name.len() + value.map_or(0, |value| value.len() + 1);
+    /// Whether a line that was split into `name` and `value` is really more base64 of the previous line's value.
+    fn is_continuation(&self, name: &str, value: Option<&str>) -> bool {
+        if !is_base64(name) {
+            return false;
+        }
         match value {
-            _ if !is_base64(name) => false,
-            // An ordinary variable that is empty, or has no value, may follow a key.
-            None | Some("") => follows_full_line && length.is_multiple_of(4) && !is_usual_name,
-            Some(value) => value.bytes().all(|byte| byte == b'=') && (self.0 != Previous::Other || has_both_cases),
+            // `NAME` or `NAME=` could also be an ordinary variable that follows a key, so more evidence is required.
+            None | Some("") => {
+                let follows_full_line =
+                    matches!(self.previous_line, LineEnd::FullBase64Line | LineEnd::ReportedContinuation);
+                let line_length = if value.is_some() { name.len() + "=".len() } else { name.len() };
+                follows_full_line && line_length.is_multiple_of(4) && !looks_like_variable_name(name)
+            }
+            Some(value) => {
+                let is_padding = value.bytes().all(|byte| byte == b'=');
+                let follows_base64 = self.previous_line != LineEnd::Other;
+                is_padding && (follows_base64 || has_mixed_case(name))
+            }
         }
     }
 }
 
+/// Classifies a line by its last part: the value, or the name if it has no value.
+fn classify_line_end(last_part: &str, is_continuation: bool) -> LineEnd {
+    if last_part.len() < BASE64_LENGTH_MIN || !is_base64(last_part) {
+        return LineEnd::Other;
+    }
+    // A 256-bit key in hex also has 64 characters, but it is a complete value.
+    let is_hex = last_part.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let fills_line = WRAP_WIDTHS.contains(&last_part.len()) && !is_hex;
+    if !fills_line {
+        LineEnd::Base64
+    } else if is_continuation {
+        LineEnd::ReportedContinuation
+    } else {
+        LineEnd::FullBase64Line
+    }
+}
+
+/// Whether the text follows a convention for variable names, such as `log_dir` or `HOME`, which base64 rarely does.
+fn looks_like_variable_name(text: &str) -> bool {
+    let is_snake_case = text.contains('_') && !has_mixed_case(text);
+    let is_upper_case_name = !text.starts_with(|c: char| c.is_ascii_digit())
+        && !text.contains(|c: char| c.is_lowercase() || "+/".contains(c));
+    is_snake_case || is_upper_case_name
+}
+
+fn has_mixed_case(text: &str) -> bool {
+    text.contains(char::is_lowercase) && text.contains(char::is_uppercase)
+}
+
+/// Whether the text has only base64 digits, of the standard or the URL-safe alphabet, and no padding.
 fn is_base64(text: &str) -> bool {
     text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+/-_".contains(&byte))
 }
 
-/// Refuses a file that is encrypted as a whole, and then returns true.
-pub fn refuses_encrypted(start: &SourceLocation, bytes: &[u8], problems: &mut Problems) -> bool {
+/// Reports an error if the file is encrypted as a whole, and returns whether it is.
+pub fn refuse_encrypted_file(file_start: &SourceLocation, bytes: &[u8], problems: &mut Problems) -> bool {
     let Some(encrypted @ Placeholder::Encrypted { .. }) = Placeholder::at_start(bytes) else { return false };
-    problems.refuse(start, format!("this file {encrypted}"));
+    problems.refuse(file_start, format!("this file {encrypted}"));
     true
 }
 
-/// Refuses a file whose values are still encrypted, with one message for all. Only two tools encrypt a file that way.
-pub fn check_decrypted<'a>(mut values: impl Iterator<Item = (&'a SourceLocation, &'a str)>, problems: &mut Problems) {
-    let encrypted = values.find_map(|(place, value)| {
-        let found = Placeholder::at_start(value.as_bytes())?;
-        [Placeholder::SOPS, Placeholder::DOTENVX].contains(&found).then_some((place, found))
-    });
-    if let Some((place, encrypted)) = encrypted {
-        problems.refuse(place, format!("this value {encrypted}"));
+/// Reports an error for the first value that sops or dotenvx has encrypted. These two tools encrypt each value of a
+/// file separately, and one message is enough to tell the user to decrypt the file.
+pub fn refuse_encrypted_values<'a>(
+    values: impl Iterator<Item = (&'a SourceLocation, &'a str)>,
+    problems: &mut Problems,
+) {
+    for (location, value) in values {
+        if let Some(placeholder) = Placeholder::at_start(value.as_bytes())
+            && [Placeholder::SOPS, Placeholder::DOTENVX].contains(&placeholder)
+        {
+            problems.refuse(location, format!("this value {placeholder}"));
+            return;
+        }
     }
 }
 

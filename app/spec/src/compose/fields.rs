@@ -1,256 +1,314 @@
 //! Reads typed values from YAML nodes, and refuses unknown keys.
+//!
+//! The `read_*` functions add an error to `problems` if the node has the wrong type. Their parameter `subject` names
+//! the value in that message, for example `service web: image`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use wardroom_api::{Word, Words, value_of};
 
 use super::problem::Problems;
-use super::yaml_number;
-use super::yaml_tree::{Entry, Node, Scalar, SourceLocation, Value};
+use super::yaml_number::normalize_number;
+use super::yaml_tree::{Entry, Node, SourceLocation, Value};
 use crate::did_you_mean;
-use crate::setting_text::{choices, switch};
+use crate::setting_text::{choices, parse_bool};
 
-/// wardroom's own keys. Other keys with `x-` belong to other programs.
-pub const EXTENSIONS: &[&str] = &["x-wardroom", "x-on-change"];
+/// The extension keys that wardroom defines.
+const WARDROOM_EXTENSIONS: &[&str] = &["x-wardroom", "x-on-change"];
 
+/// Whether the key starts with `x-` and belongs to another program. wardroom neither checks nor changes its value.
+pub fn is_foreign_extension(key: &str) -> bool {
+    key.starts_with("x-") && !WARDROOM_EXTENSIONS.contains(&key)
+}
+
+/// A value together with the location in a file where it was written.
 #[derive(Clone, Debug, PartialEq, Eq)]
+// RENAME: Located
 pub struct At<T> {
+    // RENAME: location
     pub place: SourceLocation,
     pub value: T,
 }
 
-/// Keys that are ignored or refused, and the reason.
+impl<T> At<T> {
+    pub(super) fn new(location: SourceLocation, value: T) -> Self {
+        Self { place: location, value }
+    }
+}
+
+/// Keys that wardroom ignores or refuses for the same reason.
 #[derive(Clone, Copy)]
 pub struct KeyReason {
-    /// Separated by spaces.
+    /// One or more keys, separated by spaces.
     pub keys: &'static str,
-    /// Empty if the keys never matter.
+    /// The explanation for the user. If it is empty, the keys are ignored without a warning.
     pub reason: &'static str,
 }
 
-pub type Reasons<'t> = &'t [KeyReason];
+pub type KeyReasons<'t> = &'t [KeyReason];
 
-/// The same reasons, with a single key in each.
-pub fn each(reasons: Reasons<'_>) -> impl Iterator<Item = KeyReason> {
-    reasons.iter().flat_map(|&row| row.keys.split(' ').map(move |key| KeyReason { keys: key, ..row }))
+/// Splits rows that list several keys, so that each returned row has exactly one key.
+pub fn one_key_per_row(rows: KeyReasons<'_>) -> impl Iterator<Item = KeyReason> {
+    rows.iter().flat_map(|&row| row.keys.split(' ').map(move |key| KeyReason { keys: key, ..row }))
 }
 
-/// The entries of a map. Those that are not taken are refused at the end.
+/// Reads the entries of a YAML map. It remembers which keys the caller has asked for, so that
+/// [`Fields::refuse_remaining`] can report all other keys as errors.
 pub struct Fields<'a, 'p> {
-    /// The subject for messages, such as `service web`.
-    pub what: String,
+    /// How messages refer to this map, for example `service web`.
+    pub subject: String,
     pub problems: &'p mut Problems,
     entries: &'a [Entry],
-    taken: BTreeSet<&'static str>,
+    /// The keys that the caller has asked for, whether or not the map contains them.
+    taken_keys: BTreeSet<&'static str>,
 }
 
 impl<'a, 'p> Fields<'a, 'p> {
-    /// The entries of a map. A missing value counts as an empty map.
-    pub fn of(node: &'a Node, what: impl Into<String>, problems: &'p mut Problems) -> Self {
-        let what = what.into();
-        let entries = match &node.value {
-            Value::Map(entries) => entries.as_slice(),
-            _ if node.is_null() => &[],
-            _ => {
-                expected(node, &what, "a map", problems);
-                &[]
-            }
-        };
-        Self { what, problems, entries, taken: BTreeSet::new() }
+    /// Starts to read a map. A null node counts as an empty map, and a node of any other type is reported as an error.
+    pub fn new(node: &'a Node, subject: impl Into<String>, problems: &'p mut Problems) -> Self {
+        let subject = subject.into();
+        let is_map = matches!(node.value, Value::Map(_));
+        if !is_map && !node.is_null() {
+            refuse_wrong_type(node, &subject, "a map", problems);
+        }
+        Self { subject, problems, entries: node.entries(), taken_keys: BTreeSet::new() }
     }
 
-    /// The name of a key for messages, such as `service web: deploy.mode`.
-    pub fn name(&self, key: &str) -> String {
-        let joint = if self.what.contains(": ") { "." } else { ": " };
-        format!("{}{joint}{key}", self.what)
+    /// Returns how messages refer to a key of this map: `service web: deploy`, or one level deeper,
+    /// `service web: deploy.mode`.
+    pub fn key_subject(&self, key: &str) -> String {
+        let is_nested = self.subject.contains(": ");
+        let separator = if is_nested { "." } else { ": " };
+        format!("{}{separator}{key}", self.subject)
     }
 
-    /// Takes the value of a key. A key without a value counts as missing.
+    /// Marks a key as valid, and returns its value. Returns `None` if the key is missing or its value is null.
     pub fn take(&mut self, key: &'static str) -> Option<&'a Node> {
-        self.entry(key).map(|entry| &entry.node).filter(|node| !node.is_null())
+        let node = &self.take_entry(key)?.node;
+        if node.is_null() { None } else { Some(node) }
     }
 
-    pub fn entry(&mut self, key: &'static str) -> Option<&'a Entry> {
-        self.taken.insert(key);
+    /// Marks a key as valid, and returns its entry even if its value is null.
+    pub fn take_entry(&mut self, key: &'static str) -> Option<&'a Entry> {
+        self.taken_keys.insert(key);
         self.entries.iter().find(|entry| entry.key == key)
     }
 
-    /// Takes the value of a key, and reads it with one of the functions below.
-    pub fn read<T>(&mut self, key: &'static str, read: impl FnOnce(&'a Node, &str, &mut Problems) -> T) -> Option<T> {
+    /// Takes the value of a key, and converts it with a function such as [`read_text`]. Returns `None` if the key is
+    /// missing or its value is null.
+    pub fn take_with<T>(
+        &mut self,
+        key: &'static str,
+        read: impl FnOnce(&'a Node, &str, &mut Problems) -> T,
+    ) -> Option<T> {
         let node = self.take(key)?;
-        Some(read(node, &self.name(key), self.problems))
+        Some(read(node, &self.key_subject(key), self.problems))
     }
 
-    pub fn text(&mut self, key: &'static str) -> Option<String> {
-        self.read(key, text).flatten()
+    pub fn take_text(&mut self, key: &'static str) -> Option<String> {
+        self.take_with(key, read_text).flatten()
     }
 
-    pub fn at(&mut self, key: &'static str) -> Option<At<String>> {
-        self.read(key, at).flatten()
+    pub fn take_located_text(&mut self, key: &'static str) -> Option<At<String>> {
+        self.take_with(key, read_located_text).flatten()
     }
 
-    pub fn labels(&mut self, key: &'static str) -> BTreeMap<String, String> {
-        self.read(key, labels).unwrap_or_default()
+    /// Takes a boolean. A missing or invalid value counts as false.
+    pub fn take_bool(&mut self, key: &'static str) -> bool {
+        self.take_with(key, read_bool).unwrap_or(false)
     }
 
-    pub fn list(&mut self, key: &'static str) -> &'a [Node] {
-        self.read(key, list).unwrap_or_default()
+    pub fn take_labels(&mut self, key: &'static str) -> BTreeMap<String, String> {
+        self.take_with(key, read_labels).unwrap_or_default()
     }
 
-    pub fn choice<T: Word>(&mut self, key: &'static str) -> Option<T> {
-        let value = self.read(key, |node, what, problems| choice(node, what, T::WORDS, problems)).flatten();
-        value.and_then(|value| T::try_from(value).ok())
+    pub fn take_list(&mut self, key: &'static str) -> &'a [Node] {
+        self.take_with(key, read_list).unwrap_or_default()
     }
 
-    pub fn below(&mut self, key: &'static str) -> Option<Fields<'a, '_>> {
+    /// Takes a value that must be one of the names in `options`, and returns the number that belongs to that name.
+    pub fn take_choice(&mut self, key: &'static str, options: Words) -> Option<i32> {
         let node = self.take(key)?;
-        Some(Fields::of(node, self.name(key), self.problems))
+        read_choice(node, &self.key_subject(key), options, self.problems)
     }
 
-    /// Ignores these keys, like `docker stack`, and adds a note for each one that is present.
-    pub fn ignore(&mut self, keys: Reasons<'_>) {
-        for KeyReason { keys: key, reason } in each(keys) {
-            if let Some(entry) = self.entry(key).filter(|entry| !entry.node.is_null() && !reason.is_empty()) {
-                let text = format!("{}: `{key}` has no effect here: {reason}", self.what);
-                self.problems.warn(&entry.place, text);
+    /// Takes a value that must be the name of a variant of the enum `T`.
+    pub fn take_enum<T: Word>(&mut self, key: &'static str) -> Option<T> {
+        let number = self.take_choice(key, T::WORDS)?;
+        T::try_from(number).ok()
+    }
+
+    /// Takes a nested map, and returns a reader for its entries.
+    pub fn take_map(&mut self, key: &'static str) -> Option<Fields<'a, '_>> {
+        let node = self.take(key)?;
+        Some(Fields::new(node, self.key_subject(key), self.problems))
+    }
+
+    /// Accepts these keys without applying them, as `docker stack` does. Warns about each one that has a value, unless
+    /// its reason is empty.
+    pub fn ignore(&mut self, ignored: KeyReasons<'_>) {
+        for KeyReason { keys: key, reason } in one_key_per_row(ignored) {
+            let Some(entry) = self.take_entry(key) else { continue };
+            if !entry.node.is_null() && !reason.is_empty() {
+                let message = format!("{}: `{key}` has no effect here: {reason}", self.subject);
+                self.problems.warn(&entry.location, message);
             }
         }
     }
 
-    /// Refuses the keys that were not taken. For a key of Compose, says what to do instead; for others, suggests a
-    /// similar key.
-    pub fn refuse_rest(self, known: Reasons<'_>) {
+    /// Reports an error for every key that was not taken, except for the extensions of other programs. `unsupported`
+    /// lists valid Compose keys that wardroom refuses, with advice on what to do instead.
+    pub fn refuse_remaining(self, unsupported: KeyReasons<'_>) {
         for entry in self.entries {
             let key = entry.key.as_str();
-            let foreign = key.starts_with("x-") && !EXTENSIONS.contains(&key);
-            if foreign || self.taken.contains(key) {
-                continue;
+            if !is_foreign_extension(key) && !self.taken_keys.contains(key) {
+                let message = self.unexpected_key_message(key, unsupported);
+                self.problems.refuse(&entry.location, message);
             }
-            let what = &self.what;
-            let text = match each(known).find(|row| row.keys == key) {
-                Some(KeyReason { reason: advice, .. }) => format!("{what}: `{key}` is not supported; {advice}"),
-                None => match did_you_mean::suggest(key, self.taken.iter().copied()) {
-                    Some(near) => format!("{what}: `{key}` is not a valid key; did you mean {near}?"),
-                    None => format!("{what}: `{key}` is not a known key; remove it"),
-                },
-            };
-            self.problems.refuse(&entry.place, text);
+        }
+    }
+
+    fn unexpected_key_message(&self, key: &str, unsupported: KeyReasons<'_>) -> String {
+        let subject = &self.subject;
+        if let Some(row) = one_key_per_row(unsupported).find(|row| row.keys == key) {
+            return format!("{subject}: `{key}` is not supported; {}", row.reason);
+        }
+        match did_you_mean::suggest(key, self.taken_keys.iter().copied()) {
+            Some(suggestion) => format!("{subject}: `{key}` is not a valid key; did you mean {suggestion}?"),
+            None => format!("{subject}: `{key}` is not a known key; remove it"),
         }
     }
 }
 
-fn expected(node: &Node, what: &str, wanted: &str, problems: &mut Problems) {
-    problems.refuse(&node.place, format!("{what} must be {wanted}, but it is {}", node.noun()));
+fn refuse_wrong_type(node: &Node, subject: &str, expected: &str, problems: &mut Problems) {
+    problems.refuse(&node.place, format!("{subject} must be {expected}, but it is {}", node.type_name()));
 }
 
-fn scalar<'a>(node: &'a Node, what: &str, wanted: &str, problems: &mut Problems) -> Option<&'a Scalar> {
-    match &node.value {
-        Value::Scalar(scalar) if !scalar.is_null() => Some(scalar),
-        _ => {
-            expected(node, what, wanted, problems);
-            None
-        }
+/// Returns the text of a scalar that is not null. For any other node, reports that the value must be `expected`.
+fn expect_scalar<'a>(node: &'a Node, subject: &str, expected: &str, problems: &mut Problems) -> Option<&'a str> {
+    let text = node.as_text();
+    if text.is_none() {
+        refuse_wrong_type(node, subject, expected, problems);
     }
+    text
 }
 
-pub fn text(node: &Node, what: &str, problems: &mut Problems) -> Option<String> {
-    let scalar = scalar(node, what, "text", problems)?;
-    if scalar.text.contains('\0') {
-        problems.refuse(&node.place, format!("{what} contains a NUL character; remove it"));
+pub fn read_text(node: &Node, subject: &str, problems: &mut Problems) -> Option<String> {
+    let text = expect_scalar(node, subject, "text", problems)?;
+    if text.contains('\0') {
+        problems.refuse(&node.place, format!("{subject} contains a NUL character; remove it"));
         return None;
     }
-    Some(scalar.text.clone())
+    Some(text.to_owned())
 }
 
-pub fn at(node: &Node, what: &str, problems: &mut Problems) -> Option<At<String>> {
-    Some(At { place: node.place.clone(), value: text(node, what, problems)? })
+pub fn read_located_text(node: &Node, subject: &str, problems: &mut Problems) -> Option<At<String>> {
+    let text = read_text(node, subject, problems)?;
+    Some(At::new(node.place.clone(), text))
 }
 
-/// `true` or `false`, also for a value that was refused.
-pub fn is_true(node: &Node, what: &str, problems: &mut Problems) -> bool {
-    let Some(scalar) = scalar(node, what, "true or false", problems) else { return false };
-    switch(&scalar.text).unwrap_or_else(|_| {
-        problems.refuse(&node.place, format!("{what} must be true or false"));
-        false
-    })
-}
-
-pub fn choice(node: &Node, what: &str, words: Words, problems: &mut Problems) -> Option<i32> {
-    let wanted = choices(words).join(" or ");
-    let scalar = scalar(node, what, &wanted, problems)?;
-    let found = value_of(words, &scalar.text);
-    if found.is_none() {
-        problems.refuse(&node.place, format!("{what} must be {wanted}"));
-    }
-    found
-}
-
-pub fn list<'a>(node: &'a Node, what: &str, problems: &mut Problems) -> &'a [Node] {
-    match &node.value {
-        Value::List(nodes) => nodes,
-        _ if node.is_null() => &[],
-        _ => {
-            expected(node, what, "a list", problems);
-            &[]
-        }
-    }
-}
-
-pub fn texts(node: &Node, what: &str, problems: &mut Problems) -> Vec<At<String>> {
-    let nodes = list(node, what, problems);
-    nodes.iter().filter_map(|node| at(node, what, problems)).collect()
-}
-
-pub fn text_or_texts(node: &Node, what: &str, problems: &mut Problems) -> Vec<At<String>> {
-    match &node.value {
-        Value::Scalar(_) => at(node, what, problems).into_iter().collect(),
-        _ => texts(node, what, problems),
-    }
-}
-
-/// Reads `KEY: value` or `- KEY=value`. A key alone has no value. Numbers without quotes are converted like in Docker.
-pub fn pairs(node: &Node, what: &str, problems: &mut Problems) -> BTreeMap<String, At<Option<String>>> {
-    let mut pairs = BTreeMap::new();
-    let mut put = |key: String, place: &SourceLocation, value: Option<String>, problems: &mut Problems| {
-        if key.trim().is_empty() || key.contains(['\0', '=']) {
-            problems
-                .refuse(place, format!("{what}: a variable name cannot contain =; write NAME: value or - NAME=value"));
-        } else {
-            let place = place.clone();
-            pairs.insert(key, At { place, value });
-        }
+/// Reads a boolean. An invalid value is reported as an error and counts as false.
+fn read_bool(node: &Node, subject: &str, problems: &mut Problems) -> bool {
+    let Some(text) = expect_scalar(node, subject, "true or false", problems) else { return false };
+    let Ok(value) = parse_bool(text) else {
+        problems.refuse(&node.place, format!("{subject} must be true or false"));
+        return false;
     };
+    value
+}
+
+/// Reads one of the names in `options`, and returns the number that belongs to that name.
+fn read_choice(node: &Node, subject: &str, options: Words, problems: &mut Problems) -> Option<i32> {
+    let expected = choices(options).join(" or ");
+    let text = expect_scalar(node, subject, &expected, problems)?;
+    let number = value_of(options, text);
+    if number.is_none() {
+        problems.refuse(&node.place, format!("{subject} must be {expected}"));
+    }
+    number
+}
+
+/// Reads a list. A null node counts as an empty list.
+fn read_list<'a>(node: &'a Node, subject: &str, problems: &mut Problems) -> &'a [Node] {
+    if let Value::List(elements) = &node.value {
+        return elements;
+    }
+    if !node.is_null() {
+        refuse_wrong_type(node, subject, "a list", problems);
+    }
+    &[]
+}
+
+/// Reads a list of texts. Elements that are not text are reported as errors and skipped.
+pub fn read_text_list(node: &Node, subject: &str, problems: &mut Problems) -> Vec<At<String>> {
+    let elements = read_list(node, subject, problems);
+    elements.iter().filter_map(|element| read_located_text(element, subject, problems)).collect()
+}
+
+/// Reads a list of texts, or a single text that stands for a list with one element.
+pub fn read_text_or_list(node: &Node, subject: &str, problems: &mut Problems) -> Vec<At<String>> {
     match &node.value {
-        Value::List(nodes) => {
-            for node in nodes {
-                let Some(line) = text(node, what, problems) else {
-                    continue;
+        Value::Scalar(_) => Vec::from_iter(read_located_text(node, subject, problems)),
+        _ => read_text_list(node, subject, problems),
+    }
+}
+
+/// Values by their keys. The value is `None` for a key that was written without one.
+pub type Pairs = BTreeMap<String, At<Option<String>>>;
+
+/// Reads keys and values that are written either as a map (`KEY: value`) or as a list (`- KEY=value`).
+pub fn read_pairs(node: &Node, subject: &str, problems: &mut Problems) -> Pairs {
+    let mut pairs = Pairs::new();
+    match &node.value {
+        Value::List(elements) => {
+            for element in elements {
+                let Some(text) = read_text(element, subject, problems) else { continue };
+                let (key, value) = match text.split_once('=') {
+                    Some((key, value)) => (key, Some(value.to_owned())),
+                    None => (text.as_str(), None),
                 };
-                match line.split_once('=') {
-                    Some((key, value)) => put(key.to_owned(), &node.place, Some(value.to_owned()), problems),
-                    None => put(line, &node.place, None, problems),
-                }
+                insert_pair(&mut pairs, key, At::new(element.place.clone(), value), subject, problems);
             }
         }
         Value::Map(entries) => {
             for entry in entries {
-                if entry.node.is_null() {
-                    put(entry.key.clone(), &entry.place, None, problems);
-                } else if let Some(value) = text(&entry.node, what, problems) {
-                    let is_plain = matches!(&entry.node.value, Value::Scalar(scalar) if scalar.plain);
-                    let number = yaml_number::as_docker_writes(&value).filter(|_| is_plain);
-                    put(entry.key.clone(), &entry.place, Some(number.unwrap_or(value)), problems);
-                }
+                let value = if entry.node.is_null() {
+                    None
+                } else {
+                    let Some(text) = read_text_or_number(&entry.node, subject, problems) else { continue };
+                    Some(text)
+                };
+                insert_pair(&mut pairs, &entry.key, At::new(entry.location.clone(), value), subject, problems);
             }
         }
         Value::Scalar(_) if node.is_null() => {}
-        Value::Scalar(_) => expected(node, what, "a map or a list of KEY=value", problems),
+        Value::Scalar(_) => refuse_wrong_type(node, subject, "a map or a list of KEY=value", problems),
     }
     pairs
 }
 
-/// Labels. A key alone has an empty value.
-pub fn labels(node: &Node, what: &str, problems: &mut Problems) -> BTreeMap<String, String> {
-    let pairs = pairs(node, what, problems);
-    pairs.into_iter().map(|(key, at)| (key, at.value.unwrap_or_default())).collect()
+/// Adds a pair to `pairs`, or reports an error if its key is not a valid variable name.
+fn insert_pair(pairs: &mut Pairs, key: &str, value: At<Option<String>>, subject: &str, problems: &mut Problems) {
+    if key.trim().is_empty() || key.contains(['\0', '=']) {
+        let message = format!("{subject}: a variable name cannot contain =; write NAME: value or - NAME=value");
+        problems.refuse(&value.place, message);
+    } else {
+        pairs.insert(key.to_owned(), value);
+    }
+}
+
+/// Reads a scalar as text. An unquoted number is reformatted as Docker does it, so that `1.10` becomes `1.1`.
+fn read_text_or_number(node: &Node, subject: &str, problems: &mut Problems) -> Option<String> {
+    let text = read_text(node, subject, problems)?;
+    let is_unquoted = matches!(&node.value, Value::Scalar(scalar) if scalar.plain);
+    if is_unquoted && let Some(number) = normalize_number(&text) {
+        return Some(number);
+    }
+    Some(text)
+}
+
+/// Reads labels that are written as a map or as a list of `KEY=value`. A key without a value gets an empty one.
+fn read_labels(node: &Node, subject: &str, problems: &mut Problems) -> BTreeMap<String, String> {
+    let pairs = read_pairs(node, subject, problems);
+    pairs.into_iter().map(|(key, label)| (key, label.value.unwrap_or_default())).collect()
 }

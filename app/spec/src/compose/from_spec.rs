@@ -1,137 +1,210 @@
-//! Converts a service spec into a stack file, so that it can be edited as text. Omits Docker's defaults. `to_spec`
-//! without a stack's name gives the same service again.
+//! Converts a service spec into a stack file, so that it can be edited as text. Settings that have Docker's default
+//! value are omitted. If `to_spec` reads the file with an empty stack name, it produces the same service again.
 
 use wardroom_api::Word;
 use wardroom_api::v1::{self, Executor, MountKind, OnChange, Protocol, reload};
 use wardroom_engine::settings::{MOUNT, NETWORK, NETWORK_USE, SETTINGS, SUBNET};
 use wardroom_view::format;
 
-use super::settings::write;
-use super::write_yaml::{Map, filled, list, number, pairs, plain, text};
+use super::resolve::OF_EVERY_ENGINE;
+use super::settings::write_settings;
+use super::write_yaml::{MapBuilder, list_node, map_node, plain_node, text_list_node, text_node};
 use super::yaml_tree::Node;
 use crate::config_name::{CONFIG, shown};
 use crate::enum_names::on_change;
+use crate::grant::DEFAULT_MODE;
 
-/// The file with one service under its own name, and the objects that it refers to.
+/// Builds a stack file that contains one service, and declares the secrets, configs, networks and volumes that it uses.
 pub fn write_service(spec: &v1::ServiceSpec) -> Node {
     let run = spec.run.clone().unwrap_or_default();
     let options = run.options.clone().unwrap_or_default();
-    let mut file = Map::default();
-    let mut services = Map::default();
-    services.put_key(&spec.name, service(spec, &run, &options));
-    file.put("services", services.node());
-    let secrets = spec.grants.iter().filter(|grant| !is_config(grant));
-    file.put_filled("secrets", named(secrets.map(|grant| (grant.secret_name.as_str(), outside()))));
-    let configs = spec.grants.iter().filter(|grant| is_config(grant));
-    file.put_filled("configs", named(configs.map(|grant| (shown(&grant.secret_name), outside()))));
-    let own = |name: &str| options.networks.iter().find(|network| network.name == name)?.own.as_ref();
-    let networks = run.networks.iter().filter(|name| !super::resolve::OF_EVERY_ENGINE.contains(&name.as_str()));
-    file.put_filled("networks", named(networks.map(|name| (name.as_str(), own(name).map_or_else(outside, network)))));
-    let volumes = run.mounts.iter().filter(|mount| mount.kind() == MountKind::Volume && !mount.source.is_empty());
-    file.put_filled("volumes", named(volumes.map(|mount| (mount.source.as_str(), volume(mount)))));
-    file.node()
-}
+    let mut services = MapBuilder::default();
+    services.set_key(&spec.name, service_node(spec, &run, &options));
 
-/// An object that exists already.
-fn outside() -> Map {
-    filled([("external", plain(true))])
-}
-
-/// Adds each name only once.
-fn named<'a>(entries: impl Iterator<Item = (&'a str, Map)>) -> Node {
-    let mut map = Map::default();
-    for (name, entry) in entries {
-        if !map.has(name) {
-            map.put_key(name, entry.node());
+    let mut secrets = MapBuilder::default();
+    let mut configs = MapBuilder::default();
+    for grant in &spec.grants {
+        if is_config(grant) {
+            configs.set_key_if_missing(shown(&grant.secret_name), external_declaration());
+        } else {
+            secrets.set_key_if_missing(&grant.secret_name, external_declaration());
         }
     }
-    map.node()
+
+    let mut file = MapBuilder::default();
+    file.set("services", services.into_node());
+    file.set_unless_empty("secrets", secrets.into_node());
+    file.set_unless_empty("configs", configs.into_node());
+    file.set_unless_empty("networks", network_declarations(&run, &options));
+    file.set_unless_empty("volumes", volume_declarations(&run));
+    file.into_node()
+}
+
+/// Builds `external: true`, which declares an object that already exists and that the file does not manage.
+fn external_declaration() -> Node {
+    let mut declaration = MapBuilder::default();
+    declaration.set("external", plain_node(true));
+    declaration.into_node()
 }
 
 fn is_config(grant: &v1::Grant) -> bool {
     grant.secret_name.starts_with(CONFIG)
 }
 
-fn network(own: &v1::Network) -> Map {
-    let mut map = write(NETWORK, own);
-    map.put_filled("ipam.config", list(own.subnets.iter().map(|subnet| write(SUBNET, subnet).node())));
-    map
+/// Builds the top-level `networks:`. A network is external unless the service has the settings to create it.
+fn network_declarations(run: &v1::RunSpec, options: &v1::ContainerOptions) -> Node {
+    let mut declarations = MapBuilder::default();
+    for name in &run.networks {
+        if OF_EVERY_ENGINE.contains(&name.as_str()) {
+            continue;
+        }
+        let declaration = match find_network_settings(options, name) {
+            Some(v1::NetworkUse { own: Some(network), .. }) => network_declaration(network),
+            _ => external_declaration(),
+        };
+        declarations.set_key_if_missing(name, declaration);
+    }
+    declarations.into_node()
 }
 
-fn volume(mount: &v1::Mount) -> Map {
-    let map = filled([
-        ("driver", text(&mount.driver)),
-        ("driver_opts", pairs(&mount.driver_options)),
-        ("labels", pairs(&mount.volume_labels)),
-    ]);
-    if map.is_empty() { outside() } else { map }
+fn find_network_settings<'a>(options: &'a v1::ContainerOptions, name: &str) -> Option<&'a v1::NetworkUse> {
+    options.networks.iter().find(|network| network.name == name)
 }
 
-fn service(spec: &v1::ServiceSpec, run: &v1::RunSpec, options: &v1::ContainerOptions) -> Node {
-    let mut map = write(SETTINGS, spec);
+fn network_declaration(network: &v1::Network) -> Node {
+    let mut declaration = write_settings(NETWORK, network);
+    let subnets = network.subnets.iter().map(|subnet| write_settings(SUBNET, subnet).into_node());
+    declaration.set_unless_empty("ipam.config", list_node(subnets));
+    declaration.into_node()
+}
+
+/// Builds the top-level `volumes:`, with an entry for each named volume that the service mounts.
+fn volume_declarations(run: &v1::RunSpec) -> Node {
+    let mut declarations = MapBuilder::default();
+    for mount in &run.mounts {
+        if mount.kind() == MountKind::Volume && !mount.source.is_empty() {
+            declarations.set_key_if_missing(&mount.source, volume_declaration(mount));
+        }
+    }
+    declarations.into_node()
+}
+
+/// Builds the declaration of a mount's volume. It is external if the mount has no settings for creating the volume.
+fn volume_declaration(mount: &v1::Mount) -> Node {
+    let mut declaration = MapBuilder::default();
+    declaration.set_unless_empty("driver", text_node(&mount.driver));
+    declaration.set_unless_empty("driver_opts", map_node(&mount.driver_options));
+    declaration.set_unless_empty("labels", map_node(&mount.volume_labels));
+    if declaration.is_empty() { external_declaration() } else { declaration.into_node() }
+}
+
+/// Builds the entry of a service under `services:`.
+fn service_node(spec: &v1::ServiceSpec, run: &v1::RunSpec, options: &v1::ContainerOptions) -> Node {
+    let mut service = write_settings(SETTINGS, spec);
     if !spec.global {
-        map.put("deploy.replicas", plain(spec.replicas));
+        service.set("deploy.replicas", plain_node(spec.replicas));
     }
     if options.no_entrypoint {
-        map.put("entrypoint", list([]));
+        service.set("entrypoint", list_node([]));
     }
-    // A list is enough if only the names are needed.
-    let uses = run.networks.iter().map(|name| {
-        let used = options.networks.iter().find(|network| network.name == *name).cloned().unwrap_or_default();
-        (name.as_str(), write(NETWORK_USE, &used))
-    });
-    let says_more = uses.clone().any(|(_, used)| !used.is_empty());
-    let networks = if says_more { named(uses) } else { list(run.networks.iter().map(|name| text(name))) };
-    map.put_filled("networks", networks);
-    map.put_filled("volumes", list(run.mounts.iter().map(|mount| write(MOUNT, mount).node())));
-    map.put_filled("ports", list(run.ports.iter().map(port)));
-    let files = |configs: bool| list(spec.grants.iter().filter(|grant| is_config(grant) == configs).map(secret));
-    map.put_filled("secrets", files(false));
-    map.put_filled("configs", files(true));
+
+    let mounts = run.mounts.iter().map(|mount| write_settings(MOUNT, mount).into_node());
+    let secrets = spec.grants.iter().filter(|grant| !is_config(grant));
+    let configs = spec.grants.iter().filter(|grant| is_config(grant));
+    service.set_unless_empty("networks", service_networks_node(run, options));
+    service.set_unless_empty("volumes", list_node(mounts));
+    service.set_unless_empty("ports", list_node(run.ports.iter().map(port_node)));
+    service.set_unless_empty("secrets", list_node(secrets.map(grant_node)));
+    service.set_unless_empty("configs", list_node(configs.map(grant_node)));
+
     if spec.executor() != Executor::Container {
-        map.put("x-wardroom.executor", text(spec.executor().word()));
+        service.set("x-wardroom.executor", text_node(spec.executor().word()));
     }
     if run.take_over {
-        map.put("x-wardroom.take_over", plain(true));
+        service.set("x-wardroom.take_over", plain_node(true));
     }
-    let reload = run.reload.as_ref().and_then(|reload| reload.how.as_ref()).map(|how| match how {
-        reload::How::Pidfile(it) => filled([("pidfile", text(&it.path)), ("signal", text(&it.signal))]),
-        reload::How::Unit(unit) => filled([("unit", text(unit))]),
-        reload::How::Command(it) => filled([("command", list(it.words.iter().map(|word| text(word))))]),
-    });
-    let restarted = run.reload.as_ref().and_then(v1::Reload::restarted_unit);
-    let restart = restarted.map(|unit| filled([("restart_unit", text(unit))]));
-    map.put_filled("x-wardroom.reload", restart.or(reload).unwrap_or_default().node());
-    map.node()
+    if let Some(reload) = &run.reload {
+        service.set_unless_empty("x-wardroom.reload", reload_node(reload));
+    }
+    service.into_node()
 }
 
-fn port(port: &v1::Port) -> Node {
-    let protocol = port.protocol().word();
-    let map = filled([
-        ("target", plain(port.target)),
-        ("published", number(port.published)),
-        ("protocol", text(if protocol == Protocol::Tcp.word() { "" } else { protocol })),
-        ("mode", text(if port.on_host { "host" } else { "" })),
-        ("host_ip", text(&port.address)),
-    ]);
-    map.node()
+/// Builds `networks:` of a service: a map if it has settings on any of its networks, and otherwise a list of names.
+fn service_networks_node(run: &v1::RunSpec, options: &v1::ContainerOptions) -> Node {
+    let mut settings_by_name = MapBuilder::default();
+    let mut has_settings = false;
+    for name in &run.networks {
+        let network = find_network_settings(options, name).cloned().unwrap_or_default();
+        let settings = write_settings(NETWORK_USE, &network);
+        has_settings |= !settings.is_empty();
+        settings_by_name.set_key_if_missing(name, settings.into_node());
+    }
+    if has_settings { settings_by_name.into_node() } else { text_list_node(&run.networks) }
 }
 
-fn secret(grant: &v1::Grant) -> Node {
+/// Builds `x-wardroom.reload`, which says how programs on the host are told that their files have changed.
+fn reload_node(reload: &v1::Reload) -> Node {
+    let mut map = MapBuilder::default();
+    // The API stores `restart_unit` as a command, so it must be recognized before other commands.
+    if let Some(unit) = reload.restarted_unit() {
+        map.set_unless_empty("restart_unit", text_node(unit));
+        return map.into_node();
+    }
+    match &reload.how {
+        Some(reload::How::Pidfile(pidfile)) => {
+            map.set_unless_empty("pidfile", text_node(&pidfile.path));
+            map.set_unless_empty("signal", text_node(&pidfile.signal));
+        }
+        Some(reload::How::Unit(unit)) => map.set_unless_empty("unit", text_node(unit)),
+        Some(reload::How::Command(command)) => map.set_unless_empty("command", text_list_node(&command.words)),
+        None => {}
+    }
+    map.into_node()
+}
+
+/// Builds the long form of a port, without the fields that have their default value.
+fn port_node(port: &v1::Port) -> Node {
+    let mut map = MapBuilder::default();
+    map.set("target", plain_node(port.target));
+    if port.published != 0 {
+        map.set("published", plain_node(port.published));
+    }
+    if !matches!(port.protocol(), Protocol::Tcp | Protocol::Unspecified) {
+        map.set("protocol", text_node(port.protocol().word()));
+    }
+    if port.on_host {
+        map.set("mode", text_node("host"));
+    }
+    map.set_unless_empty("host_ip", text_node(&port.address));
+    map.into_node()
+}
+
+/// Builds an element of a service's `secrets:` or `configs:`. If the grant has only default settings, the element is
+/// just the name.
+fn grant_node(grant: &v1::Grant) -> Node {
     let name = shown(&grant.secret_name);
-    let usual = if is_config(grant) { format!("/{name}") } else { name.to_owned() };
-    let is_auto = matches!(grant.on_change(), OnChange::Auto | OnChange::Unspecified);
-    let change = if is_auto { String::new() } else { on_change(grant) };
-    let mut map = filled([
-        ("target", text(if grant.target == usual { "" } else { &grant.target })),
-        ("uid", number(grant.uid)),
-        ("gid", number(grant.gid)),
-        ("mode", if grant.mode == 0o444 { text("") } else { plain(format::mode(grant.mode)) }),
-        ("x-on-change", text(&change)),
-    ]);
-    if map.is_empty() {
-        return text(name);
+    let default_target = if is_config(grant) { format!("/{name}") } else { name.to_owned() };
+
+    let mut map = MapBuilder::default();
+    if grant.target != default_target {
+        map.set_unless_empty("target", text_node(&grant.target));
     }
-    map.put("source", text(name));
-    map.node()
+    if grant.uid != 0 {
+        map.set("uid", plain_node(grant.uid));
+    }
+    if grant.gid != 0 {
+        map.set("gid", plain_node(grant.gid));
+    }
+    if grant.mode != DEFAULT_MODE {
+        map.set("mode", plain_node(format::mode(grant.mode)));
+    }
+    if !matches!(grant.on_change(), OnChange::Auto | OnChange::Unspecified) {
+        map.set("x-on-change", text_node(&on_change(grant)));
+    }
+
+    if map.is_empty() {
+        return text_node(name);
+    }
+    map.set("source", text_node(name));
+    map.into_node()
 }

@@ -5,7 +5,7 @@ use proptest::prelude::*;
 
 use super::*;
 
-fn whole_way(files: &[Vec<u8>]) {
+fn run_pipeline(files: &[Vec<u8>]) {
     let mut problems = Problems::default();
     let lookup = |name: &str| name.len().is_multiple_of(2).then(|| name.to_owned());
     let mut trees: Vec<Node> = Vec::new();
@@ -78,16 +78,16 @@ fn any_file() -> impl Strategy<Value = Vec<u8>> {
 proptest! {
     #[test]
     fn no_bytes_panic(bytes in prop::collection::vec(any::<u8>(), 0..400)) {
-        whole_way(&[bytes]);
+        run_pipeline(&[bytes]);
     }
 
     #[test]
     fn no_lines_panic(files in prop::collection::vec(any_file(), 1..3)) {
-        whole_way(&files);
+        run_pipeline(&files);
     }
 
     #[test]
     fn no_variable_panics(text in "[$A-C{}:?+\\-ä ]{0,40}") {
-        whole_way(&[format!("services: {{web: {{image: '{text}'}}}}").into_bytes()]);
+        run_pipeline(&[format!("services: {{web: {{image: '{text}'}}}}").into_bytes()]);
     }
 }

@@ -1,30 +1,36 @@
-//! Limits the text that variables and other files insert into a file. A short file can name a long text many times.
+//! Limits how much text variables and env files may insert into a file. Without a limit, a short file could exhaust the
+//! memory by referring to a long value many times.
 
 use std::cell::Cell;
 
 const BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// The bytes that were inserted so far.
+/// Counts the bytes that have been inserted into one file so far.
 #[derive(Default)]
-pub struct Inserted(Cell<usize>);
+pub struct InsertionBudget {
+    used_bytes: Cell<usize>,
+}
 
-impl Inserted {
-    pub const TOO_MUCH: &str = "variables and env_file insert more than 16 MiB in total; use long values less often";
+impl InsertionBudget {
+    pub const EXCEEDED_MESSAGE: &str =
+        "variables and env_file insert more than 16 MiB in total; use long values less often";
 
-    pub fn add(&self, bytes: usize) {
-        self.0.set(self.0.get().saturating_add(bytes));
+    pub fn charge(&self, bytes: usize) {
+        self.used_bytes.set(self.used_bytes.get().saturating_add(bytes));
     }
 
-    pub fn is_too_much(&self) -> bool {
-        self.0.get() > BYTES_MAX
+    pub fn is_exceeded(&self) -> bool {
+        self.used_bytes.get() > BYTES_MAX
     }
 
-    /// Looks up a variable and counts its value. Beyond the limit every variable is empty, and the caller must refuse
-    /// the file.
-    pub fn variable(&self, name: &str, lookup: &dyn Fn(&str) -> Option<String>) -> Option<String> {
-        if self.is_too_much() {
+    /// Looks up a variable, and charges the length of its value to the budget. Once the budget is exceeded, every
+    /// variable is returned as empty, so the caller must check [`Self::is_exceeded`] and refuse the file.
+    pub fn lookup_and_charge(&self, name: &str, lookup: &dyn Fn(&str) -> Option<String>) -> Option<String> {
+        if self.is_exceeded() {
             return Some(String::new());
         }
-        lookup(name).inspect(|value| self.add(value.len()))
+        let value = lookup(name)?;
+        self.charge(value.len());
+        Some(value)
     }
 }

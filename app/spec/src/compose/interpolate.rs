@@ -1,97 +1,108 @@
-//! Replaces `$VAR` and `${VAR...}` in compose files with values from the caller's environment. Like `docker stack`,
-//! reads no `.env` file. Keys, and everything below keys with `x-`, stay unchanged.
+//! Replaces `$VAR` and `${VAR...}` in compose files with values from the user's environment. Like `docker stack`, it
+//! does not read a `.env` file. Keys stay unchanged, and so do the values of other programs' `x-` extensions.
 
-use super::fields::EXTENSIONS;
-use super::inserted::Inserted;
+use super::fields::is_foreign_extension;
+use super::inserted::InsertionBudget;
 use super::problem::Problems;
-use super::yaml_number::as_docker_writes;
-use super::yaml_tree::{Node, Scalar, SourceLocation, Value};
+use super::yaml_number::normalize_number;
+use super::yaml_tree::{Node, Scalar, SourceLocation, Value, is_null_literal};
 
+/// Returns the value of an environment variable, or `None` if it is not set.
 pub type Lookup<'a> = &'a dyn Fn(&str) -> Option<String>;
 
-/// The maximum depth of defaults inside defaults.
+/// How deeply variables may be nested, as in `${A:-${B:-x}}`.
 const DEPTH_MAX: usize = 16;
-/// The maximum length of a text after its variables were replaced.
-const LONGEST: usize = 256 * 1024;
+/// The maximum length of a value after its variables have been replaced.
+const VALUE_BYTES_MAX: usize = 256 * 1024;
 
-pub fn interpolate(node: Node, lookup: Lookup<'_>, problems: &mut Problems) -> Node {
-    let inserted = Inserted::default();
-    map_scalars(node, &mut |scalar, place| scalar_value(scalar, place, lookup, &inserted, problems))
+/// Replaces the variables in all values of a compose file.
+pub fn interpolate(root: Node, lookup: Lookup<'_>, problems: &mut Problems) -> Node {
+    let budget = InsertionBudget::default();
+    map_scalars(root, &mut |scalar, location| interpolate_scalar(scalar, location, lookup, &budget, problems))
 }
 
-/// `inserted` counts for the whole file.
-pub fn expand(
+/// Replaces the variables in a single text. All texts of one file must share the same `budget`.
+pub fn interpolate_text(
     text: String,
-    place: &SourceLocation,
+    location: &SourceLocation,
     lookup: Lookup<'_>,
-    inserted: &Inserted,
+    budget: &InsertionBudget,
     problems: &mut Problems,
 ) -> String {
-    scalar_value(Scalar { text, plain: false }, place, lookup, inserted, problems).text
+    interpolate_scalar(Scalar { text, plain: false }, location, lookup, budget, problems).text
 }
 
-/// Escapes dollar signs as `$$`, so that the written tree is read back unchanged.
-pub fn escape(node: Node) -> Node {
-    map_scalars(node, &mut |scalar, _| Scalar { text: scalar.text.replace('$', "$$"), ..scalar })
+/// Writes every dollar sign as `$$`, so that [`interpolate`] restores the same values when the file is read again.
+// RENAME: escape_dollars
+pub fn escape(root: Node) -> Node {
+    map_scalars(root, &mut |scalar, _| Scalar { text: scalar.text.replace('$', "$$"), ..scalar })
 }
 
-/// Changes every text in which variables are replaced.
-fn map_scalars(node: Node, change: &mut dyn FnMut(Scalar, &SourceLocation) -> Scalar) -> Node {
-    let Node { place, value, directive } = node;
-    let value = match value {
-        Value::Scalar(scalar) => Value::Scalar(change(scalar, &place)),
-        Value::List(nodes) => Value::List(nodes.into_iter().map(|node| map_scalars(node, change)).collect()),
+/// Applies `transform` to every scalar value in the tree, except for those in the `x-` extensions of other programs.
+fn map_scalars(mut node: Node, transform: &mut dyn FnMut(Scalar, &SourceLocation) -> Scalar) -> Node {
+    node.value = match node.value {
+        Value::Scalar(scalar) => Value::Scalar(transform(scalar, &node.place)),
+        Value::List(elements) => {
+            Value::List(elements.into_iter().map(|element| map_scalars(element, transform)).collect())
+        }
         Value::Map(mut entries) => {
             for entry in &mut entries {
-                if !entry.key.starts_with("x-") || EXTENSIONS.contains(&entry.key.as_str()) {
-                    let empty = Node::text(entry.place.clone(), "");
-                    entry.node = map_scalars(std::mem::replace(&mut entry.node, empty), change);
+                if !is_foreign_extension(&entry.key) {
+                    entry.node = map_scalars(entry.take_node(), transform);
                 }
             }
             Value::Map(entries)
         }
     };
-    Node { place, value, directive }
+    node
 }
 
-fn scalar_value(
+/// Replaces the variables in one scalar. Invalid syntax and exceeded limits are added to `problems`.
+fn interpolate_scalar(
     scalar: Scalar,
-    place: &SourceLocation,
+    location: &SourceLocation,
     lookup: Lookup<'_>,
-    inserted: &Inserted,
+    budget: &InsertionBudget,
     problems: &mut Problems,
 ) -> Scalar {
-    // Only the value that has reached the limit reports it.
-    if !scalar.text.contains('$') || inserted.is_too_much() {
+    // If the budget is already exceeded, an earlier value has reported that, and the error should not be repeated.
+    if !scalar.text.contains('$') || budget.is_exceeded() {
         return scalar;
     }
-    let lookup = &|name: &str| inserted.variable(name, lookup);
-    let mut reader = Reader { rest: &scalar.text, place, lookup, problems };
-    let text = match reader.expanded_text(0, false) {
-        _ if inserted.is_too_much() => {
-            problems.refuse(place, Inserted::TOO_MUCH);
-            return scalar;
-        }
-        Ok(text) if text.len() > LONGEST => {
-            problems
-                .refuse(place, "after variable substitution, this value is longer than 256 KiB; use a file instead");
+
+    let charging_lookup: Lookup<'_> = &|name| budget.lookup_and_charge(name, lookup);
+    let mut expander = Expander { remaining: &scalar.text, location, lookup: charging_lookup, problems };
+    let result = expander.expand_text(0);
+    if budget.is_exceeded() {
+        problems.refuse(location, InsertionBudget::EXCEEDED_MESSAGE);
+        return scalar;
+    }
+    let text = match result {
+        Ok(text) if text.len() > VALUE_BYTES_MAX => {
+            let message = "after variable substitution, this value is longer than 256 KiB; use a file instead";
+            problems.refuse(location, message);
             String::new()
         }
         Ok(text) => text,
-        Err(message) => {
-            problems.refuse(place, message.to_string());
-            // Keeps the text, so that later steps report no second error for it.
+        Err(error) => {
+            problems.refuse(location, error.to_string());
+            // Keep the original text, so that later steps do not report a second error about an empty value.
             return scalar;
         }
     };
-    // The value of a variable is text: not missing if it is empty, and not a number that is written in another way.
-    let is_text = Scalar { text: text.clone(), plain: true }.is_null()
-        || as_docker_writes(&text).is_some_and(|number| number != text);
-    let plain = scalar.plain && !is_text;
+
+    // The value of a variable must be used exactly as it is, so the scalar is marked as quoted where that matters.
+    let plain = scalar.plain && !changes_without_quotes(&text);
     Scalar { text, plain }
 }
 
-const FORMS: &str = "write ${NAME}, ${NAME:-default}, ${NAME:?message} or ${NAME:+other}, and $$ for a dollar sign";
+/// Whether an unquoted scalar with this text would be read as null, or as a number that is then formatted differently.
+fn changes_without_quotes(text: &str) -> bool {
+    is_null_literal(text) || normalize_number(text).is_some_and(|number| number != text)
+}
+
+const SYNTAX_HINT: &str =
+    "write ${NAME}, ${NAME:-default}, ${NAME:?message} or ${NAME:+other}, and $$ for a dollar sign";
 
 #[derive(Debug, thiserror::Error)]
 enum InterpolationError {
@@ -99,171 +110,214 @@ enum InterpolationError {
     Unclosed,
     #[error("a variable is expected after $, as $NAME or ${{NAME}}; write $$ for a dollar sign")]
     LoneDollar,
-    #[error("no name follows `${{`; {FORMS}")]
+    #[error("no name follows `${{`; {SYNTAX_HINT}")]
     NoName,
-    #[error("`${{{name}` is not closed; {FORMS}")]
+    #[error("`${{{name}` is not closed; {SYNTAX_HINT}")]
     NoOperator { name: String },
     #[error("variables are nested more than 16 levels deep; define the inner values as separate variables")]
     TooDeep,
     #[error("the variable {name} must be set; export it")]
     Unset { name: String },
-    /// `message` is the text after `?` in the file.
+    /// The file has `${NAME:?message}`, and the variable is not set.
     #[error("the variable {name} must be set: {message}")]
     UnsetWithMessage { name: String, message: String },
 }
 
-struct Reader<'t, 'p> {
-    rest: &'t str,
-    place: &'p SourceLocation,
+/// The operator between the name and the operand in an expression such as `${NAME:-operand}`.
+#[derive(Clone, Copy)]
+enum Operator {
+    /// `-` uses the operand if the variable is not set.
+    Default,
+    /// `?` fails if the variable is not set, with the operand as the message.
+    Required,
+    /// `+` uses the operand if the variable is set, and is empty otherwise.
+    Alternative,
+}
+
+/// Reads a text from left to right, and replaces its variables.
+struct Expander<'t, 'p> {
+    remaining: &'t str,
+    location: &'p SourceLocation,
     lookup: Lookup<'p>,
     problems: &'p mut Problems,
 }
 
-impl<'t> Reader<'t, '_> {
-    /// Reads text up to its end, or to the brace that closes a default.
-    fn expanded_text(&mut self, depth: usize, braced: bool) -> Result<String, InterpolationError> {
-        let mut text = String::new();
-        // Counts the braces inside a default, such as those of JSON.
-        let mut open = 0_usize;
+impl<'t> Expander<'t, '_> {
+    /// Skips the next character if it is `expected`, and returns whether it was.
+    fn consume(&mut self, expected: char) -> bool {
+        let Some(remaining) = self.remaining.strip_prefix(expected) else { return false };
+        self.remaining = remaining;
+        true
+    }
+
+    /// Reads text and replaces its variables. `depth` is the number of `${...}` around the text. At depth 0 this reads
+    /// to the end of the input. Inside `${...}` it stops at the closing brace, without consuming it.
+    fn expand_text(&mut self, depth: usize) -> Result<String, InterpolationError> {
+        let is_operand = depth > 0;
+        let mut expanded = String::new();
+        // An operand may contain pairs of braces, for example in JSON. Those do not end it.
+        let mut open_braces = 0_usize;
         loop {
-            let end = self.rest.find(['$', '{', '}']).unwrap_or(self.rest.len());
-            text.push_str(&self.rest[..end]);
-            self.rest = &self.rest[end..];
-            if let Some(rest) = self.rest.strip_prefix('{') {
-                open += 1;
-                text.push('{');
-                self.rest = rest;
-            } else if let Some(rest) = self.rest.strip_prefix('}') {
-                if braced && open == 0 {
-                    return Ok(text);
-                }
-                open = open.saturating_sub(1);
-                text.push('}');
-                self.rest = rest;
-            } else if let Some(rest) = self.rest.strip_prefix('$') {
-                self.rest = rest;
-                text.push_str(&self.dollar(depth)?);
-            } else if braced {
+            let ordinary_length = self.remaining.find(['$', '{', '}']).unwrap_or(self.remaining.len());
+            expanded.push_str(&self.remaining[..ordinary_length]);
+            self.remaining = &self.remaining[ordinary_length..];
+
+            if is_operand && open_braces == 0 && self.remaining.starts_with('}') {
+                return Ok(expanded);
+            }
+            if self.consume('{') {
+                open_braces += 1;
+                expanded.push('{');
+            } else if self.consume('}') {
+                open_braces = open_braces.saturating_sub(1);
+                expanded.push('}');
+            } else if self.consume('$') {
+                expanded.push_str(&self.expand_after_dollar(depth)?);
+            } else if is_operand {
                 return Err(InterpolationError::Unclosed);
             } else {
-                return Ok(text);
+                return Ok(expanded);
             }
         }
     }
 
-    /// Reads what follows a dollar sign.
-    fn dollar(&mut self, depth: usize) -> Result<String, InterpolationError> {
-        if let Some(rest) = self.rest.strip_prefix('$') {
-            self.rest = rest;
+    /// Reads what follows a dollar sign: another dollar sign, `{...}` or a name. Returns the replacement text.
+    fn expand_after_dollar(&mut self, depth: usize) -> Result<String, InterpolationError> {
+        if self.consume('$') {
             return Ok("$".into());
         }
-        if let Some(rest) = self.rest.strip_prefix('{') {
-            self.rest = rest;
-            return self.braced(depth);
+        if self.consume('{') {
+            return self.expand_braced(depth);
         }
-        match self.name() {
-            Some(name) => Ok(self.plain(name)),
-            None => Err(InterpolationError::LoneDollar),
-        }
+        let name = self.read_name().ok_or(InterpolationError::LoneDollar)?;
+        Ok(self.value_or_warn(name))
     }
 
-    /// Reads `NAME}` or `NAME:-word}`.
-    fn braced(&mut self, depth: usize) -> Result<String, InterpolationError> {
-        let name = self.name();
-        let name = name.ok_or(InterpolationError::NoName)?;
-        if let Some(rest) = self.rest.strip_prefix('}') {
-            self.rest = rest;
-            return Ok(self.plain(name));
+    /// Reads what follows `${`, such as `NAME}` or `NAME:-default}`. Returns the replacement text.
+    fn expand_braced(&mut self, depth: usize) -> Result<String, InterpolationError> {
+        let name = self.read_name().ok_or(InterpolationError::NoName)?;
+        if self.consume('}') {
+            return Ok(self.value_or_warn(name));
         }
-        let empty_is_unset = self.rest.starts_with(':');
-        let rest = self.rest.strip_prefix(':').unwrap_or(self.rest);
-        let operator = rest.chars().next().filter(|c| "-?+".contains(*c));
-        let operator = operator.ok_or_else(|| InterpolationError::NoOperator { name: name.to_owned() })?;
-        self.rest = &rest[1..];
+        let empty_counts_as_unset = self.consume(':');
+        let operator = self.read_operator().ok_or_else(|| InterpolationError::NoOperator { name: name.to_owned() })?;
         if depth >= DEPTH_MAX {
             return Err(InterpolationError::TooDeep);
         }
-        let value = (self.lookup)(name).filter(|value| !(empty_is_unset && value.is_empty()));
-        let is_used = match operator {
-            '+' => value.is_some(),
-            _ => value.is_none(),
+
+        let value = match (self.lookup)(name) {
+            Some(value) if empty_counts_as_unset && value.is_empty() => None,
+            value => value,
         };
-        let word = self.word(depth + 1, is_used)?;
         match (operator, value) {
-            ('-', None) | ('+', Some(_)) => Ok(word),
-            ('+', None) => Ok(String::new()),
-            (_, Some(value)) => Ok(value),
-            (_, None) if word.is_empty() => Err(InterpolationError::Unset { name: name.to_owned() }),
-            (_, None) => Err(InterpolationError::UnsetWithMessage { name: name.to_owned(), message: word }),
+            (Operator::Default | Operator::Required, Some(value)) => {
+                self.skip_operand(depth + 1)?;
+                Ok(value)
+            }
+            (Operator::Default, None) | (Operator::Alternative, Some(_)) => self.expand_operand(depth + 1),
+            (Operator::Alternative, None) => {
+                self.skip_operand(depth + 1)?;
+                Ok(String::new())
+            }
+            (Operator::Required, None) => {
+                let message = self.expand_operand(depth + 1)?;
+                if message.is_empty() {
+                    return Err(InterpolationError::Unset { name: name.to_owned() });
+                }
+                Err(InterpolationError::UnsetWithMessage { name: name.to_owned(), message })
+            }
         }
     }
 
-    /// Reads the word after an operator. An unused word causes no warnings and no errors.
-    fn word(&mut self, depth: usize, is_used: bool) -> Result<String, InterpolationError> {
-        let word = if let Some(word) = literal(self.rest) {
-            self.rest = &self.rest[word.len()..];
-            if is_used { word.to_owned() } else { String::new() }
-        } else if is_used {
-            self.expanded_text(depth, true)?
+    fn read_operator(&mut self) -> Option<Operator> {
+        if self.consume('-') {
+            Some(Operator::Default)
+        } else if self.consume('?') {
+            Some(Operator::Required)
+        } else if self.consume('+') {
+            Some(Operator::Alternative)
         } else {
-            let mut discarded = Problems::default();
-            let mut reader = Reader {
-                rest: self.rest,
-                place: self.place,
-                lookup: &|_| Some("x".to_owned()),
-                problems: &mut discarded,
-            };
-            reader.expanded_text(depth, true)?;
-            self.rest = reader.rest;
-            String::new()
-        };
-        self.rest = self.rest.strip_prefix('}').unwrap_or(self.rest);
-        Ok(word)
+            None
+        }
     }
 
-    fn name(&mut self) -> Option<&'t str> {
-        let is_part = |c: char| c.is_ascii_alphanumeric() || c == '_';
-        let end = self.rest.find(|c| !is_part(c)).unwrap_or(self.rest.len());
-        let (name, rest) = self.rest.split_at(end);
+    /// Reads the text after an operator and its closing brace. Returns that text with its variables replaced.
+    fn expand_operand(&mut self, depth: usize) -> Result<String, InterpolationError> {
+        let operand = match literal_operand(self.remaining) {
+            Some(literal) => {
+                self.remaining = &self.remaining[literal.len()..];
+                literal.to_owned()
+            }
+            None => self.expand_text(depth)?,
+        };
+        self.consume('}');
+        Ok(operand)
+    }
+
+    /// Skips an operand that is not needed, and its closing brace. The syntax of the operand is still checked, but
+    /// every variable in it is treated as set, so that it causes no warning or error.
+    fn skip_operand(&mut self, depth: usize) -> Result<(), InterpolationError> {
+        let mut discarded_problems = Problems::default();
+        let mut expander = Expander {
+            remaining: self.remaining,
+            location: self.location,
+            lookup: &|_| Some("x".to_owned()),
+            problems: &mut discarded_problems,
+        };
+        expander.expand_operand(depth)?;
+        self.remaining = expander.remaining;
+        Ok(())
+    }
+
+    /// Reads the name of a variable. Returns `None`, and consumes nothing, if the text does not start with one.
+    fn read_name(&mut self) -> Option<&'t str> {
+        let end = self.remaining.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(self.remaining.len());
+        let (name, after_name) = self.remaining.split_at(end);
         if name.is_empty() || name.starts_with(|c: char| c.is_ascii_digit()) {
             return None;
         }
-        self.rest = rest;
+        self.remaining = after_name;
         Some(name)
     }
 
-    /// A variable without a default. If it is not set, it is empty, with a warning.
-    fn plain(&mut self, name: &str) -> String {
-        (self.lookup)(name).unwrap_or_else(|| {
-            let text = format!(
-                "the variable {name} is not set and is treated as empty; export it, or write ${{{name}:-default}}"
-            );
-            self.problems.warn(self.place, text);
-            String::new()
-        })
+    /// Returns the value of a variable that has no default. If it is not set, warns and returns an empty text.
+    fn value_or_warn(&mut self, name: &str) -> String {
+        if let Some(value) = (self.lookup)(name) {
+            return value;
+        }
+        let warning =
+            format!("the variable {name} is not set and is treated as empty; export it, or write ${{{name}:-default}}");
+        self.problems.warn(self.location, warning);
+        String::new()
     }
 }
 
-/// Reads a default that contains dollar signs without a name after them, such as a password hash. It stays unchanged,
-/// like every default in `docker stack`.
-fn literal(rest: &str) -> Option<&str> {
-    let mut open = 0_usize;
-    let end = rest.char_indices().find_map(|(at, c)| match c {
-        '{' => {
-            open += 1;
-            None
+/// Returns the operand at the start of `text` if it should be used without expansion. That is the case if a dollar sign
+/// in it cannot start a variable, as in the password hash `$2y$05$...`. Files for `docker stack` rely on this, because
+/// it never expands defaults.
+fn literal_operand(text: &str) -> Option<&str> {
+    let operand = &text[..find_closing_brace(text)?];
+    for after_dollar in operand.split('$').skip(1) {
+        let starts_variable = after_dollar.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_' || c == '{');
+        if !after_dollar.is_empty() && !starts_variable {
+            return Some(operand);
         }
-        '}' if open == 0 => Some(at),
-        '}' => {
-            open -= 1;
-            None
+    }
+    None
+}
+
+/// Returns the index of the first `}` that does not close a `{` of the same text.
+fn find_closing_brace(text: &str) -> Option<usize> {
+    let mut open_braces = 0_usize;
+    for (index, character) in text.char_indices() {
+        match character {
+            '{' => open_braces += 1,
+            '}' if open_braces == 0 => return Some(index),
+            '}' => open_braces -= 1,
+            _ => {}
         }
-        _ => None,
-    })?;
-    let word = &rest[..end];
-    let names = |c: char| c.is_ascii_alphabetic() || "_{$".contains(c);
-    let mut after = word.split('$').skip(1).filter(|part| !part.is_empty());
-    after.any(|part| !part.starts_with(names)).then_some(word)
+    }
+    None
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@
 use super::*;
 use crate::compose::read;
 
-fn set(name: &str) -> Option<String> {
+fn lookup_variable(name: &str) -> Option<String> {
     match name {
         "A" => Some("alpha".to_owned()),
         "EMPTY" => Some(String::new()),
@@ -15,8 +15,8 @@ fn set(name: &str) -> Option<String> {
 
 fn expand(text: &str) -> (Scalar, Problems) {
     let mut problems = Problems::default();
-    let place = SourceLocation { file: "c.yml".into(), line: 3, column: 7 };
-    let node = interpolate(Node::text(place, text), &set, &mut problems);
+    let location = SourceLocation { file: "c.yml".into(), line: 3, column: 7 };
+    let node = interpolate(Node::text(location, text), &lookup_variable, &mut problems);
     match node.value {
         Value::Scalar(scalar) => (scalar, problems),
         _ => panic!("a word stays a word"),
@@ -87,7 +87,7 @@ fn keys_and_extensions_of_others_stay_unchanged() {
     let mut problems = Problems::default();
     let text = b"$A: ${A}\nx-other: {a: $NOBODY}\nl: [$A, 1]\ns: {x-wardroom: {executor: $A}}\ne: ${EMPTY}\n";
     let tree = read("c.yml", text, &mut problems).unwrap();
-    let tree = interpolate(tree, &set, &mut problems);
+    let tree = interpolate(tree, &lookup_variable, &mut problems);
     assert!(problems.is_empty() && problems.warnings().count() == 0);
     let expected = read(
         "c.yml",

@@ -1,251 +1,265 @@
-//! Merges several compose files into one, by Compose's rules. Later files have priority. Maps are merged, lists are
-//! appended, and some keys have their own rule. `!reset` removes the earlier value, `!override` replaces it.
+//! Merges several compose files into one, by Compose's rules. Later files take priority. By default, maps are merged
+//! and lists are appended, but some keys have their own rule. The tag `!reset` removes the earlier value, and
+//! `!override` replaces it.
 
 use std::collections::BTreeMap;
 
 use super::problem::Problems;
 use super::yaml_tree::{Directive, Entry, Node, Scalar, Value};
 
-/// How two values of a key are combined.
+/// How the values that two files have for the same key are combined.
 #[derive(Clone, Copy)]
 enum Rule {
-    /// Merges maps by key, appends lists, and replaces words.
-    Usual,
-    /// Keeps only the later value.
+    /// Maps are merged by key, lists are appended without duplicates, and a later scalar replaces an earlier one.
+    Default,
+    /// Only the later value is kept.
     Replace,
-    /// Merges `KEY=value` lines or maps by key.
-    Pairs,
-    /// Merges lists of names, or maps by name.
+    /// The values are merged by key. Each may be a map or a list of `KEY=value`.
+    KeyValuePairs,
+    /// The values are merged by name. Each may be a map or a list of names.
     Names,
-    /// Appends words or lists of words.
-    Words,
-    /// Appends a list, and replaces elements with the same key, which this function returns.
-    Unique(fn(&Node) -> Option<String>),
+    /// The values are appended. Each may be a list or a single text.
+    TextOrList,
+    /// Lists are appended, but a later element replaces an earlier one if this function returns the same key for both.
+    UniqueBy(fn(&Node) -> Option<String>),
 }
 
-/// Merges all files into one tree; `None` without files.
+/// Merges the trees of all files into one. Returns `None` if there are no files.
 pub fn merge(files: Vec<Node>, problems: &mut Problems) -> Option<Node> {
     let mut files = files.into_iter();
     let mut merged = files.next()?;
     for file in files {
-        merged = combine(merged, file, &[], problems);
+        merged = merge_nodes(merged, file, &[], problems);
     }
-    Some(settle(merged))
+    Some(remove_directives(merged))
 }
 
-fn rule(path: &[&str]) -> Rule {
+/// Returns the merge rule for the value at a path of keys, such as `["services", "web", "ports"]`.
+fn rule_for(path: &[&str]) -> Rule {
     match path {
         ["services", _, key] => match *key {
             "command" | "entrypoint" => Rule::Replace,
-            "environment" | "labels" => Rule::Pairs,
+            "environment" | "labels" => Rule::KeyValuePairs,
             "networks" => Rule::Names,
-            "env_file" => Rule::Words,
-            "ports" => Rule::Unique(port_key),
-            "volumes" => Rule::Unique(mount_key),
-            "secrets" | "configs" => Rule::Unique(file_key),
-            _ => Rule::Usual,
+            "env_file" => Rule::TextOrList,
+            "ports" => Rule::UniqueBy(port_key),
+            "volumes" => Rule::UniqueBy(mount_key),
+            "secrets" | "configs" => Rule::UniqueBy(grant_key),
+            _ => Rule::Default,
         },
         ["services", _, "healthcheck", "test"] | ["services", _, "x-wardroom", "reload"] => Rule::Replace,
         ["services", _, "deploy", "labels"] | ["secrets" | "configs" | "volumes" | "networks", _, "labels"] => {
-            Rule::Pairs
+            Rule::KeyValuePairs
         }
-        _ => Rule::Usual,
+        _ => Rule::Default,
     }
 }
 
-fn combine(base: Node, over: Node, path: &[&str], problems: &mut Problems) -> Node {
-    // After `!reset` in an earlier file, the later value starts from nothing.
-    if over.directive != Directive::Merge || base.directive == Directive::Reset {
-        return over;
+/// Merges the values that an earlier and a later file have at the same path of keys.
+fn merge_nodes(earlier: Node, later: Node, path: &[&str], problems: &mut Problems) -> Node {
+    // The earlier value is discarded if the later one has `!override` or `!reset`, or if it was itself reset.
+    if later.directive != Directive::Merge || earlier.directive == Directive::Reset {
+        return later;
     }
-    let (base, over) = match rule(path) {
-        // A later key without a value removes the earlier value.
-        Rule::Replace => return over,
-        Rule::Pairs => (pairs(base), pairs(over)),
-        Rule::Names => (names(base), names(over)),
-        Rule::Words => (words(base), words(over)),
-        Rule::Unique(_) | Rule::Usual => (base, over),
+
+    // Where Compose allows two notations, convert both values to the same one.
+    let rule = rule_for(path);
+    let (earlier, later) = match rule {
+        Rule::Replace => return later,
+        Rule::KeyValuePairs => (pairs_to_map(earlier), pairs_to_map(later)),
+        Rule::Names => (names_to_map(earlier), names_to_map(later)),
+        Rule::TextOrList => (text_to_list(earlier), text_to_list(later)),
+        Rule::UniqueBy(_) | Rule::Default => (earlier, later),
     };
-    let place = over.place.clone();
-    let value = match (base.value, over.value) {
-        // A variable without a value takes the caller's. Any other missing value keeps the earlier one.
-        (base_value, Value::Scalar(scalar))
-            if scalar.is_null() && !matches!(path, ["services", _, "environment", _]) =>
-        {
-            return Node { value: base_value, ..base };
-        }
-        (Value::Map(base), Value::Map(over)) => Value::Map(entries(base, over, path, problems)),
-        (Value::List(base), Value::List(over)) => Value::List(elements(base, over, rule(path))),
-        (Value::Scalar(_), value @ Value::Scalar(_)) => value,
-        (Value::Scalar(scalar), value) if scalar.is_null() => value,
-        (base_value, value) => {
-            let before = Node::new(base.place.clone(), base_value);
-            let now = Node::new(place.clone(), value);
-            let text = format!(
-                "this value is {}, but the value at {} is {}; use the same form in both places, or put !override \
-                 before this value",
-                now.noun(),
-                before.place,
-                before.noun()
-            );
-            problems.refuse(&place, text);
-            now.value
-        }
+
+    // A later key without a value keeps the earlier value. Environment variables are the exception, because for them a
+    // missing value means that the value is taken from the user's environment.
+    let is_environment_variable = matches!(path, ["services", _, "environment", _]);
+    if later.is_null() && !is_environment_variable {
+        return earlier;
+    }
+    let have_same_type = std::mem::discriminant(&earlier.value) == std::mem::discriminant(&later.value);
+    if !have_same_type && !earlier.is_null() {
+        refuse_type_mismatch(&earlier, &later, problems);
+    }
+
+    let value = match (earlier.value, later.value) {
+        (Value::Map(earlier), Value::Map(later)) => Value::Map(merge_maps(earlier, later, path, problems)),
+        (Value::List(earlier), Value::List(later)) => Value::List(merge_lists(earlier, later, rule)),
+        (_, later_value) => later_value,
     };
-    Node { place, value, directive: base.directive }
+    Node { value, directive: earlier.directive, ..later }
 }
 
-fn entries(mut base: Vec<Entry>, over: Vec<Entry>, path: &[&str], problems: &mut Problems) -> Vec<Entry> {
-    let mut index: BTreeMap<String, usize> =
-        base.iter().enumerate().map(|(at, entry)| (entry.key.clone(), at)).collect();
-    for entry in over {
-        match index.get(&entry.key) {
-            None => {
-                index.insert(entry.key.clone(), base.len());
-                base.push(entry);
-            }
-            Some(&at) => {
-                let below: Vec<&str> = path.iter().copied().chain([entry.key.as_str()]).collect();
-                let before = std::mem::replace(&mut base[at].node, Node::text(entry.place.clone(), ""));
-                base[at].node = combine(before, entry.node, &below, problems);
-                base[at].place = entry.place;
-            }
+fn refuse_type_mismatch(earlier: &Node, later: &Node, problems: &mut Problems) {
+    let message = format!(
+        "this value is {}, but the value at {} is {}; use the same form in both places, or put !override before this \
+         value",
+        later.type_name(),
+        earlier.place,
+        earlier.type_name()
+    );
+    problems.refuse(&later.place, message);
+}
+
+/// Adds the `later` entries to the entries of an earlier file. If both have a key, its values are merged recursively.
+fn merge_maps(mut merged: Vec<Entry>, later: Vec<Entry>, path: &[&str], problems: &mut Problems) -> Vec<Entry> {
+    let mut index_by_key: BTreeMap<String, usize> =
+        merged.iter().enumerate().map(|(index, entry)| (entry.key.clone(), index)).collect();
+    for entry in later {
+        if let Some(&index) = index_by_key.get(&entry.key) {
+            let existing = &mut merged[index];
+            let entry_path = [path, &[entry.key.as_str()]].concat();
+            existing.node = merge_nodes(existing.take_node(), entry.node, &entry_path, problems);
+            existing.location = entry.location;
+        } else {
+            index_by_key.insert(entry.key.clone(), merged.len());
+            merged.push(entry);
         }
     }
-    base
+    merged
 }
 
-fn elements(mut base: Vec<Node>, over: Vec<Node>, rule: Rule) -> Vec<Node> {
-    let key = |node: &Node| match rule {
-        Rule::Unique(key) => key(node),
-        _ => Some(contents(node)),
-    };
-    // In reverse, so that the first element with a key counts.
-    let mut index: BTreeMap<String, usize> =
-        base.iter().enumerate().rev().filter_map(|(at, node)| Some((key(node)?, at))).collect();
-    for node in over {
-        match key(&node).map(|key| *index.entry(key).or_insert(base.len())) {
-            // Replaces the whole element, because a replaced mount keeps none of its settings.
-            Some(at) if at < base.len() => base[at] = node,
-            _ => base.push(node),
+/// Appends the `later` elements to the elements of an earlier file. If an element has the same key as an existing one,
+/// it replaces that one as a whole. For example, a replaced mount keeps none of its earlier settings.
+fn merge_lists(mut merged: Vec<Node>, later: Vec<Node>, rule: Rule) -> Vec<Node> {
+    let mut index_by_key: BTreeMap<String, usize> = BTreeMap::new();
+    for (index, element) in merged.iter().enumerate() {
+        if let Some(key) = element_key(element, rule) {
+            index_by_key.entry(key).or_insert(index);
         }
     }
-    base
+
+    for element in later {
+        let Some(key) = element_key(&element, rule) else {
+            merged.push(element);
+            continue;
+        };
+        if let Some(&index) = index_by_key.get(&key) {
+            merged[index] = element;
+        } else {
+            index_by_key.insert(key, merged.len());
+            merged.push(element);
+        }
+    }
+    merged
 }
 
-/// A text that is the same exactly for equal nodes.
-fn contents(node: &Node) -> String {
+/// Returns the key by which duplicates in a list are recognized. Unless the rule defines a key, only elements with
+/// equal contents are duplicates.
+fn element_key(element: &Node, rule: Rule) -> Option<String> {
+    match rule {
+        Rule::UniqueBy(key_of) => key_of(element),
+        _ => Some(content_key(element)),
+    }
+}
+
+/// Serializes a node without its locations, so that two nodes have the same key if and only if they are equal.
+fn content_key(node: &Node) -> String {
     let parts: Vec<String> = match &node.value {
         Value::Scalar(scalar) => vec![format!("{scalar:?}")],
-        Value::List(nodes) => nodes.iter().map(contents).collect(),
-        Value::Map(entries) => entries.iter().map(|it| format!("{:?}{}", it.key, contents(&it.node))).collect(),
+        Value::List(elements) => elements.iter().map(content_key).collect(),
+        Value::Map(entries) => {
+            entries.iter().map(|entry| format!("{:?}{}", entry.key, content_key(&entry.node))).collect()
+        }
     };
-    format!("{:?} {}({})", node.directive, node.noun(), parts.concat())
+    format!("{:?} {}({})", node.directive, node.type_name(), parts.concat())
 }
 
-/// Removes reset values and all directives.
-fn settle(node: Node) -> Node {
+/// Finishes a merge: deletes the values that are tagged `!reset`, and clears the directives of all other values.
+fn remove_directives(node: Node) -> Node {
     let value = match node.value {
-        Value::Map(entries) => Value::Map(
-            entries
-                .into_iter()
-                .filter(|entry| entry.node.directive != Directive::Reset)
-                .map(|entry| Entry { node: settle(entry.node), ..entry })
-                .collect(),
-        ),
-        Value::List(nodes) => {
-            Value::List(nodes.into_iter().filter(|node| node.directive != Directive::Reset).map(settle).collect())
+        Value::Map(entries) => {
+            let remaining = entries.into_iter().filter(|entry| entry.node.directive != Directive::Reset);
+            Value::Map(remaining.map(|entry| Entry { node: remove_directives(entry.node), ..entry }).collect())
+        }
+        Value::List(elements) => {
+            let remaining = elements.into_iter().filter(|element| element.directive != Directive::Reset);
+            Value::List(remaining.map(remove_directives).collect())
         }
         scalar @ Value::Scalar(_) => scalar,
     };
     Node::new(node.place, value)
 }
 
-/// Converts `- KEY=value` to `KEY: value`. A `- KEY` has no value.
-fn pairs(node: Node) -> Node {
-    by_name(node, |text| match text.split_once('=') {
-        Some((key, value)) => (key.to_owned(), Some(value.to_owned())),
-        None => (text.to_owned(), None),
+/// Converts a list of `KEY=value` to a map. An element without `=` becomes a key whose value is null.
+fn pairs_to_map(node: Node) -> Node {
+    list_to_map(node, |text| match text.split_once('=') {
+        Some((key, value)) => (key, Some(value)),
+        None => (text, None),
     })
 }
 
-/// Converts `- name` to `name:`.
-fn names(node: Node) -> Node {
-    by_name(node, |text| (text.to_owned(), None))
+/// Converts a list of names to a map whose values are null.
+fn names_to_map(node: Node) -> Node {
+    list_to_map(node, |name| (name, None))
 }
 
-/// Converts a list of words to a map. Other values stay unchanged and are checked later.
-fn by_name(node: Node, split: impl Fn(&str) -> (String, Option<String>)) -> Node {
-    let Value::List(nodes) = &node.value else {
-        return node;
-    };
+/// Converts a list of scalars to a map, using `split` to get the key and the value of each element. Any other node is
+/// returned unchanged, because its type is checked later.
+fn list_to_map(node: Node, split: fn(&str) -> (&str, Option<&str>)) -> Node {
+    let Value::List(elements) = &node.value else { return node };
     let mut entries: Vec<Entry> = Vec::new();
-    for element in nodes {
-        let Value::Scalar(scalar) = &element.value else {
-            return node;
-        };
+    for element in elements {
+        let Value::Scalar(scalar) = &element.value else { return node };
         let (key, value) = split(&scalar.text);
-        let plain = value.is_none();
-        let scalar = Scalar { text: value.unwrap_or_default(), plain };
-        let entry = Entry {
-            key,
-            place: element.place.clone(),
-            node: Node { directive: element.directive, ..Node::new(element.place.clone(), Value::Scalar(scalar)) },
+        let scalar = match value {
+            Some(text) => Scalar { text: text.to_owned(), plain: false },
+            None => Scalar::null(),
         };
-        // The last entry of a key counts, as in a list.
-        entries.retain(|other| other.key != entry.key);
-        entries.push(entry);
+        let value_node = Node::new(element.place.clone(), Value::Scalar(scalar)).with_directive(element.directive);
+
+        // If the list repeats a key, its last value is used.
+        entries.retain(|earlier| earlier.key != key);
+        entries.push(Entry { key: key.to_owned(), location: element.place.clone(), node: value_node });
     }
     Node { value: Value::Map(entries), ..node }
 }
 
-fn words(node: Node) -> Node {
-    if !matches!(node.value, Value::Scalar(_)) || node.is_null() {
+/// Converts a single text to a list with one element. Any other node is returned unchanged.
+fn text_to_list(node: Node) -> Node {
+    if node.as_text().is_none() {
         return node;
     }
-    let place = node.place.clone();
-    Node::new(place, Value::List(vec![node]))
+    Node::new(node.place.clone(), Value::List(vec![node]))
 }
 
-fn field<'a>(node: &'a Node, key: &str) -> Option<&'a str> {
-    match &node.get(key)?.value {
-        Value::Scalar(scalar) if !scalar.is_null() => Some(scalar.text.as_str()),
-        _ => None,
+/// Returns the text that a map has for a key.
+fn field_text<'a>(map: &'a Node, key: &str) -> Option<&'a str> {
+    map.get(key)?.as_text()
+}
+
+/// Returns the key that identifies a port when lists are merged. It is the same for the short and the long form.
+fn port_key(port: &Node) -> Option<String> {
+    if let Value::Scalar(short_form) = &port.value {
+        let (ports, protocol) = short_form.text.rsplit_once('/').unwrap_or((&short_form.text, "tcp"));
+        let (host_side, target) = ports.rsplit_once(':').unwrap_or(("", ports));
+        let (address, published) = host_side.rsplit_once(':').unwrap_or(("", host_side));
+        return Some(format!("{address}|{published}|{target}|{protocol}"));
     }
+    let address = field_text(port, "host_ip").unwrap_or("");
+    let published = field_text(port, "published").unwrap_or("");
+    let target = field_text(port, "target")?;
+    let protocol = field_text(port, "protocol").unwrap_or("tcp");
+    Some(format!("{address}|{published}|{target}|{protocol}"))
 }
 
-/// The key of a port, independent of its notation.
-fn port_key(node: &Node) -> Option<String> {
-    if let Value::Scalar(scalar) = &node.value {
-        let (ports, protocol) = scalar.text.rsplit_once('/').unwrap_or((&scalar.text, "tcp"));
-        let (published, target) = ports.rsplit_once(':').unwrap_or(("", ports));
-        let (ip, published) = published.rsplit_once(':').unwrap_or(("", published));
-        return Some(format!("{ip}|{published}|{target}|{protocol}"));
-    }
-    let or = |key, other| field(node, key).unwrap_or(other);
-    let ip = or("host_ip", "");
-    let published = or("published", "");
-    Some(format!("{ip}|{published}|{}|{}", field(node, "target")?, or("protocol", "tcp")))
-}
-
-/// The key of a mount: its target.
-fn mount_key(node: &Node) -> Option<String> {
-    let target = match &node.value {
-        Value::Scalar(scalar) => {
-            let mut parts = scalar.text.split(':');
-            let first = parts.next()?;
-            parts.next().unwrap_or(first)
-        }
-        _ => field(node, "target")?,
+/// Returns the key that identifies a mount when lists are merged, which is its target path.
+fn mount_key(mount: &Node) -> Option<String> {
+    let target = match &mount.value {
+        // The short form is either `SOURCE:TARGET[:OPTIONS]` or only `TARGET`.
+        Value::Scalar(short_form) => short_form.text.split(':').nth(1).unwrap_or(&short_form.text),
+        _ => field_text(mount, "target")?,
     };
     Some(target.trim_end_matches('/').to_owned())
 }
 
-/// The key of a secret or config: its target.
-fn file_key(node: &Node) -> Option<String> {
-    let target = match &node.value {
-        Value::Scalar(scalar) => scalar.text.as_str(),
-        _ => field(node, "target").or(field(node, "source"))?,
+/// Returns the key that identifies a service's secret or config when lists are merged. The key is its target, which
+/// defaults to the name of its source.
+fn grant_key(grant: &Node) -> Option<String> {
+    let target = match &grant.value {
+        Value::Scalar(short_form) => short_form.text.as_str(),
+        _ => field_text(grant, "target").or(field_text(grant, "source"))?,
     };
     Some(target.strip_prefix("/run/secrets/").unwrap_or(target).to_owned())
 }

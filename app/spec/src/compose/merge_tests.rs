@@ -4,7 +4,7 @@
 use super::*;
 use crate::compose::{emit, read};
 
-fn merged(files: &[&str]) -> (String, Vec<String>) {
+fn merge_texts(files: &[&str]) -> (String, Vec<String>) {
     let mut problems = Problems::default();
     let trees: Vec<Node> = files
         .iter()
@@ -16,10 +16,10 @@ fn merged(files: &[&str]) -> (String, Vec<String>) {
 }
 
 #[track_caller]
-fn becomes(files: &[&str], expected: &str) {
-    let (text, problems) = merged(files);
+fn assert_merges_to(files: &[&str], expected: &str) {
+    let (text, problems) = merge_texts(files);
     assert_eq!(problems, Vec::<String>::new());
-    assert_eq!(text, merged(&[expected]).0);
+    assert_eq!(text, merge_texts(&[expected]).0);
 }
 
 fn service(body: &str) -> String {
@@ -27,29 +27,29 @@ fn service(body: &str) -> String {
 }
 
 #[track_caller]
-fn web(base: &str, over: &str, expected: &str) {
-    becomes(&[&service(base), &service(over)], &service(expected));
+fn assert_service_merges_to(earlier: &str, later: &str, expected: &str) {
+    assert_merges_to(&[&service(earlier), &service(later)], &service(expected));
 }
 
 #[test]
 fn maps_are_merged_and_words_replaced() {
-    becomes(
+    assert_merges_to(
         &["services: {a: {image: x, user: u}}", "services: {a: {image: y}, b: {image: z}}"],
         "services: {a: {image: y, user: u}, b: {image: z}}",
     );
-    web(
+    assert_service_merges_to(
         "{deploy: {replicas: 2, mode: replicated}}",
         "{deploy: {replicas: 3}}",
         "{deploy: {replicas: 3, mode: replicated}}",
     );
-    web("{image: x}", "", "{image: x}");
+    assert_service_merges_to("{image: x}", "", "{image: x}");
 }
 
 #[test]
 fn commands_and_tests_are_replaced() {
-    web("{command: [a, b]}", "{command: [c]}", "{command: [c]}");
-    web("{entrypoint: a b}", "{entrypoint: [c]}", "{entrypoint: [c]}");
-    web(
+    assert_service_merges_to("{command: [a, b]}", "{command: [c]}", "{command: [c]}");
+    assert_service_merges_to("{entrypoint: a b}", "{entrypoint: [c]}", "{entrypoint: [c]}");
+    assert_service_merges_to(
         "{healthcheck: {test: [CMD, a], retries: 2}}",
         "{healthcheck: {test: b}}",
         "{healthcheck: {test: b, retries: 2}}",
@@ -58,17 +58,25 @@ fn commands_and_tests_are_replaced() {
 
 #[test]
 fn environment_is_merged_in_either_form() {
-    web("{environment: {A: 1, B: 2}}", "{environment: [B=3, C]}", "{environment: {A: 1, B: '3', C: }}");
-    web("{environment: [A=1, B=2]}", "{environment: {A: }}", "{environment: {A: , B: '2'}}");
-    web("{labels: [a=1]}", "{labels: {a: 2}}", "{labels: {a: 2}}");
+    assert_service_merges_to(
+        "{environment: {A: 1, B: 2}}",
+        "{environment: [B=3, C]}",
+        "{environment: {A: 1, B: '3', C: }}",
+    );
+    assert_service_merges_to("{environment: [A=1, B=2]}", "{environment: {A: }}", "{environment: {A: , B: '2'}}");
+    assert_service_merges_to("{labels: [a=1]}", "{labels: {a: 2}}", "{labels: {a: 2}}");
 }
 
 #[test]
 fn lists_are_appended_without_duplicates() {
-    web("{group_add: [a, b]}", "{group_add: [b, c]}", "{group_add: [a, b, c]}");
-    web("{env_file: a.env}", "{env_file: [b.env]}", "{env_file: [a.env, b.env]}");
-    web("{networks: [a]}", "{networks: {b: {aliases: [x]}}}", "{networks: {a: , b: {aliases: [x]}}}");
-    web(
+    assert_service_merges_to("{group_add: [a, b]}", "{group_add: [b, c]}", "{group_add: [a, b, c]}");
+    assert_service_merges_to("{env_file: a.env}", "{env_file: [b.env]}", "{env_file: [a.env, b.env]}");
+    assert_service_merges_to(
+        "{networks: [a]}",
+        "{networks: {b: {aliases: [x]}}}",
+        "{networks: {a: , b: {aliases: [x]}}}",
+    );
+    assert_service_merges_to(
         "{deploy: {placement: {constraints: [node.role==worker]}}}",
         "{deploy: {placement: {constraints: [node.id!=x]}}}",
         "{deploy: {placement: {constraints: [node.role==worker, node.id!=x]}}}",
@@ -77,19 +85,27 @@ fn lists_are_appended_without_duplicates() {
 
 #[test]
 fn elements_with_the_same_key_are_replaced() {
-    web("{volumes: ['foo:/work']}", "{volumes: ['bar:/work/:ro', 'x:/y']}", "{volumes: ['bar:/work/:ro', 'x:/y']}");
-    web(
+    assert_service_merges_to(
+        "{volumes: ['foo:/work']}",
+        "{volumes: ['bar:/work/:ro', 'x:/y']}",
+        "{volumes: ['bar:/work/:ro', 'x:/y']}",
+    );
+    assert_service_merges_to(
         "{ports: ['80:80', '81:81']}",
         "{ports: ['80:80/tcp', '80:80/udp']}",
         "{ports: ['80:80/tcp', '81:81', '80:80/udp']}",
     );
-    web(
+    assert_service_merges_to(
         "{ports: ['8080:80']}",
         "{ports: [{target: 80, published: 8080, mode: host}]}",
         "{ports: [{target: 80, published: 8080, mode: host}]}",
     );
-    web("{secrets: [a, b]}", "{secrets: [{source: a, mode: 0400}]}", "{secrets: [{source: a, mode: 0400}, b]}");
-    web(
+    assert_service_merges_to(
+        "{secrets: [a, b]}",
+        "{secrets: [{source: a, mode: 0400}]}",
+        "{secrets: [{source: a, mode: 0400}, b]}",
+    );
+    assert_service_merges_to(
         "{secrets: [{source: a, target: t, uid: '1'}]}",
         "{secrets: [{source: b, target: /run/secrets/t}]}",
         "{secrets: [{source: b, target: /run/secrets/t}]}",
@@ -98,17 +114,17 @@ fn elements_with_the_same_key_are_replaced() {
 
 #[test]
 fn reset_removes_and_override_replaces() {
-    web("{image: x, ports: ['80:80']}", "{ports: !reset []}", "{image: x}");
-    web("{environment: {A: 1, B: 2}}", "{environment: {A: !reset null}}", "{environment: {B: 2}}");
-    web("{ports: ['80:80']}", "{ports: !override ['81:81']}", "{ports: ['81:81']}");
-    becomes(&["services: {a: {image: !reset x, user: u}}"], "services: {a: {user: u}}");
+    assert_service_merges_to("{image: x, ports: ['80:80']}", "{ports: !reset []}", "{image: x}");
+    assert_service_merges_to("{environment: {A: 1, B: 2}}", "{environment: {A: !reset null}}", "{environment: {B: 2}}");
+    assert_service_merges_to("{ports: ['80:80']}", "{ports: !override ['81:81']}", "{ports: ['81:81']}");
+    assert_merges_to(&["services: {a: {image: !reset x, user: u}}"], "services: {a: {user: u}}");
     let three = ["services: {a: {user: u}}", "services: {a: !override {image: x}}", "services: {a: {dir: /}}"];
-    becomes(&three, "services: {a: {image: x, dir: /}}");
+    assert_merges_to(&three, "services: {a: {image: x, dir: /}}");
 }
 
 #[test]
 fn a_key_with_two_types_is_refused_with_both_locations() {
-    let (_, problems) = merged(&["services: {a: {deploy: {replicas: 1}}}", "services: {a: {deploy: [x]}}"]);
+    let (_, problems) = merge_texts(&["services: {a: {deploy: {replicas: 1}}}", "services: {a: {deploy: [x]}}"]);
     assert_eq!(
         problems,
         ["2.yml:1:24: this value is a list, but the value at 1.yml:1:24 is a map; use the same form in both places, \

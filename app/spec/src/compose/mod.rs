@@ -1,12 +1,12 @@
-//! Converts compose files into services and secrets, without access to files, environment or cluster. The command line
-//! provides them, so all functions here are pure.
+//! Converts compose files into services and secrets. All functions here are pure: the caller reads the files and the
+//! environment, and talks to the cluster.
 //!
 //! ```text
 //! parse_yaml -> interpolate -> merge -> schema -> to_spec
 //! ```
 //!
-//! No key is ignored silently. Each one is applied, reported as having no effect, or refused. All refusals are reported
-//! together, with their locations. `from_spec` is the reverse, for a service that is edited as text.
+//! Each key is applied, ignored or refused, and ignoring a key causes a warning if it matters. All errors are reported
+//! together, with their locations. `from_spec` converts in the other direction, for a service that is edited as text.
 
 mod absolute_paths;
 pub mod dotenv;
@@ -41,7 +41,8 @@ pub use to_spec::{DeployContext, EnvFileError, Stack, StackSecret, convert, is_n
 pub use write_yaml::{emit, emit_as_it_is};
 pub use yaml_tree::Node;
 
-/// Docker's label with the stack of a service or secret.
+/// The label in which Docker records the stack that a service or secret belongs to.
+// RENAME: NAMESPACE_LABEL
 pub const NAMESPACE: &str = wardroom_api::teams::STACK_LABEL;
 
 #[cfg(test)]

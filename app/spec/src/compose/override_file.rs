@@ -1,76 +1,98 @@
-//! Writes a second compose file that gives changed secrets and configs their new names.
+//! Writes an additional compose file that points changed secrets and configs to their new names in a Docker Swarm.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use super::write_yaml::{Map, emit_as_it_is, list, plain, text};
-use super::yaml_tree::{Node, Value};
+use super::write_yaml::{MapBuilder, emit_as_it_is, list_node, plain_node, text_node};
+use super::yaml_tree::{Entry, Node, Value};
 
-/// Docker's name for a version, and its labels.
+/// The name and the labels that one version of a secret or config has in a Docker Swarm.
 pub struct Version {
     pub name: String,
-    /// `None` for an existing version that stays as it is, whatever value the file has.
+    /// The labels for creating the version. `None` means that it already exists, and must be used as it is, whatever
+    /// value the compose file specifies.
     pub labels: Option<BTreeMap<String, String>>,
 }
 
-/// The keys of `versions` are those of the file, after `secrets` or `configs`. Returns `None` if no name differs from
-/// the file.
-pub fn override_file(root: &Node, folder: &Path, versions: &BTreeMap<(&str, String), Version>) -> Option<String> {
-    let mut file = Map::default();
-    for top in root.entries() {
-        let mut changed = Map::default();
-        for entry in top.node.entries() {
-            let mut versions = versions.iter();
-            if let Some((_, version)) = versions.find(|((kind, key), _)| *kind == top.key && *key == entry.key) {
-                changed.put_key(&entry.key, renamed(&entry.node, folder, version));
+/// Returns the text of a compose file that overrides the declarations in `root` so that they use the given `versions`,
+/// or `None` if there is nothing to override. Each key of `versions` is a section (`secrets` or `configs`) and a key in
+/// that section. `directory` is the directory of the first compose file.
+// RENAME: write_override_file
+pub fn override_file(root: &Node, directory: &Path, versions: &BTreeMap<(&str, String), Version>) -> Option<String> {
+    let mut file = MapBuilder::default();
+    for section in root.entries() {
+        let mut overrides = MapBuilder::default();
+        for declaration in section.node.entries() {
+            if let Some(version) = find_version(versions, section, declaration) {
+                overrides.set_key(&declaration.key, override_declaration(&declaration.node, directory, version));
             }
         }
-        file.put_filled(&top.key, changed.node());
+        file.set_unless_empty(&section.key, overrides.into_node());
     }
     if file.is_empty() {
         return None;
     }
-    // Docker refuses two files with different versions.
-    if let Some(version) = root.get("version") {
-        file.put("version", version.clone());
+
+    // Docker refuses to merge two files whose `version:` differs.
+    if let Some(format_version) = root.get("version") {
+        file.set("version", format_version.clone());
     }
-    Some(emit_as_it_is(&file.node()))
+    Some(emit_as_it_is(&file.into_node()))
 }
 
-/// Repeats the whole entry, because the last file replaces it.
-fn renamed(old: &Node, folder: &Path, version: &Version) -> Node {
-    let mut map = Map::default();
-    let Some(own) = &version.labels else {
-        map.put("external", plain(true));
-        map.put("name", text(&version.name));
-        return map.node();
-    };
-    for entry in old.entries() {
-        let node = match (entry.key.as_str(), &entry.node.value) {
-            // Paths are relative to the first file, which may be in another folder than this one.
-            ("file", Value::Scalar(path)) => text(&folder.join(&path.text).display().to_string()),
-            _ => entry.node.clone(),
-        };
-        map.put_key(&entry.key, node);
+fn find_version<'a>(
+    versions: &'a BTreeMap<(&str, String), Version>,
+    section: &Entry,
+    declaration: &Entry,
+) -> Option<&'a Version> {
+    for ((section_key, declaration_key), version) in versions {
+        if *section_key == section.key && *declaration_key == declaration.key {
+            return Some(version);
+        }
     }
-    map.put("name", text(&version.name));
-    let labels = match old.get("labels") {
-        Some(Node { value: Value::List(all), .. }) => {
-            list(all.iter().cloned().chain(own.iter().map(|(label, value)| text(&format!("{label}={value}")))))
-        }
-        labels => {
-            let mut all = Map::default();
-            for entry in labels.map(Node::entries).unwrap_or_default() {
-                all.put_key(&entry.key, entry.node.clone());
-            }
-            for (label, value) in own {
-                all.put_key(label, text(value));
-            }
-            all.node()
-        }
+    None
+}
+
+/// Builds the declaration of a secret or config that uses `version`. It repeats all fields of the original, because
+/// Docker replaces a declaration as a whole when it merges files.
+fn override_declaration(original: &Node, directory: &Path, version: &Version) -> Node {
+    let mut declaration = MapBuilder::default();
+    let Some(version_labels) = &version.labels else {
+        declaration.set("external", plain_node(true));
+        declaration.set("name", text_node(&version.name));
+        return declaration.into_node();
     };
-    map.put("labels", labels);
-    map.node()
+
+    for field in original.entries() {
+        let value = match (field.key.as_str(), &field.node.value) {
+            // The path is relative to the first compose file, and the override file may be in another directory.
+            ("file", Value::Scalar(path)) => text_node(&directory.join(&path.text).display().to_string()),
+            _ => field.node.clone(),
+        };
+        declaration.set_key(&field.key, value);
+    }
+    declaration.set("name", text_node(&version.name));
+    declaration.set("labels", extend_labels(original.get("labels"), version_labels));
+    declaration.into_node()
+}
+
+/// Returns the original labels plus the new ones, as a list if the original is a list, and as a map otherwise.
+fn extend_labels(original: Option<&Node>, new_labels: &BTreeMap<String, String>) -> Node {
+    if let Some(Node { value: Value::List(elements), .. }) = original {
+        let new_elements = new_labels.iter().map(|(key, value)| text_node(&format!("{key}={value}")));
+        return list_node(elements.iter().cloned().chain(new_elements));
+    }
+
+    let mut labels = MapBuilder::default();
+    if let Some(original) = original {
+        for label in original.entries() {
+            labels.set_key(&label.key, label.node.clone());
+        }
+    }
+    for (key, value) in new_labels {
+        labels.set_key(key, text_node(value));
+    }
+    labels.into_node()
 }
 
 #[cfg(test)]

@@ -1,9 +1,9 @@
-//! Parses the bytes of one YAML file into a tree; resolves anchors, and refuses duplicate keys.
+//! Parses the bytes of one YAML file into a tree. It resolves anchors and merge keys, and refuses duplicate keys.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use saphyr_parser::{Event, Marker, Parser, ScalarStyle, StrInput, Tag};
+use saphyr_parser::{Event, Marker, Parser, ScalarStyle, ScanError, StrInput, Tag};
 use wardroom_keys::saved_text;
 use wardroom_report::lookalike;
 
@@ -11,25 +11,40 @@ use super::problem::Problems;
 use super::yaml_tree::{Directive, Entry, Node, Scalar, SourceLocation, Value};
 
 const BYTES_MAX: usize = 1024 * 1024;
-/// Includes the content of aliases. With them, a file of a hundred lines can stand for billions of nodes.
+/// The maximum number of nodes, including those that aliases copy. With nested aliases, a file of a hundred lines can
+/// expand to billions of nodes.
 const NODES_MAX: usize = 100_000;
-/// The memory of all values, with the copies that anchors and aliases make.
-const MOST_EXPANDED_BYTES: usize = 16 * 1024 * 1024;
-/// What a value takes beside its text.
-const NODE_BYTES: usize = 32;
-/// Few enough levels for the program's stack.
-const DEEPEST: usize = 64;
+/// The maximum memory for all values, including the copies that anchors and aliases make.
+const EXPANDED_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// The memory that is counted for each node in addition to its text.
+const NODE_OVERHEAD_BYTES: usize = 32;
+/// The maximum nesting of lists and maps. Trees are processed recursively, so deeper ones could overflow the stack.
+const DEPTH_MAX: usize = 64;
+const TOO_DEEP_MESSAGE: &str = "this value is nested too deeply; use fewer levels";
+/// The anchor id that the parser reports for a node without an anchor.
+const NO_ANCHOR: usize = 0;
 
-/// Returns the tree of the file's only document. Errors that do not stop the parser are reported together.
+/// Parses a YAML file that has one document. `file` is the name of the file for messages. Returns `None` after an error
+/// that stops the parser. Other errors, such as duplicate keys, are added to `problems`, and a tree is still returned.
+// RENAME: parse_file
 pub fn read(file: &str, bytes: &[u8], problems: &mut Problems) -> Option<Node> {
     let file: Arc<str> = file.into();
-    let saved = saved_text(bytes);
-    let text = text(&file, saved.as_ref().map_or(bytes, |text| text.expose()), problems)?;
+    // Editors on Windows may save UTF-16 or add a byte order mark.
+    let utf8 = saved_text(bytes);
+    let bytes = match &utf8 {
+        Some(text) => text.expose(),
+        None => bytes,
+    };
+    let text = check_size_and_utf8(&file, bytes, problems)?;
+
     let events = Parser::new_from_str(text);
-    Reader { file, text, events, problems, anchors: BTreeMap::new(), nodes: 0, bytes: 0 }.document().ok()
+    let builder =
+        TreeBuilder { file, text, events, problems, anchors: BTreeMap::new(), total_nodes: 0, total_bytes: 0 };
+    builder.read_document().ok()
 }
 
-fn text<'a>(file: &Arc<str>, bytes: &'a [u8], problems: &mut Problems) -> Option<&'a str> {
+/// Returns the bytes of a file as text, or reports an error if the file is too large or is not valid UTF-8.
+fn check_size_and_utf8<'a>(file: &Arc<str>, bytes: &'a [u8], problems: &mut Problems) -> Option<&'a str> {
     if bytes.len() > BYTES_MAX {
         let start = SourceLocation::start_of(file);
         problems.refuse(&start, "the file is larger than 1 MiB, which is too large for a compose file");
@@ -38,209 +53,273 @@ fn text<'a>(file: &Arc<str>, bytes: &'a [u8], problems: &mut Problems) -> Option
     match std::str::from_utf8(bytes) {
         Ok(text) => Some(text),
         Err(error) => {
-            let good = String::from_utf8_lossy(&bytes[..error.valid_up_to()]).into_owned();
-            let line = good.rsplit('\n').next().unwrap_or_default();
-            let place = SourceLocation {
-                file: Arc::clone(file),
-                line: good.matches('\n').count() + 1,
-                column: line.chars().count() + 1,
-            };
-            problems.refuse(&place, "this is not UTF-8 text; save the file as UTF-8");
+            let valid_text = String::from_utf8_lossy(&bytes[..error.valid_up_to()]);
+            problems.refuse(&location_after(file, &valid_text), "this is not UTF-8 text; save the file as UTF-8");
             None
         }
     }
 }
 
-/// Names a character that only looks like the space or the quote that YAML expects at the start of a text, or after a
-/// colon or dash.
-fn odd_separator(text: &str) -> Option<&'static str> {
-    let before = std::iter::once(':').chain(text.chars().filter(|character| *character != ' '));
-    let pairs = before.zip(text.chars().filter(|character| *character != ' '));
-    pairs.filter(|(before, _)| [':', '-'].contains(before)).find_map(|(_, character)| lookalike::name(character))
+/// Returns the location of the character that follows `prefix`, which is the beginning of the file.
+fn location_after(file: &Arc<str>, prefix: &str) -> SourceLocation {
+    let last_line = prefix.rsplit('\n').next().unwrap_or_default();
+    SourceLocation {
+        file: Arc::clone(file),
+        line: prefix.matches('\n').count() + 1,
+        column: last_line.chars().count() + 1,
+    }
 }
 
-/// The size of a node, with everything below it.
+/// Finds a character that only looks like a space or a quote, and returns its description. It checks only where such a
+/// character would change the meaning of YAML: at the start of the text, and after a colon or a dash.
+fn find_lookalike_separator(text: &str) -> Option<&'static str> {
+    let mut expects_separator = true;
+    for character in text.chars().filter(|character| *character != ' ') {
+        if expects_separator && let Some(description) = lookalike::name(character) {
+            return Some(description);
+        }
+        expects_separator = matches!(character, ':' | '-');
+    }
+    None
+}
+
+/// The size of a node, including all its descendants.
 #[derive(Clone, Copy)]
 struct Size {
     nodes: usize,
+    /// The number of levels of nesting. A scalar has one.
     levels: usize,
     bytes: usize,
 }
 
-/// The rest of the file cannot be read. The reason is among the problems.
+/// Signals that the rest of the file cannot be read. The reason has already been added to the problems.
 struct Stopped;
 
-struct Reader<'t, 'p> {
+/// What a YAML tag such as `!reset` or `!!str` means for its value.
+#[derive(Default)]
+struct TagEffect {
+    directive: Directive,
+    /// Whether the value is text even if it looks like a number or null.
+    forces_text: bool,
+}
+
+/// Builds a tree from the events of the YAML parser, and enforces the limits on its size.
+struct TreeBuilder<'t, 'p> {
     file: Arc<str>,
     text: &'t str,
     events: Parser<'t, StrInput<'t>>,
     problems: &'p mut Problems,
-    /// Finished nodes by anchor.
+    /// The nodes that have an anchor, by the id of that anchor. A node is added only after it has been read completely.
     anchors: BTreeMap<usize, (Node, Size)>,
-    nodes: usize,
-    bytes: usize,
+    total_nodes: usize,
+    total_bytes: usize,
 }
 
-impl<'t> Reader<'t, '_> {
-    fn stop<T>(&mut self, place: &SourceLocation, text: &str) -> Result<T, Stopped> {
-        self.problems.refuse(place, text);
-        Err(Stopped)
+impl<'t> TreeBuilder<'t, '_> {
+    /// Reports an error after which parsing cannot continue.
+    fn stop(&mut self, location: &SourceLocation, message: &str) -> Stopped {
+        self.problems.refuse(location, message);
+        Stopped
     }
 
-    fn place(&self, marker: &Marker) -> SourceLocation {
+    fn location_of(&self, marker: &Marker) -> SourceLocation {
         SourceLocation { file: Arc::clone(&self.file), line: marker.line().max(1), column: marker.col() + 1 }
     }
 
-    fn event(&mut self) -> Result<(Event<'t>, SourceLocation), Stopped> {
-        let error = match self.events.next_event() {
-            Some(Ok((event, span))) => return Ok((event, self.place(&span.start))),
-            Some(Err(error)) => error,
-            None => return Err(Stopped),
-        };
-        let place = self.place(error.marker());
-        let line = self.text.lines().nth(place.line - 1).unwrap_or_default();
-        let indentation = &line[..line.len() - line.trim_start().len()];
-        if indentation.contains('\t') {
-            return self.stop(&place, "the indentation contains a tab; YAML only allows spaces");
+    fn next_event(&mut self) -> Result<(Event<'t>, SourceLocation), Stopped> {
+        match self.events.next_event() {
+            Some(Ok((event, span))) => Ok((event, self.location_of(&span.start))),
+            Some(Err(error)) => Err(self.report_syntax_error(&error)),
+            None => Err(Stopped),
         }
-        // A key that lacks its space is noticed only in the next line.
-        let before = self.text.lines().take(place.line).zip(1..).filter(|(line, _)| !line.trim().is_empty());
-        let last: Vec<(&str, usize)> = before.collect();
-        let odd = last.iter().rev().take(2).find_map(|(line, number)| Some((odd_separator(line)?, *number)));
-        if let Some((found, line)) = odd {
-            return self.stop(&SourceLocation { line, column: 1, ..place }, &format!("this line has {found}"));
-        }
-        let reason = error.info();
-        self.stop(&place, &format!("invalid YAML: {reason}; check indentation, colons and quotes here and above"))
     }
 
-    fn document(mut self) -> Result<Node, Stopped> {
+    /// Reports a syntax error. If the likely cause is a tab or a lookalike character, which the user cannot see, the
+    /// message names that cause instead of repeating the parser's own message.
+    fn report_syntax_error(&mut self, error: &ScanError) -> Stopped {
+        let location = self.location_of(error.marker());
+        let line = self.text.lines().nth(location.line - 1).unwrap_or_default();
+        let indentation = &line[..line.len() - line.trim_start().len()];
+        if indentation.contains('\t') {
+            return self.stop(&location, "the indentation contains a tab; YAML only allows spaces");
+        }
+
+        // The parser may notice a missing space after a key only in the next line, so check the last two lines.
+        let lines_so_far: Vec<&str> = self.text.lines().take(location.line).collect();
+        let non_blank_lines = lines_so_far.iter().enumerate().filter(|(_, line)| !line.trim().is_empty());
+        for (index, line) in non_blank_lines.rev().take(2) {
+            if let Some(lookalike) = find_lookalike_separator(line) {
+                let line_start = SourceLocation { line: index + 1, column: 1, ..location };
+                return self.stop(&line_start, &format!("this line has {lookalike}"));
+            }
+        }
+
+        let reason = error.info();
+        self.stop(&location, &format!("invalid YAML: {reason}; check indentation, colons and quotes here and above"))
+    }
+
+    /// Reads the whole file, which must contain exactly one YAML document, and returns its root node.
+    fn read_document(mut self) -> Result<Node, Stopped> {
         let mut root = None;
         loop {
-            match self.event()? {
-                (Event::StreamEnd, _) => break,
-                (Event::DocumentStart(_), place) if root.is_some() => {
-                    let text = "a second YAML document starts here; put each document in its own file, and pass each \
-                                file with -c";
-                    return self.stop(&place, text);
+            let (event, location) = self.next_event()?;
+            match event {
+                Event::StreamEnd => break,
+                Event::DocumentStart(_) if root.is_some() => {
+                    let message = "a second YAML document starts here; put each document in its own file, and pass \
+                                   each file with -c";
+                    return Err(self.stop(&location, message));
                 }
-                (Event::Nothing | Event::StreamStart | Event::DocumentStart(_) | Event::DocumentEnd, _) => {}
-                (event, place) => root = Some(self.node(event, place, 0)?.0),
+                Event::Nothing | Event::StreamStart | Event::DocumentStart(_) | Event::DocumentEnd => {}
+                event => {
+                    let (node, _) = self.read_node(event, location, 0)?;
+                    root = Some(node);
+                }
             }
         }
         let start = SourceLocation::start_of(&self.file);
-        root.map_or_else(|| self.stop(&start, "the file is empty; a compose file needs at least `services:`"), Ok)
+        root.ok_or_else(|| self.stop(&start, "the file is empty; a compose file needs at least `services:`"))
     }
 
-    /// Reads the node that begins with this event. `level` is the number of lists and maps around it.
-    fn node(&mut self, event: Event<'t>, place: SourceLocation, level: usize) -> Result<(Node, Size), Stopped> {
-        const TOO_DEEP: &str = "this value is nested too deeply; use fewer levels";
-        let mut size = Size { nodes: 1, levels: 1, bytes: NODE_BYTES };
+    /// Reads the node that begins with this event. `depth` is the number of lists and maps around it.
+    fn read_node(&mut self, event: Event<'t>, location: SourceLocation, depth: usize) -> Result<(Node, Size), Stopped> {
+        let mut size = Size { nodes: 1, levels: 1, bytes: NODE_OVERHEAD_BYTES };
         let (anchor, node) = match event {
             Event::Scalar(text, style, anchor, tag) => {
-                let (directive, as_text) = self.tag(tag.as_deref(), &place);
                 size.bytes += text.len();
-                self.bytes += text.len();
-                let plain = style == ScalarStyle::Plain && !as_text;
-                if let Some(found) = odd_separator(&text).filter(|_| plain) {
-                    self.problems.warn_each(&place, format!("this text has {found}"));
-                }
-                let value = Value::Scalar(Scalar { text: text.into_owned(), plain });
-                (anchor, Node { place, value, directive })
+                self.total_bytes += text.len();
+                (anchor, self.scalar_node(text.into_owned(), style, tag.as_deref(), location))
             }
-            // Checked first, so that a deeply nested file cannot overflow the program's stack.
-            Event::SequenceStart(..) | Event::MappingStart(..) if level >= DEEPEST => {
-                return self.stop(&place, TOO_DEEP);
+            // Check the depth before recursing, so that a deeply nested file cannot overflow the stack.
+            Event::SequenceStart(..) | Event::MappingStart(..) if depth >= DEPTH_MAX => {
+                return Err(self.stop(&location, TOO_DEEP_MESSAGE));
             }
             Event::SequenceStart(anchor, tag) => {
-                let (directive, _) = self.tag(tag.as_deref(), &place);
-                let mut nodes = Vec::new();
-                while let Some(node) = self.child(level, &mut size)? {
-                    nodes.push(node);
-                }
-                (anchor, Node { place, value: Value::List(nodes), directive })
+                let directive = self.interpret_tag(tag.as_deref(), &location).directive;
+                let elements = self.read_list(depth, &mut size)?;
+                (anchor, Node::new(location, Value::List(elements)).with_directive(directive))
             }
             Event::MappingStart(anchor, tag) => {
-                let (directive, _) = self.tag(tag.as_deref(), &place);
-                let value = Value::Map(self.map(level, &mut size)?);
-                (anchor, Node { place, value, directive })
+                let directive = self.interpret_tag(tag.as_deref(), &location).directive;
+                let entries = self.read_map(depth, &mut size)?;
+                (anchor, Node::new(location, Value::Map(entries)).with_directive(directive))
             }
             Event::Alias(anchor) => {
-                let Some((node, known)) = self.anchors.get(&anchor).cloned() else {
-                    return self.stop(
-                        &place,
-                        "this alias refers to a value that contains it; replace the alias with the value",
-                    );
-                };
-                self.nodes += known.nodes - 1;
-                self.bytes += known.bytes - NODE_BYTES;
-                size = known;
-                (0, node)
+                let (node, aliased_size) = self.resolve_alias(anchor, &location)?;
+                size = aliased_size;
+                (NO_ANCHOR, node)
             }
             _ => return Err(Stopped),
         };
-        self.nodes += 1;
-        self.bytes += NODE_BYTES + if anchor > 0 { size.bytes } else { 0 };
-        if level + size.levels > DEEPEST {
-            return self.stop(&node.place, TOO_DEEP);
+
+        self.total_nodes += 1;
+        self.total_bytes += NODE_OVERHEAD_BYTES;
+        if anchor != NO_ANCHOR {
+            // A copy of the node is kept for later aliases, so its memory counts twice.
+            self.total_bytes += size.bytes;
         }
-        if self.nodes > NODES_MAX {
-            return self.stop(&node.place, "the file grows beyond 100000 values here; use fewer aliases");
-        }
-        if self.bytes > MOST_EXPANDED_BYTES {
-            return self.stop(&node.place, "the file grows beyond 16 MiB with this value; use fewer aliases of it");
-        }
-        if anchor > 0 {
+        self.check_limits(&node.place, depth + size.levels)?;
+        if anchor != NO_ANCHOR {
             self.anchors.insert(anchor, (node.clone(), size));
         }
         Ok((node, size))
     }
 
-    /// Reads the next node of a list or map, and adds its size to theirs. `None` at the end.
-    fn child(&mut self, level: usize, size: &mut Size) -> Result<Option<Node>, Stopped> {
-        let (event, place) = self.event()?;
+    /// Builds the node for a scalar. Warns if it is unquoted and has a character that only looks like a space or quote.
+    fn scalar_node(&mut self, text: String, style: ScalarStyle, tag: Option<&Tag>, location: SourceLocation) -> Node {
+        let effect = self.interpret_tag(tag, &location);
+        let plain = style == ScalarStyle::Plain && !effect.forces_text;
+        if plain && let Some(lookalike) = find_lookalike_separator(&text) {
+            self.problems.warn_each(&location, format!("this text has {lookalike}"));
+        }
+        Node::new(location, Value::Scalar(Scalar { text, plain })).with_directive(effect.directive)
+    }
+
+    /// Returns a copy of the node that an alias refers to, and adds the contents of the copy to the totals.
+    fn resolve_alias(&mut self, anchor: usize, location: &SourceLocation) -> Result<(Node, Size), Stopped> {
+        // The parser refuses undefined anchors. If one is missing here, its node is still being read.
+        let Some((node, size)) = self.anchors.get(&anchor).cloned() else {
+            let message = "this alias refers to a value that contains it; replace the alias with the value";
+            return Err(self.stop(location, message));
+        };
+        // The top node of the copy is left out, because `read_node` counts it.
+        self.total_nodes += size.nodes - 1;
+        self.total_bytes += size.bytes - NODE_OVERHEAD_BYTES;
+        Ok((node, size))
+    }
+
+    /// Stops the parser if the node at `location` is nested too deeply, or has made the tree too large.
+    fn check_limits(&mut self, location: &SourceLocation, deepest_level: usize) -> Result<(), Stopped> {
+        if deepest_level > DEPTH_MAX {
+            return Err(self.stop(location, TOO_DEEP_MESSAGE));
+        }
+        if self.total_nodes > NODES_MAX {
+            return Err(self.stop(location, "the file grows beyond 100000 values here; use fewer aliases"));
+        }
+        if self.total_bytes > EXPANDED_BYTES_MAX {
+            return Err(self.stop(location, "the file grows beyond 16 MiB with this value; use fewer aliases of it"));
+        }
+        Ok(())
+    }
+
+    /// Reads the next node inside a list or map, and adds its size to `parent_size`. Returns `None` at the end of the
+    /// list or map.
+    fn read_child(&mut self, parent_depth: usize, parent_size: &mut Size) -> Result<Option<Node>, Stopped> {
+        let (event, location) = self.next_event()?;
         if matches!(event, Event::SequenceEnd | Event::MappingEnd) {
             return Ok(None);
         }
-        let (node, own) = self.node(event, place, level + 1)?;
-        size.nodes += own.nodes;
-        size.bytes += own.bytes;
-        size.levels = size.levels.max(own.levels + 1);
-        Ok(Some(node))
+        let (child, child_size) = self.read_node(event, location, parent_depth + 1)?;
+        parent_size.nodes += child_size.nodes;
+        parent_size.bytes += child_size.bytes;
+        parent_size.levels = parent_size.levels.max(child_size.levels + 1);
+        Ok(Some(child))
     }
 
-    fn map(&mut self, level: usize, size: &mut Size) -> Result<Vec<Entry>, Stopped> {
+    /// Reads the elements of a list, and adds their sizes to `size`.
+    fn read_list(&mut self, depth: usize, size: &mut Size) -> Result<Vec<Node>, Stopped> {
+        let mut elements = Vec::new();
+        while let Some(element) = self.read_child(depth, size)? {
+            elements.push(element);
+        }
+        Ok(elements)
+    }
+
+    /// Reads the entries of a map, including those that the merge key `<<` copies from other maps. Adds their sizes to
+    /// `size`, and refuses duplicate keys.
+    fn read_map(&mut self, depth: usize, size: &mut Size) -> Result<Vec<Entry>, Stopped> {
         let mut entries = Vec::new();
-        let mut merged = Vec::new();
-        let mut places: BTreeMap<String, SourceLocation> = BTreeMap::new();
-        while let Some(Node { place, value, .. }) = self.child(level, size)? {
-            let Some(node) = self.child(level, size)? else { break };
-            let Value::Scalar(key) = value else {
-                self.problems.refuse(&place, "a key must be a string, not a list or a map");
+        let mut key_locations: BTreeMap<String, SourceLocation> = BTreeMap::new();
+        let mut maps_to_merge = Vec::new();
+        while let Some(key_node) = self.read_child(depth, size)? {
+            let Some(node) = self.read_child(depth, size)? else { break };
+            let location = key_node.place;
+            let Value::Scalar(key) = key_node.value else {
+                self.problems.refuse(&location, "a key must be a string, not a list or a map");
                 continue;
             };
             if key.plain && key.text == "<<" {
-                merged.push(node);
-            } else if let Some(first) = places.get(&key.text) {
-                self.problems.refuse(&place, format!("duplicate key `{}`; the first is at {first}", key.text));
+                match node.value {
+                    Value::List(maps) => maps_to_merge.extend(maps),
+                    _ => maps_to_merge.push(node),
+                }
+            } else if let Some(first) = key_locations.get(&key.text) {
+                self.problems.refuse(&location, format!("duplicate key `{}`; the first is at {first}", key.text));
             } else {
-                places.insert(key.text.clone(), place.clone());
-                entries.push(Entry { key: key.text, place, node });
+                key_locations.insert(key.text.clone(), location.clone());
+                entries.push(Entry { key: key.text, location, node });
             }
         }
-        // The map's own entries have priority.
-        let sources = merged.into_iter().flat_map(|node| match node.value {
-            Value::List(nodes) => nodes,
-            _ => vec![node],
-        });
-        for source in sources {
-            let Value::Map(taken) = source.value else {
-                self.problems.refuse(&source.place, format!("`<<` requires a map, but this is {}", source.noun()));
+
+        // Merged entries are added last and only for missing keys, because the map's own entries take priority.
+        for source in maps_to_merge {
+            let Value::Map(source_entries) = source.value else {
+                self.problems.refuse(&source.place, format!("`<<` requires a map, but this is {}", source.type_name()));
                 continue;
             };
-            for entry in taken {
-                if !places.contains_key(&entry.key) {
-                    places.insert(entry.key.clone(), entry.place.clone());
+            for entry in source_entries {
+                if !key_locations.contains_key(&entry.key) {
+                    key_locations.insert(entry.key.clone(), entry.location.clone());
                     entries.push(entry);
                 }
             }
@@ -248,21 +327,20 @@ impl<'t> Reader<'t, '_> {
         Ok(entries)
     }
 
-    /// The directive of a tag, and whether the tag turns a number into text.
-    fn tag(&mut self, tag: Option<&Tag>, place: &SourceLocation) -> (Directive, bool) {
-        let Some(tag) = tag else {
-            return (Directive::Merge, false);
-        };
+    /// Returns what a tag means for its value. An unsupported tag is reported as an error and has no effect.
+    fn interpret_tag(&mut self, tag: Option<&Tag>, location: &SourceLocation) -> TagEffect {
+        let mut effect = TagEffect::default();
+        let Some(tag) = tag else { return effect };
         match (tag.handle.as_str(), tag.suffix.as_str()) {
-            ("!", "reset") => (Directive::Reset, false),
-            ("!", "override") => (Directive::Override, false),
-            ("tag:yaml.org,2002:", suffix) => (Directive::Merge, suffix == "str"),
-            ("" | "!", "" | "!") => (Directive::Merge, true),
-            _ => {
-                self.problems.refuse(place, "this tag is not supported; only !reset and !override are");
-                (Directive::Merge, false)
-            }
+            ("!", "reset") => effect.directive = Directive::Reset,
+            ("!", "override") => effect.directive = Directive::Override,
+            // These are YAML's standard tags, such as `!!str` and `!!int`.
+            ("tag:yaml.org,2002:", type_name) => effect.forces_text = type_name == "str",
+            // In YAML, a lone `!` marks a scalar as text.
+            ("" | "!", "" | "!") => effect.forces_text = true,
+            _ => self.problems.refuse(location, "this tag is not supported; only !reset and !override are"),
         }
+        effect
     }
 }
 

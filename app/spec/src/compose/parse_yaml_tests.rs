@@ -13,7 +13,7 @@ fn tree(text: &str) -> Node {
 }
 
 #[track_caller]
-fn refused(bytes: &[u8], expected: &[&str]) -> Option<Node> {
+fn assert_refused(bytes: &[u8], expected: &[&str]) -> Option<Node> {
     let mut problems = Problems::default();
     let tree = read("c.yml", bytes, &mut problems);
     assert_eq!(problems.lines(), expected);
@@ -39,7 +39,7 @@ fn every_node_has_its_location() {
     assert_eq!(scalar(web.get("mode").unwrap()).text, "0440");
     assert!(web.get("none").unwrap().is_null());
     let Value::Map(entries) = &web.value else { panic!() };
-    assert_eq!(entries[1].place.to_string(), "c.yml:4:5");
+    assert_eq!(entries[1].location.to_string(), "c.yml:4:5");
 }
 
 #[test]
@@ -62,7 +62,7 @@ fn anchors_and_merge_keys_are_resolved() {
 
 #[test]
 fn duplicate_keys_are_reported_with_both_locations() {
-    let left = refused(
+    let left = assert_refused(
         b"a:\n  x: 1\n  x: 2\nb: 1\nb: 2\n",
         &[
             "c.yml:3:3: duplicate key `x`; the first is at c.yml:2:3",
@@ -74,17 +74,17 @@ fn duplicate_keys_are_reported_with_both_locations() {
 
 #[test]
 fn files_that_are_not_compose_files_are_refused_with_a_reason() {
-    refused(b"", &["c.yml:1:1: the file is empty; a compose file needs at least `services:`"]);
-    refused(b"# only a remark\n", &["c.yml:1:1: the file is empty; a compose file needs at least `services:`"]);
-    refused(
+    assert_refused(b"", &["c.yml:1:1: the file is empty; a compose file needs at least `services:`"]);
+    assert_refused(b"# only a remark\n", &["c.yml:1:1: the file is empty; a compose file needs at least `services:`"]);
+    assert_refused(
         b"a: 1\n---\nb: 2\n",
         &["c.yml:2:1: a second YAML document starts here; put each document in its own file, and pass each file with \
            -c"],
     );
-    refused(b"ab: \xc3\xa4\n  \xff", &["c.yml:2:3: this is not UTF-8 text; save the file as UTF-8"]);
-    refused(b"{a: [b]}: c\n", &["c.yml:1:1: a key must be a string, not a list or a map"]);
-    refused(b"a: !go x\n", &["c.yml:1:4: this tag is not supported; only !reset and !override are"]);
-    refused(b"<<: 5\na: 1\n", &["c.yml:1:5: `<<` requires a map, but this is text"]);
+    assert_refused(b"ab: \xc3\xa4\n  \xff", &["c.yml:2:3: this is not UTF-8 text; save the file as UTF-8"]);
+    assert_refused(b"{a: [b]}: c\n", &["c.yml:1:1: a key must be a string, not a list or a map"]);
+    assert_refused(b"a: !go x\n", &["c.yml:1:4: this tag is not supported; only !reset and !override are"]);
+    assert_refused(b"<<: 5\na: 1\n", &["c.yml:1:5: `<<` requires a map, but this is text"]);
 }
 
 #[test]
@@ -119,7 +119,7 @@ fn aliases_cannot_make_a_file_grow_without_limit() {
     assert!(read("c.yml", chain.as_bytes(), &mut problems).is_none());
     assert!(problems.lines()[0].contains("nested too deeply"), "{:?}", problems.lines());
 
-    refused(
+    assert_refused(
         b"a: &a [*a]\n",
         &["c.yml:1:8: this alias refers to a value that contains it; replace the alias with the value"],
     );
@@ -130,7 +130,7 @@ fn aliases_cannot_make_a_file_grow_without_limit() {
         assert_eq!(problems.lines().len(), 1);
     }
     let long = vec![b'#'; BYTES_MAX + 1];
-    refused(&long, &["c.yml:1:1: the file is larger than 1 MiB, which is too large for a compose file"]);
+    assert_refused(&long, &["c.yml:1:1: the file is larger than 1 MiB, which is too large for a compose file"]);
 }
 
 #[test]

@@ -1,5 +1,5 @@
 //! Collects errors and warnings about compose files, with file, line and column. They are sorted by location and
-//! reported together. A message never contains a part of a value.
+//! reported together. A message never contains any part of a secret value.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,87 +7,103 @@ use wardroom_report::{Exit, Report, sanitize};
 
 use super::yaml_tree::SourceLocation;
 
-/// The maximum number of reported errors. The others are only counted.
-const SHOWN: usize = 20;
+/// The maximum number of errors that are listed. Further errors are only counted.
+const LISTED_ERRORS_MAX: usize = 20;
 
-/// An error with its location and what to do.
+/// An error or a warning about one location in a file.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Problem {
-    pub place: SourceLocation,
-    pub text: String,
+struct Problem {
+    location: SourceLocation,
+    message: String,
 }
 
+impl Problem {
+    /// Formats the problem as `FILE:LINE:COLUMN: MESSAGE`, without characters that would be unsafe in a terminal.
+    fn to_line(&self) -> String {
+        sanitize(&format!("{}: {}", self.location, self.message)).into_owned()
+    }
+}
+
+/// The errors and warnings that have been found so far.
 #[derive(Debug, Default)]
 pub struct Problems {
-    // A set, because the value of an anchor is read wherever it is used, but has each error only once.
-    refusals: BTreeSet<Problem>,
-    // Each warning is reported once, at its first location.
-    warnings: BTreeMap<String, SourceLocation>,
-    warnings_of_lines: BTreeSet<Problem>,
+    /// This is a set because an anchored value is read once for each of its aliases, and would repeat its errors.
+    errors: BTreeSet<Problem>,
+    /// Maps each message from [`Self::warn`] to the first location that has caused it.
+    unique_warnings: BTreeMap<String, SourceLocation>,
+    /// The warnings from [`Self::warn_each`].
+    repeated_warnings: BTreeSet<Problem>,
 }
 
 impl Problems {
-    /// Adds an error, which prevents the deployment.
-    pub fn refuse(&mut self, place: &SourceLocation, text: impl Into<String>) {
-        self.refusals.insert(Problem { place: place.clone(), text: text.into() });
+    /// Adds an error, which prevents the file from being used.
+    pub fn refuse(&mut self, location: &SourceLocation, message: impl Into<String>) {
+        self.errors.insert(Problem { location: location.clone(), message: message.into() });
     }
 
-    /// Adds a warning.
-    pub fn warn(&mut self, place: &SourceLocation, text: impl Into<String>) {
-        let first = self.warnings.entry(text.into()).or_insert_with(|| place.clone());
-        if place < first {
-            first.clone_from(place);
+    /// Adds a warning. If the same message is added for several locations, only the first location is reported.
+    pub fn warn(&mut self, location: &SourceLocation, message: impl Into<String>) {
+        let first_location = self.unique_warnings.entry(message.into()).or_insert_with(|| location.clone());
+        if location < first_location {
+            first_location.clone_from(location);
         }
     }
 
-    /// Adds a warning that is reported at each of its locations, because its text does not say what it is about.
-    pub fn warn_each(&mut self, place: &SourceLocation, text: impl Into<String>) {
-        self.warnings_of_lines.insert(Problem { place: place.clone(), text: text.into() });
+    /// Adds a warning that is reported for every location that causes it. Use this if only the location tells the user
+    /// which value the message is about.
+    // RENAME: warn_at_every_location
+    pub fn warn_each(&mut self, location: &SourceLocation, message: impl Into<String>) {
+        self.repeated_warnings.insert(Problem { location: location.clone(), message: message.into() });
     }
 
+    /// Whether there are no errors. There may still be warnings.
+    // RENAME: has_no_errors
     pub fn is_empty(&self) -> bool {
-        self.refusals.is_empty()
+        self.errors.is_empty()
     }
 
+    /// Returns one line for each warning, sorted by location.
     pub fn warnings(&self) -> impl Iterator<Item = String> {
-        let problem = |(text, place): (&String, &SourceLocation)| Problem { place: place.clone(), text: text.clone() };
-        let sorted: BTreeSet<Problem> =
-            self.warnings.iter().map(problem).chain(self.warnings_of_lines.iter().cloned()).collect();
-        sorted.into_iter().map(|problem| line(&problem))
+        let mut warnings = self.repeated_warnings.clone();
+        for (message, location) in &self.unique_warnings {
+            warnings.insert(Problem { location: location.clone(), message: message.clone() });
+        }
+        warnings.into_iter().map(|warning| warning.to_line())
     }
 
-    /// A line for each error, up to a limit.
+    /// Returns one line for each error, sorted by location. If there are too many, a last line counts the others.
+    // RENAME: error_lines
     pub fn errors(&self) -> Vec<String> {
-        let more = self.refusals.len().saturating_sub(SHOWN);
-        let more = (more > 0).then(|| format!("and {more} more"));
-        self.refusals.iter().take(SHOWN).map(line).chain(more).collect()
+        let mut lines: Vec<String> = self.errors.iter().take(LISTED_ERRORS_MAX).map(Problem::to_line).collect();
+        let unlisted = self.errors.len().saturating_sub(LISTED_ERRORS_MAX);
+        if unlisted > 0 {
+            lines.push(format!("and {unlisted} more"));
+        }
+        lines
     }
 
-    /// All errors as one, if there are any.
+    /// If there are errors, fails with a report that lists them as reasons why the compose file cannot be deployed.
     pub fn check(&self) -> Result<(), Report> {
         self.check_as("the compose file cannot be deployed")
     }
 
-    pub fn check_as(&self, what: &str) -> Result<(), Report> {
-        if self.is_empty() {
-            return Ok(());
-        }
-        let head = match self.refusals.len() {
-            1 => what.to_owned(),
-            count => format!("{what}, for {count} reasons"),
+    /// If there are errors, fails with a report that lists them below the `heading`.
+    // RENAME: check_with_heading
+    pub fn check_as(&self, heading: &str) -> Result<(), Report> {
+        let heading = match self.errors.len() {
+            0 => return Ok(()),
+            1 => heading.to_owned(),
+            count => format!("{heading}, for {count} reasons"),
         };
-        Err(Report::new(Exit::Usage, format!("{head}:\n{}", self.errors().join("\n")))
+        Err(Report::new(Exit::Usage, format!("{heading}:\n{}", self.errors().join("\n")))
             .hint("nothing was changed; correct the lines above, then run the command again"))
     }
 
-    /// A line for each error, without a limit.
+    /// Returns one line for each error, however many there are.
+    // RENAME: all_error_lines
     pub fn lines(&self) -> Vec<String> {
-        self.refusals.iter().map(line).collect()
+        self.errors.iter().map(Problem::to_line).collect()
     }
-}
-
-fn line(problem: &Problem) -> String {
-    sanitize(&format!("{}: {}", problem.place, problem.text)).into_owned()
 }
 
 #[cfg(test)]
@@ -96,7 +112,7 @@ mod tests {
 
     use super::*;
 
-    fn place(line: usize, column: usize) -> SourceLocation {
+    fn location(line: usize, column: usize) -> SourceLocation {
         SourceLocation { file: "compose.yml".into(), line, column }
     }
 
@@ -104,10 +120,10 @@ mod tests {
     fn problems_are_reported_in_order_and_once() {
         let mut problems = Problems::default();
         assert!(problems.check().is_ok());
-        problems.refuse(&place(10, 1), "b");
-        problems.refuse(&place(9, 3), "a\u{1b}");
-        problems.refuse(&place(10, 1), "b");
-        problems.warn(&place(1, 1), "only a remark");
+        problems.refuse(&location(10, 1), "b");
+        problems.refuse(&location(9, 3), "a\u{1b}");
+        problems.refuse(&location(10, 1), "b");
+        problems.warn(&location(1, 1), "only a remark");
         let report = problems.check().unwrap_err();
         assert_eq!(report.exit, Exit::Usage);
         assert_eq!(
@@ -121,7 +137,7 @@ mod tests {
     fn only_twenty_errors_are_listed_and_the_others_counted() {
         let mut problems = Problems::default();
         for line in 1..=1000 {
-            problems.refuse(&place(line, 1), "no");
+            problems.refuse(&location(line, 1), "no");
         }
         let message = problems.check().unwrap_err().message;
         let lines: Vec<&str> = message.lines().collect();

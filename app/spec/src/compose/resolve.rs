@@ -1,25 +1,26 @@
-//! Resolves the networks, volumes and host paths that a service names.
+//! Resolves the networks, volumes and host paths that a service refers to.
 
 use wardroom_api::v1;
 
-use super::fields::At;
 use super::problem::Problems;
-use super::schema::{Compose, Declared, NetworkUse, Service};
-use super::to_spec::{DeployContext, full_name, label};
+use super::schema::{Compose, Declaration, NetworkReference, Service};
+use super::to_spec::{DeployContext, add_stack_label, name_in_cluster};
+use super::yaml_tree::SourceLocation;
 use crate::did_you_mean;
 
-/// Networks that need no declaration.
+/// The networks that every container engine has. A compose file can use them without declaring them.
+// RENAME: BUILT_IN_NETWORKS
 pub const OF_EVERY_ENGINE: &[&str] = &["host", "none", "bridge"];
 
-/// The socket of a machine's container engine, under both names of its folder.
+/// The two usual paths of the socket of a machine's container engine.
 const ENGINE_SOCKETS: [&str; 2] = ["/var/run/docker.sock", "/run/docker.sock"];
-/// The folder with the socket at which a manager's daemon serves Docker's API, unless its options name another one. A
-/// mount of the socket alone would break when the daemon restarts.
-const SOCKETS: &str = "/run/wardroom";
+/// The default directory of the socket on which a manager serves Docker's API. Containers should mount the whole
+/// directory, because a mount of only the socket stops working when the daemon restarts.
+const MANAGER_SOCKET_DIRECTORY: &str = "/run/wardroom";
 
-/// The networks of a service, by name, with its settings on each. Without any, the service joins the stack's default
-/// network, which is created like the stack's other networks.
-pub fn networks(
+/// Returns the networks that a service joins, with their names in the cluster and the service's settings on each. The
+/// result is sorted by name.
+pub fn resolve_networks(
     service: &Service,
     compose: &Compose,
     context: &DeployContext<'_>,
@@ -28,86 +29,101 @@ pub fn networks(
     if !service.network_mode.is_empty() {
         return vec![v1::NetworkUse { name: service.network_mode.clone(), ..v1::NetworkUse::default() }];
     }
-    let usual = || {
-        let is_wanted = !context.stack.is_empty() || compose.networks.contains_key("default");
-        let on_default =
-            NetworkUse { place: service.place.clone(), key: "default".to_owned(), shape: v1::NetworkUse::default() };
-        is_wanted.then_some(on_default).into_iter().collect()
-    };
-    let mut uses = Vec::new();
-    for NetworkUse { place, key, shape } in service.networks.clone().unwrap_or_else(usual) {
-        let declared = compose.networks.get(&key).cloned();
-        let declared = declared.or_else(|| (key == "default").then(Declared::default));
-        let Some(Declared { name, external, mut own }) = declared else {
-            // Only the name of the engine's own networks is known.
-            if OF_EVERY_ENGINE.contains(&key.as_str()) {
-                uses.push(v1::NetworkUse { name: key, ..shape });
-            } else {
-                problems.refuse(&place, undefined(&service.key, "network", &key, compose.networks.keys()));
-            }
-            continue;
-        };
-        // Docker's client finds the networks of a stack by this label.
-        label(&mut own.labels, context.stack);
-        // Within the stack, services find each other by their keys. The full name is only used in the cluster.
-        let own_key = (!context.stack.is_empty()).then(|| service.key.clone());
-        let mut aliases: Vec<String> = own_key.into_iter().chain(shape.aliases).collect();
-        aliases.dedup();
-        uses.push(v1::NetworkUse {
-            name: full_name(&key, name.as_ref(), external, context.stack),
-            aliases,
-            own: (!external).then_some(own),
-            ..shape
-        });
+
+    let mut networks = Vec::new();
+    for reference in networks_or_default(service, compose, context.stack) {
+        let key = reference.key.as_str();
+        if let Some(declaration) = compose.networks.get(key) {
+            networks.push(resolve_declared_network(reference, declaration.clone(), &service.key, context.stack));
+        } else if key == "default" {
+            networks.push(resolve_declared_network(reference, Declaration::default(), &service.key, context.stack));
+        } else if OF_EVERY_ENGINE.contains(&key) {
+            networks.push(v1::NetworkUse { name: reference.key, ..reference.settings });
+        } else {
+            let message = undefined_reference_message(&service.key, "network", key, compose.networks.keys());
+            problems.refuse(&reference.location, message);
+        }
     }
-    uses.sort_by(|a, b| a.name.cmp(&b.name));
-    uses.dedup_by(|a, b| a.name == b.name);
-    uses
+    networks.sort_by(|a, b| a.name.cmp(&b.name));
+    networks.dedup_by(|a, b| a.name == b.name);
+    networks
 }
 
-/// Sorted by target.
-pub fn mounts(
+/// Returns the networks that the service lists. A service without `networks:` joins the network `default`, if it is
+/// part of a stack or if the file declares that network.
+fn networks_or_default(service: &Service, compose: &Compose, stack: &str) -> Vec<NetworkReference> {
+    if let Some(networks) = &service.networks {
+        return networks.clone();
+    }
+    if stack.is_empty() && !compose.networks.contains_key("default") {
+        return Vec::new();
+    }
+    vec![NetworkReference {
+        location: service.location.clone(),
+        key: "default".to_owned(),
+        settings: v1::NetworkUse::default(),
+    }]
+}
+
+/// Combines a service's settings on a network with the network's top-level declaration. Unless the network is external,
+/// the result includes the settings for creating it.
+fn resolve_declared_network(
+    reference: NetworkReference,
+    declaration: Declaration<v1::Network>,
+    service_key: &str,
+    stack: &str,
+) -> v1::NetworkUse {
+    let Declaration { name, is_external, settings: mut network } = declaration;
+    // Docker's client uses this label to find the networks of a stack.
+    add_stack_label(&mut network.labels, stack);
+
+    // The services of a stack address each other by their keys, without the stack's prefix, so the key is an alias.
+    let mut aliases = reference.settings.aliases;
+    if !stack.is_empty() {
+        aliases.insert(0, service_key.to_owned());
+    }
+    aliases.dedup();
+
+    v1::NetworkUse {
+        name: name_in_cluster(&reference.key, name.as_ref(), is_external, stack),
+        aliases,
+        own: if is_external { None } else { Some(network) },
+        ..reference.settings
+    }
+}
+
+/// Returns the mounts of a service, sorted by target. The source of each is converted to an absolute path on the host,
+/// or to the name that the volume has in the cluster. A mount whose source cannot be resolved is reported and omitted.
+pub fn resolve_mounts(
     service: &Service,
     compose: &Compose,
     context: &DeployContext<'_>,
     problems: &mut Problems,
 ) -> Vec<v1::Mount> {
-    let key = &service.key;
     let mut mounts = Vec::new();
-    for At { place, value } in &service.mounts {
-        let mut mount = value.clone();
-        let written = &value.source;
-        match value.kind() {
-            v1::MountKind::Bind => {
-                let Some(path) = on_the_host(written, context) else {
-                    let reason = if written.starts_with('~') {
-                        "~ stands for HOME, which is not set"
-                    } else {
-                        "this file has no directory to resolve relative paths against"
-                    };
-                    problems.refuse(place, format!("service {key}: volume: {reason}; use an absolute path"));
+    for located_mount in &service.mounts {
+        let location = &located_mount.place;
+        let mut mount = located_mount.value.clone();
+        match mount.kind() {
+            v1::MountKind::Bind => match resolve_host_path(&mount.source, context) {
+                Ok(path) => {
+                    warn_about_engine_socket(&path, &service.key, location, problems);
+                    mount.source = path;
+                }
+                Err(error) => {
+                    problems
+                        .refuse(location, format!("service {}: volume: {error}; use an absolute path", service.key));
+                    continue;
+                }
+            },
+            v1::MountKind::Volume if !mount.source.is_empty() => {
+                let Some(volume) = compose.volumes.get(&mount.source) else {
+                    let declared = compose.volumes.keys();
+                    let message = undefined_reference_message(&service.key, "volume", &mount.source, declared);
+                    problems.refuse(location, message);
                     continue;
                 };
-                if ENGINE_SOCKETS.contains(&path.as_str()) {
-                    let text = format!(
-                        "service {key}: {path} is the socket of a single machine's engine, which is not a Swarm and \
-                         has no services; to access this cluster, mount {SOCKETS} on a manager and use \
-                         unix://{SOCKETS}/docker.sock"
-                    );
-                    problems.warn(place, text);
-                }
-                mount.source = path;
-            }
-            v1::MountKind::Volume if !written.is_empty() => {
-                let Some(volume) = compose.volumes.get(written) else {
-                    problems.refuse(place, undefined(key, "volume", written, compose.volumes.keys()));
-                    continue;
-                };
-                if !volume.external {
-                    let v1::Mount { driver, driver_options, volume_labels, .. } = volume.own.clone();
-                    mount = v1::Mount { driver, driver_options, volume_labels, ..mount };
-                }
-                mount.source = full_name(written, volume.name.as_ref(), volume.external, context.stack);
+                apply_volume_declaration(&mut mount, volume, context.stack);
             }
             _ => {}
         }
@@ -117,38 +133,86 @@ pub fn mounts(
     mounts
 }
 
-/// Converts a path to an absolute one without `.` and `..`.
-fn on_the_host(path: &str, context: &DeployContext<'_>) -> Option<String> {
-    match path.strip_prefix('~') {
-        Some(rest) if rest.is_empty() || rest.starts_with('/') => {
-            Some(normal(&format!("{}{rest}", (context.lookup)("HOME")?)))
-        }
-        _ if context.folder.is_empty() && !path.starts_with('/') => None,
-        _ => Some(absolute(path, context.folder)),
+/// Replaces the source of a mount with the name that its volume has in the cluster. Unless the volume is external, also
+/// copies the settings for creating it into the mount.
+fn apply_volume_declaration(mount: &mut v1::Mount, volume: &Declaration<v1::Mount>, stack: &str) {
+    if !volume.is_external {
+        mount.driver.clone_from(&volume.settings.driver);
+        mount.driver_options.clone_from(&volume.settings.driver_options);
+        mount.volume_labels.clone_from(&volume.settings.volume_labels);
+    }
+    mount.source = name_in_cluster(&mount.source, volume.name.as_ref(), volume.is_external, stack);
+}
+
+/// Warns if a service mounts the socket of the local container engine. Such a service usually expects to see a Swarm
+/// through it, but only a manager's socket shows the cluster's services.
+fn warn_about_engine_socket(path: &str, service_key: &str, location: &SourceLocation, problems: &mut Problems) {
+    if ENGINE_SOCKETS.contains(&path) {
+        let warning = format!(
+            "service {service_key}: {path} is the socket of a single machine's engine, which is not a Swarm and has no \
+             services; to access this cluster, mount {MANAGER_SOCKET_DIRECTORY} on a manager and use \
+             unix://{MANAGER_SOCKET_DIRECTORY}/docker.sock"
+        );
+        problems.warn(location, warning);
     }
 }
 
-/// The path from the root, for a path that may be relative to the folder.
-pub fn absolute(path: &str, folder: &str) -> String {
-    if path.starts_with('/') { normal(path) } else { normal(&format!("{folder}/{path}")) }
+/// Why the source of a bind mount cannot be converted to an absolute path.
+#[derive(Debug, thiserror::Error)]
+enum HostPathError {
+    #[error("~ stands for HOME, which is not set")]
+    NoHome,
+    #[error("this file has no directory to resolve relative paths against")]
+    NoDirectory,
 }
 
-fn normal(path: &str) -> String {
-    let mut parts: Vec<&str> = Vec::new();
-    for part in path.split('/').filter(|part| !part.is_empty() && *part != ".") {
-        if part == ".." {
-            parts.pop();
-        } else {
-            parts.push(part);
+/// Converts the source of a bind mount to an absolute path without `.` and `..`. A leading `~` means the user's `HOME`.
+fn resolve_host_path(path: &str, context: &DeployContext<'_>) -> Result<String, HostPathError> {
+    if let Some(below_home) = path.strip_prefix('~')
+        && (below_home.is_empty() || below_home.starts_with('/'))
+    {
+        let home = (context.lookup)("HOME").ok_or(HostPathError::NoHome)?;
+        return Ok(normalize_path(&format!("{home}{below_home}")));
+    }
+    if context.folder.is_empty() && !path.starts_with('/') {
+        return Err(if path.starts_with('~') { HostPathError::NoHome } else { HostPathError::NoDirectory });
+    }
+    Ok(absolute(path, context.folder))
+}
+
+/// Returns an absolute path without `.` and `..`. A relative `path` is resolved against `directory`.
+// RENAME: absolute_path
+pub fn absolute(path: &str, directory: &str) -> String {
+    if path.starts_with('/') { normalize_path(path) } else { normalize_path(&format!("{directory}/{path}")) }
+}
+
+/// Removes `.`, `..` and repeated slashes from an absolute path, without looking at the file system.
+fn normalize_path(path: &str) -> String {
+    let mut components: Vec<&str> = Vec::new();
+    for component in path.split('/') {
+        match component {
+            "" | "." => {}
+            ".." => {
+                components.pop();
+            }
+            name => components.push(name),
         }
     }
-    format!("/{}", parts.join("/"))
+    format!("/{}", components.join("/"))
 }
 
-/// Docker's error for an undefined reference, with a similar name if there is one.
-pub fn undefined<'a>(key: &str, noun: &str, name: &str, names: impl Iterator<Item = &'a String>) -> String {
-    match did_you_mean::suggest(name, names.map(String::as_str)) {
-        Some(near) => format!("service {key}: undefined {noun} \"{name}\"; did you mean {near}?"),
-        None => format!("service {key}: undefined {noun} \"{name}\"; declare it under the top-level `{noun}s:`"),
+/// Returns the error message for a service that refers to an undeclared object. `kind` is the type of that object, such
+/// as `network`. If one of the declared names is similar, the message suggests it.
+pub fn undefined_reference_message<'a>(
+    service_key: &str,
+    kind: &str,
+    name: &str,
+    declared_names: impl Iterator<Item = &'a String>,
+) -> String {
+    match did_you_mean::suggest(name, declared_names.map(String::as_str)) {
+        Some(suggestion) => format!("service {service_key}: undefined {kind} \"{name}\"; did you mean {suggestion}?"),
+        None => {
+            format!("service {service_key}: undefined {kind} \"{name}\"; declare it under the top-level `{kind}s:`")
+        }
     }
 }

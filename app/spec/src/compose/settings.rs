@@ -1,164 +1,202 @@
-//! Reads and writes the settings of a service, a mount or a network in a stack file, by the tables of settings.
+//! Reads and writes the settings of a service, a mount or a network in a stack file. The tables in
+//! `wardroom_engine::settings` define the key and the type of each setting.
 
 use std::collections::BTreeSet;
 
+use wardroom_api::v1::Ulimit;
 use wardroom_engine::settings::{Form, Setting};
 
-use super::fields::{At, Fields, KeyReason, Reasons, at, each, pairs, text, texts};
+use super::fields::{
+    At, Fields, KeyReason, KeyReasons, one_key_per_row, read_located_text, read_pairs, read_text, read_text_list,
+};
 use super::file_mode;
 use super::problem::Problems;
-use super::write_yaml::{self, Map};
-use super::yaml_tree::{Node, Value};
+use super::write_yaml::{MapBuilder, map_node, plain_node, text_list_node, text_node};
+use super::yaml_tree::{Entry, Node, Value};
 use crate::setting_text;
 
-/// What a map and the maps below it can contain. Each key is a path, such as `deploy.mode`.
-pub struct Keys<O: 'static> {
+/// Lists the keys that may appear in the YAML map for an object of type `O`, and says how each is treated. Keys of
+/// nested maps are written as paths, such as `deploy.mode`.
+pub struct KeyTable<O: 'static> {
+    /// The path of each key that is applied, and the setting that receives its value.
     pub settings: Vec<(&'static str, &'static Setting<O>)>,
-    pub ignored: Reasons<'static>,
-    pub refused: Reasons<'static>,
+    pub ignored: KeyReasons<'static>,
+    pub refused: KeyReasons<'static>,
 }
 
-impl<O> Keys<O> {
-    pub fn of(settings: &'static [Setting<O>], ignored: Reasons<'static>, refused: Reasons<'static>) -> Self {
-        let settings = settings.iter().filter(|setting| !setting.key.is_empty());
-        Self { settings: settings.map(|setting| (setting.key, setting)).collect(), ignored, refused }
+impl<O> KeyTable<O> {
+    /// Creates a table from those settings that have a key in stack files.
+    pub fn new(settings: &'static [Setting<O>], ignored: KeyReasons<'static>, refused: KeyReasons<'static>) -> Self {
+        let settings_with_key = settings.iter().filter(|setting| !setting.key.is_empty());
+        Self { settings: settings_with_key.map(|setting| (setting.key, setting)).collect(), ignored, refused }
     }
 
-    /// Reads the settings below `path`, which is empty or ends with a dot. The caller takes other keys, and then calls
-    /// [`Keys::finish`].
-    pub fn read(&self, path: &str, fields: &mut Fields<'_, '_>, to: &mut O) {
-        let mut groups = BTreeSet::new();
-        for (key, setting) in &self.settings {
-            let Some(key) = key.strip_prefix(path) else { continue };
-            match key.split_once('.') {
-                None => drop(fields.read(key, |node, what, problems| value(&setting.form, node, what, to, problems))),
-                Some((group, _)) if groups.insert(group) => {
-                    if let Some(mut inner) = fields.below(group) {
-                        let path = format!("{path}{group}.");
-                        self.read(&path, &mut inner, to);
-                        self.finish(&path, inner);
-                    }
+    /// Reads the settings in `fields`, and in the maps nested in it, into `object`. `prefix` is the path of `fields`:
+    /// either empty, or ending with a dot, as in `deploy.`. Afterwards the caller may take further keys itself, and
+    /// must then call [`KeyTable::check_remaining`].
+    pub fn read_settings(&self, prefix: &str, fields: &mut Fields<'_, '_>, object: &mut O) {
+        let mut visited_maps = BTreeSet::new();
+        for (path, setting) in &self.settings {
+            let Some(key) = path.strip_prefix(prefix) else { continue };
+            if let Some((map_key, _)) = key.split_once('.') {
+                // The recursive call reads all settings of the nested map, so it is needed only for the first of them.
+                let is_first_visit = visited_maps.insert(map_key);
+                if is_first_visit && let Some(mut nested_fields) = fields.take_map(map_key) {
+                    let nested_prefix = format!("{prefix}{map_key}.");
+                    self.read_settings(&nested_prefix, &mut nested_fields, object);
+                    self.check_remaining(&nested_prefix, nested_fields);
                 }
-                Some(_) => {}
+            } else if let Some(node) = fields.take(key) {
+                read_setting(&setting.form, node, &fields.key_subject(key), object, fields.problems);
             }
         }
     }
 
-    /// Notes the keys without effect, and refuses all that were not taken.
-    pub fn finish(&self, path: &str, mut fields: Fields<'_, '_>) {
-        let below = |keys: Reasons<'static>| -> Vec<KeyReason> {
-            let keys = each(keys).filter_map(|row| Some(KeyReason { keys: row.keys.strip_prefix(path)?, ..row }));
-            keys.filter(|row| !row.keys.contains('.')).collect()
-        };
-        fields.ignore(&below(self.ignored));
-        fields.refuse_rest(&below(self.refused));
+    /// Warns about the ignored keys in the map whose path is `prefix`, and refuses all other keys that were not taken.
+    pub fn check_remaining(&self, prefix: &str, mut fields: Fields<'_, '_>) {
+        fields.ignore(&keys_directly_below(prefix, self.ignored));
+        fields.refuse_remaining(&keys_directly_below(prefix, self.refused));
     }
 
-    /// Reads a map that contains nothing else.
-    pub fn read_all(&self, mut fields: Fields<'_, '_>, to: &mut O) {
-        self.read("", &mut fields, to);
-        self.finish("", fields);
+    /// Reads a map into `object`, and refuses every key that the table does not list.
+    pub fn read_whole_map(&self, mut fields: Fields<'_, '_>, object: &mut O) {
+        self.read_settings("", &mut fields, object);
+        self.check_remaining("", fields);
     }
 }
 
-pub fn value<O>(form: &Form<O>, node: &Node, what: &str, to: &mut O, problems: &mut Problems) {
-    let written = match (form, &node.value) {
-        // Read by others, because a variable can have its value elsewhere, and other parts of the file matter.
-        (Form::Environment(_) | Form::Part(_), _) => return,
-        (Form::Command(list), Value::List(_)) => {
-            *list(to) = texts(node, what, problems).into_iter().map(|word| word.value).collect();
-            return;
+/// Selects the keys of the map whose path is `prefix`, and removes that prefix. For example, the prefix `deploy.` turns
+/// `deploy.mode` into `mode`, and omits `deploy.placement.preferences`.
+fn keys_directly_below(prefix: &str, rows: KeyReasons<'static>) -> Vec<KeyReason> {
+    let mut selected = Vec::new();
+    for row in one_key_per_row(rows) {
+        if let Some(key) = row.keys.strip_prefix(prefix)
+            && !key.contains('.')
+        {
+            selected.push(KeyReason { keys: key, reason: row.reason });
         }
-        (Form::Test(list), Value::List(_)) => {
-            *list(to) = test(node, what, problems);
-            return;
+    }
+    selected
+}
+
+/// Reads the value of one setting from a node, and stores it in `object`. `form` gives the type of the setting and
+/// access to its field.
+pub fn read_setting<O>(form: &Form<O>, node: &Node, subject: &str, object: &mut O, problems: &mut Problems) {
+    match (form, &node.value) {
+        // The `schema` module reads these itself, because they depend on the environment or on other parts of the file.
+        (Form::Environment(_) | Form::Part(_), _) => {}
+        (Form::Command(field), Value::List(_)) => *field(object) = read_arguments(node, subject, problems),
+        (Form::Test(field), Value::List(_)) => *field(object) = read_health_test(node, subject, problems),
+        _ => {
+            for text in read_as_option_values(form, node, subject, problems) {
+                if let Err(error) = setting_text::put(form, &text.value, object) {
+                    problems.refuse(&text.place, format!("{subject}: {error}"));
+                }
+            }
         }
+    }
+}
+
+/// Converts the YAML value of a setting to the texts that its command-line option would take, so that the same parser
+/// handles both. For example, the map `{a: 1, b: 2}` becomes `a=1` and `b=2`.
+fn read_as_option_values<O>(form: &Form<O>, node: &Node, subject: &str, problems: &mut Problems) -> Vec<At<String>> {
+    match (form, &node.value) {
         (Form::Ulimits(_), Value::Map(entries)) => {
-            let limit = |entry: &super::yaml_tree::Entry| {
-                let limits = limits(&entry.node, &format!("{what}.{}", entry.key), problems)?;
-                Some(At { place: entry.place.clone(), value: format!("{}={limits}", entry.key) })
-            };
-            entries.iter().filter_map(limit).collect()
+            entries.iter().filter_map(|entry| read_ulimit(entry, subject, problems)).collect()
         }
         (Form::Pairs(_) | Form::Labels(_) | Form::LogOptions(_), _) | (Form::Hosts(_), Value::Map(_)) => {
-            let pairs = pairs(node, what, problems).into_iter();
-            let text = |key: String, value: Option<String>| format!("{key}={}", value.unwrap_or_default());
-            pairs.map(|(key, at)| At { place: at.place, value: text(key, at.value) }).collect()
+            read_pairs(node, subject, problems)
+                .into_iter()
+                .map(|(key, pair)| At::new(pair.place, format!("{key}={}", pair.value.unwrap_or_default())))
+                .collect()
         }
         (Form::Permissions(_), _) => {
-            file_mode::in_octal(node, what, file_mode::FOLDER_MAX, problems).into_iter().collect()
+            Vec::from_iter(file_mode::read_as_octal(node, subject, file_mode::DIRECTORY_MAX, problems))
         }
-        (_, Value::List(_)) if form.is_list() => texts(node, what, problems),
-        _ => at(node, what, problems).into_iter().collect(),
-    };
-    for written in written {
-        if let Err(error) = setting_text::put(form, &written.value, to) {
-            problems.refuse(&written.place, format!("{what}: {error}"));
-        }
+        (_, Value::List(_)) if form.is_list() => read_text_list(node, subject, problems),
+        _ => Vec::from_iter(read_located_text(node, subject, problems)),
     }
 }
 
-/// The command of a health check, which begins with its type.
-fn test(node: &Node, what: &str, problems: &mut Problems) -> Vec<String> {
-    let words: Vec<String> = texts(node, what, problems).into_iter().map(|word| word.value).collect();
-    let fits = match words.first().map(String::as_str) {
-        Some("NONE") => words.len() == 1,
-        Some("CMD") => words.len() > 1,
-        Some("CMD-SHELL") => words.len() == 2,
+/// Reads a command that is written as a list of arguments.
+fn read_arguments(node: &Node, subject: &str, problems: &mut Problems) -> Vec<String> {
+    read_text_list(node, subject, problems).into_iter().map(|argument| argument.value).collect()
+}
+
+/// Reads the list form of `healthcheck.test`, whose first element says how the other elements are run.
+fn read_health_test(node: &Node, subject: &str, problems: &mut Problems) -> Vec<String> {
+    let arguments = read_arguments(node, subject, problems);
+    let is_valid = match arguments.first().map(String::as_str) {
+        Some("NONE") => arguments.len() == 1,
+        Some("CMD") => arguments.len() > 1,
+        Some("CMD-SHELL") => arguments.len() == 2,
         _ => false,
     };
-    if !fits {
-        let text = format!("{what} must be [CMD, program, ...], [CMD-SHELL, line], [NONE] or one line of text");
-        problems.refuse(&node.place, text);
+    if !is_valid {
+        let message = format!("{subject} must be [CMD, program, ...], [CMD-SHELL, line], [NONE] or one line of text");
+        problems.refuse(&node.place, message);
     }
-    words
+    arguments
 }
 
-/// One number for both limits, or `soft` and `hard`.
-fn limits(node: &Node, what: &str, problems: &mut Problems) -> Option<String> {
-    let Value::Map(_) = &node.value else {
-        return text(node, what, problems);
+/// Reads one entry of `ulimits:`, and returns it as `NAME=LIMIT` or `NAME=SOFT:HARD`.
+fn read_ulimit(entry: &Entry, ulimits_subject: &str, problems: &mut Problems) -> Option<At<String>> {
+    let subject = format!("{ulimits_subject}.{}", entry.key);
+    let limits = match entry.node.value {
+        Value::Map(_) => read_soft_and_hard_limit(&entry.node, &subject, problems)?,
+        _ => read_text(&entry.node, &subject, problems)?,
     };
-    let mut fields = Fields::of(node, what, problems);
-    let soft = fields.text("soft");
-    let hard = fields.text("hard");
-    fields.refuse_rest(&[]);
-    let both = soft.clone().or(hard.clone())?;
-    Some(format!("{}:{}", soft.unwrap_or(both.clone()), hard.unwrap_or(both)))
+    Some(At::new(entry.location.clone(), format!("{}={limits}", entry.key)))
 }
 
-/// Writes the settings that differ from those of a new object.
-pub fn write<O: Default + Clone>(settings: &[Setting<O>], of: &O) -> Map {
-    let mut map = Map::default();
-    let mut of = of.clone();
+/// Reads a map with the keys `soft` and `hard`, and returns `SOFT:HARD`. If only one is given, it is used for both.
+fn read_soft_and_hard_limit(node: &Node, subject: &str, problems: &mut Problems) -> Option<String> {
+    let mut fields = Fields::new(node, subject, problems);
+    let soft = fields.take_text("soft");
+    let hard = fields.take_text("hard");
+    fields.refuse_remaining(&[]);
+    match (soft, hard) {
+        (Some(soft), Some(hard)) => Some(format!("{soft}:{hard}")),
+        (Some(limit), None) | (None, Some(limit)) => Some(format!("{limit}:{limit}")),
+        (None, None) => None,
+    }
+}
+
+/// Builds a YAML map with those settings of `object` that differ from their default values.
+pub fn write_settings<O: Default + Clone>(settings: &[Setting<O>], object: &O) -> MapBuilder {
+    // The accessors of the settings need a mutable object, even for reading.
+    let mut object = object.clone();
+    let mut map = MapBuilder::default();
     for setting in settings.iter().filter(|setting| !setting.key.is_empty()) {
-        let written = setting_text::texts(&setting.form, &mut of);
-        if !written.is_empty() {
-            map.put(setting.key, node(&setting.form, &written, &mut of));
+        let texts = setting_text::texts(&setting.form, &mut object);
+        if !texts.is_empty() {
+            map.set(setting.key, setting_node(&setting.form, &texts, &mut object));
         }
     }
     map
 }
 
-fn node<O>(form: &Form<O>, written: &[String], of: &mut O) -> Node {
+/// Builds the YAML value of a setting. `texts` is its formatted value, which has only one element unless it is a list.
+fn setting_node<O>(form: &Form<O>, texts: &[String], object: &mut O) -> Node {
     match form {
         Form::Text(_) | Form::Signal(_) | Form::Cpus(_) | Form::Span(_) | Form::OptionalSpan(_) | Form::Choice(..) => {
-            write_yaml::text(&written.concat())
+            text_node(&texts.concat())
         }
-        Form::Pairs(at) | Form::Labels(at) | Form::LogOptions(at) => write_yaml::pairs(at(of)),
-        Form::Ulimits(at) => {
-            let mut map = Map::default();
-            for limit in at(of) {
-                let mut both = Map::default();
-                both.put("soft", write_yaml::plain(limit.soft));
-                both.put("hard", write_yaml::plain(limit.hard));
-                map.put_key(&limit.name, both.node());
-            }
-            map.node()
-        }
-        _ if form.is_list() || matches!(form, Form::Command(_) | Form::Test(_)) => {
-            write_yaml::list(written.iter().map(|text| write_yaml::text(text)))
-        }
-        _ => write_yaml::plain(written.concat()),
+        Form::Pairs(field) | Form::Labels(field) | Form::LogOptions(field) => map_node(field(object)),
+        Form::Ulimits(field) => ulimits_node(field(object)),
+        Form::Command(_) | Form::Test(_) => text_list_node(texts),
+        _ if form.is_list() => text_list_node(texts),
+        _ => plain_node(texts.concat()),
     }
+}
+
+fn ulimits_node(ulimits: &[Ulimit]) -> Node {
+    let mut limits_by_name = MapBuilder::default();
+    for ulimit in ulimits {
+        let mut limits = MapBuilder::default();
+        limits.set("soft", plain_node(ulimit.soft));
+        limits.set("hard", plain_node(ulimit.hard));
+        limits_by_name.set_key(&ulimit.name, limits.into_node());
+    }
+    limits_by_name.into_node()
 }

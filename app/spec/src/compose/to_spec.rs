@@ -1,282 +1,356 @@
-//! Converts compose services and secrets into the specs that the cluster takes. Adds the stack's name, resolves
-//! references, and sorts all lists, so that the same files always give the same specs.
+//! Converts the services and secrets of a compose file into the specs that the cluster accepts. It prefixes names with
+//! the stack's name, resolves references, and sorts all lists, so that the same files always produce the same specs.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use wardroom_api::v1::{self, Executor};
 
-use super::fields::At;
-use super::inserted::Inserted;
+use super::fields::{At, Pairs};
+use super::inserted::InsertionBudget;
 use super::interpolate::Lookup;
 use super::problem::Problems;
+use super::resolve::{resolve_mounts, resolve_networks, undefined_reference_message};
 use super::schema::{Compose, Kind, Origin, Secret, Service};
 use super::yaml_tree::SourceLocation;
-use super::{NAMESPACE, dotenv, resolve};
+use super::{NAMESPACE, dotenv};
 use crate::networks::join;
 
-/// The stack's name, and access to the environment and the files.
+/// What the conversion needs to know in addition to the compose file.
 pub struct DeployContext<'a> {
-    /// Empty for a file with a single service, which keeps its own name and gets no stack label.
+    /// The name of the stack. It is empty when a single service is edited. That service keeps its own name, and gets no
+    /// stack label.
     pub stack: &'a str,
-    /// The absolute folder of the first compose file. Empty without a file.
+    /// The absolute directory of the first compose file. It is empty if the text does not come from a file.
+    // RENAME: directory
     pub folder: &'a str,
+    /// Returns the value of a variable in the user's environment.
+    // RENAME: lookup_variable
     pub lookup: Lookup<'a>,
-    /// Reads an `env_file`. The path is the one in the compose file.
+    /// Reads an `env_file`, given its path as it is written in the compose file.
+    // RENAME: read_env_file
     pub file: &'a dyn Fn(&str) -> Result<Vec<u8>, EnvFileError>,
 }
 
-/// Why an `env_file` cannot be used. `path` is the one in the compose file.
+/// Why an `env_file` cannot be used. Each variant has the path as it is written in the compose file.
 #[derive(Debug, thiserror::Error)]
 pub enum EnvFileError {
     #[error("cannot read {path}: {source}")]
     Read { path: String, source: std::io::Error },
     #[error("{path} is larger than 1 MiB; use a smaller file")]
     TooLarge { path: String },
-    /// The compose file is not in a folder, because it is edited in the console.
+    /// The compose file is being edited in the console, so there is no directory in which to look for the path.
     #[error("{path} cannot be read here; write the variables under `environment:`")]
+    // RENAME: NoDirectory
     NoFolder { path: String },
 }
 
-/// The name in the cluster: the one in the file, or the key, after the stack's name unless the object is external.
-pub fn full_name(key: &str, name: Option<&String>, is_external: bool, stack: &str) -> String {
-    match name {
+/// Returns the name that an object of the compose file has in the cluster. An explicit `name:` is used as it is.
+/// Otherwise the name is `STACK_KEY`, or only the key if the object is external or there is no stack.
+pub fn name_in_cluster(key: &str, explicit_name: Option<&String>, is_external: bool, stack: &str) -> String {
+    match explicit_name {
         Some(name) => name.clone(),
         None if is_external || stack.is_empty() => key.to_owned(),
         None => format!("{stack}_{key}"),
     }
 }
 
-pub fn label(labels: &mut BTreeMap<String, String>, stack: &str) {
+/// Adds the label that marks an object as part of the stack, unless the stack's name is empty.
+pub fn add_stack_label(labels: &mut BTreeMap<String, String>, stack: &str) {
     if !stack.is_empty() {
         labels.insert(NAMESPACE.to_owned(), stack.to_owned());
     }
 }
 
-/// Everything that the cluster should have.
+/// The secrets, configs and services that the cluster should have after a deployment.
 #[derive(Debug, Default)]
 pub struct Stack {
-    /// Sorted by name.
+    /// The secrets sorted by name, followed by the configs sorted by name.
     pub secrets: Vec<StackSecret>,
-    /// Sorted by name, with all defaults filled in.
+    /// The services sorted by name, with all defaults filled in.
     pub services: Vec<At<v1::ServiceSpec>>,
 }
 
-/// A secret that must exist.
+/// A secret or config that the stack needs.
 #[derive(Clone, Debug)]
 pub struct StackSecret {
-    /// The key in the compose file.
+    /// Its key under `secrets:` or `configs:` in the compose file.
     pub key: String,
+    /// Its name in the cluster.
     pub name: String,
+    // RENAME: location
     pub place: SourceLocation,
     pub origin: Origin,
     pub labels: BTreeMap<String, String>,
     pub template_driver: String,
 }
 
+/// Converts a compose file into the objects that the cluster should have. The result must not be deployed if errors
+/// were added to `problems`.
+// RENAME: convert_to_stack
 pub fn convert(compose: &Compose, context: &DeployContext<'_>, problems: &mut Problems) -> Stack {
-    if let Some(name) = compose.name.as_ref().filter(|name| name.value != context.stack) {
-        let text =
+    if let Some(name) = &compose.name
+        && name.value != context.stack
+    {
+        let warning =
             format!("the stack name {} in the file is ignored; the name from the command line is used", name.value);
-        problems.warn(&name.place, text);
+        problems.warn(&name.place, warning);
     }
-    let mut stack =
-        Stack { secrets: secrets(&compose.secrets, Kind::Secret, context.stack, problems), services: Vec::new() };
-    stack.secrets.extend(secrets(&compose.configs, Kind::Config, context.stack, problems));
-    let inserted = Inserted::default();
-    let lookup = &|name: &str| inserted.variable(name, context.lookup);
-    let file = &|path: &str| {
-        let bytes = if inserted.is_too_much() { Vec::new() } else { (context.file)(path)? };
-        inserted.add(bytes.len());
-        Ok(bytes)
-    };
-    let context = &DeployContext { lookup, file, ..*context };
-    for service in compose.services.values() {
-        let spec = spec(service, compose, context, problems);
-        if inserted.is_too_much() {
-            problems.refuse(&service.place, Inserted::TOO_MUCH);
-            break;
-        }
-        let place = service.place.clone();
-        stack.services.push(At { place, value: spec });
-    }
-    stack.services.sort_by(|a, b| a.value.name.cmp(&b.value.name));
-    let names = stack.services.iter().map(|service| (service.value.name.as_str(), &service.place));
-    unique("service", names, problems);
-    warn_about_separation(&stack, problems);
-    stack
+
+    let mut secrets = convert_secrets(&compose.secrets, Kind::Secret, context.stack, problems);
+    secrets.extend(convert_secrets(&compose.configs, Kind::Config, context.stack, problems));
+    let services = convert_services(compose, context, problems);
+    warn_about_separated_services(&services, problems);
+    Stack { secrets, services }
 }
 
-fn secrets(declared: &BTreeMap<String, Secret>, kind: Kind, stack: &str, problems: &mut Problems) -> Vec<StackSecret> {
-    let mut wanted = Vec::new();
+/// Converts the declarations under the top-level `secrets:` or `configs:`, and sorts them by name.
+fn convert_secrets(
+    declarations: &BTreeMap<String, Secret>,
+    kind: Kind,
+    stack: &str,
+    problems: &mut Problems,
+) -> Vec<StackSecret> {
     let noun = kind.noun();
-    for (key, secret) in declared {
-        let name = secret_name(key, secret, stack);
+    let mut secrets = Vec::new();
+    for (key, declaration) in declarations {
+        let name = secret_name(key, declaration, stack);
         if !is_name(&name, 64, "-_.") {
-            let text = format!(
+            let message = format!(
                 "{noun} {key}: {name} is not a valid name; use at most 64 letters, digits, -, _ and ., starting and \
                  ending with a letter or digit. A `name:` in the file is not prefixed with the stack name"
             );
-            problems.refuse(&secret.place, text);
+            problems.refuse(&declaration.location, message);
         }
-        let Some(origin) = secret.origin.clone() else {
-            continue;
-        };
-        let mut labels = secret.labels.clone();
-        label(&mut labels, stack);
-        wanted.push(StackSecret {
+        // If the origin is missing, an error has already been reported for this declaration.
+        let Some(origin) = declaration.origin.clone() else { continue };
+
+        let mut labels = declaration.labels.clone();
+        add_stack_label(&mut labels, stack);
+        secrets.push(StackSecret {
             key: key.clone(),
-            name: format!("{}{name}", kind.prefix()),
-            place: secret.place.clone(),
+            name: format!("{}{name}", kind.name_prefix()),
+            place: declaration.location.clone(),
             origin,
             labels,
-            template_driver: secret.template_driver.clone(),
+            template_driver: declaration.template_driver.clone(),
         });
     }
-    wanted.sort_by(|a, b| a.name.cmp(&b.name));
-    let names = wanted.iter().map(|secret| (secret.name.as_str(), &secret.place));
-    unique(noun, names, problems);
-    wanted
+
+    secrets.sort_by(|a, b| a.name.cmp(&b.name));
+    let names = secrets.iter().map(|secret| (secret.name.as_str(), &secret.place));
+    refuse_duplicate_names(noun, names, problems);
+    secrets
 }
 
-/// Refuses names of one kind that differ only in upper and lower case.
-fn unique<'a>(noun: &str, names: impl Iterator<Item = (&'a str, &'a SourceLocation)>, problems: &mut Problems) {
-    let mut seen: BTreeMap<String, &SourceLocation> = BTreeMap::new();
-    for (name, place) in names {
-        if let Some(first) = seen.insert(name.to_lowercase(), place) {
-            problems.refuse(place, format!("duplicate {noun} {name}; the first is at {first}"));
+/// Converts all services, and sorts them by name. Stops with an error if variables and env files insert too much text.
+fn convert_services(
+    compose: &Compose,
+    context: &DeployContext<'_>,
+    problems: &mut Problems,
+) -> Vec<At<v1::ServiceSpec>> {
+    let budget = InsertionBudget::default();
+    let charging_context = DeployContext {
+        lookup: &|name| budget.lookup_and_charge(name, context.lookup),
+        file: &|path| {
+            let bytes = if budget.is_exceeded() { Vec::new() } else { (context.file)(path)? };
+            budget.charge(bytes.len());
+            Ok(bytes)
+        },
+        ..*context
+    };
+
+    let mut services = Vec::new();
+    for service in compose.services.values() {
+        let spec = service_spec(service, compose, &charging_context, problems);
+        if budget.is_exceeded() {
+            problems.refuse(&service.location, InsertionBudget::EXCEEDED_MESSAGE);
+            break;
+        }
+        services.push(At::new(service.location.clone(), spec));
+    }
+
+    services.sort_by(|a, b| a.value.name.cmp(&b.value.name));
+    let names = services.iter().map(|service| (service.value.name.as_str(), &service.place));
+    refuse_duplicate_names("service", names, problems);
+    services
+}
+
+/// Reports an error for each name that equals an earlier one, ignoring case. `noun` is the type of the named objects.
+fn refuse_duplicate_names<'a>(
+    noun: &str,
+    names: impl Iterator<Item = (&'a str, &'a SourceLocation)>,
+    problems: &mut Problems,
+) {
+    let mut locations_by_name: BTreeMap<String, &SourceLocation> = BTreeMap::new();
+    for (name, location) in names {
+        if let Some(earlier_location) = locations_by_name.insert(name.to_lowercase(), location) {
+            problems.refuse(location, format!("duplicate {noun} {name}; the first is at {earlier_location}"));
         }
     }
 }
 
-fn secret_name(key: &str, secret: &Secret, stack: &str) -> String {
-    full_name(key, secret.name.as_ref(), secret.origin == Some(Origin::External), stack)
+/// Returns the name that a declared secret or config has in the cluster, without the prefix that marks configs.
+fn secret_name(key: &str, declaration: &Secret, stack: &str) -> String {
+    let is_external = declaration.origin == Some(Origin::External);
+    name_in_cluster(key, declaration.name.as_ref(), is_external, stack)
 }
 
-fn spec(service: &Service, compose: &Compose, context: &DeployContext<'_>, problems: &mut Problems) -> v1::ServiceSpec {
+/// Builds the complete spec of one service, with its name, its resolved references and its default policies.
+fn service_spec(
+    service: &Service,
+    compose: &Compose,
+    context: &DeployContext<'_>,
+    problems: &mut Problems,
+) -> v1::ServiceSpec {
     let key = &service.key;
-    let name = full_name(key, None, false, context.stack);
+    let name = if context.stack.is_empty() { key.clone() } else { format!("{}_{key}", context.stack) };
     if !is_name(&name, 63, "-_") {
-        let text = format!(
+        let message = format!(
             "service {key}: {name} is not a valid name; use at most 63 letters, digits, - and _, starting and ending \
              with a letter or digit"
         );
-        problems.refuse(&service.place, text);
+        problems.refuse(&service.location, message);
     }
+
     let mut spec = v1::ServiceSpec {
         name,
-        grants: grants(service, compose, context.stack, problems),
-        run: Some(run(service, compose, context, problems)),
+        grants: resolve_grants(service, compose, context.stack, problems),
+        run: Some(run_spec(service, compose, context, problems)),
         ..service.spec.clone()
     };
-    label(&mut spec.labels, context.stack);
+    add_stack_label(&mut spec.labels, context.stack);
     spec.restart = Some(spec.restart_or_default());
     spec.update = Some(spec.update_or_default());
     spec.rollback = Some(spec.rollback_or_default());
     spec
 }
 
-fn run(service: &Service, compose: &Compose, context: &DeployContext<'_>, problems: &mut Problems) -> v1::RunSpec {
+/// Completes a service's run spec with its environment and, if it runs containers, with its networks and mounts.
+fn run_spec(service: &Service, compose: &Compose, context: &DeployContext<'_>, problems: &mut Problems) -> v1::RunSpec {
     let mut run = service.spec.run.clone().unwrap_or_default();
-    run.env = environment(service, context, problems);
+    run.env = resolve_environment(service, context, problems);
     if run.executor() != Executor::Container {
         return run;
     }
-    label(&mut run.container_labels, context.stack);
-    for network in resolve::networks(service, compose, context, problems) {
+    add_stack_label(&mut run.container_labels, context.stack);
+    for network in resolve_networks(service, compose, context, problems) {
         join(&mut run, network);
     }
-    run.mounts = resolve::mounts(service, compose, context, problems);
+    run.mounts = resolve_mounts(service, compose, context, problems);
     run
 }
 
-/// Returns `NAME=value` lines, sorted by name. The service's own variables override those of files. Messages contain
-/// only names of the compose file, because a line of an `env_file` can be a part of a key.
-fn environment(service: &Service, context: &DeployContext<'_>, problems: &mut Problems) -> Vec<String> {
+/// Returns the variables of a service as `NAME=value`, sorted by name. `environment:` overrides `env_file:`, and a
+/// variable without a value gets its value from the user's environment.
+fn resolve_environment(service: &Service, context: &DeployContext<'_>, problems: &mut Problems) -> Vec<String> {
     let key = &service.key;
-    let mut variables = BTreeMap::<String, At<Option<String>>>::new();
-    for file in &service.env_files {
-        match (context.file)(&file.value) {
-            Ok(bytes) => {
-                let name: Arc<str> = file.value.as_str().into();
-                variables.extend(dotenv::parse_env_file(&name, &bytes, problems));
-            }
-            Err(reason) => problems.refuse(&file.place, format!("service {key}: env_file: {reason}")),
-        }
-    }
+    let mut variables = read_env_files(service, context, problems);
     variables.extend(service.environment.clone());
-    let mut lines = Vec::new();
-    for (name, at) in variables {
-        if let Some(value) = at.value.or_else(|| (context.lookup)(&name)) {
-            lines.push(format!("{name}={value}"));
-        } else if !service.environment.contains_key(&name) {
-            let text = format!("service {key}: {}", dotenv::NO_VALUE);
-            problems.warn_each(&at.place, text);
+
+    let mut assignments = Vec::new();
+    for (name, variable) in variables {
+        let value = match variable.value {
+            Some(value) => Some(value),
+            None => (context.lookup)(&name),
+        };
+        if let Some(value) = value {
+            assignments.push(format!("{name}={value}"));
+        } else if service.environment.contains_key(&name) {
+            let warning =
+                format!("service {key}: {name} has no value in the file or in your environment; it stays unset");
+            problems.warn(&variable.place, warning);
         } else {
-            let text = format!("service {key}: {name} has no value in the file or in your environment; it stays unset");
-            problems.warn(&at.place, text);
+            // This name comes from an env file. It must not be shown, because it may be one line of a private key.
+            problems.warn_each(&variable.place, format!("service {key}: {}", dotenv::NO_VALUE));
         }
     }
-    lines
+    assignments
 }
 
-/// Sorted by target, like in the cluster.
-fn grants(service: &Service, compose: &Compose, stack: &str, problems: &mut Problems) -> Vec<v1::Grant> {
+/// Reads the variables from all `env_file:` entries of a service. Later files override earlier ones.
+fn read_env_files(service: &Service, context: &DeployContext<'_>, problems: &mut Problems) -> Pairs {
+    let mut variables = Pairs::new();
+    for path in &service.env_files {
+        match (context.file)(&path.value) {
+            Ok(bytes) => {
+                let file_name: Arc<str> = path.value.as_str().into();
+                variables.extend(dotenv::parse_env_file(&file_name, &bytes, problems));
+            }
+            Err(error) => problems.refuse(&path.place, format!("service {}: env_file: {error}", service.key)),
+        }
+    }
+    variables
+}
+
+/// Returns a grant for each secret and config that the service refers to. The grants are sorted by target, which is how
+/// the cluster stores them.
+fn resolve_grants(service: &Service, compose: &Compose, stack: &str, problems: &mut Problems) -> Vec<v1::Grant> {
     let mut grants = Vec::new();
-    for used in &service.secrets {
-        let declared = match used.kind {
+    for reference in &service.secrets {
+        let key = &reference.source.value;
+        let declarations = match reference.kind {
             Kind::Secret => &compose.secrets,
             Kind::Config => &compose.configs,
         };
-        let Some(secret) = declared.get(&used.source.value) else {
-            let text = resolve::undefined(&service.key, used.kind.noun(), &used.source.value, declared.keys());
-            problems.refuse(&used.source.place, text);
+        let Some(declaration) = declarations.get(key) else {
+            let message = undefined_reference_message(&service.key, reference.kind.noun(), key, declarations.keys());
+            problems.refuse(&reference.source.place, message);
             continue;
         };
-        grants.push(v1::Grant {
-            secret_name: format!("{}{}", used.kind.prefix(), secret_name(&used.source.value, secret, stack)),
-            ..used.grant.clone()
-        });
+        let secret_name = format!("{}{}", reference.kind.name_prefix(), secret_name(key, declaration, stack));
+        grants.push(v1::Grant { secret_name, ..reference.grant.clone() });
     }
     grants.sort_by(|a, b| a.target.cmp(&b.target));
     grants
 }
 
-/// Warns about services that may not find each other by name. Names resolve only within one engine, so services that
-/// share a network are placed together, unless the file spreads them.
-fn warn_about_separation(stack: &Stack, problems: &mut Problems) {
-    let mut members: BTreeMap<&str, Vec<&At<v1::ServiceSpec>>> = BTreeMap::new();
-    for service in &stack.services {
-        let options = service.value.run.as_ref().and_then(|run| run.options.as_ref());
-        let networks = options.into_iter().flat_map(|options| &options.networks);
-        for network in networks.filter(|network| network.own.is_some()) {
-            members.entry(&network.name).or_default().push(service);
+/// Warns about services that share a network but may not find each other by name. Names resolve only within one
+/// machine. The cluster therefore places such services together, unless their placement settings prevent that.
+fn warn_about_separated_services(services: &[At<v1::ServiceSpec>], problems: &mut Problems) {
+    for (network, members) in services_by_stack_network(services) {
+        if members.len() < 2 {
+            continue;
         }
-    }
-    let is_spread = |service: &&&At<v1::ServiceSpec>| {
-        let spec = &service.value;
-        spec.global || spec.max_per_node > 0 || !spec.constraints.is_empty()
-    };
-    for (network, services) in members.iter().filter(|(_, services)| services.len() > 1) {
-        if let Some(spread) = services.iter().find(is_spread) {
-            let others = services.iter().filter(|other| other.value.name != spread.value.name);
-            let others: Vec<&str> = others.map(|other| other.value.name.as_str()).collect();
-            let text = format!(
-                "network {network}: service names resolve only on the same machine, and {} may run on a different \
-                 machine than {}; in that case, they cannot find each other by name",
-                spread.value.name,
-                others.join(", ")
-            );
-            problems.warn(&spread.place, text);
-        }
+        let Some(separated) = members.iter().find(|member| has_own_placement(&member.value)) else { continue };
+        let member_names = members.iter().map(|member| member.value.name.as_str());
+        let other_names: Vec<&str> = member_names.filter(|name| *name != separated.value.name).collect();
+        let warning = format!(
+            "network {network}: service names resolve only on the same machine, and {} may run on a different machine \
+             than {}; in that case, they cannot find each other by name",
+            separated.value.name,
+            other_names.join(", ")
+        );
+        problems.warn(&separated.place, warning);
     }
 }
 
-/// Whether the cluster accepts the name.
-pub fn is_name(name: &str, most: usize, others: &str) -> bool {
-    let is_part = |c: char| c.is_ascii_alphanumeric() || others.contains(c);
-    let is_end = |c: char| c.is_ascii_alphanumeric();
-    name.len() <= most && name.starts_with(is_end) && name.ends_with(is_end) && name.chars().all(is_part)
+/// Groups services by the networks that they join, considering only the networks that the stack itself creates.
+fn services_by_stack_network(services: &[At<v1::ServiceSpec>]) -> BTreeMap<&str, Vec<&At<v1::ServiceSpec>>> {
+    let mut members: BTreeMap<&str, Vec<_>> = BTreeMap::new();
+    for service in services {
+        let Some(run) = &service.value.run else { continue };
+        let Some(options) = &run.options else { continue };
+        for network in options.networks.iter().filter(|network| network.own.is_some()) {
+            members.entry(&network.name).or_default().push(service);
+        }
+    }
+    members
+}
+
+/// Whether the service has settings that determine on which nodes its tasks run.
+fn has_own_placement(spec: &v1::ServiceSpec) -> bool {
+    spec.global || spec.max_per_node > 0 || !spec.constraints.is_empty()
+}
+
+/// Whether the name starts and ends with a letter or digit, has only letters, digits and `allowed_punctuation` in
+/// between, and is not longer than `max_length`. The cluster requires this of the names of its objects.
+// RENAME: is_valid_name
+pub fn is_name(name: &str, max_length: usize, allowed_punctuation: &str) -> bool {
+    name.len() <= max_length
+        && name.starts_with(|c: char| c.is_ascii_alphanumeric())
+        && name.ends_with(|c: char| c.is_ascii_alphanumeric())
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || allowed_punctuation.contains(c))
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@
 use super::*;
 use crate::compose::{interpolate, merge, read, shape};
 
-fn set(name: &str) -> Option<String> {
+fn lookup_variable(name: &str) -> Option<String> {
     match name {
         "HOME" => Some("/home/ada".into()),
         "FROM_CALLER" => Some("yes".into()),
@@ -12,15 +12,15 @@ fn set(name: &str) -> Option<String> {
     }
 }
 
-fn converted(text: &str) -> (Stack, Problems) {
+fn convert_text(text: &str) -> (Stack, Problems) {
     let mut problems = Problems::default();
     let tree = read("c.yml", text.as_bytes(), &mut problems).unwrap();
-    let tree = merge(vec![interpolate(tree, &set, &mut problems)], &mut problems).unwrap();
+    let tree = merge(vec![interpolate(tree, &lookup_variable, &mut problems)], &mut problems).unwrap();
     let compose = shape(&tree, &mut problems);
     let context = DeployContext {
         stack: "shop",
         folder: "/srv/shop",
-        lookup: &set,
+        lookup: &lookup_variable,
         file: &|path| match path {
             "a.env" => Ok(b"A=file\nB=file\n".to_vec()),
             "key.env" => Ok(b"KEY=MIICdwIB\nADANBgkq\nhkiG9w0B\n".to_vec()),
@@ -35,8 +35,8 @@ fn converted(text: &str) -> (Stack, Problems) {
 }
 
 #[track_caller]
-fn good(text: &str) -> Stack {
-    let (stack, problems) = converted(text);
+fn convert_valid(text: &str) -> Stack {
+    let (stack, problems) = convert_text(text);
     assert_eq!(problems.lines(), Vec::<String>::new());
     stack
 }
@@ -61,7 +61,7 @@ volumes: {v: , w: {external: true}}
 
 #[test]
 fn names_begin_with_the_stack() {
-    let stack = good(STACK);
+    let stack = convert_valid(STACK);
     let secrets: Vec<&str> = stack.secrets.iter().map(|secret| secret.name.as_str()).collect();
     assert_eq!(secrets, ["shared", "shop_db", "the_key"]);
     assert_eq!(stack.secrets[1].labels.get(NAMESPACE).map(String::as_str), Some("shop"));
@@ -78,7 +78,7 @@ fn names_begin_with_the_stack() {
 
 #[test]
 fn references_outside_of_the_file_are_resolved() {
-    let stack = good(STACK);
+    let stack = convert_valid(STACK);
     let run = stack.services[1].value.run.clone().unwrap();
     assert_eq!(run.env, ["A=file", "B=own", "FROM_CALLER=yes"]);
     assert_eq!(run.networks, ["edge", "host"]);
@@ -89,7 +89,7 @@ fn references_outside_of_the_file_are_resolved() {
 
 #[test]
 fn no_text_of_an_env_file_is_in_a_message() {
-    let (_, problems) = converted("services: {a: {image: x, env_file: key.env, environment: [NOBODY]}}");
+    let (_, problems) = convert_text("services: {a: {image: x, env_file: key.env, environment: [NOBODY]}}");
     let text = "service a: this line has no =, and your environment has no variable with this name";
     assert_eq!(
         problems.warnings().collect::<Vec<_>>(),
@@ -103,10 +103,10 @@ fn no_text_of_an_env_file_is_in_a_message() {
 
 #[test]
 fn the_same_services_in_any_order_give_the_same_specs() {
-    let one = good(
+    let one = convert_valid(
         "services: {a: {image: x, secrets: [p, q], environment: {B: 1, A: 2}}}\nsecrets: {p: {file: p}, q: {file: q}}",
     );
-    let two = good(
+    let two = convert_valid(
         "secrets: {q: {file: q}, p: {file: p}}\nservices: {a: {environment: [A=2, B=1], secrets: [q, p], image: x}}",
     );
     assert_eq!(one.services[0].value, two.services[0].value);
@@ -115,7 +115,7 @@ fn the_same_services_in_any_order_give_the_same_specs() {
 
 #[test]
 fn undeclared_references_are_refused_by_name() {
-    let (_, problems) = converted(
+    let (_, problems) = convert_text(
         "services:\n  a:\n    image: x\n    secrets: [db]\n    networks: [nett]\n    volumes: ['u:/u']\n    \
          env_file: b.env\n\
          secrets: {dbx: {file: x}}\nnetworks: {net: {external: true}}\n",
@@ -137,14 +137,14 @@ fn a_file_of_another_kind_is_named_instead_of_its_keys() {
         ("apiVersion: v1\nkind: Secret\n", "c.yml:1:1: this is a Kubernetes manifest"),
         ("web: {image: x}\n", "c.yml:1:1: this looks like a service; indent it under"),
     ] {
-        let lines = converted(text).1.lines();
+        let lines = convert_text(text).1.lines();
         assert!(lines[0].starts_with(expected) && !lines.concat().contains("remove it"), "{lines:?}");
     }
 }
 
 #[test]
 fn invalid_and_duplicate_names_are_refused() {
-    let (_, problems) = converted(
+    let (_, problems) = convert_text(
         "name: other\nservices: {a.b: {image: x}, Web: {image: x}, web: {image: x}}\n\
          secrets: {a: {file: a, name: 'x y'}, b: {file: \
          b, name: same}, c: {file: c, name: SAME}}\n",
@@ -163,27 +163,27 @@ fn invalid_and_duplicate_names_are_refused() {
 
 #[test]
 fn services_of_a_stack_find_each_other_on_its_own_network() {
-    let stack = good("services: {a: {image: x}, b: {image: y, networks: {default: {aliases: [c]}}}}");
+    let stack = convert_valid("services: {a: {image: x}, b: {image: y, networks: {default: {aliases: [c]}}}}");
     let on = |at: usize| stack.services[at].value.run.clone().unwrap().options.unwrap().networks.remove(0);
     assert_eq!(on(0).name, "shop_default");
     assert_eq!(on(0).own.unwrap().labels, [(NAMESPACE.to_owned(), "shop".to_owned())].into());
     assert_eq!((on(0).aliases, on(1).aliases), (vec!["a".to_owned()], vec!["b".to_owned(), "c".to_owned()]));
     let shared = "services: {a: {image: x}, b: {image: y}}\nnetworks: {default: {external: true, name: edge}}";
-    let stack = good(shared);
+    let stack = convert_valid(shared);
     assert_eq!(stack.services[0].value.run.as_ref().unwrap().networks, ["edge"]);
 }
 
 #[test]
 fn a_mounted_socket_of_the_engine_is_reported() {
     let (_, problems) =
-        converted("services: {a: {image: x, volumes: ['/var/run/docker.sock:/var/run/docker.sock:ro']}}");
+        convert_text("services: {a: {image: x, volumes: ['/var/run/docker.sock:/var/run/docker.sock:ro']}}");
     let warnings: Vec<String> = problems.warnings().collect();
     assert!(warnings.iter().any(|remark| remark.contains("use unix:///run/wardroom/docker.sock")), "{warnings:?}");
 }
 
 #[test]
 fn services_that_may_not_find_each_other_are_reported() {
-    let (_, problems) = converted("services: {a: {image: x, deploy: {mode: global}}, b: {image: y}}");
+    let (_, problems) = convert_text("services: {a: {image: x, deploy: {mode: global}}, b: {image: y}}");
     let warnings: Vec<String> = problems.warnings().collect();
     assert!(
         warnings.iter().any(|remark| remark.contains("shop_a may run on a different machine than shop_b")),
@@ -193,7 +193,7 @@ fn services_that_may_not_find_each_other_are_reported() {
 
 #[test]
 fn a_config_is_mounted_at_the_root_and_a_job_ends() {
-    let stack = good(
+    let stack = convert_valid(
         "services: {a: {image: x, configs: [c, {source: c, target: etc/d}], deploy: {mode: replicated-job}}}\n\
          configs: {c: {content: 'listen: 80'}}",
     );
@@ -216,6 +216,6 @@ fn what_variables_and_files_insert_into_all_services_is_limited() {
         let tree = crate::compose::interpolate(tree.unwrap(), lookup, &mut problems);
         convert(&crate::compose::shape(&tree, &mut problems), &context, &mut problems);
         let lines = problems.lines();
-        assert!(lines.len() == 1 && lines[0].ends_with(Inserted::TOO_MUCH), "{setting}: {lines:?}");
+        assert!(lines.len() == 1 && lines[0].ends_with(InsertionBudget::EXCEEDED_MESSAGE), "{setting}: {lines:?}");
     }
 }

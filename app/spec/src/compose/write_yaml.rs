@@ -1,4 +1,4 @@
-//! Builds trees for files that wardroom writes, and writes a tree as YAML text.
+//! Builds the trees of files that wardroom writes, and formats a tree as YAML text.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -7,148 +7,161 @@ use std::sync::Arc;
 
 use saphyr::{Mapping, ScalarStyle, Yaml, YamlEmitter};
 
-use super::yaml_number::as_docker_writes;
+use super::yaml_number::normalize_number;
 use super::yaml_tree::{Entry, Node, Scalar, SourceLocation, Value};
 
-/// Sorts the keys, so that two outputs can be compared.
-pub fn emit(node: &Node) -> String {
-    dump(node, true)
+#[derive(Clone, Copy, PartialEq)]
+enum KeyOrder {
+    Sorted,
+    Original,
 }
 
-/// Keeps the order of the keys.
-pub fn emit_as_it_is(node: &Node) -> String {
-    dump(node, false)
+/// Formats a tree as YAML with sorted keys, so that two outputs can be compared.
+// RENAME: to_sorted_yaml
+pub fn emit(root: &Node) -> String {
+    format_yaml(root, KeyOrder::Sorted)
 }
 
-fn dump(node: &Node, sorted: bool) -> String {
+/// Formats a tree as YAML, and keeps the order of its keys.
+// RENAME: to_yaml
+pub fn emit_as_it_is(root: &Node) -> String {
+    format_yaml(root, KeyOrder::Original)
+}
+
+fn format_yaml(root: &Node, key_order: KeyOrder) -> String {
     let mut text = String::new();
-    let written = YamlEmitter::new(&mut text).dump(&yaml(node, sorted));
-    debug_assert!(written.is_ok(), "writing to a string cannot fail");
+    let result = YamlEmitter::new(&mut text).dump(&to_emitter_value(root, key_order));
+    debug_assert!(result.is_ok(), "writing to a string cannot fail");
     let document = text.strip_prefix("---\n").unwrap_or(&text);
     format!("{document}\n")
 }
 
-fn yaml(node: &Node, sorted: bool) -> Yaml<'_> {
+/// Converts a node to the type that the YAML library can write.
+fn to_emitter_value(node: &Node, key_order: KeyOrder) -> Yaml<'_> {
     match &node.value {
-        Value::List(nodes) => Yaml::Sequence(nodes.iter().map(|node| yaml(node, sorted)).collect()),
+        Value::List(elements) => {
+            Yaml::Sequence(elements.iter().map(|element| to_emitter_value(element, key_order)).collect())
+        }
         Value::Map(entries) => {
             let mut entries: Vec<_> = entries.iter().collect();
-            if sorted {
+            if key_order == KeyOrder::Sorted {
                 entries.sort_by(|a, b| a.key.cmp(&b.key));
             }
-            let pairs = entries.into_iter().map(|entry| (string(&entry.key), yaml(&entry.node, sorted)));
-            Yaml::Mapping(pairs.collect::<Mapping<'_>>())
+            let mut mapping = Mapping::new();
+            for entry in entries {
+                mapping.insert(to_emitter_string(&entry.key), to_emitter_value(&entry.node, key_order));
+            }
+            Yaml::Mapping(mapping)
         }
         Value::Scalar(scalar) if scalar.is_null() => Yaml::Value(saphyr::Scalar::Null),
-        Value::Scalar(scalar) if scalar.plain && is_one_word(&scalar.text) => {
+        Value::Scalar(scalar) if scalar.plain && can_be_unquoted(&scalar.text) => {
             Yaml::Representation(Cow::Borrowed(&scalar.text), ScalarStyle::Plain, None)
         }
-        Value::Scalar(scalar) => string(&scalar.text),
+        Value::Scalar(scalar) => to_emitter_string(&scalar.text),
     }
 }
 
-/// A string, with quotes if it needs them.
-fn string(text: &str) -> Yaml<'_> {
-    // The emitter does not know all forms of numbers, such as `1_000`.
-    if as_docker_writes(text).is_some() {
+/// Converts a text to a YAML string, which is quoted if it would otherwise be read as another type.
+fn to_emitter_string(text: &str) -> Yaml<'_> {
+    // The YAML library would leave some forms of numbers unquoted, such as `1_000`.
+    if normalize_number(text).is_some() {
         return Yaml::Representation(Cow::Borrowed(text), ScalarStyle::DoubleQuoted, None);
     }
     Yaml::Value(saphyr::Scalar::String(Cow::Borrowed(text)))
 }
 
-/// Whether a text such as `8080`, `true`, `0440` or `-1` keeps its meaning without quotes.
-fn is_one_word(text: &str) -> bool {
-    let is_part = |c: char| c.is_ascii_alphanumeric() || "_.-".contains(c);
-    let is_word = text.starts_with(|c: char| c.is_ascii_alphanumeric()) && text.chars().all(is_part);
-    is_word || as_docker_writes(text).is_some()
+/// Whether the text is a single word or a number, such as `true`, `0440` or `-1`, which is valid YAML without quotes.
+fn can_be_unquoted(text: &str) -> bool {
+    let is_word = text.starts_with(|c: char| c.is_ascii_alphanumeric())
+        && text.chars().all(|c| c.is_ascii_alphanumeric() || "_.-".contains(c));
+    is_word || normalize_number(text).is_some()
 }
 
-/// A map without locations.
-#[derive(Default)]
-pub struct Map(Vec<Entry>);
-
-fn place() -> SourceLocation {
+/// Returns a placeholder location for a node that was generated and does not come from a file.
+fn generated_location() -> SourceLocation {
     SourceLocation::start_of(&Arc::from(""))
 }
 
-pub fn text(text: &str) -> Node {
-    Node::text(place(), text)
+/// Builds a scalar that is always read as text. It is written with quotes if it looks like a number or a boolean.
+pub fn text_node(text: &str) -> Node {
+    Node::text(generated_location(), text)
 }
 
-/// A scalar without quotes, if it needs none.
-pub fn plain(value: impl Display) -> Node {
-    Node::new(place(), Value::Scalar(Scalar { text: value.to_string(), plain: true }))
+/// Builds a scalar that is written without quotes if possible, so that numbers and booleans keep their type.
+pub fn plain_node(value: impl Display) -> Node {
+    Node::new(generated_location(), Value::Scalar(Scalar { text: value.to_string(), plain: true }))
 }
 
-pub fn list(nodes: impl IntoIterator<Item = Node>) -> Node {
-    Node::new(place(), Value::List(nodes.into_iter().collect()))
+pub fn list_node(elements: impl IntoIterator<Item = Node>) -> Node {
+    Node::new(generated_location(), Value::List(elements.into_iter().collect()))
 }
 
-pub fn pairs(pairs: &BTreeMap<String, String>) -> Node {
-    let mut map = Map::default();
+pub fn text_list_node(texts: &[String]) -> Node {
+    list_node(texts.iter().map(|text| text_node(text)))
+}
+
+pub fn map_node(pairs: &BTreeMap<String, String>) -> Node {
+    let mut map = MapBuilder::default();
     for (key, value) in pairs {
-        map.put_key(key, text(value));
+        map.set_key(key, text_node(value));
     }
-    map.node()
+    map.into_node()
 }
 
-/// A map without its empty entries, whose keys are paths.
-pub fn filled<const N: usize>(entries: [(&str, Node); N]) -> Map {
-    let mut map = Map::default();
-    for (path, node) in entries {
-        map.put_filled(path, node);
-    }
-    map
+/// Builds a YAML map, whose keys stay in the order in which they were first set.
+#[derive(Default)]
+pub struct MapBuilder {
+    entries: Vec<Entry>,
 }
 
-/// A number, or nothing for 0.
-pub fn number(number: u32) -> Node {
-    if number == 0 { text("") } else { plain(number) }
-}
-
-impl Map {
-    /// Sets the value at a path, such as `deploy.mode`.
-    pub fn put(&mut self, path: &str, node: Node) {
-        let Some((key, rest)) = path.split_once('.') else { return self.put_key(path, node) };
-        let existing = self.0.iter().position(|entry| entry.key == key);
-        let mut inner = Self::default();
-        if let Some(Value::Map(entries)) = existing.map(|at| self.0[at].node.value.clone()) {
-            inner.0 = entries;
+impl MapBuilder {
+    /// Sets the value at a path such as `deploy.mode`, and creates any nested maps that are missing.
+    pub fn set(&mut self, path: &str, node: Node) {
+        let Some((key, nested_path)) = path.split_once('.') else {
+            self.set_key(path, node);
+            return;
+        };
+        let mut nested = Self::default();
+        if let Some(existing) = self.entries.iter().find(|entry| entry.key == key) {
+            nested.entries = existing.node.entries().to_vec();
         }
-        inner.put(rest, node);
-        self.put_key(key, inner.node());
+        nested.set(nested_path, node);
+        self.set_key(key, nested.into_node());
     }
 
-    /// Sets the value of a key, which may contain dots.
-    pub fn put_key(&mut self, key: &str, node: Node) {
-        match self.0.iter_mut().find(|entry| entry.key == key) {
-            Some(entry) => entry.node = node,
-            None => self.0.push(Entry { key: key.to_owned(), place: place(), node }),
-        }
-    }
-
-    /// Sets a list or map, unless it is empty.
-    pub fn put_filled(&mut self, path: &str, node: Node) {
+    /// Like [`Self::set`], but does nothing if the node is an empty list, map or text.
+    pub fn set_unless_empty(&mut self, path: &str, node: Node) {
         let is_empty = match &node.value {
-            Value::List(nodes) => nodes.is_empty(),
+            Value::List(elements) => elements.is_empty(),
             Value::Map(entries) => entries.is_empty(),
             Value::Scalar(scalar) => scalar.text.is_empty(),
         };
         if !is_empty {
-            self.put(path, node);
+            self.set(path, node);
+        }
+    }
+
+    /// Sets the value of a single key. Unlike in [`Self::set`], dots are part of the key.
+    pub fn set_key(&mut self, key: &str, node: Node) {
+        match self.entries.iter_mut().find(|entry| entry.key == key) {
+            Some(entry) => entry.node = node,
+            None => self.entries.push(Entry { key: key.to_owned(), location: generated_location(), node }),
+        }
+    }
+
+    /// Like [`Self::set_key`], but keeps the existing value if the key has already been set.
+    pub fn set_key_if_missing(&mut self, key: &str, node: Node) {
+        if !self.entries.iter().any(|entry| entry.key == key) {
+            self.set_key(key, node);
         }
     }
 
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.entries.is_empty()
     }
 
-    pub fn has(&self, key: &str) -> bool {
-        self.0.iter().any(|entry| entry.key == key)
-    }
-
-    pub fn node(self) -> Node {
-        Node::new(place(), Value::Map(self.0))
+    pub fn into_node(self) -> Node {
+        Node::new(generated_location(), Value::Map(self.entries))
     }
 }
 

@@ -4,7 +4,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::compose::yaml_tree::{Entry, Scalar as Word, SourceLocation};
+use crate::compose::yaml_tree::{Entry, Scalar, SourceLocation};
 use crate::compose::{Problems, read};
 
 #[test]
@@ -27,22 +27,22 @@ fn node(value: Value) -> Node {
 fn any_node() -> impl Strategy<Value = Node> {
     let words = prop_oneof![any::<String>(), "[a-z0-9:#{}\\[\\],&*!|>'\" \n-]{0,8}", "[0-9._-]{1,6}", "[~a-z]{0,5}"];
     let leaf = (words, any::<bool>()).prop_map(|(text, plain)| {
-        // A plain word must be one that can be written without quotes.
-        let plain = plain && is_one_word(&text);
-        node(Value::Scalar(Word { text, plain }))
+        // A scalar can be plain only if its text is valid without quotes.
+        let plain = plain && can_be_unquoted(&text);
+        node(Value::Scalar(Scalar { text, plain }))
     });
     leaf.prop_recursive(4, 24, 4, |inner| {
         prop_oneof![
             prop::collection::vec(inner.clone(), 0..4).prop_map(|nodes| node(Value::List(nodes))),
             prop::collection::btree_map(any::<String>(), inner, 0..4).prop_map(|map| {
-                let entry = |(key, node): (String, Node)| Entry { key, place: node.place.clone(), node };
-                node(Value::Map(map.into_iter().map(entry).collect()))
+                let entries = map.into_iter().map(|(key, node)| Entry { key, location: node.place.clone(), node });
+                node(Value::Map(entries.collect()))
             }),
         ]
     })
 }
 
-/// The content of a tree, independent of quotes.
+/// Serializes the contents of a tree, ignoring quotes and the order of keys.
 fn meaning(node: &Node) -> String {
     match &node.value {
         Value::Scalar(scalar) if scalar.is_null() => "null".to_owned(),

@@ -1,56 +1,84 @@
-//! Converts numbers without quotes into the text that Docker makes of them in variables and labels: `1.10` becomes
-//! `1.1`, and `0x10` becomes `16`.
+//! Reformats unquoted YAML numbers as Docker does when it uses them as the values of variables and labels. For example,
+//! `1.10` becomes `1.1`, and `0x10` becomes `16`.
 
-/// `None` if the text is not a number in YAML, or too large for one.
-pub fn as_docker_writes(text: &str) -> Option<String> {
+/// Returns the text that Docker produces for an unquoted YAML number. Returns `None` if the text is not a number, or if
+/// it is too large for a float.
+pub fn normalize_number(text: &str) -> Option<String> {
     if !text.starts_with(|c: char| c.is_ascii_digit() || "+-.".contains(c)) {
         return None;
     }
-    let plain = text.replace('_', "");
-    integer(&plain).or_else(|| is_float(&plain).then(|| float(plain.parse().ok()?)).flatten())
+    let text = text.replace('_', "");
+    if let Some(integer) = parse_integer(&text) {
+        return Some(integer.to_string());
+    }
+    if !is_float(&text) {
+        return None;
+    }
+    format_float(text.parse().ok()?)
 }
 
-fn unsigned(text: &str) -> &str {
+fn strip_sign(text: &str) -> &str {
     text.strip_prefix(['+', '-']).unwrap_or(text)
 }
 
-fn integer(text: &str) -> Option<String> {
-    let lower = unsigned(text).to_ascii_lowercase();
-    let prefixes = [("0x", 16), ("0b", 2), ("0o", 8), ("0", 8)];
-    let of_base = prefixes.iter().find_map(|(prefix, base)| Some((lower.strip_prefix(prefix)?, *base)));
-    let (digits, base) = of_base.filter(|_| lower.len() > 1).unwrap_or((lower.as_str(), 10));
+/// Parses a YAML integer in any base. Like Docker's parser, it requires the number to fit into an `i64` if it has a
+/// sign, and into a `u64` otherwise.
+fn parse_integer(text: &str) -> Option<i128> {
+    let unsigned_text = strip_sign(text).to_ascii_lowercase();
+    let (digits, radix) = split_radix_prefix(&unsigned_text);
+    // Without this check, `from_str_radix` would accept a second sign.
     if !digits.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
         return None;
     }
-    let size = i128::from(u64::from_str_radix(digits, base).ok()?);
-    let number = if text.starts_with('-') { -size } else { size };
-    // A number with a sign has to fit into 64 bits with one.
-    let fits = i64::try_from(number).is_ok() || !text.starts_with(['+', '-']);
-    fits.then(|| number.to_string())
+    let magnitude = i128::from(u64::from_str_radix(digits, radix).ok()?);
+    let number = if text.starts_with('-') { -magnitude } else { magnitude };
+
+    let has_sign = text.starts_with(['+', '-']);
+    if has_sign && i64::try_from(number).is_err() {
+        return None;
+    }
+    Some(number)
 }
 
-/// Whether the text has digits with at most one dot, and perhaps an exponent.
+/// Returns the digits of an integer without their prefix, and the radix that the prefix selects. A leading zero selects
+/// octal, unless it is the only digit.
+fn split_radix_prefix(text: &str) -> (&str, u32) {
+    for (prefix, radix) in [("0x", 16), ("0b", 2), ("0o", 8), ("0", 8)] {
+        if text != "0"
+            && let Some(digits) = text.strip_prefix(prefix)
+        {
+            return (digits, radix);
+        }
+    }
+    (text, 10)
+}
+
+/// Whether the text consists of digits with an optional sign, decimal point and exponent.
 fn is_float(text: &str) -> bool {
-    let are_digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
-    let (number, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
-    let number = unsigned(number);
-    let exponent = unsigned(exponent);
-    let (whole, part) = number.split_once('.').unwrap_or((number, ""));
-    let has_digits = !whole.is_empty() || !part.is_empty();
-    has_digits && are_digits(whole) && are_digits(part) && !exponent.is_empty() && are_digits(exponent)
+    let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
+    let mantissa = strip_sign(mantissa);
+    let exponent = strip_sign(exponent);
+    let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
+
+    let has_mantissa = !whole.is_empty() || !fraction.is_empty();
+    has_mantissa && !exponent.is_empty() && [whole, fraction, exponent].into_iter().all(has_only_digits)
 }
 
-/// The shortest text for the number, with an exponent from a million on and below 0.0001.
-fn float(number: f64) -> Option<String> {
-    let short = format!("{number:e}");
-    // A number that is too large, such as 1e999, is infinite and has no exponent here.
-    let (digits, exponent) = short.split_once('e')?;
+fn has_only_digits(text: &str) -> bool {
+    text.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+/// Formats a float as Docker does: with as few digits as possible, and with an exponent if its magnitude is at least a
+/// million or less than 0.0001. Returns `None` for infinity, which is the result of parsing a number such as `1e999`.
+fn format_float(number: f64) -> Option<String> {
+    let scientific = format!("{number:e}");
+    let (mantissa, exponent) = scientific.split_once('e')?;
     let exponent: i32 = exponent.parse().ok()?;
     if (-4..6).contains(&exponent) {
         return Some(number.to_string());
     }
-    let sign = if exponent < 0 { '-' } else { '+' };
-    Some(format!("{digits}e{sign}{:02}", exponent.abs()))
+    let exponent_sign = if exponent < 0 { '-' } else { '+' };
+    Some(format!("{mantissa}e{exponent_sign}{:02}", exponent.abs()))
 }
 
 #[cfg(test)]
@@ -83,10 +111,10 @@ mod tests {
             (".5", "0.5"),
             ("5.", "5"),
         ] {
-            assert_eq!(as_docker_writes(written).as_deref(), Some(read), "{written}");
+            assert_eq!(normalize_number(written).as_deref(), Some(read), "{written}");
         }
         for word in ["1.2.3", "12:30:45", "0b12", "0x", "_1", "nginx", "", ".", "-", "1e", "1e999", "2001-01-01"] {
-            assert_eq!(as_docker_writes(word), None, "{word}");
+            assert_eq!(normalize_number(word), None, "{word}");
         }
     }
 }

@@ -1,6 +1,6 @@
-//! Represents a compose file as a tree whose nodes know their line and column.
+//! Represents a compose file as a tree in which every node has its line and column.
 //!
-//! Scalars stay text, because their type depends on their key. `fields` converts them.
+//! Scalars are stored as text, because their type depends on their key. The `fields` module converts them later.
 
 use std::fmt;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use std::sync::Arc;
 /// A location in a file. Lines and columns begin at 1.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SourceLocation {
-    /// The file's name on the command line.
+    /// The name of the file, as the user has written it.
     pub file: Arc<str>,
     pub line: usize,
     pub column: usize,
@@ -26,19 +26,20 @@ impl fmt::Display for SourceLocation {
     }
 }
 
-/// How a value is merged with that of earlier files.
+/// How a value is merged with the value that earlier files have for the same key. A YAML tag selects it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Directive {
     #[default]
     Merge,
-    /// `!reset`: remove the earlier value.
+    /// The tag `!reset` removes the earlier value.
     Reset,
-    /// `!override`: replace the earlier value.
+    /// The tag `!override` replaces the earlier value instead of merging with it.
     Override,
 }
 
 #[derive(Clone, Debug)]
 pub struct Node {
+    // RENAME: location
     pub place: SourceLocation,
     pub value: Value,
     pub directive: Directive,
@@ -54,18 +55,20 @@ pub enum Value {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Scalar {
     pub text: String,
-    /// Whether the scalar has no quotes, so that `true` and `8080` may be more than text.
+    /// Whether the scalar is unquoted. Only an unquoted scalar can be null, a number or a boolean in YAML.
     pub plain: bool,
 }
 
+/// A key of a map and its value.
 #[derive(Clone, Debug)]
 pub struct Entry {
     pub key: String,
-    pub place: SourceLocation,
+    /// The location of the key. The location of the value is in `node`.
+    pub location: SourceLocation,
     pub node: Node,
 }
 
-/// Trees are equal if their contents are; locations do not count.
+/// Two nodes are equal if they have the same contents, regardless of their locations.
 impl PartialEq for Node {
     fn eq(&self, other: &Self) -> bool {
         self.value == other.value && self.directive == other.directive
@@ -80,29 +83,58 @@ impl PartialEq for Entry {
 }
 impl Eq for Entry {}
 
+impl Entry {
+    /// Moves the value out of the entry, and leaves an empty text in its place.
+    pub(super) fn take_node(&mut self) -> Node {
+        let placeholder = Node::text(self.location.clone(), "");
+        std::mem::replace(&mut self.node, placeholder)
+    }
+}
+
+/// Whether YAML reads this text as null if it is not quoted.
+pub fn is_null_literal(text: &str) -> bool {
+    matches!(text, "" | "~" | "null" | "Null" | "NULL")
+}
+
 impl Scalar {
-    /// Whether the scalar is `~`, `null` or missing.
+    pub(super) fn null() -> Self {
+        Self { text: String::new(), plain: true }
+    }
+
+    /// Whether the scalar is an unquoted `~` or `null`, or the missing value of a key.
     pub fn is_null(&self) -> bool {
-        self.plain && matches!(self.text.as_str(), "" | "~" | "null" | "Null" | "NULL")
+        self.plain && is_null_literal(&self.text)
     }
 }
 
 impl Node {
-    pub fn new(place: SourceLocation, value: Value) -> Self {
-        Self { place, value, directive: Directive::default() }
+    pub fn new(location: SourceLocation, value: Value) -> Self {
+        Self { place: location, value, directive: Directive::default() }
     }
 
-    pub fn text(place: SourceLocation, text: impl Into<String>) -> Self {
-        let text = text.into();
-        Self::new(place, Value::Scalar(Scalar { text, plain: false }))
+    /// Creates a scalar that counts as quoted, so that it is never read as null or as a number.
+    pub fn text(location: SourceLocation, text: impl Into<String>) -> Self {
+        Self::new(location, Value::Scalar(Scalar { text: text.into(), plain: false }))
+    }
+
+    pub(super) fn with_directive(self, directive: Directive) -> Self {
+        Self { directive, ..self }
     }
 
     pub fn is_null(&self) -> bool {
         matches!(&self.value, Value::Scalar(scalar) if scalar.is_null())
     }
 
-    /// The type of a node for messages: `text`, `a list`, `a map`, `nothing`.
-    pub fn noun(&self) -> &'static str {
+    /// Returns the text of a scalar, or `None` if the node is null, a list or a map.
+    pub(super) fn as_text(&self) -> Option<&str> {
+        match &self.value {
+            Value::Scalar(scalar) if !scalar.is_null() => Some(&scalar.text),
+            _ => None,
+        }
+    }
+
+    /// Returns the type of the node as error messages describe it.
+    pub(super) fn type_name(&self) -> &'static str {
         match &self.value {
             Value::Scalar(scalar) if scalar.is_null() => "nothing",
             Value::Scalar(_) => "text",
@@ -111,7 +143,7 @@ impl Node {
         }
     }
 
-    /// The entries of a map. Empty for any other node.
+    /// Returns the entries of a map, or an empty slice for any other node.
     pub fn entries(&self) -> &[Entry] {
         match &self.value {
             Value::Map(entries) => entries,
@@ -119,7 +151,9 @@ impl Node {
         }
     }
 
+    /// Returns the value of a key if this node is a map that has the key.
     pub fn get(&self, key: &str) -> Option<&Node> {
-        self.entries().iter().find(|entry| entry.key == key).map(|entry| &entry.node)
+        let entry = self.entries().iter().find(|entry| entry.key == key)?;
+        Some(&entry.node)
     }
 }

@@ -12,106 +12,125 @@ use std::collections::BTreeMap;
 
 use wardroom_api::v1;
 
-use super::fields::{At, Fields, at, is_true};
+use super::fields::{At, Fields, read_located_text};
 use super::problem::Problems;
 use super::yaml_tree::{Entry, Node, Value};
 
-pub use networks::NetworkUse;
+pub use networks::NetworkReference;
 pub use secrets::{Kind, Origin, Secret};
 pub use service::Service;
 
-/// A network or volume at the top level.
+/// An entry under the top-level `networks:` or `volumes:`.
 #[derive(Clone, Debug, Default)]
-pub struct Declared<T> {
+pub struct Declaration<T> {
+    /// The explicit `name:`, which replaces the name that would be derived from the stack and the key.
     pub name: Option<String>,
-    /// Whether it exists outside of the stack.
-    pub external: bool,
-    /// The settings to create it.
-    pub own: T,
+    /// Whether the object already exists, so that the stack does not create it.
+    pub is_external: bool,
+    /// The settings with which the object is created if it is not external.
+    pub settings: T,
 }
 
-/// The content of all files, by the names in the files.
+/// The contents of the merged compose files. Each object is listed under the key that it has in those files.
 #[derive(Debug, Default)]
 pub struct Compose {
-    /// `name:` at the top level.
+    /// The stack name that the top-level `name:` specifies.
     pub name: Option<At<String>>,
     pub services: BTreeMap<String, Service>,
     pub secrets: BTreeMap<String, Secret>,
     pub configs: BTreeMap<String, Secret>,
-    pub networks: BTreeMap<String, Declared<v1::Network>>,
-    pub volumes: BTreeMap<String, Declared<v1::Mount>>,
+    pub networks: BTreeMap<String, Declaration<v1::Network>>,
+    pub volumes: BTreeMap<String, Declaration<v1::Mount>>,
 }
 
+/// Reads the tree of a compose file into typed objects. Invalid values and unknown keys are added to `problems`.
+// RENAME: read_compose
 pub fn shape(root: &Node, problems: &mut Problems) -> Compose {
+    // For these two common mistakes, one clear message helps more than an error for every key.
     if root.get("apiVersion").is_some() && root.get("kind").is_some() {
-        let text =
+        let message =
             "this is a Kubernetes manifest; describe the services in a compose file (see `wardroom help stacks`)";
-        problems.refuse(&root.place, text);
+        problems.refuse(&root.place, message);
         return Compose::default();
     }
-    let is_service = |entry: &&Entry| {
-        !entry.key.starts_with("x-") && ["image", "command"].iter().any(|key| entry.node.get(key).is_some())
-    };
-    let is_section = |entry: &Entry| ["secrets", "configs", "networks", "volumes"].contains(&entry.key.as_str());
     if root.get("services").is_none()
-        && let Some(entry) = root.entries().iter().filter(|entry| !is_section(entry)).find(is_service)
+        && let Some(entry) = root.entries().iter().find(|entry| looks_like_service(entry))
     {
-        problems.refuse(&entry.place, "this looks like a service; indent it under a line `services:`");
+        problems.refuse(&entry.location, "this looks like a service; indent it under a line `services:`");
         return Compose::default();
     }
-    let mut fields = Fields::of(root, "the compose file", problems);
-    // Obsolete, and ignored since Compose has a specification.
+
+    let mut fields = Fields::new(root, "the compose file", problems);
+    // The Compose specification has made `version` obsolete, so it is accepted and ignored.
     fields.take("version");
-    let compose = Compose {
-        name: fields.take("name").and_then(|node| at(node, "name", fields.problems)),
-        services: named(&mut fields, "services", service::read),
-        secrets: named(&mut fields, "secrets", |entry, problems| secrets::declared(entry, Kind::Secret, problems)),
-        configs: named(&mut fields, "configs", |entry, problems| secrets::declared(entry, Kind::Config, problems)),
-        networks: named(&mut fields, "networks", networks::declared),
-        volumes: named(&mut fields, "volumes", volumes::declared),
+    let name = match fields.take("name") {
+        Some(node) => read_located_text(node, "name", fields.problems),
+        None => None,
     };
-    fields.refuse_rest(unsupported::TOP);
+    let compose = Compose {
+        name,
+        services: read_section(&mut fields, "services", service::read_service),
+        secrets: read_section(&mut fields, "secrets", |entry, problems| {
+            secrets::read_declaration(entry, Kind::Secret, problems)
+        }),
+        configs: read_section(&mut fields, "configs", |entry, problems| {
+            secrets::read_declaration(entry, Kind::Config, problems)
+        }),
+        networks: read_section(&mut fields, "networks", networks::read_declaration),
+        volumes: read_section(&mut fields, "volumes", volumes::read_declaration),
+    };
+    fields.refuse_remaining(unsupported::REFUSED_TOP_LEVEL_KEYS);
+
     if compose.services.is_empty() && problems.is_empty() {
         problems.refuse(&root.place, "the file has no services; define at least one under `services:`");
     }
     compose
 }
 
-/// Reads each entry of a map of maps.
-fn named<T>(
-    fields: &mut Fields<'_, '_>,
-    key: &'static str,
-    read: impl Fn(&Entry, &mut Problems) -> T,
-) -> BTreeMap<String, T> {
-    match fields.take(key) {
-        None => BTreeMap::new(),
-        Some(Node { value: Value::Map(entries), .. }) => {
-            entries.iter().map(|entry| (entry.key.clone(), read(entry, fields.problems))).collect()
-        }
-        Some(node) => {
-            let text = format!("{key} must be a map of names, but it is {}", node.noun());
-            fields.problems.refuse(&node.place, text);
-            BTreeMap::new()
-        }
-    }
+/// Whether a top-level entry is probably a service that the user forgot to put under `services:`.
+fn looks_like_service(entry: &Entry) -> bool {
+    let is_section = ["secrets", "configs", "networks", "volumes"].contains(&entry.key.as_str());
+    let is_extension = entry.key.starts_with("x-");
+    let has_program = entry.node.get("image").is_some() || entry.node.get("command").is_some();
+    !is_section && !is_extension && has_program
 }
 
-/// Reads `name:` and `external:` of an object that may exist outside of the stack.
-fn standing(fields: &mut Fields<'_, '_>) -> (Option<String>, bool) {
-    let name = fields.text("name");
-    let Some(node) = fields.take("external") else { return (name, false) };
-    let Value::Map(_) = &node.value else {
-        return (name, fields.read("external", is_true).unwrap_or(false));
+/// Reads a top-level section such as `services:`, by calling `read_entry` for each of its entries.
+fn read_section<T>(
+    fields: &mut Fields<'_, '_>,
+    section: &'static str,
+    read_entry: impl Fn(&Entry, &mut Problems) -> T,
+) -> BTreeMap<String, T> {
+    let Some(node) = fields.take(section) else { return BTreeMap::new() };
+    let Value::Map(entries) = &node.value else {
+        let message = format!("{section} must be a map of names, but it is {}", node.type_name());
+        fields.problems.refuse(&node.place, message);
+        return BTreeMap::new();
     };
-    let what = fields.what.clone();
-    let Some(mut external) = fields.below("external") else { return (name, true) };
-    let inner = external.text("name");
-    if name.is_some() && inner.is_some() {
-        let text = format!("{what}: external.name and name mean the same; use only name");
-        external.problems.refuse(&node.place, text);
+    entries.iter().map(|entry| (entry.key.clone(), read_entry(entry, fields.problems))).collect()
+}
+
+/// The `name:` and `external:` of a top-level secret, config, network or volume.
+struct Identity {
+    name: Option<String>,
+    is_external: bool,
+}
+
+/// Reads `name:` and `external:`. `external` is a boolean, or in Compose's older syntax, a map that contains the name.
+fn read_identity(fields: &mut Fields<'_, '_>) -> Identity {
+    let name = fields.take_text("name");
+    let Some(external @ Node { value: Value::Map(_), .. }) = fields.take("external") else {
+        return Identity { name, is_external: fields.take_bool("external") };
+    };
+
+    let mut external_fields = Fields::new(external, fields.key_subject("external"), fields.problems);
+    let external_name = external_fields.take_text("name");
+    external_fields.refuse_remaining(&[]);
+    if name.is_some() && external_name.is_some() {
+        let message = format!("{}: external.name and name mean the same; use only name", fields.subject);
+        fields.problems.refuse(&external.place, message);
     }
-    external.refuse_rest(&[]);
-    (name.or(inner), true)
+    Identity { name: name.or(external_name), is_external: true }
 }
 
 #[cfg(test)]

@@ -4,67 +4,80 @@
 use wardroom_api::v1;
 use wardroom_engine::settings::{NETWORK, NETWORK_USE, SUBNET};
 
-use super::{Declared, standing};
-use crate::compose::fields::{Fields, KeyReason, Reasons, texts};
+use super::{Declaration, Identity, read_identity};
+use crate::compose::fields::{Fields, KeyReason, KeyReasons, read_text_list};
 use crate::compose::problem::Problems;
-use crate::compose::settings::Keys;
+use crate::compose::settings::KeyTable;
 use crate::compose::yaml_tree::{Entry, Node, SourceLocation, Value};
 
-const IGNORED_USE: Reasons<'static> = &[KeyReason {
+const IGNORED_DECLARATION_KEYS: KeyReasons<'static> = &[KeyReason { keys: "attachable enable_ipv4 scope", reason: "" }];
+const IGNORED_IPAM_KEYS: KeyReasons<'static> = &[KeyReason { keys: "driver options", reason: "" }];
+const IGNORED_SUBNET_KEYS: KeyReasons<'static> = &[KeyReason { keys: "aux_addresses", reason: "" }];
+const IGNORED_REFERENCE_KEYS: KeyReasons<'static> = &[KeyReason {
     keys: "priority gw_priority mac_address link_local_ips interface_name",
     reason: "the engine chooses this setting",
 }];
 
-/// A service on a network.
+/// An entry in the `networks:` of a service.
 #[derive(Clone, Debug)]
-pub struct NetworkUse {
-    pub place: SourceLocation,
-    /// The key under the top-level `networks:`.
+pub struct NetworkReference {
+    pub location: SourceLocation,
+    /// The key of the network under the top-level `networks:`.
     pub key: String,
-    /// The settings without the network's name.
-    pub shape: v1::NetworkUse,
+    /// The service's settings on this network, such as its aliases. The network's name is filled in later.
+    pub settings: v1::NetworkUse,
 }
 
 /// Reads an entry under the top-level `networks:`.
-pub fn declared(entry: &Entry, problems: &mut Problems) -> Declared<v1::Network> {
-    let mut fields = Fields::of(&entry.node, format!("network {}", entry.key), problems);
-    let (name, external) = standing(&mut fields);
-    let mut own = v1::Network::default();
-    let keys = Keys::of(NETWORK, &[KeyReason { keys: "attachable enable_ipv4 scope", reason: "" }], &[]);
-    keys.read("", &mut fields, &mut own);
-    // Networks do not span machines here. On one engine, a bridge does the same as an overlay.
-    if matches!(own.driver.as_str(), "overlay" | "default" | "bridge") {
-        own.driver.clear();
+pub fn read_declaration(entry: &Entry, problems: &mut Problems) -> Declaration<v1::Network> {
+    let mut fields = Fields::new(&entry.node, format!("network {}", entry.key), problems);
+    let Identity { name, is_external } = read_identity(&mut fields);
+
+    let mut network = v1::Network::default();
+    let table = KeyTable::new(NETWORK, IGNORED_DECLARATION_KEYS, &[]);
+    table.read_settings("", &mut fields, &mut network);
+    // wardroom's networks never span machines, so an overlay is equivalent to the engine's default driver, a bridge.
+    if matches!(network.driver.as_str(), "overlay" | "default" | "bridge") {
+        network.driver.clear();
     }
-    if let Some(mut ipam) = fields.below("ipam") {
-        let what = ipam.name("config");
-        for node in ipam.list("config") {
-            let mut subnet = v1::Subnet::default();
-            let fields = Fields::of(node, what.clone(), ipam.problems);
-            Keys::of(SUBNET, &[KeyReason { keys: "aux_addresses", reason: "" }], &[]).read_all(fields, &mut subnet);
-            own.subnets.push(subnet);
-        }
-        ipam.ignore(&[KeyReason { keys: "driver options", reason: "" }]);
-        ipam.refuse_rest(&[]);
+    if let Some(ipam) = fields.take_map("ipam") {
+        network.subnets.extend(read_subnets(ipam));
     }
-    keys.finish("", fields);
-    Declared { name, external, own }
+    table.check_remaining("", fields);
+    Declaration { name, is_external, settings: network }
 }
 
-/// Reads the list or map under `networks:` of a service.
-pub fn used(node: &Node, service: &str, problems: &mut Problems) -> Vec<NetworkUse> {
-    let what = format!("service {service}: networks");
-    let Value::Map(entries) = &node.value else {
-        let names = texts(node, &what, problems).into_iter();
-        return names
-            .map(|name| NetworkUse { place: name.place, key: name.value, shape: v1::NetworkUse::default() })
-            .collect();
-    };
-    let uses = entries.iter().map(|entry| {
-        let mut shape = v1::NetworkUse::default();
-        let fields = Fields::of(&entry.node, format!("{what}: {}", entry.key), problems);
-        Keys::of(NETWORK_USE, IGNORED_USE, &[]).read_all(fields, &mut shape);
-        NetworkUse { place: entry.place.clone(), key: entry.key.clone(), shape }
-    });
-    uses.collect()
+/// Reads the `ipam:` of a network, and returns the subnets that its `config:` lists.
+fn read_subnets(mut ipam: Fields<'_, '_>) -> Vec<v1::Subnet> {
+    let subject = ipam.key_subject("config");
+    let mut subnets = Vec::new();
+    for node in ipam.take_list("config") {
+        let mut subnet = v1::Subnet::default();
+        let fields = Fields::new(node, &subject, ipam.problems);
+        KeyTable::new(SUBNET, IGNORED_SUBNET_KEYS, &[]).read_whole_map(fields, &mut subnet);
+        subnets.push(subnet);
+    }
+    ipam.ignore(IGNORED_IPAM_KEYS);
+    ipam.refuse_remaining(&[]);
+    subnets
+}
+
+/// Reads `networks:` of a service, which is either a map from networks to settings, or a list of networks.
+pub fn read_references(node: &Node, service_key: &str, problems: &mut Problems) -> Vec<NetworkReference> {
+    let subject = format!("service {service_key}: networks");
+    let mut references = Vec::new();
+    if let Value::Map(entries) = &node.value {
+        for entry in entries {
+            let mut settings = v1::NetworkUse::default();
+            let fields = Fields::new(&entry.node, format!("{subject}: {}", entry.key), problems);
+            KeyTable::new(NETWORK_USE, IGNORED_REFERENCE_KEYS, &[]).read_whole_map(fields, &mut settings);
+            references.push(NetworkReference { location: entry.location.clone(), key: entry.key.clone(), settings });
+        }
+    } else {
+        for key in read_text_list(node, &subject, problems) {
+            let settings = v1::NetworkUse::default();
+            references.push(NetworkReference { location: key.place, key: key.value, settings });
+        }
+    }
+    references
 }

@@ -1,88 +1,100 @@
-//! Reads `ports:` of a service; a port is published only on the node of its task. There is no routing mesh that
-//! forwards it from other nodes.
+//! Reads `ports:` of a service. A port is published only on the nodes that run the service's tasks, because wardroom
+//! has no routing mesh that would forward it from other nodes.
 
 use wardroom_api::Words;
 use wardroom_api::v1::{self, Protocol};
 
-use crate::compose::fields::{At, Fields, KeyReason, choice, text};
+use crate::compose::fields::{At, Fields, KeyReason, read_text};
 use crate::compose::problem::Problems;
 use crate::compose::yaml_tree::{Node, Value};
 use crate::ports::{PortRange, expand_ports, short_ports};
 
-const MODES: Words = &[("ingress", 0), ("host", 1)];
+const HOST_MODE: i32 = 1;
+const PUBLISH_MODES: Words = &[("ingress", 0), ("host", HOST_MODE)];
 
-/// Reads `ports:` of a service. A port of a node can be published only once.
-pub fn used(nodes: &[Node], service: &str, problems: &mut Problems) -> Vec<v1::Port> {
+/// Reads `ports:` of a service, and returns the ports sorted by target. A port that is published twice is refused.
+pub fn read_ports(elements: &[Node], service_key: &str, problems: &mut Problems) -> Vec<v1::Port> {
+    let subject = format!("service {service_key}: port");
     let mut ports: Vec<At<v1::Port>> = Vec::new();
-    for node in nodes {
-        let found = match &node.value {
-            Value::Scalar(_) => short(node, service, problems),
-            _ => long(node, service, problems),
+    for element in elements {
+        let new_ports = match &element.value {
+            Value::Scalar(_) => read_short_form(element, &subject, problems),
+            _ => read_long_form(element, &subject, problems),
         };
-        for port in found {
-            let same = |other: &&At<v1::Port>| {
-                let one = &other.value;
-                let two = &port;
-                let both = (one.published, one.protocol, &one.address) == (two.published, two.protocol, &two.address);
-                both && (port.published != 0 || other.value.target == port.target)
-            };
-            if let Some(other) = ports.iter().find(same) {
-                let text = format!(
-                    "service {service}: port {} is published twice; the other entry is at {}",
-                    port.published, other.place
+        for port in new_ports {
+            if let Some(earlier) = ports.iter().find(|earlier| ports_conflict(&earlier.value, &port)) {
+                let message = format!(
+                    "service {service_key}: port {} is published twice; the other entry is at {}",
+                    port.published, earlier.place
                 );
-                problems.refuse(&node.place, text);
-                continue;
+                problems.refuse(&element.place, message);
+            } else {
+                ports.push(At::new(element.place.clone(), port));
             }
-            let place = node.place.clone();
-            ports.push(At { place, value: port });
         }
     }
+
     let mut ports: Vec<v1::Port> = ports.into_iter().map(|port| port.value).collect();
     ports.sort_by_key(|port| (port.target, port.protocol, port.published));
     ports
 }
 
-fn short(node: &Node, service: &str, problems: &mut Problems) -> Vec<v1::Port> {
-    let what = format!("service {service}: port");
-    let Some(written) = text(node, &what, problems) else {
-        return Vec::new();
-    };
-    on_its_node(node, problems);
-    short_ports(&written).unwrap_or_else(|error| {
-        problems.refuse(&node.place, format!("{what}: {error}"));
-        Vec::new()
-    })
+/// Whether two entries publish the same port of the node. A published port of 0 lets the engine choose one, so two such
+/// entries conflict only if they also have the same target.
+fn ports_conflict(a: &v1::Port, b: &v1::Port) -> bool {
+    let same_host_port = a.published == b.published && a.protocol == b.protocol && a.address == b.address;
+    same_host_port && (a.published != 0 || a.target == b.target)
 }
 
-/// Warns that a port is not open on every node, as it would be in Docker Swarm. The warning appears once for all ports.
-fn on_its_node(node: &Node, problems: &mut Problems) {
+/// Reads a port or a range of ports that is written as text, such as `8080:80/tcp`.
+fn read_short_form(node: &Node, subject: &str, problems: &mut Problems) -> Vec<v1::Port> {
+    let Some(text) = read_text(node, subject, problems) else { return Vec::new() };
+    // Docker Swarm would open the port on every node. This warning is shown only once for all ports.
     problems.warn(&node.place, "ports are open on the nodes that run the tasks, as with `mode: host`");
+    match short_ports(&text) {
+        Ok(ports) => ports,
+        Err(error) => {
+            problems.refuse(&node.place, format!("{subject}: {error}"));
+            Vec::new()
+        }
+    }
 }
 
-fn long(node: &Node, service: &str, problems: &mut Problems) -> Vec<v1::Port> {
-    let what = format!("service {service}: port");
-    let mut fields = Fields::of(node, what.clone(), problems);
-    let target = fields.text("target");
-    let published = fields.text("published");
-    let protocol = fields.choice("protocol").unwrap_or(Protocol::Tcp);
-    // Both modes publish the port on the task's node, as the warning about all ports explains. Docker's clients read
-    // the mode back.
-    let mode = fields.read("mode", |node, what, problems| choice(node, what, MODES, problems)).flatten();
-    let address = fields.text("host_ip").unwrap_or_default();
+/// Reads a port that is written as a map, with keys such as `target` and `published`.
+fn read_long_form(node: &Node, subject: &str, problems: &mut Problems) -> Vec<v1::Port> {
+    let mut fields = Fields::new(node, subject, problems);
+    let target = fields.take_text("target");
+    let published = fields.take_text("published");
+    let protocol = fields.take_enum("protocol").unwrap_or(Protocol::Tcp);
+    // Both modes publish the port only on the task's node. The mode is stored because Docker's clients read it back.
+    let on_host = fields.take_choice("mode", PUBLISH_MODES) == Some(HOST_MODE);
+    let address = fields.take_text("host_ip").unwrap_or_default();
     fields.ignore(&[KeyReason { keys: "name app_protocol", reason: "" }]);
-    fields.refuse_rest(&[]);
-    let published = published.map_or(Some(None), |text| PortRange::parse(&text).map(Some));
-    let target = target.and_then(|text| PortRange::parse(&text)).filter(|range| range.count() == 1);
-    let (Some(target), Some(published)) = (target, published) else {
-        let text = format!("{what}: target is required; target and published must be between 1 and 65535");
-        problems.refuse(&node.place, text);
+    fields.refuse_remaining(&[]);
+
+    let Some((target, published)) = parse_target_and_published(target.as_deref(), published.as_deref()) else {
+        let message = format!("{subject}: target is required; target and published must be between 1 and 65535");
+        problems.refuse(&node.place, message);
         return Vec::new();
     };
-    let ports = expand_ports(published, target, protocol, &address);
-    let ports = ports.unwrap_or_else(|error| {
-        problems.refuse(&node.place, format!("{what}: {error}"));
-        Vec::new()
-    });
-    ports.into_iter().map(|port| v1::Port { on_host: mode == Some(1), ..port }).collect()
+    match expand_ports(published, target, protocol, &address) {
+        Ok(ports) => ports.into_iter().map(|port| v1::Port { on_host, ..port }).collect(),
+        Err(error) => {
+            problems.refuse(&node.place, format!("{subject}: {error}"));
+            Vec::new()
+        }
+    }
+}
+
+/// Parses `target`, which must be a single port, and the optional `published`. Returns `None` if either is invalid.
+fn parse_target_and_published(target: Option<&str>, published: Option<&str>) -> Option<(PortRange, Option<PortRange>)> {
+    let target = PortRange::parse(target?)?;
+    if target.count() != 1 {
+        return None;
+    }
+    let published = match published {
+        Some(text) => Some(PortRange::parse(text)?),
+        None => None,
+    };
+    Some((target, published))
 }

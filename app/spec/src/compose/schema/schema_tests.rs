@@ -6,17 +6,17 @@ use wardroom_api::v1::{self, Executor, FailureAction, MountKind, Protocol, Resta
 use super::*;
 use crate::compose::read;
 
-fn shaped(text: &str) -> (Compose, Vec<String>) {
+fn parse_compose(text: &str) -> (Compose, Vec<String>) {
     let mut problems = Problems::default();
     let tree = read("c.yml", text.as_bytes(), &mut problems).unwrap();
     let compose = shape(&tree, &mut problems);
     (compose, problems.lines())
 }
 
-/// Reads one service with that body, in flow style.
+/// Reads a service named `web` that has these additional keys, written in YAML flow style.
 #[track_caller]
 fn web(body: &str) -> Service {
-    let (mut compose, problems) = shaped(&format!("services: {{web: {{image: x, {body}}}}}"));
+    let (mut compose, problems) = parse_compose(&format!("services: {{web: {{image: x, {body}}}}}"));
     assert_eq!(problems, Vec::<String>::new());
     compose.services.remove("web").unwrap()
 }
@@ -26,8 +26,8 @@ fn run(service: &Service) -> v1::RunSpec {
 }
 
 #[track_caller]
-fn refused(body: &str, expected: &str) {
-    let (_, problems) = shaped(&format!("services: {{web: {{image: x, {body}}}}}"));
+fn assert_refused(body: &str, expected: &str) {
+    let (_, problems) = parse_compose(&format!("services: {{web: {{image: x, {body}}}}}"));
     assert_eq!(problems.len(), 1, "{problems:?}");
     assert!(problems[0].contains(expected), "{problems:?}");
 }
@@ -47,11 +47,14 @@ fn a_container_with_everything() {
     assert_eq!(run.stop_signal, "SIGUSR1");
     assert_eq!(run.stop_grace_ms, Some(90_000));
     assert_eq!(run.container_labels["b"], "");
-    refused("ulimits: {nofile: {soft: 1, hrad: 2}}", "ulimits.nofile: `hrad` is not a valid key; did you mean hard?");
-    refused("command: a 'b", "command: a quote is not closed");
-    refused("init: maybe", "init: expected true or false");
-    refused("stop_grace_period: 5", "invalid duration");
-    refused("user: [a]", "user must be text, but it is a list");
+    assert_refused(
+        "ulimits: {nofile: {soft: 1, hrad: 2}}",
+        "ulimits.nofile: `hrad` is not a valid key; did you mean hard?",
+    );
+    assert_refused("command: a 'b", "command: a quote is not closed");
+    assert_refused("init: maybe", "init: expected true or false");
+    assert_refused("stop_grace_period: 5", "invalid duration");
+    assert_refused("user: [a]", "user must be text, but it is a list");
 }
 
 #[test]
@@ -63,8 +66,8 @@ fn environment_keeps_variables_of_the_caller() {
     let service = web("environment: {A: 1.0, B: 0x10, C: '1.0', D: x}");
     let values: Vec<_> = service.environment.values().map(|at| at.value.as_deref().unwrap_or_default()).collect();
     assert_eq!(values, ["1", "16", "1.0", "x"], "numbers without quotes become those of Docker");
-    refused("environment: ['=x']", "a variable name cannot contain =");
-    refused("environment: text", "must be a map or a list of KEY=value");
+    assert_refused("environment: ['=x']", "a variable name cannot contain =");
+    assert_refused("environment: text", "must be a map or a list of KEY=value");
 }
 
 #[test]
@@ -88,11 +91,11 @@ fn ports_in_both_syntaxes() {
         ]
     );
     assert_eq!(run(&web("ports: ['[::1]:80:80']")).ports[0].address, "::1");
-    refused("ports: ['80-82:80-81']", "both ranges must have the same length");
-    refused("ports: ['1-60000']", "more than 1000 ports");
-    refused("ports: ['0:80']", "expected for example 8080:80, 8080-8081:80-81 or 53:53/udp");
-    refused("ports: ['80:80', '80:81']", "port 80 is published twice; the other entry is at c.yml:1:");
-    refused("ports: [{target: 70000}]", "target is required; target and published must be between 1 and 65535");
+    assert_refused("ports: ['80-82:80-81']", "both ranges must have the same length");
+    assert_refused("ports: ['1-60000']", "more than 1000 ports");
+    assert_refused("ports: ['0:80']", "expected for example 8080:80, 8080-8081:80-81 or 53:53/udp");
+    assert_refused("ports: ['80:80', '80:81']", "port 80 is published twice; the other entry is at c.yml:1:");
+    assert_refused("ports: [{target: 70000}]", "target is required; target and published must be between 1 and 65535");
 }
 
 #[test]
@@ -104,7 +107,7 @@ fn mounts_in_both_syntaxes() {
     let mounts: Vec<_> = service
         .mounts
         .iter()
-        .map(|At { value: it, .. }| (it.kind(), it.source.as_str(), it.target.as_str(), it.read_only))
+        .map(|At { value: mount, .. }| (mount.kind(), mount.source.as_str(), mount.target.as_str(), mount.read_only))
         .collect();
     assert_eq!(
         mounts,
@@ -119,8 +122,8 @@ fn mounts_in_both_syntaxes() {
     assert_eq!((mounts[0].value.relabel.as_str(), mounts[0].value.propagation.as_str()), ("z", "rslave"));
     assert_eq!((mounts[1].value.kind(), mounts[1].value.source.as_str()), (MountKind::Volume, ""));
     assert_eq!(mounts[2].value.tmpfs_bytes, 1 << 20);
-    refused("volumes: ['a:b']", "must be an absolute path");
-    refused("volumes: ['a:/b', 'c:/b/']", "/b is mounted twice; the other entry is at c.yml:1:");
+    assert_refused("volumes: ['a:b']", "must be an absolute path");
+    assert_refused("volumes: ['a:/b', 'c:/b/']", "/b is mounted twice; the other entry is at c.yml:1:");
 }
 
 #[test]
@@ -131,8 +134,8 @@ fn health_checks() {
     assert_eq!((check.interval_ms, check.timeout_ms, check.start_period_ms, check.retries), (5_000, 1_000, 2_000, 4));
     assert_eq!(health("{disable: true}").unwrap().test, ["NONE"]);
     assert_eq!(health("{test: [NONE]}").unwrap().test, ["NONE"]);
-    refused("healthcheck: {test: [curl]}", "must be [CMD, program, ...]");
-    refused("healthcheck: {test: a, disable: true}", "cannot be combined");
+    assert_refused("healthcheck: {test: [curl]}", "must be [CMD, program, ...]");
+    assert_refused("healthcheck: {test: a, disable: true}", "cannot be combined");
     let inherited = health("{interval: 10s, start_interval: 1s}").unwrap();
     assert_eq!((inherited.test.len(), inherited.start_interval_ms), (0, 1_000), "the image's own check");
 }
@@ -160,14 +163,14 @@ fn deployment_settings() {
     assert_eq!((rollback.parallelism, rollback.monitor_ms), (1, 1_000));
     let rollback = web("deploy: {rollback_config: {failure_action: rollback}}").spec.rollback;
     assert_eq!(rollback.unwrap().on_failure(), FailureAction::Pause);
-    refused("deploy: {update_config: {max_failure_ratio: 1.5}}", "write a number from 0 to 1");
-    refused("deploy: {mode: global, replicas: 2}", "mode global cannot be combined with replicas");
+    assert_refused("deploy: {update_config: {max_failure_ratio: 1.5}}", "write a number from 0 to 1");
+    assert_refused("deploy: {mode: global, replicas: 2}", "mode global cannot be combined with replicas");
     assert!(web("deploy: {mode: replicated-job}").spec.is_job());
     let limits = run(&web("cpus: 2, deploy: {resources: {limits: {cpus: '0.5', memory: 64M}}}")).options.unwrap();
     assert_eq!((limits.nano_cpus, limits.memory_bytes), (500_000_000, 64 << 20));
-    refused("deploy: {resources: {limits: {cpus: much}}}", "invalid number of CPUs");
-    refused("deploy: {placement: {constraints: [node.colour==red]}}", "KEY==VALUE or KEY!=VALUE is expected");
-    refused("deploy: {replica: 2}", "did you mean replicas?");
+    assert_refused("deploy: {resources: {limits: {cpus: much}}}", "invalid number of CPUs");
+    assert_refused("deploy: {placement: {constraints: [node.colour==red]}}", "KEY==VALUE or KEY!=VALUE is expected");
+    assert_refused("deploy: {replica: 2}", "did you mean replicas?");
 }
 
 #[test]
@@ -176,7 +179,7 @@ fn restart_words_of_compose() {
     assert_eq!(restart("unless-stopped").condition(), RestartCondition::Any);
     assert_eq!(restart("\"no\"").condition(), RestartCondition::None);
     assert_eq!(restart("on-failure:3").max_attempts, 3);
-    refused("restart: sometimes", "must be no, always, unless-stopped or on-failure[:N]");
+    assert_refused("restart: sometimes", "must be no, always, unless-stopped or on-failure[:N]");
     let both = web("restart: always, deploy: {restart_policy: {condition: none}}").spec.restart;
     assert_eq!(both.unwrap().condition(), RestartCondition::None, "deploy counts");
 }
@@ -187,7 +190,7 @@ fn secrets_of_a_service() {
         web("secrets: [a, {source: b, target: /run/secrets//sub/./b, uid: '10', gid: 20, mode: 0440, x-on-change: \
          'signal:usr1'}, \
          {source: a, target: /etc/a}]");
-    let grants: Vec<&v1::Grant> = service.secrets.iter().map(|used| &used.grant).collect();
+    let grants: Vec<&v1::Grant> = service.secrets.iter().map(|reference| &reference.grant).collect();
     assert_eq!(
         (grants[0].target.as_str(), grants[0].mode, grants[0].on_change()),
         ("a", 0o444, v1::OnChange::Unspecified)
@@ -197,24 +200,27 @@ fn secrets_of_a_service() {
     assert_eq!(grants[2].target, "/etc/a");
     for target in ["/run/secrets/a", "./a", "a/"] {
         let body = format!("secrets: [a, {{source: b, target: {target}}}]");
-        refused(&body, "secrets a and b have the same target, a; the other entry is at c.yml:1:38");
+        assert_refused(&body, "secrets a and b have the same target, a; the other entry is at c.yml:1:38");
     }
-    refused("secrets: [{source: a, target: ../x}]", "must stay inside its directory");
-    refused("secrets: [{target: x}]", "source is missing");
-    refused("secrets: [{source: a, uid: postgres}]", "uid must be a number; names are not resolved");
+    assert_refused("secrets: [{source: a, target: ../x}]", "must stay inside its directory");
+    assert_refused("secrets: [{target: x}]", "source is missing");
+    assert_refused("secrets: [{source: a, uid: postgres}]", "uid must be a number; names are not resolved");
     assert_eq!(web("secrets: [{source: a, mode: 440}]").secrets[0].grant.mode, 0o440);
     assert_eq!(web("secrets: [{source: a, mode: 256}]").secrets[0].grant.mode, 0o400);
     assert_eq!(web("volumes: [{type: tmpfs, target: /t, tmpfs: {mode: 1023}}]").mounts[0].value.tmpfs_mode, 0o1777);
-    refused("tmpfs: /t:mode=rw", "mode must be octal");
-    refused("secrets: [{source: a, mode: 01777}]", "permission bits like 0440");
-    refused("secrets: [{source: a, mode: 0}]", "permission bits like 0440");
-    refused("secrets: [{source: a, x-on-change: reboot}]", "x-on-change must be auto, swap, restart or signal:NAME");
-    refused("secrets: [{source: a, colour: red}]", "`colour` is not a known key");
+    assert_refused("tmpfs: /t:mode=rw", "mode must be octal");
+    assert_refused("secrets: [{source: a, mode: 01777}]", "permission bits like 0440");
+    assert_refused("secrets: [{source: a, mode: 0}]", "permission bits like 0440");
+    assert_refused(
+        "secrets: [{source: a, x-on-change: reboot}]",
+        "x-on-change must be auto, swap, restart or signal:NAME",
+    );
+    assert_refused("secrets: [{source: a, colour: red}]", "`colour` is not a known key");
 }
 
 #[test]
 fn declared_secrets_have_one_origin() {
-    let (compose, problems) = shaped(
+    let (compose, problems) = parse_compose(
         "services: {w: {image: x}}\nsecrets:\n  a: {file: ./a.txt, labels: [k=v], template_driver: golang}\n  b: \
          {environment: B}\n  \
          c: {external: true, name: d}\n  e: {external: {name: f}}\n",
@@ -225,7 +231,7 @@ fn declared_secrets_have_one_origin() {
     assert!(matches!(&compose.secrets["b"].origin, Some(Origin::Environment(at)) if at.value == "B"));
     assert_eq!(compose.secrets["e"].name.as_deref(), Some("f"));
     assert_eq!(compose.secrets["e"].origin, Some(Origin::External));
-    let (_, problems) = shaped(
+    let (_, problems) = parse_compose(
         "services: {w: {image: x}}\nsecrets:\n  a:\n  b: {file: x, external: true}\n  c: {external: true, labels: \
          {x: y}}\n  \
          d: {file: x, driver: vault}\n  e: {content: hunter2}\n",
@@ -247,7 +253,7 @@ fn declared_secrets_have_one_origin() {
 
 #[test]
 fn keys_that_the_executor_does_not_support_are_refused() {
-    let (compose, problems) = shaped(
+    let (compose, problems) = parse_compose(
         "services:\n  p: {command: sleep 9, x-wardroom: {executor: process}}\n  f:\n    x-wardroom: {executor: \
          files, reload: \
          {pidfile: /run/x.pid, signal: hup}}\n",
@@ -256,7 +262,7 @@ fn keys_that_the_executor_does_not_support_are_refused() {
     assert_eq!(run(&compose.services["p"]).executor(), Executor::Process);
     let Some(reload::How::Pidfile(pidfile)) = run(&compose.services["f"]).reload.unwrap().how else { panic!() };
     assert_eq!((pidfile.path.as_str(), pidfile.signal.as_str()), ("/run/x.pid", "SIGHUP"));
-    let (_, problems) = shaped(
+    let (_, problems) = parse_compose(
         "services:\n  p:\n    image: x\n    ports: ['80']\n    secrets: [{source: a, target: /etc/a}]\n    \
          x-wardroom: {executor: \
          process, reload: {unit: nginx}}\n  f:\n    command: x\n    x-wardroom: {executor: files, reload: {}}\n  c: \
@@ -282,7 +288,7 @@ fn keys_that_the_executor_does_not_support_are_refused() {
 
 #[test]
 fn unknown_keys_are_refused() {
-    let (_, problems) = shaped(
+    let (_, problems) = parse_compose(
         "version: '3.8'\nx-anything: {a: 1}\nconfigs: {c: {file: x}}\nservice: {}\n\
          services:\n  web:\n    image: x\n    x-mine: 1\n    \
          build: .\n    depends_on: [db]\n    imagge: y\n    privileged: true\n  db: text\n\
@@ -303,9 +309,12 @@ fn unknown_keys_are_refused() {
 
 #[test]
 fn a_file_without_services_is_refused_and_errors_are_limited() {
-    assert_eq!(shaped("name: x\n").1, ["c.yml:1:1: the file has no services; define at least one under `services:`"]);
-    assert_eq!(shaped("[a]").1[0], "c.yml:1:1: the compose file must be a map, but it is a list");
+    assert_eq!(
+        parse_compose("name: x\n").1,
+        ["c.yml:1:1: the file has no services; define at least one under `services:`"]
+    );
+    assert_eq!(parse_compose("[a]").1[0], "c.yml:1:1: the compose file must be a map, but it is a list");
     let keys: Vec<String> = (0..1000).map(|number| format!("    nonsense{number}: 1")).collect();
-    let (_, problems) = shaped(&format!("services:\n  web:\n    image: x\n{}", keys.join("\n")));
+    let (_, problems) = parse_compose(&format!("services:\n  web:\n    image: x\n{}", keys.join("\n")));
     assert_eq!(problems.len(), 1000);
 }

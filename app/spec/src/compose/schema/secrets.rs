@@ -4,27 +4,29 @@ use std::collections::BTreeMap;
 
 use wardroom_api::v1;
 
-use super::standing;
-use crate::compose::fields::{At, Fields, KeyReason, at, choice};
+use super::{Identity, read_identity};
+use crate::compose::fields::{At, Fields, KeyReason, read_located_text};
 use crate::compose::file_mode;
 use crate::compose::problem::Problems;
 use crate::compose::yaml_tree::{Entry, Node, SourceLocation, Value};
 use crate::config_name::CONFIG;
-use crate::grant;
+use crate::grant::{default_grant, normalize_target, set_field};
 
-/// The source of a value, without the value itself.
+/// Where the value of a secret or config comes from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// A path, relative to the folder of the first compose file.
+    /// The value is in the file at this path, which is relative to the directory of the first compose file.
     File(At<String>),
-    /// A variable of the caller's environment.
+    /// The value is in this variable of the user's environment.
     Environment(At<String>),
     /// The secret already exists in the cluster.
     External,
-    /// The content of a config, which is not secret.
+    /// The value is written in the compose file, under `content:`. Only a config may do this, as it is not secret.
+    // RENAME: Inline
     Written(At<String>),
 }
 
+/// Distinguishes secrets from configs, which have almost the same syntax.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     Secret,
@@ -39,8 +41,8 @@ impl Kind {
         }
     }
 
-    /// The prefix of the name in the cluster.
-    pub fn prefix(self) -> &'static str {
+    /// Returns the prefix that names of this kind have in the cluster, where configs are stored as secrets.
+    pub fn name_prefix(self) -> &'static str {
         match self {
             Self::Secret => "",
             Self::Config => CONFIG,
@@ -48,153 +50,191 @@ impl Kind {
     }
 }
 
+/// An entry under the top-level `secrets:` or `configs:`.
 #[derive(Clone, Debug)]
 pub struct Secret {
-    pub place: SourceLocation,
+    pub location: SourceLocation,
+    /// The explicit `name:`, which replaces the name that would be derived from the stack and the key.
     pub name: Option<String>,
-    /// `None` if the source was refused.
+    /// `None` if the entry does not have exactly one origin, which has been reported as an error.
     pub origin: Option<Origin>,
     pub labels: BTreeMap<String, String>,
     pub template_driver: String,
 }
 
+/// An element in the `secrets:` or `configs:` of a service.
 #[derive(Clone, Debug)]
-pub struct SecretUse {
+pub struct SecretReference {
     pub kind: Kind,
-    /// The key under the top-level `secrets:`.
+    /// The key of the secret or config in its top-level section.
     pub source: At<String>,
-    /// The location of the target in the file, or of the source if there is no target.
-    pub target: SourceLocation,
-    /// The grant without the secret's name.
+    /// Where the target is written in the file. If it was omitted, this is the location of the source.
+    pub target_location: SourceLocation,
+    /// The settings of the grant. The name of the secret is filled in later.
     pub grant: v1::Grant,
 }
 
 /// Reads an entry under the top-level `secrets:` or `configs:`.
-pub fn declared(entry: &Entry, kind: Kind, problems: &mut Problems) -> Secret {
-    let mut fields = Fields::of(&entry.node, format!("{} {}", kind.noun(), entry.key), problems);
-    let what = fields.what.clone();
-    let (name, external) = standing(&mut fields);
-    let mut origins: Vec<Origin> = Vec::new();
-    origins.extend(fields.at("file").map(Origin::File));
-    origins.extend(fields.at("environment").map(Origin::Environment));
-    origins.extend(external.then_some(Origin::External));
-    if kind == Kind::Config {
-        origins.extend(fields.at("content").map(Origin::Written));
+pub fn read_declaration(entry: &Entry, kind: Kind, problems: &mut Problems) -> Secret {
+    let noun = kind.noun();
+    let subject = format!("{noun} {}", entry.key);
+    let mut fields = Fields::new(&entry.node, &subject, problems);
+    let Identity { name, is_external } = read_identity(&mut fields);
+
+    let origin = read_origin(&mut fields, kind, is_external);
+    if origin.is_none() {
+        let message = format!("{subject}: exactly one of `file`, `environment` and `external: true` is required");
+        fields.problems.refuse(&entry.location, message);
     }
-    if origins.len() != 1 {
-        let text = format!("{what}: exactly one of `file`, `environment` and `external: true` is required");
-        fields.problems.refuse(&entry.place, text);
+
+    if is_external && let Some(node) = fields.take("labels").or(fields.take("template_driver")) {
+        let message = format!("{subject}: an external {noun} cannot be changed here; omit labels and template_driver");
+        fields.problems.refuse(&node.place, message);
     }
-    let own = fields.take("labels").or_else(|| fields.take("template_driver"));
-    if let Some(node) = own.filter(|_| external) {
-        let noun = kind.noun();
-        let text = format!("{what}: an external {noun} cannot be changed here; omit labels and template_driver");
-        fields.problems.refuse(&node.place, text);
-    }
-    let driver = fields.read("template_driver", |node, what, problems| choice(node, what, &[("golang", 1)], problems));
-    let secret = Secret {
-        place: entry.place.clone(),
-        name,
-        origin: if origins.len() == 1 { origins.pop() } else { None },
-        labels: fields.labels("labels"),
-        template_driver: if driver.flatten().is_some() { "golang".to_owned() } else { String::new() },
-    };
-    fields.refuse_rest(&[
+    let is_template = fields.take_choice("template_driver", &[("golang", 1)]).is_some();
+    let template_driver = if is_template { "golang".to_owned() } else { String::new() };
+    let labels = fields.take_labels("labels");
+
+    fields.refuse_remaining(&[
         KeyReason { keys: "driver driver_opts", reason: "the value must come from a file or a variable" },
         KeyReason { keys: "content", reason: "a value in a compose file is not secret; put it in a file" },
     ]);
-    secret
+    Secret { location: entry.location.clone(), name, origin, labels, template_driver }
 }
 
-/// Reads `secrets:` or `configs:` of a service. Two references with the same target are refused with both locations.
-pub fn used(nodes: &[Node], kind: Kind, service: &str, problems: &mut Problems) -> Vec<SecretUse> {
-    let mut uses: Vec<SecretUse> = Vec::new();
-    for node in nodes {
-        let Some(found) = one(node, kind, service, problems) else {
-            continue;
+/// Reads where the value of a declaration comes from. Returns `None` unless exactly one origin is specified.
+fn read_origin(fields: &mut Fields<'_, '_>, kind: Kind, is_external: bool) -> Option<Origin> {
+    let mut origins = Vec::new();
+    if let Some(path) = fields.take_located_text("file") {
+        origins.push(Origin::File(path));
+    }
+    if let Some(variable) = fields.take_located_text("environment") {
+        origins.push(Origin::Environment(variable));
+    }
+    if is_external {
+        origins.push(Origin::External);
+    }
+    if kind == Kind::Config
+        && let Some(content) = fields.take_located_text("content")
+    {
+        origins.push(Origin::Written(content));
+    }
+    if origins.len() == 1 { origins.pop() } else { None }
+}
+
+/// Reads `secrets:` or `configs:` of a service. An element that has the same target as an earlier one is refused.
+pub fn read_references(
+    elements: &[Node],
+    kind: Kind,
+    service_key: &str,
+    problems: &mut Problems,
+) -> Vec<SecretReference> {
+    let subject = format!("service {service_key}: {}", kind.noun());
+    let mut references: Vec<SecretReference> = Vec::new();
+    for element in elements {
+        let reference = match &element.value {
+            Value::Scalar(_) => read_short_form(element, kind, &subject, problems),
+            _ => read_long_form(element, kind, &subject, problems),
         };
-        if let Some(other) = uses.iter().find(|other| other.grant.target == found.grant.target) {
-            let text = format!(
-                "service {service}: {}s {} and {} have the same target, {}; the other entry is at {}; change one of \
-                 them",
+        let Some(reference) = reference else { continue };
+
+        if let Some(earlier) = references.iter().find(|earlier| earlier.grant.target == reference.grant.target) {
+            let message = format!(
+                "service {service_key}: {}s {} and {} have the same target, {}; the other entry is at {}; change one \
+                 of them",
                 kind.noun(),
-                other.source.value,
-                found.source.value,
-                found.grant.target,
-                other.target
+                earlier.source.value,
+                reference.source.value,
+                reference.grant.target,
+                earlier.target_location
             );
-            problems.refuse(&found.target, text);
-            continue;
+            problems.refuse(&reference.target_location, message);
+        } else {
+            references.push(reference);
         }
-        uses.push(found);
     }
-    uses
+    references
 }
 
-fn one(node: &Node, kind: Kind, service: &str, problems: &mut Problems) -> Option<SecretUse> {
-    let what = format!("service {service}: {}", kind.noun());
-    // By default, a config is mounted at the root under its own name, as in Docker.
-    let usual = |source: &At<String>| match kind {
-        Kind::Secret => source.clone(),
-        Kind::Config => At { place: source.place.clone(), value: format!("/{}", source.value) },
-    };
-    if let Value::Scalar(_) = &node.value {
-        let source = at(node, &what, problems)?;
-        let target = target(&usual(&source), &what, problems)?;
-        return Some(SecretUse { kind, target: node.place.clone(), grant: v1::Grant { target, ..fresh() }, source });
-    }
-    let mut fields = Fields::of(node, what.clone(), problems);
-    let source = fields.at("source");
-    let written = fields.at("target");
-    let mut grant = fresh();
-    for (key, field, expected) in [
-        ("uid", "uid", "a number; names are not resolved"),
-        ("gid", "gid", "a number; names are not resolved"),
-        ("x-on-change", "on-change", "auto, swap, restart or signal:NAME"),
-        ("mode", "mode", "permission bits like 0440, from 0001 to 0777"),
-    ] {
-        let mode = |node: &Node, what: &str, problems: &mut Problems| {
-            file_mode::in_octal(node, what, file_mode::FILE_MAX, problems)
-        };
-        let given = if key == "mode" { fields.read(key, mode).flatten() } else { fields.at(key) };
-        if let Some(at) = given
-            && (grant::set(&mut grant, field, &at.value).is_err() || grant.mode == 0)
-        {
-            let text = format!("{} must be {expected}", fields.name(key));
-            fields.problems.refuse(&at.place, text);
-        }
-    }
-    fields.refuse_rest(&[]);
+/// Reads a reference that is only the key of a secret or config. It gets the default target and settings.
+fn read_short_form(node: &Node, kind: Kind, subject: &str, problems: &mut Problems) -> Option<SecretReference> {
+    let source = read_located_text(node, subject, problems)?;
+    let mut grant = default_grant();
+    grant.target = validate_target(&default_target(&source, kind), subject, problems)?;
+    Some(SecretReference { kind, source, target_location: node.place.clone(), grant })
+}
+
+/// Reads a reference that is a map, with keys such as `source`, `target` and `mode`.
+fn read_long_form(node: &Node, kind: Kind, subject: &str, problems: &mut Problems) -> Option<SecretReference> {
+    let mut fields = Fields::new(node, subject, problems);
+    let source = fields.take_located_text("source");
+    let target = fields.take_located_text("target");
+    let mut grant = read_grant_settings(&mut fields);
+    fields.refuse_remaining(&[]);
+
     let Some(source) = source else {
-        let text = format!("{what}: source is missing; specify one of the top-level `{}s:`", kind.noun());
-        problems.refuse(&node.place, text);
+        let message = format!("{subject}: source is missing; specify one of the top-level `{}s:`", kind.noun());
+        problems.refuse(&node.place, message);
         return None;
     };
-    let at_target = written.unwrap_or_else(|| usual(&source));
-    grant.target = target(&at_target, &what, problems)?;
-    Some(SecretUse { kind, target: at_target.place, source, grant })
+    let target = target.unwrap_or_else(|| default_target(&source, kind));
+    grant.target = validate_target(&target, subject, problems)?;
+    Some(SecretReference { kind, source, target_location: target.place, grant })
 }
 
-/// A grant with Docker's defaults.
-fn fresh() -> v1::Grant {
-    v1::Grant { mode: 0o444, ..v1::Grant::default() }
-}
-
-/// Normalizes a target: relative if it is below `/run/secrets`, otherwise absolute.
-fn target(written: &At<String>, what: &str, problems: &mut Problems) -> Option<String> {
-    let mut parts = written.value.split('/').filter(|part| !part.is_empty() && *part != ".").peekable();
-    let invalid = if parts.peek().is_none() {
-        Some("is not a file name; use a name such as db_password")
-    } else if parts.any(|part| part.starts_with("..")) {
-        Some("must stay inside its directory, and no path component may start with two dots; use a direct path")
-    } else if written.value.chars().any(char::is_control) {
-        Some("contains a control character; remove it")
-    } else {
-        None
-    };
-    if let Some(invalid) = invalid {
-        problems.refuse(&written.place, format!("{what}: the target {invalid}"));
-        return None;
+/// Reads `uid`, `gid`, `x-on-change` and `mode` into a grant that has no secret or target yet.
+fn read_grant_settings(fields: &mut Fields<'_, '_>) -> v1::Grant {
+    let mut grant = default_grant();
+    for key in ["uid", "gid"] {
+        if let Some(id) = fields.take_located_text(key)
+            && set_field(&mut grant, key, &id.value).is_err()
+        {
+            refuse_invalid_value(fields, key, &id.place, "a number; names are not resolved");
+        }
     }
-    Some(grant::normal_target(&written.value))
+    if let Some(on_change) = fields.take_located_text("x-on-change")
+        && set_field(&mut grant, "on-change", &on_change.value).is_err()
+    {
+        refuse_invalid_value(fields, "x-on-change", &on_change.place, "auto, swap, restart or signal:NAME");
+    }
+    if let Some(node) = fields.take("mode")
+        && let Some(mode) =
+            file_mode::read_as_octal(node, &fields.key_subject("mode"), file_mode::FILE_MAX, fields.problems)
+    {
+        let result = set_field(&mut grant, "mode", &mode.value);
+        if result.is_err() || grant.mode == 0 {
+            refuse_invalid_value(fields, "mode", &mode.place, "permission bits like 0440, from 0001 to 0777");
+        }
+    }
+    grant
+}
+
+fn refuse_invalid_value(fields: &mut Fields<'_, '_>, key: &str, location: &SourceLocation, expected: &str) {
+    let message = format!("{} must be {expected}", fields.key_subject(key));
+    fields.problems.refuse(location, message);
+}
+
+/// Returns the target for a reference that specifies none. As in Docker, the file is named after the source, and a
+/// config is placed in the root directory.
+fn default_target(source: &At<String>, kind: Kind) -> At<String> {
+    match kind {
+        Kind::Secret => source.clone(),
+        Kind::Config => At::new(source.place.clone(), format!("/{}", source.value)),
+    }
+}
+
+/// Returns the normalized path of a target, or reports an error if it is not a safe file name.
+fn validate_target(target: &At<String>, subject: &str, problems: &mut Problems) -> Option<String> {
+    let path = &target.value;
+    let reason = if path.split('/').all(|component| component.is_empty() || component == ".") {
+        "is not a file name; use a name such as db_password"
+    } else if path.split('/').any(|component| component.starts_with("..")) {
+        "must stay inside its directory, and no path component may start with two dots; use a direct path"
+    } else if path.chars().any(char::is_control) {
+        "contains a control character; remove it"
+    } else {
+        return Some(normalize_target(path));
+    };
+    problems.refuse(&target.place, format!("{subject}: the target {reason}"));
+    None
 }

@@ -1,242 +1,330 @@
-//! Reads one service of a compose file: its settings, networks, mounts and secrets. References outside of the file are
-//! resolved later.
-
-use std::collections::BTreeMap;
+//! Reads one service of a compose file: its settings, networks, mounts and secrets. Its references to other objects,
+//! files and variables are resolved later.
 
 use wardroom_api::Word;
 use wardroom_api::v1::{self, Executor, RestartCondition, RestartPolicy, reload};
 use wardroom_engine::settings::{Form, SETTINGS, normalize};
 
-use super::networks::{self, NetworkUse};
-use super::secrets::{self, Kind, SecretUse};
+use super::networks::{self, NetworkReference};
+use super::secrets::{self, Kind, SecretReference};
 use super::{ports, unsupported, volumes};
-use crate::compose::fields::{At, Fields, is_true, pairs, text_or_texts};
+use crate::compose::fields::{At, Fields, Pairs, read_pairs, read_text_or_list};
 use crate::compose::problem::Problems;
-use crate::compose::settings::{self, Keys};
+use crate::compose::settings::{KeyTable, read_setting};
 use crate::compose::yaml_tree::{Entry, Node, SourceLocation, Value};
-use crate::executors::{OF_PROGRAMS, is_of_containers};
+use crate::executors::{PROGRAM_KEYS, is_of_containers};
 use crate::grant::config_target;
-use crate::setting_text::{signal, switch};
+use crate::setting_text::{DEFAULT_REPLICAS, parse_bool, signal};
 
-/// Keys outside of the table of settings that only apply to containers.
-const OF_CONTAINERS: [&str; 2] = ["tmpfs", "network_mode"];
+/// The keys that apply only to containers and are not listed in [`SETTINGS`].
+const EXTRA_CONTAINER_KEYS: [&str; 2] = ["tmpfs", "network_mode"];
 
-/// Docker's second place for some settings. It overrides the first.
-const LIMITS: [(&str, &str); 4] = [
+/// Docker accepts some resource limits under two keys. Each pair has the path under `deploy`, and the key in
+/// [`SETTINGS`] that means the same. If a service has both, the value under `deploy` is used.
+const RESOURCE_ALIASES: [(&str, &str); 4] = [
     ("deploy.resources.limits.cpus", "cpus"),
     ("deploy.resources.limits.memory", "mem_limit"),
     ("deploy.resources.limits.pids", "pids_limit"),
     ("deploy.resources.reservations.memory", "mem_reservation"),
 ];
 
+/// An entry under `services:`, whose references have not been resolved yet.
 #[derive(Clone, Debug)]
 pub struct Service {
-    /// The key under `services:`.
+    /// The key of the service under `services:`.
     pub key: String,
-    pub place: SourceLocation,
-    /// Without name, environment, networks, mounts and files.
+    pub location: SourceLocation,
+    /// The settings of the service. Its name, environment, networks, mounts and grants are filled in later.
     pub spec: v1::ServiceSpec,
-    /// A variable without a value takes the caller's.
-    pub environment: BTreeMap<String, At<Option<String>>>,
-    /// Relative to the folder of the first compose file.
+    /// The variables under `environment:`. One that has no value gets its value from the user's environment.
+    pub environment: Pairs,
+    /// The paths under `env_file:`, which are relative to the directory of the first compose file.
     pub env_files: Vec<At<String>>,
-    /// `None` for the stack's default network.
-    pub networks: Option<Vec<NetworkUse>>,
-    /// `host`, `none` or `bridge`, instead of networks.
+    /// `None` if the service has no `networks:`, and therefore joins the stack's default network.
+    pub networks: Option<Vec<NetworkReference>>,
+    /// `host`, `none` or `bridge`, or empty. If it is set, `networks` is not used.
     pub network_mode: String,
     pub mounts: Vec<At<v1::Mount>>,
-    pub secrets: Vec<SecretUse>,
+    /// The references to both secrets and configs.
+    pub secrets: Vec<SecretReference>,
 }
 
 /// Reads an entry under `services:`.
-pub fn read(entry: &Entry, problems: &mut Problems) -> Service {
+pub fn read_service(entry: &Entry, problems: &mut Problems) -> Service {
     let key = entry.key.as_str();
-    let mut fields = Fields::of(&entry.node, format!("service {key}"), problems);
-    let mut keys = Keys::of(SETTINGS, unsupported::WITHOUT_EFFECT, unsupported::SERVICE);
-    for (path, key) in LIMITS {
-        keys.settings.extend(SETTINGS.iter().find(|setting| setting.key == key).map(|setting| (path, setting)));
-    }
-    let mut spec = v1::ServiceSpec { replicas: 1, ..v1::ServiceSpec::default() };
-    keys.read("", &mut fields, &mut spec);
-    restart(&mut fields, &mut spec);
-    let mut run = spec.run.take().unwrap_or_default();
-    extension(&mut fields, &mut run);
-    run.ports = ports::used(fields.list("ports"), key, fields.problems);
-    // `entrypoint: []` removes the image's entrypoint.
-    let entrypoint = fields.entry("entrypoint").map(|entry| &entry.node);
-    let is_removed = entrypoint.is_some_and(|node| match &node.value {
-        Value::List(words) => words.is_empty(),
-        Value::Scalar(line) => !line.is_null() && line.text.is_empty(),
-        Value::Map(_) => false,
-    });
-    run.options.get_or_insert_default().no_entrypoint = is_removed;
+    let mut fields = Fields::new(&entry.node, format!("service {key}"), problems);
+    let table = service_key_table();
+    let mut spec = v1::ServiceSpec { replicas: DEFAULT_REPLICAS, ..v1::ServiceSpec::default() };
+    table.read_settings("", &mut fields, &mut spec);
+    read_restart(&mut fields, &mut spec);
+
+    let run = spec.run.get_or_insert_default();
+    read_wardroom_extension(&mut fields, run);
+    run.ports = ports::read_ports(fields.take_list("ports"), key, fields.problems);
+    run.options.get_or_insert_default().no_entrypoint = fields.take("entrypoint").is_some_and(clears_entrypoint);
     let executor = run.executor();
-    spec.run = Some(run);
     normalize(&mut spec);
-    let mut uses = secrets::used(fields.list("secrets"), Kind::Secret, key, fields.problems);
-    uses.extend(secrets::used(fields.list("configs"), Kind::Config, key, fields.problems));
-    for used in uses.iter_mut().filter(|used| used.kind == Kind::Config) {
-        used.grant.target = config_target(&used.grant.target, executor == Executor::Container);
-    }
-    let mut mounts = volumes::used(fields.list("volumes"), key, fields.problems);
+
+    let secrets = read_secrets_and_configs(&mut fields, key, executor);
+    let mut mounts = volumes::read_mounts(fields.take_list("volumes"), key, fields.problems);
     if let Some(node) = fields.take("tmpfs") {
-        volumes::tmpfs(node, key, &mut mounts, fields.problems);
+        volumes::read_tmpfs_mounts(node, key, &mut mounts, fields.problems);
     }
     let service = Service {
         key: key.to_owned(),
-        place: entry.place.clone(),
+        location: entry.location.clone(),
         spec,
-        environment: fields.read("environment", pairs).unwrap_or_default(),
-        env_files: fields.read("env_file", text_or_texts).unwrap_or_default(),
-        networks: fields.take("networks").map(|node| networks::used(node, key, fields.problems)),
-        network_mode: network_mode(&mut fields),
+        environment: fields.take_with("environment", read_pairs).unwrap_or_default(),
+        env_files: fields.take_with("env_file", read_text_or_list).unwrap_or_default(),
+        networks: fields.take("networks").map(|node| networks::read_references(node, key, fields.problems)),
+        network_mode: read_network_mode(&mut fields),
         mounts,
-        secrets: uses,
+        secrets,
     };
-    check(&service, executor, entry, fields.problems);
-    keys.finish("", fields);
+
+    check_required_keys(&service, executor, fields.problems);
+    check_conflicting_keys(&service, &entry.node, fields.problems);
+    check_executor_supports_keys(entry, executor, fields.problems);
+    if executor == Executor::Process {
+        check_process_targets(&service, fields.problems);
+    }
+    table.check_remaining("", fields);
     service
 }
 
-/// Only accepts the engine's own networks. The network of another container is ignored with a note.
-fn network_mode(fields: &mut Fields<'_, '_>) -> String {
-    match fields.at("network_mode") {
-        Some(mode) if mode.value.contains(':') => {
-            let text = format!(
-                "{}: `network_mode: {}` has no effect here: services on one network find each other by name",
-                fields.what, mode.value
-            );
-            fields.problems.warn(&mode.place, text);
-            String::new()
+/// Returns the table of a service's keys, which includes the alternative keys for resource limits.
+fn service_key_table() -> KeyTable<v1::ServiceSpec> {
+    let mut table = KeyTable::new(SETTINGS, unsupported::IGNORED_SERVICE_KEYS, unsupported::REFUSED_SERVICE_KEYS);
+    for (alias, key) in RESOURCE_ALIASES {
+        if let Some(setting) = SETTINGS.iter().find(|setting| setting.key == key) {
+            table.settings.push((alias, setting));
         }
-        mode => mode.map(|mode| mode.value).unwrap_or_default(),
+    }
+    table
+}
+
+/// Whether the value of `entrypoint:` is `[]` or `""`, which removes the entrypoint that the image defines.
+fn clears_entrypoint(entrypoint: &Node) -> bool {
+    match &entrypoint.value {
+        Value::List(arguments) => arguments.is_empty(),
+        _ => entrypoint.as_text() == Some(""),
     }
 }
 
-/// Reads `restart:` of a service as `docker compose` does: `no`, `always`, `unless-stopped`, `on-failure[:N]`.
-fn restart(fields: &mut Fields<'_, '_>, spec: &mut v1::ServiceSpec) {
-    let Some(written) = fields.at("restart") else { return };
+/// Reads `secrets:` and `configs:` of a service into one list. The targets of configs are adapted to the executor.
+fn read_secrets_and_configs(
+    fields: &mut Fields<'_, '_>,
+    service_key: &str,
+    executor: Executor,
+) -> Vec<SecretReference> {
+    let mut references =
+        secrets::read_references(fields.take_list("secrets"), Kind::Secret, service_key, fields.problems);
+    let configs = secrets::read_references(fields.take_list("configs"), Kind::Config, service_key, fields.problems);
+    for mut config in configs {
+        config.grant.target = config_target(&config.grant.target, executor == Executor::Container);
+        references.push(config);
+    }
+    references
+}
+
+/// Reads `network_mode:`, and returns an empty text if it is missing. A mode that joins the network of another
+/// container, such as `service:db`, is ignored with a warning.
+fn read_network_mode(fields: &mut Fields<'_, '_>) -> String {
+    let Some(mode) = fields.take_located_text("network_mode") else { return String::new() };
+    if mode.value.contains(':') {
+        let warning = format!(
+            "{}: `network_mode: {}` has no effect here: services on one network find each other by name",
+            fields.subject, mode.value
+        );
+        fields.problems.warn(&mode.place, warning);
+        return String::new();
+    }
+    mode.value
+}
+
+/// Reads `restart:` into the restart policy of the spec, unless `deploy.restart_policy` has already set that policy.
+fn read_restart(fields: &mut Fields<'_, '_>, spec: &mut v1::ServiceSpec) {
+    let Some(restart) = fields.take_located_text("restart") else { return };
+    let subject = &fields.subject;
     if spec.restart.is_some() {
-        let text = format!("{}: `restart` has no effect here: deploy.restart_policy is used instead", fields.what);
-        return fields.problems.warn(&written.place, text);
+        let warning = format!("{subject}: `restart` has no effect here: deploy.restart_policy is used instead");
+        fields.problems.warn(&restart.place, warning);
+    } else if let Some(policy) = parse_restart_policy(&restart.value) {
+        spec.restart = Some(policy);
+    } else {
+        let message = format!("{subject}: restart must be no, always, unless-stopped or on-failure[:N]");
+        fields.problems.refuse(&restart.place, message);
     }
-    let (word, attempts) = written.value.split_once(':').unwrap_or((&written.value, "0"));
-    let condition = match word {
-        "no" | "false" => Some(RestartCondition::None),
-        "always" | "unless-stopped" => Some(RestartCondition::Any),
-        "on-failure" => Some(RestartCondition::OnFailure),
-        _ => None,
-    };
-    let attempts = attempts.parse().ok().filter(|attempts| *attempts == 0 || word == "on-failure");
-    let (Some(condition), Some(max_attempts)) = (condition, attempts) else {
-        let text = format!("{}: restart must be no, always, unless-stopped or on-failure[:N]", fields.what);
-        return fields.problems.refuse(&written.place, text);
-    };
-    let policy = RestartPolicy { condition: condition.into(), max_attempts, ..RestartPolicy::docker_default() };
-    spec.restart = Some(policy);
 }
 
-/// Reads `x-wardroom:` of a service: its executor, and how programs on the host learn that their files have changed.
-fn extension(fields: &mut Fields<'_, '_>, run: &mut v1::RunSpec) {
+/// Parses `no`, `always`, `unless-stopped` or `on-failure[:MAX_ATTEMPTS]`, as `docker compose` does.
+fn parse_restart_policy(text: &str) -> Option<RestartPolicy> {
+    let (name, max_attempts) = text.split_once(':').unwrap_or((text, "0"));
+    let condition = match name {
+        "no" | "false" => RestartCondition::None,
+        "always" | "unless-stopped" => RestartCondition::Any,
+        "on-failure" => RestartCondition::OnFailure,
+        _ => return None,
+    };
+    let max_attempts = max_attempts.parse().ok()?;
+    if max_attempts != 0 && condition != RestartCondition::OnFailure {
+        return None;
+    }
+    Some(RestartPolicy { condition: condition.into(), max_attempts, ..RestartPolicy::docker_default() })
+}
+
+/// Reads `x-wardroom:` of a service, which holds the settings that Docker does not have: `executor`, `take_over` and
+/// `reload`. The default executor runs containers.
+fn read_wardroom_extension(service_fields: &mut Fields<'_, '_>, run: &mut v1::RunSpec) {
     run.set_executor(Executor::Container);
-    let Some(mut fields) = fields.below("x-wardroom") else { return };
-    run.set_executor(fields.choice("executor").unwrap_or(Executor::Container));
-    run.take_over = fields.read("take_over", is_true).unwrap_or(false);
-    let node = fields.take("reload");
-    run.reload = fields.below("reload").and_then(|reload| self::reload(reload, node?));
-    if let Some(node) = node.filter(|_| run.reload.is_some() && run.executor() != Executor::Files) {
-        let text = format!(
-            "{}: reload applies only to `executor: files`; use x-on-change for programs that wardroom starts",
-            fields.what
-        );
-        fields.problems.refuse(&node.place, text);
+    let Some(mut fields) = service_fields.take_map("x-wardroom") else { return };
+    if let Some(executor) = fields.take_enum("executor") {
+        run.set_executor(executor);
     }
-    fields.refuse_rest(&[]);
-}
+    run.take_over = fields.take_bool("take_over");
 
-/// Reads one of `pidfile` (with `signal`), `unit`, `restart_unit` and `command`.
-fn reload(mut fields: Fields<'_, '_>, node: &Node) -> Option<v1::Reload> {
-    let pidfile = fields.text("pidfile");
-    let signal_name = fields.at("signal");
-    if let Some(at) = signal_name.as_ref().filter(|_| pidfile.is_none()) {
-        fields.problems.refuse(&at.place, format!("{}: signal applies only to pidfile; omit signal", fields.what));
-    }
-    let signal = signal_name.map_or_else(|| "SIGHUP".to_owned(), |at| signal(&at.value));
-    let mut words: Vec<String> = Vec::new();
-    if let Some(node) = fields.take("command") {
-        let command: Form<Vec<String>> = Form::Command(|words| words);
-        settings::value(&command, node, &fields.name("command"), &mut words, fields.problems);
-    }
-    let restart = fields.at("restart_unit").and_then(|unit| {
-        let how = reload::How::restart_unit(&unit.value);
-        if how.is_none() {
-            fields.problems.refuse(&unit.place, format!("{}: restart_unit is not a valid unit name", fields.what));
+    if let Some(node) = fields.take("reload") {
+        run.reload = read_reload(node, &fields.key_subject("reload"), fields.problems);
+        if run.reload.is_some() && run.executor() != Executor::Files {
+            let message = format!(
+                "{}: reload applies only to `executor: files`; use x-on-change for programs that wardroom starts",
+                fields.subject
+            );
+            fields.problems.refuse(&node.place, message);
         }
-        how
-    });
-    let ways = [
-        pidfile.map(|path| reload::How::Pidfile(v1::PidfileSignal { path, signal })),
-        fields.text("unit").map(reload::How::Unit),
-        restart,
-        (!words.is_empty()).then_some(reload::How::Command(v1::ReloadCommand { words })),
-    ];
-    let mut ways: Vec<reload::How> = ways.into_iter().flatten().collect();
-    if ways.len() != 1 {
-        let text = format!("{}: exactly one of pidfile, unit, restart_unit and command is required", fields.what);
-        fields.problems.refuse(&node.place, text);
     }
-    fields.refuse_rest(&[]);
-    if ways.len() == 1 { Some(v1::Reload { how: ways.pop() }) } else { None }
+    fields.refuse_remaining(&[]);
 }
 
-/// Checks that the executor has all that it needs, and supports all keys. Errors have the location of the key.
-fn check(service: &Service, executor: Executor, entry: &Entry, problems: &mut Problems) {
-    let what = format!("service {}", entry.key);
+/// Reads `x-wardroom.reload`, which says how programs on the host are told that their files have changed. It must have
+/// exactly one of `pidfile`, `unit`, `restart_unit` and `command`.
+fn read_reload(node: &Node, subject: &str, problems: &mut Problems) -> Option<v1::Reload> {
+    let mut fields = Fields::new(node, subject, problems);
+    let mut methods = Vec::new();
+    if let Some(pidfile) = read_pidfile_signal(&mut fields) {
+        methods.push(reload::How::Pidfile(pidfile));
+    }
+    if let Some(unit) = fields.take_text("unit") {
+        methods.push(reload::How::Unit(unit));
+    }
+    if let Some(unit) = fields.take_located_text("restart_unit") {
+        match reload::How::restart_unit(&unit.value) {
+            Some(method) => methods.push(method),
+            None => fields.problems.refuse(&unit.place, format!("{subject}: restart_unit is not a valid unit name")),
+        }
+    }
+    if let Some(command) = read_reload_command(&mut fields) {
+        methods.push(reload::How::Command(command));
+    }
+    fields.refuse_remaining(&[]);
+
+    if methods.len() != 1 {
+        let message = format!("{subject}: exactly one of pidfile, unit, restart_unit and command is required");
+        problems.refuse(&node.place, message);
+        return None;
+    }
+    Some(v1::Reload { how: methods.pop() })
+}
+
+/// Reads `pidfile` and `signal` under `reload`. The default signal is SIGHUP. A signal without a pidfile is refused.
+fn read_pidfile_signal(fields: &mut Fields<'_, '_>) -> Option<v1::PidfileSignal> {
+    match (fields.take_text("pidfile"), fields.take_located_text("signal")) {
+        (Some(path), Some(signal_name)) => Some(v1::PidfileSignal { path, signal: signal(&signal_name.value) }),
+        (Some(path), None) => Some(v1::PidfileSignal { path, signal: "SIGHUP".to_owned() }),
+        (None, Some(signal_name)) => {
+            let message = format!("{}: signal applies only to pidfile; omit signal", fields.subject);
+            fields.problems.refuse(&signal_name.place, message);
+            None
+        }
+        (None, None) => None,
+    }
+}
+
+/// Reads `command` under `reload`, which has the same syntax as a service's command. Returns `None` if it is missing
+/// or empty.
+fn read_reload_command(fields: &mut Fields<'_, '_>) -> Option<v1::ReloadCommand> {
+    let node = fields.take("command")?;
+    let form: Form<v1::ReloadCommand> = Form::Command(|command| &mut command.words);
+    let mut command = v1::ReloadCommand::default();
+    read_setting(&form, node, &fields.key_subject("command"), &mut command, fields.problems);
+    if command.words.is_empty() { None } else { Some(command) }
+}
+
+/// Refuses a process without a command, and a container without an image.
+fn check_required_keys(service: &Service, executor: Executor, problems: &mut Problems) {
+    let key = &service.key;
     let run = service.spec.run.clone().unwrap_or_default();
-    match executor {
-        Executor::Process if run.command.is_empty() => {
-            problems.refuse(&entry.place, format!("{what}: `command` is missing; a process needs one"));
-        }
-        Executor::Container if run.image.is_empty() => {
-            let text =
-                format!("{what}: `image` is missing; specify an image, or write x-wardroom: {{executor: process}}");
-            problems.refuse(&entry.place, text);
-        }
-        _ => {}
+    if executor == Executor::Process && run.command.is_empty() {
+        problems.refuse(&service.location, format!("service {key}: `command` is missing; a process needs one"));
     }
-    let deploy = entry.node.get("deploy");
-    if let Some(node) = deploy.and_then(|deploy| deploy.get("replicas")).filter(|_| service.spec.global) {
-        problems.refuse(
-            &node.place,
-            format!("{what}: deploy: mode global cannot be combined with replicas; remove one of them"),
-        );
+    if executor == Executor::Container && run.image.is_empty() {
+        let message =
+            format!("service {key}: `image` is missing; specify an image, or write x-wardroom: {{executor: process}}");
+        problems.refuse(&service.location, message);
     }
-    let health = entry.node.get("healthcheck");
-    let is_off = |node: &Node| matches!(&node.value, Value::Scalar(scalar) if switch(&scalar.text) == Ok(true));
-    if let Some(node) = health.filter(|node| node.get("test").is_some() && node.get("disable").is_some_and(is_off)) {
-        let text = format!("{what}: healthcheck: test and disable: true cannot be combined; remove one of them");
-        problems.refuse(&node.place, text);
+}
+
+/// Refuses keys that contradict each other. `node` is the YAML map from which the service was read.
+fn check_conflicting_keys(service: &Service, node: &Node, problems: &mut Problems) {
+    let key = &service.key;
+    if service.spec.global
+        && let Some(deploy) = node.get("deploy")
+        && let Some(replicas) = deploy.get("replicas")
+    {
+        let message =
+            format!("service {key}: deploy: mode global cannot be combined with replicas; remove one of them");
+        problems.refuse(&replicas.place, message);
     }
-    for field in entry.node.entries().iter().filter(|field| executor != Executor::Container && !field.node.is_null()) {
+    if let Some(health_check) = node.get("healthcheck")
+        && health_check.get("test").is_some()
+        && health_check.get("disable").is_some_and(is_true)
+    {
+        let message =
+            format!("service {key}: healthcheck: test and disable: true cannot be combined; remove one of them");
+        problems.refuse(&health_check.place, message);
+    }
+}
+
+fn is_true(node: &Node) -> bool {
+    node.as_text().is_some_and(|text| parse_bool(text) == Ok(true))
+}
+
+/// Refuses the keys of a service that need a container or a program, if its executor does not start one.
+fn check_executor_supports_keys(service: &Entry, executor: Executor, problems: &mut Problems) {
+    if executor == Executor::Container {
+        return;
+    }
+    let subject = format!("service {}", service.key);
+    let starts_no_program = matches!(executor, Executor::Files | Executor::Swarm);
+    for field in service.node.entries().iter().filter(|field| !field.node.is_null()) {
         let key = field.key.as_str();
-        let mut settings = SETTINGS.iter().filter(|setting| setting.key.split('.').next() == Some(key));
-        if OF_CONTAINERS.contains(&key) || settings.any(is_of_containers) {
-            problems.refuse(
-                &field.place,
-                format!("{what}: `{key}` requires a container; remove either this key or `executor`"),
-            );
-        } else if matches!(executor, Executor::Files | Executor::Swarm) && OF_PROGRAMS.contains(&key) {
-            let text =
-                format!("{what}: `{key}` requires a program, but `executor: {}` does not start one", executor.word());
-            problems.refuse(&field.place, text);
+        if is_container_key(key) {
+            let message = format!("{subject}: `{key}` requires a container; remove either this key or `executor`");
+            problems.refuse(&field.location, message);
+        } else if starts_no_program && PROGRAM_KEYS.contains(&key) {
+            let executor = executor.word();
+            let message =
+                format!("{subject}: `{key}` requires a program, but `executor: {executor}` does not start one");
+            problems.refuse(&field.location, message);
         }
     }
-    if executor == Executor::Process {
-        for used in service.secrets.iter().filter(|used| used.grant.target.starts_with('/')) {
-            let text = format!(
-                "{what}: the secrets of a process are always in /run/secrets; use a target without a directory"
+}
+
+/// Whether a key directly under a service, such as `image`, applies only to containers.
+fn is_container_key(key: &str) -> bool {
+    let mut settings_under_key = SETTINGS.iter().filter(|setting| setting.key.split('.').next() == Some(key));
+    EXTRA_CONTAINER_KEYS.contains(&key) || settings_under_key.any(is_of_containers)
+}
+
+/// Refuses absolute targets for a service that runs processes, because their files are always in `/run/secrets`.
+fn check_process_targets(service: &Service, problems: &mut Problems) {
+    for reference in &service.secrets {
+        if reference.grant.target.starts_with('/') {
+            let message = format!(
+                "service {}: the secrets of a process are always in /run/secrets; use a target without a directory",
+                service.key
             );
-            problems.refuse(&used.target, text);
+            problems.refuse(&reference.target_location, message);
         }
     }
 }

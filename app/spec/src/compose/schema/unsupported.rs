@@ -1,23 +1,23 @@
-//! Lists the Compose keys that are ignored or refused, with the reason. A key is refused if the service would run
-//! wrongly without it, with what to do instead. An ignored key has an empty reason if it never matters.
+//! Lists the Compose keys that wardroom ignores or refuses. A key is refused if ignoring it would make the service run
+//! incorrectly, and its reason then says what to do instead.
 
-use crate::compose::fields::{KeyReason, Reasons};
+use crate::compose::fields::{KeyReason, KeyReasons};
 
-pub const TOP: Reasons<'static> = &[
+pub const REFUSED_TOP_LEVEL_KEYS: KeyReasons<'static> = &[
     KeyReason { keys: "include", reason: "pass each file with its own -c" },
     KeyReason { keys: "models", reason: "start them as services" },
 ];
 
-pub const SERVICE: Reasons<'static> = &[
+pub const REFUSED_SERVICE_KEYS: KeyReasons<'static> = &[
     KeyReason { keys: "extends", reason: "repeat the keys, or share them with a YAML anchor" },
     KeyReason { keys: "gpus", reason: "list the devices under `devices:`" },
     KeyReason { keys: "label_file", reason: "list the labels under `labels:`" },
     KeyReason { keys: "volumes_from", reason: "list the volumes under `volumes:` of both services" },
 ];
 
-/// Ignored with a note, as in `docker stack`.
-pub const WITHOUT_EFFECT: Reasons<'static> = &[
-    // Names always resolve to the tasks themselves, as with the endpoint mode dnsrr.
+/// The keys of a service that are ignored, as in `docker stack`. Each causes a warning unless its reason is empty.
+pub const IGNORED_SERVICE_KEYS: KeyReasons<'static> = &[
+    // The endpoint mode does not matter, because service names always resolve directly to the tasks, as with `dnsrr`.
     KeyReason { keys: "annotations attach cgroup deploy.endpoint_mode develop expose uts", reason: "" },
     KeyReason { keys: "build", reason: "wardroom does not build images" },
     KeyReason { keys: "container_name", reason: "tasks are named by service and slot" },

@@ -3,120 +3,135 @@
 use wardroom_api::v1::{self, MountKind};
 use wardroom_engine::settings::MOUNT;
 
-use super::{Declared, standing};
-use crate::compose::fields::{At, Fields, KeyReason, Reasons, at, text_or_texts};
+use super::{Declaration, Identity, read_identity};
+use crate::compose::fields::{At, Fields, KeyReason, KeyReasons, read_text, read_text_or_list};
 use crate::compose::problem::Problems;
-use crate::compose::settings::Keys;
+use crate::compose::settings::KeyTable;
 use crate::compose::yaml_tree::{Entry, Node, Value};
-use crate::mounts::{normal, short_mount};
+use crate::mounts::{short_mount, trim_trailing_slashes};
 use crate::size;
 
-const IGNORED: Reasons<'static> = &[
+const IGNORED_MOUNT_KEYS: KeyReasons<'static> = &[
     KeyReason { keys: "consistency bind.recursive", reason: "" },
     KeyReason { keys: "bind.create_host_path", reason: "the directory must already exist" },
 ];
-const REFUSED: Reasons<'static> = &[
+const REFUSED_MOUNT_KEYS: KeyReasons<'static> = &[
     KeyReason { keys: "image", reason: "mount a volume or a directory" },
     KeyReason { keys: "volume.subpath", reason: "mount the whole volume" },
 ];
 
-/// Reads an entry under the top-level `volumes:`, whose settings are those of its mounts.
-pub fn declared(entry: &Entry, problems: &mut Problems) -> Declared<v1::Mount> {
-    let mut fields = Fields::of(&entry.node, format!("volume {}", entry.key), problems);
-    let (name, external) = standing(&mut fields);
-    let own = v1::Mount {
-        driver: fields.text("driver").filter(|driver| driver != "default").unwrap_or_default(),
-        driver_options: fields.labels("driver_opts"),
-        volume_labels: fields.labels("labels"),
+/// Reads an entry under the top-level `volumes:`. Its settings are returned as a mount, because the API stores the
+/// settings of a volume in each mount that uses it.
+pub fn read_declaration(entry: &Entry, problems: &mut Problems) -> Declaration<v1::Mount> {
+    let mut fields = Fields::new(&entry.node, format!("volume {}", entry.key), problems);
+    let Identity { name, is_external } = read_identity(&mut fields);
+    let mut settings = v1::Mount {
+        driver: fields.take_text("driver").unwrap_or_default(),
+        driver_options: fields.take_labels("driver_opts"),
+        volume_labels: fields.take_labels("labels"),
         ..v1::Mount::default()
     };
-    fields.refuse_rest(&[]);
-    Declared { name, external, own }
+    if settings.driver == "default" {
+        settings.driver.clear();
+    }
+    fields.refuse_remaining(&[]);
+    Declaration { name, is_external, settings }
 }
 
-/// Reads `volumes:` of a service. The source of a bind mount may be relative or below `~`, that of a volume is a key
-/// under the top-level `volumes:`. Two mounts with the same target are refused with both locations.
-pub fn used(nodes: &[Node], service: &str, problems: &mut Problems) -> Vec<At<v1::Mount>> {
+/// Reads `volumes:` of a service. The sources are not resolved yet: a bind mount may still have a relative path, and a
+/// volume has its key under the top-level `volumes:`.
+pub fn read_mounts(elements: &[Node], service_key: &str, problems: &mut Problems) -> Vec<At<v1::Mount>> {
+    let subject = format!("service {service_key}: volume");
     let mut mounts = Vec::new();
-    for node in nodes {
-        let found = match &node.value {
-            Value::Scalar(_) => short(node, service, problems),
-            _ => long(node, service, problems),
+    for element in elements {
+        let mount = match &element.value {
+            Value::Scalar(_) => read_short_form(element, &subject, problems),
+            _ => read_long_form(element, &subject, problems),
         };
-        if let Some(mount) = found {
-            put(mount, &mut mounts, service, problems);
+        if let Some(mount) = mount {
+            add_mount(At::new(element.place.clone(), mount), &mut mounts, service_key, problems);
         }
     }
     mounts
 }
 
-/// Reads `tmpfs:` of a service: one path or several, each with options after a colon.
-pub fn tmpfs(node: &Node, service: &str, mounts: &mut Vec<At<v1::Mount>>, problems: &mut Problems) {
-    let what = format!("service {service}: tmpfs");
-    for written in text_or_texts(node, &what, problems) {
-        let (target, options) = written.value.split_once(':').unwrap_or((&written.value, ""));
-        let mut mount = v1::Mount { kind: MountKind::Tmpfs.into(), target: normal(target), ..v1::Mount::default() };
-        for option in options.split(',').filter(|option| !option.is_empty()) {
-            match option.split_once('=') {
-                Some(("size", size)) => match size::bytes(size) {
-                    Ok(bytes) => mount.tmpfs_bytes = bytes,
-                    Err(error) => problems.refuse(&written.place, format!("{what}: {error}")),
-                },
-                Some(("mode", mode)) => match u32::from_str_radix(mode, 8) {
-                    Ok(mode) => mount.tmpfs_mode = mode,
-                    Err(_) => problems.refuse(&written.place, format!("{what}: mode must be octal, such as 1777")),
-                },
-                _ if option == "ro" => mount.read_only = true,
-                _ => {}
-            }
-        }
-        put(At { place: written.place, value: mount }, mounts, service, problems);
+/// Reads `tmpfs:` of a service, which has one or more `TARGET[:OPTIONS]`, and adds those mounts to `mounts`.
+pub fn read_tmpfs_mounts(node: &Node, service_key: &str, mounts: &mut Vec<At<v1::Mount>>, problems: &mut Problems) {
+    let subject = format!("service {service_key}: tmpfs");
+    for text in read_text_or_list(node, &subject, problems) {
+        let mount = parse_tmpfs(&text, &subject, problems);
+        add_mount(At::new(text.place, mount), mounts, service_key, problems);
     }
 }
 
-fn put(mount: At<v1::Mount>, mounts: &mut Vec<At<v1::Mount>>, service: &str, problems: &mut Problems) {
-    let what = format!("service {service}: volume");
+/// Parses a tmpfs mount such as `/tmp:size=64m,mode=1777`. Options other than `size`, `mode` and `ro` are ignored.
+fn parse_tmpfs(text: &At<String>, subject: &str, problems: &mut Problems) -> v1::Mount {
+    let (target, options) = text.value.split_once(':').unwrap_or((&text.value, ""));
+    let mut mount =
+        v1::Mount { kind: MountKind::Tmpfs.into(), target: trim_trailing_slashes(target), ..v1::Mount::default() };
+    for option in options.split(',') {
+        match option.split_once('=') {
+            Some(("size", size)) => match size::parse_bytes(size) {
+                Ok(bytes) => mount.tmpfs_bytes = bytes,
+                Err(error) => problems.refuse(&text.place, format!("{subject}: {error}")),
+            },
+            Some(("mode", mode)) => match u32::from_str_radix(mode, 8) {
+                Ok(mode) => mount.tmpfs_mode = mode,
+                Err(_) => problems.refuse(&text.place, format!("{subject}: mode must be octal, such as 1777")),
+            },
+            None if option == "ro" => mount.read_only = true,
+            _ => {}
+        }
+    }
+    mount
+}
+
+/// Adds a mount to `mounts`, or reports an error if its target is relative or is already used by another mount.
+fn add_mount(mount: At<v1::Mount>, mounts: &mut Vec<At<v1::Mount>>, service_key: &str, problems: &mut Problems) {
+    let subject = format!("service {service_key}: volume");
     let target = &mount.value.target;
     if !target.starts_with('/') {
-        problems.refuse(&mount.place, format!("{what}: the target must be an absolute path"));
-    } else if let Some(other) = mounts.iter().find(|other| other.value.target == *target) {
-        let text = format!("{what}: {target} is mounted twice; the other entry is at {}", other.place);
-        problems.refuse(&mount.place, text);
+        problems.refuse(&mount.place, format!("{subject}: the target must be an absolute path"));
+    } else if let Some(earlier) = mounts.iter().find(|earlier| earlier.value.target == *target) {
+        let message = format!("{subject}: {target} is mounted twice; the other entry is at {}", earlier.place);
+        problems.refuse(&mount.place, message);
     } else {
         mounts.push(mount);
     }
 }
 
-/// Reads `SOURCE:TARGET[:OPTIONS]`, or `TARGET` alone.
-fn short(node: &Node, service: &str, problems: &mut Problems) -> Option<At<v1::Mount>> {
-    let what = format!("service {service}: volume");
-    let written = at(node, &what, problems)?;
-    let (mount, unknown) = match short_mount(&written.value) {
+/// Reads a mount that is written as `SOURCE:TARGET[:OPTIONS]`, or as `TARGET` alone.
+fn read_short_form(node: &Node, subject: &str, problems: &mut Problems) -> Option<v1::Mount> {
+    let text = read_text(node, subject, problems)?;
+    let (mount, unknown_options) = match short_mount(&text) {
         Ok(parsed) => parsed,
         Err(error) => {
-            problems.refuse(&node.place, format!("{what}: {error}"));
+            problems.refuse(&node.place, format!("{subject}: {error}"));
             return None;
         }
     };
-    for option in unknown {
-        problems.warn(&node.place, format!("{what}: the option `{option}` is unknown and ignored"));
+    for option in unknown_options {
+        problems.warn(&node.place, format!("{subject}: the option `{option}` is unknown and ignored"));
     }
-    Some(At { place: node.place.clone(), value: mount })
+    Some(mount)
 }
 
-fn long(node: &Node, service: &str, problems: &mut Problems) -> Option<At<v1::Mount>> {
-    let what = format!("service {service}: volume");
+/// Reads a mount that is written as a map, with keys such as `type`, `source` and `target`.
+fn read_long_form(node: &Node, subject: &str, problems: &mut Problems) -> Option<v1::Mount> {
     let mut mount = v1::Mount::default();
-    Keys::of(MOUNT, IGNORED, REFUSED).read_all(Fields::of(node, what.clone(), problems), &mut mount);
-    mount.target = normal(&mount.target);
-    let invalid = match (mount.kind(), mount.source.is_empty()) {
-        (kind, _) if kind == MountKind::Unspecified || mount.target.is_empty() => {
-            "type (bind, volume or tmpfs) and target are required"
-        }
-        (MountKind::Bind, true) => "a bind mount requires a source, which is the directory on the host",
-        (MountKind::Tmpfs, false) => "a tmpfs cannot have a source; omit the source",
-        _ => return Some(At { place: node.place.clone(), value: mount }),
+    let table = KeyTable::new(MOUNT, IGNORED_MOUNT_KEYS, REFUSED_MOUNT_KEYS);
+    table.read_whole_map(Fields::new(node, subject, problems), &mut mount);
+    mount.target = trim_trailing_slashes(&mount.target);
+
+    let reason = if mount.kind() == MountKind::Unspecified || mount.target.is_empty() {
+        "type (bind, volume or tmpfs) and target are required"
+    } else if mount.kind() == MountKind::Bind && mount.source.is_empty() {
+        "a bind mount requires a source, which is the directory on the host"
+    } else if mount.kind() == MountKind::Tmpfs && !mount.source.is_empty() {
+        "a tmpfs cannot have a source; omit the source"
+    } else {
+        return Some(mount);
     };
-    problems.refuse(&node.place, format!("{what}: {invalid}"));
+    problems.refuse(&node.place, format!("{subject}: {reason}"));
     None
 }
