@@ -12,7 +12,7 @@ use zeroize::Zeroizing;
 
 use super::env_mistakes::{WrappedBase64Detector, refuse_encrypted_file, refuse_encrypted_values};
 use super::fields::At;
-use super::inserted::InsertionBudget;
+use super::insertion_budget::InsertionBudget;
 use super::interpolate::{Lookup, interpolate_text};
 use super::problem::Problems;
 use super::yaml_tree::SourceLocation;

@@ -2,7 +2,7 @@
 //! does not read a `.env` file. Keys stay unchanged, and so do the values of other programs' `x-` extensions.
 
 use super::fields::is_foreign_extension;
-use super::inserted::InsertionBudget;
+use super::insertion_budget::InsertionBudget;
 use super::problem::Problems;
 use super::yaml_number::normalize_number;
 use super::yaml_tree::{Node, Scalar, SourceLocation, Value, is_null_literal};

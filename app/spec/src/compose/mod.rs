@@ -14,7 +14,7 @@ mod env_mistakes;
 mod fields;
 mod file_mode;
 mod from_spec;
-mod inserted;
+mod insertion_budget;
 mod interpolate;
 mod merge;
 mod override_file;

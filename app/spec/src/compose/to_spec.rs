@@ -7,7 +7,7 @@ use std::sync::Arc;
 use wardroom_api::v1::{self, Executor};
 
 use super::fields::{At, Pairs};
-use super::inserted::InsertionBudget;
+use super::insertion_budget::InsertionBudget;
 use super::interpolate::Lookup;
 use super::problem::Problems;
 use super::resolve::{resolve_mounts, resolve_networks, undefined_reference_message};
