@@ -11,10 +11,10 @@ use sha2::{Digest, Sha256};
 use wardroom_keys::{SecretBytes, hex};
 use zeroize::Zeroizing;
 
-use crate::field::pick;
+use crate::field::pick_field;
 use crate::http_client::HttpResponse;
 use crate::instance_role::{self, Keys};
-use crate::{Definition, Key, Kind, LISTED_MAX, SourceError, SourceRequest, shown};
+use crate::{Definition, Key, Kind, LISTED_MAX, SourceError, SourceRequest, sanitize};
 
 const JSON: &str = "application/x-amz-json-1.1";
 /// A name that does not exist. The error for it shows whether the login is valid.
@@ -102,25 +102,25 @@ pub(crate) async fn read(
     if is_store {
         query["WithDecryption"] = true.into();
     }
-    let answer = ask(request, service, target, &query).await?;
-    if answer.status != 200 {
-        let refused = Refused::of(&answer);
+    let response = ask(request, service, target, &query).await?;
+    if response.status != 200 {
+        let refused = Refused::of(&response);
         let is_good_login = path.is_empty() && AFTER_LOGIN.contains(&refused.kind.as_str());
         return if is_good_login {
             Ok(SecretBytes::default())
         } else {
-            Err(refused.error(answer.status, &name, request.definition))
+            Err(refused.error(response.status, &name, request.definition))
         };
     }
     let found: ValueResponse =
-        serde_json::from_slice(answer.body.expose()).map_err(|_| foreign(200, request.definition))?;
+        serde_json::from_slice(response.body.expose()).map_err(|_| foreign(200, request.definition))?;
     if let Some(binary) = found.secret_binary {
         let bytes = STANDARD.decode(binary.as_bytes());
         let bytes = SecretBytes::new(bytes.map_err(|_| "its binary value is not base64")?);
-        return pick(bytes.expose(), field);
+        return pick_field(bytes.expose(), field);
     }
     let text = found.secret_string.or(found.parameter.map(|parameter| parameter.value));
-    pick(text.as_ref().map_or("", |text| text.as_str()), field)
+    pick_field(text.as_ref().map_or("", |text| text.as_str()), field)
 }
 
 async fn ask(
@@ -138,7 +138,7 @@ async fn ask(
     let endpoint = request.definition.get(Key::Endpoint).map_or_else(usual, str::to_owned);
     let uri: Uri = format!("{}/", endpoint.trim_end_matches('/'))
         .parse()
-        .map_err(|_| format!("{} is not a valid address", shown(&endpoint)))?;
+        .map_err(|_| format!("{} is not a valid address", sanitize(&endpoint)))?;
     let time = Timestamp::now().strftime("%Y%m%dT%H%M%SZ").to_string();
     let host = uri.authority().map_or("", |authority| authority.as_str()).to_owned();
     // Sorted by name, because the signature requires that.
@@ -154,7 +154,7 @@ async fn ask(
     for (name, value) in headers {
         http_request = http_request.header(name, value);
     }
-    request.web.ask(http_request.body(Bytes::from(query))).await
+    request.http.ask(http_request.body(Bytes::from(query))).await
 }
 
 /// A page of either service's list. An empty page may be followed by others.
@@ -185,11 +185,12 @@ pub(crate) async fn list(request: &SourceRequest<'_>, prefix: &str) -> Result<Ve
     };
     let mut names = Vec::new();
     loop {
-        let answer = ask(request, service, service.list, &query).await?;
-        if answer.status != 200 {
-            return Err(Refused::of(&answer).error(answer.status, prefix, request.definition));
+        let response = ask(request, service, service.list, &query).await?;
+        if response.status != 200 {
+            return Err(Refused::of(&response).error(response.status, prefix, request.definition));
         }
-        let page: Page = serde_json::from_slice(answer.body.expose()).map_err(|_| foreign(200, request.definition))?;
+        let page: Page =
+            serde_json::from_slice(response.body.expose()).map_err(|_| foreign(200, request.definition))?;
         names.extend(page.secret_list.into_iter().map(|named| named.name));
         match page.next_token {
             Some(next) if names.len() <= LISTED_MAX => query["NextToken"] = next.into(),
@@ -208,8 +209,8 @@ fn foreign(status: u16, definition: &Definition) -> SourceError {
 
 impl Refused {
     /// AWS names the error in the response. The status is 400 for nearly all of them.
-    fn of(answer: &HttpResponse) -> Self {
-        let mut error: Self = serde_json::from_slice(answer.body.expose()).unwrap_or_default();
+    fn of(response: &HttpResponse) -> Self {
+        let mut error: Self = serde_json::from_slice(response.body.expose()).unwrap_or_default();
         if let Some((_, kind)) = error.kind.rsplit_once('#') {
             error.kind = kind.to_owned();
         }
@@ -218,8 +219,8 @@ impl Refused {
 
     fn error(&self, status: u16, name: &str, definition: &Definition) -> SourceError {
         let message = if self.message.is_empty() { &self.also_message } else { &self.message };
-        let name = shown(name);
-        let message = shown(message);
+        let name = sanitize(name);
+        let message = sanitize(message);
         match self.kind.as_str() {
             "ResourceNotFoundException" | "ParameterNotFound" => SourceError::missing(format!("{name} does not exist")),
             "AccessDeniedException" => {
@@ -234,7 +235,7 @@ impl Refused {
             }
             "" if status == 403 => SourceError::denied("the credentials were rejected".to_owned()),
             "" => foreign(status, definition),
-            kind => format!("{}: {message}", shown(kind)).into(),
+            kind => format!("{}: {message}", sanitize(kind)).into(),
         }
     }
 }

@@ -9,10 +9,10 @@ use serde::de::DeserializeOwned;
 use wardroom_keys::SecretBytes;
 use zeroize::Zeroizing;
 
-use crate::field::pick;
+use crate::field::pick_field;
 use crate::http_client::{HttpResponse, encoded};
 use crate::token_cache::Token;
-use crate::{Key, LISTED_MAX, SourceError, SourceRequest, instance_role, shown};
+use crate::{Key, LISTED_MAX, SourceError, SourceRequest, instance_role, sanitize};
 
 /// The hosts of vaults in each national cloud, and the server that issues their tokens.
 const CLOUDS: [(&str, &str); 3] = [
@@ -75,38 +75,40 @@ pub(crate) async fn read(
     let endpoint = request.definition.need(Key::Endpoint)?.trim_end_matches('/');
     let address = |name: &str| format!("{endpoint}/secrets/{name}?api-version={VERSION}");
     if request.is_test {
-        let answer = get(request, &address(MISSING_NAME)).await?;
-        return match (answer.status, inner_code(&refused(&answer))) {
-            (403, "ForbiddenByFirewall" | "ForbiddenByConnection") => Err(words(&answer, "the vault")),
+        let response = get(request, &address(MISSING_NAME)).await?;
+        return match (response.status, inner_code(&refused(&response))) {
+            (403, "ForbiddenByFirewall" | "ForbiddenByConnection") => Err(words(&response, "the vault")),
             // The login may still have permissions for single secrets.
             (200 | 403 | 404, _) => Ok(SecretBytes::default()),
-            _ => Err(words(&answer, "the vault")),
+            _ => Err(words(&response, "the vault")),
         };
     }
     let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"-/".contains(&byte);
     if !path.bytes().all(fits) {
-        return Err(format!("{} is not a valid name; names can contain only letters, digits and -", shown(path)).into());
+        return Err(
+            format!("{} is not a valid name; names can contain only letters, digits and -", sanitize(path)).into()
+        );
     }
     let found: SecretResponse = ask(request, &address(path), path).await?;
-    pick(&found.value, field)
+    pick_field(&found.value, field)
 }
 
 async fn get(request: &SourceRequest<'_>, query: &str) -> Result<HttpResponse, SourceError> {
     let token = log_in(request).await?;
     let http_request = Request::get(query).header("authorization", format!("Bearer {}", token.as_str()));
-    let answer = request.web.ask(http_request.body(Bytes::new())).await?;
-    if answer.status == 401 {
-        request.logins.forget(request.definition);
+    let response = request.http.ask(http_request.body(Bytes::new())).await?;
+    if response.status == 401 {
+        request.token_cache.forget(request.definition);
     }
-    Ok(answer)
+    Ok(response)
 }
 
 async fn ask<T: DeserializeOwned>(request: &SourceRequest<'_>, query: &str, about: &str) -> Result<T, SourceError> {
-    let answer = get(request, query).await?;
-    if answer.status != 200 {
-        return Err(words(&answer, about));
+    let response = get(request, query).await?;
+    if response.status != 200 {
+        return Err(words(&response, about));
     }
-    serde_json::from_slice(answer.body.expose()).map_err(|_| SourceError::foreign(answer.status, "Azure"))
+    serde_json::from_slice(response.body.expose()).map_err(|_| SourceError::foreign(response.status, "Azure"))
 }
 
 pub(crate) async fn list(request: &SourceRequest<'_>, prefix: &str) -> Result<Vec<String>, SourceError> {
@@ -151,31 +153,31 @@ fn cloud(endpoint: &str) -> (String, &'static str) {
 }
 
 async fn log_in(request: &SourceRequest<'_>) -> Result<Token, SourceError> {
-    if let Some(token) = request.logins.get(request.definition) {
+    if let Some(token) = request.token_cache.get(request.definition) {
         return Ok(token);
     }
     let (resource, authority) = cloud(request.definition.need(Key::Endpoint)?);
-    let answer = match request.definition.get(Key::Role) {
+    let response = match request.definition.get(Key::Role) {
         Some(_) => instance_role::azure(request, &encoded(&resource).replace('/', "%2F")).await?,
         None => as_application(request, &resource, authority).await?,
     };
-    let logged_in: Result<LoggedIn, _> = serde_json::from_slice(answer.body.expose());
+    let logged_in: Result<LoggedIn, _> = serde_json::from_slice(response.body.expose());
     let Ok(logged_in) = logged_in else {
         #[derive(Default, Deserialize)]
         struct Said {
             #[serde(default)]
             error_description: String,
         }
-        let said: Said = serde_json::from_slice(answer.body.expose()).unwrap_or_default();
-        let said = said.error_description.lines().next().map(shown).unwrap_or_default();
+        let said: Said = serde_json::from_slice(response.body.expose()).unwrap_or_default();
+        let said = said.error_description.lines().next().map(sanitize).unwrap_or_default();
         return Err(SourceError::denied(format!(
             "the credentials were rejected with status {}: {said}",
-            answer.status
+            response.status
         )));
     };
     let life = &logged_in.expires_in;
     let life = life.as_u64().or_else(|| life.as_str()?.parse().ok()).unwrap_or(0);
-    request.logins.keep(request.definition, &logged_in.access_token, Duration::from_secs(life), None);
+    request.token_cache.keep(request.definition, &logged_in.access_token, Duration::from_secs(life), None);
     Ok(logged_in.access_token)
 }
 
@@ -195,29 +197,29 @@ async fn as_application(
     );
     let http_request = Request::post(format!("{authority}/{}/oauth2/v2.0/token", text(Key::Tenant)?))
         .header("content-type", "application/x-www-form-urlencoded");
-    request.web.ask(http_request.body(Bytes::from(body))).await
+    request.http.ask(http_request.body(Bytes::from(body))).await
 }
 
-fn refused(answer: &HttpResponse) -> Reason {
-    serde_json::from_slice::<Refused>(answer.body.expose()).unwrap_or_default().error
+fn refused(response: &HttpResponse) -> Reason {
+    serde_json::from_slice::<Refused>(response.body.expose()).unwrap_or_default().error
 }
 
 fn inner_code(error: &Reason) -> &str {
     error.innererror.as_ref().map_or("", |inner| inner.code.as_str())
 }
 
-fn words(answer: &HttpResponse, path: &str) -> SourceError {
-    let error = refused(answer);
-    let path = shown(path);
-    match (answer.status, inner_code(&error)) {
+fn words(response: &HttpResponse, path: &str) -> SourceError {
+    let error = refused(response);
+    let path = sanitize(path);
+    match (response.status, inner_code(&error)) {
         (_, "SecretDisabled") => SourceError::missing(format!("{path} is disabled")),
         (404, _) => SourceError::missing(format!("{path} does not exist")),
         (403, _) => {
-            SourceError::denied(format!("the credentials are not allowed to read {path}: {}", shown(&error.message)))
+            SourceError::denied(format!("the credentials are not allowed to read {path}: {}", sanitize(&error.message)))
         }
         (429, _) => SourceError::status(429),
         (status, _) if error.code.is_empty() => SourceError::foreign(status, "Azure"),
-        _ => format!("{}: {}", shown(&error.code), shown(&error.message)).into(),
+        _ => format!("{}: {}", sanitize(&error.code), sanitize(&error.message)).into(),
     }
 }
 
@@ -226,14 +228,14 @@ mod tests {
     #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
     use super::*;
-    use crate::server_tests::{Turn, played};
+    use crate::server_tests::{Exchange, start_server};
     use crate::{Kind, Sources};
 
     /// The scopes are from Microsoft's list of national clouds, `AzureKeyVaultServiceEndpointResourceId`.
     #[tokio::test]
     async fn a_token_is_for_the_cloud_of_the_vault() {
         const GIVEN: &str = r#"{"access_token":"tok","expires_in":3600}"#;
-        let clouds: [(&str, &'static [Turn]); 3] = [
+        let clouds: [(&str, &'static [Exchange]); 3] = [
             ("https://shop.vault.azure.net", &[("scope=https%3A%2F%2Fvault.azure.net%2F.default", 200, GIVEN)]),
             ("https://Shop.vault.azure.cn/", &[("scope=https%3A%2F%2Fvault.azure.cn%2F.default", 200, GIVEN)]),
             (
@@ -241,9 +243,9 @@ mod tests {
                 &[("scope=https%3A%2F%2Fvault.usgovcloudapi.net%2F.default", 200, GIVEN)],
             ),
         ];
-        for (endpoint, turns) in clouds {
+        for (endpoint, exchanges) in clouds {
             let with = [(Key::Endpoint, endpoint), (Key::Tenant, "t"), (Key::Client, "c"), (Key::ClientSecret, "s")];
-            let (definition, server) = played(Kind::AzureKv, &with, turns).await;
+            let (definition, server) = start_server(Kind::AzureKv, &with, exchanges).await;
             log_in(&Sources::default().request(&definition).unwrap()).await.unwrap();
             server.await.unwrap();
         }

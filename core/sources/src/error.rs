@@ -47,7 +47,7 @@ impl SourceError {
     }
 
     /// Puts the text into a longer one.
-    pub(crate) fn within(self, text: impl FnOnce(&str) -> String) -> Self {
+    pub(crate) fn map_text(self, text: impl FnOnce(&str) -> String) -> Self {
         Self { text: text(&self.text), ..self }
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::value::RawValue;
 use wardroom_keys::SecretBytes;
 
-use crate::{SourceError, shown};
+use crate::{SourceError, sanitize};
 
 /// How many field names an error lists.
 const NAMED: usize = 10;
@@ -23,7 +23,7 @@ fn find(fields: &Fields, name: &str) -> Option<Box<RawValue>> {
 }
 
 /// Returns the whole value, or one field of it. Numbers keep the source's notation.
-pub(crate) fn pick(found: impl AsRef<[u8]>, field: Option<&str>) -> Result<SecretBytes, SourceError> {
+pub(crate) fn pick_field(found: impl AsRef<[u8]>, field: Option<&str>) -> Result<SecretBytes, SourceError> {
     let found = found.as_ref();
     let Some(name) = field else {
         return Ok(SecretBytes::new(found.to_vec()));
@@ -31,12 +31,12 @@ pub(crate) fn pick(found: impl AsRef<[u8]>, field: Option<&str>) -> Result<Secre
     let fields: Fields =
         serde_json::from_slice(found).map_err(|_| "the value is not a JSON object, so it has no fields")?;
     let Some(value) = find(&fields, name) else {
-        let names: Vec<String> = fields.keys().take(NAMED).map(|name| shown(name)).collect();
+        let names: Vec<String> = fields.keys().take(NAMED).map(|name| sanitize(name)).collect();
         let names = names.join(", ");
-        return Err(SourceError::missing(format!("the value has no field {}; its fields are {names}", shown(name))));
+        return Err(SourceError::missing(format!("the value has no field {}; its fields are {names}", sanitize(name))));
     };
     match value.get() {
-        "null" => Err(SourceError::missing(format!("the field {} is null", shown(name)))),
+        "null" => Err(SourceError::missing(format!("the field {} is null", sanitize(name)))),
         raw if raw.starts_with('"') => {
             let text: String = serde_json::from_str(raw).map_err(|error| error.to_string())?;
             Ok(SecretBytes::new(text.into_bytes()))
@@ -49,10 +49,10 @@ pub(crate) fn pick(found: impl AsRef<[u8]>, field: Option<&str>) -> Result<Secre
 mod tests {
     #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
-    use super::pick;
+    use super::pick_field;
 
     fn picked(text: &str, field: &str) -> Result<Vec<u8>, String> {
-        pick(text, Some(field)).map(|value| value.expose().to_vec()).map_err(|error| error.text)
+        pick_field(text, Some(field)).map(|value| value.expose().to_vec()).map_err(|error| error.text)
     }
 
     #[test]

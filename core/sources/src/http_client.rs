@@ -21,7 +21,7 @@ use tokio_rustls::client::TlsStream;
 use wardroom_keys::SecretBytes;
 use zeroize::Zeroizing;
 
-use crate::{SourceError, masking, proxy, shown};
+use crate::{SourceError, masking, proxy, sanitize};
 
 /// The time limit for a request, from the connection to the end of the response.
 const TIMEOUT: Duration = Duration::from_secs(15);
@@ -34,7 +34,7 @@ pub(crate) struct HttpResponse {
     pub(crate) body: SecretBytes,
 }
 
-pub(crate) struct Web {
+pub(crate) struct HttpClient {
     tls: TlsConnector,
     /// What the user can do if a server's CA is not trusted.
     untrusted: &'static str,
@@ -42,7 +42,7 @@ pub(crate) struct Web {
     secrets: Vec<Zeroizing<String>>,
 }
 
-impl Web {
+impl HttpClient {
     /// `roots` replace the CAs that this machine trusts. `certificate` is a client certificate with its key. Both are
     /// PEM.
     pub(crate) fn with(roots: Option<&str>, certificate: Option<&str>) -> Result<Self, SourceError> {
@@ -93,7 +93,7 @@ impl Web {
         let request = request.map_err(|error| error.to_string())?;
         let host = host_of(request.uri())?.to_owned();
         let secrets = [masking::tokens(request.headers()), self.secrets.clone()].concat();
-        let HttpResponse { status, headers, body } = in_time(&host, self.ask_without_limit(request)).await?;
+        let HttpResponse { status, headers, body } = with_timeout(&host, self.ask_without_limit(request)).await?;
         Ok(HttpResponse { status, headers, body: if status < 300 { body } else { masking::masked(body, &secrets) } })
     }
 
@@ -103,7 +103,9 @@ impl Web {
         let is_secure = match uri.scheme_str() {
             Some("https") => true,
             Some("http") => false,
-            _ => return Err(format!("{} is not a valid address; write https://HOST", shown(&uri.to_string())).into()),
+            _ => {
+                return Err(format!("{} is not a valid address; write https://HOST", sanitize(&uri.to_string())).into());
+            }
         };
         let port = port_of(&uri, if is_secure { 443 } else { 80 })?;
         let stream = match proxy::of(&uri, &|name| std::env::var(name).ok())? {
@@ -124,7 +126,7 @@ impl Web {
 }
 
 /// Limits the time of a request or a login.
-pub(crate) async fn in_time<T>(
+pub(crate) async fn with_timeout<T>(
     host: &str,
     asked: impl Future<Output = Result<T, SourceError>>,
 ) -> Result<T, SourceError> {
@@ -147,7 +149,7 @@ fn address(host: &str) -> Option<IpAddr> {
 }
 
 /// The CAs that this machine trusts.
-pub(crate) fn of_machine() -> &'static [CertificateDer<'static>] {
+pub(crate) fn system_roots() -> &'static [CertificateDer<'static>] {
     static MACHINE: OnceLock<Vec<CertificateDer<'static>>> = OnceLock::new();
     MACHINE.get_or_init(|| {
         let mut roots = rustls_native_certs::load_native_certs().certs;
@@ -159,7 +161,7 @@ pub(crate) fn of_machine() -> &'static [CertificateDer<'static>] {
 
 fn machine_store() -> RootCertStore {
     let mut store = RootCertStore::empty();
-    store.add_parsable_certificates(of_machine().iter().cloned());
+    store.add_parsable_certificates(system_roots().iter().cloned());
     store
 }
 
@@ -172,7 +174,7 @@ fn with_roots(mut store: RootCertStore, pem: &str) -> Result<RootCertStore, Sour
 }
 
 fn host_of(uri: &Uri) -> Result<&str, SourceError> {
-    uri.host().ok_or_else(|| format!("{} has no host", shown(&uri.to_string())).into())
+    uri.host().ok_or_else(|| format!("{} has no host", sanitize(&uri.to_string())).into())
 }
 
 /// `Uri` reports a port that is out of range as absent, so the request would go to the default one.
@@ -214,20 +216,20 @@ async fn exchange(
     }
     let (mut sender, connection) =
         hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(|error| failed(&error))?;
-    let answer = async {
-        let answer = sender.send_request(request.map(Full::new)).await;
-        let answer = answer.map_err(|error| failed(&error))?;
-        let status = answer.status().as_u16();
-        let headers = answer.headers().clone();
-        let body = Limited::new(answer.into_body(), LONGEST_ANSWER).collect().await;
+    let response = async {
+        let response = sender.send_request(request.map(Full::new)).await;
+        let response = response.map_err(|error| failed(&error))?;
+        let status = response.status().as_u16();
+        let headers = response.headers().clone();
+        let body = Limited::new(response.into_body(), LONGEST_ANSWER).collect().await;
         let body = body.map_err(|_| format!("the response of {host} is too long or incomplete"))?;
         Ok(HttpResponse { status, headers, body: SecretBytes::new(body.to_bytes().into()) })
     };
-    tokio::pin!(answer);
+    tokio::pin!(response);
     tokio::select! {
-        answer = &mut answer => answer,
+        response = &mut response => response,
         // When the connection has ended, the response is complete or has failed.
-        _ended = connection => answer.await,
+        _ended = connection => response.await,
     }
 }
 

@@ -35,10 +35,10 @@ pub(crate) struct Keys {
 pub(crate) async fn aws(request: &SourceRequest<'_>, role: &str) -> Result<Keys, SourceError> {
     let read =
         |text: &str| serde_json::from_str::<Keys>(text).map_err(|_| "the response contains no role credentials".into());
-    if let Some(known) = request.logins.get(request.definition) {
+    if let Some(known) = request.token_cache.get(request.definition) {
         return read(&known);
     }
-    let answer = if role == "container" {
+    let response = if role == "container" {
         container(request).await?
     } else {
         let at = request.definition.get(Key::RoleEndpoint).unwrap_or(INSTANCE);
@@ -49,11 +49,11 @@ pub(crate) async fn aws(request: &SourceRequest<'_>, role: &str) -> Result<Keys,
         let name = name.lines().next().unwrap_or_default();
         ask(request, Method::GET, &format!("{at}/{OF_AWS}{name}"), &by).await?
     };
-    let answer = text(&answer)?;
-    let keys = read(&answer)?;
+    let response = text(&response)?;
+    let keys = read(&response)?;
     let end: Timestamp = keys.expiration.parse().map_err(|_| "the role credentials have no expiry time")?;
     let left = u64::try_from(end.as_second().saturating_sub(Timestamp::now().as_second())).unwrap_or(0);
-    request.logins.keep(request.definition, &answer, Duration::from_secs(left), None);
+    request.token_cache.keep(request.definition, &response, Duration::from_secs(left), None);
     Ok(keys)
 }
 
@@ -87,19 +87,19 @@ async fn ask(
     for (name, value) in headers {
         http_request = http_request.header(*name, *value);
     }
-    let answer = tokio::time::timeout(TIMEOUT, request.web.ask(http_request.body(Bytes::new()))).await;
-    let answer = answer.map_err(|_elapsed| {
+    let response = tokio::time::timeout(TIMEOUT, request.http.ask(http_request.body(Bytes::new()))).await;
+    let response = response.map_err(|_elapsed| {
         "the credentials service for this manager's role is not responding; if the manager runs in a container on an \
          instance, set the instance's hop limit to 2"
     })??;
-    match answer.status {
-        200 => Ok(answer),
+    match response.status {
+        200 => Ok(response),
         404 => Err("this manager's machine has no role".into()),
         status => Err(format!("the credentials of this manager's role were refused with status {status}").into()),
     }
 }
 
-fn text(answer: &HttpResponse) -> Result<Token, SourceError> {
-    let text = std::str::from_utf8(answer.body.expose()).map_err(|_| "the response is not text")?;
+fn text(response: &HttpResponse) -> Result<Token, SourceError> {
+    let text = std::str::from_utf8(response.body.expose()).map_err(|_| "the response is not text")?;
     Ok(Zeroizing::new(text.to_owned()))
 }

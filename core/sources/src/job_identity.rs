@@ -20,8 +20,8 @@ use tokio::time::Instant;
 use wardroom_keys::SecretBytes;
 use zeroize::Zeroizing;
 
-use crate::http_client::{Web, encoded as escaped};
-use crate::{SourceError, shown};
+use crate::http_client::{HttpClient, encoded as escaped};
+use crate::{SourceError, sanitize};
 
 /// Where each issuer describes itself.
 const DISCOVERY: &str = "/.well-known/openid-configuration";
@@ -89,11 +89,11 @@ pub fn own_token<'a>(
         let Some((url, token)) = asked else { return Ok(None) };
         let request = Request::get(format!("{url}&audience={}", escaped(audience)))
             .header("authorization", format!("bearer {}", token.as_str()));
-        let answer = Web::with(None, None)?.ask(request.body(Bytes::new())).await?;
-        if answer.status != 200 {
-            return Err(SourceError::status(answer.status));
+        let response = HttpClient::with(None, None)?.ask(request.body(Bytes::new())).await?;
+        if response.status != 200 {
+            return Err(SourceError::status(response.status));
         }
-        let issued: Issued = serde_json::from_slice(answer.body.expose()).map_err(|_| "it sent no token")?;
+        let issued: Issued = serde_json::from_slice(response.body.expose()).map_err(|_| "it sent no token")?;
         Ok(Some(SecretBytes::new(issued.value.as_bytes().to_vec())))
     })
 }
@@ -141,17 +141,17 @@ async fn keys(known: Arc<tokio::sync::Mutex<KnownKeys>>, issuer: Issuer, id: Str
     {
         return Ok(Arc::clone(keys));
     }
-    if let Some((at, answer)) = &known.last_answer
+    if let Some((at, response)) = &known.last_answer
         && at.elapsed() < REQUESTS_APART
     {
-        return answer.clone();
+        return response.clone();
     }
-    let answer = read_keys(&issuer).await.map(Arc::new);
-    if let Ok(keys) = &answer {
+    let response = read_keys(&issuer).await.map(Arc::new);
+    if let Ok(keys) = &response {
         known.keys = Some((Instant::now(), Arc::clone(keys)));
     }
-    known.last_answer = Some((Instant::now(), answer.clone()));
-    answer
+    known.last_answer = Some((Instant::now(), response.clone()));
+    response
 }
 
 /// Checks that the issuer has exactly this address, and publishes keys.
@@ -163,12 +163,12 @@ pub fn check_issuer(issuer: Issuer) -> BoxFuture<'static, Result<(), SourceError
 }
 
 async fn read_keys(Issuer { url, extra_roots }: &Issuer) -> Result<Keys, SourceError> {
-    let web = Web::with_extra_roots(extra_roots)?.advising(UNTRUSTED);
-    let configuration: Configuration = get(&web, &format!("{}{DISCOVERY}", url.trim_end_matches('/'))).await?;
+    let http = HttpClient::with_extra_roots(extra_roots)?.advising(UNTRUSTED);
+    let configuration: Configuration = get(&http, &format!("{}{DISCOVERY}", url.trim_end_matches('/'))).await?;
     if configuration.issuer != *url {
-        return Err(format!("{url} identifies itself as {}", shown(&configuration.issuer)).into());
+        return Err(format!("{url} identifies itself as {}", sanitize(&configuration.issuer)).into());
     }
-    let published: Published = get(&web, &configuration.jwks_uri).await?;
+    let published: Published = get(&http, &configuration.jwks_uri).await?;
     // A key of an unknown kind does not make the others useless.
     Ok(Keys { keys: published.keys.into_iter().filter_map(|key| serde_json::from_value(key).ok()).collect() })
 }
@@ -180,16 +180,16 @@ pub fn is_issuer(url: &str) -> bool {
     uri.is_ok_and(|uri| uri.scheme_str() == Some("https") || uri.host().is_some_and(is_loopback))
 }
 
-async fn get<T: DeserializeOwned>(web: &Web, url: &str) -> Result<T, SourceError> {
+async fn get<T: DeserializeOwned>(http: &HttpClient, url: &str) -> Result<T, SourceError> {
     if !is_issuer(url) {
-        return Err(format!("{} is not an https:// address", shown(url)).into());
+        return Err(format!("{} is not an https:// address", sanitize(url)).into());
     }
-    let answer = web.ask(Request::get(url).body(Bytes::new())).await?;
-    if answer.status != 200 {
-        return Err(SourceError::status(answer.status).within(|text| format!("{}: {text}", shown(url))));
+    let response = http.ask(Request::get(url).body(Bytes::new())).await?;
+    if response.status != 200 {
+        return Err(SourceError::status(response.status).map_text(|text| format!("{}: {text}", sanitize(url))));
     }
-    serde_json::from_slice(answer.body.expose())
-        .map_err(|_| format!("{} sent an unexpected response", shown(url)).into())
+    serde_json::from_slice(response.body.expose())
+        .map_err(|_| format!("{} sent an unexpected response", sanitize(url)).into())
 }
 
 /// Why an identity token is refused. The errors of the parser are left out, because they may quote the token.
@@ -201,9 +201,9 @@ enum TokenError {
     Damaged,
     #[error("no key of {issuer} has signed it")]
     NotSigned { issuer: String },
-    #[error("it is from {}", shown(.0))]
+    #[error("it is from {}", sanitize(.0))]
     OtherIssuer(String),
-    #[error("its audience is {}, not {expected}", shown(.actual))]
+    #[error("its audience is {}, not {expected}", sanitize(.actual))]
     OtherAudience { actual: String, expected: String },
     #[error("it is not valid now; if it is new, a clock is wrong")]
     NotValidNow,
@@ -385,8 +385,8 @@ mod tests {
             for body in [described, serde_json::json!({ "keys": [{ "kty": 7 }, key] })] {
                 let (mut stream, _) = listener.accept().await.unwrap();
                 let body = body.to_string();
-                let answer = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}", body.len());
-                stream.write_all(answer.as_bytes()).await.unwrap();
+                let response = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+                stream.write_all(response.as_bytes()).await.unwrap();
                 stream.read_to_end(&mut Vec::new()).await.unwrap();
             }
         });

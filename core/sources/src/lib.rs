@@ -31,9 +31,9 @@ use wardroom_keys::{SecretBytes, saved_text};
 pub use database::{account_in, accounts, disable_sql, end_sessions_sql};
 pub use definition::{Definition, DefinitionError, Key, Kind, has_login};
 pub use error::SourceError;
-use http_client::Web;
+use http_client::HttpClient;
 pub use request::{NewValue, NewValueRequest};
-use request::{SourceRequest, shown, split};
+use request::{SourceRequest, sanitize, split};
 pub use service_ca::authority;
 use token_cache::TokenCache;
 pub use webhook::{Webhook, WebhookError};
@@ -55,7 +55,7 @@ pub fn trimmed(value: &SecretBytes) -> SecretBytes {
 /// A client for all kinds of sources, which caches their tokens.
 #[derive(Default)]
 pub struct Sources {
-    logins: TokenCache,
+    token_cache: TokenCache,
 }
 
 pub struct SourceValue {
@@ -68,12 +68,12 @@ impl Sources {
     fn request<'a>(&'a self, definition: &'a Definition) -> Result<SourceRequest<'a>, SourceError> {
         Ok(SourceRequest {
             definition,
-            web: Web::with(
+            http: HttpClient::with(
                 definition.get(Key::Roots),
                 definition.get(Key::Certificate).filter(|_| definition.kind == Kind::Vault),
             )?
             .masking(definition.secrets()),
-            logins: &self.logins,
+            token_cache: &self.token_cache,
             is_test: false,
         })
     }
@@ -89,7 +89,7 @@ impl Sources {
             let request = SourceRequest { is_test: path.is_empty(), ..self.request(definition)? };
             if request.is_test {
                 // A cached token would not test the login.
-                self.logins.forget(definition);
+                self.token_cache.forget(definition);
             }
             let (place, field) = split(path);
             let value = match definition.kind {
@@ -104,9 +104,9 @@ impl Sources {
                 Kind::Exec => return Err("a program cannot be called over the network".into()),
             };
             if value.is_empty() && !path.is_empty() && !definition.kind.makes() {
-                return Err(SourceError::missing(format!("the value of {} is empty", shown(path))));
+                return Err(SourceError::missing(format!("the value of {} is empty", sanitize(path))));
             }
-            let remark = self.logins.end(definition).map(vault::expiry_warning).unwrap_or_default();
+            let remark = self.token_cache.end(definition).map(vault::expiry_warning).unwrap_or_default();
             Ok(SourceValue { value, remark })
         })
     }
@@ -125,7 +125,7 @@ impl Sources {
 
     /// When the source's login ends, in Unix milliseconds, if its last use has shown that it does.
     pub fn credentials_expire_at_ms(&self, definition: &Definition) -> Option<i64> {
-        self.logins.end(definition).map(jiff::Timestamp::as_millisecond)
+        self.token_cache.end(definition).map(jiff::Timestamp::as_millisecond)
     }
 
     /// The paths below a prefix, at most [`LISTED_MAX`].

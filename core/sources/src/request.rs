@@ -5,7 +5,7 @@ use std::time::Duration;
 use wardroom_keys::SecretBytes;
 
 use crate::definition::Definition;
-use crate::http_client::Web;
+use crate::http_client::HttpClient;
 use crate::token_cache::TokenCache;
 
 pub struct NewValue {
@@ -25,8 +25,8 @@ pub struct NewValueRequest<'a> {
 
 pub(crate) struct SourceRequest<'a> {
     pub(crate) definition: &'a Definition,
-    pub(crate) web: Web,
-    pub(crate) logins: &'a TokenCache,
+    pub(crate) http: HttpClient,
+    pub(crate) token_cache: &'a TokenCache,
     /// Whether only the login is tested.
     pub(crate) is_test: bool,
 }
@@ -39,7 +39,7 @@ pub(crate) fn split(path: &str) -> (&str, Option<&str>) {
 }
 
 /// Formats outside text for a message: one line of limited length.
-pub(crate) fn shown(text: &str) -> String {
+pub(crate) fn sanitize(text: &str) -> String {
     let mut line = String::new();
     for character in text.chars().take(200) {
         match character {

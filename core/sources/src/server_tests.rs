@@ -12,18 +12,28 @@ use zeroize::Zeroizing;
 use crate::{Definition, Key, Kind, Sources};
 
 /// Text that a request must contain, the status, and the response.
-pub(crate) type Turn = (&'static str, u16, &'static str);
+pub(crate) type Exchange = (&'static str, u16, &'static str);
 
 /// Reads from a local server with these responses, one connection for each.
-async fn asked(kind: Kind, with: &[(Key, &str)], path: &str, turns: &'static [Turn]) -> Result<String, String> {
-    let (definition, server) = played(kind, with, turns).await;
+async fn read_from_server(
+    kind: Kind,
+    settings: &[(Key, &str)],
+    path: &str,
+    exchanges: &'static [Exchange],
+) -> Result<String, String> {
+    let (definition, server) = start_server(kind, settings, exchanges).await;
     let value = Sources::default().read(&definition, path).await;
     server.await.unwrap();
     value.map(|found| String::from_utf8(found.value.expose().to_vec()).unwrap()).map_err(|error| error.text)
 }
 
-async fn listed(kind: Kind, with: &[(Key, &str)], prefix: &str, turns: &'static [Turn]) -> Result<Vec<String>, String> {
-    let (definition, server) = played(kind, with, turns).await;
+async fn list_from_server(
+    kind: Kind,
+    settings: &[(Key, &str)],
+    prefix: &str,
+    exchanges: &'static [Exchange],
+) -> Result<Vec<String>, String> {
+    let (definition, server) = start_server(kind, settings, exchanges).await;
     let paths = Sources::default().list(&definition, prefix).await;
     server.await.unwrap();
     paths.map_err(|error| error.text)
@@ -39,11 +49,15 @@ fn refusal_of_name(request: &str) -> Option<(u16, &'static str)> {
     (name.contains('/') && !name.starts_with('/')).then_some((400, refused))
 }
 
-pub(crate) async fn played(kind: Kind, with: &[(Key, &str)], turns: &'static [Turn]) -> (Definition, JoinHandle<()>) {
+pub(crate) async fn start_server(
+    kind: Kind,
+    settings: &[(Key, &str)],
+    exchanges: &'static [Exchange],
+) -> (Definition, JoinHandle<()>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let endpoint = format!("http://{}", listener.local_addr().unwrap());
     let server = tokio::spawn(async move {
-        for (expected, status, body) in turns {
+        for (expected, status, body) in exchanges {
             let (mut stream, _) = listener.accept().await.unwrap();
             let mut request = Vec::new();
             let is_whole = |request: &[u8]| {
@@ -60,14 +74,14 @@ pub(crate) async fn played(kind: Kind, with: &[(Key, &str)], turns: &'static [Tu
             let request = String::from_utf8(request).unwrap();
             assert!(request.contains(expected), "{expected} in {request}");
             let (status, body) = refusal_of_name(&request).unwrap_or((*status, *body));
-            let answer = format!("HTTP/1.1 {status} X\r\ncontent-length: {}\r\n\r\n{body}", body.len());
-            stream.write_all(answer.as_bytes()).await.unwrap();
+            let response = format!("HTTP/1.1 {status} X\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+            stream.write_all(response.as_bytes()).await.unwrap();
         }
     });
     let mut definition = Definition::new(kind);
     definition.set(Key::Endpoint, Zeroizing::new(endpoint.clone()));
     definition.set(Key::Authority, Zeroizing::new(endpoint.clone()));
-    for (key, value) in with {
+    for (key, value) in settings {
         // Keeps all requests of the tests on the local server.
         let value = if *key == Key::RoleEndpoint { endpoint.as_str() } else { *value };
         definition.set(*key, Zeroizing::new(value.to_owned()));
@@ -76,27 +90,27 @@ pub(crate) async fn played(kind: Kind, with: &[(Key, &str)], turns: &'static [Tu
 }
 
 const TOKEN: &[(Key, &str)] = &[(Key::Token, "t0ken")];
-const OWN: Turn = ("GET /v1/auth/token/lookup-self", 200, r#"{"data":{"ttl":0}}"#);
+const TOKEN_LOOKUP: Exchange = ("GET /v1/auth/token/lookup-self", 200, r#"{"data":{"ttl":0}}"#);
 const FORBIDDEN: &str = r#"{"errors":["permission denied"]}"#;
-const MOUNT_2: Turn =
+const MOUNT_2: Exchange =
     ("GET /v1/sys/internal/ui/mounts/team/kv/app", 200, r#"{"data":{"path":"team/kv/","options":{"version":"2"}}}"#);
 
 #[tokio::test]
 async fn both_versions_of_a_kv_store_are_read() {
     let versioned =
-        &[OWN, MOUNT_2, ("GET /v1/team/kv/data/app ", 200, r#"{"data":{"data":{"pw":"x1"},"metadata":{}}}"#)];
-    assert_eq!(asked(Kind::Vault, TOKEN, "team/kv/app#pw", versioned).await, Ok("x1".into()));
+        &[TOKEN_LOOKUP, MOUNT_2, ("GET /v1/team/kv/data/app ", 200, r#"{"data":{"data":{"pw":"x1"},"metadata":{}}}"#)];
+    assert_eq!(read_from_server(Kind::Vault, TOKEN, "team/kv/app#pw", versioned).await, Ok("x1".into()));
     let first = &[
-        OWN,
+        TOKEN_LOOKUP,
         ("mounts/kv/app", 200, r#"{"data":{"path":"kv/","options":null}}"#),
         ("GET /v1/kv/app ", 200, r#"{"data":{"pw":"x2"}}"#),
     ];
-    assert_eq!(asked(Kind::Vault, TOKEN, "kv/app#pw", first).await, Ok("x2".into()));
+    assert_eq!(read_from_server(Kind::Vault, TOKEN, "kv/app#pw", first).await, Ok("x2".into()));
 }
 
 #[tokio::test]
 async fn a_login_with_few_rights_can_still_read() {
-    let turns = &[
+    let exchanges = &[
         ("lookup-self", 403, FORBIDDEN),
         ("GET /v1/sys/internal/ui/mounts ", 200, r#"{"data":{"auth":{},"secret":{}}}"#),
         ("mounts/secret/data/app", 403, FORBIDDEN),
@@ -107,7 +121,7 @@ async fn a_login_with_few_rights_can_still_read() {
             r#"{"data":{"data":{"pw":"x"},"metadata":{"deletion_time":"2999-01-01T00:00:00Z"}}}"#,
         ),
     ];
-    assert_eq!(asked(Kind::Vault, TOKEN, "secret/data/app#pw", turns).await, Ok("x".into()));
+    assert_eq!(read_from_server(Kind::Vault, TOKEN, "secret/data/app#pw", exchanges).await, Ok("x".into()));
 }
 
 /// `OpenBao` refuses an invalid token with the words for a missing permission, as `fetchACLTokenEntryAndEntity` in its
@@ -116,13 +130,13 @@ async fn a_login_with_few_rights_can_still_read() {
 async fn an_invalid_token_of_openbao_is_not_a_missing_permission() {
     let invalid = &[("lookup-self", 403, FORBIDDEN), ("GET /v1/sys/internal/ui/mounts ", 403, FORBIDDEN)];
     for path in ["", "kv/app#pw"] {
-        let why = asked(Kind::Vault, TOKEN, path, invalid).await.unwrap_err();
+        let why = read_from_server(Kind::Vault, TOKEN, path, invalid).await.unwrap_err();
         assert_eq!(why, "its token is no longer valid; add the source again with a new one (--replace)");
     }
     let valid = &[("lookup-self", 403, FORBIDDEN), ("ui/mounts ", 200, r#"{"data":{"auth":{},"secret":{}}}"#)];
-    assert_eq!(asked(Kind::Vault, TOKEN, "", valid).await, Ok(String::new()));
+    assert_eq!(read_from_server(Kind::Vault, TOKEN, "", valid).await, Ok(String::new()));
     let blocked = &[("lookup-self", 403, FORBIDDEN), ("ui/mounts ", 403, "<h1>Forbidden</h1>")];
-    let why = asked(Kind::Vault, TOKEN, "", blocked).await.unwrap_err();
+    let why = read_from_server(Kind::Vault, TOKEN, "", blocked).await.unwrap_err();
     assert!(why.starts_with("cannot check whether its token is valid: the response (status 403)"), "{why}");
 }
 
@@ -131,11 +145,11 @@ async fn a_server_that_is_not_the_expected_store_is_reported() {
     let role: &[(Key, &str)] = &[(Key::RoleId, "r"), (Key::SecretId, "s")];
     let page = &[("", 200, "<h1>It works!</h1>")];
     let missing = &[("", 404, "<h1>Not Found</h1>")];
-    for (kind, with, store) in
+    for (kind, settings, store) in
         [(Kind::Vault, TOKEN, "Vault or OpenBao"), (Kind::Vault, role, "Vault or OpenBao"), (Kind::AwsSm, KEYS, "AWS")]
     {
-        for (turns, status) in [(page, 200), (missing, 404)] {
-            let why = asked(kind, with, "", turns).await.unwrap_err();
+        for (exchanges, status) in [(page, 200), (missing, 404)] {
+            let why = read_from_server(kind, settings, "", exchanges).await.unwrap_err();
             let expected =
                 format!("the response (status {status}) is not from {store}; check the address after --endpoint");
             assert_eq!(why, expected);
@@ -145,12 +159,13 @@ async fn a_server_that_is_not_the_expected_store_is_reported() {
 
 #[tokio::test]
 async fn a_secret_id_that_works_only_once_is_refused() {
-    const LOGIN: Turn = ("POST /v1/auth/approle/login", 200, r#"{"auth":{"client_token":"t","lease_duration":60}}"#);
-    let with = &[(Key::RoleId, "r"), (Key::SecretId, "s")];
+    const LOGIN: Exchange =
+        ("POST /v1/auth/approle/login", 200, r#"{"auth":{"client_token":"t","lease_duration":60}}"#);
+    let settings = &[(Key::RoleId, "r"), (Key::SecretId, "s")];
     let used_up = &[LOGIN, ("POST", 400, r#"{"errors":["invalid role or secret ID"]}"#)];
-    let why = asked(Kind::Vault, with, "", used_up).await.unwrap_err();
+    let why = read_from_server(Kind::Vault, settings, "", used_up).await.unwrap_err();
     assert!(why.starts_with("the source can log in only once") && why.contains("secret_id_num_uses=0"), "{why}");
-    assert_eq!(asked(Kind::Vault, with, "", &[LOGIN, LOGIN]).await, Ok(String::new()));
+    assert_eq!(read_from_server(Kind::Vault, settings, "", &[LOGIN, LOGIN]).await, Ok(String::new()));
 }
 
 #[tokio::test]
@@ -159,7 +174,7 @@ async fn a_token_is_renewed_without_reading_a_value() {
         ("lookup-self", 200, r#"{"data":{"ttl":20,"creation_ttl":40,"renewable":true}}"#),
         ("POST /v1/auth/token/renew-self", 200, r#"{"auth":{"client_token":"t0ken","lease_duration":40}}"#),
     ];
-    let (definition, server) = played(Kind::Vault, TOKEN, renewed).await;
+    let (definition, server) = start_server(Kind::Vault, TOKEN, renewed).await;
     let sources = Sources::default();
     let next = sources.renew(&definition).await.unwrap();
     assert!(next.is_some_and(|next| next <= Duration::from_secs(30)), "{next:?}");
@@ -170,37 +185,43 @@ async fn a_token_is_renewed_without_reading_a_value() {
 
 #[tokio::test]
 async fn deleted_and_forbidden_values_have_different_errors() {
-    let gone =
-        &[OWN, MOUNT_2, ("GET", 404, r#"{"data":{"data":null,"metadata":{"deletion_time":"2026-12-01T00:00:00Z"}}}"#)];
-    let why = asked(Kind::Vault, TOKEN, "team/kv/app", gone).await.unwrap_err();
+    let gone = &[
+        TOKEN_LOOKUP,
+        MOUNT_2,
+        ("GET", 404, r#"{"data":{"data":null,"metadata":{"deletion_time":"2026-12-01T00:00:00Z"}}}"#),
+    ];
+    let why = read_from_server(Kind::Vault, TOKEN, "team/kv/app", gone).await.unwrap_err();
     assert_eq!(why, "the latest version of team/kv/data/app was deleted on 2026-12-01T00:00:00Z");
-    let forbidden = &[OWN, ("mounts", 403, FORBIDDEN), ("GET", 403, FORBIDDEN)];
-    let why = asked(Kind::Vault, TOKEN, "kv/app", forbidden).await.unwrap_err();
+    let forbidden = &[TOKEN_LOOKUP, ("mounts", 403, FORBIDDEN), ("GET", 403, FORBIDDEN)];
+    let why = read_from_server(Kind::Vault, TOKEN, "kv/app", forbidden).await.unwrap_err();
     assert!(why.contains("are not allowed to read kv/data/app, or the mount does not exist"), "{why}");
-    let encrypted = &[("GET", 503, r#"{"errors":["Vault is sealed"]}"#)];
-    let why = asked(Kind::Vault, TOKEN, "kv/app", encrypted).await.unwrap_err();
+    let sealed = &[("GET", 503, r#"{"errors":["Vault is sealed"]}"#)];
+    let why = read_from_server(Kind::Vault, TOKEN, "kv/app", sealed).await.unwrap_err();
     assert_eq!(why, "the server is sealed or in maintenance: Vault is sealed");
 }
 
 #[tokio::test]
 async fn an_error_tells_whether_another_attempt_can_help() {
-    let refused: &[(&[Turn], ErrorKind)] = &[
+    let refused: &[(&[Exchange], ErrorKind)] = &[
         (&[("GET", 503, r#"{"errors":["Vault is sealed"]}"#)], ErrorKind::NotConnected),
         (&[("GET", 429, "")], ErrorKind::NotConnected),
-        (&[OWN, ("mounts", 403, FORBIDDEN), ("GET", 502, "<h1>Bad Gateway</h1>")], ErrorKind::NotConnected),
-        (&[OWN, ("mounts", 403, FORBIDDEN), ("GET", 404, r#"{"errors":[]}"#)], ErrorKind::NotFound),
-        (&[OWN, ("mounts", 403, FORBIDDEN), ("GET", 200, r#"{"data":{"data":{"user":"x"}}}"#)], ErrorKind::NotFound),
-        (&[OWN, ("mounts", 403, FORBIDDEN), ("GET", 403, FORBIDDEN)], ErrorKind::PermissionDenied),
-        (&[OWN, ("mounts", 403, FORBIDDEN), ("GET", 200, "x")], ErrorKind::Other),
+        (&[TOKEN_LOOKUP, ("mounts", 403, FORBIDDEN), ("GET", 502, "<h1>Bad Gateway</h1>")], ErrorKind::NotConnected),
+        (&[TOKEN_LOOKUP, ("mounts", 403, FORBIDDEN), ("GET", 404, r#"{"errors":[]}"#)], ErrorKind::NotFound),
+        (
+            &[TOKEN_LOOKUP, ("mounts", 403, FORBIDDEN), ("GET", 200, r#"{"data":{"data":{"user":"x"}}}"#)],
+            ErrorKind::NotFound,
+        ),
+        (&[TOKEN_LOOKUP, ("mounts", 403, FORBIDDEN), ("GET", 403, FORBIDDEN)], ErrorKind::PermissionDenied),
+        (&[TOKEN_LOOKUP, ("mounts", 403, FORBIDDEN), ("GET", 200, "x")], ErrorKind::Other),
     ];
-    for (turns, kind) in refused {
-        let (definition, server) = played(Kind::Vault, TOKEN, turns).await;
+    for (exchanges, kind) in refused {
+        let (definition, server) = start_server(Kind::Vault, TOKEN, exchanges).await;
         let error = Sources::default().read(&definition, "kv/app#pw").await.err().unwrap();
         server.await.unwrap();
         assert_eq!(error.kind, *kind, "{error}");
     }
     // The server has stopped.
-    let (definition, server) = played(Kind::Vault, TOKEN, &[]).await;
+    let (definition, server) = start_server(Kind::Vault, TOKEN, &[]).await;
     server.await.unwrap();
     let error = Sources::default().read(&definition, "kv/app").await.err().unwrap();
     assert_eq!((error.kind, error.text.contains("cannot be reached")), (ErrorKind::NotConnected, true));
@@ -211,79 +232,86 @@ const KEYS: &[(Key, &str)] = &[(Key::Region, "eu-west-1"), (Key::AccessKey, "AKI
 #[tokio::test]
 async fn aws_values_can_be_text_or_bytes() {
     let text = &[("secretsmanager.GetSecretValue", 200, r#"{"SecretString":"{\"pw\":\"x\"}"}"#)];
-    assert_eq!(asked(Kind::AwsSm, KEYS, "app#pw", text).await, Ok("x".into()));
+    assert_eq!(read_from_server(Kind::AwsSm, KEYS, "app#pw", text).await, Ok("x".into()));
     let bytes = &[(r#"{"SecretId":"app"}"#, 200, r#"{"SecretBinary":"aGVsbG8="}"#)];
-    assert_eq!(asked(Kind::AwsSm, KEYS, "app", bytes).await, Ok("hello".into()));
+    assert_eq!(read_from_server(Kind::AwsSm, KEYS, "app", bytes).await, Ok("hello".into()));
     // {"pw":"x"}
     let fields = &[("POST", 200, r#"{"SecretBinary":"eyJwdyI6IngifQ=="}"#)];
-    assert_eq!(asked(Kind::AwsSm, KEYS, "app#pw", fields).await, Ok("x".into()));
+    assert_eq!(read_from_server(Kind::AwsSm, KEYS, "app#pw", fields).await, Ok("x".into()));
     let parameter = &[(r#""WithDecryption":true"#, 200, r#"{"Parameter":{"Value":"v"}}"#)];
     for name in ["/prod/app", "prod/app", "app"] {
-        assert_eq!(asked(Kind::AwsSsm, KEYS, name, parameter).await, Ok("v".into()), "{name}");
+        assert_eq!(read_from_server(Kind::AwsSsm, KEYS, name, parameter).await, Ok("v".into()), "{name}");
     }
 }
 
 #[tokio::test]
 async fn errors_of_aws_are_read_from_the_response() {
     let throttled = &[("POST", 400, r#"{"__type":"com.amazon#ThrottlingException"}"#)];
-    let why = asked(Kind::AwsSm, KEYS, "app", throttled).await.unwrap_err();
+    let why = read_from_server(Kind::AwsSm, KEYS, "app", throttled).await.unwrap_err();
     assert_eq!(why, "the server is rate-limiting requests");
     let known = &[("POST", 400, r#"{"__type":"ParameterNotFound","message":"x","Message":"x"}"#)];
-    assert_eq!(asked(Kind::AwsSsm, KEYS, "", known).await, Ok(String::new()), "the login is valid");
+    assert_eq!(read_from_server(Kind::AwsSsm, KEYS, "", known).await, Ok(String::new()), "the login is valid");
     let unknown = &[("POST", 400, r#"{"__type":"UnrecognizedClientException","message":"invalid"}"#)];
-    let why = asked(Kind::AwsSm, KEYS, "", unknown).await.unwrap_err();
+    let why = read_from_server(Kind::AwsSm, KEYS, "", unknown).await.unwrap_err();
     assert_eq!(why, "the credentials were rejected: invalid");
 }
 
-const LOGIN: Turn = ("client_secret=a%2Fb&", 200, r#"{"access_token":"tok","expires_in":3600}"#);
+const LOGIN: Exchange = ("client_secret=a%2Fb&", 200, r#"{"access_token":"tok","expires_in":3600}"#);
 
 #[tokio::test]
 async fn an_application_can_read_from_azure() {
-    let with = &[(Key::Tenant, "t"), (Key::Client, "c"), (Key::ClientSecret, "a/b")];
+    let settings = &[(Key::Tenant, "t"), (Key::Client, "c"), (Key::ClientSecret, "a/b")];
     let found = &[LOGIN, ("authorization: Bearer tok", 200, r#"{"value":"x","attributes":{"enabled":true}}"#)];
-    assert_eq!(asked(Kind::AzureKv, with, "db-pw", found).await, Ok("x".into()));
+    assert_eq!(read_from_server(Kind::AzureKv, settings, "db-pw", found).await, Ok("x".into()));
     let disabled = &[LOGIN, ("GET", 403, r#"{"error":{"code":"Forbidden","innererror":{"code":"SecretDisabled"}}}"#)];
-    let why = asked(Kind::AzureKv, with, "db-pw", disabled).await.unwrap_err();
+    let why = read_from_server(Kind::AzureKv, settings, "db-pw", disabled).await.unwrap_err();
     assert_eq!(why, "db-pw is disabled");
     let elsewhere =
         &[LOGIN, ("GET", 401, r#"{"error":{"code":"Unauthorized","message":"AKV10022: Invalid audience"}}"#)];
-    let why = asked(Kind::AzureKv, with, "", elsewhere).await.unwrap_err();
+    let why = read_from_server(Kind::AzureKv, settings, "", elsewhere).await.unwrap_err();
     assert_eq!(why, "Unauthorized: AKV10022: Invalid audience", "the vault refuses the token");
     let missing = &[LOGIN, ("GET", 404, r#"{"error":{"code":"SecretNotFound"}}"#)];
-    assert_eq!(asked(Kind::AzureKv, with, "", missing).await, Ok(String::new()), "the vault accepts the token");
+    assert_eq!(
+        read_from_server(Kind::AzureKv, settings, "", missing).await,
+        Ok(String::new()),
+        "the vault accepts the token"
+    );
     let empty = &[LOGIN, ("GET", 200, r#"{"value":""}"#)];
-    assert_eq!(asked(Kind::AzureKv, with, "db-pw", empty).await, Err("the value of db-pw is empty".into()));
+    assert_eq!(
+        read_from_server(Kind::AzureKv, settings, "db-pw", empty).await,
+        Err("the value of db-pw is empty".into())
+    );
 }
 
 #[tokio::test]
 async fn lists_are_read_to_their_last_page() {
-    let folders = &[
-        OWN,
+    let directories = &[
+        TOKEN_LOOKUP,
         ("mounts/kv/shop", 200, r#"{"data":{"path":"kv/","options":{"version":"2"}}}"#),
         ("LIST /v1/kv/metadata/shop/ ", 200, r#"{"data":{"keys":["app","app/"]}}"#),
         ("LIST /v1/kv/metadata/shop/app/ ", 200, r#"{"data":{"keys":["db"]}}"#),
     ];
-    let paths = listed(Kind::Vault, TOKEN, "kv/shop/", folders).await;
+    let paths = list_from_server(Kind::Vault, TOKEN, "kv/shop/", directories).await;
     assert_eq!(paths, Ok(vec!["kv/shop/app".into(), "kv/shop/app/db".into()]));
-    let empty = &[OWN, ("mounts", 403, FORBIDDEN), ("LIST", 404, r#"{"errors":[]}"#)];
-    assert_eq!(listed(Kind::Vault, TOKEN, "kv/none", empty).await, Ok(vec![]));
+    let empty = &[TOKEN_LOOKUP, ("mounts", 403, FORBIDDEN), ("LIST", 404, r#"{"errors":[]}"#)];
+    assert_eq!(list_from_server(Kind::Vault, TOKEN, "kv/none", empty).await, Ok(vec![]));
 
     let pages = &[
         (r#""Path":"/prod""#, 200, r#"{"Parameters":[],"NextToken":"n1"}"#),
         (r#""NextToken":"n1""#, 200, r#"{"Parameters":[{"Name":"/prod/db"}]}"#),
     ];
-    assert_eq!(listed(Kind::AwsSsm, KEYS, "prod", pages).await, Ok(vec!["/prod/db".into()]));
+    assert_eq!(list_from_server(Kind::AwsSsm, KEYS, "prod", pages).await, Ok(vec!["/prod/db".into()]));
 
-    let with = &[(Key::Tenant, "t"), (Key::Client, "c"), (Key::ClientSecret, "a/b")];
+    let settings = &[(Key::Tenant, "t"), (Key::Client, "c"), (Key::ClientSecret, "a/b")];
     let elsewhere =
         &[LOGIN, ("GET", 200, r#"{"value":[{"id":"https://v/secrets/a"}],"nextLink":"http://127.0.0.1:1/steal"}"#)];
-    let why = listed(Kind::AzureKv, with, "", elsewhere).await.unwrap_err();
+    let why = list_from_server(Kind::AzureKv, settings, "", elsewhere).await.unwrap_err();
     assert!(why.contains("is on another host"), "{why}");
 }
 
 #[tokio::test]
 async fn the_role_of_a_machine_can_log_in() {
-    let with = &[(Key::Region, "eu-west-1"), (Key::Role, "instance"), (Key::RoleEndpoint, "")];
+    let settings = &[(Key::Region, "eu-west-1"), (Key::Role, "instance"), (Key::RoleEndpoint, "")];
     let aws = &[
         ("PUT /latest/api/token", 200, "t0k"),
         ("x-aws-ec2-metadata-token: t0k", 200, "shop-role"),
@@ -294,12 +322,12 @@ async fn the_role_of_a_machine_can_log_in() {
         ),
         ("x-amz-security-token: sess", 200, r#"{"SecretString":"x"}"#),
     ];
-    assert_eq!(asked(Kind::AwsSm, with, "app", aws).await, Ok("x".into()));
+    assert_eq!(read_from_server(Kind::AwsSm, settings, "app", aws).await, Ok("x".into()));
     let azure = &[
         ("metadata: true", 200, r#"{"access_token":"tok","expires_in":"3599"}"#),
         ("authorization: Bearer tok", 200, r#"{"value":"y"}"#),
     ];
-    assert_eq!(asked(Kind::AzureKv, with, "app", azure).await, Ok("y".into()));
+    assert_eq!(read_from_server(Kind::AzureKv, settings, "app", azure).await, Ok("y".into()));
 }
 
 #[tokio::test]
@@ -310,7 +338,7 @@ async fn a_token_that_expires_soon_is_reported() {
         ("mounts", 403, FORBIDDEN),
         ("GET", 200, r#"{"data":{"data":{"pw":"x"},"metadata":{}}}"#),
     ];
-    let (definition, server) = played(Kind::Vault, TOKEN, ending).await;
+    let (definition, server) = start_server(Kind::Vault, TOKEN, ending).await;
     let found = Sources::default().read(&definition, "kv/app#pw").await.unwrap();
     server.await.unwrap();
     assert!(found.remark.contains("cannot be renewed"), "{}", found.remark);
@@ -318,8 +346,8 @@ async fn a_token_that_expires_soon_is_reported() {
 
 #[tokio::test]
 async fn a_test_of_the_login_ignores_the_cached_token() {
-    let taken_back = &[OWN, ("lookup-self", 403, r#"{"errors":["permission denied","invalid token"]}"#)];
-    let (definition, server) = played(Kind::Vault, TOKEN, taken_back).await;
+    let taken_back = &[TOKEN_LOOKUP, ("lookup-self", 403, r#"{"errors":["permission denied","invalid token"]}"#)];
+    let (definition, server) = start_server(Kind::Vault, TOKEN, taken_back).await;
     let sources = Sources::default();
     assert!(sources.read(&definition, "").await.is_ok());
     let why = sources.read(&definition, "").await.err();
@@ -329,10 +357,12 @@ async fn a_test_of_the_login_ignores_the_cached_token() {
 
 #[tokio::test]
 async fn a_login_that_a_server_repeats_in_its_error_is_masked() {
-    let with_token: &[Turn] = &[("c4n/4ry", 500, r#"{"errors":["bad token c4n\/4ry"]}"#)];
-    let error = asked(Kind::Vault, &[(Key::Token, "c4n/4ry")], "", with_token).await.unwrap_err();
+    let with_token: &[Exchange] = &[("c4n/4ry", 500, r#"{"errors":["bad token c4n\/4ry"]}"#)];
+    let error = read_from_server(Kind::Vault, &[(Key::Token, "c4n/4ry")], "", with_token).await.unwrap_err();
     assert!(error.contains("bad token ***"), "{error}");
-    let with_role: &[Turn] = &[("c4n4ry", 500, r#"{"errors":["bad secret id c4n4ry"]}"#)];
-    let error = asked(Kind::Vault, &[(Key::RoleId, "r"), (Key::SecretId, "c4n4ry")], "", with_role).await.unwrap_err();
+    let with_role: &[Exchange] = &[("c4n4ry", 500, r#"{"errors":["bad secret id c4n4ry"]}"#)];
+    let error = read_from_server(Kind::Vault, &[(Key::RoleId, "r"), (Key::SecretId, "c4n4ry")], "", with_role)
+        .await
+        .unwrap_err();
     assert!(error.contains("bad secret id ***"), "{error}");
 }

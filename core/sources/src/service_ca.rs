@@ -13,7 +13,7 @@ use wardroom_keys::SecretBytes;
 use x509_parser::pem::parse_x509_pem;
 use zeroize::Zeroizing;
 
-use crate::{Definition, Key, Kind, SourceError, shown};
+use crate::{Definition, Key, Kind, SourceError, sanitize};
 
 /// Ten years.
 const AUTHORITY_LIFETIME: Duration = Duration::from_secs(10 * 365 * 86_400);
@@ -57,7 +57,7 @@ fn names(path: &str) -> Result<Vec<String>, SourceError> {
         None => Ok(names),
         Some(wrong) => Err(format!(
             "'{}' is not a valid host name or IP address; use a list such as db.example.org,10.0.0.5",
-            shown(wrong)
+            sanitize(wrong)
         )
         .into()),
     }

@@ -13,10 +13,10 @@ use serde_json::value::RawValue;
 use wardroom_keys::SecretBytes;
 use zeroize::Zeroizing;
 
-use crate::field::pick;
+use crate::field::pick_field;
 use crate::http_client::{HttpResponse, encoded};
 use crate::token_cache::Token;
-use crate::{Key, LISTED_MAX, SourceError, SourceRequest, shown};
+use crate::{Key, LISTED_MAX, SourceError, SourceRequest, sanitize};
 
 /// How often a plain token is checked and renewed. The next request may come a day later, or just before the token
 /// expires.
@@ -91,14 +91,14 @@ pub(crate) async fn read(
     path: &str,
     field: Option<&str>,
 ) -> Result<SecretBytes, SourceError> {
-    let was_known = request.logins.get(request.definition).is_some();
+    let was_known = request.token_cache.get(request.definition).is_some();
     let token = log_in(request).await?;
     if request.is_test {
         if request.definition.get(Key::RoleId).is_some() {
             // A secret ID that works only once would fail when its first token expires.
-            request.logins.forget(request.definition);
+            request.token_cache.forget(request.definition);
             let again = log_in(request).await;
-            again.map_err(|error| error.within(|why| format!("the source can log in only once: {why}")))?;
+            again.map_err(|error| error.map_text(|why| format!("the source can log in only once: {why}")))?;
         }
         return Ok(SecretBytes::default());
     }
@@ -106,11 +106,11 @@ pub(crate) async fn read(
         Err(error) if was_known && error.kind == ErrorKind::PermissionDenied => {
             if is_good(request, &token).await {
                 // A token keeps the permissions that it had when it was issued.
-                request.logins.shorten(request.definition, REFUSED_TOKEN_LIFETIME);
+                request.token_cache.shorten(request.definition, REFUSED_TOKEN_LIFETIME);
                 return Err(error);
             }
             // The token may have been revoked, so log in again.
-            request.logins.forget(request.definition);
+            request.token_cache.forget(request.definition);
             let token = log_in(request).await?;
             value(request, &token, path, field).await
         }
@@ -133,7 +133,7 @@ pub(crate) async fn renew(request: &SourceRequest<'_>) -> Result<Option<Duration
         return Ok(None);
     }
     log_in(request).await?;
-    Ok(request.logins.time_left(request.definition))
+    Ok(request.token_cache.time_left(request.definition))
 }
 
 async fn value(
@@ -144,31 +144,31 @@ async fn value(
 ) -> Result<SecretBytes, SourceError> {
     let (place, version) = place(request, token, path, "data").await?;
     let is_versioned = version != Some(1);
-    let answer = call(request, Some(token), Method::GET, &place, None).await?;
-    match answer.status {
+    let response = call(request, Some(token), Method::GET, &place, None).await?;
+    match response.status {
         200 if is_versioned => {
-            let Data { data }: Data<Versioned> = parse(&answer)?;
+            let Data { data }: Data<Versioned> = parse(&response)?;
             let data = data.data.ok_or_else(|| deleted(&place, &data.metadata))?;
-            pick(data.get(), field)
+            pick_field(data.get(), field)
         }
         200 => {
-            let Data { data }: Data<Box<RawValue>> = parse(&answer)?;
-            pick(data.get(), field)
+            let Data { data }: Data<Box<RawValue>> = parse(&response)?;
+            pick_field(data.get(), field)
         }
-        404 => Err(match parse::<Data<Versioned>>(&answer) {
+        404 => Err(match parse::<Data<Versioned>>(&response) {
             Ok(Data { data }) => deleted(&place, &data.metadata),
             Err(_) => SourceError::missing(format!(
                 "{} does not exist, or the credentials are not allowed to read it{}",
-                shown(&place),
+                sanitize(&place),
                 guess(version)
             )),
         }),
         403 => Err(SourceError::denied(format!(
             "the credentials are not allowed to read {}, or the mount does not exist{}",
-            shown(&place),
+            sanitize(&place),
             guess(version)
         ))),
-        _ => Err(words(&answer)),
+        _ => Err(words(&response)),
     }
 }
 
@@ -202,17 +202,20 @@ pub(crate) async fn list(request: &SourceRequest<'_>, prefix: &str) -> Result<Ve
     let mut paths = Vec::new();
     while let Some(folder) = folders.pop() {
         let query = format!("{}/{folder}", top.trim_end_matches('/'));
-        let answer =
+        let response =
             call(request, Some(&token), Method::from_bytes(b"LIST").unwrap_or(Method::GET), &query, None).await?;
-        match answer.status {
+        match response.status {
             200 => {}
             404 => continue,
             403 => {
-                return Err(SourceError::denied(format!("the credentials are not allowed to list {}", shown(&query))));
+                return Err(SourceError::denied(format!(
+                    "the credentials are not allowed to list {}",
+                    sanitize(&query)
+                )));
             }
-            _ => return Err(words(&answer)),
+            _ => return Err(words(&response)),
         }
-        let Data { data }: Data<Keys> = parse(&answer)?;
+        let Data { data }: Data<Keys> = parse(&response)?;
         for key in data.keys {
             if key.ends_with('/') {
                 folders.push(format!("{folder}{key}"));
@@ -237,9 +240,9 @@ fn deleted(place: &str, metadata: &Metadata) -> SourceError {
     let at = if metadata.deletion_time.is_empty() {
         String::new()
     } else {
-        format!(" on {}", shown(&metadata.deletion_time))
+        format!(" on {}", sanitize(&metadata.deletion_time))
     };
-    SourceError::missing(format!("the latest version of {} was {how}{at}", shown(place)))
+    SourceError::missing(format!("the latest version of {} was {how}{at}", sanitize(place)))
 }
 
 /// The mount of the path's KV store, and the store's version. If the login may not read them, the first part of the
@@ -252,10 +255,10 @@ async fn mount<'p>(
     let given = request.definition.get(Key::KvVersion).and_then(|version| version.parse().ok());
     let first = path.split('/').next().unwrap_or(path);
     let query = format!("sys/internal/ui/mounts/{path}");
-    let Ok(answer) = call(request, Some(token), Method::GET, &query, None).await else {
+    let Ok(response) = call(request, Some(token), Method::GET, &query, None).await else {
         return Ok((first, given));
     };
-    let Ok(Data { data: found }) = parse::<Data<Mount>>(&answer) else {
+    let Ok(Data { data: found }) = parse::<Data<Mount>>(&response) else {
         return Ok((first, given));
     };
     // A static role has one value until Vault changes it.
@@ -264,8 +267,8 @@ async fn mount<'p>(
         return Err(format!(
             "{} has type {} and is not a KV store, so it may return a different value for each request; for database \
              credentials, add the database itself as a source",
-            shown(&found.path),
-            shown(&found.kind)
+            sanitize(&found.path),
+            sanitize(&found.kind)
         )
         .into());
     }
@@ -278,7 +281,7 @@ async fn mount<'p>(
 
 async fn log_in(request: &SourceRequest<'_>) -> Result<Token, SourceError> {
     let definition = request.definition;
-    if let Some(known) = request.logins.get(definition) {
+    if let Some(known) = request.token_cache.get(definition) {
         return Ok(known);
     }
     let (place, body) = if let Some(role) = definition.get(Key::RoleId) {
@@ -290,15 +293,15 @@ async fn log_in(request: &SourceRequest<'_>) -> Result<Token, SourceError> {
     } else {
         return own_token(request).await;
     };
-    let answer = call(request, None, Method::POST, place, Some(body)).await?;
-    if answer.status != 200 {
-        let words = words(&answer);
-        if parse::<Errors>(&answer).is_err() {
+    let response = call(request, None, Method::POST, place, Some(body)).await?;
+    if response.status != 200 {
+        let words = words(&response);
+        if parse::<Errors>(&response).is_err() {
             return Err(words);
         }
         let hint = if words.text.contains("client certificate must be supplied") {
             "; a proxy in front of the server may be terminating TLS"
-        } else if answer.status == 400 && definition.get(Key::RoleId).is_some() {
+        } else if response.status == 400 && definition.get(Key::RoleId).is_some() {
             "; the secret ID may be expired or used up; add the source with one that has secret_id_num_uses=0"
         } else {
             ""
@@ -307,25 +310,25 @@ async fn log_in(request: &SourceRequest<'_>) -> Result<Token, SourceError> {
         let kind = if words.kind == ErrorKind::Other { ErrorKind::PermissionDenied } else { words.kind };
         return Err(SourceError { kind, text: format!("the credentials were rejected: {words}{hint}") });
     }
-    let LoggedIn { auth } = parse(&answer)?;
+    let LoggedIn { auth } = parse(&response)?;
     let life = Duration::from_secs(auth.lease_duration);
-    request.logins.keep(definition, &auth.client_token, life, None);
+    request.token_cache.keep(definition, &auth.client_token, life, None);
     Ok(auth.client_token)
 }
 
 async fn is_good(request: &SourceRequest<'_>, token: &Token) -> bool {
-    let answer = call(request, Some(token), Method::GET, "auth/token/lookup-self", None).await;
-    answer.is_ok_and(|answer| answer.status == 200)
+    let response = call(request, Some(token), Method::GET, "auth/token/lookup-self", None).await;
+    response.is_ok_and(|response| response.status == 200)
 }
 
 /// Checks the source's own token, and renews it if Vault allows that.
 async fn own_token(request: &SourceRequest<'_>) -> Result<Token, SourceError> {
     let token = Zeroizing::new(request.definition.need(Key::Token)?.to_owned());
-    let answer = call(request, Some(&token), Method::GET, "auth/token/lookup-self", None).await?;
+    let response = call(request, Some(&token), Method::GET, "auth/token/lookup-self", None).await?;
     let mut life = TOKEN_CHECK_INTERVAL;
     let mut end = None;
     // A token without the right to read its own data is used as it is, and may fail later.
-    if let Ok(Data { data: own }) = parse::<Data<OwnToken>>(&answer) {
+    if let Ok(Data { data: own }) = parse::<Data<OwnToken>>(&response) {
         life = Duration::from_secs(own.ttl);
         let mut goes_on = own.ttl == 0;
         if own.renewable {
@@ -339,16 +342,16 @@ async fn own_token(request: &SourceRequest<'_>) -> Result<Token, SourceError> {
         if !goes_on {
             end = Timestamp::now().checked_add(life).ok();
         }
-    } else if answer.status != 403 {
-        return Err(words(&answer));
+    } else if response.status != 403 {
+        return Err(words(&response));
     } else {
-        match is_valid(request, &token, &answer).await {
+        match is_valid(request, &token, &response).await {
             Ok(false) => {
                 let words = "its token is no longer valid; add the source again with a new one (--replace)";
                 return Err(SourceError::denied(words.to_owned()));
             }
             Err(error) if request.is_test => {
-                return Err(error.within(|why| format!("cannot check whether its token is valid: {why}")));
+                return Err(error.map_text(|why| format!("cannot check whether its token is valid: {why}")));
             }
             // After an error, the token may still read values.
             Ok(true) | Err(_) => {}
@@ -357,7 +360,7 @@ async fn own_token(request: &SourceRequest<'_>) -> Result<Token, SourceError> {
     // A token that never expires has a lifetime of 0.
     let life = if life.is_zero() { TOKEN_CHECK_INTERVAL } else { life };
     let known = life.min(TOKEN_CHECK_INTERVAL);
-    request.logins.keep(request.definition, &token, known, end);
+    request.token_cache.keep(request.definition, &token, known, end);
     Ok(token)
 }
 
@@ -367,12 +370,12 @@ async fn is_valid(request: &SourceRequest<'_>, token: &Token, refusal: &HttpResp
     if words(refusal).text.contains("invalid token") {
         return Ok(false);
     }
-    let answer = call(request, Some(token), Method::GET, "sys/internal/ui/mounts", None).await?;
-    match answer.status {
+    let response = call(request, Some(token), Method::GET, "sys/internal/ui/mounts", None).await?;
+    match response.status {
         200 => Ok(true),
         // A proxy that blocks this path responds in another format.
-        403 if parse::<Errors>(&answer).is_ok() => Ok(false),
-        _ => Err(words(&answer)),
+        403 if parse::<Errors>(&response).is_ok() => Ok(false),
+        _ => Err(words(&response)),
     }
 }
 
@@ -395,29 +398,30 @@ async fn call(
     if let Some(namespace) = request.definition.get(Key::Namespace) {
         builder = builder.header("X-Vault-Namespace", namespace);
     }
-    request.web.ask(builder.body(Bytes::from(body.unwrap_or_default()))).await
+    request.http.ask(builder.body(Bytes::from(body.unwrap_or_default()))).await
 }
 
-fn parse<T: DeserializeOwned>(answer: &HttpResponse) -> Result<T, SourceError> {
+fn parse<T: DeserializeOwned>(response: &HttpResponse) -> Result<T, SourceError> {
     // Omits the parser's error, which could show a part of the response.
-    serde_json::from_slice(answer.body.expose()).map_err(|_| SourceError::foreign(answer.status, "Vault or OpenBao"))
+    serde_json::from_slice(response.body.expose())
+        .map_err(|_| SourceError::foreign(response.status, "Vault or OpenBao"))
 }
 
 /// Describes an error status that does not concern a single path.
-fn words(answer: &HttpResponse) -> SourceError {
-    let (said, plain) = match parse::<Errors>(answer) {
-        Ok(said) => (shown(&said.errors.join(", ")), SourceError::status(answer.status)),
+fn words(response: &HttpResponse) -> SourceError {
+    let (said, plain) = match parse::<Errors>(response) {
+        Ok(said) => (sanitize(&said.errors.join(", ")), SourceError::status(response.status)),
         Err(foreign) => (String::new(), foreign),
     };
-    let meaning = match answer.status {
+    let meaning = match response.status {
         307 | 308 => "the server redirects to another node; use the address of the active node or of the cluster",
         503 => "the server is sealed or in maintenance",
         _ => "",
     };
-    plain.within(|plain| match (said.as_str(), meaning) {
+    plain.map_text(|plain| match (said.as_str(), meaning) {
         ("", "") => plain.to_owned(),
         ("", meaning) => meaning.to_owned(),
-        (said, "") if answer.status == 429 => format!("{plain}: {said}"),
+        (said, "") if response.status == 429 => format!("{plain}: {said}"),
         (said, "") => said.to_owned(),
         (said, meaning) => format!("{meaning}: {said}"),
     })

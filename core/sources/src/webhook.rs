@@ -20,7 +20,7 @@ use wardroom_keys::SecretBytes;
 use zeroize::Zeroizing;
 
 use crate::SourceError;
-use crate::http_client::{HttpResponse, Web};
+use crate::http_client::{HttpClient, HttpResponse};
 
 const BASE64: GeneralPurpose = GeneralPurpose::new(
     &alphabet::STANDARD,
@@ -33,7 +33,7 @@ const QUOTED_MAX: usize = 200;
 const ECHO_BYTES: usize = 5;
 
 pub struct Webhook {
-    web: Web,
+    http: HttpClient,
     url: Zeroizing<String>,
     /// The header for the login that the address had.
     login: Option<Zeroizing<String>>,
@@ -57,7 +57,7 @@ impl Webhook {
     pub fn new(url: &str, key: Option<&str>, roots: Option<&str>) -> Result<Self, SourceError> {
         let keys = key.map(keys).transpose()?.unwrap_or_default();
         let (url, login) = split_login(url);
-        Ok(Self { web: Web::with(roots, None)?, url, login, keys })
+        Ok(Self { http: HttpClient::with(roots, None)?, url, login, keys })
     }
 
     pub fn send<'a>(&'a self, id: &'a str, body: &'a str) -> BoxFuture<'a, Result<(), WebhookError>> {
@@ -74,7 +74,7 @@ impl Webhook {
                 let signatures: Vec<String> = self.keys.iter().map(|key| signature(key, id, &at, body)).collect();
                 request = request.header("webhook-signature", signatures.join(" "));
             }
-            let response = self.web.ask(request.body(Bytes::from(body.to_owned()))).await;
+            let response = self.http.ask(request.body(Bytes::from(body.to_owned()))).await;
             let response = response.map_err(|cause| WebhookError { cause, retry_after: None })?;
             let kind = match response.status {
                 200..=299 => return Ok(()),

@@ -4,20 +4,20 @@ use wardroom_keys::SecretBytes;
 
 use super::Engine;
 use super::server::{Server, Tls};
-use crate::{Definition, Key, SourceError, shown, split};
+use crate::{Definition, Key, SourceError, sanitize, split};
 
 /// `MariaDB` allows 80 characters for a name, `PostgreSQL` 63.
 const LONGEST_ROLE: usize = 60;
 
 /// The role, and the format of the login.
-pub(super) struct Place<'a> {
+pub(super) struct RolePath<'a> {
     pub(super) engine: Engine,
     pub(super) role: &'a str,
-    form: Form,
+    format: Format,
 }
 
 #[derive(Clone, Copy, PartialEq)]
-enum Form {
+enum Format {
     Json,
     Url,
     /// For `PostgreSQL`'s own library, which reads `PGSERVICEFILE` for every connection.
@@ -26,20 +26,20 @@ enum Form {
     Options,
 }
 
-impl<'a> Place<'a> {
+impl<'a> RolePath<'a> {
     pub(super) fn of(definition: &Definition, path: &'a str) -> Result<Self, SourceError> {
         let engine = Engine::of(definition)?;
-        let (role, form) = split(path);
+        let (role, format) = split(path);
         let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"_-".contains(&byte);
         if role.is_empty() || role.len() > LONGEST_ROLE || !role.bytes().all(fits) {
             let hint = format!("use at most {LONGEST_ROLE} letters, digits, - and _");
-            return Err(format!("{} is not a valid role; {hint}", shown(role)).into());
+            return Err(format!("{} is not a valid role; {hint}", sanitize(role)).into());
         }
-        let form = match (form, engine) {
-            (None, _) => Form::Json,
-            (Some("url"), _) => Form::Url,
-            (Some("service"), Engine::Postgres) => Form::Service,
-            (Some("options"), Engine::Mariadb) => Form::Options,
+        let format = match (format, engine) {
+            (None, _) => Format::Json,
+            (Some("url"), _) => Format::Url,
+            (Some("service"), Engine::Postgres) => Format::Service,
+            (Some("options"), Engine::Mariadb) => Format::Options,
             (Some(_), Engine::Postgres) => {
                 return Err("the credentials format must be #url or #service; omit the field for JSON".into());
             }
@@ -47,12 +47,12 @@ impl<'a> Place<'a> {
                 return Err("the credentials format must be #url or #options; omit the field for JSON".into());
             }
         };
-        let place = Self { engine, role, form };
+        let role_path = Self { engine, role, format };
         let own = definition.need(Key::User)?;
-        if role == own || place.accounts().iter().any(|name| name == own) {
+        if role == own || role_path.accounts().iter().any(|name| name == own) {
             return Err(format!("{own} is the account that the managers use; use another role for programs").into());
         }
-        Ok(place)
+        Ok(role_path)
     }
 
     pub(super) fn accounts(&self) -> [String; 2] {
@@ -61,11 +61,11 @@ impl<'a> Place<'a> {
 
     /// Asks for TLS where the managers require it. Does not ask to verify the server, because that needs a CA file on
     /// the program's machine.
-    pub(super) fn written(&self, server: &Server<'_>, account: &str, password: &str) -> SecretBytes {
+    pub(super) fn format_credentials(&self, server: &Server<'_>, account: &str, password: &str) -> SecretBytes {
         let Server { host, port, database, tls } = server;
         let if_tls = |option| if *tls == Tls::Always { option } else { "" };
-        let text = match (self.form, self.engine) {
-            (Form::Json, engine) => {
+        let text = match (self.format, self.engine) {
+            (Format::Json, engine) => {
                 let mut fields = serde_json::json!({
                     "host": host, "port": port, "dbname": database, "username": account, "password": password,
                 });
@@ -76,19 +76,19 @@ impl<'a> Place<'a> {
                 }
                 fields.to_string()
             }
-            (Form::Url, Engine::Postgres) => {
+            (Format::Url, Engine::Postgres) => {
                 format!("postgresql://{account}:{password}@{host}:{port}/{database}{}", if_tls("?sslmode=require"))
             }
-            (Form::Url, Engine::Mariadb) => {
+            (Format::Url, Engine::Mariadb) => {
                 format!("mysql://{account}:{password}@{host}:{port}/{database}{}", if_tls("?ssl-mode=REQUIRED"))
             }
-            (Form::Service, _) => format!(
+            (Format::Service, _) => format!(
                 "[{}]\nhost={host}\nport={port}\ndbname={database}\nuser={account}\npassword={password}\n{}",
                 self.role,
                 if_tls("sslmode=require\n")
             ),
             // With `loose-`, a client that does not know the option still starts.
-            (Form::Options, _) => format!(
+            (Format::Options, _) => format!(
                 "[client]\nhost={host}\nport={port}\nuser={account}\npassword={password}\n{}",
                 if_tls("loose-ssl=1\n")
             ),
@@ -102,7 +102,7 @@ pub(super) fn accounts_of(role: &str) -> [String; 2] {
 }
 
 /// The account and the password in credentials of any format. Neither has a character that a format escapes.
-pub(super) fn login_in(value: &SecretBytes) -> Option<(&str, &str)> {
+pub(super) fn parse_credentials(value: &SecretBytes) -> Option<(&str, &str)> {
     let text = std::str::from_utf8(value.expose()).ok()?;
     let between = |before: &str, after: char| text.split_once(before)?.1.split(after).next();
     if text.starts_with('{') {
@@ -120,22 +120,22 @@ mod tests {
 
     #[test]
     fn every_format_names_its_login_and_asks_for_tls_only_if_the_managers_require_it() {
-        for (engine, form, option) in [
-            (Engine::Postgres, Form::Json, "\"sslmode\":\"require\""),
-            (Engine::Postgres, Form::Url, "/shop?sslmode=require"),
-            (Engine::Postgres, Form::Service, "\nsslmode=require\n"),
-            (Engine::Mariadb, Form::Json, "\"ssl\":true"),
-            (Engine::Mariadb, Form::Url, "/shop?ssl-mode=REQUIRED"),
-            (Engine::Mariadb, Form::Options, "\nloose-ssl=1\n"),
+        for (engine, format, option) in [
+            (Engine::Postgres, Format::Json, "\"sslmode\":\"require\""),
+            (Engine::Postgres, Format::Url, "/shop?sslmode=require"),
+            (Engine::Postgres, Format::Service, "\nsslmode=require\n"),
+            (Engine::Mariadb, Format::Json, "\"ssl\":true"),
+            (Engine::Mariadb, Format::Url, "/shop?ssl-mode=REQUIRED"),
+            (Engine::Mariadb, Format::Options, "\nloose-ssl=1\n"),
         ] {
             for tls in [Tls::Never, Tls::IfPossible, Tls::Always] {
                 let server = Server { host: "app_1", port: 5432, database: "shop", tls };
-                let value = Place { engine, role: "app", form }.written(&server, "app_2", "Aa1-00");
-                assert_eq!(login_in(&value), Some(("app_2", "Aa1-00")));
+                let value = RolePath { engine, role: "app", format }.format_credentials(&server, "app_2", "Aa1-00");
+                assert_eq!(parse_credentials(&value), Some(("app_2", "Aa1-00")));
                 let text = String::from_utf8_lossy(value.expose());
                 assert!(if tls == Tls::Always { text.contains(option) } else { !text.contains("ssl") }, "{text}");
             }
         }
-        assert_eq!(login_in(&SecretBytes::new(b"app_1".to_vec())), None);
+        assert_eq!(parse_credentials(&SecretBytes::new(b"app_1".to_vec())), None);
     }
 }

@@ -19,14 +19,14 @@ use std::time::Duration;
 use wardroom_keys::SecretBytes;
 use zeroize::Zeroizing;
 
-use crate::{Definition, Key, Kind, NewValue, NewValueRequest, SourceError, SourceRequest, shown};
-use credentials::Place;
+use crate::{Definition, Key, Kind, NewValue, NewValueRequest, SourceError, SourceRequest, sanitize};
+use credentials::RolePath;
 use server::Server;
 
 /// How long sessions may take to end.
-const SESSIONS_END_WITHIN: Duration = Duration::from_secs(4);
+const SESSIONS_END_TIMEOUT: Duration = Duration::from_secs(4);
 /// Neither server announces the end of a session.
-const SESSIONS_POLL: Duration = Duration::from_millis(50);
+const SESSIONS_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The clock of `MariaDB` 10 ends in 2038.
 const LONGEST_LIFETIME: Duration = Duration::from_secs(5 * 365 * 24 * 3600);
 
@@ -82,7 +82,7 @@ impl Account {
 }
 
 /// The credentials that a rotation sets.
-struct NewLogin<'a> {
+struct NewCredentials<'a> {
     role: &'a str,
     account: &'a Account,
     /// The role's other account.
@@ -94,12 +94,12 @@ struct NewLogin<'a> {
 
 /// The names of the two accounts of a path.
 pub fn accounts(definition: &Definition, path: &str) -> Result<[String; 2], SourceError> {
-    Ok(Place::of(definition, path)?.accounts())
+    Ok(RolePath::of(definition, path)?.accounts())
 }
 
 /// Which of the two accounts of a path a value names.
 pub fn account_in(definition: &Definition, path: &str, value: &SecretBytes) -> Option<String> {
-    let (account, _) = credentials::login_in(value)?;
+    let (account, _) = credentials::parse_credentials(value)?;
     accounts(definition, path).ok()?.into_iter().find(|name| name == account)
 }
 
@@ -123,8 +123,8 @@ pub fn end_sessions_sql(definition: &Definition, account: &str) -> String {
 pub(crate) async fn check(request: &SourceRequest<'_>, path: &str) -> Result<Vec<String>, SourceError> {
     let mut role = None;
     if !path.is_empty() {
-        let place = Place::of(request.definition, path)?;
-        role = Some((place.role, look_up(request, &place).await?));
+        let role_path = RolePath::of(request.definition, path)?;
+        role = Some((role_path.role, look_up_accounts(request, &role_path).await?));
     }
     let role = role.as_ref().map(|(role, accounts)| (*role, accounts));
     let mut warnings = match Engine::of(request.definition)? {
@@ -147,32 +147,32 @@ pub(crate) async fn make(
     path: &str,
     order: &NewValueRequest<'_>,
 ) -> Result<NewValue, SourceError> {
-    let place = Place::of(request.definition, path)?;
-    let [first, second] = &look_up(request, &place).await?;
+    let role_path = RolePath::of(request.definition, path)?;
+    let [first, second] = &look_up_accounts(request, &role_path).await?;
     let takes_first = match order.current {
         None => {
             check_is_unused(request.definition, first)?;
             check_is_unused(request.definition, second)?;
-            place.engine == Engine::Postgres || !mariadb::must_be_used(request, place.role, second).await?
+            role_path.engine == Engine::Postgres || !mariadb::must_be_used(request, role_path.role, second).await?
         }
         // If the current value's account is disabled, the value is from a backup, and programs use the other account.
         Some(current) => match account_in(request.definition, path, current) {
             Some(name) if name == first.name => !first.is_enabled,
             Some(_) => second.is_enabled,
-            None => return Err(unknown_value(place.role)),
+            None => return Err(unknown_value_error(role_path.role)),
         },
     };
     let (account, other) = if takes_first { (first, second) } else { (second, first) };
-    account.check_is_available(place.role)?;
+    account.check_is_available(role_path.role)?;
     // Letters of both cases, digits and a sign satisfy databases' password rules, and need no escaping in an address.
     let mut password = Zeroizing::new("Aa1-".to_owned());
     for byte in order.fresh {
         // Writing to a string cannot fail.
         let _ = write!(password, "{byte:02x}");
     }
-    let lifetime = expires(request).then(|| order.max_age.saturating_mul(2).min(LONGEST_LIFETIME));
-    let login = NewLogin { role: place.role, account, other, password: &password, lifetime };
-    let opened = match place.engine {
+    let lifetime = accounts_expire(request).then(|| order.max_age.saturating_mul(2).min(LONGEST_LIFETIME));
+    let login = NewCredentials { role: role_path.role, account, other, password: &password, lifetime };
+    let opened = match role_path.engine {
         Engine::Postgres => postgres::open(request, &login).await,
         Engine::Mariadb => mariadb::open(request, &login).await,
     };
@@ -181,7 +181,7 @@ pub(crate) async fn make(
         let _ = disable(request, path, &account.name).await;
     }
     let expires_at_ms = opened?;
-    Ok(NewValue { value: place.written(&Server::of(request)?, &account.name, &password), expires_at_ms })
+    Ok(NewValue { value: role_path.format_credentials(&Server::of(request)?, &account.name, &password), expires_at_ms })
 }
 
 /// Refuses an enabled account, which may belong to another secret, also of another cluster. That secret would lose its
@@ -200,36 +200,36 @@ fn check_is_unused(definition: &Definition, account: &Account) -> Result<(), Sou
 }
 
 pub(crate) async fn disable(request: &SourceRequest<'_>, path: &str, name: &str) -> Result<(), SourceError> {
-    let place = Place::of(request.definition, path)?;
-    let account = look_up_one(request, &place, name).await?;
-    let by_hand = disable_sql(request.definition, name);
+    let role_path = RolePath::of(request.definition, path)?;
+    let account = look_up_account(request, &role_path, name).await?;
+    let manual_sql = disable_sql(request.definition, name);
     match account.owner {
         Owner::Wardroom => {}
-        Owner::Unknown if account.is_enabled => return Err(unknown_owner(name, &by_hand)),
+        Owner::Unknown if account.is_enabled => return Err(unknown_owner_error(name, &manual_sql)),
         Owner::Nobody | Owner::Other | Owner::Unknown => return Ok(()),
     }
-    match place.engine {
-        Engine::Postgres => postgres::disable(request, place.role, name).await?,
-        Engine::Mariadb => mariadb::disable(request, place.role, name).await?,
+    match role_path.engine {
+        Engine::Postgres => postgres::disable(request, role_path.role, name).await?,
+        Engine::Mariadb => mariadb::disable(request, role_path.role, name).await?,
     }
-    if look_up_one(request, &place, name).await?.is_enabled {
-        return Err(format!("{name} can still log in; run: {by_hand}").into());
+    if look_up_account(request, &role_path, name).await?.is_enabled {
+        return Err(format!("{name} can still log in; run: {manual_sql}").into());
     }
     Ok(())
 }
 
 pub(crate) async fn end_sessions(request: &SourceRequest<'_>, path: &str, name: &str) -> Result<u32, SourceError> {
-    let place = Place::of(request.definition, path)?;
-    let account = look_up_one(request, &place, name).await?;
+    let role_path = RolePath::of(request.definition, path)?;
+    let account = look_up_account(request, &role_path, name).await?;
     if account.owner == Owner::Other {
         return Ok(0);
     }
     if account.is_enabled {
-        return Err(enabled_again(name));
+        return Err(enabled_again_error(name));
     }
-    let ended = match place.engine {
-        Engine::Postgres => postgres::end_sessions(request, place.role, &account).await?,
-        Engine::Mariadb => mariadb::end_sessions(request, place.role, &account).await?,
+    let ended = match role_path.engine {
+        Engine::Postgres => postgres::end_sessions(request, role_path.role, &account).await?,
+        Engine::Mariadb => mariadb::end_sessions(request, role_path.role, &account).await?,
     };
     Ok(u32::try_from(ended).unwrap_or(u32::MAX))
 }
@@ -239,10 +239,11 @@ pub(crate) async fn can_log_in(
     path: &str,
     value: &SecretBytes,
 ) -> Result<bool, SourceError> {
-    let place = Place::of(request.definition, path)?;
-    let login = credentials::login_in(value).filter(|(account, _)| place.accounts().iter().any(|name| name == account));
-    let (account, password) = login.ok_or_else(|| unknown_value(place.role))?;
-    let tried = match place.engine {
+    let role_path = RolePath::of(request.definition, path)?;
+    let login = credentials::parse_credentials(value)
+        .filter(|(account, _)| role_path.accounts().iter().any(|name| name == account));
+    let (account, password) = login.ok_or_else(|| unknown_value_error(role_path.role))?;
+    let tried = match role_path.engine {
         Engine::Postgres => postgres::try_login(request, account, password).await,
         Engine::Mariadb => mariadb::try_login(request, account, password).await,
     };
@@ -253,43 +254,47 @@ pub(crate) async fn can_log_in(
     }
 }
 
-async fn look_up(request: &SourceRequest<'_>, place: &Place<'_>) -> Result<[Account; 2], SourceError> {
-    match place.engine {
-        Engine::Postgres => postgres::look_up(request, place.role, &place.accounts()).await,
-        Engine::Mariadb => mariadb::look_up(request, place.role, &place.accounts()).await,
+async fn look_up_accounts(request: &SourceRequest<'_>, role_path: &RolePath<'_>) -> Result<[Account; 2], SourceError> {
+    match role_path.engine {
+        Engine::Postgres => postgres::look_up_accounts(request, role_path.role, &role_path.accounts()).await,
+        Engine::Mariadb => mariadb::look_up_accounts(request, role_path.role, &role_path.accounts()).await,
     }
 }
 
-async fn look_up_one(request: &SourceRequest<'_>, place: &Place<'_>, name: &str) -> Result<Account, SourceError> {
-    let found = look_up(request, place).await?.into_iter().find(|account| account.name == name);
-    found.ok_or_else(|| format!("{} is not one of the two accounts of {}", shown(name), place.role).into())
+async fn look_up_account(
+    request: &SourceRequest<'_>,
+    role_path: &RolePath<'_>,
+    name: &str,
+) -> Result<Account, SourceError> {
+    let found = look_up_accounts(request, role_path).await?.into_iter().find(|account| account.name == name);
+    found.ok_or_else(|| format!("{} is not one of the two accounts of {}", sanitize(name), role_path.role).into())
 }
 
-fn expires(request: &SourceRequest<'_>) -> bool {
+fn accounts_expire(request: &SourceRequest<'_>) -> bool {
     request.definition.get(Key::ExpireAccounts).is_some()
 }
 
-/// Formats a text with names from the server. Unlike [`shown`], keeps statements in it fit to be run.
+/// Formats a text with names from the server. Unlike [`sanitize`], keeps statements in it fit to be run.
 fn one_line(text: &str) -> String {
     text.replace(char::is_control, "?")
 }
 
-fn missing_role(role: &str) -> SourceError {
+fn missing_role_error(role: &str) -> SourceError {
     SourceError::missing(format!(
         "role {role} does not exist; create it with the privileges that your programs need: CREATE ROLE {role}"
     ))
 }
 
-fn cannot_log_in(account: &str, error: SourceError) -> SourceError {
-    of_the_source(error).within(|why| format!("{account} cannot log in with its new password: {why}"))
+fn new_password_error(account: &str, error: SourceError) -> SourceError {
+    as_setup_error(error).map_text(|why| format!("{account} cannot log in with its new password: {why}"))
 }
 
 /// A refused login is a fault of the source's setup, and must not read as if the operator lacked a right.
-fn of_the_source(error: SourceError) -> SourceError {
+fn as_setup_error(error: SourceError) -> SourceError {
     if error.kind == ErrorKind::PermissionDenied { error.text.into() } else { error }
 }
 
-fn unknown_value(role: &str) -> SourceError {
+fn unknown_value_error(role: &str) -> SourceError {
     format!(
         "the current value does not hold credentials for {role}, so the account in use is unknown; create another \
          secret"
@@ -297,16 +302,16 @@ fn unknown_value(role: &str) -> SourceError {
     .into()
 }
 
-fn unknown_owner(account: &str, by_hand: &str) -> SourceError {
-    format!("{account} is not marked as wardroom's account, but may have been; if it is wardroom's, run: {by_hand}")
+fn unknown_owner_error(account: &str, manual_sql: &str) -> SourceError {
+    format!("{account} is not marked as wardroom's account, but may have been; if it is wardroom's, run: {manual_sql}")
         .into()
 }
 
-fn enabled_again(account: &str) -> SourceError {
+fn enabled_again_error(account: &str) -> SourceError {
     format!("{account} can log in, and programs may use it again, so its sessions are not ended").into()
 }
 
-fn still_connected(account: &str) -> SourceError {
-    let seconds = SESSIONS_END_WITHIN.as_secs();
+fn still_connected_error(account: &str) -> SourceError {
+    let seconds = SESSIONS_END_TIMEOUT.as_secs();
     SourceError::unavailable(format!("sessions of {account} have not ended within {seconds} seconds"))
 }

@@ -2,7 +2,7 @@
 
 use std::io::ErrorKind;
 
-use crate::http_client::{in_time, is_local};
+use crate::http_client::{is_local, with_timeout};
 use crate::{Key, Kind, SourceError, SourceRequest};
 
 pub(super) struct Server<'a> {
@@ -60,12 +60,12 @@ impl<'a> Server<'a> {
                 Err(error) if error.kind == ErrorKind::PermissionDenied => Err(error),
                 Err(error) if self.tls == Tls::IfPossible => plain.await.map_err(|plain| {
                     let adds_nothing = error == plain || error.text == self.no_tls();
-                    if adds_nothing { plain } else { plain.within(|plain| format!("{error}; without TLS: {plain}")) }
+                    if adds_nothing { plain } else { plain.map_text(|plain| format!("{error}; without TLS: {plain}")) }
                 }),
                 session => session,
             }
         };
-        in_time(self.host, session).await
+        with_timeout(self.host, session).await
     }
 }
 

@@ -11,7 +11,7 @@ pub(super) const ROWS: &[Setting] = &[
         help: "Set the container log driver, e.g. json-file",
         field: "/TaskTemplate/LogDriver/Name",
         container: "/HostConfig/LogConfig/Type",
-        ..Setting::new(Form::Text(|it| &mut options(it).log_driver))
+        ..Setting::new(Form::Text(|spec| &mut options(spec).log_driver))
     },
     Setting {
         key: "logging.options",
@@ -20,7 +20,7 @@ pub(super) const ROWS: &[Setting] = &[
         help: "Set a log driver option",
         field: "/TaskTemplate/LogDriver/Options",
         container: "/HostConfig/LogConfig/Config",
-        ..Setting::new(Form::LogOptions(|it| &mut options(it).log_options))
+        ..Setting::new(Form::LogOptions(|spec| &mut options(spec).log_options))
     },
     Setting {
         key: "cpus",
@@ -29,7 +29,7 @@ pub(super) const ROWS: &[Setting] = &[
         help: "Limit the number of CPUs per task, e.g. 0.5",
         field: "/TaskTemplate/Resources/Limits/NanoCPUs",
         container: "/HostConfig/NanoCpus",
-        ..Setting::new(Form::Cpus(|it| &mut options(it).nano_cpus))
+        ..Setting::new(Form::Cpus(|spec| &mut options(spec).nano_cpus))
     },
     Setting {
         key: "mem_limit",
@@ -38,7 +38,7 @@ pub(super) const ROWS: &[Setting] = &[
         help: "Limit the memory per task, e.g. 512M",
         field: "/TaskTemplate/Resources/Limits/MemoryBytes",
         container: "/HostConfig/Memory",
-        ..Setting::new(Form::Bytes(|it| &mut options(it).memory_bytes))
+        ..Setting::new(Form::Bytes(|spec| &mut options(spec).memory_bytes))
     },
     Setting {
         key: "pids_limit",
@@ -47,7 +47,7 @@ pub(super) const ROWS: &[Setting] = &[
         help: "Limit the number of processes per task",
         field: "/TaskTemplate/Resources/Limits/Pids",
         container: "/HostConfig/PidsLimit",
-        ..Setting::new(Form::Number(|it| &mut options(it).pids, &(-1..=i64::MAX)))
+        ..Setting::new(Form::Number(|spec| &mut options(spec).pids, &(-1..=i64::MAX)))
     },
     Setting {
         key: "mem_reservation",
@@ -56,7 +56,7 @@ pub(super) const ROWS: &[Setting] = &[
         help: "Reserve memory for a task",
         field: "/TaskTemplate/Resources/Reservations/MemoryBytes",
         container: "/HostConfig/MemoryReservation",
-        ..Setting::new(Form::Bytes(|it| &mut options(it).memory_reserved_bytes))
+        ..Setting::new(Form::Bytes(|spec| &mut options(spec).memory_reserved_bytes))
     },
     Setting {
         key: "oom_score_adj",
@@ -65,7 +65,7 @@ pub(super) const ROWS: &[Setting] = &[
         help: "Adjust each task's OOM score, from -1000 to 1000",
         field: container_spec!("OomScoreAdj"),
         container: "/HostConfig/OomScoreAdj",
-        ..Setting::new(Form::Number(|it| tuning(it, "oom_score_adj"), &(-1000..=1000)))
+        ..Setting::new(Form::Number(|spec| tuning(spec, "oom_score_adj"), &(-1000..=1000)))
     },
     Setting {
         key: "cpu_shares",
@@ -73,7 +73,7 @@ pub(super) const ROWS: &[Setting] = &[
         value: "N",
         help: "Set the relative CPU weight of a task (default 1024)",
         container: "/HostConfig/CpuShares",
-        ..Setting::new(Form::Number(|it| tuning(it, "cpu_shares"), &(0..=262_144)))
+        ..Setting::new(Form::Number(|spec| tuning(spec, "cpu_shares"), &(0..=262_144)))
     },
     Setting {
         key: "cap_add",
@@ -82,7 +82,7 @@ pub(super) const ROWS: &[Setting] = &[
         help: "Add a Linux capability",
         field: container_spec!("CapabilityAdd"),
         container: "/HostConfig/CapAdd",
-        ..Setting::new(Form::Either(|it| &mut options(it).cap_add, |it| &mut options(it).cap_drop))
+        ..Setting::new(Form::Either(|spec| &mut options(spec).cap_add, |spec| &mut options(spec).cap_drop))
     },
     Setting {
         key: "cap_drop",
@@ -91,7 +91,7 @@ pub(super) const ROWS: &[Setting] = &[
         help: "Drop a Linux capability",
         field: container_spec!("CapabilityDrop"),
         container: "/HostConfig/CapDrop",
-        ..Setting::new(Form::Either(|it| &mut options(it).cap_drop, |it| &mut options(it).cap_add))
+        ..Setting::new(Form::Either(|spec| &mut options(spec).cap_drop, |spec| &mut options(spec).cap_add))
     },
     Setting {
         key: "dns",
@@ -100,7 +100,7 @@ pub(super) const ROWS: &[Setting] = &[
         help: "Set a DNS server for the containers",
         field: container_spec!("DNSConfig/Nameservers"),
         container: "/HostConfig/Dns",
-        ..Setting::new(Form::Texts(|it| &mut options(it).dns))
+        ..Setting::new(Form::Texts(|spec| &mut options(spec).dns))
     },
     Setting {
         key: "dns_opt",
@@ -109,7 +109,7 @@ pub(super) const ROWS: &[Setting] = &[
         help: "Set a DNS option",
         field: container_spec!("DNSConfig/Options"),
         container: "/HostConfig/DnsOptions",
-        ..Setting::new(Form::Texts(|it| &mut options(it).dns_options))
+        ..Setting::new(Form::Texts(|spec| &mut options(spec).dns_options))
     },
     Setting {
         key: "dns_search",
@@ -118,7 +118,7 @@ pub(super) const ROWS: &[Setting] = &[
         help: "Set a DNS search domain",
         field: container_spec!("DNSConfig/Search"),
         container: "/HostConfig/DnsSearch",
-        ..Setting::new(Form::Texts(|it| &mut options(it).dns_search))
+        ..Setting::new(Form::Texts(|spec| &mut options(spec).dns_search))
     },
     Setting {
         key: "extra_hosts",
@@ -127,7 +127,7 @@ pub(super) const ROWS: &[Setting] = &[
         help: "Add an entry to /etc/hosts",
         field: container_spec!("Hosts"),
         container: "/HostConfig/ExtraHosts",
-        ..Setting::new(Form::Hosts(|it| &mut options(it).hosts))
+        ..Setting::new(Form::Hosts(|spec| &mut options(spec).hosts))
     },
     Setting {
         key: "sysctls",
@@ -136,7 +136,7 @@ pub(super) const ROWS: &[Setting] = &[
         help: "Set a kernel parameter",
         field: container_spec!("Sysctls"),
         container: "/HostConfig/Sysctls",
-        ..Setting::new(Form::Pairs(|it| &mut options(it).sysctls))
+        ..Setting::new(Form::Pairs(|spec| &mut options(spec).sysctls))
     },
     Setting {
         key: "ulimits",
@@ -145,7 +145,7 @@ pub(super) const ROWS: &[Setting] = &[
         help: "Set a ulimit, e.g. nofile=1024:4096",
         field: container_spec!("Ulimits"),
         container: "/HostConfig/Ulimits",
-        ..Setting::new(Form::Ulimits(|it| &mut options(it).ulimits))
+        ..Setting::new(Form::Ulimits(|spec| &mut options(spec).ulimits))
     },
     Setting {
         key: "tty",
@@ -154,63 +154,63 @@ pub(super) const ROWS: &[Setting] = &[
         help: "Allocate a terminal",
         field: container_spec!("TTY"),
         container: "/Tty",
-        ..Setting::new(Form::Switch(|it| &mut options(it).tty))
+        ..Setting::new(Form::Switch(|spec| &mut options(spec).tty))
     },
     Setting {
         key: "stdin_open",
         field: container_spec!("OpenStdin"),
         container: "/OpenStdin",
-        ..Setting::new(Form::Switch(|it| &mut options(it).stdin))
+        ..Setting::new(Form::Switch(|spec| &mut options(spec).stdin))
     },
     Setting {
         key: "cgroup_parent",
         container: "/HostConfig/CgroupParent",
-        ..Setting::new(Form::Text(|it| &mut options(it).cgroup_parent))
+        ..Setting::new(Form::Text(|spec| &mut options(spec).cgroup_parent))
     },
     Setting {
         key: "devices",
         container: "/HostConfig/Devices",
-        ..Setting::new(Form::Devices(|it| &mut options(it).devices))
+        ..Setting::new(Form::Devices(|spec| &mut options(spec).devices))
     },
     Setting {
         key: "domainname",
         container: "/Domainname",
-        ..Setting::new(Form::Text(|it| &mut options(it).domainname))
+        ..Setting::new(Form::Text(|spec| &mut options(spec).domainname))
     },
     Setting {
         key: "ipc",
         container: "/HostConfig/IpcMode",
-        ..Setting::new(Form::Text(|it| &mut options(it).ipc_mode))
+        ..Setting::new(Form::Text(|spec| &mut options(spec).ipc_mode))
     },
     Setting {
         key: "pid",
         container: "/HostConfig/PidMode",
-        ..Setting::new(Form::Text(|it| &mut options(it).pid_mode))
+        ..Setting::new(Form::Text(|spec| &mut options(spec).pid_mode))
     },
-    Setting { key: "platform", ..Setting::new(Form::Text(|it| &mut options(it).platform)) },
+    Setting { key: "platform", ..Setting::new(Form::Text(|spec| &mut options(spec).platform)) },
     Setting {
         key: "privileged",
         container: "/HostConfig/Privileged",
-        ..Setting::new(Form::Switch(|it| &mut options(it).privileged))
+        ..Setting::new(Form::Switch(|spec| &mut options(spec).privileged))
     },
     Setting {
         key: "runtime",
         container: "/HostConfig/Runtime",
-        ..Setting::new(Form::Text(|it| &mut options(it).runtime))
+        ..Setting::new(Form::Text(|spec| &mut options(spec).runtime))
     },
     Setting {
         key: "security_opt",
         container: "/HostConfig/SecurityOpt",
-        ..Setting::new(Form::Texts(|it| &mut options(it).security))
+        ..Setting::new(Form::Texts(|spec| &mut options(spec).security))
     },
     Setting {
         key: "shm_size",
         container: "/HostConfig/ShmSize",
-        ..Setting::new(Form::Bytes(|it| &mut options(it).shm_bytes))
+        ..Setting::new(Form::Bytes(|spec| &mut options(spec).shm_bytes))
     },
     Setting {
         key: "userns_mode",
         container: "/HostConfig/UsernsMode",
-        ..Setting::new(Form::Text(|it| &mut options(it).userns_mode))
+        ..Setting::new(Form::Text(|spec| &mut options(spec).userns_mode))
     },
 ];

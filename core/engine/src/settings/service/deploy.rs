@@ -19,14 +19,14 @@ pub(super) const ROWS: &[Setting] = &[
         option: "mode",
         value: "MODE",
         help: "Set the service mode; global runs one task per node, and jobs run to completion",
-        ..Setting::new(Form::Mode(|it| it))
+        ..Setting::new(Form::Mode(|spec| spec))
     },
     Setting {
         key: "deploy.replicas",
         option: "replicas",
         value: "R",
         help: "Set the number of tasks",
-        ..Setting::new(Form::Count(|it| &mut it.replicas))
+        ..Setting::new(Form::Count(|spec| &mut spec.replicas))
     },
     Setting {
         key: "deploy.labels",
@@ -34,7 +34,7 @@ pub(super) const ROWS: &[Setting] = &[
         value: "k=v",
         help: "Set a label",
         field: "/Labels",
-        ..Setting::new(Form::Labels(|it| &mut it.labels))
+        ..Setting::new(Form::Labels(|spec| &mut spec.labels))
     },
     Setting {
         key: "deploy.placement.constraints",
@@ -42,7 +42,7 @@ pub(super) const ROWS: &[Setting] = &[
         value: "KEY==VALUE",
         help: "Add a placement constraint, e.g. node.role==worker",
         field: "/TaskTemplate/Placement/Constraints",
-        ..Setting::new(Form::Constraints(|it| &mut it.constraints))
+        ..Setting::new(Form::Constraints(|spec| &mut spec.constraints))
     },
     Setting {
         key: "deploy.placement.max_replicas_per_node",
@@ -50,7 +50,7 @@ pub(super) const ROWS: &[Setting] = &[
         value: "N",
         help: "Limit the number of tasks per node; 0 for no limit",
         field: "/TaskTemplate/Placement/MaxReplicas",
-        ..Setting::new(Form::Count(|it| &mut it.max_per_node))
+        ..Setting::new(Form::Count(|spec| &mut spec.max_per_node))
     },
     Setting {
         key: "deploy.restart_policy.condition",
@@ -58,7 +58,7 @@ pub(super) const ROWS: &[Setting] = &[
         value: "WHEN",
         help: "Set the condition for restarting a task after it exits (default any)",
         field: "/TaskTemplate/RestartPolicy/Condition",
-        ..Setting::new(Form::Choice(|it| &mut restart(it).condition, RestartCondition::WORDS))
+        ..Setting::new(Form::Choice(|spec| &mut restart(spec).condition, RestartCondition::WORDS))
     },
     Setting {
         key: "deploy.restart_policy.delay",
@@ -66,7 +66,7 @@ pub(super) const ROWS: &[Setting] = &[
         value: "DURATION",
         help: "Set the restart delay, which doubles after each failure (default 5s)",
         field: "/TaskTemplate/RestartPolicy/Delay",
-        ..Setting::new(Form::Span(|it| &mut restart(it).delay_ms))
+        ..Setting::new(Form::Span(|spec| &mut restart(spec).delay_ms))
     },
     Setting {
         key: "deploy.restart_policy.max_attempts",
@@ -74,7 +74,7 @@ pub(super) const ROWS: &[Setting] = &[
         value: "N",
         help: "Limit how many times a task is restarted within --restart-window; 0 for no limit",
         field: "/TaskTemplate/RestartPolicy/MaxAttempts",
-        ..Setting::new(Form::Attempts(|it| &mut restart(it).max_attempts))
+        ..Setting::new(Form::Attempts(|spec| &mut restart(spec).max_attempts))
     },
     Setting {
         key: "deploy.restart_policy.window",
@@ -82,7 +82,7 @@ pub(super) const ROWS: &[Setting] = &[
         value: "DURATION",
         help: "Set the time window for counting restarts",
         field: "/TaskTemplate/RestartPolicy/Window",
-        ..Setting::new(Form::Span(|it| &mut restart(it).window_ms))
+        ..Setting::new(Form::Span(|spec| &mut restart(spec).window_ms))
     },
     Setting {
         key: "deploy.update_config.parallelism",
@@ -90,7 +90,7 @@ pub(super) const ROWS: &[Setting] = &[
         value: "N",
         help: "Set how many tasks are updated at once; 0 for all (default 1)",
         field: "/UpdateConfig/Parallelism",
-        ..Setting::new(Form::Count(|it| &mut update(it).parallelism))
+        ..Setting::new(Form::Count(|spec| &mut update(spec).parallelism))
     },
     Setting {
         key: "deploy.update_config.delay",
@@ -98,7 +98,7 @@ pub(super) const ROWS: &[Setting] = &[
         value: "DURATION",
         help: "Set the delay between batches of tasks during an update",
         field: "/UpdateConfig/Delay",
-        ..Setting::new(Form::Span(|it| &mut update(it).delay_ms))
+        ..Setting::new(Form::Span(|spec| &mut update(spec).delay_ms))
     },
     Setting {
         key: "deploy.update_config.failure_action",
@@ -106,7 +106,7 @@ pub(super) const ROWS: &[Setting] = &[
         value: "ACTION",
         help: "Set what happens if an update fails (default pause)",
         field: "/UpdateConfig/FailureAction",
-        ..Setting::new(Form::Choice(|it| &mut update(it).on_failure, FailureAction::WORDS))
+        ..Setting::new(Form::Choice(|spec| &mut update(spec).on_failure, FailureAction::WORDS))
     },
     Setting {
         key: "deploy.update_config.monitor",
@@ -114,7 +114,7 @@ pub(super) const ROWS: &[Setting] = &[
         value: "DURATION",
         help: "Set how long to monitor each updated task for failure (default 5s)",
         field: "/UpdateConfig/Monitor",
-        ..Setting::new(Form::Span(|it| &mut update(it).monitor_ms))
+        ..Setting::new(Form::Span(|spec| &mut update(spec).monitor_ms))
     },
     Setting {
         key: "deploy.update_config.max_failure_ratio",
@@ -122,7 +122,7 @@ pub(super) const ROWS: &[Setting] = &[
         value: "RATIO",
         help: "Set the fraction of tasks that may fail during an update, e.g. 0.2",
         field: "/UpdateConfig/MaxFailureRatio",
-        ..Setting::new(Form::Ratio(|it| &mut update(it).max_failure_ppm))
+        ..Setting::new(Form::Ratio(|spec| &mut update(spec).max_failure_ppm))
     },
     Setting {
         key: "deploy.update_config.order",
@@ -130,7 +130,7 @@ pub(super) const ROWS: &[Setting] = &[
         value: "ORDER",
         help: "Set whether an update stops each task before or after starting its replacement (default stop-first)",
         field: "/UpdateConfig/Order",
-        ..Setting::new(Form::Choice(|it| &mut update(it).order, RollOrder::WORDS))
+        ..Setting::new(Form::Choice(|spec| &mut update(spec).order, RollOrder::WORDS))
     },
     Setting {
         key: "deploy.rollback_config.parallelism",
@@ -138,7 +138,7 @@ pub(super) const ROWS: &[Setting] = &[
         value: "N",
         help: "Set how many tasks are rolled back at once; 0 for all (default 1)",
         field: "/RollbackConfig/Parallelism",
-        ..Setting::new(Form::Count(|it| &mut rollback(it).parallelism))
+        ..Setting::new(Form::Count(|spec| &mut rollback(spec).parallelism))
     },
     Setting {
         key: "deploy.rollback_config.delay",
@@ -146,7 +146,7 @@ pub(super) const ROWS: &[Setting] = &[
         value: "DURATION",
         help: "Set the delay between batches of tasks during a rollback",
         field: "/RollbackConfig/Delay",
-        ..Setting::new(Form::Span(|it| &mut rollback(it).delay_ms))
+        ..Setting::new(Form::Span(|spec| &mut rollback(spec).delay_ms))
     },
     Setting {
         key: "deploy.rollback_config.failure_action",
@@ -154,7 +154,7 @@ pub(super) const ROWS: &[Setting] = &[
         value: "ACTION",
         help: "Set what happens if a rollback fails (default pause)",
         field: "/RollbackConfig/FailureAction",
-        ..Setting::new(Form::Choice(|it| &mut rollback(it).on_failure, AFTER_ROLLBACK))
+        ..Setting::new(Form::Choice(|spec| &mut rollback(spec).on_failure, AFTER_ROLLBACK))
     },
     Setting {
         key: "deploy.rollback_config.monitor",
@@ -162,7 +162,7 @@ pub(super) const ROWS: &[Setting] = &[
         value: "DURATION",
         help: "Set how long to monitor each rolled-back task for failure (default 5s)",
         field: "/RollbackConfig/Monitor",
-        ..Setting::new(Form::Span(|it| &mut rollback(it).monitor_ms))
+        ..Setting::new(Form::Span(|spec| &mut rollback(spec).monitor_ms))
     },
     Setting {
         key: "deploy.rollback_config.max_failure_ratio",
@@ -170,7 +170,7 @@ pub(super) const ROWS: &[Setting] = &[
         value: "RATIO",
         help: "Set the fraction of tasks that may fail during a rollback, e.g. 0.2",
         field: "/RollbackConfig/MaxFailureRatio",
-        ..Setting::new(Form::Ratio(|it| &mut rollback(it).max_failure_ppm))
+        ..Setting::new(Form::Ratio(|spec| &mut rollback(spec).max_failure_ppm))
     },
     Setting {
         key: "deploy.rollback_config.order",
@@ -178,6 +178,6 @@ pub(super) const ROWS: &[Setting] = &[
         value: "ORDER",
         help: "Set whether a rollback stops each task before or after starting its replacement (default stop-first)",
         field: "/RollbackConfig/Order",
-        ..Setting::new(Form::Choice(|it| &mut rollback(it).order, RollOrder::WORDS))
+        ..Setting::new(Form::Choice(|spec| &mut rollback(spec).order, RollOrder::WORDS))
     },
 ];

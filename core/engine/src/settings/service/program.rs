@@ -8,7 +8,7 @@ pub(super) const ROWS: &[Setting] = &[
         key: "image",
         field: container_spec!("Image"),
         container: "/Image",
-        ..Setting::new(Form::Text(|it| &mut run(it).image))
+        ..Setting::new(Form::Text(|spec| &mut run(spec).image))
     },
     Setting {
         key: "entrypoint",
@@ -17,13 +17,13 @@ pub(super) const ROWS: &[Setting] = &[
         help: "Replace the entrypoint of the image",
         field: container_spec!("Command"),
         container: "/Entrypoint",
-        ..Setting::new(Form::Command(|it| &mut run(it).entrypoint))
+        ..Setting::new(Form::Command(|spec| &mut run(spec).entrypoint))
     },
     Setting {
         key: "command",
         field: container_spec!("Args"),
         container: "/Cmd",
-        ..Setting::new(Form::Command(|it| &mut run(it).command))
+        ..Setting::new(Form::Command(|spec| &mut run(spec).command))
     },
     Setting {
         key: "secrets",
@@ -46,7 +46,7 @@ pub(super) const ROWS: &[Setting] = &[
         help: "Set an environment variable; omit =VALUE to use the value from your shell",
         field: container_spec!("Env"),
         container: "/Env",
-        ..Setting::new(Form::Environment(|it| &mut run(it).env))
+        ..Setting::new(Form::Environment(|spec| &mut run(spec).env))
     },
     Setting {
         key: "networks",
@@ -76,7 +76,7 @@ pub(super) const ROWS: &[Setting] = &[
         help: "Run as this user or user:group, by name or id",
         field: container_spec!("User"),
         container: "/User",
-        ..Setting::new(Form::Text(|it| &mut run(it).user))
+        ..Setting::new(Form::Text(|spec| &mut run(spec).user))
     },
     Setting {
         key: "group_add",
@@ -85,7 +85,7 @@ pub(super) const ROWS: &[Setting] = &[
         help: "Add a supplementary group, by name or id",
         field: container_spec!("Groups"),
         container: "/HostConfig/GroupAdd",
-        ..Setting::new(Form::Texts(|it| &mut run(it).groups))
+        ..Setting::new(Form::Texts(|spec| &mut run(spec).groups))
     },
     Setting {
         key: "working_dir",
@@ -94,7 +94,7 @@ pub(super) const ROWS: &[Setting] = &[
         help: "Set the working directory",
         field: container_spec!("Dir"),
         container: "/WorkingDir",
-        ..Setting::new(Form::Text(|it| &mut run(it).dir))
+        ..Setting::new(Form::Text(|spec| &mut run(spec).dir))
     },
     Setting {
         key: "hostname",
@@ -103,7 +103,7 @@ pub(super) const ROWS: &[Setting] = &[
         help: "Set the hostname of the containers",
         field: container_spec!("Hostname"),
         container: "/Hostname",
-        ..Setting::new(Form::Text(|it| &mut run(it).hostname))
+        ..Setting::new(Form::Text(|spec| &mut run(spec).hostname))
     },
     Setting {
         key: "init",
@@ -112,7 +112,7 @@ pub(super) const ROWS: &[Setting] = &[
         help: "Run an init process that forwards signals and reaps processes",
         field: container_spec!("Init"),
         container: "/HostConfig/Init",
-        ..Setting::new(Form::Switch(|it| &mut run(it).init))
+        ..Setting::new(Form::Switch(|spec| &mut run(spec).init))
     },
     Setting {
         key: "read_only",
@@ -121,7 +121,7 @@ pub(super) const ROWS: &[Setting] = &[
         help: "Mount the container's root file system as read-only",
         field: container_spec!("ReadOnly"),
         container: "/HostConfig/ReadonlyRootfs",
-        ..Setting::new(Form::Switch(|it| &mut run(it).read_only))
+        ..Setting::new(Form::Switch(|spec| &mut run(spec).read_only))
     },
     Setting {
         key: "labels",
@@ -129,7 +129,7 @@ pub(super) const ROWS: &[Setting] = &[
         value: "k=v",
         help: "Set a container label",
         field: container_spec!("Labels"),
-        ..Setting::new(Form::Labels(|it| &mut run(it).container_labels))
+        ..Setting::new(Form::Labels(|spec| &mut run(spec).container_labels))
     },
     Setting {
         key: "stop_signal",
@@ -138,7 +138,7 @@ pub(super) const ROWS: &[Setting] = &[
         help: "Set the signal that stops a task, e.g. SIGINT",
         field: container_spec!("StopSignal"),
         container: "/StopSignal",
-        ..Setting::new(Form::Signal(|it| &mut run(it).stop_signal))
+        ..Setting::new(Form::Signal(|spec| &mut run(spec).stop_signal))
     },
     Setting {
         key: "stop_grace_period",
@@ -146,14 +146,14 @@ pub(super) const ROWS: &[Setting] = &[
         value: "DURATION",
         help: "Set how long to wait for a task to stop before killing it (default 10s)",
         field: container_spec!("StopGracePeriod"),
-        ..Setting::new(Form::OptionalSpan(|it| &mut run(it).stop_grace_ms))
+        ..Setting::new(Form::OptionalSpan(|spec| &mut run(spec).stop_grace_ms))
     },
     Setting {
         key: "healthcheck.disable",
         option: "no-healthcheck",
         value: "BOOL",
         help: "Disable health checks, including the image's own",
-        ..Setting::new(Form::NoHealthCheck(|it| &mut run(it).health))
+        ..Setting::new(Form::NoHealthCheck(|spec| &mut run(spec).health))
     },
     Setting {
         key: "healthcheck.test",
@@ -162,7 +162,7 @@ pub(super) const ROWS: &[Setting] = &[
         help: "Set the command that checks the health of a task",
         field: container_spec!("Healthcheck/Test"),
         container: "/Healthcheck/Test",
-        ..Setting::new(Form::Test(|it| &mut health(it).test))
+        ..Setting::new(Form::Test(|spec| &mut health(spec).test))
     },
     Setting {
         key: "healthcheck.interval",
@@ -171,7 +171,7 @@ pub(super) const ROWS: &[Setting] = &[
         help: "Set the time between health checks (default 30s)",
         field: container_spec!("Healthcheck/Interval"),
         container: "/Healthcheck/Interval",
-        ..Setting::new(Form::Span(|it| &mut health(it).interval_ms))
+        ..Setting::new(Form::Span(|spec| &mut health(spec).interval_ms))
     },
     Setting {
         key: "healthcheck.timeout",
@@ -180,7 +180,7 @@ pub(super) const ROWS: &[Setting] = &[
         help: "Set the timeout of a health check (default 30s)",
         field: container_spec!("Healthcheck/Timeout"),
         container: "/Healthcheck/Timeout",
-        ..Setting::new(Form::Span(|it| &mut health(it).timeout_ms))
+        ..Setting::new(Form::Span(|spec| &mut health(spec).timeout_ms))
     },
     Setting {
         key: "healthcheck.start_period",
@@ -189,7 +189,7 @@ pub(super) const ROWS: &[Setting] = &[
         help: "Ignore failed health checks for this long after a task starts",
         field: container_spec!("Healthcheck/StartPeriod"),
         container: "/Healthcheck/StartPeriod",
-        ..Setting::new(Form::Span(|it| &mut health(it).start_period_ms))
+        ..Setting::new(Form::Span(|spec| &mut health(spec).start_period_ms))
     },
     Setting {
         key: "healthcheck.start_interval",
@@ -198,7 +198,7 @@ pub(super) const ROWS: &[Setting] = &[
         help: "Set the time between health checks during the start period",
         field: container_spec!("Healthcheck/StartInterval"),
         container: "/Healthcheck/StartInterval",
-        ..Setting::new(Form::Span(|it| &mut health(it).start_interval_ms))
+        ..Setting::new(Form::Span(|spec| &mut health(spec).start_interval_ms))
     },
     Setting {
         key: "healthcheck.retries",
@@ -207,6 +207,6 @@ pub(super) const ROWS: &[Setting] = &[
         help: "Mark a task unhealthy after N consecutive failed checks (default 3)",
         field: container_spec!("Healthcheck/Retries"),
         container: "/Healthcheck/Retries",
-        ..Setting::new(Form::Count(|it| &mut health(it).retries))
+        ..Setting::new(Form::Count(|spec| &mut health(spec).retries))
     },
 ];

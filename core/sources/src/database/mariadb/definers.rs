@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use super::connection::{Connection, from_any_host, literal};
-use super::grants::{EVERYWHERE, Grants, Keeper, Privilege, by_object};
+use super::grants::{EVERYWHERE, Grants, Privilege, SourceUser, by_object};
 use crate::database::{Account, Owner, one_line};
 use crate::{SourceError, SourceRequest};
 
@@ -40,7 +40,7 @@ struct Object {
 /// A role's privileges, and the objects that its accounts have defined.
 pub(super) struct Definers<'a> {
     role: &'a str,
-    keeper: &'a Keeper,
+    source_user: &'a SourceUser,
     grants: Grants,
     objects: BTreeSet<Object>,
     sees_all: bool,
@@ -49,24 +49,24 @@ pub(super) struct Definers<'a> {
 impl<'a> Definers<'a> {
     pub(super) async fn of(
         request: &SourceRequest<'_>,
-        own: &mut Connection,
-        keeper: &'a Keeper,
+        connection: &mut Connection,
+        source_user: &'a SourceUser,
         role: &'a str,
     ) -> Result<Self, SourceError> {
-        let grants = Grants::of(own, &literal(role)).await?;
+        let grants = Grants::of(connection, &literal(role)).await?;
         let mut objects = BTreeSet::new();
-        find(own, role, &mut objects).await?;
-        let mut sees_all = keeper.grants.allow(&Privilege::new("TRIGGER", EVERYWHERE));
+        find(connection, role, &mut objects).await?;
+        let mut sees_all = source_user.grants.allow(&Privilege::new("TRIGGER", EVERYWHERE));
         if !sees_all {
             // The role sees what it can create. It would replace the source's own role, so it gets its own session.
-            let mut as_role = Connection::own(request).await?;
+            let mut as_role = Connection::log_in_as_source(request).await?;
             sees_all = as_role.run_unless(&format!("SET ROLE '{role}'"), &NOT_A_MEMBER).await?;
             if sees_all {
                 find_visible(&mut as_role, role, &mut objects).await?;
             }
             as_role.close().await;
         }
-        Ok(Self { role, keeper, grants, objects, sees_all })
+        Ok(Self { role, source_user, grants, objects, sees_all })
     }
 
     /// Whether the accounts need the role's privileges directly. Others are better without: they lose a privilege at
@@ -75,28 +75,32 @@ impl<'a> Definers<'a> {
         self.grants.include_any(&DEFINING) || !self.objects.is_empty()
     }
 
-    async fn direct(own: &mut Connection, account: &Account) -> Result<Grants, SourceError> {
+    async fn direct(connection: &mut Connection, account: &Account) -> Result<Grants, SourceError> {
         if account.owner == Owner::Wardroom {
-            Grants::of(own, &from_any_host(&account.name)).await
+            Grants::of(connection, &from_any_host(&account.name)).await
         } else {
             Ok(Grants::default())
         }
     }
 
     /// The role's privileges that an account lacks, and that wardroom may not give to it.
-    async fn out_of_reach(&self, own: &mut Connection, account: &Account) -> Result<Vec<Privilege>, SourceError> {
-        let mut lacking = self.grants.beyond(&Self::direct(own, account).await?);
-        lacking.retain(|privilege| !self.keeper.grants.allow_to_grant(privilege));
+    async fn out_of_reach(
+        &self,
+        connection: &mut Connection,
+        account: &Account,
+    ) -> Result<Vec<Privilege>, SourceError> {
+        let mut lacking = self.grants.beyond(&Self::direct(connection, account).await?);
+        lacking.retain(|privilege| !self.source_user.grants.allow_to_grant(privilege));
         Ok(lacking)
     }
 
     /// The error for a rotation away from this account, if that would break one of its objects.
     pub(super) async fn objection(
         &self,
-        own: &mut Connection,
+        connection: &mut Connection,
         account: &Account,
     ) -> Result<Option<SourceError>, SourceError> {
-        let lacking = self.out_of_reach(own, account).await?;
+        let lacking = self.out_of_reach(connection, account).await?;
         let Some(objects) = self.named(account, Some(Runs::InSessions)).filter(|_| !lacking.is_empty()) else {
             return Ok(None);
         };
@@ -106,16 +110,16 @@ impl<'a> Definers<'a> {
 
     pub(super) async fn warnings(
         &self,
-        own: &mut Connection,
+        connection: &mut Connection,
         accounts: &[Account; 2],
     ) -> Result<Vec<String>, SourceError> {
-        let (role, keeper) = (self.role, &self.keeper.name);
+        let (role, source_user) = (self.role, &self.source_user.name);
         let mut warnings = Vec::new();
         let mut out_of_reach = Vec::new();
         for account in accounts {
             let name = &account.name;
-            let direct = Self::direct(own, account).await?;
-            let lacking = self.out_of_reach(own, account).await?;
+            let direct = Self::direct(connection, account).await?;
+            let lacking = self.out_of_reach(connection, account).await?;
             let failing = self.named(account, account.is_enabled.then_some(Runs::AsDefiner));
             if let Some(objects) = failing.filter(|_| !self.grants.beyond(&direct).is_empty()) {
                 let fix = if lacking.is_empty() { "the next rotation repairs that".into() } else { self.fix(&lacking) };
@@ -124,7 +128,7 @@ impl<'a> Definers<'a> {
             let extra = direct.beyond(&self.grants);
             if !extra.is_empty() {
                 let privileges = by_object(&extra);
-                let next = if extra.iter().all(|privilege| self.keeper.grants.allow_to_grant(privilege)) {
+                let next = if extra.iter().all(|privilege| self.source_user.grants.allow_to_grant(privilege)) {
                     format!("a rotation revokes that, unless you grant it to {role}")
                 } else {
                     let revoke = |privileges| format!("REVOKE {privileges} FROM {}", from_any_host(name));
@@ -145,7 +149,7 @@ impl<'a> Definers<'a> {
             if !self.sees_all {
                 warnings.push(format!(
                     "wardroom cannot see the triggers that a rotation would break; as an admin, run: GRANT '{role}' \
-                     TO {keeper} WITH ADMIN OPTION"
+                     TO {source_user} WITH ADMIN OPTION"
                 ));
             }
         }
@@ -153,27 +157,27 @@ impl<'a> Definers<'a> {
     }
 
     /// Revokes an account's own privileges that the role does not have, as far as wardroom may.
-    pub(super) async fn revoke_extra(&self, own: &mut Connection, account: &str) -> Result<(), SourceError> {
+    pub(super) async fn revoke_extra(&self, connection: &mut Connection, account: &str) -> Result<(), SourceError> {
         let account = from_any_host(account);
-        for privilege in Grants::of(own, &account).await?.beyond(&self.grants) {
-            if self.keeper.grants.allow_to_grant(&privilege) {
+        for privilege in Grants::of(connection, &account).await?.beyond(&self.grants) {
+            if self.source_user.grants.allow_to_grant(&privilege) {
                 let Privilege { object, name } = privilege;
-                own.run_unless(&format!("REVOKE {name} ON {object} FROM {account}"), &NOT_GRANTED).await?;
+                connection.run_unless(&format!("REVOKE {name} ON {object} FROM {account}"), &NOT_GRANTED).await?;
             }
         }
         Ok(())
     }
 
     /// Gives an account the role's privileges, as far as it needs them and wardroom may.
-    pub(super) async fn grant_missing(&self, own: &mut Connection, account: &str) -> Result<(), SourceError> {
+    pub(super) async fn grant_missing(&self, connection: &mut Connection, account: &str) -> Result<(), SourceError> {
         if !self.need_copies() {
             return Ok(());
         }
         let account = from_any_host(account);
-        for privilege in self.grants.beyond(&Grants::of(own, &account).await?) {
-            if self.keeper.grants.allow_to_grant(&privilege) {
+        for privilege in self.grants.beyond(&Grants::of(connection, &account).await?) {
+            if self.source_user.grants.allow_to_grant(&privilege) {
                 let Privilege { object, name } = privilege;
-                own.run_unless(&format!("GRANT {name} ON {object} TO {account}"), &OBJECT_IS_GONE).await?;
+                connection.run_unless(&format!("GRANT {name} ON {object} TO {account}"), &OBJECT_IS_GONE).await?;
             }
         }
         Ok(())
@@ -192,7 +196,7 @@ impl<'a> Definers<'a> {
     }
 
     fn fix(&self, lacking: &[Privilege]) -> String {
-        let mut statements = self.keeper.grant_sql(lacking);
+        let mut statements = self.source_user.grant_sql(lacking);
         for statement in &mut statements {
             statement.push_str(" WITH GRANT OPTION");
         }
@@ -200,11 +204,11 @@ impl<'a> Definers<'a> {
     }
 }
 
-async fn find(own: &mut Connection, role: &str, objects: &mut BTreeSet<Object>) -> Result<(), SourceError> {
+async fn find(connection: &mut Connection, role: &str, objects: &mut BTreeSet<Object>) -> Result<(), SourceError> {
     let routines = "SELECT LOWER(type), db, name, definer FROM mysql.proc WHERE security_type = 'DEFINER' AND";
-    add(own, role, routines, Runs::InSessions, objects).await?;
-    add(own, role, "SELECT 'event', db, name, definer FROM mysql.event WHERE", Runs::AsDefiner, objects).await?;
-    find_visible(own, role, objects).await
+    add(connection, role, routines, Runs::InSessions, objects).await?;
+    add(connection, role, "SELECT 'event', db, name, definer FROM mysql.event WHERE", Runs::AsDefiner, objects).await?;
+    find_visible(connection, role, objects).await
 }
 
 /// Finds the objects that are listed only for a session with privileges on their tables.

@@ -9,17 +9,17 @@ use sha1::{Digest, Sha1};
 use wardroom_keys::hex;
 
 use super::connection::{Connection, from_any_host};
-use super::grants::{EVERYWHERE, Keeper, Privilege, SYSTEM_TABLES};
+use super::grants::{EVERYWHERE, Privilege, SYSTEM_TABLES, SourceUser};
 use crate::SourceError;
 use crate::database::one_line;
 
 /// Checks that the server would run wardroom's events.
-pub(super) async fn check(own: &mut Connection, keeper: &Keeper) -> Result<(), SourceError> {
+pub(super) async fn check(connection: &mut Connection, source_user: &SourceUser) -> Result<(), SourceError> {
     let mut missing = vec![Privilege::new("CREATE USER", EVERYWHERE), Privilege::new("EVENT", SYSTEM_TABLES)];
-    missing.retain(|privilege| !keeper.direct.allow(privilege));
-    let mut statements = keeper.grant_sql(&missing);
+    missing.retain(|privilege| !source_user.direct.allow(privilege));
+    let mut statements = source_user.grant_sql(&missing);
     let mut setting = "";
-    if own.value("SELECT @@event_scheduler").await?.as_deref() != Some("ON") {
+    if connection.value("SELECT @@event_scheduler").await?.as_deref() != Some("ON") {
         setting = "add event_scheduler=ON to the server's configuration, and ";
         statements.push("SET GLOBAL event_scheduler = ON".to_owned());
     }
@@ -32,31 +32,37 @@ pub(super) async fn check(own: &mut Connection, keeper: &Keeper) -> Result<(), S
 }
 
 /// Replaces the account's event. Returns its time in Unix milliseconds.
-pub(super) async fn schedule(own: &mut Connection, account: &str, lifetime: Duration) -> Result<i64, SourceError> {
+pub(super) async fn schedule(
+    connection: &mut Connection,
+    account: &str,
+    lifetime: Duration,
+) -> Result<i64, SourceError> {
     // Events have whole seconds, and the server's own clock.
     let query = format!("SELECT CEILING(UNIX_TIMESTAMP(NOW(3)) + {:.3})", lifetime.as_secs_f64());
-    let seconds = own.value(&query).await?.and_then(|seconds| seconds.parse::<i64>().ok());
+    let seconds = connection.value(&query).await?.and_then(|seconds| seconds.parse::<i64>().ok());
     let seconds = seconds.ok_or("the server did not tell its time")?;
-    own.run(&format!(
-        "CREATE OR REPLACE EVENT mysql.{} ON SCHEDULE AT FROM_UNIXTIME({seconds}) \
+    connection
+        .run(&format!(
+            "CREATE OR REPLACE EVENT mysql.{} ON SCHEDULE AT FROM_UNIXTIME({seconds}) \
          COMMENT 'expiry of {account}' DO ALTER USER {} ACCOUNT LOCK",
-        event(account),
-        from_any_host(account)
-    ))
-    .await?;
+            event(account),
+            from_any_host(account)
+        ))
+        .await?;
     Ok(seconds.saturating_mul(1000))
 }
 
 /// Removes the account's event, if it has one.
-pub(super) async fn cancel(own: &mut Connection, account: &str) -> Result<(), SourceError> {
+pub(super) async fn cancel(connection: &mut Connection, account: &str) -> Result<(), SourceError> {
     let event = event(account);
-    if own.value(&format!("SELECT 1 FROM mysql.event WHERE db = 'mysql' AND name = '{event}'")).await?.is_none() {
+    if connection.value(&format!("SELECT 1 FROM mysql.event WHERE db = 'mysql' AND name = '{event}'")).await?.is_none()
+    {
         return Ok(());
     }
     let statement = format!("DROP EVENT IF EXISTS mysql.{event}");
-    let dropped = own.run(&statement).await;
+    let dropped = connection.run(&statement).await;
     dropped.map_err(|error| {
-        error.within(|why| format!("an earlier expiry would lock {account}: {why}; as an admin, run: {statement}"))
+        error.map_text(|why| format!("an earlier expiry would lock {account}: {why}; as an admin, run: {statement}"))
     })
 }
 

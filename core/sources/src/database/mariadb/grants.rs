@@ -28,8 +28,8 @@ pub(super) struct Grants(BTreeSet<Privilege>);
 
 impl Grants {
     /// The privileges of a role with those of its roles, or the privileges of an account without those of its roles.
-    pub(super) async fn of(own: &mut Connection, grantee: &str) -> Result<Self, SourceError> {
-        let lines = own.rows(&format!("SHOW GRANTS FOR {grantee}")).await?;
+    pub(super) async fn of(connection: &mut Connection, grantee: &str) -> Result<Self, SourceError> {
+        let lines = connection.rows(&format!("SHOW GRANTS FOR {grantee}")).await?;
         Ok(Self::parse(&lines, |grantee| !grantee.starts_with("PUBLIC")))
     }
 
@@ -89,7 +89,7 @@ impl Grants {
 }
 
 /// The source's account.
-pub(super) struct Keeper {
+pub(super) struct SourceUser {
     /// The full name, quoted.
     pub(super) name: String,
     /// What its sessions may do.
@@ -98,11 +98,11 @@ pub(super) struct Keeper {
     pub(super) direct: Grants,
 }
 
-impl Keeper {
-    pub(super) async fn of(own: &mut Connection) -> Result<Self, SourceError> {
-        let name = own.value("SELECT CURRENT_USER()").await?.unwrap_or_default();
+impl SourceUser {
+    pub(super) async fn of(connection: &mut Connection) -> Result<Self, SourceError> {
+        let name = connection.value("SELECT CURRENT_USER()").await?.unwrap_or_default();
         let (user, host) = name.rsplit_once('@').unwrap_or((&name, "%"));
-        let lines = own.rows("SHOW GRANTS").await?;
+        let lines = connection.rows("SHOW GRANTS").await?;
         Ok(Self {
             name: format!("{}@{}", literal(user), literal(host)),
             grants: Grants::parse(&lines, |_| true),

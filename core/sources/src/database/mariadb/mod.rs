@@ -10,11 +10,11 @@ use sha1::{Digest, Sha1};
 use wardroom_keys::hex;
 use zeroize::Zeroizing;
 
-use super::{Account, NewLogin, Owner, cannot_log_in, expires, missing_role, one_line};
+use super::{Account, NewCredentials, Owner, accounts_expire, missing_role_error, new_password_error, one_line};
 use crate::{SourceError, SourceRequest};
 use connection::{Connection, from_any_host, literal};
 use definers::Definers;
-use grants::{EVERYWHERE, Keeper, Privilege, SYSTEM_TABLES};
+use grants::{EVERYWHERE, Privilege, SYSTEM_TABLES, SourceUser};
 pub(super) use sessions::{end_sessions, end_sessions_sql};
 
 /// The field in `mysql.global_priv` that marks accounts that wardroom has created, which the server keeps and ignores.
@@ -25,28 +25,28 @@ const NO_PASSWORD: &str = "IDENTIFIED BY PASSWORD '*0000000000000000000000000000
 /// The server's own error has this hint only for new users.
 const VALIDATION_HINT: &str = "if a password validation plugin is installed, set strict_password_validation=OFF";
 
-pub(super) async fn look_up(
+pub(super) async fn look_up_accounts(
     request: &SourceRequest<'_>,
     role: &str,
     [first, second]: &[String; 2],
 ) -> Result<[Account; 2], SourceError> {
-    let mut own = Connection::own(request).await?;
-    let accounts = match account(&mut own, role, first).await {
-        Ok(first) => [first, account(&mut own, role, second).await?],
-        Err(error) => return Err(explained(&mut own, role, error).await),
+    let mut connection = Connection::log_in_as_source(request).await?;
+    let accounts = match account(&mut connection, role, first).await {
+        Ok(first) => [first, account(&mut connection, role, second).await?],
+        Err(error) => return Err(explained(&mut connection, role, error).await),
     };
-    own.close().await;
+    connection.close().await;
     Ok(accounts)
 }
 
-async fn account(own: &mut Connection, role: &str, name: &str) -> Result<Account, SourceError> {
+async fn account(connection: &mut Connection, role: &str, name: &str) -> Result<Account, SourceError> {
     let query = format!(
         "SELECT JSON_VALUE(Priv, '$.{MARK}'), JSON_VALUE(Priv, '$.default_role'), \
          JSON_EXTRACT(Priv, '$.account_locked'), \
          EXISTS (SELECT 1 FROM mysql.roles_mapping WHERE User = '{name}' AND Host = '%' AND Role = '{role}') \
          FROM mysql.global_priv WHERE User = '{name}' AND Host = '%'"
     );
-    let Some([mark, default_role, is_locked, is_member]) = own.rows(&query).await?.pop() else {
+    let Some([mark, default_role, is_locked, is_member]) = connection.rows(&query).await?.pop() else {
         return Ok(Account::missing(name));
     };
     let owner = if mark == role || default_role == role {
@@ -63,46 +63,51 @@ pub(super) async fn check(
     request: &SourceRequest<'_>,
     role: Option<(&str, &[Account; 2])>,
 ) -> Result<Vec<String>, SourceError> {
-    let mut own = Connection::own(request).await?;
-    let keeper = Keeper::of(&mut own).await?;
-    if expires(request) {
-        expiry::check(&mut own, &keeper).await?;
+    let mut connection = Connection::log_in_as_source(request).await?;
+    let source_user = SourceUser::of(&mut connection).await?;
+    if accounts_expire(request) {
+        expiry::check(&mut connection, &source_user).await?;
     }
-    let mut warnings = Vec::from_iter(sessions::missing_right(&keeper));
+    let mut warnings = Vec::from_iter(sessions::missing_privilege_warning(&source_user));
     if let Some((role, accounts)) = role {
-        check_role(&mut own, role).await?;
-        check_rights(&mut own, &keeper, role, accounts.iter().all(|account| account.is_member)).await?;
-        let definers = Definers::of(request, &mut own, &keeper, role).await?;
+        check_role(&mut connection, role).await?;
+        check_rights(&mut connection, &source_user, role, accounts.iter().all(|account| account.is_member)).await?;
+        let definers = Definers::of(request, &mut connection, &source_user, role).await?;
         for account in accounts.iter().filter(|account| account.is_enabled) {
-            if let Some(objection) = definers.objection(&mut own, account).await? {
+            if let Some(objection) = definers.objection(&mut connection, account).await? {
                 return Err(objection);
             }
         }
-        warnings.extend(definers.warnings(&mut own, accounts).await?);
+        warnings.extend(definers.warnings(&mut connection, accounts).await?);
     }
-    own.close().await;
+    connection.close().await;
     Ok(warnings)
 }
 
-async fn check_role(own: &mut Connection, role: &str) -> Result<(), SourceError> {
+async fn check_role(connection: &mut Connection, role: &str) -> Result<(), SourceError> {
     let query = format!("SELECT 1 FROM mysql.user WHERE User = '{role}' AND is_role = 'Y'");
-    own.value(&query).await?.map(drop).ok_or_else(|| missing_role(role))
+    connection.value(&query).await?.map(drop).ok_or_else(|| missing_role_error(role))
 }
 
 /// Checks that the source's user may change the role's accounts, and create them unless they exist. The error has the
 /// statements that allow it.
-async fn check_rights(own: &mut Connection, keeper: &Keeper, role: &str, both_exist: bool) -> Result<(), SourceError> {
+async fn check_rights(
+    connection: &mut Connection,
+    source_user: &SourceUser,
+    role: &str,
+    both_exist: bool,
+) -> Result<(), SourceError> {
     let mut missing = vec![Privilege::new("CREATE USER", EVERYWHERE), Privilege::new("SELECT", SYSTEM_TABLES)];
     if !both_exist {
         missing.push(Privilege::new("UPDATE", SYSTEM_TABLES));
     }
-    missing.retain(|privilege| !keeper.grants.allow(privilege));
-    let mut statements = keeper.grant_sql(&missing);
+    missing.retain(|privilege| !source_user.grants.allow(privilege));
+    let mut statements = source_user.grant_sql(&missing);
     let query = format!(
         "SELECT 1 FROM information_schema.applicable_roles WHERE role_name = '{role}' AND is_grantable = 'YES'"
     );
-    if !both_exist && own.value(&query).await?.is_none() {
-        statements.push(format!("GRANT {} TO {} WITH ADMIN OPTION", literal(role), keeper.name));
+    if !both_exist && connection.value(&query).await?.is_none() {
+        statements.push(format!("GRANT {} TO {} WITH ADMIN OPTION", literal(role), source_user.name));
     }
     if statements.is_empty() {
         return Ok(());
@@ -112,11 +117,11 @@ async fn check_rights(own: &mut Connection, keeper: &Keeper, role: &str, both_ex
 }
 
 /// Adds the statements that give missing rights to the error of a statement.
-async fn explained(own: &mut Connection, role: &str, error: SourceError) -> SourceError {
-    let Ok(keeper) = Keeper::of(own).await else { return error };
-    match check_rights(own, &keeper, role, false).await {
+async fn explained(connection: &mut Connection, role: &str, error: SourceError) -> SourceError {
+    let Ok(source_user) = SourceUser::of(connection).await else { return error };
+    match check_rights(connection, &source_user, role, false).await {
         Ok(()) => error,
-        Err(missing) => error.within(|why| format!("{why}; {missing}")),
+        Err(missing) => error.map_text(|why| format!("{why}; {missing}")),
     }
 }
 
@@ -129,87 +134,88 @@ pub(super) async fn must_be_used(
     if account.owner != Owner::Wardroom {
         return Ok(false);
     }
-    let mut own = Connection::own(request).await?;
-    check_role(&mut own, role).await?;
-    let keeper = Keeper::of(&mut own).await?;
-    let objection = Definers::of(request, &mut own, &keeper, role).await?.objection(&mut own, account).await?;
-    own.close().await;
+    let mut connection = Connection::log_in_as_source(request).await?;
+    check_role(&mut connection, role).await?;
+    let source_user = SourceUser::of(&mut connection).await?;
+    let objection =
+        Definers::of(request, &mut connection, &source_user, role).await?.objection(&mut connection, account).await?;
+    connection.close().await;
     Ok(objection.is_some())
 }
 
 /// Returns when the server locks the account, in Unix milliseconds.
-pub(super) async fn open(request: &SourceRequest<'_>, login: &NewLogin<'_>) -> Result<Option<i64>, SourceError> {
-    let NewLogin { role, account, other, password, lifetime } = *login;
+pub(super) async fn open(request: &SourceRequest<'_>, login: &NewCredentials<'_>) -> Result<Option<i64>, SourceError> {
+    let NewCredentials { role, account, other, password, lifetime } = *login;
     let name = &account.name;
-    let mut own = Connection::own(request).await?;
-    check_role(&mut own, role).await?;
-    let keeper = Keeper::of(&mut own).await?;
+    let mut connection = Connection::log_in_as_source(request).await?;
+    check_role(&mut connection, role).await?;
+    let source_user = SourceUser::of(&mut connection).await?;
     if lifetime.is_some() {
-        expiry::check(&mut own, &keeper).await?;
+        expiry::check(&mut connection, &source_user).await?;
     }
-    let definers = Definers::of(request, &mut own, &keeper, role).await?;
+    let definers = Definers::of(request, &mut connection, &source_user, role).await?;
     if other.owner == Owner::Wardroom {
-        if let Some(objection) = definers.objection(&mut own, other).await? {
+        if let Some(objection) = definers.objection(&mut connection, other).await? {
             return Err(objection);
         }
         // Programs use this account, so it loses privileges only when it has its next turn.
-        definers.grant_missing(&mut own, &other.name).await?;
-        mark(&mut own, role, &other.name).await;
+        definers.grant_missing(&mut connection, &other.name).await?;
+        mark(&mut connection, role, &other.name).await;
     }
-    if let Err(error) = prepare(&mut own, role, account).await {
-        return Err(explained(&mut own, role, error).await);
+    if let Err(error) = prepare(&mut connection, role, account).await {
+        return Err(explained(&mut connection, role, error).await);
     }
-    definers.revoke_extra(&mut own, name).await?;
-    definers.grant_missing(&mut own, name).await?;
+    definers.revoke_extra(&mut connection, name).await?;
+    definers.grant_missing(&mut connection, name).await?;
     let mut expires_at_ms = None;
     match lifetime {
-        Some(lifetime) => expires_at_ms = Some(expiry::schedule(&mut own, name, lifetime).await?),
-        None => expiry::cancel(&mut own, name).await?,
+        Some(lifetime) => expires_at_ms = Some(expiry::schedule(&mut connection, name, lifetime).await?),
+        None => expiry::cancel(&mut connection, name).await?,
     }
     let statement =
         format!("ALTER USER {} IDENTIFIED BY PASSWORD '{}' ACCOUNT UNLOCK", from_any_host(name), hash(password));
-    if let Err(error) = own.run(&statement).await {
-        return Err(explained(&mut own, role, error.within(|why| format!("{why}; {VALIDATION_HINT}"))).await);
+    if let Err(error) = connection.run(&statement).await {
+        return Err(explained(&mut connection, role, error.map_text(|why| format!("{why}; {VALIDATION_HINT}"))).await);
     }
-    own.close().await;
-    try_login(request, name, password).await.map_err(|error| cannot_log_in(name, error))?;
+    connection.close().await;
+    try_login(request, name, password).await.map_err(|error| new_password_error(name, error))?;
     Ok(expires_at_ms)
 }
 
 /// Makes sure that the account exists, and that its sessions begin with the role.
-async fn prepare(own: &mut Connection, role: &str, account: &Account) -> Result<(), SourceError> {
+async fn prepare(connection: &mut Connection, role: &str, account: &Account) -> Result<(), SourceError> {
     let (name, user) = (&account.name, from_any_host(&account.name));
     if account.owner == Owner::Nobody {
-        own.run(&format!("CREATE USER {user} {NO_PASSWORD} ACCOUNT LOCK")).await?;
+        connection.run(&format!("CREATE USER {user} {NO_PASSWORD} ACCOUNT LOCK")).await?;
     }
-    mark(own, role, name).await;
-    let Err(error) = give_role(own, role, account).await else { return Ok(()) };
+    mark(connection, role, name).await;
+    let Err(error) = give_role(connection, role, account).await else { return Ok(()) };
     if account.owner == Owner::Nobody {
         // Without its mark, the next attempt would take the user for another program's.
-        let _ = own.run(&format!("DROP USER {user}")).await;
+        let _ = connection.run(&format!("DROP USER {user}")).await;
     }
-    Err(error.within(|why| format!("{name} cannot be granted the role {role}: {why}")))
+    Err(error.map_text(|why| format!("{name} cannot be granted the role {role}: {why}")))
 }
 
-async fn give_role(own: &mut Connection, role: &str, account: &Account) -> Result<(), SourceError> {
+async fn give_role(connection: &mut Connection, role: &str, account: &Account) -> Result<(), SourceError> {
     let (name, user) = (&account.name, from_any_host(&account.name));
     if !account.is_member {
-        own.run(&format!("GRANT '{role}' TO {user}")).await?;
+        connection.run(&format!("GRANT '{role}' TO {user}")).await?;
     }
     let query = format!("SELECT default_role FROM mysql.user WHERE User = '{name}' AND Host = '%'");
-    if own.value(&query).await?.as_deref() != Some(role) {
-        own.run(&format!("SET DEFAULT ROLE '{role}' FOR {user}")).await?;
+    if connection.value(&query).await?.as_deref() != Some(role) {
+        connection.run(&format!("SET DEFAULT ROLE '{role}' FOR {user}")).await?;
     }
     Ok(())
 }
 
 /// Some hosted servers refuse changes to their tables. There, the default role is the only mark.
-async fn mark(own: &mut Connection, role: &str, account: &str) {
+async fn mark(connection: &mut Connection, role: &str, account: &str) {
     let statement = format!(
         "UPDATE mysql.global_priv SET Priv = JSON_SET(Priv, '$.{MARK}', '{role}') \
          WHERE User = '{account}' AND Host = '%' AND JSON_VALUE(Priv, '$.{MARK}') IS NULL"
     );
-    let _ = own.run(&statement).await;
+    let _ = connection.run(&statement).await;
 }
 
 /// The password's hash as the server stores it. The server writes every statement to its binary log unchanged.
@@ -223,24 +229,24 @@ pub(super) fn disable_sql(account: &str) -> String {
 }
 
 pub(super) async fn disable(request: &SourceRequest<'_>, role: &str, account: &str) -> Result<(), SourceError> {
-    let mut own = Connection::own(request).await?;
+    let mut connection = Connection::log_in_as_source(request).await?;
     // A session that stays open could still remove the default role.
-    mark(&mut own, role, account).await;
+    mark(&mut connection, role, account).await;
     // Locks first, because a validation plugin may refuse the change of the password.
-    if let Err(error) = own.run(&format!("ALTER USER {} ACCOUNT LOCK", from_any_host(account))).await {
-        return Err(explained(&mut own, role, error).await);
+    if let Err(error) = connection.run(&format!("ALTER USER {} ACCOUNT LOCK", from_any_host(account))).await {
+        return Err(explained(&mut connection, role, error).await);
     }
-    void_password(&mut own, account).await?;
+    void_password(&mut connection, account).await?;
     // The event would only lock the account again, and the next rotation replaces it.
-    let _ = expiry::cancel(&mut own, account).await;
-    own.close().await;
+    let _ = expiry::cancel(&mut connection, account).await;
+    connection.close().await;
     Ok(())
 }
 
-async fn void_password(own: &mut Connection, account: &str) -> Result<(), SourceError> {
-    let changed = own.run(&format!("ALTER USER {} {NO_PASSWORD}", from_any_host(account))).await;
+async fn void_password(connection: &mut Connection, account: &str) -> Result<(), SourceError> {
+    let changed = connection.run(&format!("ALTER USER {} {NO_PASSWORD}", from_any_host(account))).await;
     changed.map_err(|error| {
-        error.within(|why| format!("{account} is locked, but keeps its password: {why}; {VALIDATION_HINT}"))
+        error.map_text(|why| format!("{account} is locked, but keeps its password: {why}; {VALIDATION_HINT}"))
     })
 }
 

@@ -10,9 +10,10 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::connection::{Connection, from_any_host};
-use super::grants::{EVERYWHERE, Keeper, Privilege};
+use super::grants::{EVERYWHERE, Privilege, SourceUser};
 use crate::database::{
-    Account, Owner, SESSIONS_END_WITHIN, SESSIONS_POLL, enabled_again, one_line, still_connected, unknown_owner,
+    Account, Owner, SESSIONS_END_TIMEOUT, SESSIONS_POLL_INTERVAL, enabled_again_error, one_line, still_connected_error,
+    unknown_owner_error,
 };
 use crate::{SourceError, SourceRequest};
 
@@ -34,10 +35,10 @@ pub(in crate::database) fn end_sessions_sql(account: &str) -> String {
 }
 
 /// The warning for a source's user that may not see or end sessions.
-pub(super) fn missing_right(keeper: &Keeper) -> Option<String> {
+pub(super) fn missing_privilege_warning(source_user: &SourceUser) -> Option<String> {
     let mut missing = ["PROCESS", "CONNECTION ADMIN"].map(|name| Privilege::new(name, EVERYWHERE)).to_vec();
-    missing.retain(|privilege| !keeper.grants.allow(privilege));
-    let fix = keeper.grant_sql(&missing).pop()?;
+    missing.retain(|privilege| !source_user.grants.allow(privilege));
+    let fix = source_user.grant_sql(&missing).pop()?;
     Some(one_line(&format!("wardroom may not end the sessions of a disabled account; as an admin, run: {fix}")))
 }
 
@@ -47,76 +48,85 @@ pub(in crate::database) async fn end_sessions(
     account: &Account,
 ) -> Result<usize, SourceError> {
     let name = &account.name;
-    let mut own = Connection::own(request).await?;
-    let keeper = Keeper::of(&mut own).await?;
-    let may_not = || SourceError::from(missing_right(&keeper).unwrap_or("the server refuses to end a session".into()));
+    let mut connection = Connection::log_in_as_source(request).await?;
+    let source_user = SourceUser::of(&mut connection).await?;
+    let may_not = || {
+        SourceError::from(
+            missing_privilege_warning(&source_user).unwrap_or("the server refuses to end a session".into()),
+        )
+    };
     let mut ended = BTreeSet::new();
-    if keeper.grants.allow(&Privilege::new("PROCESS", EVERYWHERE)) {
-        let deadline = Instant::now() + SESSIONS_END_WITHIN;
-        let mut listed = list(&mut own, name).await?;
+    if source_user.grants.allow(&Privilege::new("PROCESS", EVERYWHERE)) {
+        let deadline = Instant::now() + SESSIONS_END_TIMEOUT;
+        let mut listed = list(&mut connection, name).await?;
         // A later session cannot be the account's, because that is locked.
         let mut watched = listed.unidentified.clone();
         while !listed.of_account.is_empty() || !watched.is_empty() {
             if Instant::now() >= deadline {
-                return Err(if watched.is_empty() { still_connected(name) } else { unidentified(name, &watched) });
+                return Err(if watched.is_empty() {
+                    still_connected_error(name)
+                } else {
+                    unidentified(name, &watched)
+                });
             }
             if !listed.of_account.is_empty() {
-                check_may_be_ended(&mut own, role, name).await?;
+                check_may_be_ended(&mut connection, role, name).await?;
             }
             for id in listed.of_account {
                 let statement = format!("KILL CONNECTION {id}");
-                if !own.run_unless(&statement, &[NO_SUCH_SESSION, MAY_NOT_KILL]).await? && is_open(&mut own, id).await?
+                if !connection.run_unless(&statement, &[NO_SUCH_SESSION, MAY_NOT_KILL]).await?
+                    && is_open(&mut connection, id).await?
                 {
                     return Err(may_not());
                 }
                 ended.insert(id);
             }
-            sleep(SESSIONS_POLL).await;
-            listed = list(&mut own, name).await?;
+            sleep(SESSIONS_POLL_INTERVAL).await;
+            listed = list(&mut connection, name).await?;
             watched.extend(&ended);
             watched.retain(|id| listed.unidentified.contains(id));
         }
-    } else if !is_alone(&mut own).await? {
+    } else if !is_alone(&mut connection).await? {
         return Err(may_not());
     }
     if account.owner == Owner::Wardroom {
-        if super::account(&mut own, role, name).await?.is_enabled {
-            return Err(enabled_again(name));
+        if super::account(&mut connection, role, name).await?.is_enabled {
+            return Err(enabled_again_error(name));
         }
         // A session may have set a password after the account was locked.
-        super::void_password(&mut own, name).await?;
+        super::void_password(&mut connection, name).await?;
     }
-    own.close().await;
+    connection.close().await;
     Ok(ended.len())
 }
 
-async fn check_may_be_ended(own: &mut Connection, role: &str, name: &str) -> Result<(), SourceError> {
-    let account = super::account(own, role, name).await?;
+async fn check_may_be_ended(connection: &mut Connection, role: &str, name: &str) -> Result<(), SourceError> {
+    let account = super::account(connection, role, name).await?;
     if account.is_enabled {
-        return Err(enabled_again(name));
+        return Err(enabled_again_error(name));
     }
-    let by_hand = format!("{};", end_sessions_sql(name));
+    let manual_sql = format!("{};", end_sessions_sql(name));
     if matches!(account.owner, Owner::Other | Owner::Unknown) {
-        return Err(unknown_owner(name, &by_hand));
+        return Err(unknown_owner_error(name, &manual_sql));
     }
     let query = format!("SELECT Host FROM mysql.global_priv WHERE User = '{name}' AND Host NOT IN ('%', '')");
-    match own.value(&query).await? {
+    match connection.value(&query).await? {
         None => Ok(()),
         Some(host) => Err(one_line(&format!(
             "the sessions of {name} cannot be told from those of {name}@{host}, which is not wardroom's; to end both, \
-             run: {by_hand}"
+             run: {manual_sql}"
         ))
         .into()),
     }
 }
 
-async fn list(own: &mut Connection, account: &str) -> Result<Listed, SourceError> {
+async fn list(connection: &mut Connection, account: &str) -> Result<Listed, SourceError> {
     // A definer with a fixed host looks like a client from that host. Any account can be one, because wardroom does
     // not see every trigger.
-    let definers = own.rows("SELECT CONCAT(User, '@', Host) FROM mysql.global_priv").await?;
+    let definers = connection.rows("SELECT CONCAT(User, '@', Host) FROM mysql.global_priv").await?;
     let query = "SELECT id, user, host, command FROM information_schema.processlist WHERE id <> CONNECTION_ID()";
     let mut listed = Listed::default();
-    for [id, user, address, command] in own.rows(query).await? {
+    for [id, user, address, command] in connection.rows(query).await? {
         let Ok(id) = id.parse() else { continue };
         let host = address.rsplit_once(':').map_or(address.as_str(), |(host, _)| host);
         let is_pattern = host.is_empty() || host.contains('%');
@@ -132,19 +142,19 @@ async fn list(own: &mut Connection, account: &str) -> Result<Listed, SourceError
     Ok(listed)
 }
 
-async fn is_open(own: &mut Connection, id: u64) -> Result<bool, SourceError> {
-    Ok(own.value(&format!("SELECT 1 FROM information_schema.processlist WHERE id = {id}")).await?.is_some())
+async fn is_open(connection: &mut Connection, id: u64) -> Result<bool, SourceError> {
+    Ok(connection.value(&format!("SELECT 1 FROM information_schema.processlist WHERE id = {id}")).await?.is_some())
 }
 
 /// Whether the server has no other session at all, which every user can see.
-async fn is_alone(own: &mut Connection) -> Result<bool, SourceError> {
+async fn is_alone(connection: &mut Connection) -> Result<bool, SourceError> {
     let deadline = Instant::now() + OWN_SESSIONS_END_WITHIN;
     while Instant::now() < deadline {
-        let status = own.rows("SHOW GLOBAL STATUS LIKE 'Threads_connected'").await?;
+        let status = connection.rows("SHOW GLOBAL STATUS LIKE 'Threads_connected'").await?;
         if status.first().is_some_and(|[_, count]| count == "1") {
             return Ok(true);
         }
-        sleep(SESSIONS_POLL).await;
+        sleep(SESSIONS_POLL_INTERVAL).await;
     }
     Ok(false)
 }

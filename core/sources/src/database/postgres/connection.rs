@@ -6,14 +6,14 @@ use tokio_postgres::config::SslMode;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::{Client, Config, NoTls, SimpleQueryMessage};
 
-use crate::database::of_the_source;
+use crate::database::as_setup_error;
 use crate::database::server::Server;
-use crate::{Key, SourceError, SourceRequest, http_client, shown};
+use crate::{Key, SourceError, SourceRequest, http_client, sanitize};
 
 /// PostgreSQL's `SSLRequest` message.
 const TLS_REQUEST: [u8; 8] = [0, 0, 0, 8, 4, 210, 22, 47];
 /// The role often owns the database, and so can change its defaults, and create functions that hide the catalog's.
-const OWN_SETTINGS: &str = "SET search_path = pg_catalog, pg_temp; SET default_transaction_read_only = off; \
+const SESSION_SETTINGS: &str = "SET search_path = pg_catalog, pg_temp; SET default_transaction_read_only = off; \
      SET default_transaction_isolation = 'read committed'; SET statement_timeout = '15s'; SET lock_timeout = '2s'; \
      SELECT set_config('role', 'none', false) FROM pg_roles \
      WHERE rolname = current_user AND NOT (rolsuper OR rolcreaterole)";
@@ -26,11 +26,11 @@ pub(super) struct Connection {
 
 impl Connection {
     /// Logs in with the source's account.
-    pub(super) async fn own(request: &SourceRequest<'_>) -> Result<Self, SourceError> {
+    pub(super) async fn log_in_as_source(request: &SourceRequest<'_>) -> Result<Self, SourceError> {
         let user = request.definition.need(Key::User)?;
         let password = request.definition.need(Key::Password)?;
-        let connection = Self::log_in(request, user, Some(password)).await.map_err(of_the_source)?;
-        connection.run(OWN_SETTINGS).await?;
+        let connection = Self::log_in(request, user, Some(password)).await.map_err(as_setup_error)?;
+        connection.run(SESSION_SETTINGS).await?;
         Ok(connection)
     }
 
@@ -56,7 +56,7 @@ impl Connection {
             if stream.read_u8().await.map_err(broken)? != b'S' {
                 return Err(server.no_tls().into());
             }
-            Self::begin(&config, request.web.secure(server.host, stream).await?).await
+            Self::begin(&config, request.http.secure(server.host, stream).await?).await
         };
         let plain = async { Self::begin(&config, http_client::connect(server.host, server.port).await?).await };
         Box::pin(server.log_in(secure, plain)).await
@@ -74,13 +74,13 @@ impl Connection {
     }
 
     pub(super) async fn run(&self, statements: &str) -> Result<(), SourceError> {
-        self.client.batch_execute(statements).await.map_err(|error| words(&error))
+        self.client.batch_execute(statements).await.map_err(|error| describe_error(&error))
     }
 
     /// The first `N` columns of each row as text, which is empty for `NULL`.
     pub(super) async fn rows<const N: usize>(&self, query: &str) -> Result<Vec<[String; N]>, SourceError> {
         let mut rows = Vec::new();
-        for message in self.client.simple_query(query).await.map_err(|error| words(&error))? {
+        for message in self.client.simple_query(query).await.map_err(|error| describe_error(&error))? {
             if let SimpleQueryMessage::Row(row) = message {
                 rows.push(std::array::from_fn(|at| row.try_get(at).ok().flatten().unwrap_or_default().to_owned()));
             }
@@ -94,7 +94,7 @@ impl Connection {
     }
 
     /// Whether a condition is true.
-    pub(super) async fn holds(&self, condition: &str) -> Result<bool, SourceError> {
+    pub(super) async fn is_true(&self, condition: &str) -> Result<bool, SourceError> {
         Ok(!self.column(&format!("SELECT 1 WHERE {condition}")).await?.is_empty())
     }
 }
@@ -116,12 +116,12 @@ fn credentials_error(error: &tokio_postgres::Error) -> SourceError {
             || *error.code() == SqlState::INVALID_AUTHORIZATION_SPECIFICATION
                 && error.routine() == Some("InitializeSessionUserId")
     });
-    if is_refused { SourceError::denied(words(error).text) } else { words(error) }
+    if is_refused { SourceError::denied(describe_error(error).text) } else { describe_error(error) }
 }
 
-pub(super) fn words(error: &tokio_postgres::Error) -> SourceError {
+pub(super) fn describe_error(error: &tokio_postgres::Error) -> SourceError {
     match error.as_db_error() {
-        Some(server_error) => shown(server_error.message()).into(),
+        Some(server_error) => sanitize(server_error.message()).into(),
         None => error.to_string().into(),
     }
 }

@@ -10,25 +10,25 @@ mod settings;
 
 use tokio_postgres::error::SqlState;
 
-use super::{Account, NewLogin, Owner, cannot_log_in, expires, missing_role};
-use crate::{Key, SourceError, SourceRequest, shown};
-use connection::{Connection, identifier, literal, words};
+use super::{Account, NewCredentials, Owner, accounts_expire, missing_role_error, new_password_error};
+use crate::{Key, SourceError, SourceRequest, sanitize};
+use connection::{Connection, describe_error, identifier, literal};
 pub(super) use sessions::{end_sessions, end_sessions_sql};
 use settings::Differences;
 
 /// The comment that marks accounts that wardroom has created.
 const MARK: &str = "kept by wardroom";
 
-pub(super) async fn look_up(
+pub(super) async fn look_up_accounts(
     request: &SourceRequest<'_>,
     role: &str,
     [first, second]: &[String; 2],
 ) -> Result<[Account; 2], SourceError> {
-    let own = Connection::own(request).await?;
-    Ok([account(&own, role, first).await?, account(&own, role, second).await?])
+    let connection = Connection::log_in_as_source(request).await?;
+    Ok([account(&connection, role, first).await?, account(&connection, role, second).await?])
 }
 
-async fn account(own: &Connection, role: &str, name: &str) -> Result<Account, SourceError> {
+async fn account(connection: &Connection, role: &str, name: &str) -> Result<Account, SourceError> {
     // An account can change its own comment only with the right to manage roles. An admin may have replaced it, too.
     let query = format!(
         "SELECT shobj_description(a.oid, 'pg_authid'), a.rolcanlogin, \
@@ -38,7 +38,7 @@ async fn account(own: &Connection, role: &str, name: &str) -> Result<Account, So
          AND pg_has_role(r.oid, m.oid, 'MEMBER')) \
          FROM pg_roles a LEFT JOIN pg_roles r ON r.rolname = '{role}' WHERE a.rolname = '{name}'"
     );
-    let Some([comment, can_log_in, is_member, may_have_lost_mark]) = own.rows(&query).await?.pop() else {
+    let Some([comment, can_log_in, is_member, may_have_lost_mark]) = connection.rows(&query).await?.pop() else {
         return Ok(Account::missing(name));
     };
     let owner = if comment == MARK {
@@ -55,18 +55,18 @@ pub(super) async fn check(
     request: &SourceRequest<'_>,
     role: Option<(&str, &[Account; 2])>,
 ) -> Result<Vec<String>, SourceError> {
-    let own = Connection::own(request).await?;
+    let connection = Connection::log_in_as_source(request).await?;
     let user = request.definition.need(Key::User)?;
-    if expires(request) {
+    if accounts_expire(request) {
         // The accounts may not exist yet, and usually have the same rule.
         check_needs_password(request, user).await?;
     }
-    let mut warnings = Vec::from_iter(sessions::missing_right(&own, user).await?);
+    let mut warnings = Vec::from_iter(sessions::missing_privilege_warning(&connection, user).await?);
     let Some((role, accounts)) = role else { return Ok(warnings) };
-    connection_limit(&own, role).await?;
-    check_rights(request, &own, role).await?;
+    connection_limit(&connection, role).await?;
+    check_rights(request, &connection, role).await?;
     for account in accounts.iter().filter(|account| matches!(account.owner, Owner::Nobody | Owner::Wardroom)) {
-        let differences = Differences::of(&own, user, role, &account.name).await?;
+        let differences = Differences::of(&connection, user, role, &account.name).await?;
         differences.check()?;
         for warning in differences.warnings(account.is_enabled) {
             if !warnings.contains(&warning) {
@@ -74,16 +74,16 @@ pub(super) async fn check(
             }
         }
     }
-    if own.holds(&format!("(SELECT rolreplication FROM pg_roles WHERE rolname = '{role}')")).await? {
+    if connection.is_true(&format!("(SELECT rolreplication FROM pg_roles WHERE rolname = '{role}')")).await? {
         warnings.push(format!("the accounts of {role} do not get its REPLICATION attribute, and cannot replicate"));
     }
     Ok(warnings)
 }
 
 /// The role's connection limit, if it has one. A limit of 0 only keeps the role itself from logging in.
-async fn connection_limit(own: &Connection, role: &str) -> Result<Option<u32>, SourceError> {
-    let limit = own.column(&format!("SELECT rolconnlimit FROM pg_roles WHERE rolname = '{role}'")).await?.pop();
-    Ok(limit.ok_or_else(|| missing_role(role))?.parse().ok().filter(|limit| *limit > 0))
+async fn connection_limit(connection: &Connection, role: &str) -> Result<Option<u32>, SourceError> {
+    let limit = connection.column(&format!("SELECT rolconnlimit FROM pg_roles WHERE rolname = '{role}'")).await?.pop();
+    Ok(limit.ok_or_else(|| missing_role_error(role))?.parse().ok().filter(|limit| *limit > 0))
 }
 
 /// `VALID UNTIL` applies only where the server asks for the password.
@@ -94,23 +94,23 @@ async fn check_needs_password(request: &SourceRequest<'_>, user: &str) -> Result
     Err(format!(
         "the server admits {} without a password, so accounts would not expire; replace trust with scram-sha-256 in \
          pg_hba.conf, or add the source without --expire-accounts",
-        shown(user)
+        sanitize(user)
     )
     .into())
 }
 
 /// Checks that the source's user may create or change both accounts of the role. The error has the statements that
 /// allow it.
-async fn check_rights(request: &SourceRequest<'_>, own: &Connection, role: &str) -> Result<(), SourceError> {
-    let user = shown(request.definition.need(Key::User)?);
+async fn check_rights(request: &SourceRequest<'_>, connection: &Connection, role: &str) -> Result<(), SourceError> {
+    let user = sanitize(request.definition.need(Key::User)?);
     let mut missing = Vec::new();
-    if !own.holds("(SELECT rolsuper OR rolcreaterole FROM pg_roles WHERE rolname = current_user)").await? {
+    if !connection.is_true("(SELECT rolsuper OR rolcreaterole FROM pg_roles WHERE rolname = current_user)").await? {
         missing.push(format!("ALTER ROLE {} CREATEROLE", identifier(&user)));
     }
     // An account that exists is changed. One that is not a member of the role is made one.
     let mut needed = Vec::new();
     for name in super::credentials::accounts_of(role) {
-        let account = account(own, role, &name).await?;
+        let account = account(connection, role, &name).await?;
         if !account.is_member {
             needed.push(literal(role));
         }
@@ -124,7 +124,7 @@ async fn check_rights(request: &SourceRequest<'_>, own: &Connection, role: &str)
          AND NOT pg_has_role(oid, 'MEMBER WITH ADMIN OPTION') ORDER BY rolname",
         needed.join(", ")
     );
-    let roles = own.column(&query).await?;
+    let roles = connection.column(&query).await?;
     if !roles.is_empty() {
         missing.push(format!("GRANT {} TO {} WITH ADMIN OPTION", roles.join(", "), identifier(&user)));
     }
@@ -137,30 +137,30 @@ async fn check_rights(request: &SourceRequest<'_>, own: &Connection, role: &str)
 /// Changes an account of the role in one transaction. If the server refuses that, the error names the missing rights.
 async fn change(
     request: &SourceRequest<'_>,
-    own: &Connection,
+    connection: &Connection,
     role: &str,
     account: &str,
     statements: &str,
 ) -> Result<(), SourceError> {
-    let mut changed = own.client.batch_execute(statements).await;
+    let mut changed = connection.client.batch_execute(statements).await;
     if changed.as_ref().is_err_and(|error| error.code() == Some(&SqlState::LOCK_NOT_AVAILABLE)) {
-        sessions::end_blockers(own, request.definition.need(Key::User)?, account).await?;
-        changed = own.client.batch_execute(statements).await;
+        sessions::end_blockers(connection, request.definition.need(Key::User)?, account).await?;
+        changed = connection.client.batch_execute(statements).await;
     }
     let Err(error) = changed else { return Ok(()) };
     if error.code() == Some(&SqlState::INSUFFICIENT_PRIVILEGE) {
-        check_rights(request, own, role).await?;
+        check_rights(request, connection, role).await?;
     }
-    Err(words(&error))
+    Err(describe_error(&error))
 }
 
 /// Returns when the password expires, in Unix milliseconds.
-pub(super) async fn open(request: &SourceRequest<'_>, login: &NewLogin<'_>) -> Result<Option<i64>, SourceError> {
-    let NewLogin { role, account, password, .. } = *login;
+pub(super) async fn open(request: &SourceRequest<'_>, login: &NewCredentials<'_>) -> Result<Option<i64>, SourceError> {
+    let NewCredentials { role, account, password, .. } = *login;
     let name = &account.name;
-    let own = Connection::own(request).await?;
-    let limit = connection_limit(&own, role).await?;
-    let differences = Differences::of(&own, request.definition.need(Key::User)?, role, name).await?;
+    let connection = Connection::log_in_as_source(request).await?;
+    let limit = connection_limit(&connection, role).await?;
+    let differences = Differences::of(&connection, request.definition.need(Key::User)?, role, name).await?;
     differences.check()?;
 
     let (mut valid_until, mut expires_at_ms) = ("infinity".to_owned(), None);
@@ -171,7 +171,7 @@ pub(super) async fn open(request: &SourceRequest<'_>, login: &NewLogin<'_>) -> R
              floor(extract(epoch FROM t) * 1000)::bigint FROM (SELECT now() + interval '{} seconds' AS t) AS expiry",
             lifetime.as_secs_f64()
         );
-        let [time, milliseconds] = own.rows(&query).await?.pop().unwrap_or_default();
+        let [time, milliseconds] = connection.rows(&query).await?.pop().unwrap_or_default();
         (valid_until, expires_at_ms) = (time, milliseconds.parse().ok());
     }
 
@@ -189,13 +189,13 @@ pub(super) async fn open(request: &SourceRequest<'_>, login: &NewLogin<'_>) -> R
         "ALTER ROLE \"{name}\" LOGIN CONNECTION LIMIT -1 PASSWORD '{verifier}' VALID UNTIL {}",
         literal(&valid_until)
     ));
-    change(request, &own, role, name, &statements.join("; ")).await?;
-    try_login(request, name, password).await.map_err(|error| cannot_log_in(name, error))?;
+    change(request, &connection, role, name, &statements.join("; ")).await?;
+    try_login(request, name, password).await.map_err(|error| new_password_error(name, error))?;
     if login.lifetime.is_some() {
         check_needs_password(request, name).await?;
     }
     if let Some(limit) = limit {
-        change(request, &own, role, name, &format!("ALTER ROLE \"{name}\" CONNECTION LIMIT {limit}")).await?;
+        change(request, &connection, role, name, &format!("ALTER ROLE \"{name}\" CONNECTION LIMIT {limit}")).await?;
     }
     Ok(expires_at_ms)
 }
@@ -205,8 +205,8 @@ pub(super) fn disable_sql(account: &str) -> String {
 }
 
 pub(super) async fn disable(request: &SourceRequest<'_>, role: &str, account: &str) -> Result<(), SourceError> {
-    let own = Connection::own(request).await?;
-    change(request, &own, role, account, &disable_sql(account)).await
+    let connection = Connection::log_in_as_source(request).await?;
+    change(request, &connection, role, account, &disable_sql(account)).await
 }
 
 pub(super) async fn try_login(request: &SourceRequest<'_>, account: &str, password: &str) -> Result<(), SourceError> {

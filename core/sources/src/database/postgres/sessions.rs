@@ -6,11 +6,12 @@ use std::collections::BTreeSet;
 use tokio::time::{Instant, sleep};
 use tokio_postgres::error::SqlState;
 
-use super::connection::{Connection, identifier, literal, words};
+use super::connection::{Connection, describe_error, identifier, literal};
 use crate::database::{
-    Account, Owner, SESSIONS_END_WITHIN, SESSIONS_POLL, enabled_again, still_connected, unknown_owner,
+    Account, Owner, SESSIONS_END_TIMEOUT, SESSIONS_POLL_INTERVAL, enabled_again_error, still_connected_error,
+    unknown_owner_error,
 };
-use crate::{Key, SourceError, SourceRequest, shown};
+use crate::{Key, SourceError, SourceRequest, sanitize};
 
 /// Sessions keep their rights when their account is dropped, and lose its name.
 const OF_DROPPED_ACCOUNTS: &str = "FROM pg_stat_activity WHERE usesysid IS NOT NULL AND usename IS NULL";
@@ -24,19 +25,22 @@ pub(in crate::database) fn end_sessions_sql(account: &str) -> String {
 }
 
 /// The warning for a source's user that may not end sessions.
-pub(super) async fn missing_right(own: &Connection, user: &str) -> Result<Option<String>, SourceError> {
-    if own.holds("pg_has_role('pg_signal_backend', 'USAGE')").await? {
+pub(super) async fn missing_privilege_warning(
+    connection: &Connection,
+    user: &str,
+) -> Result<Option<String>, SourceError> {
+    if connection.is_true("pg_has_role('pg_signal_backend', 'USAGE')").await? {
         return Ok(None);
     }
-    let mut fix = format!("GRANT pg_signal_backend TO {}", identifier(&shown(user)));
-    if !own.holds("(SELECT rolinherit FROM pg_roles WHERE rolname = current_user)").await? {
-        if own.holds("current_setting('server_version_num')::int >= 160000").await? {
+    let mut fix = format!("GRANT pg_signal_backend TO {}", identifier(&sanitize(user)));
+    if !connection.is_true("(SELECT rolinherit FROM pg_roles WHERE rolname = current_user)").await? {
+        if connection.is_true("current_setting('server_version_num')::int >= 160000").await? {
             fix.push_str(" WITH INHERIT TRUE");
         } else {
-            fix = format!("{fix}; ALTER ROLE {} INHERIT", identifier(&shown(user)));
+            fix = format!("{fix}; ALTER ROLE {} INHERIT", identifier(&sanitize(user)));
         }
     }
-    Ok(Some(format!("{} may not end the sessions of a disabled account; as a superuser, run: {fix}", shown(user))))
+    Ok(Some(format!("{} may not end the sessions of a disabled account; as a superuser, run: {fix}", sanitize(user))))
 }
 
 pub(in crate::database) async fn end_sessions(
@@ -45,14 +49,14 @@ pub(in crate::database) async fn end_sessions(
     account: &Account,
 ) -> Result<usize, SourceError> {
     let name = &account.name;
-    let own = Connection::own(request).await?;
-    let deadline = Instant::now() + SESSIONS_END_WITHIN;
-    let mut starting = own.column(LOCKING_A_DATABASE).await?;
+    let connection = Connection::log_in_as_source(request).await?;
+    let deadline = Instant::now() + SESSIONS_END_TIMEOUT;
+    let mut starting = connection.column(LOCKING_A_DATABASE).await?;
     let mut ended = BTreeSet::new();
     loop {
         // Reads the locks first, so that a session that has just started is in one of the two lists.
-        let locking = own.column(LOCKING_A_DATABASE).await?;
-        let listed = own.rows("SELECT pid, usename FROM pg_stat_activity WHERE usesysid IS NOT NULL").await?;
+        let locking = connection.column(LOCKING_A_DATABASE).await?;
+        let listed = connection.rows("SELECT pid, usename FROM pg_stat_activity WHERE usesysid IS NOT NULL").await?;
         starting.retain(|pid| locking.contains(pid) && !listed.iter().any(|[listed, _]| listed == pid));
         if account.owner == Owner::Nobody && listed.iter().any(|[_, user]| user.is_empty()) {
             return Err(format!(
@@ -66,59 +70,59 @@ pub(in crate::database) async fn end_sessions(
             break;
         }
         if Instant::now() >= deadline {
-            return Err(if open.is_empty() { still_starting(name, &starting) } else { still_connected(name) });
+            return Err(if open.is_empty() { still_starting(name, &starting) } else { still_connected_error(name) });
         }
         if !open.is_empty() {
             if account.owner != Owner::Wardroom {
-                return Err(unknown_owner(name, &format!("{};", end_sessions_sql(name))));
+                return Err(unknown_owner_error(name, &format!("{};", end_sessions_sql(name))));
             }
-            if own.holds(&can_log_in(name)).await? {
-                return Err(enabled_again(name));
+            if connection.is_true(&can_log_in(name)).await? {
+                return Err(enabled_again_error(name));
             }
             let statement = format!("{} AND NOT {}", end_sessions_sql(name), can_log_in(name));
-            terminate(&own, request.definition.need(Key::User)?, &statement).await?;
+            terminate(&connection, request.definition.need(Key::User)?, &statement).await?;
             ended.extend(open);
         }
-        sleep(SESSIONS_POLL).await;
+        sleep(SESSIONS_POLL_INTERVAL).await;
     }
     if account.owner == Owner::Wardroom {
         // A session may have set a password after the account was disabled. The change locks the account's row, so a
         // rotation cannot come between it and the check.
-        own.run("BEGIN").await?;
-        if let Err(error) = own.run(&format!("ALTER ROLE \"{name}\" PASSWORD NULL")).await {
-            own.run("ROLLBACK").await?;
-            super::check_rights(request, &own, role).await?;
+        connection.run("BEGIN").await?;
+        if let Err(error) = connection.run(&format!("ALTER ROLE \"{name}\" PASSWORD NULL")).await {
+            connection.run("ROLLBACK").await?;
+            super::check_rights(request, &connection, role).await?;
             return Err(error);
         }
-        if own.holds(&can_log_in(name)).await? {
-            own.run("ROLLBACK").await?;
-            return Err(enabled_again(name));
+        if connection.is_true(&can_log_in(name)).await? {
+            connection.run("ROLLBACK").await?;
+            return Err(enabled_again_error(name));
         }
-        own.run("COMMIT").await?;
+        connection.run("COMMIT").await?;
     }
     Ok(ended.len())
 }
 
 /// Ends the account's sessions that have changed a role in an open transaction. By changing its own password, such a
 /// session could keep its account from ever being disabled.
-pub(super) async fn end_blockers(own: &Connection, user: &str, account: &str) -> Result<(), SourceError> {
+pub(super) async fn end_blockers(connection: &Connection, user: &str, account: &str) -> Result<(), SourceError> {
     let statement = format!(
         "{} AND pid IN (SELECT pid FROM pg_locks WHERE mode = 'RowExclusiveLock' \
          AND relation IN ('pg_authid'::regclass, 'pg_db_role_setting'::regclass))",
         end_sessions_sql(account)
     );
-    let ended = terminate(own, user, &statement).await;
-    ended.map_err(|error| error.within(|why| format!("a session of {account} blocks changes to that account: {why}")))
+    let ended = terminate(connection, user, &statement).await;
+    ended.map_err(|error| error.map_text(|why| format!("a session of {account} blocks changes to that account: {why}")))
 }
 
-async fn terminate(own: &Connection, user: &str, statement: &str) -> Result<(), SourceError> {
-    let Err(error) = own.client.batch_execute(statement).await else { return Ok(()) };
+async fn terminate(connection: &Connection, user: &str, statement: &str) -> Result<(), SourceError> {
+    let Err(error) = connection.client.batch_execute(statement).await else { return Ok(()) };
     if error.code() == Some(&SqlState::INSUFFICIENT_PRIVILEGE)
-        && let Some(missing) = missing_right(own, user).await?
+        && let Some(missing) = missing_privilege_warning(connection, user).await?
     {
         return Err(missing.into());
     }
-    Err(words(&error))
+    Err(describe_error(&error))
 }
 
 fn can_log_in(account: &str) -> String {

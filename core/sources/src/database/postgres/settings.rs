@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::connection::{Connection, identifier, literal};
 use crate::database::one_line;
-use crate::{SourceError, shown};
+use crate::{SourceError, sanitize};
 
 /// Settings whose items the server quotes one by one. `pg_dump` has the same list.
 const LISTS: [&str; 4] = ["local_preload_libraries", "search_path", "session_preload_libraries", "temp_tablespaces"];
@@ -52,20 +52,20 @@ pub(super) struct Differences<'a> {
 
 impl<'a> Differences<'a> {
     pub(super) async fn of(
-        own: &Connection,
+        connection: &Connection,
         user: &'a str,
         role: &'a str,
         account: &'a str,
     ) -> Result<Self, SourceError> {
-        let mut wanted = settings(own, role).await?;
+        let mut wanted = settings(connection, role).await?;
         wanted.entry(Setting { database: None, name: "role".to_owned() }).or_insert_with(|| literal(role));
-        let found = settings(own, account).await?;
-        let can_grant = own.holds("current_setting('server_version_num')::int >= 150000").await?;
+        let found = settings(connection, account).await?;
+        let can_grant = connection.is_true("current_setting('server_version_num')::int >= 150000").await?;
         let mut changes = Vec::new();
         for setting in wanted.keys().chain(found.keys()).collect::<BTreeSet<_>>() {
             let value = wanted.get(setting);
             if value != found.get(setting) {
-                let is_allowed = may_set(own, &setting.name, can_grant).await?;
+                let is_allowed = may_set(connection, &setting.name, can_grant).await?;
                 changes.push(Change { setting: setting.clone(), value: value.cloned(), is_allowed });
             }
         }
@@ -128,12 +128,12 @@ impl<'a> Differences<'a> {
     }
 
     fn cannot_copy(&self, names: &[&str]) -> String {
-        let (user, role) = (shown(self.user), self.role);
+        let (user, role) = (sanitize(self.user), self.role);
         format!("{user} may not copy {} from {role} to its accounts; {}", names.join(", "), self.fix(names))
     }
 
     fn fix(&self, names: &[&str]) -> String {
-        let user = identifier(&shown(self.user));
+        let user = identifier(&sanitize(self.user));
         if !self.can_grant {
             return format!("upgrade to PostgreSQL 15, or as a superuser, run: ALTER ROLE {user} SUPERUSER");
         }
@@ -147,7 +147,7 @@ fn is_harmless(change: &Change) -> bool {
 }
 
 /// A setting that the server does not list, such as a program's own, needs the same right as a superuser's.
-async fn may_set(own: &Connection, name: &str, can_grant: bool) -> Result<bool, SourceError> {
+async fn may_set(connection: &Connection, name: &str, can_grant: bool) -> Result<bool, SourceError> {
     let name = literal(name);
     let is_privileged = if can_grant {
         format!("has_parameter_privilege({name}, 'SET')")
@@ -155,17 +155,17 @@ async fn may_set(own: &Connection, name: &str, can_grant: bool) -> Result<bool, 
         "current_setting('is_superuser')::bool".to_owned()
     };
     let is_of_users = format!("EXISTS (SELECT FROM pg_settings WHERE lower(name) = {name} AND context = 'user')");
-    own.holds(&format!("{name} = 'role' OR {is_of_users} OR {is_privileged}")).await
+    connection.is_true(&format!("{name} = 'role' OR {is_of_users} OR {is_privileged}")).await
 }
 
 /// The settings of a role, with their values as SQL.
-async fn settings(own: &Connection, role: &str) -> Result<BTreeMap<Setting, String>, SourceError> {
+async fn settings(connection: &Connection, role: &str) -> Result<BTreeMap<Setting, String>, SourceError> {
     let query = format!(
         "SELECT datname, unnest(setconfig) FROM pg_db_role_setting JOIN pg_roles ON pg_roles.oid = setrole \
          LEFT JOIN pg_database ON pg_database.oid = setdatabase WHERE rolname = '{role}'"
     );
     let mut settings = BTreeMap::new();
-    for [database, entry] in own.rows(&query).await? {
+    for [database, entry] in connection.rows(&query).await? {
         let Some((name, value)) = entry.split_once('=') else { continue };
         let name = name.to_ascii_lowercase();
         let value = if LISTS.contains(&name.as_str()) { list(value) } else { literal(value) };

@@ -77,8 +77,8 @@ async fn a_session_in_a_routine_is_not_taken_for_its_definer(secret: &mut Secret
         admin.run("DO RELEASE_ALL_LOCKS()").await;
         assert_eq!(secret.end_sessions("owner_1").await, Ok(1));
     };
-    let (_, answer, ()) = tokio::join!(intruder.ask("SELECT of_role()"), program.ask("SELECT of_account()"), ending);
-    assert_eq!(answer.as_deref(), Ok("1"));
+    let (_, response, ()) = tokio::join!(intruder.ask("SELECT of_role()"), program.ask("SELECT of_account()"), ending);
+    assert_eq!(response.as_deref(), Ok("1"));
     assert!(intruder.ask("SELECT 1").await.is_err());
 }
 

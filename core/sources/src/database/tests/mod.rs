@@ -11,7 +11,7 @@ use std::time::Duration;
 use wardroom_keys::SecretBytes;
 use zeroize::Zeroizing;
 
-use super::credentials::login_in;
+use super::credentials::parse_credentials;
 use crate::{Definition, Key, NewValue, NewValueRequest, SourceError, Sources, account_in};
 use servers::{Client, PASSWORD, TestServer, until};
 
@@ -49,9 +49,9 @@ impl<'a> Secret<'a> {
         self.rotations += 1;
         let fresh = [self.rotations; 20];
         let order = NewValueRequest { current: self.current.as_ref(), fresh: &fresh, max_age: self.max_age };
-        let made = Sources::default().make(&self.source, self.role, &order).await?;
-        self.current = Some(SecretBytes::new(made.value.expose().to_vec()));
-        Ok(made)
+        let new_value = Sources::default().make(&self.source, self.role, &order).await?;
+        self.current = Some(SecretBytes::new(new_value.value.expose().to_vec()));
+        Ok(new_value)
     }
 
     async fn rotate(&mut self) -> SecretBytes {
@@ -68,7 +68,7 @@ impl<'a> Secret<'a> {
 
     /// Logs in as a program does.
     async fn program(&self) -> Client {
-        let (account, password) = login_in(self.current.as_ref().unwrap()).unwrap();
+        let (account, password) = parse_credentials(self.current.as_ref().unwrap()).unwrap();
         self.server.connect(account, password, "shop").await.unwrap()
     }
 
@@ -104,7 +104,7 @@ async fn a_disabled_account_loses_its_password_and_its_sessions(mut secret: Secr
     assert!(secret.can_log_in(&old).await);
     secret.disable(&first).await.unwrap();
     assert!(!secret.can_log_in(&old).await);
-    let (_, password) = login_in(&old).unwrap();
+    let (_, password) = parse_credentials(&old).unwrap();
     intruder.run(&secret.server.own_password_sql(password)).await;
 
     let refusal = secret.end_sessions(&first).await.unwrap_err().text;
@@ -148,20 +148,20 @@ async fn a_foreign_account_is_left_alone(mut secret: Secret<'_>) {
 /// Returns with an expiry on both accounts.
 async fn a_password_is_refused_from_its_expiry_on(secret: &mut Secret<'_>) {
     let now_ms = || jiff::Timestamp::now().as_millisecond();
-    let (before, made) = (now_ms(), secret.try_rotate().await.unwrap());
+    let (before, new_value) = (now_ms(), secret.try_rotate().await.unwrap());
     let lifetime_ms = 2 * 24 * 3_600_000;
-    assert!((before..=now_ms() + 1000).contains(&(made.expires_at_ms.unwrap() - lifetime_ms)));
+    assert!((before..=now_ms() + 1000).contains(&(new_value.expires_at_ms.unwrap() - lifetime_ms)));
 
     secret.max_age = Duration::from_secs(1);
     let short = secret.try_rotate().await.unwrap();
-    let (account, password) = login_in(&short.value).unwrap();
+    let (account, password) = parse_credentials(&short.value).unwrap();
     // A busy machine may be too late for this.
     if let Ok(mut session) = secret.server.connect(account, password, "shop").await {
         session.run(&secret.server.own_password_sql(password)).await;
     }
     until("the password expires, although it was set again", async || !secret.can_log_in(&short.value).await).await;
     assert!(now_ms() >= short.expires_at_ms.unwrap());
-    assert!(secret.can_log_in(&made.value).await);
+    assert!(secret.can_log_in(&new_value.value).await);
     secret.max_age = Duration::from_secs(24 * 3600);
     secret.rotate().await;
 }

@@ -1,7 +1,7 @@
 //! Tests the accounts of PostgreSQL.
 
 use super::servers::{Client, PASSWORD, TestServer, until};
-use super::{Secret, fix, login_in};
+use super::{Secret, fix, parse_credentials};
 use crate::Sources;
 
 #[tokio::test]
@@ -87,7 +87,7 @@ async fn a_setting_that_cannot_be_copied_refuses_the_rotation(mut secret: Secret
 
 async fn an_open_transaction_does_not_keep_an_account_enabled(mut secret: Secret<'_>) {
     let value = secret.rotate().await;
-    let (account, password) = login_in(&value).unwrap();
+    let (account, password) = parse_credentials(&value).unwrap();
     let mut elsewhere = secret.server.connect(account, password, "postgres").await.unwrap();
     let mut intruder = secret.program().await;
     intruder.run(&format!("BEGIN; {}", secret.server.own_password_sql("mine"))).await;
@@ -99,7 +99,7 @@ async fn an_open_transaction_does_not_keep_an_account_enabled(mut secret: Secret
 
 async fn a_session_that_is_starting_is_ended_too(mut secret: Secret<'_>, admin: &mut Client) {
     let value = secret.rotate().await;
-    let (account, password) = login_in(&value).unwrap();
+    let (account, password) = parse_credentials(&value).unwrap();
     let starting = secret.server.connect(account, password, "shop?options=-c%20post_auth_delay%3D2");
     let ending = async {
         let is_admitted = "SELECT count(*) FROM pg_locks WHERE classid = 'pg_database'::regclass";
@@ -138,8 +138,8 @@ async fn accounts_expire_where_passwords_count(mut secret: Secret<'_>, admin: &m
     assert!(lifted.unwrap_err().contains("permission denied"));
 
     let mut lasting = Secret { current: secret.current.take(), ..Secret::new(secret.server, "keeper", "brief") };
-    let made = lasting.try_rotate().await.unwrap();
-    assert!(made.expires_at_ms.is_none() && lasting.can_log_in(&made.value).await);
+    let new_value = lasting.try_rotate().await.unwrap();
+    assert!(new_value.expires_at_ms.is_none() && lasting.can_log_in(&new_value.value).await);
 
     std::fs::write(admin.run("SHOW hba_file").await, "host all all 127.0.0.1/32 trust\n").unwrap();
     admin.run("SELECT pg_reload_conf()").await;

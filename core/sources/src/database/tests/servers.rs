@@ -26,7 +26,7 @@ pub(super) struct TestServer {
     pub(super) kind: Kind,
     pub(super) port: u16,
     child: Child,
-    _folder: TempDir,
+    _directory: TempDir,
 }
 
 impl Drop for TestServer {
@@ -48,12 +48,12 @@ impl TestServer {
         if !installed_or_skip("accounts of PostgreSQL", "databases", &[&install, &server]) {
             return None;
         }
-        let (folder, port) = (folder(PASSWORD), reserved_port());
+        let (directory, port) = (directory(PASSWORD), reserved_port());
         let options = ["--no-sync", "-A", "scram-sha-256", "-U", "admin", "--pwfile=first", "-D", "data"];
-        assert!(command(&install, &folder).args(options).status().unwrap().success());
+        assert!(command(&install, &directory).args(options).status().unwrap().success());
         let options = ["-D", "data", "-F", "-h", "127.0.0.1", "-k", "", "-c", "dynamic_shared_memory_type=mmap"];
-        let child = command(&server, &folder).args(options).args(["-p", &port.to_string()]).spawn().unwrap();
-        Some(Self { kind: Kind::Postgres, port, child, _folder: folder })
+        let child = command(&server, &directory).args(options).args(["-p", &port.to_string()]).spawn().unwrap();
+        Some(Self { kind: Kind::Postgres, port, child, _directory: directory })
     }
 
     pub(super) fn mariadb() -> Option<Self> {
@@ -63,14 +63,15 @@ impl TestServer {
             return None;
         }
         let first = format!("GRANT ALL ON *.* TO admin IDENTIFIED BY '{PASSWORD}' WITH GRANT OPTION;\n");
-        let (folder, port) = (folder(&first), reserved_port());
-        let places = [format!("--basedir={}", home.display()), format!("--datadir={}/data", folder.path().display())];
-        let mut install = command(&install, &folder);
-        assert!(install.arg("--no-defaults").args(&places).arg("--skip-test-db").status().unwrap().success());
+        let (directory, port) = (directory(&first), reserved_port());
+        let path_options =
+            [format!("--basedir={}", home.display()), format!("--datadir={}/data", directory.path().display())];
+        let mut install = command(&install, &directory);
+        assert!(install.arg("--no-defaults").args(&path_options).arg("--skip-test-db").status().unwrap().success());
         let options = ["--bind-address=127.0.0.1", "--skip-name-resolve", "--init-file=../first", "--socket=../socket"];
-        let mut server = command(&server, &folder);
-        let child = server.arg("--no-defaults").args(places).args(options).arg(format!("--port={port}")).spawn();
-        Some(Self { kind: Kind::Mariadb, port, child: child.unwrap(), _folder: folder })
+        let mut server = command(&server, &directory);
+        let child = server.arg("--no-defaults").args(path_options).args(options).arg(format!("--port={port}")).spawn();
+        Some(Self { kind: Kind::Mariadb, port, child: child.unwrap(), _directory: directory })
     }
 
     /// Waits for the server, and returns an admin's session in the new database `shop`.
@@ -151,20 +152,20 @@ pub(super) async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
 }
 
 /// A folder for a server, with the file `first` that it reads when it is set up.
-fn folder(first: &str) -> TempDir {
-    let folder = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
-    std::fs::write(folder.path().join("first"), first).unwrap();
+fn directory(first: &str) -> TempDir {
+    let directory = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
+    std::fs::write(directory.path().join("first"), first).unwrap();
     if geteuid().is_root() {
-        for path in [folder.path(), &folder.path().join("first")] {
+        for path in [directory.path(), &directory.path().join("first")] {
             chown(path, Some(NOBODY), Some(NOBODY)).unwrap();
         }
     }
-    folder
+    directory
 }
 
-fn command(program: &Path, folder: &TempDir) -> Command {
+fn command(program: &Path, directory: &TempDir) -> Command {
     let mut command = Command::new(program);
-    command.current_dir(folder).env("HOME", folder.path()).stdout(Stdio::null()).stderr(Stdio::null());
+    command.current_dir(directory).env("HOME", directory.path()).stdout(Stdio::null()).stderr(Stdio::null());
     if geteuid().is_root() {
         command.uid(NOBODY).gid(NOBODY);
     }
