@@ -1,117 +1,152 @@
-//! Reads the path of a database secret, and writes and reads credentials in their four formats.
+//! Parses the path of a database secret, and formats and parses credentials in their four formats.
 
 use wardroom_keys::SecretBytes;
 
 use super::Engine;
 use super::server::{Server, Tls};
-use crate::{Definition, Key, SourceError, sanitize, split};
+use crate::{Definition, Key, SourceError, sanitize, split_field};
 
-/// `MariaDB` allows 80 characters for a name, `PostgreSQL` 63.
-const LONGEST_ROLE: usize = 60;
+/// The longest name of a role. With the suffix `_1` or `_2`, it must fit the limits for the name of an account: 63
+/// characters in PostgreSQL, and 80 in MariaDB.
+const ROLE_LENGTH_MAX: usize = 60;
 
-/// The role, and the format of the login.
+/// The parsed path of a database secret, which has the form `ROLE` or `ROLE#FORMAT`.
 pub(super) struct RolePath<'a> {
     pub(super) engine: Engine,
+    /// The name of the role. It contains only letters, digits, `-` and `_`, so statements need not escape it.
     pub(super) role: &'a str,
     format: Format,
 }
 
+/// How the value of a secret presents the credentials.
 #[derive(Clone, Copy, PartialEq)]
 enum Format {
     Json,
     Url,
-    /// For `PostgreSQL`'s own library, which reads `PGSERVICEFILE` for every connection.
+    /// A connection service file, which PostgreSQL's client library reads from `PGSERVICEFILE` for every connection.
     Service,
-    /// For `MariaDB`'s `--defaults-extra-file`.
+    /// An option file for the `--defaults-extra-file` option of MariaDB's clients.
     Options,
 }
 
-impl<'a> RolePath<'a> {
-    pub(super) fn of(definition: &Definition, path: &'a str) -> Result<Self, SourceError> {
-        let engine = Engine::of(definition)?;
-        let (role, format) = split(path);
-        let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"_-".contains(&byte);
-        if role.is_empty() || role.len() > LONGEST_ROLE || !role.bytes().all(fits) {
-            let hint = format!("use at most {LONGEST_ROLE} letters, digits, - and _");
-            return Err(format!("{} is not a valid role; {hint}", sanitize(role)).into());
-        }
-        let format = match (format, engine) {
-            (None, _) => Format::Json,
-            (Some("url"), _) => Format::Url,
-            (Some("service"), Engine::Postgres) => Format::Service,
-            (Some("options"), Engine::Mariadb) => Format::Options,
+impl Format {
+    /// Parses the part of a path after `#`. Without that part, the format is JSON.
+    fn parse(name: Option<&str>, engine: Engine) -> Result<Self, SourceError> {
+        match (name, engine) {
+            (None, _) => Ok(Self::Json),
+            (Some("url"), _) => Ok(Self::Url),
+            (Some("service"), Engine::Postgres) => Ok(Self::Service),
+            (Some("options"), Engine::Mariadb) => Ok(Self::Options),
             (Some(_), Engine::Postgres) => {
-                return Err("the credentials format must be #url or #service; omit the field for JSON".into());
+                Err("the credentials format must be #url or #service; omit the field for JSON".into())
             }
             (Some(_), Engine::Mariadb) => {
-                return Err("the credentials format must be #url or #options; omit the field for JSON".into());
+                Err("the credentials format must be #url or #options; omit the field for JSON".into())
             }
-        };
-        let role_path = Self { engine, role, format };
-        let own = definition.need(Key::User)?;
-        if role == own || role_path.accounts().iter().any(|name| name == own) {
-            return Err(format!("{own} is the account that the managers use; use another role for programs").into());
+        }
+    }
+}
+
+impl<'a> RolePath<'a> {
+    /// Parses a path. Refuses a role whose rotation would affect the account with which the source itself logs in.
+    pub(super) fn parse(definition: &Definition, path: &'a str) -> Result<Self, SourceError> {
+        let engine = Engine::for_source(definition)?;
+        let (role, format_name) = split_field(path);
+        if !is_valid_role_name(role) {
+            let hint = format!("use at most {ROLE_LENGTH_MAX} letters, digits, - and _");
+            return Err(format!("{} is not a valid role; {hint}", sanitize(role)).into());
+        }
+        let role_path = Self { engine, role, format: Format::parse(format_name, engine)? };
+
+        let user = definition.need(Key::User)?;
+        if role == user || role_path.has_account(user) {
+            return Err(format!("{user} is the account that the managers use; use another role for programs").into());
         }
         Ok(role_path)
     }
 
-    pub(super) fn accounts(&self) -> [String; 2] {
-        accounts_of(self.role)
+    pub(super) fn account_names(&self) -> [String; 2] {
+        account_names(self.role)
     }
 
-    /// Asks for TLS where the managers require it. Does not ask to verify the server, because that needs a CA file on
-    /// the program's machine.
+    pub(super) fn has_account(&self, name: &str) -> bool {
+        self.account_names().iter().any(|account| account == name)
+    }
+
+    /// Builds the secret's value for an account and its password.
+    ///
+    /// The value makes programs require TLS if the managers require it. It does not make them verify the server's
+    /// certificate, because that would need a CA file on each program's machine.
     pub(super) fn format_credentials(&self, server: &Server<'_>, account: &str, password: &str) -> SecretBytes {
         let Server { host, port, database, tls } = server;
-        let if_tls = |option| if *tls == Tls::Always { option } else { "" };
+        let requires_tls = *tls == Tls::Always;
         let text = match (self.format, self.engine) {
             (Format::Json, engine) => {
                 let mut fields = serde_json::json!({
                     "host": host, "port": port, "dbname": database, "username": account, "password": password,
                 });
-                match (tls, engine) {
-                    (Tls::Always, Engine::Postgres) => fields["sslmode"] = "require".into(),
-                    (Tls::Always, Engine::Mariadb) => fields["ssl"] = true.into(),
-                    (Tls::Never | Tls::IfPossible, _) => {}
+                if requires_tls {
+                    match engine {
+                        Engine::Postgres => fields["sslmode"] = "require".into(),
+                        Engine::Mariadb => fields["ssl"] = true.into(),
+                    }
                 }
                 fields.to_string()
             }
             (Format::Url, Engine::Postgres) => {
-                format!("postgresql://{account}:{password}@{host}:{port}/{database}{}", if_tls("?sslmode=require"))
+                let tls_option = if requires_tls { "?sslmode=require" } else { "" };
+                format!("postgresql://{account}:{password}@{host}:{port}/{database}{tls_option}")
             }
             (Format::Url, Engine::Mariadb) => {
-                format!("mysql://{account}:{password}@{host}:{port}/{database}{}", if_tls("?ssl-mode=REQUIRED"))
+                let tls_option = if requires_tls { "?ssl-mode=REQUIRED" } else { "" };
+                format!("mysql://{account}:{password}@{host}:{port}/{database}{tls_option}")
             }
-            (Format::Service, _) => format!(
-                "[{}]\nhost={host}\nport={port}\ndbname={database}\nuser={account}\npassword={password}\n{}",
-                self.role,
-                if_tls("sslmode=require\n")
-            ),
-            // With `loose-`, a client that does not know the option still starts.
-            (Format::Options, _) => format!(
-                "[client]\nhost={host}\nport={port}\nuser={account}\npassword={password}\n{}",
-                if_tls("loose-ssl=1\n")
-            ),
+            (Format::Service, _) => {
+                let tls_option = if requires_tls { "sslmode=require\n" } else { "" };
+                format!(
+                    "[{}]\nhost={host}\nport={port}\ndbname={database}\nuser={account}\npassword={password}\n{}",
+                    self.role, tls_option
+                )
+            }
+            (Format::Options, _) => {
+                // With the prefix `loose-`, a client that does not know the option still starts.
+                let tls_option = if requires_tls { "loose-ssl=1\n" } else { "" };
+                format!("[client]\nhost={host}\nport={port}\nuser={account}\npassword={password}\n{tls_option}")
+            }
         };
         SecretBytes::new(text.into_bytes())
     }
 }
 
-pub(super) fn accounts_of(role: &str) -> [String; 2] {
+fn is_valid_role_name(role: &str) -> bool {
+    let has_valid_characters = role.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-".contains(&byte));
+    !role.is_empty() && role.len() <= ROLE_LENGTH_MAX && has_valid_characters
+}
+
+/// The names of the two accounts that wardroom keeps for a role.
+pub(super) fn account_names(role: &str) -> [String; 2] {
     [format!("{role}_1"), format!("{role}_2")]
 }
 
-/// The account and the password in credentials of any format. Neither has a character that a format escapes.
+/// Returns the account and the password in a value of any format. A plain search is enough, because neither of them
+/// contains a character that a format would escape.
 pub(super) fn parse_credentials(value: &SecretBytes) -> Option<(&str, &str)> {
     let text = std::str::from_utf8(value.expose()).ok()?;
-    let between = |before: &str, after: char| text.split_once(before)?.1.split(after).next();
-    if text.starts_with('{') {
-        Some((between("\"username\":\"", '"')?, between("\"password\":\"", '"')?))
-    } else if text.starts_with('[') {
-        Some((between("\nuser=", '\n')?, between("\npassword=", '\n')?))
+    let is_json = text.starts_with('{');
+    let is_service_or_option_file = text.starts_with('[');
+    if is_json {
+        Some((text_between(text, "\"username\":\"", '"')?, text_between(text, "\"password\":\"", '"')?))
+    } else if is_service_or_option_file {
+        Some((text_between(text, "\nuser=", '\n')?, text_between(text, "\npassword=", '\n')?))
     } else {
-        between("://", '@')?.split_once(':')
+        text_between(text, "://", '@')?.split_once(':')
     }
+}
+
+/// Returns the text after the first `start`, up to the next `end` or to the end of the text.
+fn text_between<'t>(text: &'t str, start: &str, end: char) -> Option<&'t str> {
+    let (_, after_start) = text.split_once(start)?;
+    after_start.split(end).next()
 }
 
 #[cfg(test)]

@@ -1,9 +1,12 @@
-//! Creates database logins in two accounts that take turns, so that the old login keeps working. Both accounts are
-//! members of the role in the path, and behave like it. While one is in use, the other gets a new password, which is
-//! tested. An account that is no longer used is disabled, and then its sessions can be ended.
+//! Creates and withdraws database credentials.
 //!
-//! A rotation that fails or is never stored has given a password only to the unused account. So no state is needed, and
-//! the next attempt starts from the beginning.
+//! The path of a secret names a role. wardroom keeps two accounts for it, which are members of the role and behave like
+//! it. Rotations alternate between them, so that the old credentials keep working: while programs use one account, the
+//! other gets a new password, which is then tested. An account that is no longer used is disabled, and after that its
+//! sessions can be ended.
+//!
+//! A rotation that fails, or whose value is never stored, has changed only the password of the unused account. So no
+//! progress has to be recorded, and the next attempt simply starts from the beginning.
 
 mod credentials;
 mod mariadb;
@@ -23,12 +26,12 @@ use crate::{Definition, Key, Kind, NewValue, NewValueRequest, SourceError, Sourc
 use credentials::RolePath;
 use server::Server;
 
-/// How long sessions may take to end.
+/// How long wardroom waits for the sessions of a disabled account to end.
 const SESSIONS_END_TIMEOUT: Duration = Duration::from_secs(4);
-/// Neither server announces the end of a session.
+/// How often the list of sessions is read while waiting. Neither server sends a notification when a session ends.
 const SESSIONS_POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// The clock of `MariaDB` 10 ends in 2038.
-const LONGEST_LIFETIME: Duration = Duration::from_secs(5 * 365 * 24 * 3600);
+/// The longest lifetime of a password that expires. It is limited because MariaDB 10 cannot store a time after 2038.
+const PASSWORD_LIFETIME_MAX: Duration = Duration::from_secs(5 * 365 * 24 * 3600);
 
 #[derive(Clone, Copy, PartialEq)]
 enum Engine {
@@ -37,7 +40,7 @@ enum Engine {
 }
 
 impl Engine {
-    fn of(definition: &Definition) -> Result<Self, SourceError> {
+    fn for_source(definition: &Definition) -> Result<Self, SourceError> {
         match definition.kind {
             Kind::Postgres => Ok(Self::Postgres),
             Kind::Mariadb => Ok(Self::Mariadb),
@@ -46,14 +49,15 @@ impl Engine {
     }
 }
 
-/// Who has created the account of a name.
+/// Who has created an account. wardroom marks its own accounts, and changes no others.
 #[derive(Clone, Copy, PartialEq)]
 enum Owner {
     /// The account does not exist.
     Nobody,
     Wardroom,
+    /// Somebody else has created an account with the same name.
     Other,
-    /// The account lacks wardroom's mark, but may have lost it.
+    /// The account does not have wardroom's mark, but it may be one of wardroom's whose mark was removed.
     Unknown,
 }
 
@@ -61,16 +65,19 @@ enum Owner {
 struct Account {
     name: String,
     owner: Owner,
+    /// Whether the server allows the account to log in.
     is_enabled: bool,
+    /// Whether the account is a member of the role.
     is_member: bool,
 }
 
 impl Account {
+    /// Describes an account that does not exist.
     fn missing(name: &str) -> Self {
         Self { name: name.to_owned(), owner: Owner::Nobody, is_enabled: false, is_member: false }
     }
 
-    /// Refuses an account that wardroom may not give a password to.
+    /// Fails if the account may belong to somebody else, in which case wardroom must not set its password.
     fn check_is_available(&self, role: &str) -> Result<(), SourceError> {
         match self.owner {
             Owner::Nobody | Owner::Wardroom => Ok(()),
@@ -81,29 +88,37 @@ impl Account {
     }
 }
 
+/// A role together with its two accounts.
+struct RoleAccounts<'a> {
+    role: &'a str,
+    accounts: [Account; 2],
+}
+
 /// The credentials that a rotation sets.
 struct NewCredentials<'a> {
     role: &'a str,
+    /// The account that gets the new password.
     account: &'a Account,
-    /// The role's other account.
-    other: &'a Account,
+    /// The role's other account, which programs may still use.
+    other_account: &'a Account,
     password: &'a str,
-    /// After which time the server refuses the password.
+    /// How long the server accepts the password, or `None` if it does not expire.
     lifetime: Option<Duration>,
 }
 
-/// The names of the two accounts of a path.
+/// Returns the names of the two accounts of the role in a path.
+// RENAME: account_names
 pub fn accounts(definition: &Definition, path: &str) -> Result<[String; 2], SourceError> {
-    Ok(RolePath::of(definition, path)?.accounts())
+    Ok(RolePath::parse(definition, path)?.account_names())
 }
 
-/// Which of the two accounts of a path a value names.
+/// Returns the account whose credentials a value contains, if it is one of the two accounts of the role in `path`.
 pub fn account_in(definition: &Definition, path: &str, value: &SecretBytes) -> Option<String> {
     let (account, _) = credentials::parse_credentials(value)?;
     accounts(definition, path).ok()?.into_iter().find(|name| name == account)
 }
 
-/// The statement with which an admin disables an account by hand.
+/// The statement with which an admin can disable an account manually.
 pub fn disable_sql(definition: &Definition, account: &str) -> String {
     match definition.kind {
         Kind::Mariadb => format!("{};", mariadb::disable_sql(account)),
@@ -111,7 +126,7 @@ pub fn disable_sql(definition: &Definition, account: &str) -> String {
     }
 }
 
-/// The statement with which an admin ends the sessions of an account by hand.
+/// The statement with which an admin can end the sessions of an account manually.
 pub fn end_sessions_sql(definition: &Definition, account: &str) -> String {
     match definition.kind {
         Kind::Mariadb => format!("{};", mariadb::end_sessions_sql(account)),
@@ -119,73 +134,116 @@ pub fn end_sessions_sql(definition: &Definition, account: &str) -> String {
     }
 }
 
-/// Checks whether a login for the role could be created, and changes nothing. Returns warnings.
+/// Checks that credentials could be created for the role in `path`, without changing anything, and returns warnings. If
+/// `path` is empty, checks only the source itself.
 pub(crate) async fn check(request: &SourceRequest<'_>, path: &str) -> Result<Vec<String>, SourceError> {
-    let mut role = None;
-    if !path.is_empty() {
-        let role_path = RolePath::of(request.definition, path)?;
-        role = Some((role_path.role, look_up_accounts(request, &role_path).await?));
-    }
-    let role = role.as_ref().map(|(role, accounts)| (*role, accounts));
-    let mut warnings = match Engine::of(request.definition)? {
-        Engine::Postgres => postgres::check(request, role).await?,
-        Engine::Mariadb => mariadb::check(request, role).await?,
+    let role_accounts = if path.is_empty() {
+        None
+    } else {
+        let role_path = RolePath::parse(request.definition, path)?;
+        Some(RoleAccounts { role: role_path.role, accounts: look_up_accounts(request, &role_path).await? })
     };
-    if let Some((role, accounts)) = role {
+
+    let warnings = match Engine::for_source(request.definition)? {
+        Engine::Postgres => postgres::check(request, role_accounts.as_ref()).await?,
+        Engine::Mariadb => mariadb::check(request, role_accounts.as_ref()).await?,
+    };
+    if let Some(RoleAccounts { role, accounts }) = &role_accounts {
         for account in accounts {
             account.check_is_available(role)?;
         }
     }
-    for warning in &mut warnings {
-        *warning = one_line(warning);
-    }
-    Ok(warnings)
+    Ok(warnings.iter().map(|warning| one_line(warning)).collect())
 }
 
-pub(crate) async fn make(
+/// Sets a new password for the account that programs do not use, and returns its credentials as the secret's new value.
+pub(crate) async fn create_credentials(
     request: &SourceRequest<'_>,
     path: &str,
-    order: &NewValueRequest<'_>,
+    value_request: &NewValueRequest<'_>,
 ) -> Result<NewValue, SourceError> {
-    let role_path = RolePath::of(request.definition, path)?;
-    let [first, second] = &look_up_accounts(request, &role_path).await?;
-    let takes_first = match order.current {
-        None => {
-            check_is_unused(request.definition, first)?;
-            check_is_unused(request.definition, second)?;
-            role_path.engine == Engine::Postgres || !mariadb::must_be_used(request, role_path.role, second).await?
-        }
-        // If the current value's account is disabled, the value is from a backup, and programs use the other account.
-        Some(current) => match account_in(request.definition, path, current) {
-            Some(name) if name == first.name => !first.is_enabled,
-            Some(_) => second.is_enabled,
-            None => return Err(unknown_value_error(role_path.role)),
-        },
+    let role_path = RolePath::parse(request.definition, path)?;
+    let accounts = look_up_accounts(request, &role_path).await?;
+    let account = match value_request.current {
+        None => choose_initial_account(request, &role_path, &accounts).await?,
+        Some(current_value) => choose_unused_account(role_path.role, &accounts, current_value)?,
     };
-    let (account, other) = if takes_first { (first, second) } else { (second, first) };
     account.check_is_available(role_path.role)?;
-    // Letters of both cases, digits and a sign satisfy databases' password rules, and need no escaping in an address.
+
+    let password = generate_password(value_request.fresh);
+    let lifetime = if accounts_expire(request) {
+        Some(value_request.max_age.saturating_mul(2).min(PASSWORD_LIFETIME_MAX))
+    } else {
+        None
+    };
+    let other_account = other_account(&accounts, account);
+    let credentials = NewCredentials { role: role_path.role, account, other_account, password: &password, lifetime };
+
+    let result = match role_path.engine {
+        Engine::Postgres => postgres::set_credentials(request, &credentials).await,
+        Engine::Mariadb => mariadb::set_credentials(request, &credentials).await,
+    };
+    if result.is_err() && !account.is_enabled {
+        // The failed attempt may have enabled the account. Later attempts would then assume that programs use it.
+        let _ = disable(request, path, &account.name).await;
+    }
+    let expires_at_ms = result?;
+
+    let value = role_path.format_credentials(&Server::for_source(request)?, &account.name, &password);
+    Ok(NewValue { value, expires_at_ms })
+}
+
+/// Chooses the account for a secret that has no value yet. That is the first account, unless triggers or routines in
+/// MariaDB work only with the second. Fails if programs may already use one of the accounts.
+async fn choose_initial_account<'a>(
+    request: &SourceRequest<'_>,
+    role_path: &RolePath<'_>,
+    [first, second]: &'a [Account; 2],
+) -> Result<&'a Account, SourceError> {
+    check_is_unused(request.definition, first)?;
+    check_is_unused(request.definition, second)?;
+    let needs_second =
+        role_path.engine == Engine::Mariadb && mariadb::objects_depend_on(request, role_path.role, second).await?;
+    Ok(if needs_second { second } else { first })
+}
+
+/// Chooses the account that programs do not use, based on the account in the secret's current value.
+fn choose_unused_account<'a>(
+    role: &str,
+    accounts: &'a [Account; 2],
+    current_value: &SecretBytes,
+) -> Result<&'a Account, SourceError> {
+    let Some((current_name, _)) = credentials::parse_credentials(current_value) else {
+        return Err(unknown_value_error(role));
+    };
+    let Some(current_account) = accounts.iter().find(|account| account.name == current_name) else {
+        return Err(unknown_value_error(role));
+    };
+    if current_account.is_enabled {
+        Ok(other_account(accounts, current_account))
+    } else {
+        // A current value with a disabled account was restored from a backup, and programs use the other account.
+        Ok(current_account)
+    }
+}
+
+fn other_account<'a>([first, second]: &'a [Account; 2], account: &Account) -> &'a Account {
+    if account.name == first.name { second } else { first }
+}
+
+/// Builds a password from random bytes. It needs no escaping in a URL. Its fixed prefix satisfies password rules that
+/// require upper and lower case, a digit and a symbol.
+fn generate_password(random_bytes: &[u8]) -> Zeroizing<String> {
     let mut password = Zeroizing::new("Aa1-".to_owned());
-    for byte in order.fresh {
+    for byte in random_bytes {
         // Writing to a string cannot fail.
         let _ = write!(password, "{byte:02x}");
     }
-    let lifetime = accounts_expire(request).then(|| order.max_age.saturating_mul(2).min(LONGEST_LIFETIME));
-    let login = NewCredentials { role: role_path.role, account, other, password: &password, lifetime };
-    let opened = match role_path.engine {
-        Engine::Postgres => postgres::open(request, &login).await,
-        Engine::Mariadb => mariadb::open(request, &login).await,
-    };
-    if opened.is_err() && !account.is_enabled {
-        // An account that is enabled counts as one that programs use.
-        let _ = disable(request, path, &account.name).await;
-    }
-    let expires_at_ms = opened?;
-    Ok(NewValue { value: role_path.format_credentials(&Server::of(request)?, &account.name, &password), expires_at_ms })
+    password
 }
 
-/// Refuses an enabled account, which may belong to another secret, also of another cluster. That secret would lose its
-/// login now or with the next rotation.
+/// Fails if wardroom has already enabled this account, because it may then belong to another secret, even in another
+/// cluster. That secret's credentials would stop working, either now or at the next rotation.
 fn check_is_unused(definition: &Definition, account: &Account) -> Result<(), SourceError> {
     if account.owner != Owner::Wardroom || !account.is_enabled {
         return Ok(());
@@ -199,8 +257,10 @@ fn check_is_unused(definition: &Definition, account: &Account) -> Result<(), Sou
     .into())
 }
 
+/// Disables one of wardroom's accounts, and confirms that it can no longer log in. Other accounts are never changed. An
+/// enabled account that may have been wardroom's is an error, because only an admin can decide about it.
 pub(crate) async fn disable(request: &SourceRequest<'_>, path: &str, name: &str) -> Result<(), SourceError> {
-    let role_path = RolePath::of(request.definition, path)?;
+    let role_path = RolePath::parse(request.definition, path)?;
     let account = look_up_account(request, &role_path, name).await?;
     let manual_sql = disable_sql(request.definition, name);
     match account.owner {
@@ -208,18 +268,21 @@ pub(crate) async fn disable(request: &SourceRequest<'_>, path: &str, name: &str)
         Owner::Unknown if account.is_enabled => return Err(unknown_owner_error(name, &manual_sql)),
         Owner::Nobody | Owner::Other | Owner::Unknown => return Ok(()),
     }
+
     match role_path.engine {
         Engine::Postgres => postgres::disable(request, role_path.role, name).await?,
         Engine::Mariadb => mariadb::disable(request, role_path.role, name).await?,
     }
+
     if look_up_account(request, &role_path, name).await?.is_enabled {
         return Err(format!("{name} can still log in; run: {manual_sql}").into());
     }
     Ok(())
 }
 
+/// Ends the sessions of a disabled account, and returns how many there were. Somebody else's account is left alone.
 pub(crate) async fn end_sessions(request: &SourceRequest<'_>, path: &str, name: &str) -> Result<u32, SourceError> {
-    let role_path = RolePath::of(request.definition, path)?;
+    let role_path = RolePath::parse(request.definition, path)?;
     let account = look_up_account(request, &role_path, name).await?;
     if account.owner == Owner::Other {
         return Ok(0);
@@ -227,27 +290,32 @@ pub(crate) async fn end_sessions(request: &SourceRequest<'_>, path: &str, name: 
     if account.is_enabled {
         return Err(enabled_again_error(name));
     }
-    let ended = match role_path.engine {
+
+    let session_count = match role_path.engine {
         Engine::Postgres => postgres::end_sessions(request, role_path.role, &account).await?,
         Engine::Mariadb => mariadb::end_sessions(request, role_path.role, &account).await?,
     };
-    Ok(u32::try_from(ended).unwrap_or(u32::MAX))
+    Ok(u32::try_from(session_count).unwrap_or(u32::MAX))
 }
 
+/// Tries to log in with the credentials in a value. Returns `false` only if the server has rejected them. Any other
+/// failure is an error.
 pub(crate) async fn can_log_in(
     request: &SourceRequest<'_>,
     path: &str,
     value: &SecretBytes,
 ) -> Result<bool, SourceError> {
-    let role_path = RolePath::of(request.definition, path)?;
-    let login = credentials::parse_credentials(value)
-        .filter(|(account, _)| role_path.accounts().iter().any(|name| name == account));
-    let (account, password) = login.ok_or_else(|| unknown_value_error(role_path.role))?;
-    let tried = match role_path.engine {
+    let role_path = RolePath::parse(request.definition, path)?;
+    let (account, password) = match credentials::parse_credentials(value) {
+        Some((account, password)) if role_path.has_account(account) => (account, password),
+        _ => return Err(unknown_value_error(role_path.role)),
+    };
+
+    let result = match role_path.engine {
         Engine::Postgres => postgres::try_login(request, account, password).await,
         Engine::Mariadb => mariadb::try_login(request, account, password).await,
     };
-    match tried {
+    match result {
         Ok(()) => Ok(true),
         Err(error) if error.kind == ErrorKind::PermissionDenied => Ok(false),
         Err(error) => Err(error),
@@ -256,25 +324,28 @@ pub(crate) async fn can_log_in(
 
 async fn look_up_accounts(request: &SourceRequest<'_>, role_path: &RolePath<'_>) -> Result<[Account; 2], SourceError> {
     match role_path.engine {
-        Engine::Postgres => postgres::look_up_accounts(request, role_path.role, &role_path.accounts()).await,
-        Engine::Mariadb => mariadb::look_up_accounts(request, role_path.role, &role_path.accounts()).await,
+        Engine::Postgres => postgres::look_up_accounts(request, role_path.role, &role_path.account_names()).await,
+        Engine::Mariadb => mariadb::look_up_accounts(request, role_path.role, &role_path.account_names()).await,
     }
 }
 
+/// Looks up one of the role's two accounts. Any other name is an error.
 async fn look_up_account(
     request: &SourceRequest<'_>,
     role_path: &RolePath<'_>,
     name: &str,
 ) -> Result<Account, SourceError> {
-    let found = look_up_accounts(request, role_path).await?.into_iter().find(|account| account.name == name);
-    found.ok_or_else(|| format!("{} is not one of the two accounts of {}", sanitize(name), role_path.role).into())
+    let account = look_up_accounts(request, role_path).await?.into_iter().find(|account| account.name == name);
+    account.ok_or_else(|| format!("{} is not one of the two accounts of {}", sanitize(name), role_path.role).into())
 }
 
+/// Whether the source was added with `--expire-accounts`.
 fn accounts_expire(request: &SourceRequest<'_>) -> bool {
     request.definition.get(Key::ExpireAccounts).is_some()
 }
 
-/// Formats a text with names from the server. Unlike [`sanitize`], keeps statements in it fit to be run.
+/// Replaces the control characters in a message that contains names from the server. Unlike [`sanitize`], this neither
+/// escapes nor shortens the text, so an admin can still copy the statements in it and run them.
 fn one_line(text: &str) -> String {
     text.replace(char::is_control, "?")
 }
@@ -285,13 +356,15 @@ fn missing_role_error(role: &str) -> SourceError {
     ))
 }
 
+/// The error for a failed test of a password that wardroom has just set.
 fn new_password_error(account: &str, error: SourceError) -> SourceError {
-    as_setup_error(error).map_text(|why| format!("{account} cannot log in with its new password: {why}"))
+    as_setup_error(error).map_text(|cause| format!("{account} cannot log in with its new password: {cause}"))
 }
 
-/// A refused login is a fault of the source's setup, and must not read as if the operator lacked a right.
+/// Changes the kind of an error from `PermissionDenied` to `Other`. If the database rejects one of wardroom's logins,
+/// the source is set up wrongly. That must not be reported as if the operator lacked a permission.
 fn as_setup_error(error: SourceError) -> SourceError {
-    if error.kind == ErrorKind::PermissionDenied { error.text.into() } else { error }
+    if error.kind == ErrorKind::PermissionDenied { SourceError { kind: ErrorKind::Other, ..error } } else { error }
 }
 
 fn unknown_value_error(role: &str) -> SourceError {

@@ -16,56 +16,79 @@ pub(super) struct Server<'a> {
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Tls {
     Never,
-    /// For an address of this machine: that of a local server, or of a tunnel to a server that requires TLS.
+    /// TLS is tried first, and then a plain connection. This applies only to a local address, which belongs either to a
+    /// local server or to a tunnel to a server that requires TLS.
     IfPossible,
     Always,
 }
 
 impl<'a> Server<'a> {
-    pub(super) fn of(request: &SourceRequest<'a>) -> Result<Self, SourceError> {
-        let (usual, database) = match request.definition.kind {
+    pub(super) fn for_source(request: &SourceRequest<'a>) -> Result<Self, SourceError> {
+        let definition = request.definition;
+        let (default_port, default_database) = match definition.kind {
             Kind::Mariadb => (3306, ""),
             _ => (5432, "postgres"),
         };
-        let endpoint = request.definition.need(Key::Endpoint)?;
-        let with_port = endpoint.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse().ok()?)));
-        let (host, port) = with_port.unwrap_or((endpoint, usual));
-        let tls = if request.definition.get(Key::Plain).is_some() {
+        let endpoint = definition.need(Key::Endpoint)?;
+        let (host, port) = split_port(endpoint).unwrap_or((endpoint, default_port));
+        let database = definition.get(Key::Database).unwrap_or(default_database);
+
+        let tls = if definition.get(Key::Plain).is_some() {
             Tls::Never
-        } else if is_local(host) && request.definition.get(Key::Roots).is_none() {
+        } else if is_local(host) && definition.get(Key::Roots).is_none() {
             Tls::IfPossible
         } else {
             Tls::Always
         };
-        Ok(Self { host, port, database: request.definition.get(Key::Database).unwrap_or(database), tls })
+        Ok(Self { host, port, database, tls })
     }
 
-    /// The error for a server without TLS.
-    pub(super) fn no_tls(&self) -> String {
-        format!("{} does not support TLS; in a private network, add the source with --no-tls", self.host)
-    }
-
-    /// Logs in over TLS or, if the address allows it, without.
+    /// Logs in with TLS or without it, as the source's settings allow, within a time limit. Each of the two futures
+    /// makes one attempt. `tls_login` returns `None` if the server does not support TLS.
     pub(super) async fn log_in<T>(
         &self,
-        secure: impl Future<Output = Result<T, SourceError>>,
-        plain: impl Future<Output = Result<T, SourceError>>,
+        tls_login: impl Future<Output = Result<Option<T>, SourceError>>,
+        plain_login: impl Future<Output = Result<T, SourceError>>,
     ) -> Result<T, SourceError> {
-        let session = async {
-            if self.tls == Tls::Never {
-                return plain.await;
-            }
-            match secure.await {
-                // The server has judged the credentials, and may refuse a second attempt for another reason.
-                Err(error) if error.kind == ErrorKind::PermissionDenied => Err(error),
-                Err(error) if self.tls == Tls::IfPossible => plain.await.map_err(|plain| {
-                    let adds_nothing = error == plain || error.text == self.no_tls();
-                    if adds_nothing { plain } else { plain.map_text(|plain| format!("{error}; without TLS: {plain}")) }
-                }),
-                session => session,
+        let login = async {
+            match self.tls {
+                Tls::Never => plain_login.await,
+                Tls::IfPossible => log_in_preferring_tls(tls_login, plain_login).await,
+                Tls::Always => tls_login.await?.ok_or_else(|| self.no_tls_error()),
             }
         };
-        with_timeout(self.host, session).await
+        with_timeout(self.host, login).await
+    }
+
+    fn no_tls_error(&self) -> SourceError {
+        format!("{} does not support TLS; in a private network, add the source with --no-tls", self.host).into()
+    }
+}
+
+/// Splits `HOST:PORT`. Returns `None` if the address does not end with a valid port.
+fn split_port(address: &str) -> Option<(&str, u16)> {
+    let (host, port) = address.rsplit_once(':')?;
+    Some((host, port.parse().ok()?))
+}
+
+/// Tries to log in with TLS, and then without it. If the attempts fail for different reasons, the error has both.
+async fn log_in_preferring_tls<T>(
+    tls_login: impl Future<Output = Result<Option<T>, SourceError>>,
+    plain_login: impl Future<Output = Result<T, SourceError>>,
+) -> Result<T, SourceError> {
+    let tls_error = match tls_login.await {
+        Ok(Some(session)) => return Ok(session),
+        // The server does not support TLS.
+        Ok(None) => return plain_login.await,
+        // The server has rejected the credentials. A second attempt could fail for another reason, and hide that.
+        Err(error) if error.kind == ErrorKind::PermissionDenied => return Err(error),
+        Err(error) => error,
+    };
+    match plain_login.await {
+        Err(plain_error) if plain_error != tls_error => {
+            Err(plain_error.map_text(|plain_text| format!("{tls_error}; without TLS: {plain_text}")))
+        }
+        result => result,
     }
 }
 
@@ -96,7 +119,7 @@ mod tests {
             let definition = address(host, with);
             let sources = Sources::default();
             let request = sources.request(&definition);
-            let server = request.as_ref().map_err(Clone::clone).and_then(Server::of);
+            let server = request.as_ref().map_err(Clone::clone).and_then(Server::for_source);
             let server = server.unwrap_or_else(|why| panic!("{why}"));
             let session = server.log_in(async { Err("TLS failed".into()) }, async { Err("refused".into()) });
             assert_eq!(session.await, Err::<(), _>(expected.into()), "{host}");

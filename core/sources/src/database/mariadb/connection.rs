@@ -1,22 +1,23 @@
-//! Logs in to MariaDB, runs statements, and quotes their parts.
+//! Logs in to MariaDB, runs statements, and quotes names and strings for them.
 
 use mysql_async::prelude::Queryable;
-use mysql_async::{Conn, Error, OptsBuilder, Row, SslOpts, Value};
+use mysql_async::{Conn, DriverError, Error, IoError, OptsBuilder, Row, SslOpts, Value};
 
 use crate::database::as_setup_error;
 use crate::database::server::Server;
 use crate::{Key, SourceError, SourceRequest, http_client, sanitize};
 
-/// The codes for a wrong password, a missing one, an expired one, and a locked account.
+/// The error codes for a wrong password, a missing password, an expired password and a locked account.
 const LOGIN_REFUSED: [u16; 4] = [1045, 1698, 1862, 4151];
-/// Statements are written and grants are read in one dialect, whatever the server's default is.
+/// Sets up wardroom's own sessions. The server's defaults would otherwise change how statements are interpreted, and
+/// how `SHOW GRANTS` quotes names.
 const SESSION_SETTINGS: &str = "SET NAMES utf8mb4, sql_mode = 'NO_AUTO_CREATE_USER', sql_quote_show_create = 1, \
      time_zone = '+00:00', autocommit = 1";
 
 pub(super) struct Connection(Conn);
 
 impl Connection {
-    /// Logs in with the source's account.
+    /// Logs in with the source's own user, and sets up the session.
     pub(super) async fn log_in_as_source(request: &SourceRequest<'_>) -> Result<Self, SourceError> {
         let user = request.definition.need(Key::User)?;
         let password = request.definition.need(Key::Password)?;
@@ -25,80 +26,107 @@ impl Connection {
         Ok(connection)
     }
 
-    /// The error is `PermissionDenied` only if the server refuses these credentials.
+    /// Logs in to the source's server. The error is `PermissionDenied` only if the server rejects these credentials.
     pub(super) async fn log_in(request: &SourceRequest<'_>, user: &str, password: &str) -> Result<Self, SourceError> {
-        let server = Server::of(request)?;
-        let roots = match request.definition.get(Key::Roots) {
-            Some(pem) => vec![pem.as_bytes().to_vec().into()],
-            None => http_client::system_roots().iter().map(|root| root.to_vec().into()).collect(),
-        };
-        let tls = SslOpts::default()
-            .with_disable_built_in_roots(request.definition.get(Key::Roots).is_some())
-            .with_root_certs(roots);
+        let server = Server::for_source(request)?;
+        let tls = tls_options(request);
+        let database = if server.database.is_empty() { None } else { Some(server.database) };
         let options = OptsBuilder::default()
             .ip_or_hostname(server.host)
             .tcp_port(server.port)
             .user(Some(user))
             .pass(Some(password))
-            .db_name((!server.database.is_empty()).then_some(server.database))
+            .db_name(database)
             .prefer_socket(false);
-        let session = async |tls| match Conn::new(options.clone().ssl_opts(tls)).await {
-            Ok(connection) => Ok(Self(connection)),
-            Err(Error::Driver(mysql_async::DriverError::NoClientSslFlagFromServer)) => Err(server.no_tls().into()),
-            Err(error) if has_code(&error, &LOGIN_REFUSED) => Err(SourceError::denied(describe_error(&error).text)),
-            Err(Error::Io(mysql_async::IoError::Io(error))) => {
-                Err(SourceError::unavailable(format!("{}:{} cannot be reached: {error}", server.host, server.port)))
+
+        let tls_login = async {
+            match Conn::new(options.clone().ssl_opts(Some(tls))).await {
+                Ok(connection) => Ok(Some(Self(connection))),
+                Err(Error::Driver(DriverError::NoClientSslFlagFromServer)) => Ok(None),
+                Err(error) => Err(describe_login_error(&server, &error)),
             }
-            Err(error) => Err(describe_error(&error)),
         };
-        Box::pin(server.log_in(session(Some(tls)), session(None))).await
+        let plain_login = async {
+            match Conn::new(options.clone().ssl_opts(None)).await {
+                Ok(connection) => Ok(Self(connection)),
+                Err(error) => Err(describe_login_error(&server, &error)),
+            }
+        };
+        Box::pin(server.log_in(tls_login, plain_login)).await
     }
 
-    /// Ends the session now. One that is only dropped ends later.
+    /// Ends the session now. If the connection is only dropped, the session ends some time later.
     pub(super) async fn close(self) {
         let _ = self.0.disconnect().await;
     }
 
     pub(super) async fn run(&mut self, statement: &str) -> Result<(), SourceError> {
-        self.run_unless(statement, &[]).await.map(drop)
+        self.try_run(statement, &[]).await?;
+        Ok(())
     }
 
-    /// Returns `false` if the server refuses the statement with one of these codes.
-    pub(super) async fn run_unless(&mut self, statement: &str, codes: &[u16]) -> Result<bool, SourceError> {
+    /// Runs a statement, and returns whether it has succeeded. A failure is an error unless its code is one of
+    /// `tolerated_codes`.
+    pub(super) async fn try_run(&mut self, statement: &str, tolerated_codes: &[u16]) -> Result<bool, SourceError> {
         match self.0.query_drop(statement).await {
             Ok(()) => Ok(true),
-            Err(error) if has_code(&error, codes) => Ok(false),
+            Err(error) if has_code(&error, tolerated_codes) => Ok(false),
             Err(error) => Err(describe_error(&error)),
         }
     }
 
-    /// The first `N` columns of each row as text, which is empty for `NULL`.
+    /// Runs a query, and returns the first `N` columns of each row as text. `NULL` becomes an empty string.
     pub(super) async fn rows<const N: usize>(&mut self, query: &str) -> Result<Vec<[String; N]>, SourceError> {
         let rows: Vec<Row> = self.0.query(query).await.map_err(|error| describe_error(&error))?;
-        let text = |row: &Row, at| match row.as_ref(at) {
-            Some(Value::Bytes(bytes)) => String::from_utf8_lossy(bytes).into_owned(),
-            _ => String::new(),
-        };
-        Ok(rows.iter().map(|row| std::array::from_fn(|at| text(row, at))).collect())
+        Ok(rows.iter().map(|row| std::array::from_fn(|index| column_text(row, index))).collect())
     }
 
-    /// The first column of a row, if there is one.
+    /// Runs a query, and returns the first column of its last row, or `None` if it has no rows.
     pub(super) async fn value(&mut self, query: &str) -> Result<Option<String>, SourceError> {
         Ok(self.rows(query).await?.pop().map(|[value]| value))
     }
 }
 
-/// The full name of an account that may log in from any host.
-pub(super) fn from_any_host(account: &str) -> String {
-    format!("{}@'%'", literal(account))
+/// The TLS options for a source. They trust only the source's own CAs if it has any, and otherwise this machine's CAs
+/// and those that are built into the driver.
+fn tls_options(request: &SourceRequest<'_>) -> SslOpts {
+    let source_roots = request.definition.get(Key::Roots);
+    let roots = match source_roots {
+        Some(pem) => vec![pem.as_bytes().to_vec().into()],
+        None => http_client::system_roots().iter().map(|root| root.to_vec().into()).collect(),
+    };
+    SslOpts::default().with_disable_built_in_roots(source_roots.is_some()).with_root_certs(roots)
 }
 
+fn column_text(row: &Row, index: usize) -> String {
+    match row.as_ref(index) {
+        Some(Value::Bytes(bytes)) => String::from_utf8_lossy(bytes).into_owned(),
+        _ => String::new(),
+    }
+}
+
+/// The full name of one of wardroom's accounts in a statement, such as `'app_1'@'%'`. They may log in from any host.
+pub(super) fn quote_account(name: &str) -> String {
+    format!("{}@'%'", literal(name))
+}
+
+/// Quotes a text as an SQL string.
 pub(super) fn literal(text: &str) -> String {
     format!("'{}'", text.replace('\\', "\\\\").replace('\'', "''"))
 }
 
 fn has_code(error: &Error, codes: &[u16]) -> bool {
     matches!(error, Error::Server(error) if codes.contains(&error.code))
+}
+
+fn describe_login_error(server: &Server<'_>, error: &Error) -> SourceError {
+    if let Error::Io(IoError::Io(cause)) = error {
+        SourceError::unavailable(format!("{}:{} cannot be reached: {cause}", server.host, server.port))
+    } else if has_code(error, &LOGIN_REFUSED) {
+        SourceError::denied(describe_error(error).text)
+    } else {
+        describe_error(error)
+    }
 }
 
 fn describe_error(error: &Error) -> SourceError {

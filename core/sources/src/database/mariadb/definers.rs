@@ -1,202 +1,265 @@
-//! Keeps the triggers, routines, views and events working that programs create in MariaDB.
+//! Keeps the triggers, routines, views and events that programs create in MariaDB working across rotations.
 //!
-//! They run with the privileges of the account that has created them, their definer, but without its role. So where
-//! wardroom may, it gives the role's privileges to the accounts directly. Without those, views and events never work,
-//! and triggers and routines work only in the sessions of their definer, which means until the next rotation.
+//! Such an object runs with the privileges of the account that has created it, which is called its definer. Privileges
+//! that the definer has only through its role do not count. So wardroom also grants the role's privileges directly to
+//! both accounts, as far as the source's user may do that. Without these direct privileges, views and events never
+//! work. Triggers and routines work only in sessions of their definer, which means only until the next rotation.
 
 use std::collections::BTreeSet;
 
-use super::connection::{Connection, from_any_host, literal};
-use super::grants::{EVERYWHERE, Grants, Privilege, SourceUser, by_object};
+use super::connection::{Connection, literal, quote_account};
+use super::grants::{EVERYWHERE, Grants, Privilege, SourceUser, format_by_object};
 use crate::database::{Account, Owner, one_line};
 use crate::{SourceError, SourceRequest};
 
-/// The privileges with which a program becomes a definer.
-const DEFINING: [&str; 4] = ["CREATE ROUTINE", "CREATE VIEW", "EVENT", "TRIGGER"];
-/// The codes for a column, a table and a routine that do not exist. A role keeps its privileges on them.
-const OBJECT_IS_GONE: [u16; 3] = [1054, 1146, 1305];
-/// The code for a privilege that is not given, because an earlier `REVOKE` has included it.
+/// The privileges that allow a program to create an object that has a definer.
+const DEFINING_PRIVILEGES: [&str; 4] = ["CREATE ROUTINE", "CREATE VIEW", "EVENT", "TRIGGER"];
+/// The error codes for a column, a table and a routine that do not exist. A role keeps its privileges on an object that
+/// was dropped, but they cannot be granted again.
+const NO_SUCH_OBJECT: [u16; 3] = [1054, 1146, 1305];
+/// The error codes for revoking a privilege that the account does not have. An earlier `REVOKE` may have included it.
 const NOT_GRANTED: [u16; 3] = [1141, 1147, 1403];
-/// The codes for a role that is not granted.
+/// The error code for switching to a role of which the user is not a member.
 const NOT_A_MEMBER: [u16; 1] = [1959];
-const OBJECTS_NAMED_MAX: usize = 5;
+/// How many objects a message lists by name.
+const OBJECTS_IN_MESSAGE_MAX: usize = 5;
 
+/// The kinds of objects, grouped by when they fail if their definer lacks direct privileges.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Runs {
-    /// Triggers and routines run with the session's privileges if the session is their definer's.
-    InSessions,
-    /// Views and events.
-    AsDefiner,
+enum ObjectKind {
+    /// These still work in a session of their definer, where they use the privileges of the session's role.
+    TriggerOrRoutine,
+    /// These always fail.
+    ViewOrEvent,
 }
 
+/// A trigger, routine, view or event that one of the role's accounts has created.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Object {
-    runs: Runs,
-    /// Its kind and its name.
-    title: String,
+    kind: ObjectKind,
+    /// How messages refer to the object, such as `trigger shop.audit`.
+    display_name: String,
+    /// The account that has created the object, such as `app_1@%`.
     definer: String,
 }
 
-/// A role's privileges, and the objects that its accounts have defined.
+/// A role's privileges, and the objects that its accounts have created.
 pub(super) struct Definers<'a> {
     role: &'a str,
     source_user: &'a SourceUser,
-    grants: Grants,
+    role_grants: Grants,
     objects: BTreeSet<Object>,
-    sees_all: bool,
+    /// Whether `objects` is complete. It may not be if the source's user cannot see all triggers.
+    sees_all_objects: bool,
 }
 
 impl<'a> Definers<'a> {
-    pub(super) async fn of(
+    /// Reads the role's privileges from the server, and searches for the objects that its accounts have created.
+    pub(super) async fn load(
         request: &SourceRequest<'_>,
         connection: &mut Connection,
         source_user: &'a SourceUser,
         role: &'a str,
     ) -> Result<Self, SourceError> {
-        let grants = Grants::of(connection, &literal(role)).await?;
+        let role_grants = Grants::load(connection, &literal(role)).await?;
         let mut objects = BTreeSet::new();
-        find(connection, role, &mut objects).await?;
-        let mut sees_all = source_user.grants.allow(&Privilege::new("TRIGGER", EVERYWHERE));
-        if !sees_all {
-            // The role sees what it can create. It would replace the source's own role, so it gets its own session.
-            let mut as_role = Connection::log_in_as_source(request).await?;
-            sees_all = as_role.run_unless(&format!("SET ROLE '{role}'"), &NOT_A_MEMBER).await?;
-            if sees_all {
-                find_visible(&mut as_role, role, &mut objects).await?;
+        add_routines_and_events(connection, role, &mut objects).await?;
+        add_visible_triggers_and_views(connection, role, &mut objects).await?;
+
+        let mut sees_all_objects = source_user.grants.allow(&Privilege::new("TRIGGER", EVERYWHERE));
+        if !sees_all_objects {
+            // A session with the role sees every object that the role can create. It must be a separate session,
+            // because `SET ROLE` replaces the role from which the source's user may have its own privileges.
+            let mut role_session = Connection::log_in_as_source(request).await?;
+            let has_role = role_session.try_run(&format!("SET ROLE '{role}'"), &NOT_A_MEMBER).await?;
+            if has_role {
+                add_visible_triggers_and_views(&mut role_session, role, &mut objects).await?;
+                sees_all_objects = true;
             }
-            as_role.close().await;
+            role_session.close().await;
         }
-        Ok(Self { role, source_user, grants, objects, sees_all })
+        Ok(Self { role, source_user, role_grants, objects, sees_all_objects })
     }
 
-    /// Whether the accounts need the role's privileges directly. Others are better without: they lose a privilege at
-    /// the same moment as the role.
-    fn need_copies(&self) -> bool {
-        self.grants.include_any(&DEFINING) || !self.objects.is_empty()
+    /// Whether the accounts need the role's privileges directly, because they have created objects or could do so.
+    /// Otherwise they get no direct privileges, so that they lose a privilege as soon as the role loses it.
+    fn accounts_need_direct_grants(&self) -> bool {
+        self.role_grants.include_any(&DEFINING_PRIVILEGES) || !self.objects.is_empty()
     }
 
-    async fn direct(connection: &mut Connection, account: &Account) -> Result<Grants, SourceError> {
-        if account.owner == Owner::Wardroom {
-            Grants::of(connection, &from_any_host(&account.name)).await
-        } else {
-            Ok(Grants::default())
-        }
-    }
-
-    /// The role's privileges that an account lacks, and that wardroom may not give to it.
-    async fn out_of_reach(
+    /// Returns the role's privileges that an account does not have directly, and that the source's user may not grant.
+    async fn ungrantable_privileges(
         &self,
         connection: &mut Connection,
         account: &Account,
     ) -> Result<Vec<Privilege>, SourceError> {
-        let mut lacking = self.grants.beyond(&Self::direct(connection, account).await?);
-        lacking.retain(|privilege| !self.source_user.grants.allow_to_grant(privilege));
-        Ok(lacking)
+        let direct_grants = load_direct_grants(connection, account).await?;
+        let mut missing_privileges = self.role_grants.missing_from(&direct_grants);
+        missing_privileges.retain(|privilege| !self.source_user.may_grant(privilege));
+        Ok(missing_privileges)
     }
 
-    /// The error for a rotation away from this account, if that would break one of its objects.
-    pub(super) async fn objection(
+    /// Checks whether triggers or routines of this account would break if programs switched to the other account. If
+    /// so, returns the error with which such a rotation is refused.
+    pub(super) async fn rotation_refusal(
         &self,
         connection: &mut Connection,
         account: &Account,
     ) -> Result<Option<SourceError>, SourceError> {
-        let lacking = self.out_of_reach(connection, account).await?;
-        let Some(objects) = self.named(account, Some(Runs::InSessions)).filter(|_| !lacking.is_empty()) else {
+        let ungrantable = self.ungrantable_privileges(connection, account).await?;
+        if ungrantable.is_empty() {
+            return Ok(None);
+        }
+        let Some(objects) = self.describe_objects(account, Some(ObjectKind::TriggerOrRoutine)) else {
             return Ok(None);
         };
-        let (name, fix) = (&account.name, self.fix(&lacking));
+        let name = &account.name;
+        let fix = self.fix_for_ungrantable(&ungrantable);
         Ok(Some(one_line(&format!("a rotation would break {objects}, whose definer is {name}; {fix}")).into()))
     }
 
+    /// Returns warnings about objects that may fail, and about privileges in which the accounts differ from the role.
     pub(super) async fn warnings(
         &self,
         connection: &mut Connection,
         accounts: &[Account; 2],
     ) -> Result<Vec<String>, SourceError> {
-        let (role, source_user) = (self.role, &self.source_user.name);
         let mut warnings = Vec::new();
-        let mut out_of_reach = Vec::new();
+        let mut all_ungrantable = Vec::new();
         for account in accounts {
-            let name = &account.name;
-            let direct = Self::direct(connection, account).await?;
-            let lacking = self.out_of_reach(connection, account).await?;
-            let failing = self.named(account, account.is_enabled.then_some(Runs::AsDefiner));
-            if let Some(objects) = failing.filter(|_| !self.grants.beyond(&direct).is_empty()) {
-                let fix = if lacking.is_empty() { "the next rotation repairs that".into() } else { self.fix(&lacking) };
-                warnings.push(format!("{objects} may fail, because the definer {name} lacks privileges; {fix}"));
+            let direct_grants = load_direct_grants(connection, account).await?;
+            let ungrantable = self.ungrantable_privileges(connection, account).await?;
+            if let Some(warning) = self.failing_objects_warning(account, &direct_grants, &ungrantable) {
+                warnings.push(warning);
             }
-            let extra = direct.beyond(&self.grants);
-            if !extra.is_empty() {
-                let privileges = by_object(&extra);
-                let next = if extra.iter().all(|privilege| self.source_user.grants.allow_to_grant(privilege)) {
-                    format!("a rotation revokes that, unless you grant it to {role}")
-                } else {
-                    let revoke = |privileges| format!("REVOKE {privileges} FROM {}", from_any_host(name));
-                    format!("to remove that, run: {}", privileges.iter().map(revoke).collect::<Vec<_>>().join("; "))
-                };
-                warnings.push(format!("{name} has {}, but {role} does not; {next}", privileges.join(" and ")));
+            if let Some(warning) = self.extra_privileges_warning(&account.name, &direct_grants) {
+                warnings.push(warning);
             }
-            out_of_reach.extend(lacking);
+            all_ungrantable.extend(ungrantable);
         }
-        out_of_reach.sort();
-        out_of_reach.dedup();
-        if self.grants.include_any(&DEFINING) && !out_of_reach.is_empty() {
-            warnings.push(format!(
-                "views and events that the accounts of {role} create will fail, and their triggers and routines will \
-                 block rotations; {}",
-                self.fix(&out_of_reach)
-            ));
-            if !self.sees_all {
-                warnings.push(format!(
-                    "wardroom cannot see the triggers that a rotation would break; as an admin, run: GRANT '{role}' \
-                     TO {source_user} WITH ADMIN OPTION"
-                ));
-            }
-        }
+
+        all_ungrantable.sort();
+        all_ungrantable.dedup();
+        warnings.extend(self.future_objects_warnings(&all_ungrantable));
         Ok(warnings)
     }
 
-    /// Revokes an account's own privileges that the role does not have, as far as wardroom may.
+    /// Warns if an account has created objects, but does not have all of the role's privileges directly.
+    fn failing_objects_warning(
+        &self,
+        account: &Account,
+        direct_grants: &Grants,
+        ungrantable: &[Privilege],
+    ) -> Option<String> {
+        // While the account is enabled, its triggers and routines still work in its own sessions.
+        let affected_kind = if account.is_enabled { Some(ObjectKind::ViewOrEvent) } else { None };
+        let objects = self.describe_objects(account, affected_kind)?;
+        if self.role_grants.missing_from(direct_grants).is_empty() {
+            return None;
+        }
+        let fix = if ungrantable.is_empty() {
+            "the next rotation repairs that".to_owned()
+        } else {
+            self.fix_for_ungrantable(ungrantable)
+        };
+        Some(format!("{objects} may fail, because the definer {} lacks privileges; {fix}", account.name))
+    }
+
+    /// Warns if an account has direct privileges that its role does not have.
+    fn extra_privileges_warning(&self, account: &str, direct_grants: &Grants) -> Option<String> {
+        let extra_privileges = direct_grants.missing_from(&self.role_grants);
+        if extra_privileges.is_empty() {
+            return None;
+        }
+
+        let role = self.role;
+        let descriptions = format_by_object(&extra_privileges);
+        let may_revoke = extra_privileges.iter().all(|privilege| self.source_user.may_grant(privilege));
+        let advice = if may_revoke {
+            format!("a rotation revokes that, unless you grant it to {role}")
+        } else {
+            let quoted_account = quote_account(account);
+            let statements: Vec<String> =
+                descriptions.iter().map(|privileges| format!("REVOKE {privileges} FROM {quoted_account}")).collect();
+            format!("to remove that, run: {}", statements.join("; "))
+        };
+        Some(format!("{account} has {}, but {role} does not; {advice}", descriptions.join(" and ")))
+    }
+
+    /// Warns if programs can create objects, but wardroom may not grant the privileges that these would need.
+    fn future_objects_warnings(&self, ungrantable: &[Privilege]) -> Vec<String> {
+        if ungrantable.is_empty() || !self.role_grants.include_any(&DEFINING_PRIVILEGES) {
+            return Vec::new();
+        }
+        let role = self.role;
+        let mut warnings = vec![format!(
+            "views and events that the accounts of {role} create will fail, and their triggers and routines will \
+             block rotations; {}",
+            self.fix_for_ungrantable(ungrantable)
+        )];
+        if !self.sees_all_objects {
+            warnings.push(format!(
+                "wardroom cannot see the triggers that a rotation would break; as an admin, run: GRANT '{role}' \
+                 TO {} WITH ADMIN OPTION",
+                self.source_user.quoted_name
+            ));
+        }
+        warnings
+    }
+
+    /// Revokes the direct privileges of an account that its role does not have, as far as the source's user may.
     pub(super) async fn revoke_extra(&self, connection: &mut Connection, account: &str) -> Result<(), SourceError> {
-        let account = from_any_host(account);
-        for privilege in Grants::of(connection, &account).await?.beyond(&self.grants) {
-            if self.source_user.grants.allow_to_grant(&privilege) {
+        let account = quote_account(account);
+        let direct_grants = Grants::load(connection, &account).await?;
+        for privilege in direct_grants.missing_from(&self.role_grants) {
+            if self.source_user.may_grant(&privilege) {
                 let Privilege { object, name } = privilege;
-                connection.run_unless(&format!("REVOKE {name} ON {object} FROM {account}"), &NOT_GRANTED).await?;
+                connection.try_run(&format!("REVOKE {name} ON {object} FROM {account}"), &NOT_GRANTED).await?;
             }
         }
         Ok(())
     }
 
-    /// Gives an account the role's privileges, as far as it needs them and wardroom may.
+    /// Grants the role's privileges directly to an account, if it needs them and as far as the source's user may.
     pub(super) async fn grant_missing(&self, connection: &mut Connection, account: &str) -> Result<(), SourceError> {
-        if !self.need_copies() {
+        if !self.accounts_need_direct_grants() {
             return Ok(());
         }
-        let account = from_any_host(account);
-        for privilege in self.grants.beyond(&Grants::of(connection, &account).await?) {
-            if self.source_user.grants.allow_to_grant(&privilege) {
+        let account = quote_account(account);
+        let direct_grants = Grants::load(connection, &account).await?;
+        for privilege in self.role_grants.missing_from(&direct_grants) {
+            if self.source_user.may_grant(&privilege) {
                 let Privilege { object, name } = privilege;
-                connection.run_unless(&format!("GRANT {name} ON {object} TO {account}"), &OBJECT_IS_GONE).await?;
+                connection.try_run(&format!("GRANT {name} ON {object} TO {account}"), &NO_SUCH_OBJECT).await?;
             }
         }
         Ok(())
     }
 
-    /// Names the objects of a definer, of one sort or all.
-    fn named(&self, account: &Account, runs: Option<Runs>) -> Option<String> {
+    /// Lists the objects that an account has created, for a message. `kind` selects one kind, and `None` selects all.
+    /// Returns `None` if there are no such objects.
+    fn describe_objects(&self, account: &Account, kind: Option<ObjectKind>) -> Option<String> {
         let definer = format!("{}@%", account.name);
-        let fits = |object: &&Object| object.definer == definer && runs.is_none_or(|runs| runs == object.runs);
-        let titles: Vec<&str> = self.objects.iter().filter(fits).map(|object| object.title.as_str()).collect();
-        match titles.len() {
+        let mut names = Vec::new();
+        for object in &self.objects {
+            if object.definer == definer && kind.is_none_or(|kind| kind == object.kind) {
+                names.push(object.display_name.as_str());
+            }
+        }
+
+        match names.len() {
             0 => None,
-            1..=OBJECTS_NAMED_MAX => Some(titles.join(", ")),
-            all => Some(format!("{} and {} more", titles[..OBJECTS_NAMED_MAX].join(", "), all - OBJECTS_NAMED_MAX)),
+            1..=OBJECTS_IN_MESSAGE_MAX => Some(names.join(", ")),
+            count => {
+                let first_names = names[..OBJECTS_IN_MESSAGE_MAX].join(", ");
+                Some(format!("{first_names} and {} more", count - OBJECTS_IN_MESSAGE_MAX))
+            }
         }
     }
 
-    fn fix(&self, lacking: &[Privilege]) -> String {
-        let mut statements = self.source_user.grant_sql(lacking);
+    /// The advice for privileges that the source's user may not grant to the accounts.
+    fn fix_for_ungrantable(&self, privileges: &[Privilege]) -> String {
+        let mut statements = self.source_user.grant_sql(privileges);
         for statement in &mut statements {
             statement.push_str(" WITH GRANT OPTION");
         }
@@ -204,32 +267,52 @@ impl<'a> Definers<'a> {
     }
 }
 
-async fn find(connection: &mut Connection, role: &str, objects: &mut BTreeSet<Object>) -> Result<(), SourceError> {
-    let routines = "SELECT LOWER(type), db, name, definer FROM mysql.proc WHERE security_type = 'DEFINER' AND";
-    add(connection, role, routines, Runs::InSessions, objects).await?;
-    add(connection, role, "SELECT 'event', db, name, definer FROM mysql.event WHERE", Runs::AsDefiner, objects).await?;
-    find_visible(connection, role, objects).await
+/// Reads the privileges that an account has without its role. An account that is not wardroom's counts as having none.
+async fn load_direct_grants(connection: &mut Connection, account: &Account) -> Result<Grants, SourceError> {
+    if account.owner != Owner::Wardroom {
+        return Ok(Grants::default());
+    }
+    Grants::load(connection, &quote_account(&account.name)).await
 }
 
-/// Finds the objects that are listed only for a session with privileges on their tables.
-async fn find_visible(session: &mut Connection, role: &str, objects: &mut BTreeSet<Object>) -> Result<(), SourceError> {
-    let triggers = "SELECT 'trigger', trigger_schema, trigger_name, definer FROM information_schema.triggers WHERE";
-    add(session, role, triggers, Runs::InSessions, objects).await?;
-    let views = "SELECT 'view', table_schema, table_name, definer FROM information_schema.views \
-                 WHERE security_type = 'DEFINER' AND";
-    add(session, role, views, Runs::AsDefiner, objects).await
-}
-
-async fn add(
-    session: &mut Connection,
+/// Adds the routines and events that the role's accounts have created to `objects`.
+async fn add_routines_and_events(
+    connection: &mut Connection,
     role: &str,
-    select: &str,
-    runs: Runs,
     objects: &mut BTreeSet<Object>,
 ) -> Result<(), SourceError> {
-    let query = format!("{select} definer IN ('{role}_1@%', '{role}_2@%')");
-    for [kind, database, name, definer] in session.rows(&query).await? {
-        objects.insert(Object { runs, title: format!("{kind} {database}.{name}"), definer });
+    let routines = "SELECT LOWER(type), db, name, definer FROM mysql.proc WHERE security_type = 'DEFINER' AND";
+    add_objects(connection, role, routines, ObjectKind::TriggerOrRoutine, objects).await?;
+    let events = "SELECT 'event', db, name, definer FROM mysql.event WHERE";
+    add_objects(connection, role, events, ObjectKind::ViewOrEvent, objects).await
+}
+
+/// Adds the triggers and views that the role's accounts have created to `objects`. The server lists only those on whose
+/// tables this session has privileges.
+async fn add_visible_triggers_and_views(
+    connection: &mut Connection,
+    role: &str,
+    objects: &mut BTreeSet<Object>,
+) -> Result<(), SourceError> {
+    let triggers = "SELECT 'trigger', trigger_schema, trigger_name, definer FROM information_schema.triggers WHERE";
+    add_objects(connection, role, triggers, ObjectKind::TriggerOrRoutine, objects).await?;
+    let views = "SELECT 'view', table_schema, table_name, definer FROM information_schema.views \
+                 WHERE security_type = 'DEFINER' AND";
+    add_objects(connection, role, views, ObjectKind::ViewOrEvent, objects).await
+}
+
+/// Completes a query with the condition that one of the role's accounts is the definer, and adds its rows to `objects`.
+/// `query_start` must select the type, the database, the name and the definer, and end with `WHERE` or `AND`.
+async fn add_objects(
+    connection: &mut Connection,
+    role: &str,
+    query_start: &str,
+    kind: ObjectKind,
+    objects: &mut BTreeSet<Object>,
+) -> Result<(), SourceError> {
+    let query = format!("{query_start} definer IN ('{role}_1@%', '{role}_2@%')");
+    for [object_type, database, name, definer] in connection.rows(&query).await? {
+        objects.insert(Object { kind, display_name: format!("{object_type} {database}.{name}"), definer });
     }
     Ok(())
 }

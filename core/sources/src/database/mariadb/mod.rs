@@ -10,36 +10,41 @@ use sha1::{Digest, Sha1};
 use wardroom_keys::hex;
 use zeroize::Zeroizing;
 
-use super::{Account, NewCredentials, Owner, accounts_expire, missing_role_error, new_password_error, one_line};
+use super::{
+    Account, NewCredentials, Owner, RoleAccounts, accounts_expire, missing_role_error, new_password_error, one_line,
+};
 use crate::{SourceError, SourceRequest};
-use connection::{Connection, from_any_host, literal};
+use connection::{Connection, literal, quote_account};
 use definers::Definers;
 use grants::{EVERYWHERE, Privilege, SYSTEM_TABLES, SourceUser};
 pub(super) use sessions::{end_sessions, end_sessions_sql};
 
-/// The field in `mysql.global_priv` that marks accounts that wardroom has created, which the server keeps and ignores.
-/// Earlier releases have set only the default role, which an account can change by itself.
+/// The JSON field in `mysql.global_priv` that marks an account as created by wardroom. Its value is the account's role.
+/// The server stores the field, but ignores it. An account's default role also counts as a mark, because accounts from
+/// earlier releases have no other. But an account can change its default role itself.
 const MARK: &str = "kept_by_wardroom";
-/// A hash for which no password is known.
+/// The clause that makes an account unusable, by setting a hash that matches no known password.
 const NO_PASSWORD: &str = "IDENTIFIED BY PASSWORD '*0000000000000000000000000000000000000000'";
-/// The server's own error has this hint only for new users.
+/// The advice for a refused change of a password. The server itself gives this advice only when it creates a user.
 const VALIDATION_HINT: &str = "if a password validation plugin is installed, set strict_password_validation=OFF";
 
 pub(super) async fn look_up_accounts(
     request: &SourceRequest<'_>,
     role: &str,
-    [first, second]: &[String; 2],
+    [first_name, second_name]: &[String; 2],
 ) -> Result<[Account; 2], SourceError> {
     let mut connection = Connection::log_in_as_source(request).await?;
-    let accounts = match account(&mut connection, role, first).await {
-        Ok(first) => [first, account(&mut connection, role, second).await?],
-        Err(error) => return Err(explained(&mut connection, role, error).await),
+    let first = match query_account(&mut connection, role, first_name).await {
+        Ok(account) => account,
+        Err(error) => return Err(add_missing_privileges(&mut connection, role, error).await),
     };
+    let second = query_account(&mut connection, role, second_name).await?;
     connection.close().await;
-    Ok(accounts)
+    Ok([first, second])
 }
 
-async fn account(connection: &mut Connection, role: &str, name: &str) -> Result<Account, SourceError> {
+/// Reads the state of an account from the server's catalog, and determines who has created it.
+async fn query_account(connection: &mut Connection, role: &str, name: &str) -> Result<Account, SourceError> {
     let query = format!(
         "SELECT JSON_VALUE(Priv, '$.{MARK}'), JSON_VALUE(Priv, '$.default_role'), \
          JSON_EXTRACT(Priv, '$.account_locked'), \
@@ -49,66 +54,88 @@ async fn account(connection: &mut Connection, role: &str, name: &str) -> Result<
     let Some([mark, default_role, is_locked, is_member]) = connection.rows(&query).await?.pop() else {
         return Ok(Account::missing(name));
     };
+
+    let is_member = is_member == "1";
     let owner = if mark == role || default_role == role {
         Owner::Wardroom
-    } else if is_member == "1" {
+    } else if is_member {
         Owner::Unknown
     } else {
         Owner::Other
     };
-    Ok(Account { name: name.to_owned(), owner, is_enabled: is_locked != "true", is_member: is_member == "1" })
+    Ok(Account { name: name.to_owned(), owner, is_enabled: is_locked != "true", is_member })
 }
 
+/// Checks the setup of the source, and that the accounts of a role could be rotated if one is given. Returns warnings.
 pub(super) async fn check(
     request: &SourceRequest<'_>,
-    role: Option<(&str, &[Account; 2])>,
+    role_accounts: Option<&RoleAccounts<'_>>,
 ) -> Result<Vec<String>, SourceError> {
     let mut connection = Connection::log_in_as_source(request).await?;
-    let source_user = SourceUser::of(&mut connection).await?;
+    let source_user = SourceUser::load(&mut connection).await?;
     if accounts_expire(request) {
-        expiry::check(&mut connection, &source_user).await?;
+        expiry::check_events_can_run(&mut connection, &source_user).await?;
     }
-    let mut warnings = Vec::from_iter(sessions::missing_privilege_warning(&source_user));
-    if let Some((role, accounts)) = role {
-        check_role(&mut connection, role).await?;
-        check_rights(&mut connection, &source_user, role, accounts.iter().all(|account| account.is_member)).await?;
-        let definers = Definers::of(request, &mut connection, &source_user, role).await?;
+    let mut warnings = Vec::new();
+    if let Some(warning) = sessions::missing_privilege_warning(&source_user) {
+        warnings.push(warning);
+    }
+
+    if let Some(RoleAccounts { role, accounts }) = role_accounts {
+        check_role_exists(&mut connection, role).await?;
+        let both_are_members = accounts.iter().all(|account| account.is_member);
+        let scope = if both_are_members { Scope::ChangeAccounts } else { Scope::CreateAccounts };
+        check_privileges(&mut connection, &source_user, role, scope).await?;
+
+        let definers = Definers::load(request, &mut connection, &source_user, role).await?;
         for account in accounts.iter().filter(|account| account.is_enabled) {
-            if let Some(objection) = definers.objection(&mut connection, account).await? {
-                return Err(objection);
+            if let Some(refusal) = definers.rotation_refusal(&mut connection, account).await? {
+                return Err(refusal);
             }
         }
         warnings.extend(definers.warnings(&mut connection, accounts).await?);
     }
+
     connection.close().await;
     Ok(warnings)
 }
 
-async fn check_role(connection: &mut Connection, role: &str) -> Result<(), SourceError> {
+async fn check_role_exists(connection: &mut Connection, role: &str) -> Result<(), SourceError> {
     let query = format!("SELECT 1 FROM mysql.user WHERE User = '{role}' AND is_role = 'Y'");
-    connection.value(&query).await?.map(drop).ok_or_else(|| missing_role_error(role))
+    if connection.value(&query).await?.is_none() {
+        return Err(missing_role_error(role));
+    }
+    Ok(())
 }
 
-/// Checks that the source's user may change the role's accounts, and create them unless they exist. The error has the
-/// statements that allow it.
-async fn check_rights(
+/// What the source's user must be allowed to do with the accounts of a role.
+#[derive(Clone, Copy, PartialEq)]
+enum Scope {
+    /// The user only changes accounts that exist and have the role already.
+    ChangeAccounts,
+    /// The user also creates accounts, marks them, and grants the role to them.
+    CreateAccounts,
+}
+
+/// Checks that the source's user may manage the accounts of a role. The error lists the statements that allow it.
+async fn check_privileges(
     connection: &mut Connection,
     source_user: &SourceUser,
     role: &str,
-    both_exist: bool,
+    scope: Scope,
 ) -> Result<(), SourceError> {
-    let mut missing = vec![Privilege::new("CREATE USER", EVERYWHERE), Privilege::new("SELECT", SYSTEM_TABLES)];
-    if !both_exist {
-        missing.push(Privilege::new("UPDATE", SYSTEM_TABLES));
+    let mut missing_privileges =
+        vec![Privilege::new("CREATE USER", EVERYWHERE), Privilege::new("SELECT", SYSTEM_TABLES)];
+    if scope == Scope::CreateAccounts {
+        missing_privileges.push(Privilege::new("UPDATE", SYSTEM_TABLES));
     }
-    missing.retain(|privilege| !source_user.grants.allow(privilege));
-    let mut statements = source_user.grant_sql(&missing);
-    let query = format!(
-        "SELECT 1 FROM information_schema.applicable_roles WHERE role_name = '{role}' AND is_grantable = 'YES'"
-    );
-    if !both_exist && connection.value(&query).await?.is_none() {
-        statements.push(format!("GRANT {} TO {} WITH ADMIN OPTION", literal(role), source_user.name));
+    missing_privileges.retain(|privilege| !source_user.grants.allow(privilege));
+
+    let mut statements = source_user.grant_sql(&missing_privileges);
+    if scope == Scope::CreateAccounts && !may_grant_role(connection, role).await? {
+        statements.push(format!("GRANT {} TO {} WITH ADMIN OPTION", literal(role), source_user.quoted_name));
     }
+
     if statements.is_empty() {
         return Ok(());
     }
@@ -116,17 +143,24 @@ async fn check_rights(
     Err(format!("wardroom may not manage the accounts of {role}; as an admin, run: {statements}").into())
 }
 
-/// Adds the statements that give missing rights to the error of a statement.
-async fn explained(connection: &mut Connection, role: &str, error: SourceError) -> SourceError {
-    let Ok(source_user) = SourceUser::of(connection).await else { return error };
-    match check_rights(connection, &source_user, role, false).await {
+async fn may_grant_role(connection: &mut Connection, role: &str) -> Result<bool, SourceError> {
+    let query = format!(
+        "SELECT 1 FROM information_schema.applicable_roles WHERE role_name = '{role}' AND is_grantable = 'YES'"
+    );
+    Ok(connection.value(&query).await?.is_some())
+}
+
+/// Extends the error of a failed statement with the privileges that the source's user lacks, if it lacks any.
+async fn add_missing_privileges(connection: &mut Connection, role: &str, error: SourceError) -> SourceError {
+    let Ok(source_user) = SourceUser::load(connection).await else { return error };
+    match check_privileges(connection, &source_user, role, Scope::CreateAccounts).await {
         Ok(()) => error,
-        Err(missing) => error.map_text(|why| format!("{why}; {missing}")),
+        Err(privilege_error) => error.map_text(|cause| format!("{cause}; {privilege_error}")),
     }
 }
 
-/// Whether objects would break if programs used another account than this one.
-pub(super) async fn must_be_used(
+/// Whether this account has created triggers or routines that would break if programs used the other account.
+pub(super) async fn objects_depend_on(
     request: &SourceRequest<'_>,
     role: &str,
     account: &Account,
@@ -135,82 +169,112 @@ pub(super) async fn must_be_used(
         return Ok(false);
     }
     let mut connection = Connection::log_in_as_source(request).await?;
-    check_role(&mut connection, role).await?;
-    let source_user = SourceUser::of(&mut connection).await?;
-    let objection =
-        Definers::of(request, &mut connection, &source_user, role).await?.objection(&mut connection, account).await?;
+    check_role_exists(&mut connection, role).await?;
+    let source_user = SourceUser::load(&mut connection).await?;
+    let definers = Definers::load(request, &mut connection, &source_user, role).await?;
+    let refusal = definers.rotation_refusal(&mut connection, account).await?;
     connection.close().await;
-    Ok(objection.is_some())
+    Ok(refusal.is_some())
 }
 
-/// Returns when the server locks the account, in Unix milliseconds.
-pub(super) async fn open(request: &SourceRequest<'_>, login: &NewCredentials<'_>) -> Result<Option<i64>, SourceError> {
-    let NewCredentials { role, account, other, password, lifetime } = *login;
+/// Creates or updates an account, unlocks it with the new password, and tests that password. Returns when the server
+/// will lock the account again, in Unix milliseconds, if the password has a lifetime.
+pub(super) async fn set_credentials(
+    request: &SourceRequest<'_>,
+    credentials: &NewCredentials<'_>,
+) -> Result<Option<i64>, SourceError> {
+    let NewCredentials { role, account, other_account, password, lifetime } = *credentials;
     let name = &account.name;
     let mut connection = Connection::log_in_as_source(request).await?;
-    check_role(&mut connection, role).await?;
-    let source_user = SourceUser::of(&mut connection).await?;
+    check_role_exists(&mut connection, role).await?;
+    let source_user = SourceUser::load(&mut connection).await?;
     if lifetime.is_some() {
-        expiry::check(&mut connection, &source_user).await?;
+        expiry::check_events_can_run(&mut connection, &source_user).await?;
     }
-    let definers = Definers::of(request, &mut connection, &source_user, role).await?;
-    if other.owner == Owner::Wardroom {
-        if let Some(objection) = definers.objection(&mut connection, other).await? {
-            return Err(objection);
+
+    let definers = Definers::load(request, &mut connection, &source_user, role).await?;
+    if other_account.owner == Owner::Wardroom {
+        if let Some(refusal) = definers.rotation_refusal(&mut connection, other_account).await? {
+            return Err(refusal);
         }
-        // Programs use this account, so it loses privileges only when it has its next turn.
-        definers.grant_missing(&mut connection, &other.name).await?;
-        mark(&mut connection, role, &other.name).await;
+        // Programs may still use the other account, so it only gains privileges here. Extra privileges are revoked
+        // when it gets its next password.
+        definers.grant_missing(&mut connection, &other_account.name).await?;
+        mark_account(&mut connection, role, &other_account.name).await;
     }
-    if let Err(error) = prepare(&mut connection, role, account).await {
-        return Err(explained(&mut connection, role, error).await);
+
+    if let Err(error) = ensure_account_has_role(&mut connection, role, account).await {
+        return Err(add_missing_privileges(&mut connection, role, error).await);
     }
     definers.revoke_extra(&mut connection, name).await?;
     definers.grant_missing(&mut connection, name).await?;
-    let mut expires_at_ms = None;
-    match lifetime {
-        Some(lifetime) => expires_at_ms = Some(expiry::schedule(&mut connection, name, lifetime).await?),
-        None => expiry::cancel(&mut connection, name).await?,
-    }
-    let statement =
-        format!("ALTER USER {} IDENTIFIED BY PASSWORD '{}' ACCOUNT UNLOCK", from_any_host(name), hash(password));
-    if let Err(error) = connection.run(&statement).await {
-        return Err(explained(&mut connection, role, error.map_text(|why| format!("{why}; {VALIDATION_HINT}"))).await);
-    }
+
+    let expires_at_ms = if let Some(lifetime) = lifetime {
+        Some(expiry::schedule_lock(&mut connection, name, lifetime).await?)
+    } else {
+        expiry::cancel_lock(&mut connection, name).await?;
+        None
+    };
+    unlock_with_password(&mut connection, role, name, password).await?;
     connection.close().await;
+
     try_login(request, name, password).await.map_err(|error| new_password_error(name, error))?;
     Ok(expires_at_ms)
 }
 
-/// Makes sure that the account exists, and that its sessions begin with the role.
-async fn prepare(connection: &mut Connection, role: &str, account: &Account) -> Result<(), SourceError> {
-    let (name, user) = (&account.name, from_any_host(&account.name));
-    if account.owner == Owner::Nobody {
-        connection.run(&format!("CREATE USER {user} {NO_PASSWORD} ACCOUNT LOCK")).await?;
-    }
-    mark(connection, role, name).await;
-    let Err(error) = give_role(connection, role, account).await else { return Ok(()) };
-    if account.owner == Owner::Nobody {
-        // Without its mark, the next attempt would take the user for another program's.
-        let _ = connection.run(&format!("DROP USER {user}")).await;
-    }
-    Err(error.map_text(|why| format!("{name} cannot be granted the role {role}: {why}")))
+async fn unlock_with_password(
+    connection: &mut Connection,
+    role: &str,
+    account: &str,
+    password: &str,
+) -> Result<(), SourceError> {
+    let hash = password_hash(password);
+    let statement = format!("ALTER USER {} IDENTIFIED BY PASSWORD '{hash}' ACCOUNT UNLOCK", quote_account(account));
+    let Err(error) = connection.run(&statement).await else { return Ok(()) };
+    let error = error.map_text(|cause| format!("{cause}; {VALIDATION_HINT}"));
+    Err(add_missing_privileges(connection, role, error).await)
 }
 
-async fn give_role(connection: &mut Connection, role: &str, account: &Account) -> Result<(), SourceError> {
-    let (name, user) = (&account.name, from_any_host(&account.name));
+/// Creates the account if it does not exist, marks it as wardroom's, and makes its sessions start with the role. A new
+/// account is locked, and has no usable password.
+async fn ensure_account_has_role(
+    connection: &mut Connection,
+    role: &str,
+    account: &Account,
+) -> Result<(), SourceError> {
+    let name = &account.name;
+    let quoted_name = quote_account(name);
+    let is_new = account.owner == Owner::Nobody;
+    if is_new {
+        connection.run(&format!("CREATE USER {quoted_name} {NO_PASSWORD} ACCOUNT LOCK")).await?;
+    }
+    mark_account(connection, role, name).await;
+
+    let Err(error) = grant_default_role(connection, role, account).await else { return Ok(()) };
+    if is_new {
+        // The new account may have no mark at all, in which case the next attempt would take it for somebody else's.
+        let _ = connection.run(&format!("DROP USER {quoted_name}")).await;
+    }
+    Err(error.map_text(|cause| format!("{name} cannot be granted the role {role}: {cause}")))
+}
+
+/// Grants the role to an account, and makes it the account's default role. Steps that are done already are skipped.
+async fn grant_default_role(connection: &mut Connection, role: &str, account: &Account) -> Result<(), SourceError> {
+    let name = &account.name;
+    let quoted_name = quote_account(name);
     if !account.is_member {
-        connection.run(&format!("GRANT '{role}' TO {user}")).await?;
+        connection.run(&format!("GRANT '{role}' TO {quoted_name}")).await?;
     }
     let query = format!("SELECT default_role FROM mysql.user WHERE User = '{name}' AND Host = '%'");
     if connection.value(&query).await?.as_deref() != Some(role) {
-        connection.run(&format!("SET DEFAULT ROLE '{role}' FOR {user}")).await?;
+        connection.run(&format!("SET DEFAULT ROLE '{role}' FOR {quoted_name}")).await?;
     }
     Ok(())
 }
 
-/// Some hosted servers refuse changes to their tables. There, the default role is the only mark.
-async fn mark(connection: &mut Connection, role: &str, account: &str) {
+/// Marks an account as wardroom's. An error is ignored, because some hosted servers refuse changes to their system
+/// tables. On those servers, the account's default role is its only mark.
+async fn mark_account(connection: &mut Connection, role: &str, account: &str) {
     let statement = format!(
         "UPDATE mysql.global_priv SET Priv = JSON_SET(Priv, '$.{MARK}', '{role}') \
          WHERE User = '{account}' AND Host = '%' AND JSON_VALUE(Priv, '$.{MARK}') IS NULL"
@@ -218,38 +282,44 @@ async fn mark(connection: &mut Connection, role: &str, account: &str) {
     let _ = connection.run(&statement).await;
 }
 
-/// The password's hash as the server stores it. The server writes every statement to its binary log unchanged.
-fn hash(password: &str) -> String {
-    let hash = Sha1::digest(Zeroizing::new(<[u8; 20]>::from(Sha1::digest(password))));
-    format!("*{}", hex(&hash).to_uppercase())
+/// Hashes a password as the server stores it. Statements contain only this hash, because the server writes them to its
+/// binary log unchanged.
+fn password_hash(password: &str) -> String {
+    let inner_hash = Zeroizing::new(<[u8; 20]>::from(Sha1::digest(password)));
+    format!("*{}", hex(&Sha1::digest(inner_hash)).to_uppercase())
 }
 
 pub(super) fn disable_sql(account: &str) -> String {
-    format!("ALTER USER {} {NO_PASSWORD} ACCOUNT LOCK", from_any_host(account))
+    format!("ALTER USER {} {NO_PASSWORD} ACCOUNT LOCK", quote_account(account))
 }
 
+/// Locks an account, and removes its password.
 pub(super) async fn disable(request: &SourceRequest<'_>, role: &str, account: &str) -> Result<(), SourceError> {
     let mut connection = Connection::log_in_as_source(request).await?;
-    // A session that stays open could still remove the default role.
-    mark(&mut connection, role, account).await;
-    // Locks first, because a validation plugin may refuse the change of the password.
-    if let Err(error) = connection.run(&format!("ALTER USER {} ACCOUNT LOCK", from_any_host(account))).await {
-        return Err(explained(&mut connection, role, error).await);
+    // So far, the default role may be the account's only mark, and a session that stays open could remove that.
+    mark_account(&mut connection, role, account).await;
+
+    // The account is locked in a separate statement, because a validation plugin may refuse the change of the password.
+    if let Err(error) = connection.run(&format!("ALTER USER {} ACCOUNT LOCK", quote_account(account))).await {
+        return Err(add_missing_privileges(&mut connection, role, error).await);
     }
-    void_password(&mut connection, account).await?;
-    // The event would only lock the account again, and the next rotation replaces it.
-    let _ = expiry::cancel(&mut connection, account).await;
+    remove_password(&mut connection, account).await?;
+
+    // An error is harmless here. The event would only lock the account again, and the next rotation replaces it.
+    let _ = expiry::cancel_lock(&mut connection, account).await;
     connection.close().await;
     Ok(())
 }
 
-async fn void_password(connection: &mut Connection, account: &str) -> Result<(), SourceError> {
-    let changed = connection.run(&format!("ALTER USER {} {NO_PASSWORD}", from_any_host(account))).await;
-    changed.map_err(|error| {
-        error.map_text(|why| format!("{account} is locked, but keeps its password: {why}; {VALIDATION_HINT}"))
+/// Replaces the password of a locked account with one that nobody knows.
+async fn remove_password(connection: &mut Connection, account: &str) -> Result<(), SourceError> {
+    let statement = format!("ALTER USER {} {NO_PASSWORD}", quote_account(account));
+    connection.run(&statement).await.map_err(|error| {
+        error.map_text(|cause| format!("{account} is locked, but keeps its password: {cause}; {VALIDATION_HINT}"))
     })
 }
 
+/// Logs in and disconnects again. The error is `PermissionDenied` only if the server rejects these credentials.
 pub(super) async fn try_login(request: &SourceRequest<'_>, account: &str, password: &str) -> Result<(), SourceError> {
     Connection::log_in(request, account, password).await?.close().await;
     Ok(())
@@ -257,9 +327,9 @@ pub(super) async fn try_login(request: &SourceRequest<'_>, account: &str, passwo
 
 #[cfg(test)]
 mod tests {
-    /// The result of `SELECT PASSWORD('password')`.
+    /// The expected hash is the result of `SELECT PASSWORD('password')`.
     #[test]
     fn a_password_is_sent_as_the_hash_that_the_server_stores() {
-        assert_eq!(super::hash("password"), "*2470C0C06DEE42FD1618BB99005ADCA2EC9D1E19");
+        assert_eq!(super::password_hash("password"), "*2470C0C06DEE42FD1618BB99005ADCA2EC9D1E19");
     }
 }

@@ -1,15 +1,15 @@
 //! Ends the sessions of a locked MariaDB account.
 //!
-//! While a session runs a trigger or a routine, the server lists it under the definer's name. `KILL USER` would miss
-//! such a session of the account, and would end other accounts' sessions that run its triggers. So each session is
-//! watched until it shows its own name.
+//! While a session runs a trigger or a routine, the server lists it under the name of that object's definer. So
+//! `KILL USER` would miss such a session of the account, and would end the sessions of other accounts that run one of
+//! its triggers. Instead, wardroom watches each session whose account is unclear until it shows its real name.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::connection::{Connection, from_any_host};
+use super::connection::{Connection, quote_account};
 use super::grants::{EVERYWHERE, Privilege, SourceUser};
 use crate::database::{
     Account, Owner, SESSIONS_END_TIMEOUT, SESSIONS_POLL_INTERVAL, enabled_again_error, one_line, still_connected_error,
@@ -17,31 +17,44 @@ use crate::database::{
 };
 use crate::{SourceError, SourceRequest};
 
+// The error codes of `KILL`.
 const NO_SUCH_SESSION: u16 = 1094;
 const MAY_NOT_KILL: u16 = 1095;
-/// How long the server may take to forget wardroom's own earlier sessions.
-const OWN_SESSIONS_END_WITHIN: Duration = Duration::from_millis(500);
+/// How long the server may still count wardroom's own earlier sessions after they were closed.
+const OWN_SESSIONS_END_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// What the list of sessions shows at one moment.
+/// The ids of the relevant sessions in the server's process list at one moment.
 #[derive(Default)]
-struct Listed {
+struct Sessions {
+    /// The sessions that certainly belong to the account.
     of_account: BTreeSet<u64>,
-    /// Sessions that are logging in, or that show a definer.
+    /// The sessions that may belong to any account, because they are still logging in, or may show a definer's name.
     unidentified: BTreeSet<u64>,
 }
 
 pub(in crate::database) fn end_sessions_sql(account: &str) -> String {
-    format!("KILL CONNECTION USER {}", from_any_host(account))
+    format!("KILL CONNECTION USER {}", quote_account(account))
 }
 
-/// The warning for a source's user that may not see or end sessions.
+/// Returns a warning with a fix if the source's user may not see or end the sessions of other accounts.
 pub(super) fn missing_privilege_warning(source_user: &SourceUser) -> Option<String> {
-    let mut missing = ["PROCESS", "CONNECTION ADMIN"].map(|name| Privilege::new(name, EVERYWHERE)).to_vec();
-    missing.retain(|privilege| !source_user.grants.allow(privilege));
-    let fix = source_user.grant_sql(&missing).pop()?;
+    let mut missing_privileges =
+        vec![Privilege::new("PROCESS", EVERYWHERE), Privilege::new("CONNECTION ADMIN", EVERYWHERE)];
+    missing_privileges.retain(|privilege| !source_user.grants.allow(privilege));
+    // Both privileges apply to the same object, so there is at most one statement.
+    let fix = source_user.grant_sql(&missing_privileges).pop()?;
     Some(one_line(&format!("wardroom may not end the sessions of a disabled account; as an admin, run: {fix}")))
 }
 
+fn may_not_end_sessions_error(source_user: &SourceUser) -> SourceError {
+    match missing_privilege_warning(source_user) {
+        Some(warning) => warning.into(),
+        None => "the server refuses to end a session".into(),
+    }
+}
+
+/// Ends the sessions of a locked account, and returns how many there were. If the source's user cannot see the sessions
+/// of other accounts, this succeeds only if the server has no other session at all.
 pub(in crate::database) async fn end_sessions(
     request: &SourceRequest<'_>,
     role: &str,
@@ -49,106 +62,140 @@ pub(in crate::database) async fn end_sessions(
 ) -> Result<usize, SourceError> {
     let name = &account.name;
     let mut connection = Connection::log_in_as_source(request).await?;
-    let source_user = SourceUser::of(&mut connection).await?;
-    let may_not = || {
-        SourceError::from(
-            missing_privilege_warning(&source_user).unwrap_or("the server refuses to end a session".into()),
-        )
+    let source_user = SourceUser::load(&mut connection).await?;
+
+    let can_see_sessions = source_user.grants.allow(&Privilege::new("PROCESS", EVERYWHERE));
+    let session_count = if can_see_sessions {
+        kill_sessions_and_wait(&mut connection, &source_user, role, name).await?
+    } else if is_only_session(&mut connection).await? {
+        0
+    } else {
+        return Err(may_not_end_sessions_error(&source_user));
     };
-    let mut ended = BTreeSet::new();
-    if source_user.grants.allow(&Privilege::new("PROCESS", EVERYWHERE)) {
-        let deadline = Instant::now() + SESSIONS_END_TIMEOUT;
-        let mut listed = list(&mut connection, name).await?;
-        // A later session cannot be the account's, because that is locked.
-        let mut watched = listed.unidentified.clone();
-        while !listed.of_account.is_empty() || !watched.is_empty() {
-            if Instant::now() >= deadline {
-                return Err(if watched.is_empty() {
-                    still_connected_error(name)
-                } else {
-                    unidentified(name, &watched)
-                });
-            }
-            if !listed.of_account.is_empty() {
-                check_may_be_ended(&mut connection, role, name).await?;
-            }
-            for id in listed.of_account {
-                let statement = format!("KILL CONNECTION {id}");
-                if !connection.run_unless(&statement, &[NO_SUCH_SESSION, MAY_NOT_KILL]).await?
-                    && is_open(&mut connection, id).await?
-                {
-                    return Err(may_not());
-                }
-                ended.insert(id);
-            }
-            sleep(SESSIONS_POLL_INTERVAL).await;
-            listed = list(&mut connection, name).await?;
-            watched.extend(&ended);
-            watched.retain(|id| listed.unidentified.contains(id));
-        }
-    } else if !is_alone(&mut connection).await? {
-        return Err(may_not());
-    }
+
     if account.owner == Owner::Wardroom {
-        if super::account(&mut connection, role, name).await?.is_enabled {
+        if super::query_account(&mut connection, role, name).await?.is_enabled {
             return Err(enabled_again_error(name));
         }
-        // A session may have set a password after the account was locked.
-        super::void_password(&mut connection, name).await?;
+        // One of the sessions may have set a new password after the account was locked.
+        super::remove_password(&mut connection, name).await?;
     }
     connection.close().await;
-    Ok(ended.len())
+    Ok(session_count)
 }
 
-async fn check_may_be_ended(connection: &mut Connection, role: &str, name: &str) -> Result<(), SourceError> {
-    let account = super::account(connection, role, name).await?;
+/// Kills the sessions of a locked account, and waits until no session is left that may belong to it. Returns how many
+/// sessions were killed.
+async fn kill_sessions_and_wait(
+    connection: &mut Connection,
+    source_user: &SourceUser,
+    role: &str,
+    account: &str,
+) -> Result<usize, SourceError> {
+    let deadline = Instant::now() + SESSIONS_END_TIMEOUT;
+    let mut sessions = list_sessions(connection, account).await?;
+    // The account is locked, so a session that starts later cannot belong to it, and is never watched.
+    let mut watched_ids = sessions.unidentified.clone();
+    let mut killed_ids = BTreeSet::new();
+
+    while !sessions.of_account.is_empty() || !watched_ids.is_empty() {
+        if Instant::now() >= deadline {
+            if watched_ids.is_empty() {
+                return Err(still_connected_error(account));
+            }
+            return Err(unidentified_sessions_error(account, &watched_ids));
+        }
+
+        if !sessions.of_account.is_empty() {
+            check_sessions_may_be_ended(connection, role, account).await?;
+        }
+        for id in sessions.of_account {
+            kill_session(connection, source_user, id).await?;
+            killed_ids.insert(id);
+        }
+
+        sleep(SESSIONS_POLL_INTERVAL).await;
+        sessions = list_sessions(connection, account).await?;
+        // A killed session may show a definer's name until it has ended, so it is watched too.
+        watched_ids.extend(&killed_ids);
+        watched_ids.retain(|id| sessions.unidentified.contains(id));
+    }
+    Ok(killed_ids.len())
+}
+
+/// Kills one session. Also succeeds if the server refuses, but the session has ended by itself.
+async fn kill_session(connection: &mut Connection, source_user: &SourceUser, id: u64) -> Result<(), SourceError> {
+    let is_killed = connection.try_run(&format!("KILL CONNECTION {id}"), &[NO_SUCH_SESSION, MAY_NOT_KILL]).await?;
+    if !is_killed && is_session_open(connection, id).await? {
+        return Err(may_not_end_sessions_error(source_user));
+    }
+    Ok(())
+}
+
+/// Checks that the sessions with this user name may be killed. The account must still be locked, must not belong to
+/// somebody else, and must not share its user name with an account for another host.
+async fn check_sessions_may_be_ended(connection: &mut Connection, role: &str, name: &str) -> Result<(), SourceError> {
+    let account = super::query_account(connection, role, name).await?;
     if account.is_enabled {
         return Err(enabled_again_error(name));
     }
+
     let manual_sql = format!("{};", end_sessions_sql(name));
     if matches!(account.owner, Owner::Other | Owner::Unknown) {
         return Err(unknown_owner_error(name, &manual_sql));
     }
+
     let query = format!("SELECT Host FROM mysql.global_priv WHERE User = '{name}' AND Host NOT IN ('%', '')");
-    match connection.value(&query).await? {
-        None => Ok(()),
-        Some(host) => Err(one_line(&format!(
-            "the sessions of {name} cannot be told from those of {name}@{host}, which is not wardroom's; to end both, \
-             run: {manual_sql}"
-        ))
-        .into()),
+    if let Some(other_host) = connection.value(&query).await? {
+        let message = format!(
+            "the sessions of {name} cannot be told from those of {name}@{other_host}, which is not wardroom's; to end \
+             both, run: {manual_sql}"
+        );
+        return Err(one_line(&message).into());
     }
+    Ok(())
 }
 
-async fn list(connection: &mut Connection, account: &str) -> Result<Listed, SourceError> {
-    // A definer with a fixed host looks like a client from that host. Any account can be one, because wardroom does
-    // not see every trigger.
-    let definers = connection.rows("SELECT CONCAT(User, '@', Host) FROM mysql.global_priv").await?;
+/// Reads the server's process list, and finds the sessions that belong to an account or may belong to it.
+async fn list_sessions(connection: &mut Connection, account: &str) -> Result<Sessions, SourceError> {
+    // In the process list, a definer with a fixed host looks like a client that has connected from that host. wardroom
+    // cannot see every trigger, so it must assume that any account is a definer.
+    let possible_definers = connection.rows("SELECT CONCAT(User, '@', Host) FROM mysql.global_priv").await?;
     let query = "SELECT id, user, host, command FROM information_schema.processlist WHERE id <> CONNECTION_ID()";
-    let mut listed = Listed::default();
+
+    let mut sessions = Sessions::default();
     for [id, user, address, command] in connection.rows(query).await? {
         let Ok(id) = id.parse() else { continue };
-        let host = address.rsplit_once(':').map_or(address.as_str(), |(host, _)| host);
-        let is_pattern = host.is_empty() || host.contains('%');
+        let host = match address.rsplit_once(':') {
+            Some((host, _port)) => host,
+            None => &address,
+        };
+        // A client is always listed with its real host, so only a definer can have a pattern there.
+        let is_host_pattern = host.is_empty() || host.contains('%');
+        let may_be_definer = is_host_pattern || possible_definers.contains(&[format!("{user}@{host}")]);
         let runs_statement = matches!(command.as_str(), "Query" | "Execute" | "Bulk_execute" | "Killed");
-        let may_be_definer = is_pattern || definers.contains(&[format!("{user}@{host}")]);
-        if user == "unauthenticated user" || runs_statement && may_be_definer && user != "system user" {
-            listed.unidentified.insert(id);
-        } else if user == account && !is_pattern {
-            // With a pattern, it is an event that the account has defined.
-            listed.of_account.insert(id);
+        let may_run_stored_program = runs_statement && may_be_definer && user != "system user";
+        let is_logging_in = user == "unauthenticated user";
+
+        if is_logging_in || may_run_stored_program {
+            sessions.unidentified.insert(id);
+        } else if user == account && !is_host_pattern {
+            // With a host pattern, the entry would be an event that the account has created, and not a session.
+            sessions.of_account.insert(id);
         }
     }
-    Ok(listed)
+    Ok(sessions)
 }
 
-async fn is_open(connection: &mut Connection, id: u64) -> Result<bool, SourceError> {
-    Ok(connection.value(&format!("SELECT 1 FROM information_schema.processlist WHERE id = {id}")).await?.is_some())
+async fn is_session_open(connection: &mut Connection, id: u64) -> Result<bool, SourceError> {
+    let query = format!("SELECT 1 FROM information_schema.processlist WHERE id = {id}");
+    Ok(connection.value(&query).await?.is_some())
 }
 
-/// Whether the server has no other session at all, which every user can see.
-async fn is_alone(connection: &mut Connection) -> Result<bool, SourceError> {
-    let deadline = Instant::now() + OWN_SESSIONS_END_WITHIN;
+/// Whether this connection is the server's only session, which any user may check. Waits briefly for that, because
+/// wardroom's own earlier sessions may still be counted.
+async fn is_only_session(connection: &mut Connection) -> Result<bool, SourceError> {
+    let deadline = Instant::now() + OWN_SESSIONS_END_TIMEOUT;
     while Instant::now() < deadline {
         let status = connection.rows("SHOW GLOBAL STATUS LIKE 'Threads_connected'").await?;
         if status.first().is_some_and(|[_, count]| count == "1") {
@@ -159,7 +206,7 @@ async fn is_alone(connection: &mut Connection) -> Result<bool, SourceError> {
     Ok(false)
 }
 
-fn unidentified(account: &str, ids: &BTreeSet<u64>) -> SourceError {
+fn unidentified_sessions_error(account: &str, ids: &BTreeSet<u64>) -> SourceError {
     let statements: Vec<String> = ids.iter().map(|id| format!("KILL CONNECTION {id};")).collect();
     SourceError::unavailable(format!(
         "a session that is logging in or runs a stored program may belong to {account}; if it stays, look at it with \

@@ -1,31 +1,34 @@
-//! Logs in to PostgreSQL, runs statements, and quotes their parts.
+//! Logs in to PostgreSQL, runs statements, and quotes names and strings for them.
 
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::task::JoinSet;
 use tokio_postgres::config::SslMode;
 use tokio_postgres::error::SqlState;
-use tokio_postgres::{Client, Config, NoTls, SimpleQueryMessage};
+use tokio_postgres::{Client, Config, NoTls, SimpleQueryMessage, SimpleQueryRow};
 
 use crate::database::as_setup_error;
 use crate::database::server::Server;
-use crate::{Key, SourceError, SourceRequest, http_client, sanitize};
+use crate::http_client::{self, connection_lost_error};
+use crate::{Key, SourceError, SourceRequest, sanitize};
 
-/// PostgreSQL's `SSLRequest` message.
+/// PostgreSQL's `SSLRequest` message. A server that supports TLS responds with the byte `S`.
 const TLS_REQUEST: [u8; 8] = [0, 0, 0, 8, 4, 210, 22, 47];
-/// The role often owns the database, and so can change its defaults, and create functions that hide the catalog's.
+/// Sets up wardroom's own sessions, so that programs cannot interfere with them. The programs' role often owns the
+/// database. It can then change the defaults for all sessions, and create functions that hide those of the catalog.
 const SESSION_SETTINGS: &str = "SET search_path = pg_catalog, pg_temp; SET default_transaction_read_only = off; \
      SET default_transaction_isolation = 'read committed'; SET statement_timeout = '15s'; SET lock_timeout = '2s'; \
      SELECT set_config('role', 'none', false) FROM pg_roles \
      WHERE rolname = current_user AND NOT (rolsuper OR rolcreaterole)";
 
-/// A connection, which is closed when this is dropped, even during a request.
+/// A connection to PostgreSQL. Dropping it closes the connection, even during a request.
 pub(super) struct Connection {
     pub(super) client: Client,
+    /// The task that does the connection's I/O. A `JoinSet` aborts its tasks when it is dropped.
     _task: JoinSet<Result<(), tokio_postgres::Error>>,
 }
 
 impl Connection {
-    /// Logs in with the source's account.
+    /// Logs in with the source's own user, and sets up the session.
     pub(super) async fn log_in_as_source(request: &SourceRequest<'_>) -> Result<Self, SourceError> {
         let user = request.definition.need(Key::User)?;
         let password = request.definition.need(Key::Password)?;
@@ -34,40 +37,44 @@ impl Connection {
         Ok(connection)
     }
 
-    /// The error is `PermissionDenied` only if the server refuses these credentials.
+    /// Logs in to the source's server. The error is `PermissionDenied` only if the server rejects these credentials.
     pub(super) async fn log_in(
         request: &SourceRequest<'_>,
         user: &str,
         password: Option<&str>,
     ) -> Result<Self, SourceError> {
-        let server = Server::of(request)?;
+        let server = Server::for_source(request)?;
         let mut config = Config::new();
-        // TLS is handled below.
+        // The driver's own TLS is disabled, because `tls_login` gives it a stream that is already encrypted.
         config.user(user).dbname(server.database).application_name("wardroom").ssl_mode(SslMode::Disable);
         if let Some(password) = password {
             config.password(password);
         }
-        let secure = async {
+
+        let tls_login = async {
             let mut stream = http_client::connect(server.host, server.port).await?;
-            let broken = |error: std::io::Error| {
-                SourceError::unavailable(format!("the connection to {} was lost: {error}", server.host))
-            };
-            stream.write_all(&TLS_REQUEST).await.map_err(broken)?;
-            if stream.read_u8().await.map_err(broken)? != b'S' {
-                return Err(server.no_tls().into());
+            stream.write_all(&TLS_REQUEST).await.map_err(|error| connection_lost_error(server.host, error))?;
+            let reply = stream.read_u8().await.map_err(|error| connection_lost_error(server.host, error))?;
+            if reply != b'S' {
+                return Ok(None);
             }
-            Self::begin(&config, request.http.secure(server.host, stream).await?).await
+            let tls_stream = request.http.start_tls(server.host, stream).await?;
+            Ok(Some(Self::authenticate(&config, tls_stream).await?))
         };
-        let plain = async { Self::begin(&config, http_client::connect(server.host, server.port).await?).await };
-        Box::pin(server.log_in(secure, plain)).await
+        let plain_login = async {
+            let stream = http_client::connect(server.host, server.port).await?;
+            Self::authenticate(&config, stream).await
+        };
+        Box::pin(server.log_in(tls_login, plain_login)).await
     }
 
-    async fn begin(
+    /// Logs in over an open stream, and starts the task that does the connection's I/O.
+    async fn authenticate(
         config: &Config,
         stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     ) -> Result<Self, SourceError> {
         let (client, connection) =
-            config.connect_raw(stream, NoTls).await.map_err(|error| credentials_error(&error))?;
+            config.connect_raw(stream, NoTls).await.map_err(|error| describe_login_error(&error))?;
         let mut task = JoinSet::new();
         task.spawn(connection);
         Ok(Self { client, _task: task })
@@ -77,46 +84,61 @@ impl Connection {
         self.client.batch_execute(statements).await.map_err(|error| describe_error(&error))
     }
 
-    /// The first `N` columns of each row as text, which is empty for `NULL`.
+    /// Runs a query, and returns the first `N` columns of each row as text. `NULL` becomes an empty string.
     pub(super) async fn rows<const N: usize>(&self, query: &str) -> Result<Vec<[String; N]>, SourceError> {
+        let messages = self.client.simple_query(query).await.map_err(|error| describe_error(&error))?;
         let mut rows = Vec::new();
-        for message in self.client.simple_query(query).await.map_err(|error| describe_error(&error))? {
+        for message in messages {
             if let SimpleQueryMessage::Row(row) = message {
-                rows.push(std::array::from_fn(|at| row.try_get(at).ok().flatten().unwrap_or_default().to_owned()));
+                rows.push(std::array::from_fn(|index| column_text(&row, index)));
             }
         }
         Ok(rows)
     }
 
-    /// The first column of each row.
+    /// Runs a query, and returns the first column of each row.
     pub(super) async fn column(&self, query: &str) -> Result<Vec<String>, SourceError> {
         Ok(self.rows(query).await?.into_iter().map(|[value]| value).collect())
     }
 
-    /// Whether a condition is true.
+    /// Has the server evaluate an SQL condition. `NULL` counts as false.
     pub(super) async fn is_true(&self, condition: &str) -> Result<bool, SourceError> {
-        Ok(!self.column(&format!("SELECT 1 WHERE {condition}")).await?.is_empty())
+        let rows = self.column(&format!("SELECT 1 WHERE {condition}")).await?;
+        Ok(!rows.is_empty())
     }
 }
 
+fn column_text(row: &SimpleQueryRow, index: usize) -> String {
+    match row.try_get(index) {
+        Ok(Some(text)) => text.to_owned(),
+        Ok(None) | Err(_) => String::new(),
+    }
+}
+
+/// Quotes a name as an SQL identifier.
 pub(super) fn identifier(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }
 
-/// Means the same with either value of `standard_conforming_strings`.
+/// Quotes a text as an SQL string. The result means the same whether `standard_conforming_strings` is on or off.
 pub(super) fn literal(text: &str) -> String {
-    let quoted = text.replace('\'', "''");
-    if text.contains('\\') { format!("E'{}'", quoted.replace('\\', "\\\\")) } else { format!("'{quoted}'") }
+    let escaped = text.replace('\'', "''");
+    if text.contains('\\') { format!("E'{}'", escaped.replace('\\', "\\\\")) } else { format!("'{escaped}'") }
 }
 
-fn credentials_error(error: &tokio_postgres::Error) -> SourceError {
-    // A role that is missing or disabled has the same code as a client that `pg_hba.conf` does not admit.
-    let is_refused = error.as_db_error().is_some_and(|error| {
-        *error.code() == SqlState::INVALID_PASSWORD
-            || *error.code() == SqlState::INVALID_AUTHORIZATION_SPECIFICATION
-                && error.routine() == Some("InitializeSessionUserId")
-    });
-    if is_refused { SourceError::denied(describe_error(error).text) } else { describe_error(error) }
+/// Describes a failed login. The error is `PermissionDenied` only for a wrong password, or for an account that is
+/// missing or disabled.
+fn describe_login_error(error: &tokio_postgres::Error) -> SourceError {
+    let Some(server_error) = error.as_db_error() else { return describe_error(error) };
+    let is_wrong_password = *server_error.code() == SqlState::INVALID_PASSWORD;
+    // A client that `pg_hba.conf` does not admit gets the same error code. Only the routine that reports it differs.
+    let is_missing_or_disabled = *server_error.code() == SqlState::INVALID_AUTHORIZATION_SPECIFICATION
+        && server_error.routine() == Some("InitializeSessionUserId");
+    if is_wrong_password || is_missing_or_disabled {
+        SourceError::denied(describe_error(error).text)
+    } else {
+        describe_error(error)
+    }
 }
 
 pub(super) fn describe_error(error: &tokio_postgres::Error) -> SourceError {

@@ -1,35 +1,43 @@
-//! Gives PostgreSQL accounts new passwords, and disables accounts that are no longer used. Sends only the SCRAM hash,
-//! so that the server's logs never contain a password.
+//! Gives PostgreSQL accounts new passwords, and disables accounts that are no longer used. Statements contain only the
+//! SCRAM hash of a password, so that the password never appears in the server's logs.
 //!
-//! An account's sessions begin with `SET role`, so that the role owns what they create, and attributes such as
-//! `BYPASSRLS` and `CREATEDB` apply. What the server reads only at login has to be copied.
+//! The sessions of an account start with `SET role`. The role therefore owns the objects that they create, and its
+//! attributes such as `BYPASSRLS` and `CREATEDB` apply to them. The role's settings and its connection limit have to be
+//! copied to the account, because the server reads these only at login.
 
 mod connection;
 mod sessions;
 mod settings;
 
+use std::time::Duration;
+
 use tokio_postgres::error::SqlState;
 
-use super::{Account, NewCredentials, Owner, accounts_expire, missing_role_error, new_password_error};
+use super::{Account, NewCredentials, Owner, RoleAccounts, accounts_expire, missing_role_error, new_password_error};
 use crate::{Key, SourceError, SourceRequest, sanitize};
 use connection::{Connection, describe_error, identifier, literal};
 pub(super) use sessions::{end_sessions, end_sessions_sql};
 use settings::Differences;
 
-/// The comment that marks accounts that wardroom has created.
+/// The comment that marks an account as created by wardroom.
 const MARK: &str = "kept by wardroom";
 
 pub(super) async fn look_up_accounts(
     request: &SourceRequest<'_>,
     role: &str,
-    [first, second]: &[String; 2],
+    [first_name, second_name]: &[String; 2],
 ) -> Result<[Account; 2], SourceError> {
     let connection = Connection::log_in_as_source(request).await?;
-    Ok([account(&connection, role, first).await?, account(&connection, role, second).await?])
+    let first = query_account(&connection, role, first_name).await?;
+    let second = query_account(&connection, role, second_name).await?;
+    Ok([first, second])
 }
 
-async fn account(connection: &Connection, role: &str, name: &str) -> Result<Account, SourceError> {
-    // An account can change its own comment only with the right to manage roles. An admin may have replaced it, too.
+/// Reads the state of an account from the server's catalog, and determines who has created it.
+async fn query_account(connection: &Connection, role: &str, name: &str) -> Result<Account, SourceError> {
+    // The last column tells whether an account without wardroom's comment may have lost it. That is so if the account
+    // has wardroom's `role` setting, because an admin may have replaced the comment. It is also so if the role may
+    // manage roles, because the account could then have changed the comment itself.
     let query = format!(
         "SELECT shobj_description(a.oid, 'pg_authid'), a.rolcanlogin, \
          EXISTS (SELECT FROM pg_auth_members WHERE member = a.oid AND roleid = r.oid), \
@@ -41,52 +49,69 @@ async fn account(connection: &Connection, role: &str, name: &str) -> Result<Acco
     let Some([comment, can_log_in, is_member, may_have_lost_mark]) = connection.rows(&query).await?.pop() else {
         return Ok(Account::missing(name));
     };
+
+    // PostgreSQL writes true as `t`.
+    let is_member = is_member == "t";
     let owner = if comment == MARK {
         Owner::Wardroom
-    } else if is_member == "t" && may_have_lost_mark == "t" {
+    } else if is_member && may_have_lost_mark == "t" {
         Owner::Unknown
     } else {
         Owner::Other
     };
-    Ok(Account { name: name.to_owned(), owner, is_enabled: can_log_in == "t", is_member: is_member == "t" })
+    Ok(Account { name: name.to_owned(), owner, is_enabled: can_log_in == "t", is_member })
 }
 
+/// Checks the setup of the source, and that the accounts of a role could be rotated if one is given. Returns warnings.
 pub(super) async fn check(
     request: &SourceRequest<'_>,
-    role: Option<(&str, &[Account; 2])>,
+    role_accounts: Option<&RoleAccounts<'_>>,
 ) -> Result<Vec<String>, SourceError> {
     let connection = Connection::log_in_as_source(request).await?;
-    let user = request.definition.need(Key::User)?;
+    let source_user = request.definition.need(Key::User)?;
     if accounts_expire(request) {
-        // The accounts may not exist yet, and usually have the same rule.
-        check_needs_password(request, user).await?;
+        // The accounts may not exist yet, so the source's user is tested. The same rule usually applies to them.
+        check_needs_password(request, source_user).await?;
     }
-    let mut warnings = Vec::from_iter(sessions::missing_privilege_warning(&connection, user).await?);
-    let Some((role, accounts)) = role else { return Ok(warnings) };
-    connection_limit(&connection, role).await?;
-    check_rights(request, &connection, role).await?;
+    let mut warnings = Vec::new();
+    if let Some(warning) = sessions::missing_privilege_warning(&connection, source_user).await? {
+        warnings.push(warning);
+    }
+
+    let Some(RoleAccounts { role, accounts }) = role_accounts else { return Ok(warnings) };
+    // This fails if the role does not exist.
+    query_connection_limit(&connection, role).await?;
+    check_privileges(request, &connection, role).await?;
+
     for account in accounts.iter().filter(|account| matches!(account.owner, Owner::Nobody | Owner::Wardroom)) {
-        let differences = Differences::of(&connection, user, role, &account.name).await?;
-        differences.check()?;
+        let differences = Differences::load(&connection, source_user, role, &account.name).await?;
+        differences.check_can_copy_essential_settings()?;
         for warning in differences.warnings(account.is_enabled) {
             if !warnings.contains(&warning) {
                 warnings.push(warning);
             }
         }
     }
+
     if connection.is_true(&format!("(SELECT rolreplication FROM pg_roles WHERE rolname = '{role}')")).await? {
         warnings.push(format!("the accounts of {role} do not get its REPLICATION attribute, and cannot replicate"));
     }
     Ok(warnings)
 }
 
-/// The role's connection limit, if it has one. A limit of 0 only keeps the role itself from logging in.
-async fn connection_limit(connection: &Connection, role: &str) -> Result<Option<u32>, SourceError> {
-    let limit = connection.column(&format!("SELECT rolconnlimit FROM pg_roles WHERE rolname = '{role}'")).await?.pop();
-    Ok(limit.ok_or_else(|| missing_role_error(role))?.parse().ok().filter(|limit| *limit > 0))
+/// Returns the connection limit that a role passes on to its accounts. Fails if the role does not exist.
+async fn query_connection_limit(connection: &Connection, role: &str) -> Result<Option<u32>, SourceError> {
+    let query = format!("SELECT rolconnlimit FROM pg_roles WHERE rolname = '{role}'");
+    let limit = connection.column(&query).await?.pop().ok_or_else(|| missing_role_error(role))?;
+    match limit.parse() {
+        // A limit of 0 is meant to keep only the role itself from logging in, and -1 means no limit.
+        Ok(0) | Err(_) => Ok(None),
+        Ok(limit) => Ok(Some(limit)),
+    }
 }
 
-/// `VALID UNTIL` applies only where the server asks for the password.
+/// Fails if a user can log in without a password. Its account would then never expire, because the server applies
+/// `VALID UNTIL` only when it checks a password.
 async fn check_needs_password(request: &SourceRequest<'_>, user: &str) -> Result<(), SourceError> {
     if Connection::log_in(request, user, None).await.is_err() {
         return Ok(());
@@ -99,81 +124,106 @@ async fn check_needs_password(request: &SourceRequest<'_>, user: &str) -> Result
     .into())
 }
 
-/// Checks that the source's user may create or change both accounts of the role. The error has the statements that
+/// Checks that the source's user may create or change both accounts of a role. The error lists the statements that
 /// allow it.
-async fn check_rights(request: &SourceRequest<'_>, connection: &Connection, role: &str) -> Result<(), SourceError> {
+async fn check_privileges(request: &SourceRequest<'_>, connection: &Connection, role: &str) -> Result<(), SourceError> {
     let user = sanitize(request.definition.need(Key::User)?);
-    let mut missing = Vec::new();
+    let mut statements = Vec::new();
     if !connection.is_true("(SELECT rolsuper OR rolcreaterole FROM pg_roles WHERE rolname = current_user)").await? {
-        missing.push(format!("ALTER ROLE {} CREATEROLE", identifier(&user)));
+        statements.push(format!("ALTER ROLE {} CREATEROLE", identifier(&user)));
     }
-    // An account that exists is changed. One that is not a member of the role is made one.
-    let mut needed = Vec::new();
-    for name in super::credentials::accounts_of(role) {
-        let account = account(connection, role, &name).await?;
+    let roles = roles_without_admin_option(connection, role).await?;
+    if !roles.is_empty() {
+        statements.push(format!("GRANT {} TO {} WITH ADMIN OPTION", roles.join(", "), identifier(&user)));
+    }
+
+    if statements.is_empty() {
+        return Ok(());
+    }
+    Err(format!("{user} may not manage the accounts of {role}; as a superuser, run: {}", statements.join("; ")).into())
+}
+
+/// Returns the quoted names of the roles on which the source's user needs the admin option, but does not have it. Since
+/// PostgreSQL 16, it needs that option on an account to change it, and on the role to make an account a member.
+async fn roles_without_admin_option(connection: &Connection, role: &str) -> Result<Vec<String>, SourceError> {
+    let mut required_roles = Vec::new();
+    for name in super::credentials::account_names(role) {
+        let account = query_account(connection, role, &name).await?;
         if !account.is_member {
-            needed.push(literal(role));
+            required_roles.push(literal(role));
         }
         if account.owner == Owner::Wardroom {
-            needed.push(literal(&name));
+            required_roles.push(literal(&name));
         }
     }
+
     let query = format!(
         "SELECT quote_ident(rolname) FROM pg_roles WHERE rolname = ANY (ARRAY[{}]::name[]) \
          AND current_setting('server_version_num')::int >= 160000 \
          AND NOT pg_has_role(oid, 'MEMBER WITH ADMIN OPTION') ORDER BY rolname",
-        needed.join(", ")
+        required_roles.join(", ")
     );
-    let roles = connection.column(&query).await?;
-    if !roles.is_empty() {
-        missing.push(format!("GRANT {} TO {} WITH ADMIN OPTION", roles.join(", "), identifier(&user)));
-    }
-    if missing.is_empty() {
-        return Ok(());
-    }
-    Err(format!("{user} may not manage the accounts of {role}; as a superuser, run: {}", missing.join("; ")).into())
+    connection.column(&query).await
 }
 
-/// Changes an account of the role in one transaction. If the server refuses that, the error names the missing rights.
-async fn change(
+/// Runs statements that change an account, in one transaction. If sessions of that account block the change, ends them
+/// and tries once more. If the source's user lacks privileges, the error lists them.
+async fn change_account(
     request: &SourceRequest<'_>,
     connection: &Connection,
     role: &str,
     account: &str,
     statements: &str,
 ) -> Result<(), SourceError> {
-    let mut changed = connection.client.batch_execute(statements).await;
-    if changed.as_ref().is_err_and(|error| error.code() == Some(&SqlState::LOCK_NOT_AVAILABLE)) {
-        sessions::end_blockers(connection, request.definition.need(Key::User)?, account).await?;
-        changed = connection.client.batch_execute(statements).await;
+    let mut result = connection.client.batch_execute(statements).await;
+    let is_blocked = result.as_ref().is_err_and(|error| error.code() == Some(&SqlState::LOCK_NOT_AVAILABLE));
+    if is_blocked {
+        sessions::end_blocking_sessions(connection, request.definition.need(Key::User)?, account).await?;
+        result = connection.client.batch_execute(statements).await;
     }
-    let Err(error) = changed else { return Ok(()) };
+
+    let Err(error) = result else { return Ok(()) };
     if error.code() == Some(&SqlState::INSUFFICIENT_PRIVILEGE) {
-        check_rights(request, connection, role).await?;
+        check_privileges(request, connection, role).await?;
     }
     Err(describe_error(&error))
 }
 
-/// Returns when the password expires, in Unix milliseconds.
-pub(super) async fn open(request: &SourceRequest<'_>, login: &NewCredentials<'_>) -> Result<Option<i64>, SourceError> {
-    let NewCredentials { role, account, password, .. } = *login;
+/// When a password expires.
+struct Expiry {
+    /// The time as a value for `VALID UNTIL`.
+    valid_until: String,
+    /// The time in Unix milliseconds, or `None` if the password never expires.
+    unix_ms: Option<i64>,
+}
+
+/// Computes when a password with this lifetime expires. It uses the server's clock, by which the server checks that.
+async fn query_expiry(connection: &Connection, lifetime: Option<Duration>) -> Result<Expiry, SourceError> {
+    let Some(lifetime) = lifetime else {
+        return Ok(Expiry { valid_until: "infinity".to_owned(), unix_ms: None });
+    };
+    let query = format!(
+        "SELECT to_char(t AT TIME ZONE 'UTC', 'YYYY-MM-DD HH24:MI:SS.MS+00'), \
+         floor(extract(epoch FROM t) * 1000)::bigint FROM (SELECT now() + interval '{} seconds' AS t) AS expiry",
+        lifetime.as_secs_f64()
+    );
+    let [valid_until, unix_ms] = connection.rows(&query).await?.pop().unwrap_or_default();
+    Ok(Expiry { valid_until, unix_ms: unix_ms.parse().ok() })
+}
+
+/// Creates or updates an account, enables it with the new password, and tests that password. Returns when the password
+/// expires, in Unix milliseconds, if it has a lifetime.
+pub(super) async fn set_credentials(
+    request: &SourceRequest<'_>,
+    credentials: &NewCredentials<'_>,
+) -> Result<Option<i64>, SourceError> {
+    let NewCredentials { role, account, password, lifetime, .. } = *credentials;
     let name = &account.name;
     let connection = Connection::log_in_as_source(request).await?;
-    let limit = connection_limit(&connection, role).await?;
-    let differences = Differences::of(&connection, request.definition.need(Key::User)?, role, name).await?;
-    differences.check()?;
-
-    let (mut valid_until, mut expires_at_ms) = ("infinity".to_owned(), None);
-    if let Some(lifetime) = login.lifetime {
-        // The server compares with its own clock.
-        let query = format!(
-            "SELECT to_char(t AT TIME ZONE 'UTC', 'YYYY-MM-DD HH24:MI:SS.MS+00'), \
-             floor(extract(epoch FROM t) * 1000)::bigint FROM (SELECT now() + interval '{} seconds' AS t) AS expiry",
-            lifetime.as_secs_f64()
-        );
-        let [time, milliseconds] = connection.rows(&query).await?.pop().unwrap_or_default();
-        (valid_until, expires_at_ms) = (time, milliseconds.parse().ok());
-    }
+    let connection_limit = query_connection_limit(&connection, role).await?;
+    let differences = Differences::load(&connection, request.definition.need(Key::User)?, role, name).await?;
+    differences.check_can_copy_essential_settings()?;
+    let expiry = query_expiry(&connection, lifetime).await?;
 
     let mut statements = Vec::new();
     if account.owner == Owner::Nobody {
@@ -183,32 +233,38 @@ pub(super) async fn open(request: &SourceRequest<'_>, login: &NewCredentials<'_>
         statements.push(format!("GRANT \"{role}\" TO \"{name}\""));
     }
     statements.extend(differences.statements());
-    let verifier = postgres_protocol::password::scram_sha_256(password.as_bytes());
-    // The limit follows the test, because sessions from the account's last turn may fill it.
+    let password_hash = postgres_protocol::password::scram_sha_256(password.as_bytes());
+    // The connection limit is lifted until the password is tested, because old sessions of the account may use it up.
     statements.push(format!(
-        "ALTER ROLE \"{name}\" LOGIN CONNECTION LIMIT -1 PASSWORD '{verifier}' VALID UNTIL {}",
-        literal(&valid_until)
+        "ALTER ROLE \"{name}\" LOGIN CONNECTION LIMIT -1 PASSWORD '{password_hash}' VALID UNTIL {}",
+        literal(&expiry.valid_until)
     ));
-    change(request, &connection, role, name, &statements.join("; ")).await?;
+    change_account(request, &connection, role, name, &statements.join("; ")).await?;
+
     try_login(request, name, password).await.map_err(|error| new_password_error(name, error))?;
-    if login.lifetime.is_some() {
+    if lifetime.is_some() {
         check_needs_password(request, name).await?;
     }
-    if let Some(limit) = limit {
-        change(request, &connection, role, name, &format!("ALTER ROLE \"{name}\" CONNECTION LIMIT {limit}")).await?;
+
+    if let Some(limit) = connection_limit {
+        let statement = format!("ALTER ROLE \"{name}\" CONNECTION LIMIT {limit}");
+        change_account(request, &connection, role, name, &statement).await?;
     }
-    Ok(expires_at_ms)
+    Ok(expiry.unix_ms)
 }
 
 pub(super) fn disable_sql(account: &str) -> String {
     format!("ALTER ROLE {} NOLOGIN PASSWORD NULL", identifier(account))
 }
 
+/// Forbids an account to log in, and removes its password.
 pub(super) async fn disable(request: &SourceRequest<'_>, role: &str, account: &str) -> Result<(), SourceError> {
     let connection = Connection::log_in_as_source(request).await?;
-    change(request, &connection, role, account, &disable_sql(account)).await
+    change_account(request, &connection, role, account, &disable_sql(account)).await
 }
 
+/// Logs in and disconnects again. The error is `PermissionDenied` only if the server rejects these credentials.
 pub(super) async fn try_login(request: &SourceRequest<'_>, account: &str, password: &str) -> Result<(), SourceError> {
-    Connection::log_in(request, account, Some(password)).await.map(drop)
+    Connection::log_in(request, account, Some(password)).await?;
+    Ok(())
 }

@@ -1,5 +1,5 @@
-//! Ends the sessions of a disabled PostgreSQL account. Every user can see which account a session has logged in with,
-//! in all databases and also after `SET ROLE`.
+//! Ends the sessions of a disabled PostgreSQL account. Finding them needs no privilege: every user can see with which
+//! account a session has logged in, in all databases and also after `SET ROLE`.
 
 use std::collections::BTreeSet;
 
@@ -13,123 +13,191 @@ use crate::database::{
 };
 use crate::{Key, SourceError, SourceRequest, sanitize};
 
-/// Sessions keep their rights when their account is dropped, and lose its name.
-const OF_DROPPED_ACCOUNTS: &str = "FROM pg_stat_activity WHERE usesysid IS NOT NULL AND usename IS NULL";
-/// A session holds this lock from the check of its login until it is listed with its account. A client can prolong that
-/// time with `post_auth_delay`.
-const LOCKING_A_DATABASE: &str = "SELECT pid FROM pg_locks WHERE locktype = 'object' \
+/// The end of a query that selects the sessions of accounts that were dropped. Such sessions keep their privileges, but
+/// no longer show the name of their account.
+const FROM_SESSIONS_OF_DROPPED_ACCOUNTS: &str = "FROM pg_stat_activity WHERE usesysid IS NOT NULL AND usename IS NULL";
+/// A query for the processes that may be starting a session. From the moment that its login is accepted until it is
+/// listed with its account, a session holds this lock on its database. A client can prolong that time with
+/// `post_auth_delay`.
+const SELECT_STARTING_PIDS: &str = "SELECT pid FROM pg_locks WHERE locktype = 'object' \
      AND classid = 'pg_database'::regclass AND mode = 'RowExclusiveLock' AND pid IS NOT NULL";
 
 pub(in crate::database) fn end_sessions_sql(account: &str) -> String {
     format!("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = {}", literal(account))
 }
 
-/// The warning for a source's user that may not end sessions.
+/// Returns a warning with a fix if the source's user may not end the sessions of other accounts.
 pub(super) async fn missing_privilege_warning(
     connection: &Connection,
-    user: &str,
+    source_user: &str,
 ) -> Result<Option<String>, SourceError> {
     if connection.is_true("pg_has_role('pg_signal_backend', 'USAGE')").await? {
         return Ok(None);
     }
-    let mut fix = format!("GRANT pg_signal_backend TO {}", identifier(&sanitize(user)));
+
+    let user = sanitize(source_user);
+    let mut fix = format!("GRANT pg_signal_backend TO {}", identifier(&user));
+    // The grant has an effect only if the user inherits the privileges of that role.
     if !connection.is_true("(SELECT rolinherit FROM pg_roles WHERE rolname = current_user)").await? {
         if connection.is_true("current_setting('server_version_num')::int >= 160000").await? {
             fix.push_str(" WITH INHERIT TRUE");
         } else {
-            fix = format!("{fix}; ALTER ROLE {} INHERIT", identifier(&sanitize(user)));
+            fix = format!("{fix}; ALTER ROLE {} INHERIT", identifier(&user));
         }
     }
-    Ok(Some(format!("{} may not end the sessions of a disabled account; as a superuser, run: {fix}", sanitize(user))))
+    Ok(Some(format!("{user} may not end the sessions of a disabled account; as a superuser, run: {fix}")))
 }
 
+/// Ends the sessions of a disabled account, and returns how many there were.
 pub(in crate::database) async fn end_sessions(
     request: &SourceRequest<'_>,
     role: &str,
     account: &Account,
 ) -> Result<usize, SourceError> {
-    let name = &account.name;
     let connection = Connection::log_in_as_source(request).await?;
+    let session_count = terminate_sessions_and_wait(request, &connection, account).await?;
+    if account.owner == Owner::Wardroom {
+        // One of the sessions may have set a new password after the account was disabled.
+        remove_password_if_disabled(request, &connection, role, &account.name).await?;
+    }
+    Ok(session_count)
+}
+
+/// Terminates the sessions of a disabled account, and waits until no session is left that may belong to it. Returns how
+/// many sessions were terminated.
+async fn terminate_sessions_and_wait(
+    request: &SourceRequest<'_>,
+    connection: &Connection,
+    account: &Account,
+) -> Result<usize, SourceError> {
+    let name = &account.name;
     let deadline = Instant::now() + SESSIONS_END_TIMEOUT;
-    let mut starting = connection.column(LOCKING_A_DATABASE).await?;
-    let mut ended = BTreeSet::new();
+    // The account is disabled, so a session that starts later cannot belong to it, and is never watched.
+    let mut starting_pids = connection.column(SELECT_STARTING_PIDS).await?;
+    let mut terminated_pids = BTreeSet::new();
     loop {
-        // Reads the locks first, so that a session that has just started is in one of the two lists.
-        let locking = connection.column(LOCKING_A_DATABASE).await?;
-        let listed = connection.rows("SELECT pid, usename FROM pg_stat_activity WHERE usesysid IS NOT NULL").await?;
-        starting.retain(|pid| locking.contains(pid) && !listed.iter().any(|[listed, _]| listed == pid));
-        if account.owner == Owner::Nobody && listed.iter().any(|[_, user]| user.is_empty()) {
-            return Err(format!(
-                "{name} does not exist, but sessions of a dropped account are open; if they are its sessions, run: \
-                 SELECT pg_terminate_backend(pid) {OF_DROPPED_ACCOUNTS};"
-            )
-            .into());
+        // The locks are read first, so that a session that finishes starting right now is in at least one of the lists.
+        let locking_pids = connection.column(SELECT_STARTING_PIDS).await?;
+        let sessions = list_sessions(connection).await?;
+        starting_pids.retain(|pid| locking_pids.contains(pid) && !sessions.iter().any(|session| session.pid == *pid));
+        if account.owner == Owner::Nobody && sessions.iter().any(|session| session.account.is_empty()) {
+            return Err(dropped_account_error(name));
         }
-        let open: Vec<String> = listed.into_iter().filter(|[_, user]| user == name).map(|[pid, _]| pid).collect();
-        if open.is_empty() && starting.is_empty() {
-            break;
+
+        let open_pids: Vec<String> =
+            sessions.into_iter().filter(|session| session.account == *name).map(|session| session.pid).collect();
+        if open_pids.is_empty() && starting_pids.is_empty() {
+            return Ok(terminated_pids.len());
         }
         if Instant::now() >= deadline {
-            return Err(if open.is_empty() { still_starting(name, &starting) } else { still_connected_error(name) });
+            if open_pids.is_empty() {
+                return Err(still_starting_error(name, &starting_pids));
+            }
+            return Err(still_connected_error(name));
         }
-        if !open.is_empty() {
-            if account.owner != Owner::Wardroom {
-                return Err(unknown_owner_error(name, &format!("{};", end_sessions_sql(name))));
-            }
-            if connection.is_true(&can_log_in(name)).await? {
-                return Err(enabled_again_error(name));
-            }
-            let statement = format!("{} AND NOT {}", end_sessions_sql(name), can_log_in(name));
-            terminate(&connection, request.definition.need(Key::User)?, &statement).await?;
-            ended.extend(open);
+
+        if !open_pids.is_empty() {
+            terminate_if_disabled(request, connection, account).await?;
+            terminated_pids.extend(open_pids);
         }
         sleep(SESSIONS_POLL_INTERVAL).await;
     }
-    if account.owner == Owner::Wardroom {
-        // A session may have set a password after the account was disabled. The change locks the account's row, so a
-        // rotation cannot come between it and the check.
-        connection.run("BEGIN").await?;
-        if let Err(error) = connection.run(&format!("ALTER ROLE \"{name}\" PASSWORD NULL")).await {
-            connection.run("ROLLBACK").await?;
-            super::check_rights(request, &connection, role).await?;
-            return Err(error);
-        }
-        if connection.is_true(&can_log_in(name)).await? {
-            connection.run("ROLLBACK").await?;
-            return Err(enabled_again_error(name));
-        }
-        connection.run("COMMIT").await?;
-    }
-    Ok(ended.len())
 }
 
-/// Ends the account's sessions that have changed a role in an open transaction. By changing its own password, such a
-/// session could keep its account from ever being disabled.
-pub(super) async fn end_blockers(connection: &Connection, user: &str, account: &str) -> Result<(), SourceError> {
+/// A session that has finished logging in.
+struct Session {
+    pid: String,
+    /// The name of the session's account. It is empty if the account was dropped.
+    account: String,
+}
+
+async fn list_sessions(connection: &Connection) -> Result<Vec<Session>, SourceError> {
+    let rows = connection.rows("SELECT pid, usename FROM pg_stat_activity WHERE usesysid IS NOT NULL").await?;
+    Ok(rows.into_iter().map(|[pid, account]| Session { pid, account }).collect())
+}
+
+/// Terminates the open sessions of an account. Fails if the account is not wardroom's, or was enabled again.
+async fn terminate_if_disabled(
+    request: &SourceRequest<'_>,
+    connection: &Connection,
+    account: &Account,
+) -> Result<(), SourceError> {
+    let name = &account.name;
+    if account.owner != Owner::Wardroom {
+        return Err(unknown_owner_error(name, &format!("{};", end_sessions_sql(name))));
+    }
+    if connection.is_true(&can_log_in_sql(name)).await? {
+        return Err(enabled_again_error(name));
+    }
+    // The statement repeats the check, because a rotation may enable the account in the meantime.
+    let statement = format!("{} AND NOT {}", end_sessions_sql(name), can_log_in_sql(name));
+    run_termination(connection, request.definition.need(Key::User)?, &statement).await
+}
+
+/// Removes the password of an account. Fails without a change if a rotation has enabled the account again.
+async fn remove_password_if_disabled(
+    request: &SourceRequest<'_>,
+    connection: &Connection,
+    role: &str,
+    account: &str,
+) -> Result<(), SourceError> {
+    // The change comes before the check because it locks the account's row. No rotation can then enable the account
+    // between the check and the commit.
+    connection.run("BEGIN").await?;
+    if let Err(error) = connection.run(&format!("ALTER ROLE \"{account}\" PASSWORD NULL")).await {
+        connection.run("ROLLBACK").await?;
+        super::check_privileges(request, connection, role).await?;
+        return Err(error);
+    }
+    if connection.is_true(&can_log_in_sql(account)).await? {
+        connection.run("ROLLBACK").await?;
+        return Err(enabled_again_error(account));
+    }
+    connection.run("COMMIT").await
+}
+
+/// Ends those sessions of an account that have changed a role in a transaction that is still open. By changing its own
+/// password without committing, a session could otherwise keep its account from ever being disabled.
+pub(super) async fn end_blocking_sessions(
+    connection: &Connection,
+    source_user: &str,
+    account: &str,
+) -> Result<(), SourceError> {
     let statement = format!(
         "{} AND pid IN (SELECT pid FROM pg_locks WHERE mode = 'RowExclusiveLock' \
          AND relation IN ('pg_authid'::regclass, 'pg_db_role_setting'::regclass))",
         end_sessions_sql(account)
     );
-    let ended = terminate(connection, user, &statement).await;
-    ended.map_err(|error| error.map_text(|why| format!("a session of {account} blocks changes to that account: {why}")))
+    run_termination(connection, source_user, &statement).await.map_err(|error| {
+        error.map_text(|cause| format!("a session of {account} blocks changes to that account: {cause}"))
+    })
 }
 
-async fn terminate(connection: &Connection, user: &str, statement: &str) -> Result<(), SourceError> {
+/// Runs a statement that terminates sessions. If the source's user may not do that, the error contains the fix.
+async fn run_termination(connection: &Connection, source_user: &str, statement: &str) -> Result<(), SourceError> {
     let Err(error) = connection.client.batch_execute(statement).await else { return Ok(()) };
     if error.code() == Some(&SqlState::INSUFFICIENT_PRIVILEGE)
-        && let Some(missing) = missing_privilege_warning(connection, user).await?
+        && let Some(warning) = missing_privilege_warning(connection, source_user).await?
     {
-        return Err(missing.into());
+        return Err(warning.into());
     }
     Err(describe_error(&error))
 }
 
-fn can_log_in(account: &str) -> String {
+/// An SQL condition that is true if the account exists and is allowed to log in.
+fn can_log_in_sql(account: &str) -> String {
     format!("EXISTS (SELECT FROM pg_roles WHERE rolname = '{account}' AND rolcanlogin)")
 }
 
-fn still_starting(account: &str, pids: &[String]) -> SourceError {
+fn dropped_account_error(account: &str) -> SourceError {
+    format!(
+        "{account} does not exist, but sessions of a dropped account are open; if they are its sessions, run: \
+         SELECT pg_terminate_backend(pid) {FROM_SESSIONS_OF_DROPPED_ACCOUNTS};"
+    )
+    .into()
+}
+
+fn still_starting_error(account: &str, pids: &[String]) -> SourceError {
     let pids = pids.join(", ");
     SourceError::unavailable(format!(
         "a session that is still starting may belong to {account}; if it stays, end the server's process {pids} with \

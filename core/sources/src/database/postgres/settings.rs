@@ -1,5 +1,5 @@
-//! Copies a role's settings to an account, because PostgreSQL applies only those of the account that logs in. Messages
-//! name settings without their values, which can be keys.
+//! Copies the settings of a role to an account, because PostgreSQL applies only the settings of the account that logs
+//! in. Messages list settings without their values, because a value can be secret.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,10 +7,13 @@ use super::connection::{Connection, identifier, literal};
 use crate::database::one_line;
 use crate::{SourceError, sanitize};
 
-/// Settings whose items the server quotes one by one. `pg_dump` has the same list.
-const LISTS: [&str; 4] = ["local_preload_libraries", "search_path", "session_preload_libraries", "temp_tablespaces"];
-/// How the names of superusers' settings begin that change neither a program's rights nor its results.
-const HARMLESS: [&str; 13] = [
+/// The settings whose value is a list in which the server quotes each item separately. `pg_dump` treats the same
+/// settings specially.
+const LIST_SETTINGS: [&str; 4] =
+    ["local_preload_libraries", "search_path", "session_preload_libraries", "temp_tablespaces"];
+/// The prefixes of settings that only superusers may change, but that affect neither the privileges of a program nor
+/// its results. A rotation continues with a warning if it cannot copy one of them.
+const HARMLESS_PREFIXES: [&str; 13] = [
     "auto_explain.",
     "backtrace_",
     "commit_delay",
@@ -28,93 +31,132 @@ const HARMLESS: [&str; 13] = [
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Setting {
-    /// `None` for all databases.
+    /// The database in which the setting applies, or `None` if it applies in all databases.
     database: Option<String>,
     name: String,
 }
 
-struct Change {
+/// One setting in which an account differs from its role.
+struct Difference {
     setting: Setting,
     /// The role's value as SQL, or `None` if only the account has the setting.
-    value: Option<String>,
-    is_allowed: bool,
+    role_value: Option<String>,
+    /// Whether the source's user may change this setting.
+    may_change: bool,
 }
 
-/// The settings in which an account differs from its role.
+/// What a rotation does about a setting in which an account differs from its role.
+#[derive(Clone, Copy, PartialEq)]
+enum Outcome {
+    /// The role's value is copied to the account.
+    Copied,
+    /// The account keeps differing from its role, because the source's user may not copy the value.
+    NotCopied,
+    /// The setting is removed from the account, because the role does not have it.
+    Removed,
+    /// The account keeps a setting that its role does not have, because the source's user may not remove it.
+    NotRemoved,
+}
+
+impl Difference {
+    fn outcome(&self) -> Outcome {
+        match self.role_value {
+            Some(_) if self.may_change => Outcome::Copied,
+            Some(_) => Outcome::NotCopied,
+            None if self.may_change => Outcome::Removed,
+            None => Outcome::NotRemoved,
+        }
+    }
+}
+
+/// All settings in which an account differs from its role.
 pub(super) struct Differences<'a> {
-    user: &'a str,
+    source_user: &'a str,
     role: &'a str,
     account: &'a str,
-    changes: Vec<Change>,
-    /// Whether the server has `GRANT SET ON PARAMETER`.
-    can_grant: bool,
+    entries: Vec<Difference>,
+    /// Whether the server supports `GRANT SET ON PARAMETER`, which PostgreSQL 15 has introduced.
+    has_parameter_grants: bool,
 }
 
 impl<'a> Differences<'a> {
-    pub(super) async fn of(
+    /// Reads the settings of a role and of an account from the server, and compares them.
+    pub(super) async fn load(
         connection: &Connection,
-        user: &'a str,
+        source_user: &'a str,
         role: &'a str,
         account: &'a str,
     ) -> Result<Self, SourceError> {
-        let mut wanted = settings(connection, role).await?;
-        wanted.entry(Setting { database: None, name: "role".to_owned() }).or_insert_with(|| literal(role));
-        let found = settings(connection, account).await?;
-        let can_grant = connection.is_true("current_setting('server_version_num')::int >= 150000").await?;
-        let mut changes = Vec::new();
-        for setting in wanted.keys().chain(found.keys()).collect::<BTreeSet<_>>() {
-            let value = wanted.get(setting);
-            if value != found.get(setting) {
-                let is_allowed = may_set(connection, &setting.name, can_grant).await?;
-                changes.push(Change { setting: setting.clone(), value: value.cloned(), is_allowed });
+        let mut role_settings = query_settings(connection, role).await?;
+        // This additional setting makes the account's sessions start with the role.
+        role_settings.entry(Setting { database: None, name: "role".to_owned() }).or_insert_with(|| literal(role));
+        let account_settings = query_settings(connection, account).await?;
+        let has_parameter_grants = connection.is_true("current_setting('server_version_num')::int >= 150000").await?;
+
+        let all_settings: BTreeSet<&Setting> = role_settings.keys().chain(account_settings.keys()).collect();
+        let mut entries = Vec::new();
+        for setting in all_settings {
+            let role_value = role_settings.get(setting);
+            if role_value != account_settings.get(setting) {
+                let may_change = may_change_setting(connection, &setting.name, has_parameter_grants).await?;
+                entries.push(Difference { setting: setting.clone(), role_value: role_value.cloned(), may_change });
             }
         }
-        Ok(Self { user, role, account, changes, can_grant })
+        Ok(Self { source_user, role, account, entries, has_parameter_grants })
     }
 
-    /// Refuses an account that would lack a setting on which rights or results may depend.
-    pub(super) fn check(&self) -> Result<(), SourceError> {
-        let needed = self.names(|change| !change.is_allowed && change.value.is_some() && !is_harmless(change));
-        if needed.is_empty() {
+    /// Fails if the source's user may not copy a setting on which the privileges or results of a program may depend.
+    pub(super) fn check_can_copy_essential_settings(&self) -> Result<(), SourceError> {
+        let mut essential_names = self.setting_names(Outcome::NotCopied);
+        essential_names.retain(|name| !is_harmless(name));
+        if essential_names.is_empty() {
             return Ok(());
         }
-        Err(one_line(&self.cannot_copy(&needed)).into())
+        Err(one_line(&self.cannot_copy_message(&essential_names)).into())
     }
 
-    pub(super) fn warnings(&self, is_in_use: bool) -> Vec<String> {
+    /// Describes the differences for the operator. Settings that the next rotation will copy are reported only if
+    /// programs may be using the account.
+    pub(super) fn warnings(&self, is_account_in_use: bool) -> Vec<String> {
         let Self { role, account, .. } = self;
         let mut warnings = Vec::new();
-        let lacking = self.names(|change| !change.is_allowed && change.value.is_some());
-        if !lacking.is_empty() {
-            warnings.push(self.cannot_copy(&lacking));
+
+        let not_copied = self.setting_names(Outcome::NotCopied);
+        if !not_copied.is_empty() {
+            warnings.push(self.cannot_copy_message(&not_copied));
         }
-        let late = self.names(|change| change.is_allowed && change.value.is_some()).join(", ");
-        if is_in_use && !late.is_empty() {
-            warnings.push(format!("{account} differs from {role} in {late}; programs get that with the next rotation"));
+
+        let names = self.setting_names(Outcome::Copied).join(", ");
+        if is_account_in_use && !names.is_empty() {
+            warnings
+                .push(format!("{account} differs from {role} in {names}; programs get that with the next rotation"));
         }
-        let removed = self.names(|change| change.is_allowed && change.value.is_none()).join(", ");
-        if !removed.is_empty() {
+
+        let names = self.setting_names(Outcome::Removed).join(", ");
+        if !names.is_empty() {
             warnings.push(format!(
-                "{account} sets {removed}, but {role} does not; a rotation removes that, unless you set it on {role}"
+                "{account} sets {names}, but {role} does not; a rotation removes that, unless you set it on {role}"
             ));
         }
-        let kept = self.names(|change| !change.is_allowed && change.value.is_none());
-        if !kept.is_empty() {
-            let (names, fix) = (kept.join(", "), self.fix(&kept));
+
+        let not_removed = self.setting_names(Outcome::NotRemoved);
+        if !not_removed.is_empty() {
+            let names = not_removed.join(", ");
+            let fix = self.fix_for(&not_removed);
             warnings.push(format!("{account} sets {names}, but {role} does not; to let a rotation remove that, {fix}"));
         }
         warnings
     }
 
-    /// The statements that the source's user may run to remove the differences.
+    /// Returns the statements that make the account's settings equal to the role's, as far as the source's user may.
     pub(super) fn statements(&self) -> Vec<String> {
         let mut statements = Vec::new();
-        for Change { setting, value, .. } in self.changes.iter().filter(|change| change.is_allowed) {
+        for Difference { setting, role_value, .. } in self.entries.iter().filter(|entry| entry.may_change) {
             let mut target = identifier(self.account);
             if let Some(database) = &setting.database {
                 target = format!("{target} IN DATABASE {}", identifier(database));
             }
-            statements.push(match value {
+            statements.push(match role_value {
                 Some(value) => format!("ALTER ROLE {target} SET {} TO {value}", identifier(&setting.name)),
                 None => format!("ALTER ROLE {target} RESET {}", identifier(&setting.name)),
             });
@@ -122,74 +164,87 @@ impl<'a> Differences<'a> {
         statements
     }
 
-    fn names(&self, fits: impl Fn(&Change) -> bool) -> Vec<&str> {
-        let changes = self.changes.iter().filter(|change| fits(change));
-        changes.map(|change| change.setting.name.as_str()).collect::<BTreeSet<_>>().into_iter().collect()
+    /// Returns the names of the settings with this outcome, sorted and without duplicates.
+    fn setting_names(&self, outcome: Outcome) -> Vec<&str> {
+        let entries = self.entries.iter().filter(|entry| entry.outcome() == outcome);
+        let names: BTreeSet<&str> = entries.map(|entry| entry.setting.name.as_str()).collect();
+        names.into_iter().collect()
     }
 
-    fn cannot_copy(&self, names: &[&str]) -> String {
-        let (user, role) = (sanitize(self.user), self.role);
-        format!("{user} may not copy {} from {role} to its accounts; {}", names.join(", "), self.fix(names))
+    fn cannot_copy_message(&self, setting_names: &[&str]) -> String {
+        let user = sanitize(self.source_user);
+        let names = setting_names.join(", ");
+        format!("{user} may not copy {names} from {} to its accounts; {}", self.role, self.fix_for(setting_names))
     }
 
-    fn fix(&self, names: &[&str]) -> String {
-        let user = identifier(&sanitize(self.user));
-        if !self.can_grant {
+    /// The advice on how to allow the source's user to change these settings.
+    fn fix_for(&self, setting_names: &[&str]) -> String {
+        let user = identifier(&sanitize(self.source_user));
+        if !self.has_parameter_grants {
             return format!("upgrade to PostgreSQL 15, or as a superuser, run: ALTER ROLE {user} SUPERUSER");
         }
-        let names: Vec<String> = names.iter().map(|name| identifier(name)).collect();
+        let names: Vec<String> = setting_names.iter().map(|name| identifier(name)).collect();
         format!("as a superuser, run: GRANT SET ON PARAMETER {} TO {user}", names.join(", "))
     }
 }
 
-fn is_harmless(change: &Change) -> bool {
-    HARMLESS.iter().any(|start| change.setting.name.starts_with(start))
+fn is_harmless(setting_name: &str) -> bool {
+    HARMLESS_PREFIXES.iter().any(|prefix| setting_name.starts_with(prefix))
 }
 
-/// A setting that the server does not list, such as a program's own, needs the same right as a superuser's.
-async fn may_set(connection: &Connection, name: &str, can_grant: bool) -> Result<bool, SourceError> {
+/// Whether the source's user may change a setting of an account. A setting that the server does not know, such as one
+/// that a program defines, needs the same privilege as a setting for superusers.
+async fn may_change_setting(
+    connection: &Connection,
+    name: &str,
+    has_parameter_grants: bool,
+) -> Result<bool, SourceError> {
     let name = literal(name);
-    let is_privileged = if can_grant {
+    let is_privileged = if has_parameter_grants {
         format!("has_parameter_privilege({name}, 'SET')")
     } else {
         "current_setting('is_superuser')::bool".to_owned()
     };
-    let is_of_users = format!("EXISTS (SELECT FROM pg_settings WHERE lower(name) = {name} AND context = 'user')");
-    connection.is_true(&format!("{name} = 'role' OR {is_of_users} OR {is_privileged}")).await
+    let anybody_may_change =
+        format!("EXISTS (SELECT FROM pg_settings WHERE lower(name) = {name} AND context = 'user')");
+    connection.is_true(&format!("{name} = 'role' OR {anybody_may_change} OR {is_privileged}")).await
 }
 
-/// The settings of a role, with their values as SQL.
-async fn settings(connection: &Connection, role: &str) -> Result<BTreeMap<Setting, String>, SourceError> {
+/// Reads the settings of a role or an account, and returns their values as SQL.
+async fn query_settings(connection: &Connection, role: &str) -> Result<BTreeMap<Setting, String>, SourceError> {
     let query = format!(
         "SELECT datname, unnest(setconfig) FROM pg_db_role_setting JOIN pg_roles ON pg_roles.oid = setrole \
          LEFT JOIN pg_database ON pg_database.oid = setdatabase WHERE rolname = '{role}'"
     );
     let mut settings = BTreeMap::new();
-    for [database, entry] in connection.rows(&query).await? {
-        let Some((name, value)) = entry.split_once('=') else { continue };
+    for [database, assignment] in connection.rows(&query).await? {
+        let Some((name, value)) = assignment.split_once('=') else { continue };
         let name = name.to_ascii_lowercase();
-        let value = if LISTS.contains(&name.as_str()) { list(value) } else { literal(value) };
-        settings.insert(Setting { database: (!database.is_empty()).then_some(database), name }, value);
+        let value = if LIST_SETTINGS.contains(&name.as_str()) { list_to_literals(value) } else { literal(value) };
+        let database = if database.is_empty() { None } else { Some(database) };
+        settings.insert(Setting { database, name }, value);
     }
     Ok(settings)
 }
 
-/// Turns a stored list such as `"$user", public` into one literal for each item.
-fn list(stored: &str) -> String {
-    let mut items = Vec::new();
+/// Converts a list as the server stores it, such as `"$user", public`, into SQL strings: `'$user', 'public'`.
+fn list_to_literals(stored_list: &str) -> String {
+    let mut literals = Vec::new();
     let mut item = String::new();
     let mut is_quoted = false;
-    let mut characters = stored.chars().peekable();
+    let mut characters = stored_list.chars().peekable();
     while let Some(character) = characters.next() {
         match character {
+            // Inside quotes, two quotes stand for one.
             '"' if is_quoted && characters.next_if_eq(&'"').is_some() => item.push('"'),
             '"' => is_quoted = !is_quoted,
             _ if is_quoted => item.push(character),
-            ',' => items.push(literal(&std::mem::take(&mut item))),
+            ',' => literals.push(literal(&std::mem::take(&mut item))),
             _ if character.is_ascii_whitespace() => {}
+            // Outside of quotes, names are case-insensitive.
             _ => item.push(character.to_ascii_lowercase()),
         }
     }
-    items.push(literal(&item));
-    items.join(", ")
+    literals.push(literal(&item));
+    literals.join(", ")
 }

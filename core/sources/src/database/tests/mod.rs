@@ -16,6 +16,7 @@ use crate::{Definition, Key, NewValue, NewValueRequest, SourceError, Sources, ac
 use servers::{Client, PASSWORD, TestServer, until};
 
 /// A secret of a database source.
+/// The methods do what a manager would do with it.
 struct Secret<'a> {
     server: &'a TestServer,
     source: Definition,
@@ -41,6 +42,7 @@ impl<'a> Secret<'a> {
         self
     }
 
+    /// Tests the source for this secret's role, and returns the warnings.
     async fn test(&self) -> Result<String, SourceError> {
         Ok(Sources::default().read(&self.source, self.role).await?.remark)
     }
@@ -48,8 +50,8 @@ impl<'a> Secret<'a> {
     async fn try_rotate(&mut self) -> Result<NewValue, SourceError> {
         self.rotations += 1;
         let fresh = [self.rotations; 20];
-        let order = NewValueRequest { current: self.current.as_ref(), fresh: &fresh, max_age: self.max_age };
-        let new_value = Sources::default().make(&self.source, self.role, &order).await?;
+        let request = NewValueRequest { current: self.current.as_ref(), fresh: &fresh, max_age: self.max_age };
+        let new_value = Sources::default().make(&self.source, self.role, &request).await?;
         self.current = Some(SecretBytes::new(new_value.value.expose().to_vec()));
         Ok(new_value)
     }
@@ -58,6 +60,7 @@ impl<'a> Secret<'a> {
         self.try_rotate().await.unwrap().value
     }
 
+    /// Attempts a rotation that must fail, and returns its error message.
     async fn refusal(&mut self) -> String {
         self.try_rotate().await.err().expect("the rotation is refused").text
     }
@@ -66,7 +69,7 @@ impl<'a> Secret<'a> {
         account_in(&self.source, self.role, self.current.as_ref().unwrap()).unwrap()
     }
 
-    /// Logs in as a program does.
+    /// Logs in with the current value, as a program would.
     async fn program(&self) -> Client {
         let (account, password) = parse_credentials(self.current.as_ref().unwrap()).unwrap();
         self.server.connect(account, password, "shop").await.unwrap()
@@ -85,13 +88,14 @@ impl<'a> Secret<'a> {
     }
 }
 
-/// The statements at the end of the line of a message that has these words.
-fn fix<'t>(message: &'t str, words: &str) -> &'t str {
-    let line = message.lines().find(|line| line.contains(words));
-    line.and_then(|line| line.split_once("run: ")).unwrap_or_else(|| panic!("no fix for {words}: {message}")).1
+/// Finds the line of a message that contains `phrase`, and returns the statements that it tells an admin to run.
+fn fix<'t>(message: &'t str, phrase: &str) -> &'t str {
+    let line = message.lines().find(|line| line.contains(phrase)).unwrap_or_default();
+    let Some((_, statements)) = line.split_once("run: ") else { panic!("no fix for {phrase}: {message}") };
+    statements
 }
 
-/// The source's user may not end sessions before this case, and may afterward.
+/// This case grants the source's user the privilege to end sessions, which it must not have before.
 async fn a_disabled_account_loses_its_password_and_its_sessions(mut secret: Secret<'_>, admin: &mut Client) {
     let old = secret.rotate().await;
     let first = secret.account();
@@ -131,7 +135,7 @@ async fn a_disabled_account_loses_its_password_and_its_sessions(mut secret: Secr
     until("the statement for admins ends the session", async || session.ask("SELECT 1").await.is_err()).await;
 }
 
-/// The role's second account belongs to somebody else.
+/// The caller has created an account with the name of the role's second account, which therefore is not wardroom's.
 async fn a_foreign_account_is_left_alone(mut secret: Secret<'_>) {
     let name = format!("{}_2", secret.role);
     let mut session = secret.server.connect(&name, PASSWORD, "shop").await.unwrap();
@@ -145,7 +149,7 @@ async fn a_foreign_account_is_left_alone(mut secret: Secret<'_>) {
     assert!(secret.server.connect(&name, PASSWORD, "shop").await.is_ok());
 }
 
-/// Returns with an expiry on both accounts.
+/// When this case returns, both accounts have an expiry date.
 async fn a_password_is_refused_from_its_expiry_on(secret: &mut Secret<'_>) {
     let now_ms = || jiff::Timestamp::now().as_millisecond();
     let (before, new_value) = (now_ms(), secret.try_rotate().await.unwrap());
@@ -155,7 +159,7 @@ async fn a_password_is_refused_from_its_expiry_on(secret: &mut Secret<'_>) {
     secret.max_age = Duration::from_secs(1);
     let short = secret.try_rotate().await.unwrap();
     let (account, password) = parse_credentials(&short.value).unwrap();
-    // A busy machine may be too late for this.
+    // On a busy machine, the password may have expired before this login.
     if let Ok(mut session) = secret.server.connect(account, password, "shop").await {
         session.run(&secret.server.own_password_sql(password)).await;
     }

@@ -31,7 +31,7 @@ pub(super) struct TestServer {
 
 impl Drop for TestServer {
     fn drop(&mut self) {
-        // PostgreSQL ends at once on SIGQUIT, too, and takes its other processes along.
+        // On SIGQUIT, PostgreSQL exits at once, and also stops its other processes.
         let signal = if self.kind == Kind::Postgres { Signal::QUIT } else { Signal::KILL };
         let _ = kill_process(Pid::from_child(&self.child), signal);
         let _ = self.child.wait();
@@ -142,6 +142,7 @@ impl Client {
     }
 }
 
+/// Waits until a condition is true, and panics after a minute.
 pub(super) async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
     let waiting = async {
         while !holds().await {
@@ -151,7 +152,7 @@ pub(super) async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
     tokio::time::timeout(Duration::from_secs(60), waiting).await.unwrap_or_else(|_| panic!("timed out until {what}"));
 }
 
-/// A folder for a server, with the file `first` that it reads when it is set up.
+/// Creates a directory for a server. It contains the file `first`, which the server reads when it is set up.
 fn directory(first: &str) -> TempDir {
     let directory = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
     std::fs::write(directory.path().join("first"), first).unwrap();
