@@ -13,46 +13,61 @@ use zeroize::Zeroizing;
 
 use crate::field::pick_field;
 use crate::http_client::HttpResponse;
-use crate::instance_role::{self, Keys};
+use crate::instance_role::{self, AwsCredentials};
 use crate::{Definition, Key, Kind, LISTED_MAX, SourceError, SourceRequest, sanitize};
 
-const JSON: &str = "application/x-amz-json-1.1";
-/// A name that does not exist. The error for it shows whether the login is valid.
+const CONTENT_TYPE: &str = "application/x-amz-json-1.1";
+/// The name of a secret that does not exist. A test of the credentials requests it, because the error shows whether AWS
+/// has accepted them.
 const MISSING_NAME: &str = "wardroom/is-the-login-good";
-/// The errors that AWS returns only after it has accepted the login.
-const AFTER_LOGIN: [&str; 3] = ["ResourceNotFoundException", "ParameterNotFound", "AccessDeniedException"];
+/// The errors that AWS returns only after it has accepted the credentials.
+const ERRORS_AFTER_AUTHENTICATION: [&str; 3] =
+    ["ResourceNotFoundException", "ParameterNotFound", "AccessDeniedException"];
 
+/// The names in which the APIs of Secrets Manager and the Parameter Store differ.
 struct AwsService {
-    host: &'static str,
-    /// The action that reads one value, and the name of its parameter.
-    read: (&'static str, &'static str),
-    list: &'static str,
+    /// The service's name in host names and in signatures.
+    name: &'static str,
+    read_action: &'static str,
+    /// The parameter of the read action that holds the name of the secret.
+    name_parameter: &'static str,
+    list_action: &'static str,
 }
 
 const SECRETS_MANAGER: AwsService = AwsService {
-    host: "secretsmanager",
-    read: ("secretsmanager.GetSecretValue", "SecretId"),
-    list: "secretsmanager.ListSecrets",
+    name: "secretsmanager",
+    read_action: "secretsmanager.GetSecretValue",
+    name_parameter: "SecretId",
+    list_action: "secretsmanager.ListSecrets",
 };
 const PARAMETER_STORE: AwsService = AwsService {
-    host: "ssm",
-    read: ("AmazonSSM.GetParameter", "Name"),
+    name: "ssm",
+    read_action: "AmazonSSM.GetParameter",
+    name_parameter: "Name",
     // `DescribeParameters` is another way to list, but AWS allows only about one call a second for the whole account.
-    list: "AmazonSSM.GetParametersByPath",
+    list_action: "AmazonSSM.GetParametersByPath",
 };
 
 impl AwsService {
-    fn of(definition: &Definition) -> &'static Self {
+    fn for_source(definition: &Definition) -> &'static Self {
         if definition.kind == Kind::AwsSsm { &PARAMETER_STORE } else { &SECRETS_MANAGER }
+    }
+
+    /// The address of the service in a region. It is used if the source has no endpoint of its own.
+    fn default_endpoint(&self, region: &str) -> String {
+        let china_suffix = if region.starts_with("cn-") { ".cn" } else { "" };
+        format!("https://{}.{region}.amazonaws.com{china_suffix}", self.name)
     }
 }
 
-async fn keys(request: &SourceRequest<'_>) -> Result<Keys, SourceError> {
+/// Returns the credentials that sign requests: those of the machine's role if the source uses one, or else the keys
+/// that are stored in the source.
+async fn credentials(request: &SourceRequest<'_>) -> Result<AwsCredentials, SourceError> {
     let definition = request.definition;
     if let Some(role) = definition.get(Key::Role) {
-        return instance_role::aws(request, role).await;
+        return instance_role::aws_credentials(request, role).await;
     }
-    Ok(Keys {
+    Ok(AwsCredentials {
         access_key_id: definition.need(Key::AccessKey)?.to_owned(),
         secret_access_key: Zeroizing::new(definition.need(Key::SecretKey)?.to_owned()),
         token: Zeroizing::new(definition.get(Key::SessionToken).unwrap_or_default().to_owned()),
@@ -60,7 +75,7 @@ async fn keys(request: &SourceRequest<'_>) -> Result<Keys, SourceError> {
     })
 }
 
-/// The response of either service.
+/// The response to a read. Secrets Manager sets one of the first two fields, and the Parameter Store sets the third.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct ValueResponse {
@@ -75,107 +90,117 @@ struct Parameter {
     value: Zeroizing<String>,
 }
 
-#[derive(Default, Deserialize)]
-struct Refused {
-    #[serde(rename = "__type", default)]
-    kind: String,
-    #[serde(default)]
-    message: String,
-    /// Some services use this spelling, and some send both.
-    #[serde(rename = "Message", default)]
-    also_message: String,
-}
-
+/// Reads the secret or parameter at `path`, or one field of it. If `path` is empty, only tests the credentials.
 pub(crate) async fn read(
     request: &SourceRequest<'_>,
     path: &str,
     field: Option<&str>,
 ) -> Result<SecretBytes, SourceError> {
-    let service = AwsService::of(request.definition);
+    let service = AwsService::for_source(request.definition);
+    let is_parameter_store = request.definition.kind == Kind::AwsSsm;
     let name = if path.is_empty() { MISSING_NAME } else { path };
-    let is_store = service.host == "ssm";
-    // The Parameter Store refuses a name with a slash that does not begin with one.
-    let lacks_slash = is_store && name.contains('/') && !name.starts_with('/') && !name.starts_with("arn:");
-    let name = format!("{}{name}", if lacks_slash { "/" } else { "" });
-    let (target, called) = service.read;
-    let mut query = serde_json::json!({ called: &name });
-    if is_store {
+    let name = if is_parameter_store { parameter_name(name) } else { name.to_owned() };
+    let mut query = serde_json::json!({ service.name_parameter: &name });
+    if is_parameter_store {
         query["WithDecryption"] = true.into();
     }
-    let response = ask(request, service, target, &query).await?;
-    if response.status != 200 {
-        let refused = Refused::of(&response);
-        let is_good_login = path.is_empty() && AFTER_LOGIN.contains(&refused.kind.as_str());
-        return if is_good_login {
-            Ok(SecretBytes::default())
-        } else {
-            Err(refused.error(response.status, &name, request.definition))
-        };
+
+    let response = call_action(request, service, service.read_action, &query).await?;
+    if response.status == 200 {
+        return extract_value(&response, field, request.definition);
     }
-    let found: ValueResponse =
-        serde_json::from_slice(response.body.expose()).map_err(|_| foreign(200, request.definition))?;
-    if let Some(binary) = found.secret_binary {
-        let bytes = STANDARD.decode(binary.as_bytes());
-        let bytes = SecretBytes::new(bytes.map_err(|_| "its binary value is not base64")?);
-        return pick_field(bytes.expose(), field);
+
+    let error = ErrorResponse::parse(&response);
+    let has_passed_test = path.is_empty() && ERRORS_AFTER_AUTHENTICATION.contains(&error.kind.as_str());
+    if has_passed_test {
+        return Ok(SecretBytes::default());
     }
-    let text = found.secret_string.or(found.parameter.map(|parameter| parameter.value));
-    pick_field(text.as_ref().map_or("", |text| text.as_str()), field)
+    Err(error.to_source_error(response.status, &name, request.definition))
 }
 
-async fn ask(
+/// Adds a leading slash to a name such as `prod/db`, because the Parameter Store refuses it without one.
+fn parameter_name(name: &str) -> String {
+    let lacks_slash = name.contains('/') && !name.starts_with('/') && !name.starts_with("arn:");
+    if lacks_slash { format!("/{name}") } else { name.to_owned() }
+}
+
+/// Returns the value in the response to a successful read, or one field of that value.
+fn extract_value(
+    response: &HttpResponse,
+    field: Option<&str>,
+    definition: &Definition,
+) -> Result<SecretBytes, SourceError> {
+    let body: ValueResponse =
+        serde_json::from_slice(response.body.expose()).map_err(|_| not_aws_error(200, definition))?;
+    if let Some(base64) = body.secret_binary {
+        let bytes = STANDARD.decode(base64.as_bytes()).map_err(|_| "its binary value is not base64")?;
+        return pick_field(SecretBytes::new(bytes).expose(), field);
+    }
+    let text = match (body.secret_string, body.parameter) {
+        (Some(text), _) => text,
+        (None, Some(parameter)) => parameter.value,
+        (None, None) => Zeroizing::default(),
+    };
+    pick_field(text.as_str(), field)
+}
+
+/// Sends a signed request for one action of a service. The caller checks the status of the response.
+async fn call_action(
     request: &SourceRequest<'_>,
     service: &AwsService,
-    target: &str,
+    action: &str,
     query: &serde_json::Value,
 ) -> Result<HttpResponse, SourceError> {
-    let keys = keys(request).await?;
+    let credentials = credentials(request).await?;
     let region = request.definition.need(Key::Region)?;
-    let usual = || {
-        let china = if region.starts_with("cn-") { ".cn" } else { "" };
-        format!("https://{}.{region}.amazonaws.com{china}", service.host)
+    let endpoint = match request.definition.get(Key::Endpoint) {
+        Some(endpoint) => endpoint.to_owned(),
+        None => service.default_endpoint(region),
     };
-    let endpoint = request.definition.get(Key::Endpoint).map_or_else(usual, str::to_owned);
     let uri: Uri = format!("{}/", endpoint.trim_end_matches('/'))
         .parse()
         .map_err(|_| format!("{} is not a valid address", sanitize(&endpoint)))?;
+
     let time = Timestamp::now().strftime("%Y%m%dT%H%M%SZ").to_string();
-    let host = uri.authority().map_or("", |authority| authority.as_str()).to_owned();
-    // Sorted by name, because the signature requires that.
-    let mut headers = vec![("content-type", JSON), ("host", &host), ("x-amz-date", &time)];
-    if !keys.token.is_empty() {
-        headers.push(("x-amz-security-token", &keys.token));
+    let host = uri.authority().map(ToString::to_string).unwrap_or_default();
+    // The signature requires the headers to be sorted by name.
+    let mut headers = vec![("content-type", CONTENT_TYPE), ("host", &host), ("x-amz-date", &time)];
+    if !credentials.token.is_empty() {
+        headers.push(("x-amz-security-token", &credentials.token));
     }
-    headers.push(("x-amz-target", target));
-    let query = query.to_string();
-    let signed = Signed { keys: &keys, region, service: service.host, time: &time };
-    let signature = signed.header(&Method::POST, &headers, query.as_bytes());
-    let mut http_request = Request::post(uri).header("authorization", signature);
+    headers.push(("x-amz-target", action));
+
+    let body = query.to_string();
+    let signer = Signer { credentials: &credentials, region, service: service.name, time: &time };
+    let authorization = signer.authorization_header(&Method::POST, &headers, body.as_bytes());
+
+    let mut http_request = Request::post(uri).header("authorization", authorization);
     for (name, value) in headers {
         http_request = http_request.header(name, value);
     }
-    request.http.ask(http_request.body(Bytes::from(query))).await
+    request.http.send(http_request.body(Bytes::from(body))).await
 }
 
-/// A page of either service's list. An empty page may be followed by others.
+/// One page of a list of secrets or parameters. An empty page may be followed by more pages.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Page {
     #[serde(default, alias = "Parameters")]
-    secret_list: Vec<Named>,
+    secret_list: Vec<ListEntry>,
     next_token: Option<String>,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Named {
+struct ListEntry {
     name: String,
 }
 
+/// Lists the names below a prefix. Requests no further page once there are more than [`LISTED_MAX`] names.
 pub(crate) async fn list(request: &SourceRequest<'_>, prefix: &str) -> Result<Vec<String>, SourceError> {
-    let service = AwsService::of(request.definition);
-    let mut query = if service.host == "ssm" {
-        // The Parameter Store's prefix: `/prod` for `/prod/db`.
+    let service = AwsService::for_source(request.definition);
+    let mut query = if request.definition.kind == Kind::AwsSsm {
+        // The Parameter Store lists by path, which must begin with a slash: `/prod` lists `/prod/db`.
         let path = format!("/{}", prefix.trim_matches('/'));
         serde_json::json!({ "Path": path, "Recursive": true, "MaxResults": 10 })
     } else if prefix.is_empty() {
@@ -183,42 +208,58 @@ pub(crate) async fn list(request: &SourceRequest<'_>, prefix: &str) -> Result<Ve
     } else {
         serde_json::json!({ "MaxResults": 100, "Filters": [{ "Key": "name", "Values": [prefix] }] })
     };
+
     let mut names = Vec::new();
     loop {
-        let response = ask(request, service, service.list, &query).await?;
+        let response = call_action(request, service, service.list_action, &query).await?;
         if response.status != 200 {
-            return Err(Refused::of(&response).error(response.status, prefix, request.definition));
+            return Err(ErrorResponse::parse(&response).to_source_error(response.status, prefix, request.definition));
         }
         let page: Page =
-            serde_json::from_slice(response.body.expose()).map_err(|_| foreign(200, request.definition))?;
-        names.extend(page.secret_list.into_iter().map(|named| named.name));
+            serde_json::from_slice(response.body.expose()).map_err(|_| not_aws_error(200, request.definition))?;
+        names.extend(page.secret_list.into_iter().map(|entry| entry.name));
         match page.next_token {
-            Some(next) if names.len() <= LISTED_MAX => query["NextToken"] = next.into(),
+            Some(next_token) if names.len() <= LISTED_MAX => query["NextToken"] = next_token.into(),
             _ => return Ok(names),
         }
     }
 }
 
-/// The error for a response of another server. At AWS's own address, that can only be a proxy.
-fn foreign(status: u16, definition: &Definition) -> SourceError {
+/// The error for a response that is not in the format of AWS. If the source uses the default address of AWS, only a
+/// proxy can have sent such a response.
+fn not_aws_error(status: u16, definition: &Definition) -> SourceError {
     match definition.get(Key::Endpoint) {
-        Some(_) => SourceError::foreign(status, "AWS"),
-        None => SourceError::of_another_server(status, "AWS", "a proxy may have sent it"),
+        Some(_) => SourceError::wrong_endpoint(status, "AWS"),
+        None => SourceError::from_another_server(status, "AWS", "a proxy may have sent it"),
     }
 }
 
-impl Refused {
-    /// AWS names the error in the response. The status is 400 for nearly all of them.
-    fn of(response: &HttpResponse) -> Self {
+/// The body of an error response. It is needed to tell errors apart, because nearly all of them have the status 400.
+#[derive(Default, Deserialize)]
+struct ErrorResponse {
+    #[serde(rename = "__type", default)]
+    kind: String,
+    #[serde(default)]
+    message: String,
+    /// Some services capitalize the name of the `message` field, and some send both spellings.
+    #[serde(rename = "Message", default)]
+    capitalized_message: String,
+}
+
+impl ErrorResponse {
+    /// Parses the body of a response. All fields are empty if the body has another format.
+    fn parse(response: &HttpResponse) -> Self {
         let mut error: Self = serde_json::from_slice(response.body.expose()).unwrap_or_default();
+        // The kind may have a namespace, as in `com.amazon#ThrottlingException`.
         if let Some((_, kind)) = error.kind.rsplit_once('#') {
             error.kind = kind.to_owned();
         }
         error
     }
 
-    fn error(&self, status: u16, name: &str, definition: &Definition) -> SourceError {
-        let message = if self.message.is_empty() { &self.also_message } else { &self.message };
+    /// Describes the error for the operator. `name` is the secret or the prefix that was requested.
+    fn to_source_error(&self, status: u16, name: &str, definition: &Definition) -> SourceError {
+        let message = if self.message.is_empty() { &self.capitalized_message } else { &self.message };
         let name = sanitize(name);
         let message = sanitize(message);
         match self.kind.as_str() {
@@ -226,7 +267,7 @@ impl Refused {
             "AccessDeniedException" => {
                 SourceError::denied(format!("the credentials are not allowed to read {name}: {message}"))
             }
-            "ThrottlingException" | "TooManyUpdates" => SourceError::status(429),
+            "ThrottlingException" | "TooManyUpdates" => SourceError::from_status(429),
             "ExpiredTokenException" => SourceError::denied(
                 "its credentials have expired; add the source again with new credentials (--replace)".to_owned(),
             ),
@@ -234,43 +275,51 @@ impl Refused {
                 SourceError::denied(format!("the credentials were rejected: {message}"))
             }
             "" if status == 403 => SourceError::denied("the credentials were rejected".to_owned()),
-            "" => foreign(status, definition),
+            "" => not_aws_error(status, definition),
             kind => format!("{}: {message}", sanitize(kind)).into(),
         }
     }
 }
 
-/// Signature version 4.
-struct Signed<'a> {
-    keys: &'a Keys,
+/// Signs requests with AWS Signature Version 4.
+struct Signer<'a> {
+    credentials: &'a AwsCredentials,
     region: &'a str,
     service: &'a str,
+    /// The time of the request, such as `20150830T123600Z`.
     time: &'a str,
 }
 
-impl Signed<'_> {
-    fn header(&self, method: &Method, headers: &[(&str, &str)], body: &[u8]) -> String {
-        let lines = headers.iter().fold(String::new(), |lines, (name, value)| lines + name + ":" + value + "\n");
-        let names: Vec<&str> = headers.iter().map(|(name, _)| *name).collect();
-        let names = names.join(";");
-        let http_request = format!("{method}\n/\n\n{lines}\n{names}\n{}", hex(&Sha256::digest(body)));
+impl Signer<'_> {
+    /// Returns the `authorization` header for a request to the path `/`. `headers` must be sorted by name.
+    fn authorization_header(&self, method: &Method, headers: &[(&str, &str)], body: &[u8]) -> String {
+        let header_lines = headers.iter().flat_map(|&(name, value)| [name, ":", value, "\n"]).collect::<String>();
+        let header_names = headers.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(";");
+        let body_digest = hex(&Sha256::digest(body));
+        let canonical_request = format!("{method}\n/\n\n{header_lines}\n{header_names}\n{body_digest}");
+
         let date = &self.time[..8];
         let scope = format!("{date}/{}/{}/aws4_request", self.region, self.service);
-        let text =
-            format!("AWS4-HMAC-SHA256\n{}\n{scope}\n{}", self.time, hex(&Sha256::digest(http_request.as_bytes())));
-        let first = Zeroizing::new(format!("AWS4{}", self.keys.secret_access_key.as_str()));
-        let parts = [date, self.region, self.service, "aws4_request", &text];
-        let signature = parts.iter().fold(first.as_bytes().to_vec(), |key, part| {
-            let mut mac = Hmac::<Sha256>::new_from_slice(&key).expect("HMAC accepts keys of any length");
-            mac.update(part.as_bytes());
-            mac.finalize().into_bytes().to_vec()
-        });
-        format!(
-            "AWS4-HMAC-SHA256 Credential={}/{scope}, SignedHeaders={names}, Signature={}",
-            self.keys.access_key_id,
-            hex(&signature)
-        )
+        let request_digest = hex(&Sha256::digest(canonical_request.as_bytes()));
+        let string_to_sign = format!("AWS4-HMAC-SHA256\n{}\n{scope}\n{request_digest}", self.time);
+
+        // The signing key is a chain of HMACs over the parts of the scope, which starts with the secret key.
+        let secret_key = Zeroizing::new(format!("AWS4{}", self.credentials.secret_access_key.as_str()));
+        let mut signing_key = hmac_sha256(secret_key.as_bytes(), date);
+        for part in [self.region, self.service, "aws4_request"] {
+            signing_key = hmac_sha256(&signing_key, part);
+        }
+        let signature = hex(&hmac_sha256(&signing_key, &string_to_sign));
+
+        let key_id = &self.credentials.access_key_id;
+        format!("AWS4-HMAC-SHA256 Credential={key_id}/{scope}, SignedHeaders={header_names}, Signature={signature}")
     }
+}
+
+fn hmac_sha256(key: &[u8], message: &str) -> Vec<u8> {
+    let mut mac = Hmac::<Sha256>::new_from_slice(key).expect("HMAC accepts keys of any length");
+    mac.update(message.as_bytes());
+    mac.finalize().into_bytes().to_vec()
 }
 
 #[cfg(test)]
@@ -280,7 +329,7 @@ mod tests {
     #[test]
     fn only_a_given_endpoint_is_named_in_an_error() {
         let mut definition = Definition::new(Kind::AwsSm);
-        let text = |definition: &Definition| Refused::default().error(404, "x", definition).text;
+        let text = |definition: &Definition| ErrorResponse::default().to_source_error(404, "x", definition).text;
         assert_eq!(text(&definition), "the response (status 404) is not from AWS; a proxy may have sent it");
         definition.set(Key::Endpoint, Zeroizing::default());
         assert!(text(&definition).ends_with("check the address after --endpoint"));
@@ -289,15 +338,16 @@ mod tests {
     /// The first example that AWS publishes for signature version 4.
     #[test]
     fn a_signature_matches_the_example_of_aws() {
-        let keys = Keys {
+        let credentials = AwsCredentials {
             access_key_id: "AKIDEXAMPLE".to_owned(),
             secret_access_key: Zeroizing::new("wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY".to_owned()),
             token: Zeroizing::default(),
             expiration: String::new(),
         };
-        let signed = Signed { keys: &keys, region: "us-east-1", service: "service", time: "20150830T123600Z" };
-        let headers = [("host", "example.amazonaws.com"), ("x-amz-date", signed.time)];
-        let header = signed.header(&Method::GET, &headers, b"");
+        let signer =
+            Signer { credentials: &credentials, region: "us-east-1", service: "service", time: "20150830T123600Z" };
+        let headers = [("host", "example.amazonaws.com"), ("x-amz-date", signer.time)];
+        let header = signer.authorization_header(&Method::GET, &headers, b"");
         let signature = "5fa00fa31553b73ebf1942676e86291e8372ff2a2260956d9b8aae1d763fbf31";
         assert!(header.ends_with(signature), "{header}");
     }

@@ -10,39 +10,68 @@ use wardroom_keys::SecretBytes;
 use zeroize::Zeroizing;
 
 use crate::field::pick_field;
-use crate::http_client::{HttpResponse, encoded};
+use crate::http_client::{HttpResponse, percent_encode_path};
 use crate::token_cache::Token;
 use crate::{Key, LISTED_MAX, SourceError, SourceRequest, instance_role, sanitize};
 
-/// The hosts of vaults in each national cloud, and the server that issues their tokens.
-const CLOUDS: [(&str, &str); 3] = [
-    ("vault.azure.net", "https://login.microsoftonline.com"),
-    ("vault.azure.cn", "https://login.chinacloudapi.cn"),
-    ("vault.usgovcloudapi.net", "https://login.microsoftonline.us"),
+/// One of Azure's clouds, each of which has its own vaults and its own server for tokens.
+#[derive(Clone, Copy)]
+struct Cloud {
+    /// The domain with which the host names of the cloud's vaults end.
+    vault_domain: &'static str,
+    /// The address of the server that issues tokens.
+    authority: &'static str,
+}
+
+/// The public cloud, followed by the national clouds.
+const CLOUDS: [Cloud; 3] = [
+    Cloud { vault_domain: "vault.azure.net", authority: "https://login.microsoftonline.com" },
+    Cloud { vault_domain: "vault.azure.cn", authority: "https://login.chinacloudapi.cn" },
+    Cloud { vault_domain: "vault.usgovcloudapi.net", authority: "https://login.microsoftonline.us" },
 ];
-const VERSION: &str = "7.4";
-/// A name that does not exist. The error for it shows whether the vault accepts the token.
+const API_VERSION: &str = "7.4";
+/// The name of a secret that does not exist. A test of the credentials requests it, because the error shows whether the
+/// vault has accepted the token.
 const MISSING_NAME: &str = "wardroom-is-the-login-good";
 
 #[derive(Deserialize)]
-struct LoggedIn {
+struct TokenResponse {
     access_token: Zeroizing<String>,
-    /// The lifetime in seconds: a number for an application, a string for an instance.
+    /// The token's lifetime in seconds. Azure sends a number to an application, and a string to an instance.
     expires_in: serde_json::Value,
 }
 
+impl TokenResponse {
+    /// The token's lifetime, or zero if the response has no valid one.
+    fn lifetime(&self) -> Duration {
+        let seconds = match &self.expires_in {
+            serde_json::Value::String(text) => text.parse().ok(),
+            number => number.as_u64(),
+        };
+        Duration::from_secs(seconds.unwrap_or(0))
+    }
+}
+
+#[derive(Default, Deserialize)]
+struct TokenErrorResponse {
+    #[serde(default)]
+    error_description: String,
+}
+
+/// One page of the list of a vault's secrets.
 #[derive(Deserialize)]
 struct Page {
     #[serde(default)]
-    value: Vec<Listed>,
+    value: Vec<ListEntry>,
     #[serde(rename = "nextLink")]
-    next: Option<String>,
+    next_url: Option<String>,
 }
 
 #[derive(Deserialize)]
-struct Listed {
+struct ListEntry {
+    /// The secret's URL, which ends with its name.
     id: String,
-    /// Whether the secret belongs to a certificate.
+    /// Whether the vault manages this secret as a part of a certificate.
     #[serde(default)]
     managed: bool,
 }
@@ -53,173 +82,224 @@ struct SecretResponse {
 }
 
 #[derive(Default, Deserialize)]
-struct Refused {
+struct ErrorResponse {
     #[serde(default)]
-    error: Reason,
+    error: VaultError,
 }
 
 #[derive(Default, Deserialize)]
-struct Reason {
+struct VaultError {
     #[serde(default)]
     code: String,
     #[serde(default)]
     message: String,
-    innererror: Option<Box<Reason>>,
+    innererror: Option<Box<VaultError>>,
 }
 
+impl VaultError {
+    /// Parses the body of an error response. All fields are empty if the body has another format.
+    fn parse(response: &HttpResponse) -> Self {
+        serde_json::from_slice::<ErrorResponse>(response.body.expose()).unwrap_or_default().error
+    }
+
+    /// The code of the more specific error inside this one, or an empty string if there is none.
+    fn inner_code(&self) -> &str {
+        match &self.innererror {
+            Some(inner) => &inner.code,
+            None => "",
+        }
+    }
+}
+
+/// Reads the secret at `path`, or one field of it. For a test, only checks that the vault accepts the credentials.
 pub(crate) async fn read(
     request: &SourceRequest<'_>,
     path: &str,
     field: Option<&str>,
 ) -> Result<SecretBytes, SourceError> {
     let endpoint = request.definition.need(Key::Endpoint)?.trim_end_matches('/');
-    let address = |name: &str| format!("{endpoint}/secrets/{name}?api-version={VERSION}");
     if request.is_test {
-        let response = get(request, &address(MISSING_NAME)).await?;
-        return match (response.status, inner_code(&refused(&response))) {
-            (403, "ForbiddenByFirewall" | "ForbiddenByConnection") => Err(words(&response, "the vault")),
-            // The login may still have permissions for single secrets.
-            (200 | 403 | 404, _) => Ok(SecretBytes::default()),
-            _ => Err(words(&response, "the vault")),
-        };
+        test_credentials(request, endpoint).await?;
+        return Ok(SecretBytes::default());
     }
-    let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"-/".contains(&byte);
-    if !path.bytes().all(fits) {
-        return Err(
-            format!("{} is not a valid name; names can contain only letters, digits and -", sanitize(path)).into()
-        );
+
+    let is_valid_name = path.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-/".contains(&byte));
+    if !is_valid_name {
+        let path = sanitize(path);
+        return Err(format!("{path} is not a valid name; names can contain only letters, digits and -").into());
     }
-    let found: SecretResponse = ask(request, &address(path), path).await?;
-    pick_field(&found.value, field)
+    let secret: SecretResponse = get_json(request, &secret_url(endpoint, path), path).await?;
+    pick_field(&secret.value, field)
 }
 
-async fn get(request: &SourceRequest<'_>, query: &str) -> Result<HttpResponse, SourceError> {
+/// Checks that the vault accepts the source's token, by requesting a secret that does not exist.
+async fn test_credentials(request: &SourceRequest<'_>, endpoint: &str) -> Result<(), SourceError> {
+    let response = get(request, &secret_url(endpoint, MISSING_NAME)).await?;
+    match (response.status, VaultError::parse(&response).inner_code()) {
+        (403, "ForbiddenByFirewall" | "ForbiddenByConnection") => Err(describe_error(&response, "the vault")),
+        // Any other 403 passes the test, because the credentials may have permissions for single secrets only.
+        (200 | 403 | 404, _) => Ok(()),
+        _ => Err(describe_error(&response, "the vault")),
+    }
+}
+
+fn secret_url(endpoint: &str, name: &str) -> String {
+    format!("{endpoint}/secrets/{name}?api-version={API_VERSION}")
+}
+
+/// Sends a GET request with the source's token. If the vault rejects the token, the next request gets a new one.
+async fn get(request: &SourceRequest<'_>, url: &str) -> Result<HttpResponse, SourceError> {
     let token = log_in(request).await?;
-    let http_request = Request::get(query).header("authorization", format!("Bearer {}", token.as_str()));
-    let response = request.http.ask(http_request.body(Bytes::new())).await?;
+    let http_request = Request::get(url).header("authorization", format!("Bearer {}", token.as_str()));
+    let response = request.http.send(http_request.body(Bytes::new())).await?;
     if response.status == 401 {
-        request.token_cache.forget(request.definition);
+        request.token_cache.remove(request.definition);
     }
     Ok(response)
 }
 
-async fn ask<T: DeserializeOwned>(request: &SourceRequest<'_>, query: &str, about: &str) -> Result<T, SourceError> {
-    let response = get(request, query).await?;
+/// Sends a GET request and parses the response. `subject` is how an error refers to what was requested.
+async fn get_json<T: DeserializeOwned>(
+    request: &SourceRequest<'_>,
+    url: &str,
+    subject: &str,
+) -> Result<T, SourceError> {
+    let response = get(request, url).await?;
     if response.status != 200 {
-        return Err(words(&response, about));
+        return Err(describe_error(&response, subject));
     }
-    serde_json::from_slice(response.body.expose()).map_err(|_| SourceError::foreign(response.status, "Azure"))
+    serde_json::from_slice(response.body.expose()).map_err(|_| SourceError::wrong_endpoint(response.status, "Azure"))
 }
 
+/// Lists the names that begin with a prefix, except for the secrets of certificates. Requests no further page once
+/// there are more than [`LISTED_MAX`] names.
 pub(crate) async fn list(request: &SourceRequest<'_>, prefix: &str) -> Result<Vec<String>, SourceError> {
     let endpoint = request.definition.need(Key::Endpoint)?.trim_end_matches('/');
-    let mut query = format!("{endpoint}/secrets?api-version={VERSION}");
+    let mut url = format!("{endpoint}/secrets?api-version={API_VERSION}");
     let mut names = Vec::new();
     loop {
-        let page: Page = ask(request, &query, "the list").await?;
-        let own = page.value.into_iter().filter(|listed| !listed.managed);
-        let own = own.filter_map(|listed| listed.id.rsplit('/').next().map(str::to_owned));
-        names.extend(own.filter(|name| name.starts_with(prefix)));
-        match page.next.filter(|next| !next.is_empty() && names.len() <= LISTED_MAX) {
-            None => return Ok(names),
-            // Sends the token only to the vault, even if the next page has another address.
-            Some(next) if !is_same_host(&next, endpoint) => {
-                return Err(
-                    "the next page of the list is on another host, and wardroom does not send the credentials there"
-                        .into(),
-                );
+        let page: Page = get_json(request, &url, "the list").await?;
+        for entry in page.value {
+            let name = entry.id.rsplit('/').next().unwrap_or_default();
+            if !entry.managed && name.starts_with(prefix) {
+                names.push(name.to_owned());
             }
-            Some(next) => query = next,
+        }
+
+        url = page.next_url.unwrap_or_default();
+        if url.is_empty() || names.len() > LISTED_MAX {
+            return Ok(names);
+        }
+        // The request for the next page carries the token, which only the vault may receive.
+        if !is_same_host(&url, endpoint) {
+            return Err(
+                "the next page of the list is on another host, and wardroom does not send the credentials there".into(),
+            );
         }
     }
 }
 
-/// Compares hosts without case. Azure's addresses include the default port.
-fn is_same_host(one: &str, other: &str) -> bool {
-    let place = |address: &str| {
-        let address: Uri = address.parse().ok()?;
-        let port = address.port_u16().or((address.scheme_str() == Some("https")).then_some(443));
-        Some((address.scheme_str()?.to_owned(), address.host()?.to_lowercase(), port))
-    };
-    place(one).is_some() && place(one) == place(other)
+/// Whether two URLs are valid, and have the same scheme, host and port.
+fn is_same_host(url: &str, other_url: &str) -> bool {
+    let origin = Origin::parse(url);
+    origin.is_some() && origin == Origin::parse(other_url)
 }
 
-/// The resource that tokens for a vault name, and the server that issues them. Both depend on the vault's cloud.
-fn cloud(endpoint: &str) -> (String, &'static str) {
+/// The parts of a URL that identify a server.
+#[derive(PartialEq)]
+struct Origin {
+    scheme: String,
+    host: String,
+    port: Option<u16>,
+}
+
+impl Origin {
+    /// Converts the host to lower case and adds the default port of HTTPS, because Azure's own links include that port.
+    fn parse(url: &str) -> Option<Self> {
+        let uri: Uri = url.parse().ok()?;
+        let scheme = uri.scheme_str()?;
+        let port = match uri.port_u16() {
+            None if scheme == "https" => Some(443),
+            port => port,
+        };
+        Some(Self { scheme: scheme.to_owned(), host: uri.host()?.to_lowercase(), port })
+    }
+}
+
+/// Finds the cloud of a vault by its address. An unknown address is assumed to be in the public cloud.
+fn find_cloud(endpoint: &str) -> Cloud {
     let uri: Uri = endpoint.parse().unwrap_or_default();
     let host = uri.host().unwrap_or_default().to_lowercase();
-    let (vaults, authority) = CLOUDS.into_iter().find(|(vaults, _)| host.ends_with(vaults)).unwrap_or(CLOUDS[0]);
-    (format!("https://{vaults}"), authority)
+    CLOUDS.into_iter().find(|cloud| host.ends_with(cloud.vault_domain)).unwrap_or(CLOUDS[0])
 }
 
+/// Returns the cached token of the source, or requests a new one and caches it.
 async fn log_in(request: &SourceRequest<'_>) -> Result<Token, SourceError> {
     if let Some(token) = request.token_cache.get(request.definition) {
         return Ok(token);
     }
-    let (resource, authority) = cloud(request.definition.need(Key::Endpoint)?);
-    let response = match request.definition.get(Key::Role) {
-        Some(_) => instance_role::azure(request, &encoded(&resource).replace('/', "%2F")).await?,
-        None => as_application(request, &resource, authority).await?,
+
+    let cloud = find_cloud(request.definition.need(Key::Endpoint)?);
+    let resource = format!("https://{}", cloud.vault_domain);
+    let response = if request.definition.get(Key::Role).is_some() {
+        instance_role::request_azure_token(request, &percent_encode(&resource)).await?
+    } else {
+        request_application_token(request, &resource, cloud.authority).await?
     };
-    let logged_in: Result<LoggedIn, _> = serde_json::from_slice(response.body.expose());
-    let Ok(logged_in) = logged_in else {
-        #[derive(Default, Deserialize)]
-        struct Said {
-            #[serde(default)]
-            error_description: String,
-        }
-        let said: Said = serde_json::from_slice(response.body.expose()).unwrap_or_default();
-        let said = said.error_description.lines().next().map(sanitize).unwrap_or_default();
-        return Err(SourceError::denied(format!(
-            "the credentials were rejected with status {}: {said}",
-            response.status
-        )));
+
+    let Ok(token) = serde_json::from_slice::<TokenResponse>(response.body.expose()) else {
+        return Err(describe_token_error(&response));
     };
-    let life = &logged_in.expires_in;
-    let life = life.as_u64().or_else(|| life.as_str()?.parse().ok()).unwrap_or(0);
-    request.token_cache.keep(request.definition, &logged_in.access_token, Duration::from_secs(life), None);
-    Ok(logged_in.access_token)
+    request.token_cache.insert(request.definition, &token.access_token, token.lifetime(), None);
+    Ok(token.access_token)
 }
 
-async fn as_application(
+/// Requests a token for `resource` with the client id and the client secret of an application.
+async fn request_application_token(
     request: &SourceRequest<'_>,
     resource: &str,
-    authority: &str,
+    default_authority: &str,
 ) -> Result<HttpResponse, SourceError> {
     let definition = request.definition;
-    let authority = definition.get(Key::Authority).unwrap_or(authority).trim_end_matches('/');
-    let text = |key| definition.need(key).map(|text| encoded(text).replace('/', "%2F"));
     let body = format!(
         "grant_type=client_credentials&client_id={}&client_secret={}&scope={}",
-        text(Key::Client)?,
-        text(Key::ClientSecret)?,
-        encoded(&format!("{resource}/.default")).replace('/', "%2F"),
+        percent_encode(definition.need(Key::Client)?),
+        percent_encode(definition.need(Key::ClientSecret)?),
+        percent_encode(&format!("{resource}/.default")),
     );
-    let http_request = Request::post(format!("{authority}/{}/oauth2/v2.0/token", text(Key::Tenant)?))
+    let authority = definition.get(Key::Authority).unwrap_or(default_authority).trim_end_matches('/');
+    let tenant = percent_encode(definition.need(Key::Tenant)?);
+    let http_request = Request::post(format!("{authority}/{tenant}/oauth2/v2.0/token"))
         .header("content-type", "application/x-www-form-urlencoded");
-    request.http.ask(http_request.body(Bytes::from(body))).await
+    request.http.send(http_request.body(Bytes::from(body))).await
 }
 
-fn refused(response: &HttpResponse) -> Reason {
-    serde_json::from_slice::<Refused>(response.body.expose()).unwrap_or_default().error
+/// Escapes a text, including its slashes, for a form, a query or one segment of a path.
+fn percent_encode(text: &str) -> String {
+    percent_encode_path(text).replace('/', "%2F")
 }
 
-fn inner_code(error: &Reason) -> &str {
-    error.innererror.as_ref().map_or("", |inner| inner.code.as_str())
+/// The error for a request for a token that has not returned one.
+fn describe_token_error(response: &HttpResponse) -> SourceError {
+    let body: TokenErrorResponse = serde_json::from_slice(response.body.expose()).unwrap_or_default();
+    let reason = sanitize(body.error_description.lines().next().unwrap_or_default());
+    SourceError::denied(format!("the credentials were rejected with status {}: {reason}", response.status))
 }
 
-fn words(response: &HttpResponse, path: &str) -> SourceError {
-    let error = refused(response);
-    let path = sanitize(path);
-    match (response.status, inner_code(&error)) {
-        (_, "SecretDisabled") => SourceError::missing(format!("{path} is disabled")),
-        (404, _) => SourceError::missing(format!("{path} does not exist")),
-        (403, _) => {
-            SourceError::denied(format!("the credentials are not allowed to read {path}: {}", sanitize(&error.message)))
-        }
-        (429, _) => SourceError::status(429),
-        (status, _) if error.code.is_empty() => SourceError::foreign(status, "Azure"),
-        _ => format!("{}: {}", sanitize(&error.code), sanitize(&error.message)).into(),
+/// Describes an error response of the vault. `subject` is how the message refers to what was requested.
+fn describe_error(response: &HttpResponse, subject: &str) -> SourceError {
+    let error = VaultError::parse(response);
+    let subject = sanitize(subject);
+    if error.inner_code() == "SecretDisabled" {
+        return SourceError::missing(format!("{subject} is disabled"));
+    }
+    let message = sanitize(&error.message);
+    match response.status {
+        404 => SourceError::missing(format!("{subject} does not exist")),
+        403 => SourceError::denied(format!("the credentials are not allowed to read {subject}: {message}")),
+        429 => SourceError::from_status(429),
+        status if error.code.is_empty() => SourceError::wrong_endpoint(status, "Azure"),
+        _ => format!("{}: {message}", sanitize(&error.code)).into(),
     }
 }
 
@@ -249,7 +329,7 @@ mod tests {
             log_in(&Sources::default().request(&definition).unwrap()).await.unwrap();
             server.await.unwrap();
         }
-        assert_eq!(cloud("https://shop.vault.azure.cn").1, "https://login.chinacloudapi.cn");
+        assert_eq!(find_cloud("https://shop.vault.azure.cn").authority, "https://login.chinacloudapi.cn");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Defines a source: its kind, its address and its login, stored as a secret.
+//! Defines a source: its kind, its address and its credentials. The cluster stores the definition as a secret.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use crate::http_client::is_local;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Kind {
-    /// Vault or `OpenBao`.
+    /// Vault or OpenBao.
     Vault,
     /// AWS Secrets Manager.
     AwsSm,
@@ -25,29 +25,31 @@ pub enum Kind {
     Exec,
     Postgres,
     Mariadb,
-    /// A CA for services. It never admits nodes.
+    /// A CA that issues certificates to services. These certificates never admit a node to the cluster.
     Certificate,
 }
 
 impl Kind {
-    /// Whether each request creates a new value, instead of reading an existing one.
+    /// Whether this kind of source creates a new value for each request, instead of reading an existing one.
+    // RENAME: creates_values
     pub fn makes(self) -> bool {
         matches!(self, Self::Postgres | Self::Mariadb | Self::Certificate)
     }
 }
 
+/// The name of one setting of a source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Key {
     Endpoint,
-    /// PEM certificates of the CAs that the source may use. Without them, the machine's CAs are trusted.
+    /// The CAs that may issue the server's certificate, in PEM. If this is not set, the machine's CAs are trusted.
     Roots,
     Namespace,
     KvVersion,
     Token,
     RoleId,
     SecretId,
-    /// A certificate with its key, in PEM: a login to Vault, or a CA.
+    /// A certificate with its private key, in PEM. It is the client certificate for Vault, or the CA for services.
     Certificate,
     Region,
     AccessKey,
@@ -59,25 +61,28 @@ pub enum Key {
     /// The server that issues Azure's tokens.
     Authority,
     Program,
-    /// The role that reads: that of the instance or the container in which a manager runs.
+    /// Set if the source uses the cloud role of the instance or the container in which a manager runs.
     Role,
-    /// The address that issues the role's credentials, if it is not the default.
+    /// The address of the service that issues the role's credentials, if it is not the cloud's default address.
     RoleEndpoint,
     User,
     Password,
     Database,
     /// Set if the connection to a database does not use TLS.
     Plain,
-    /// Set if the database refuses a password after twice the secret's maximum age.
+    /// Set if the database must refuse each password after twice the maximum age of its secret.
     ExpireAccounts,
 }
 
-/// Whether the address has the form `USER:PASSWORD@HOST`. Every viewer can see the address of a source.
+/// Whether an address has the form `USER:PASSWORD@HOST`. A source must not have such an address, because every viewer
+/// can see it.
+// RENAME: has_credentials
 pub fn has_login(address: &str) -> bool {
-    // A password that is not escaped may contain a slash, so the whole text counts.
+    // The whole address is searched, and not only its host part, because an unescaped password may contain a slash.
     address.contains('@')
 }
 
+/// The kind of a source and its settings, including its credentials.
 #[derive(Serialize, Deserialize)]
 pub struct Definition {
     pub kind: Kind,
@@ -112,25 +117,29 @@ impl Definition {
         self.with.get(&key).map(|value| value.as_str())
     }
 
+    /// Returns a setting that the source cannot work without, or an error if it is not set.
+    // RENAME: require
     pub fn need(&self, key: Key) -> Result<&str, DefinitionError> {
         self.get(key).ok_or(DefinitionError::Missing(key))
     }
 
-    /// The parts of the login that must never be shown.
+    /// The parts of the source's credentials that must never be shown.
     pub(crate) fn secrets(&self) -> impl Iterator<Item = &str> {
         let keys = [Key::Token, Key::SecretId, Key::SecretKey, Key::SessionToken, Key::ClientSecret, Key::Password];
         keys.into_iter().filter_map(|key| self.get(key))
     }
 
-    /// Whether the login and the values cross a network without encryption.
+    /// Whether the credentials and the values would cross a network without encryption, over HTTP to another machine.
     pub fn is_unencrypted(&self) -> bool {
-        let address: Option<Uri> = self.get(Key::Endpoint).and_then(|endpoint| endpoint.parse().ok());
-        address.is_some_and(|address| address.scheme_str() == Some("http") && !address.host().is_some_and(is_local))
+        let Some(endpoint) = self.get(Key::Endpoint) else { return false };
+        let Ok(uri) = endpoint.parse::<Uri>() else { return false };
+        uri.scheme_str() == Some("http") && !uri.host().is_some_and(is_local)
     }
 
-    /// The certificate of a CA for services, which is public.
+    /// The public certificate of a CA for services, in PEM. Returns `None` for other kinds of sources.
+    // RENAME: ca_certificate
     pub fn root(&self) -> Option<String> {
-        crate::service_ca::root(self)
+        crate::service_ca::ca_certificate(self)
     }
 
     /// Serializes the definition, which the cluster stores as a secret.
@@ -139,7 +148,7 @@ impl Definition {
     }
 
     pub fn from_bytes(bytes: &SecretBytes) -> Result<Self, DefinitionError> {
-        // Omits the parser's error, which could show a part of the login.
+        // The parser's error is dropped, because it could quote a part of the credentials.
         serde_json::from_slice(bytes.expose()).map_err(|_| DefinitionError::UnknownKind)
     }
 }

@@ -1,13 +1,13 @@
-//! Defines the error of a source: a text, and a kind that tells whether another attempt can help.
+//! Defines the error of a source. It has a message, and a kind that tells whether another attempt can help.
 
 use std::io::{self, ErrorKind};
 
-/// Why a source did not do what was asked.
+/// Why a request to a source has failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{text}")]
 pub struct SourceError {
-    /// `NotFound` if the source lacks the value, `PermissionDenied` if it refuses the login or the access,
-    /// `NotConnected` if it does not answer now, else `Other`.
+    /// `NotFound` if the source does not have the value, `PermissionDenied` if it rejects the credentials or refuses
+    /// access, `NotConnected` if it is temporarily unavailable, and `Other` for all other errors.
     pub kind: ErrorKind,
     pub text: String,
 }
@@ -25,8 +25,8 @@ impl SourceError {
         Self { kind: ErrorKind::NotConnected, text }
     }
 
-    /// The error for a response that has no words about its status.
-    pub(crate) fn status(status: u16) -> Self {
+    /// The error for an HTTP response about which only the status is known.
+    pub(crate) fn from_status(status: u16) -> Self {
         match status {
             429 => Self::unavailable("the server is rate-limiting requests".to_owned()),
             500.. => Self::unavailable(format!("the server responded with status {status}")),
@@ -34,21 +34,23 @@ impl SourceError {
         }
     }
 
-    /// The error for a response that is not in the format of the expected store.
-    pub(crate) fn foreign(status: u16, store: &str) -> Self {
-        Self::of_another_server(status, store, "check the address after --endpoint")
+    /// The error for a response that is not in the format of the expected store. It advises checking the endpoint.
+    pub(crate) fn wrong_endpoint(status: u16, store: &str) -> Self {
+        Self::from_another_server(status, store, "check the address after --endpoint")
     }
 
-    pub(crate) fn of_another_server(status: u16, store: &str, next: &str) -> Self {
+    /// The error for a response that is not in the format of the expected store. A rate limit or a server error is
+    /// reported as such, because a load balancer in front of the right store sends these in its own format.
+    pub(crate) fn from_another_server(status: u16, store: &str, hint: &str) -> Self {
         match status {
-            429 | 500.. => Self::status(status),
-            _ => format!("the response (status {status}) is not from {store}; {next}").into(),
+            429 | 500.. => Self::from_status(status),
+            _ => format!("the response (status {status}) is not from {store}; {hint}").into(),
         }
     }
 
-    /// Puts the text into a longer one.
-    pub(crate) fn map_text(self, text: impl FnOnce(&str) -> String) -> Self {
-        Self { text: text(&self.text), ..self }
+    /// Replaces the message with the result of `rewrite`, usually to add context. The kind stays the same.
+    pub(crate) fn map_text(self, rewrite: impl FnOnce(&str) -> String) -> Self {
+        Self { text: rewrite(&self.text), ..self }
     }
 }
 

@@ -1,4 +1,4 @@
-//! Picks one field of a JSON answer, or takes all of it.
+//! Extracts one field from a value that is a JSON object.
 
 use std::collections::BTreeMap;
 
@@ -7,42 +7,56 @@ use wardroom_keys::SecretBytes;
 
 use crate::{SourceError, sanitize};
 
-/// How many field names an error lists.
-const NAMED: usize = 10;
+/// How many names the error for a missing field lists at most.
+const NAMES_IN_ERROR_MAX: usize = 10;
 
 type Fields = BTreeMap<String, Box<RawValue>>;
 
-/// Finds a field by its name, or by the names of the objects around it, as in `database.password`.
-fn find(fields: &Fields, name: &str) -> Option<Box<RawValue>> {
-    fields.get(name).cloned().or_else(|| {
-        name.match_indices('.').find_map(|(dot, _)| {
-            let inner: Fields = serde_json::from_str(fields.get(&name[..dot])?.get()).ok()?;
-            find(&inner, &name[dot + 1..])
-        })
-    })
+/// Finds a field by its name, or by its path through nested objects, such as `database.password`.
+fn find_field(fields: &Fields, path: &str) -> Option<Box<RawValue>> {
+    if let Some(value) = fields.get(path) {
+        return Some(value.clone());
+    }
+    // A name may contain dots itself, so each dot is tried as the end of the outer name.
+    for (dot, _) in path.match_indices('.') {
+        if let Some(outer) = fields.get(&path[..dot])
+            && let Ok(inner_fields) = serde_json::from_str::<Fields>(outer.get())
+            && let Some(value) = find_field(&inner_fields, &path[dot + 1..])
+        {
+            return Some(value);
+        }
+    }
+    None
 }
 
-/// Returns the whole value, or one field of it. Numbers keep the source's notation.
-pub(crate) fn pick_field(found: impl AsRef<[u8]>, field: Option<&str>) -> Result<SecretBytes, SourceError> {
-    let found = found.as_ref();
+/// Returns one field of a JSON value, or the whole value if `field` is `None`. A string is returned without its quotes
+/// and escapes. Any other type is returned exactly as the source wrote it.
+pub(crate) fn pick_field(value: impl AsRef<[u8]>, field: Option<&str>) -> Result<SecretBytes, SourceError> {
+    let value = value.as_ref();
     let Some(name) = field else {
-        return Ok(SecretBytes::new(found.to_vec()));
+        return Ok(SecretBytes::new(value.to_vec()));
     };
+
     let fields: Fields =
-        serde_json::from_slice(found).map_err(|_| "the value is not a JSON object, so it has no fields")?;
-    let Some(value) = find(&fields, name) else {
-        let names: Vec<String> = fields.keys().take(NAMED).map(|name| sanitize(name)).collect();
-        let names = names.join(", ");
-        return Err(SourceError::missing(format!("the value has no field {}; its fields are {names}", sanitize(name))));
+        serde_json::from_slice(value).map_err(|_| "the value is not a JSON object, so it has no fields")?;
+    let Some(field_value) = find_field(&fields, name) else {
+        return Err(missing_field_error(&fields, name));
     };
-    match value.get() {
+
+    match field_value.get() {
         "null" => Err(SourceError::missing(format!("the field {} is null", sanitize(name)))),
-        raw if raw.starts_with('"') => {
-            let text: String = serde_json::from_str(raw).map_err(|error| error.to_string())?;
+        json if json.starts_with('"') => {
+            let text: String = serde_json::from_str(json).map_err(|error| error.to_string())?;
             Ok(SecretBytes::new(text.into_bytes()))
         }
-        raw => Ok(SecretBytes::new(raw.as_bytes().to_vec())),
+        json => Ok(SecretBytes::new(json.as_bytes().to_vec())),
     }
+}
+
+fn missing_field_error(fields: &Fields, name: &str) -> SourceError {
+    let existing_names: Vec<String> = fields.keys().take(NAMES_IN_ERROR_MAX).map(|name| sanitize(name)).collect();
+    let existing_names = existing_names.join(", ");
+    SourceError::missing(format!("the value has no field {}; its fields are {existing_names}", sanitize(name)))
 }
 
 #[cfg(test)]

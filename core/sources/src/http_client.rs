@@ -1,6 +1,7 @@
-//! Sends HTTP/1.1 requests, over TLS for `https` addresses, and through a proxy if the environment names one. Each
-//! request opens its own connection, because there are few.
+//! Sends HTTP/1.1 requests, over TLS for `https` addresses, and through a proxy if the environment sets one. Requests
+//! are rare, so each one opens its own connection.
 
+use std::fmt::Display;
 use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -23,10 +24,10 @@ use zeroize::Zeroizing;
 
 use crate::{SourceError, masking, proxy, sanitize};
 
-/// The time limit for a request, from the connection to the end of the response.
+/// The time limit for a request, from opening the connection to the end of the response.
 const TIMEOUT: Duration = Duration::from_secs(15);
-/// A value has up to 500 KB, and JSON may need six bytes for each.
-const LONGEST_ANSWER: usize = 4 * 1024 * 1024;
+/// The size limit for a response. A value can have 500 KB, and JSON may need six bytes to escape each of its bytes.
+const RESPONSE_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 pub(crate) struct HttpResponse {
     pub(crate) status: u16,
@@ -36,136 +37,157 @@ pub(crate) struct HttpResponse {
 
 pub(crate) struct HttpClient {
     tls: TlsConnector,
-    /// What the user can do if a server's CA is not trusted.
-    untrusted: &'static str,
-    /// What an error response must not repeat.
+    /// The advice that an error gives if the CA of a server's certificate is not trusted.
+    untrusted_ca_hint: &'static str,
+    /// The credentials that are masked if an error response repeats them.
     secrets: Vec<Zeroizing<String>>,
 }
 
 impl HttpClient {
-    /// `roots` replace the CAs that this machine trusts. `certificate` is a client certificate with its key. Both are
-    /// PEM.
-    pub(crate) fn with(roots: Option<&str>, certificate: Option<&str>) -> Result<Self, SourceError> {
-        let store = roots.map_or_else(|| Ok(machine_store()), |pem| with_roots(RootCertStore::empty(), pem))?;
-        Self::trusting(store, certificate)
+    /// Creates a client that trusts only the CAs in `roots`, or this machine's CAs if that is `None`.
+    /// `client_certificate` includes its private key. Both arguments are in PEM.
+    pub(crate) fn new(roots: Option<&str>, client_certificate: Option<&str>) -> Result<Self, SourceError> {
+        let store = match roots {
+            Some(pem) => add_roots(RootCertStore::empty(), pem)?,
+            None => system_root_store(),
+        };
+        Self::with_root_store(store, client_certificate)
     }
 
-    /// Trusts the CAs in this PEM text in addition to those of the machine.
+    /// Creates a client that trusts the CAs in this PEM text in addition to this machine's CAs.
     pub(crate) fn with_extra_roots(pem: &str) -> Result<Self, SourceError> {
-        Self::trusting(with_roots(machine_store(), pem)?, None)
+        Self::with_root_store(add_roots(system_root_store(), pem)?, None)
     }
 
-    fn trusting(roots: RootCertStore, certificate: Option<&str>) -> Result<Self, SourceError> {
+    fn with_root_store(roots: RootCertStore, client_certificate: Option<&str>) -> Result<Self, SourceError> {
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let builder = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&version::TLS13, &version::TLS12])
             .map_err(|error| error.to_string())?
             .with_root_certificates(roots);
-        let config = match certificate {
+        let config = match client_certificate {
             None => builder.with_no_client_auth(),
             Some(pem) => {
-                let unreadable = |error| format!("cannot read the client certificate: {error}");
                 let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
-                let chain = chain.map_err(|error| unreadable(error.to_string()))?;
-                let key =
-                    PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(|error| unreadable(error.to_string()))?;
-                let config = builder.with_client_auth_cert(chain, key);
-                config.map_err(|error| unreadable(error.to_string()))?
+                let chain = chain.map_err(client_certificate_error)?;
+                let key = PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(client_certificate_error)?;
+                builder.with_client_auth_cert(chain, key).map_err(client_certificate_error)?
             }
         };
         Ok(Self {
             tls: TlsConnector::from(Arc::new(config)),
-            untrusted: "add that CA with --ca-file",
+            untrusted_ca_hint: "add that CA with --ca-file",
             secrets: Vec::new(),
         })
     }
 
-    pub(crate) fn masking<'a>(self, secrets: impl Iterator<Item = &'a str>) -> Self {
+    /// Sets the credentials that are masked if an error response repeats them.
+    pub(crate) fn with_masked_secrets<'a>(self, secrets: impl Iterator<Item = &'a str>) -> Self {
         Self { secrets: secrets.map(|secret| Zeroizing::new(secret.to_owned())).collect(), ..self }
     }
 
-    pub(crate) fn advising(self, untrusted: &'static str) -> Self {
-        Self { untrusted, ..self }
+    pub(crate) fn with_untrusted_ca_hint(self, untrusted_ca_hint: &'static str) -> Self {
+        Self { untrusted_ca_hint, ..self }
     }
 
-    /// Sends a request, as its builder returns it.
-    pub(crate) async fn ask(&self, request: http::Result<Request<Bytes>>) -> Result<HttpResponse, SourceError> {
+    /// Sends the result of a request builder, with a time limit. Credentials are masked in an error response.
+    pub(crate) async fn send(&self, request: http::Result<Request<Bytes>>) -> Result<HttpResponse, SourceError> {
         let request = request.map_err(|error| error.to_string())?;
         let host = host_of(request.uri())?.to_owned();
-        let secrets = [masking::tokens(request.headers()), self.secrets.clone()].concat();
-        let HttpResponse { status, headers, body } = with_timeout(&host, self.ask_without_limit(request)).await?;
-        Ok(HttpResponse { status, headers, body: if status < 300 { body } else { masking::masked(body, &secrets) } })
+        let secrets = [masking::tokens_in_headers(request.headers()), self.secrets.clone()].concat();
+
+        let mut response = with_timeout(&host, self.connect_and_send(request)).await?;
+        if response.status >= 300 {
+            response.body = masking::mask_secrets(response.body, &secrets);
+        }
+        Ok(response)
     }
 
-    async fn ask_without_limit(&self, request: Request<Bytes>) -> Result<HttpResponse, SourceError> {
+    /// Connects to the server, directly or through a proxy, and sends the request without a time limit.
+    async fn connect_and_send(&self, request: Request<Bytes>) -> Result<HttpResponse, SourceError> {
         let uri = request.uri().clone();
         let host = host_of(&uri)?.to_owned();
-        let is_secure = match uri.scheme_str() {
+        let is_https = match uri.scheme_str() {
             Some("https") => true,
             Some("http") => false,
             _ => {
                 return Err(format!("{} is not a valid address; write https://HOST", sanitize(&uri.to_string())).into());
             }
         };
-        let port = port_of(&uri, if is_secure { 443 } else { 80 })?;
-        let stream = match proxy::of(&uri, &|name| std::env::var(name).ok())? {
-            Some(proxy) if is_secure => proxy::tunnel(&proxy, &uri).await?,
-            Some(proxy) => return exchange(proxy::connect(proxy.uri()).await?, request, Some(&proxy)).await,
-            None if is_secure => connect(&host, port).await?,
-            None => return exchange(connect(&host, port).await?, request, None).await,
-        };
-        exchange(self.secure(&host, stream).await?, request, None).await
+        let port = port_of(&uri, if is_https { 443 } else { 80 })?;
+        let proxy = proxy::find(&uri, &|name| std::env::var(name).ok())?;
+
+        if is_https {
+            let stream = match &proxy {
+                Some(proxy) => proxy::tunnel(proxy, &uri).await?,
+                None => connect(&host, port).await?,
+            };
+            exchange(self.start_tls(&host, stream).await?, request, None).await
+        } else {
+            let stream = match &proxy {
+                Some(proxy) => proxy::connect(proxy.uri()).await?,
+                None => connect(&host, port).await?,
+            };
+            exchange(stream, request, proxy.as_ref()).await
+        }
     }
 
-    pub(crate) async fn secure(&self, host: &str, stream: TcpStream) -> Result<TlsStream<TcpStream>, SourceError> {
-        let name = host.trim_start_matches('[').trim_end_matches(']').to_owned();
+    /// Performs the TLS handshake on an open connection, and verifies that the certificate is valid for `host`.
+    pub(crate) async fn start_tls(&self, host: &str, stream: TcpStream) -> Result<TlsStream<TcpStream>, SourceError> {
+        let name = without_brackets(host).to_owned();
         let name = ServerName::try_from(name).map_err(|_| format!("{host} is not a valid host name"))?;
         let stream = self.tls.connect(name, stream).await;
-        stream.map_err(|error| tls_words(host, &error, self.untrusted).into())
+        stream.map_err(|error| describe_tls_error(host, &error, self.untrusted_ca_hint).into())
     }
 }
 
-/// Limits the time of a request or a login.
+fn client_certificate_error(error: impl Display) -> String {
+    format!("cannot read the client certificate: {error}")
+}
+
+/// Runs an HTTP request or a database login. Reports `host` as unavailable if that takes longer than [`TIMEOUT`].
 pub(crate) async fn with_timeout<T>(
     host: &str,
-    asked: impl Future<Output = Result<T, SourceError>>,
+    operation: impl Future<Output = Result<T, SourceError>>,
 ) -> Result<T, SourceError> {
-    let late = || format!("{host} did not respond within {} seconds", TIMEOUT.as_secs());
-    tokio::time::timeout(TIMEOUT, asked).await.map_err(|_elapsed| SourceError::unavailable(late()))?
+    let Ok(result) = tokio::time::timeout(TIMEOUT, operation).await else {
+        return Err(SourceError::unavailable(format!("{host} did not respond within {} seconds", TIMEOUT.as_secs())));
+    };
+    result
 }
 
-/// Whether the host is this machine, or the link-local address of its cloud host.
+/// Whether the host is this machine, or has a link-local IPv4 address, as the metadata services of clouds do.
 pub(crate) fn is_local(host: &str) -> bool {
-    host.eq_ignore_ascii_case("localhost")
-        || address(host).is_some_and(|address| match address {
-            IpAddr::V4(address) => address.is_loopback() || address.is_link_local(),
-            IpAddr::V6(address) => address.is_loopback(),
-        })
+    match without_brackets(host).parse() {
+        Ok(IpAddr::V4(address)) => address.is_loopback() || address.is_link_local(),
+        Ok(IpAddr::V6(address)) => address.is_loopback(),
+        Err(_) => host.eq_ignore_ascii_case("localhost"),
+    }
 }
 
-/// The address, if the host is one. IPv6 addresses may be in brackets.
-fn address(host: &str) -> Option<IpAddr> {
-    host.trim_start_matches('[').trim_end_matches(']').parse().ok()
+/// Removes the brackets that surround an IPv6 address in a URL.
+fn without_brackets(host: &str) -> &str {
+    host.trim_start_matches('[').trim_end_matches(']')
 }
 
-/// The CAs that this machine trusts.
+/// The certificates of the CAs that this machine trusts. They are loaded only once.
 pub(crate) fn system_roots() -> &'static [CertificateDer<'static>] {
-    static MACHINE: OnceLock<Vec<CertificateDer<'static>>> = OnceLock::new();
-    MACHINE.get_or_init(|| {
+    static ROOTS: OnceLock<Vec<CertificateDer<'static>>> = OnceLock::new();
+    ROOTS.get_or_init(|| {
         let mut roots = rustls_native_certs::load_native_certs().certs;
-        // Skips unreadable certificates and keeps the others.
+        // A certificate that rustls cannot parse is skipped, so that the others can still be used.
         roots.retain(|root| RootCertStore::empty().add(root.clone()).is_ok());
         roots
     })
 }
 
-fn machine_store() -> RootCertStore {
+fn system_root_store() -> RootCertStore {
     let mut store = RootCertStore::empty();
     store.add_parsable_certificates(system_roots().iter().cloned());
     store
 }
 
-fn with_roots(mut store: RootCertStore, pem: &str) -> Result<RootCertStore, SourceError> {
+fn add_roots(mut store: RootCertStore, pem: &str) -> Result<RootCertStore, SourceError> {
     for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
         let certificate = certificate.map_err(|error| format!("cannot read the --ca-file: {error}"))?;
         store.add(certificate).map_err(|error| error.to_string())?;
@@ -177,67 +199,92 @@ fn host_of(uri: &Uri) -> Result<&str, SourceError> {
     uri.host().ok_or_else(|| format!("{} has no host", sanitize(&uri.to_string())).into())
 }
 
-/// `Uri` reports a port that is out of range as absent, so the request would go to the default one.
+/// Returns the port in a URI, or `default` if it has none. An invalid port is an error.
 pub(crate) fn port_of(uri: &Uri, default: u16) -> Result<u16, SourceError> {
     let host = host_of(uri)?;
-    let authority = uri.authority().map_or("", http::uri::Authority::as_str);
-    let has_no_port = authority.trim_end_matches(':').ends_with(host);
-    let port = uri.port_u16().or(has_no_port.then_some(default));
-    port.ok_or_else(|| format!("the port of {host} is not a number up to 65535").into())
+    if let Some(port) = uri.port_u16() {
+        return Ok(port);
+    }
+    // `Uri` also reports an invalid port as missing. Such a request must not go to the default port.
+    let has_no_port = authority_of(uri).trim_end_matches(':').ends_with(host);
+    if has_no_port { Ok(default) } else { Err(format!("the port of {host} is not a number up to 65535").into()) }
+}
+
+/// The part of a URI between the scheme and the path, such as `vault:8200`.
+fn authority_of(uri: &Uri) -> &str {
+    uri.authority().map(http::uri::Authority::as_str).unwrap_or_default()
 }
 
 pub(crate) async fn connect(host: &str, port: u16) -> Result<TcpStream, SourceError> {
-    let bare = host.trim_start_matches('[').trim_end_matches(']');
-    let stream = TcpStream::connect((bare, port)).await;
+    let stream = TcpStream::connect((without_brackets(host), port)).await;
     stream.map_err(|error| SourceError::unavailable(format!("{host}:{port} cannot be reached: {error}")))
 }
 
+pub(crate) fn connection_lost_error(host: &str, cause: impl Display) -> SourceError {
+    SourceError::unavailable(format!("the connection to {host} was lost: {cause}"))
+}
+
+/// Sends one request over an open connection, and reads the whole response. `proxy` is set if the connection leads to
+/// a proxy that forwards the request, and not to the server or into a tunnel.
 async fn exchange(
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
     mut request: Request<Bytes>,
     proxy: Option<&Intercept>,
 ) -> Result<HttpResponse, SourceError> {
-    let uri = request.uri().clone();
-    let host = host_of(&uri)?.to_owned();
-    let failed =
-        |error: &dyn std::fmt::Display| SourceError::unavailable(format!("the connection to {host} was lost: {error}"));
-    let authority = uri.authority().map_or("", |authority| authority.as_str());
-    let headers = request.headers_mut();
-    if !headers.contains_key(header::HOST) {
-        headers.insert(header::HOST, authority.parse().map_err(|error| failed(&error))?);
-    }
-    headers.insert(header::USER_AGENT, header::HeaderValue::from_static("wardroom"));
-    if let Some(login) = proxy.and_then(Intercept::basic_auth) {
-        headers.insert(header::PROXY_AUTHORIZATION, login.clone());
-    }
-    if proxy.is_none() {
-        let path = uri.path_and_query().map_or("/", |path| path.as_str());
-        *request.uri_mut() = path.parse().map_err(|error| failed(&error))?;
-    }
-    let (mut sender, connection) =
-        hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(|error| failed(&error))?;
+    let host = host_of(request.uri())?.to_owned();
+    prepare_request(&mut request, &host, proxy)?;
+
+    let handshake = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await;
+    let (mut sender, connection) = handshake.map_err(|error| connection_lost_error(&host, error))?;
     let response = async {
         let response = sender.send_request(request.map(Full::new)).await;
-        let response = response.map_err(|error| failed(&error))?;
+        let response = response.map_err(|error| connection_lost_error(&host, error))?;
         let status = response.status().as_u16();
         let headers = response.headers().clone();
-        let body = Limited::new(response.into_body(), LONGEST_ANSWER).collect().await;
+        let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect().await;
         let body = body.map_err(|_| format!("the response of {host} is too long or incomplete"))?;
         Ok(HttpResponse { status, headers, body: SecretBytes::new(body.to_bytes().into()) })
     };
+
+    // hyper transfers data only while the connection is polled too.
     tokio::pin!(response);
     tokio::select! {
-        response = &mut response => response,
-        // When the connection has ended, the response is complete or has failed.
-        _ended = connection => response.await,
+        result = &mut response => result,
+        // Once the connection has closed, the response is either complete or has failed.
+        _closed = connection => response.await,
     }
 }
 
-fn tls_words(host: &str, error: &std::io::Error, untrusted: &str) -> String {
-    let tls = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
-    match tls {
+/// Adds the headers that every request needs. Unless the request goes to a proxy, also reduces its URI to the path.
+fn prepare_request(request: &mut Request<Bytes>, host: &str, proxy: Option<&Intercept>) -> Result<(), SourceError> {
+    let uri = request.uri().clone();
+    let headers = request.headers_mut();
+    if !headers.contains_key(header::HOST) {
+        let authority = authority_of(&uri).parse().map_err(|error| connection_lost_error(host, error))?;
+        headers.insert(header::HOST, authority);
+    }
+    headers.insert(header::USER_AGENT, header::HeaderValue::from_static("wardroom"));
+
+    if let Some(proxy) = proxy {
+        if let Some(credentials) = proxy.basic_auth() {
+            headers.insert(header::PROXY_AUTHORIZATION, credentials.clone());
+        }
+    } else {
+        let path = match uri.path_and_query() {
+            Some(path) => path.as_str(),
+            None => "/",
+        };
+        *request.uri_mut() = path.parse().map_err(|error| connection_lost_error(host, error))?;
+    }
+    Ok(())
+}
+
+/// Explains a failed TLS handshake, with advice for the common causes.
+fn describe_tls_error(host: &str, error: &std::io::Error, untrusted_ca_hint: &str) -> String {
+    let tls_error = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
+    match tls_error {
         Some(rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer)) => {
-            format!("this machine does not trust the CA of {host}'s certificate; {untrusted}")
+            format!("this machine does not trust the CA of {host}'s certificate; {untrusted_ca_hint}")
         }
         Some(rustls::Error::InvalidCertificate(
             CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
@@ -245,7 +292,7 @@ fn tls_words(host: &str, error: &std::io::Error, untrusted: &str) -> String {
         Some(rustls::Error::InvalidMessage(rustls::InvalidMessage::InvalidContentType)) => {
             format!("{host} does not use TLS on this port; check the port, and whether it expects http://")
         }
-        // rustls has no kind of its own for this error of its certificate library.
+        // rustls has no variant for this error of its certificate library, so only the text identifies it.
         Some(error) if error.to_string().contains("CaUsedAsEndEntity") => format!(
             "{host}'s certificate is a CA certificate, which a server cannot use; create it again with \
              basicConstraints=CA:FALSE"
@@ -254,8 +301,8 @@ fn tls_words(host: &str, error: &std::io::Error, untrusted: &str) -> String {
     }
 }
 
-/// Escapes a path for an address, except its slashes.
-pub(crate) fn encoded(path: &str) -> String {
+/// Escapes a path for use in a URL. Slashes are not escaped.
+pub(crate) fn percent_encode_path(path: &str) -> String {
     const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'/');
     utf8_percent_encode(path, ESCAPED).to_string()
 }
@@ -280,6 +327,6 @@ mod tests {
 
     #[test]
     fn a_path_is_escaped_for_an_address() {
-        assert_eq!(encoded("kv/a b#ü"), "kv/a%20b%23%C3%BC");
+        assert_eq!(percent_encode_path("kv/a b#ü"), "kv/a%20b%23%C3%BC");
     }
 }

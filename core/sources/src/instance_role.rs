@@ -1,5 +1,5 @@
-//! Gets cloud credentials through the role of the instance or container that a manager runs in. Only used if the source
-//! names a role: wardroom never looks for an instance's metadata by itself.
+//! Gets cloud credentials through the role of the instance or container in which a manager runs. This happens only if
+//! the source is defined with a role: wardroom never contacts a metadata service on its own initiative.
 
 use std::time::Duration;
 
@@ -13,81 +13,132 @@ use crate::http_client::HttpResponse;
 use crate::token_cache::Token;
 use crate::{Key, SourceError, SourceRequest};
 
-/// Metadata services respond at once, but an instance's may be unreachable from a container.
+/// The time limit for a request to a metadata service. It is short because these services respond at once, unless they
+/// are unreachable, as an instance's service can be from inside a container.
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// The metadata service of AWS and Azure instances.
-const INSTANCE: &str = "http://169.254.169.254";
-/// The credentials service of AWS containers. Environment variables name its path.
-const CONTAINER: &str = "http://169.254.170.2";
-const OF_AWS: &str = "latest/meta-data/iam/security-credentials/";
+/// The address of the metadata service on AWS and Azure instances.
+const INSTANCE_ENDPOINT: &str = "http://169.254.169.254";
+/// The address of the credentials service in AWS containers. The path comes from an environment variable.
+const CONTAINER_ENDPOINT: &str = "http://169.254.170.2";
+/// The path at which the metadata service of an AWS instance lists the instance's role.
+const AWS_ROLES_PATH: &str = "latest/meta-data/iam/security-credentials/";
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(crate) struct Keys {
+pub(crate) struct AwsCredentials {
     pub(crate) access_key_id: String,
     pub(crate) secret_access_key: Zeroizing<String>,
-    /// Empty for keys that do not expire.
+    /// The session token of temporary credentials. It is empty for credentials that do not expire.
     pub(crate) token: Zeroizing<String>,
     pub(crate) expiration: String,
 }
 
-/// Returns the credentials of the role, and caches them until they expire.
-pub(crate) async fn aws(request: &SourceRequest<'_>, role: &str) -> Result<Keys, SourceError> {
-    let read =
-        |text: &str| serde_json::from_str::<Keys>(text).map_err(|_| "the response contains no role credentials".into());
-    if let Some(known) = request.token_cache.get(request.definition) {
-        return read(&known);
+impl AwsCredentials {
+    fn parse(json: &str) -> Result<Self, SourceError> {
+        serde_json::from_str(json).map_err(|_| "the response contains no role credentials".into())
     }
+
+    /// The time until the credentials expire, or zero if they have expired already.
+    fn remaining_lifetime(&self) -> Result<Duration, SourceError> {
+        let expires_at: Timestamp = self.expiration.parse().map_err(|_| "the role credentials have no expiry time")?;
+        let seconds = expires_at.as_second().saturating_sub(Timestamp::now().as_second());
+        Ok(Duration::from_secs(u64::try_from(seconds).unwrap_or(0)))
+    }
+}
+
+/// Returns the AWS credentials of the container if `role` is `container`, or else those of the instance. They are
+/// cached for most of their lifetime.
+pub(crate) async fn aws_credentials(request: &SourceRequest<'_>, role: &str) -> Result<AwsCredentials, SourceError> {
+    if let Some(cached_json) = request.token_cache.get(request.definition) {
+        return AwsCredentials::parse(&cached_json);
+    }
+
     let response = if role == "container" {
-        container(request).await?
+        request_container_credentials(request).await?
     } else {
-        let at = request.definition.get(Key::RoleEndpoint).unwrap_or(INSTANCE);
-        let life = [("X-aws-ec2-metadata-token-ttl-seconds", "21600")];
-        let token = text(&ask(request, Method::PUT, &format!("{at}/latest/api/token"), &life).await?)?;
-        let by = [("X-aws-ec2-metadata-token", token.as_str())];
-        let name = text(&ask(request, Method::GET, &format!("{at}/{OF_AWS}"), &by).await?)?;
-        let name = name.lines().next().unwrap_or_default();
-        ask(request, Method::GET, &format!("{at}/{OF_AWS}{name}"), &by).await?
+        request_instance_credentials(request).await?
     };
-    let response = text(&response)?;
-    let keys = read(&response)?;
-    let end: Timestamp = keys.expiration.parse().map_err(|_| "the role credentials have no expiry time")?;
-    let left = u64::try_from(end.as_second().saturating_sub(Timestamp::now().as_second())).unwrap_or(0);
-    request.token_cache.keep(request.definition, &response, Duration::from_secs(left), None);
-    Ok(keys)
+    let json = body_text(&response)?;
+    let credentials = AwsCredentials::parse(&json)?;
+    request.token_cache.insert(request.definition, &json, credentials.remaining_lifetime()?, None);
+    Ok(credentials)
 }
 
-/// Uses the environment variables of an AWS container. Reads the token's file each time, because it changes.
-async fn container(request: &SourceRequest<'_>) -> Result<HttpResponse, SourceError> {
-    let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
-    let relative = || Some(format!("{CONTAINER}{}", variable("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI")?));
-    let at = request.definition.get(Key::RoleEndpoint).map(str::to_owned);
-    let at = at.or_else(|| variable("AWS_CONTAINER_CREDENTIALS_FULL_URI")).or_else(relative);
-    let at = at.ok_or("the manager does not run in an AWS container with a role")?;
-    let file = variable("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE").and_then(|path| std::fs::read_to_string(path).ok());
-    let token = file.or_else(|| variable("AWS_CONTAINER_AUTHORIZATION_TOKEN")).map(Zeroizing::new);
-    let by = token.as_ref().map(|token| ("authorization", token.trim()));
-    ask(request, Method::GET, &at, by.as_slice()).await
+/// Requests the credentials of an AWS instance in three steps: a session token for the metadata service, the name of
+/// the instance's role, and the credentials of that role.
+async fn request_instance_credentials(request: &SourceRequest<'_>) -> Result<HttpResponse, SourceError> {
+    let endpoint = request.definition.get(Key::RoleEndpoint).unwrap_or(INSTANCE_ENDPOINT);
+
+    let token_url = format!("{endpoint}/latest/api/token");
+    let lifetime_header = [("X-aws-ec2-metadata-token-ttl-seconds", "21600")];
+    let token = body_text(&send(request, Method::PUT, &token_url, &lifetime_header).await?)?;
+    let token_header = [("X-aws-ec2-metadata-token", token.as_str())];
+
+    let roles_url = format!("{endpoint}/{AWS_ROLES_PATH}");
+    let role_names = body_text(&send(request, Method::GET, &roles_url, &token_header).await?)?;
+    let role_name = role_names.lines().next().unwrap_or_default();
+
+    send(request, Method::GET, &format!("{endpoint}/{AWS_ROLES_PATH}{role_name}"), &token_header).await
 }
 
-/// Returns a token for the identity of an Azure instance.
-pub(crate) async fn azure(request: &SourceRequest<'_>, scope: &str) -> Result<HttpResponse, SourceError> {
-    let at = request.definition.get(Key::RoleEndpoint).unwrap_or(INSTANCE);
-    let query = format!("{at}/metadata/identity/oauth2/token?api-version=2018-02-01&resource={scope}");
-    ask(request, Method::GET, &query, &[("metadata", "true")]).await
+async fn request_container_credentials(request: &SourceRequest<'_>) -> Result<HttpResponse, SourceError> {
+    let url = container_credentials_url(request).ok_or("the manager does not run in an AWS container with a role")?;
+    let token = container_authorization_token();
+    let token_header = token.as_ref().map(|token| ("authorization", token.trim()));
+    send(request, Method::GET, &url, token_header.as_slice()).await
 }
 
-async fn ask(
+/// The URL of an AWS container's credentials, from the source's definition or else from the environment.
+fn container_credentials_url(request: &SourceRequest<'_>) -> Option<String> {
+    if let Some(url) = request.definition.get(Key::RoleEndpoint) {
+        return Some(url.to_owned());
+    }
+    if let Some(url) = non_empty_variable("AWS_CONTAINER_CREDENTIALS_FULL_URI") {
+        return Some(url);
+    }
+    let path = non_empty_variable("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI")?;
+    Some(format!("{CONTAINER_ENDPOINT}{path}"))
+}
+
+/// The token that an AWS container must send to get its credentials, if it has one. The token's file is read again for
+/// each request, because AWS replaces it.
+fn container_authorization_token() -> Option<Token> {
+    if let Some(path) = non_empty_variable("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE")
+        && let Ok(token) = std::fs::read_to_string(path)
+    {
+        return Some(Zeroizing::new(token));
+    }
+    non_empty_variable("AWS_CONTAINER_AUTHORIZATION_TOKEN").map(Zeroizing::new)
+}
+
+fn non_empty_variable(name: &str) -> Option<String> {
+    let value = std::env::var(name).ok()?;
+    if value.is_empty() { None } else { Some(value) }
+}
+
+/// Requests a token for the managed identity of an Azure instance. `resource` must be percent-encoded.
+pub(crate) async fn request_azure_token(
+    request: &SourceRequest<'_>,
+    resource: &str,
+) -> Result<HttpResponse, SourceError> {
+    let endpoint = request.definition.get(Key::RoleEndpoint).unwrap_or(INSTANCE_ENDPOINT);
+    let url = format!("{endpoint}/metadata/identity/oauth2/token?api-version=2018-02-01&resource={resource}");
+    send(request, Method::GET, &url, &[("metadata", "true")]).await
+}
+
+/// Sends a request to a metadata service. Any status other than 200 is an error.
+async fn send(
     request: &SourceRequest<'_>,
     method: Method,
-    at: &str,
+    url: &str,
     headers: &[(&str, &str)],
 ) -> Result<HttpResponse, SourceError> {
-    let mut http_request = Request::builder().method(method).uri(at);
+    let mut http_request = Request::builder().method(method).uri(url);
     for (name, value) in headers {
         http_request = http_request.header(*name, *value);
     }
-    let response = tokio::time::timeout(TIMEOUT, request.http.ask(http_request.body(Bytes::new()))).await;
+
+    let response = tokio::time::timeout(TIMEOUT, request.http.send(http_request.body(Bytes::new()))).await;
     let response = response.map_err(|_elapsed| {
         "the credentials service for this manager's role is not responding; if the manager runs in a container on an \
          instance, set the instance's hop limit to 2"
@@ -99,7 +150,7 @@ async fn ask(
     }
 }
 
-fn text(response: &HttpResponse) -> Result<Token, SourceError> {
+fn body_text(response: &HttpResponse) -> Result<Zeroizing<String>, SourceError> {
     let text = std::str::from_utf8(response.body.expose()).map_err(|_| "the response is not text")?;
     Ok(Zeroizing::new(text.to_owned()))
 }

@@ -1,5 +1,5 @@
-//! Gets and checks the identity tokens of CI jobs (OIDC). The CI system signs such a token for one job, and
-//! publishes its keys over HTTPS.
+//! Requests and verifies the identity tokens of CI jobs (OIDC). The CI system signs such a token for one job, and
+//! publishes its public keys over HTTPS.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -20,28 +20,30 @@ use tokio::time::Instant;
 use wardroom_keys::SecretBytes;
 use zeroize::Zeroizing;
 
-use crate::http_client::{HttpClient, encoded as escaped};
+use crate::http_client::{HttpClient, percent_encode_path};
 use crate::{SourceError, sanitize};
 
-/// Where each issuer describes itself.
-const DISCOVERY: &str = "/.well-known/openid-configuration";
-/// How far the clocks of issuer and manager may differ, in seconds.
-const CLOCK_DIFFERENCE: i64 = 60;
-/// How long the keys of an issuer are used before they are read again.
-const KEYS_KEPT: Duration = Duration::from_secs(600);
-/// The shortest time between two requests to an issuer.
-const REQUESTS_APART: Duration = Duration::from_secs(10);
-/// What to do if the CA of an issuer is unknown.
-const UNTRUSTED: &str = "an admin can specify that CA with --ca-file when adding the runner";
-/// The algorithms of CI systems. Each belongs to one kind of public key, so a token cannot choose a weaker one.
+/// The path at which every issuer publishes its configuration.
+const DISCOVERY_PATH: &str = "/.well-known/openid-configuration";
+/// How far the clocks of an issuer and a manager may differ.
+const CLOCK_SKEW_SECONDS: i64 = 60;
+/// How long the keys of an issuer are used before they are fetched again.
+const KEY_CACHE_LIFETIME: Duration = Duration::from_secs(600);
+/// The shortest time between two attempts to fetch the keys of an issuer.
+const FETCH_INTERVAL_MIN: Duration = Duration::from_secs(10);
+const UNTRUSTED_CA_HINT: &str = "an admin can specify that CA with --ca-file when adding the runner";
+/// The signature algorithms that a token may use. Each of them works with only one kind of public key, so a token
+/// cannot choose a weaker algorithm for the same key.
 const ALGORITHMS: [Algorithm; 2] = [Algorithm::RS256, Algorithm::ES256];
-/// The variables of a GitHub job that may request its identity token.
-const REQUEST_URL: &str = "ACTIONS_ID_TOKEN_REQUEST_URL";
-const REQUEST_TOKEN: &str = "ACTIONS_ID_TOKEN_REQUEST_TOKEN";
+/// The environment variables that GitHub sets in a job that may request its identity token.
+const REQUEST_URL_VARIABLE: &str = "ACTIONS_ID_TOKEN_REQUEST_URL";
+const REQUEST_TOKEN_VARIABLE: &str = "ACTIONS_ID_TOKEN_REQUEST_TOKEN";
 
+/// The document that an issuer publishes at [`DISCOVERY_PATH`].
 #[derive(Deserialize)]
-struct Configuration {
+struct IssuerConfiguration {
     issuer: String,
+    /// The address of the issuer's public keys.
     jwks_uri: String,
 }
 
@@ -49,69 +51,89 @@ struct Configuration {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Issuer {
     pub url: String,
-    /// CA certificates in PEM that are trusted for this issuer, besides those of the machine. May be empty.
+    /// CA certificates in PEM that are trusted for this issuer in addition to the machine's CAs. It may be empty.
     pub extra_roots: String,
 }
 
 #[derive(Deserialize)]
-struct Published {
+struct KeysResponse {
     keys: Vec<Value>,
 }
 
+/// The public keys of an issuer.
 struct Keys {
     keys: Vec<Jwk>,
 }
 
+impl Keys {
+    /// Returns the keys with this id, or all keys if the id is empty.
+    fn with_id(&self, id: &str) -> impl Iterator<Item = &Jwk> {
+        self.keys.iter().filter(move |key| id.is_empty() || key.common.key_id.as_deref() == Some(id))
+    }
+}
+
+/// The claims that say who has issued a token, for whom, and when it is valid (RFC 7519).
 #[derive(Deserialize)]
-struct Limits {
+struct StandardClaims {
     iss: String,
+    /// The audience, which is one string or a list of strings.
     aud: Value,
-    /// Seconds, perhaps with a fraction (RFC 7519, `NumericDate`).
+    /// When the token expires, in seconds since 1970. The number may have a fraction.
     exp: f64,
+    /// When the token becomes valid, in seconds since 1970.
     #[serde(default)]
     nbf: f64,
 }
 
-/// The values of each claim. A list has several.
+/// The values of each claim of a token, by the claim's name. A claim that is a list has several values.
 pub type Claims = BTreeMap<String, Vec<String>>;
 
-/// The job's own token, if the CI system offers one to this process. `variable` reads the environment.
+/// Requests the identity token of the CI job in which this process runs. Returns `None` if the CI system does not offer
+/// one. `read_variable` reads an environment variable.
+// RENAME: request_job_token
 pub fn own_token<'a>(
     audience: &'a str,
-    variable: &'a dyn Fn(&str) -> Option<String>,
+    read_variable: &'a dyn Fn(&str) -> Option<String>,
 ) -> BoxFuture<'a, Result<Option<SecretBytes>, SourceError>> {
     #[derive(Deserialize)]
-    struct Issued {
+    struct TokenResponse {
         value: Zeroizing<String>,
     }
-    let asked = variable(REQUEST_URL).zip(variable(REQUEST_TOKEN).map(Zeroizing::new));
+
+    let url = read_variable(REQUEST_URL_VARIABLE);
+    let request_token = read_variable(REQUEST_TOKEN_VARIABLE).map(Zeroizing::new);
     Box::pin(async move {
-        let Some((url, token)) = asked else { return Ok(None) };
-        let request = Request::get(format!("{url}&audience={}", escaped(audience)))
-            .header("authorization", format!("bearer {}", token.as_str()));
-        let response = HttpClient::with(None, None)?.ask(request.body(Bytes::new())).await?;
+        let (Some(url), Some(request_token)) = (url, request_token) else { return Ok(None) };
+        let request = Request::get(format!("{url}&audience={}", percent_encode_path(audience)))
+            .header("authorization", format!("bearer {}", request_token.as_str()));
+        let response = HttpClient::new(None, None)?.send(request.body(Bytes::new())).await?;
         if response.status != 200 {
-            return Err(SourceError::status(response.status));
+            return Err(SourceError::from_status(response.status));
         }
-        let issued: Issued = serde_json::from_slice(response.body.expose()).map_err(|_| "it sent no token")?;
-        Ok(Some(SecretBytes::new(issued.value.as_bytes().to_vec())))
+        let token: TokenResponse = serde_json::from_slice(response.body.expose()).map_err(|_| "it sent no token")?;
+        Ok(Some(SecretBytes::new(token.value.as_bytes().to_vec())))
     })
 }
 
-/// Checks identity tokens. Remembers the keys of their issuers, because anybody can send tokens, and must not make a
-/// manager send as many requests.
+/// Verifies identity tokens. Anybody can send a token to a manager, so the keys of each issuer are cached. Otherwise
+/// every token would cause a request to the issuer.
 #[derive(Default)]
-pub struct Issuers(Mutex<BTreeMap<Issuer, Arc<tokio::sync::Mutex<KnownKeys>>>>);
+pub struct Issuers(Mutex<BTreeMap<Issuer, SharedKeyCache>>);
 
-/// What one issuer has sent. A failed request leaves its keys valid until they are old.
+type SharedKeyCache = Arc<tokio::sync::Mutex<KeyCache>>;
+
+/// The results of fetching the keys of one issuer. A failed attempt does not discard the keys that were fetched before.
 #[derive(Default)]
-struct KnownKeys {
-    keys: Option<(Instant, Arc<Keys>)>,
-    last_answer: Option<(Instant, Result<Arc<Keys>, SourceError>)>,
+struct KeyCache {
+    /// The time and the keys of the last successful attempt.
+    last_success: Option<(Instant, Arc<Keys>)>,
+    /// The time and the result of the last attempt.
+    last_attempt: Option<(Instant, Result<Arc<Keys>, SourceError>)>,
 }
 
 impl Issuers {
-    /// Checks a token with the keys of this issuer, and returns its claims.
+    /// Verifies a token with the keys of this issuer, and returns its claims.
+    // RENAME: verify_token
     pub fn claims<'a>(
         &'a self,
         issuer: Issuer,
@@ -120,73 +142,91 @@ impl Issuers {
         now_ms: i64,
     ) -> BoxFuture<'a, Result<Claims, SourceError>> {
         Box::pin(async move {
-            let key = header(token)?.kid.unwrap_or_default();
-            let known =
-                Arc::clone(self.0.lock().unwrap_or_else(PoisonError::into_inner).entry(issuer.clone()).or_default());
-            // In its own task: if a caller that disconnects ended the request, the next one would begin another.
-            let keys = tokio::spawn(keys(known, issuer.clone(), key)).await;
+            let key_id = decode_header(token)?.kid.unwrap_or_default();
+            let cache = self.key_cache(&issuer);
+            // The keys are fetched in a separate task, which continues if the caller disconnects. Otherwise a caller
+            // could cause any number of requests to the issuer, by cancelling each one before it is recorded.
+            let keys = tokio::spawn(cached_or_fetched_keys(cache, issuer.clone(), key_id)).await;
             let keys = keys.map_err(|error| error.to_string())??;
-            Ok(checked(&issuer.url, audience, token, &keys, now_ms / 1_000)?)
+            Ok(verify(&issuer.url, audience, token, &keys, now_ms / 1_000)?)
         })
+    }
+
+    fn key_cache(&self, issuer: &Issuer) -> SharedKeyCache {
+        let mut caches = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        Arc::clone(caches.entry(issuer.clone()).or_default())
     }
 }
 
-/// The keys of the issuer: those that it sent last, unless they are old or lack the key with that id.
-async fn keys(known: Arc<tokio::sync::Mutex<KnownKeys>>, issuer: Issuer, id: String) -> Result<Arc<Keys>, SourceError> {
-    // Others wait here for the same answer.
-    let mut known = known.lock().await;
-    if let Some((at, keys)) = &known.keys
-        && at.elapsed() < KEYS_KEPT
-        && keys.with_id(&id).next().is_some()
+/// Returns the cached keys of an issuer if they are recent and include `key_id`. Otherwise fetches the keys again, but
+/// at most once in [`FETCH_INTERVAL_MIN`].
+async fn cached_or_fetched_keys(
+    cache: SharedKeyCache,
+    issuer: Issuer,
+    key_id: String,
+) -> Result<Arc<Keys>, SourceError> {
+    // The lock is held during the request, so that concurrent callers wait for its result and send none of their own.
+    let mut cache = cache.lock().await;
+    if let Some((fetched_at, keys)) = &cache.last_success
+        && fetched_at.elapsed() < KEY_CACHE_LIFETIME
+        && keys.with_id(&key_id).next().is_some()
     {
         return Ok(Arc::clone(keys));
     }
-    if let Some((at, response)) = &known.last_answer
-        && at.elapsed() < REQUESTS_APART
+    if let Some((attempted_at, result)) = &cache.last_attempt
+        && attempted_at.elapsed() < FETCH_INTERVAL_MIN
     {
-        return response.clone();
+        return result.clone();
     }
-    let response = read_keys(&issuer).await.map(Arc::new);
-    if let Ok(keys) = &response {
-        known.keys = Some((Instant::now(), Arc::clone(keys)));
+
+    let result = fetch_keys(&issuer).await.map(Arc::new);
+    if let Ok(keys) = &result {
+        cache.last_success = Some((Instant::now(), Arc::clone(keys)));
     }
-    known.last_answer = Some((Instant::now(), response.clone()));
-    response
+    cache.last_attempt = Some((Instant::now(), result.clone()));
+    result
 }
 
-/// Checks that the issuer has exactly this address, and publishes keys.
+/// Checks that the issuer identifies itself with exactly this URL, and that it publishes at least one key.
 pub fn check_issuer(issuer: Issuer) -> BoxFuture<'static, Result<(), SourceError>> {
     Box::pin(async move {
-        let is_empty = read_keys(&issuer).await?.keys.is_empty();
-        if is_empty { Err(format!("{} publishes no keys", issuer.url).into()) } else { Ok(()) }
+        if fetch_keys(&issuer).await?.keys.is_empty() {
+            return Err(format!("{} publishes no keys", issuer.url).into());
+        }
+        Ok(())
     })
 }
 
-async fn read_keys(Issuer { url, extra_roots }: &Issuer) -> Result<Keys, SourceError> {
-    let http = HttpClient::with_extra_roots(extra_roots)?.advising(UNTRUSTED);
-    let configuration: Configuration = get(&http, &format!("{}{DISCOVERY}", url.trim_end_matches('/'))).await?;
+/// Reads the issuer's configuration, and then the public keys at the address that the configuration lists.
+async fn fetch_keys(Issuer { url, extra_roots }: &Issuer) -> Result<Keys, SourceError> {
+    let http = HttpClient::with_extra_roots(extra_roots)?.with_untrusted_ca_hint(UNTRUSTED_CA_HINT);
+    let discovery_url = format!("{}{DISCOVERY_PATH}", url.trim_end_matches('/'));
+    let configuration: IssuerConfiguration = get_json(&http, &discovery_url).await?;
     if configuration.issuer != *url {
         return Err(format!("{url} identifies itself as {}", sanitize(&configuration.issuer)).into());
     }
-    let published: Published = get(&http, &configuration.jwks_uri).await?;
-    // A key of an unknown kind does not make the others useless.
-    Ok(Keys { keys: published.keys.into_iter().filter_map(|key| serde_json::from_value(key).ok()).collect() })
+
+    let response: KeysResponse = get_json(&http, &configuration.jwks_uri).await?;
+    // A key of an unknown type is skipped, so that the other keys can still be used.
+    let keys = response.keys.into_iter().filter_map(|key| serde_json::from_value(key).ok()).collect();
+    Ok(Keys { keys })
 }
 
-/// Whether keys may be read from this address: over HTTPS, or from this machine.
+/// Whether it is safe to fetch an issuer's keys from this URL. It must use HTTPS, or point to this machine.
+// RENAME: is_secure_url
 pub fn is_issuer(url: &str) -> bool {
-    let uri: Result<Uri, _> = url.parse();
-    let is_loopback = |host: &str| ["127.0.0.1", "[::1]", "localhost"].contains(&host);
-    uri.is_ok_and(|uri| uri.scheme_str() == Some("https") || uri.host().is_some_and(is_loopback))
+    let Ok(uri) = url.parse::<Uri>() else { return false };
+    let is_loopback = matches!(uri.host(), Some("127.0.0.1" | "[::1]" | "localhost"));
+    uri.scheme_str() == Some("https") || is_loopback
 }
 
-async fn get<T: DeserializeOwned>(http: &HttpClient, url: &str) -> Result<T, SourceError> {
+async fn get_json<T: DeserializeOwned>(http: &HttpClient, url: &str) -> Result<T, SourceError> {
     if !is_issuer(url) {
         return Err(format!("{} is not an https:// address", sanitize(url)).into());
     }
-    let response = http.ask(Request::get(url).body(Bytes::new())).await?;
+    let response = http.send(Request::get(url).body(Bytes::new())).await?;
     if response.status != 200 {
-        return Err(SourceError::status(response.status).map_text(|text| format!("{}: {text}", sanitize(url))));
+        return Err(SourceError::from_status(response.status).map_text(|text| format!("{}: {text}", sanitize(url))));
     }
     serde_json::from_slice(response.body.expose())
         .map_err(|_| format!("{} sent an unexpected response", sanitize(url)).into())
@@ -215,79 +255,97 @@ impl From<TokenError> for SourceError {
     }
 }
 
-fn header(token: &SecretBytes) -> Result<Header, TokenError> {
-    let header = jsonwebtoken::decode_header(token.expose().trim_ascii());
-    header.map_err(|_| TokenError::NotAToken)
+fn decode_header(token: &SecretBytes) -> Result<Header, TokenError> {
+    jsonwebtoken::decode_header(token.expose().trim_ascii()).map_err(|_| TokenError::NotAToken)
 }
 
+/// Converts a published key into one that can verify signatures. Returns `None` if the key is malformed.
 fn decoding_key(key: &Jwk) -> Option<DecodingKey> {
     let AlgorithmParameters::RSA(rsa) = &key.algorithm else { return DecodingKey::from_jwk(key).ok() };
+    let modulus = URL_SAFE_NO_PAD.decode(&rsa.n).ok()?;
+    let exponent = URL_SAFE_NO_PAD.decode(&rsa.e).ok()?;
     // Jenkins publishes a modulus with a leading zero, which aws-lc refuses (see RFC 7518, 6.3.1.1).
-    let modulus: Vec<u8> = URL_SAFE_NO_PAD.decode(&rsa.n).ok()?.into_iter().skip_while(|byte| *byte == 0).collect();
-    Some(DecodingKey::from_rsa_raw_components(&modulus, &URL_SAFE_NO_PAD.decode(&rsa.e).ok()?))
+    let modulus: Vec<u8> = modulus.into_iter().skip_while(|byte| *byte == 0).collect();
+    Some(DecodingKey::from_rsa_raw_components(&modulus, &exponent))
 }
 
-/// The claims of a token that one of the keys has signed.
-fn signed_claims(issuer: &str, token: &SecretBytes, keys: &Keys) -> Result<Value, TokenError> {
-    let Header { alg, kid, .. } = header(token)?;
-    // The caller checks the claims: with the manager's clock, and with errors that say what the token has.
-    let mut validation = Validation::new(alg);
+/// Checks that one of the issuer's keys has signed the token, and returns its claims without checking them.
+fn verify_signature(issuer: &str, token: &SecretBytes, keys: &Keys) -> Result<Value, TokenError> {
+    let Header { alg: algorithm, kid: key_id, .. } = decode_header(token)?;
+    if !ALGORITHMS.contains(&algorithm) {
+        return Err(TokenError::NotSigned { issuer: issuer.to_owned() });
+    }
+
+    // The library's checks of the claims are turned off. The caller checks them with the manager's clock, and its
+    // errors show the values that the token has.
+    let mut validation = Validation::new(algorithm);
     validation.required_spec_claims.clear();
     validation.validate_exp = false;
     validation.validate_aud = false;
-    let named = keys.with_id(kid.as_deref().unwrap_or_default()).filter(|_| ALGORITHMS.contains(&alg));
-    for key in named.filter_map(decoding_key) {
+
+    for key in keys.with_id(key_id.as_deref().unwrap_or_default()).filter_map(decoding_key) {
         match jsonwebtoken::decode(token.expose().trim_ascii(), &key, &validation) {
             Ok(decoded) => return Ok(decoded.claims),
             Err(error) if matches!(error.kind(), JwtError::Base64(_) | JwtError::Json(_)) => {
                 return Err(TokenError::Damaged);
             }
+            // Another key may have signed the token.
             Err(_) => {}
         }
     }
     Err(TokenError::NotSigned { issuer: issuer.to_owned() })
 }
 
-fn checked(issuer: &str, audience: &str, token: &SecretBytes, keys: &Keys, now: i64) -> Result<Claims, TokenError> {
-    let claims = signed_claims(issuer, token, keys)?;
-    let limits = Limits::deserialize(&claims).map_err(|_| TokenError::Damaged)?;
-    let is_for_us = match &limits.aud {
-        Value::Array(all) => all.iter().any(|one| one == audience),
-        one => one == audience,
+/// Checks the signature, the issuer, the audience and the period of validity of a token, and returns its claims.
+fn verify(
+    issuer: &str,
+    audience: &str,
+    token: &SecretBytes,
+    keys: &Keys,
+    now_seconds: i64,
+) -> Result<Claims, TokenError> {
+    let claims = verify_signature(issuer, token, keys)?;
+    let standard = StandardClaims::deserialize(&claims).map_err(|_| TokenError::Damaged)?;
+    if standard.iss != issuer {
+        return Err(TokenError::OtherIssuer(standard.iss));
+    }
+
+    let has_audience = match &standard.aud {
+        Value::Array(audiences) => audiences.iter().any(|candidate| candidate == audience),
+        only_audience => only_audience == audience,
     };
-    if limits.iss != issuer {
-        return Err(TokenError::OtherIssuer(limits.iss));
+    if !has_audience {
+        return Err(TokenError::OtherAudience { actual: claim_text(standard.aud), expected: audience.to_owned() });
     }
-    if !is_for_us {
-        return Err(TokenError::OtherAudience { actual: text(limits.aud), expected: audience.to_owned() });
-    }
+
     #[expect(clippy::cast_precision_loss, reason = "seconds since 1970 need fewer than 53 bits")]
-    let accepted = (now - CLOCK_DIFFERENCE) as f64..(now + CLOCK_DIFFERENCE) as f64;
-    if limits.exp < accepted.start || limits.nbf > accepted.end {
+    let issuer_time = (now_seconds - CLOCK_SKEW_SECONDS) as f64..(now_seconds + CLOCK_SKEW_SECONDS) as f64;
+    let has_expired = standard.exp < issuer_time.start;
+    let is_not_yet_valid = standard.nbf > issuer_time.end;
+    if has_expired || is_not_yet_valid {
         return Err(TokenError::NotValidNow);
     }
+
     let Value::Object(claims) = claims else { return Err(TokenError::Damaged) };
-    Ok(claims.into_iter().map(|(name, value)| (name, values(value))).collect())
+    Ok(claims.into_iter().map(|(name, claim)| (name, claim_values(claim))).collect())
 }
 
-/// The elements of a list, and the claim as a whole, which a pattern such as `*"org/team"*` matches.
-fn values(claim: Value) -> Vec<String> {
-    let mut values: Vec<String> = claim.as_array().into_iter().flatten().cloned().map(text).collect();
-    values.push(text(claim));
+/// Returns the texts that a pattern may match for a claim. For a list, these are its elements, and then the whole list
+/// as JSON, which a pattern such as `*"org/team"*` matches.
+fn claim_values(claim: Value) -> Vec<String> {
+    let mut values = Vec::new();
+    if let Value::Array(elements) = &claim {
+        values.extend(elements.iter().cloned().map(claim_text));
+    }
+    values.push(claim_text(claim));
     values
 }
 
-fn text(claim: Value) -> String {
+/// Returns a string without its quotes, and any other value as JSON.
+fn claim_text(claim: Value) -> String {
     match claim {
         Value::String(text) => text,
         other => other.to_string(),
-    }
-}
-
-impl Keys {
-    /// The keys with this id, or all if a token names none.
-    fn with_id(&self, id: &str) -> impl Iterator<Item = &Jwk> {
-        self.keys.iter().filter(move |key| id.is_empty() || key.common.key_id.as_deref() == Some(id))
     }
 }
 
@@ -337,7 +395,7 @@ mod tests {
     fn only_a_valid_token_of_the_issuer_for_this_audience_is_accepted() {
         let signer = Signer::new();
         let header = r#"{"alg":"ES256","kid":"k1"}"#;
-        let check = |token: &SecretBytes| checked(ISSUER, "wardroom", token, &signer.keys(), 1_000);
+        let check = |token: &SecretBytes| verify(ISSUER, "wardroom", token, &signer.keys(), 1_000);
         let payload = |issuer: &str, audience: &str, exp: i64| {
             format!(r#"{{"iss":"{issuer}","aud":{audience},"exp":{exp},"repository":"org/app","run":7}}"#)
         };
@@ -371,7 +429,7 @@ mod tests {
         let signed = format!("{}.{}", encoded(r#"{"alg":"HS256","kid":"k1"}"#), encoded(claims));
         let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, b"known to everybody"), signed.as_bytes());
         let token = SecretBytes::new(format!("{signed}.{}", encoded(tag)).into_bytes());
-        assert!(checked(ISSUER, "wardroom", &token, &keys, 1_000).unwrap_err().to_string().starts_with("no key of"));
+        assert!(verify(ISSUER, "wardroom", &token, &keys, 1_000).unwrap_err().to_string().starts_with("no key of"));
     }
 
     #[tokio::test]
@@ -406,7 +464,7 @@ mod tests {
         assert!(claims(&unknown).await.unwrap_err().text.starts_with("no key of"), "it is not asked in vain");
 
         tokio::time::pause();
-        tokio::time::advance(REQUESTS_APART).await;
+        tokio::time::advance(FETCH_INTERVAL_MIN).await;
         tokio::time::resume();
         assert_eq!(claims(&unknown).await.unwrap_err().kind, ErrorKind::NotConnected, "it is asked, and has gone");
         assert!(claims(&good).await.is_ok(), "the keys that it sent stay valid");

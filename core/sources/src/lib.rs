@@ -1,8 +1,9 @@
-//! Reads secret values from outside stores, and creates database logins and service certificates. Vault, `OpenBao`, AWS
-//! and Azure are read one value at a time, and never written to. Databases and a CA for services create new values
-//! instead.
+//! Reads secret values from external stores, and creates database credentials and service certificates. Vault, OpenBao,
+//! AWS and Azure are read one value at a time, and are never written to. Databases and a CA for services create new
+//! values instead.
 //!
-//! A refusal or an empty response is an error, never an empty value, so that the caller keeps the value it has.
+//! A refused request or an empty response is always an error and never an empty value, so that the caller keeps the
+//! value that it already has.
 
 mod aws;
 mod azure;
@@ -33,53 +34,55 @@ pub use definition::{Definition, DefinitionError, Key, Kind, has_login};
 pub use error::SourceError;
 use http_client::HttpClient;
 pub use request::{NewValue, NewValueRequest};
-use request::{SourceRequest, sanitize, split};
+use request::{SourceRequest, sanitize, split_field};
 pub use service_ca::authority;
 use token_cache::TokenCache;
 pub use webhook::{Webhook, WebhookError};
 
-/// The most paths that one list returns.
+/// A source stops listing soon after it has found more than this many paths.
 pub const LISTED_MAX: usize = 1_000;
 
-/// The end of a path whose value is read without a byte order mark and without a newline at its end.
+/// A suffix for the path of a value. It asks for the value without a byte order mark and without a final newline.
+// RENAME: TRIM_SUFFIX
 pub const TRIMMED: &str = "|trim";
 
-/// Removes what editors add to a value: a byte order mark and one newline at the end.
+/// Removes what editors add to a value: a byte order mark and one newline at the end. UTF-16 is converted to UTF-8.
+// RENAME: trim_value
 pub fn trimmed(value: &SecretBytes) -> SecretBytes {
-    let text = saved_text(value.expose());
-    let text = text.as_ref().unwrap_or(value).expose();
-    let line = text.strip_suffix(b"\n").map(|line| line.strip_suffix(b"\r").unwrap_or(line));
-    SecretBytes::new(line.unwrap_or(text).to_vec())
+    let without_mark = saved_text(value.expose());
+    let mut text = without_mark.as_ref().unwrap_or(value).expose();
+    if let Some(line) = text.strip_suffix(b"\n") {
+        text = line.strip_suffix(b"\r").unwrap_or(line);
+    }
+    SecretBytes::new(text.to_vec())
 }
 
-/// A client for all kinds of sources, which caches their tokens.
+/// A client for all kinds of sources. It caches their tokens.
 #[derive(Default)]
 pub struct Sources {
     token_cache: TokenCache,
 }
 
+/// The result of reading from a source.
 pub struct SourceValue {
     pub value: SecretBytes,
-    /// A problem at the source that needs action soon, such as a token that expires. One problem on each line.
+    /// Problems at the source that need action soon, such as a token that is about to expire, one on each line.
+    // RENAME: warnings
     pub remark: String,
 }
 
 impl Sources {
+    /// Prepares a request to a source, with an HTTP client that trusts the source's CAs and masks its credentials.
     fn request<'a>(&'a self, definition: &'a Definition) -> Result<SourceRequest<'a>, SourceError> {
-        Ok(SourceRequest {
-            definition,
-            http: HttpClient::with(
-                definition.get(Key::Roots),
-                definition.get(Key::Certificate).filter(|_| definition.kind == Kind::Vault),
-            )?
-            .masking(definition.secrets()),
-            token_cache: &self.token_cache,
-            is_test: false,
-        })
+        // Only Vault uses this setting as a client certificate. In a CA for services, it holds the CA's own key.
+        let client_certificate = if definition.kind == Kind::Vault { definition.get(Key::Certificate) } else { None };
+        let http = HttpClient::new(definition.get(Key::Roots), client_certificate)?;
+        let http = http.with_masked_secrets(definition.secrets());
+        Ok(SourceRequest { definition, http, token_cache: &self.token_cache, is_test: false })
     }
 
-    /// Reads the value at `path`, or one of its fields with `path#field`. An empty path only tests the login. For a
-    /// source that creates values, only checks whether it could.
+    /// Reads the value at `path`, or one of its fields with `path#field`. An empty path only tests the credentials. For
+    /// a source that creates values, this only checks that it could create one, and returns an empty value.
     pub fn read<'a>(
         &'a self,
         definition: &'a Definition,
@@ -88,47 +91,54 @@ impl Sources {
         Box::pin(async move {
             let request = SourceRequest { is_test: path.is_empty(), ..self.request(definition)? };
             if request.is_test {
-                // A cached token would not test the login.
-                self.token_cache.forget(definition);
+                // With a cached token, the request would not test the credentials.
+                self.token_cache.remove(definition);
             }
-            let (place, field) = split(path);
+
+            let (value_path, field) = split_field(path);
             let value = match definition.kind {
-                Kind::Vault => vault::read(&request, place, field).await?,
-                Kind::AwsSm | Kind::AwsSsm => aws::read(&request, place, field).await?,
-                Kind::AzureKv => azure::read(&request, place, field).await?,
+                Kind::Vault => vault::read(&request, value_path, field).await?,
+                Kind::AwsSm | Kind::AwsSsm => aws::read(&request, value_path, field).await?,
+                Kind::AzureKv => azure::read(&request, value_path, field).await?,
                 Kind::Postgres | Kind::Mariadb => {
-                    let remark = database::check(&request, path).await?.join("\n");
-                    return Ok(SourceValue { value: SecretBytes::default(), remark });
+                    let warnings = database::check(&request, path).await?;
+                    return Ok(SourceValue { value: SecretBytes::default(), remark: warnings.join("\n") });
                 }
-                Kind::Certificate => service_ca::check(path)?,
+                Kind::Certificate => {
+                    service_ca::check_path(path)?;
+                    SecretBytes::default()
+                }
                 Kind::Exec => return Err("a program cannot be called over the network".into()),
             };
-            if value.is_empty() && !path.is_empty() && !definition.kind.makes() {
+            let expects_value = !request.is_test && !definition.kind.makes();
+            if expects_value && value.is_empty() {
                 return Err(SourceError::missing(format!("the value of {} is empty", sanitize(path))));
             }
-            let remark = self.token_cache.end(definition).map(vault::expiry_warning).unwrap_or_default();
-            Ok(SourceValue { value, remark })
+
+            let warning = self.token_cache.expires_at(definition).map(vault::expiry_warning);
+            Ok(SourceValue { value, remark: warning.unwrap_or_default() })
         })
     }
 
-    /// Renews the source's token if it expires soon. Returns after which time it has to be renewed again, because it
-    /// may expire before the next value is read.
+    /// Renews the source's token if that is due, because the token may otherwise expire before the next value is read.
+    /// Returns the time until the next renewal, or `None` if the source needs none.
     pub fn renew<'a>(&'a self, definition: &'a Definition) -> BoxFuture<'a, Result<Option<Duration>, SourceError>> {
         Box::pin(async move {
             match definition.kind {
                 Kind::Vault => vault::renew(&self.request(definition)?).await,
-                // Other sources issue a new token for each login.
+                // Other sources need no renewal, because wardroom can log in to them again at any time.
                 _ => Ok(None),
             }
         })
     }
 
-    /// When the source's login ends, in Unix milliseconds, if its last use has shown that it does.
+    /// When the source's credentials expire, in Unix milliseconds. This is known only if their last use has shown that
+    /// they cannot be renewed indefinitely.
     pub fn credentials_expire_at_ms(&self, definition: &Definition) -> Option<i64> {
-        self.token_cache.end(definition).map(jiff::Timestamp::as_millisecond)
+        self.token_cache.expires_at(definition).map(jiff::Timestamp::as_millisecond)
     }
 
-    /// The paths below a prefix, at most [`LISTED_MAX`].
+    /// Lists the paths below a prefix. If there are more than [`LISTED_MAX`], the list may be incomplete.
     pub fn list<'a>(
         &'a self,
         definition: &'a Definition,
@@ -145,28 +155,30 @@ impl Sources {
         })
     }
 
-    /// Creates a new value, which is valid at once. The previous one stays valid: a certificate until it expires, a
-    /// login until [`Sources::disable_account`].
+    /// Creates a new value, which is valid at once. The previous value stays valid too: a certificate until it expires,
+    /// and database credentials until [`Sources::disable_account`] is called.
+    // RENAME: create_value
     pub fn make<'a>(
         &'a self,
         definition: &'a Definition,
         path: &'a str,
-        order: &'a NewValueRequest<'a>,
+        value_request: &'a NewValueRequest<'a>,
     ) -> BoxFuture<'a, Result<NewValue, SourceError>> {
         Box::pin(async move {
             let request = self.request(definition)?;
             match definition.kind {
-                Kind::Postgres | Kind::Mariadb => database::make(&request, path, order).await,
+                Kind::Postgres | Kind::Mariadb => database::create_credentials(&request, path, value_request).await,
                 Kind::Certificate => {
-                    Ok(NewValue { value: service_ca::issue(definition, path, order.max_age)?, expires_at_ms: None })
+                    let value = service_ca::issue(definition, path, value_request.max_age)?;
+                    Ok(NewValue { value, expires_at_ms: None })
                 }
                 _ => Err("this kind of source cannot create values".into()),
             }
         })
     }
 
-    /// Makes the database refuse new logins of one of the path's [`accounts`], and removes its password. Open sessions
-    /// continue. Succeeds without a change if the account does not exist, or if wardroom has not created it.
+    /// Makes the database refuse new logins to one of the two accounts of a path, and removes its password. Open
+    /// sessions continue. Succeeds without a change if the account does not exist, or belongs to somebody else.
     pub fn disable_account<'a>(
         &'a self,
         definition: &'a Definition,
@@ -176,8 +188,8 @@ impl Sources {
         Box::pin(async move { database::disable(&self.request(definition)?, path, account).await })
     }
 
-    /// Ends the sessions of a disabled account, waits until they are gone, and returns their number. Fails if the
-    /// account can log in, or if a session may be left.
+    /// Ends the sessions of a disabled account, waits until they are gone, and returns how many there were. Fails if
+    /// the account can log in, or if one of its sessions may still be open.
     pub fn end_sessions<'a>(
         &'a self,
         definition: &'a Definition,
@@ -187,7 +199,8 @@ impl Sources {
         Box::pin(async move { database::end_sessions(&self.request(definition)?, path, account).await })
     }
 
-    /// Whether the database accepts the credentials in a value. Fails if the database does not tell.
+    /// Tests whether the database accepts the credentials in a value. Fails if the database neither accepts nor rejects
+    /// them, for example because it is unreachable.
     pub fn can_log_in<'a>(
         &'a self,
         definition: &'a Definition,

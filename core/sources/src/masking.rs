@@ -1,40 +1,50 @@
-//! Removes a source's login from its error responses, because operators read these, and some servers repeat the
-//! request.
+//! Removes a source's credentials from its error responses. Operators read these errors, and some servers repeat the
+//! request in them.
 
 use http::HeaderMap;
 use serde_json::Value;
 use wardroom_keys::SecretBytes;
 use zeroize::Zeroizing;
 
-use crate::http_client::encoded;
+use crate::http_client::percent_encode_path;
 
-/// The headers with a token that the source has issued, which its definition does not have.
+/// The request headers that can carry a token. A token that the source has issued is not part of its definition, so it
+/// can be found only here.
 const TOKEN_HEADERS: [&str; 3] = ["x-vault-token", "authorization", "x-amz-security-token"];
-/// A shorter text is a part of ordinary words.
-const SHORTEST: usize = 4;
+/// A secret with fewer bytes is not masked, because it would also match parts of ordinary words.
+const MASKED_BYTES_MIN: usize = 4;
 const MASK: &str = "***";
 
-pub(crate) fn tokens(headers: &HeaderMap) -> Vec<Zeroizing<String>> {
-    let values = TOKEN_HEADERS.iter().filter_map(|name| headers.get(*name)?.to_str().ok());
-    // Without a scheme such as `Bearer`.
-    values.filter_map(|value| value.rsplit(' ').next()).map(|token| Zeroizing::new(token.to_owned())).collect()
+/// Returns the tokens in the headers of a request, each without a leading scheme such as `Bearer`.
+pub(crate) fn tokens_in_headers(headers: &HeaderMap) -> Vec<Zeroizing<String>> {
+    let mut tokens = Vec::new();
+    for name in TOKEN_HEADERS {
+        if let Some(value) = headers.get(name)
+            && let Ok(value) = value.to_str()
+            && let Some(token) = value.rsplit(' ').next()
+        {
+            tokens.push(Zeroizing::new(token.to_owned()));
+        }
+    }
+    tokens
 }
 
-/// Masks the secrets in the texts of a JSON response. Errors never quote a response in another format.
-pub(crate) fn masked(body: SecretBytes, secrets: &[Zeroizing<String>]) -> SecretBytes {
+/// Masks the secrets in all strings of a JSON response, also where they are percent-encoded. A response in another
+/// format is returned unchanged, because the errors of a source never quote it.
+pub(crate) fn mask_secrets(body: SecretBytes, secrets: &[Zeroizing<String>]) -> SecretBytes {
     let Ok(mut response) = serde_json::from_slice::<Value>(body.expose()) else { return body };
-    for secret in secrets.iter().filter(|secret| secret.len() >= SHORTEST) {
-        mask(&mut response, secret);
-        mask(&mut response, &Zeroizing::new(encoded(secret)));
+    for secret in secrets.iter().filter(|secret| secret.len() >= MASKED_BYTES_MIN) {
+        mask_in_strings(&mut response, secret);
+        mask_in_strings(&mut response, &Zeroizing::new(percent_encode_path(secret)));
     }
     SecretBytes::new(response.to_string().into_bytes())
 }
 
-fn mask(value: &mut Value, secret: &str) {
+fn mask_in_strings(value: &mut Value, secret: &str) {
     match value {
         Value::String(text) => *text = text.replace(secret, MASK),
-        Value::Array(values) => values.iter_mut().for_each(|value| mask(value, secret)),
-        Value::Object(fields) => fields.values_mut().for_each(|value| mask(value, secret)),
+        Value::Array(values) => values.iter_mut().for_each(|value| mask_in_strings(value, secret)),
+        Value::Object(fields) => fields.values_mut().for_each(|value| mask_in_strings(value, secret)),
         Value::Null | Value::Bool(_) | Value::Number(_) => {}
     }
 }

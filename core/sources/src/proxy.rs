@@ -1,4 +1,4 @@
-//! Chooses the proxy that the environment names for an address, and opens a tunnel through it.
+//! Finds the proxy that the environment sets for an address, and opens a tunnel through it.
 
 use std::error::Error;
 use std::io;
@@ -13,46 +13,73 @@ use tower::{ServiceExt, service_fn};
 use crate::SourceError;
 use crate::http_client::{self, is_local};
 
-/// Reads the environment like curl, which accepts `http_proxy` only in lower case. A proxy that cannot be used is an
-/// error, so that no request goes around it.
-pub(crate) fn of(address: &Uri, variable: &dyn Fn(&str) -> Option<String>) -> Result<Option<Intercept>, SourceError> {
-    let set = |names: &[&str]| names.iter().find_map(|name| variable(name)).filter(|text| !text.is_empty());
-    let is_secure = address.scheme_str() == Some("https");
-    let names: &[&str] = if is_secure { &["https_proxy", "HTTPS_PROXY"] } else { &["http_proxy"] };
-    let Some(proxy) = set(names) else { return Ok(None) };
-    // The matcher ends the login at the first `@`, which may belong to the password.
-    let proxy = proxy.replacen('@', "%40", proxy.matches('@').count().saturating_sub(1));
-    // It also knows neither blanks nor brackets in this list, and its `*` covers only names.
-    let direct = set(&["no_proxy", "NO_PROXY"]).unwrap_or_default().replace(' ', ",").replace(['[', ']'], "");
-    let direct = if direct.split(',').any(|entry| entry == "*") { "*,0.0.0.0/0,::/0".to_owned() } else { direct };
-    let through = |proxy: &str, direct: &str| Matcher::builder().all(proxy).no(direct).build().intercept(address);
-    if address.host().is_some_and(is_local) || through("http://proxy", &direct).is_none() {
+/// Returns the proxy for an address, or `None` if the request goes directly to the server. The environment is read as
+/// curl reads it, which accepts `http_proxy` only in lower case. A proxy that cannot be used is an error, so that no
+/// request bypasses it.
+pub(crate) fn find(
+    address: &Uri,
+    read_variable: &dyn Fn(&str) -> Option<String>,
+) -> Result<Option<Intercept>, SourceError> {
+    let is_https = address.scheme_str() == Some("https");
+    let variable_names: &[&str] = if is_https { &["https_proxy", "HTTPS_PROXY"] } else { &["http_proxy"] };
+    let proxy_url = variable_names.iter().find_map(|name| read_variable(name)).unwrap_or_default();
+    if proxy_url.is_empty() {
         return Ok(None);
     }
-    match through(&proxy, "") {
+
+    let no_proxy = ["no_proxy", "NO_PROXY"].into_iter().find_map(read_variable).unwrap_or_default();
+    if address.host().is_some_and(is_local) || is_excluded(address, &no_proxy) {
+        return Ok(None);
+    }
+
+    match Matcher::builder().all(escape_at_signs(&proxy_url)).build().intercept(address) {
         Some(proxy) if proxy.uri().scheme_str() == Some("http") => Ok(Some(proxy)),
-        Some(_) => Err(format!("{} is not an http:// proxy; no other kind is supported", names[0]).into()),
-        None => Err(format!("{} is not the address of a proxy", names[0]).into()),
+        Some(_) => Err(format!("{} is not an http:// proxy; no other kind is supported", variable_names[0]).into()),
+        None => Err(format!("{} is not the address of a proxy", variable_names[0]).into()),
     }
 }
 
+/// Whether the value of `no_proxy` lists this address.
+fn is_excluded(address: &Uri, no_proxy: &str) -> bool {
+    // Unlike curl, hyper's matcher accepts neither spaces as separators nor brackets around IPv6 addresses.
+    let mut exclusions = no_proxy.replace(' ', ",").replace(['[', ']'], "");
+    if exclusions.split(',').any(|entry| entry == "*") {
+        // For hyper's matcher, `*` covers only host names, so all IP addresses are added.
+        "*,0.0.0.0/0,::/0".clone_into(&mut exclusions);
+    }
+    // The matcher needs a valid proxy to test its exclusions, but it does not matter which one.
+    Matcher::builder().all("http://proxy").no(exclusions).build().intercept(address).is_none()
+}
+
+/// Escapes every `@` in a proxy's URL except the last. hyper's matcher would end the credentials at the first `@`,
+/// which may be a part of the password.
+fn escape_at_signs(proxy_url: &str) -> String {
+    let count_in_credentials = proxy_url.matches('@').count().saturating_sub(1);
+    proxy_url.replacen('@', "%40", count_in_credentials)
+}
+
+/// Opens a connection to the proxy itself.
 pub(crate) async fn connect(proxy: &Uri) -> Result<TcpStream, SourceError> {
     http_client::connect(proxy.host().unwrap_or_default(), http_client::port_of(proxy, 80)?).await
 }
 
+/// Opens a connection to `address` through the proxy, with an HTTP `CONNECT` request.
 pub(crate) async fn tunnel(proxy: &Intercept, address: &Uri) -> Result<TcpStream, SourceError> {
     let connector = service_fn(|proxy: Uri| async move { Ok::<_, io::Error>(TokioIo::new(connect(&proxy).await?)) });
     let mut tunnel = Tunnel::new(proxy.uri().clone(), connector);
-    if let Some(login) = proxy.basic_auth() {
-        tunnel = tunnel.with_auth(login.clone());
+    if let Some(credentials) = proxy.basic_auth() {
+        tunnel = tunnel.with_auth(credentials.clone());
     }
-    let opened = tunnel.oneshot(address.clone()).await;
-    opened.map(TokioIo::into_inner).map_err(|error| {
-        let why = error.source().map_or_else(|| error.to_string(), ToString::to_string);
-        let proxy = proxy.uri().host().unwrap_or_default();
-        let host = address.host().unwrap_or_default();
-        SourceError::unavailable(format!("the proxy {proxy} cannot connect to {host}: {why}"))
-    })
+
+    match tunnel.oneshot(address.clone()).await {
+        Ok(stream) => Ok(stream.into_inner()),
+        Err(error) => {
+            let cause = error.source().unwrap_or(&error);
+            let proxy_host = proxy.uri().host().unwrap_or_default();
+            let host = address.host().unwrap_or_default();
+            Err(SourceError::unavailable(format!("the proxy {proxy_host} cannot connect to {host}: {cause}")))
+        }
+    }
 }
 
 #[cfg(test)]
@@ -64,18 +91,21 @@ mod tests {
 
     use super::*;
 
+    /// The URL of the proxy for a host, in an environment that has only these variables.
+    fn proxy_for(host: &str, is_secure: bool, variables: &[(&str, &str)]) -> Result<Option<String>, SourceError> {
+        let read_variable = |name: &str| {
+            let (_, value) = variables.iter().find(|(variable, _)| *variable == name)?;
+            Some((*value).to_owned())
+        };
+        let address = format!("{}://{host}/", if is_secure { "https" } else { "http" });
+        let proxy = find(&address.parse().unwrap(), &read_variable)?;
+        Ok(proxy.map(|proxy| proxy.uri().to_string()))
+    }
+
     #[test]
     fn the_proxy_is_read_from_the_environment() {
-        let of = |host: &str, is_secure: bool, set: &[(&str, &str)]| {
-            let variable = |name: &str| {
-                let mut set = set.iter();
-                set.find(|(known, _)| *known == name).map(|(_, value)| (*value).to_owned())
-            };
-            let address = format!("{}://{host}/", if is_secure { "https" } else { "http" });
-            of(&address.parse().unwrap(), &variable).map(|proxy| proxy.map(|proxy| proxy.uri().to_string()))
-        };
         let one = ("HTTPS_PROXY", "proxy:3128");
-        assert_eq!(of("vault.corp", true, &[one]), Ok(Some("http://proxy:3128/".into())));
+        assert_eq!(proxy_for("vault.corp", true, &[one]), Ok(Some("http://proxy:3128/".into())));
         for (host, is_secure, direct) in [
             ("127.0.0.1", true, ""),
             ("vault.corp", false, ""),
@@ -89,7 +119,7 @@ mod tests {
             ("[fd00::1]", true, "corp fd00::/8"),
             ("[fd00::1]", true, "[fd00::1]"),
         ] {
-            assert_eq!(of(host, is_secure, &[one, ("NO_PROXY", direct)]), Ok(None), "{host} {direct}");
+            assert_eq!(proxy_for(host, is_secure, &[one, ("NO_PROXY", direct)]), Ok(None), "{host} {direct}");
         }
         for (host, direct) in [
             ("vault.corp", "orp"),
@@ -100,12 +130,12 @@ mod tests {
             ("10.1.2.3", "::/0"),
             ("[fe00::1]", "fd00::/8"),
         ] {
-            let proxy = of(host, true, &[one, ("NO_PROXY", direct)]);
+            let proxy = proxy_for(host, true, &[one, ("NO_PROXY", direct)]);
             assert!(proxy.is_ok_and(|proxy| proxy.is_some()), "{host} {direct}");
         }
-        assert!(of("vault.corp", true, &[("https_proxy", "socks5://p")]).is_err());
-        assert!(of("vault.corp", true, &[("https_proxy", "ftp://p")]).is_err());
-        assert_eq!(of("vault.corp", true, &[("https_proxy", "socks5://p"), ("no_proxy", "corp")]), Ok(None));
+        assert!(proxy_for("vault.corp", true, &[("https_proxy", "socks5://p")]).is_err());
+        assert!(proxy_for("vault.corp", true, &[("https_proxy", "ftp://p")]).is_err());
+        assert_eq!(proxy_for("vault.corp", true, &[("https_proxy", "socks5://p"), ("no_proxy", "corp")]), Ok(None));
     }
 
     #[tokio::test]
@@ -117,7 +147,7 @@ mod tests {
             ("p@ss", "407 Proxy Authentication Required", Err("proxy authorization required")),
         ] {
             let named = format!("http://ada:{password}@{}", listener.local_addr().unwrap());
-            let proxy = of(&address, &|name| (name == "https_proxy").then(|| named.clone())).unwrap().unwrap();
+            let proxy = find(&address, &|name| (name == "https_proxy").then(|| named.clone())).unwrap().unwrap();
             let server = async {
                 let mut stream = BufReader::new(listener.accept().await.unwrap().0);
                 let mut request = String::new();

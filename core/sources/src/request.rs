@@ -1,4 +1,4 @@
-//! Defines what every kind of source is asked, and helps to read its paths and to quote its answers.
+//! Defines the requests that all kinds of sources receive, and has helpers for their paths and their error messages.
 
 use std::time::Duration;
 
@@ -8,37 +8,43 @@ use crate::definition::Definition;
 use crate::http_client::HttpClient;
 use crate::token_cache::TokenCache;
 
+/// A value that a source has created.
 pub struct NewValue {
     pub value: SecretBytes,
-    /// When the database begins to refuse the password, in Unix milliseconds. A certificate contains its own date.
+    /// When the database begins to refuse the password, in Unix milliseconds. This is `None` if the password does not
+    /// expire, and for a certificate, which contains its own expiry date.
     pub expires_at_ms: Option<i64>,
 }
 
+/// What a source needs to know to create a new value for a secret.
 pub struct NewValueRequest<'a> {
-    /// The secret's current value.
+    /// The secret's current value, if it has one.
     pub current: Option<&'a SecretBytes>,
-    /// Random bytes for the new value.
+    /// Random bytes from which a new password is built.
+    // RENAME: random_bytes
     pub fresh: &'a [u8; 20],
-    /// The age at which the value is replaced.
+    /// The age at which the secret's value is rotated.
     pub max_age: Duration,
 }
 
+/// Everything that is needed to contact one source.
 pub(crate) struct SourceRequest<'a> {
     pub(crate) definition: &'a Definition,
     pub(crate) http: HttpClient,
     pub(crate) token_cache: &'a TokenCache,
-    /// Whether only the login is tested.
+    /// Whether the request only tests the source's credentials, and reads no value.
     pub(crate) is_test: bool,
 }
 
-pub(crate) fn split(path: &str) -> (&str, Option<&str>) {
+/// Splits `path#field` into the path and the field.
+pub(crate) fn split_field(path: &str) -> (&str, Option<&str>) {
     match path.rsplit_once('#') {
         Some((path, field)) => (path, Some(field)),
         None => (path, None),
     }
 }
 
-/// Formats outside text for a message: one line of limited length.
+/// Makes external text safe for a message: escapes everything but printable ASCII, and keeps at most 200 characters.
 pub(crate) fn sanitize(text: &str) -> String {
     let mut line = String::new();
     for character in text.chars().take(200) {
@@ -47,7 +53,7 @@ pub(crate) fn sanitize(text: &str) -> String {
             _ => line.extend(character.escape_default()),
         }
     }
-    // Every character is ASCII now, so the text can be cut anywhere.
+    // The escaped text is pure ASCII, so truncating it cannot split a character.
     line.truncate(200);
     line
 }

@@ -11,10 +11,10 @@ use zeroize::Zeroizing;
 
 use crate::{Definition, Key, Kind, Sources};
 
-/// Text that a request must contain, the status, and the response.
+/// One request and its response: text that the request must contain, the response's status, and the response's body.
 pub(crate) type Exchange = (&'static str, u16, &'static str);
 
-/// Reads from a local server with these responses, one connection for each.
+/// Reads a value from a local server that sends these responses, each over its own connection.
 async fn read_from_server(
     kind: Kind,
     settings: &[(Key, &str)],
@@ -24,7 +24,7 @@ async fn read_from_server(
     let (definition, server) = start_server(kind, settings, exchanges).await;
     let value = Sources::default().read(&definition, path).await;
     server.await.unwrap();
-    value.map(|found| String::from_utf8(found.value.expose().to_vec()).unwrap()).map_err(|error| error.text)
+    value.map(|result| String::from_utf8(result.value.expose().to_vec()).unwrap()).map_err(|error| error.text)
 }
 
 async fn list_from_server(
@@ -49,6 +49,19 @@ fn refusal_of_name(request: &str) -> Option<(u16, &'static str)> {
     (name.contains('/') && !name.starts_with('/')).then_some((400, refused))
 }
 
+/// Whether these bytes contain the headers and the whole body of an HTTP request.
+fn is_complete_request(request: &[u8]) -> bool {
+    let text = String::from_utf8_lossy(request).to_lowercase();
+    let Some((head, body)) = text.split_once("\r\n\r\n") else {
+        return false;
+    };
+    match head.lines().find_map(|line| line.strip_prefix("content-length: ")) {
+        Some(length) => body.len() >= length.parse().unwrap(),
+        None => true,
+    }
+}
+
+/// Starts a local server that expects these exchanges in order. Returns a source that points to it, and its task.
 pub(crate) async fn start_server(
     kind: Kind,
     settings: &[(Key, &str)],
@@ -60,15 +73,7 @@ pub(crate) async fn start_server(
         for (expected, status, body) in exchanges {
             let (mut stream, _) = listener.accept().await.unwrap();
             let mut request = Vec::new();
-            let is_whole = |request: &[u8]| {
-                let text = String::from_utf8_lossy(request).to_lowercase();
-                let Some((head, body)) = text.split_once("\r\n\r\n") else {
-                    return false;
-                };
-                let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
-                body.len() >= length.map_or(0, |length| length.parse().unwrap())
-            };
-            while !is_whole(&request) {
+            while !is_complete_request(&request) {
                 assert!(stream.read_buf(&mut request).await.unwrap() > 0, "the request is whole");
             }
             let request = String::from_utf8(request).unwrap();
@@ -124,8 +129,8 @@ async fn a_login_with_few_rights_can_still_read() {
     assert_eq!(read_from_server(Kind::Vault, TOKEN, "secret/data/app#pw", exchanges).await, Ok("x".into()));
 }
 
-/// `OpenBao` refuses an invalid token with the words for a missing permission, as `fetchACLTokenEntryAndEntity` in its
-/// `vault/request_handling.go` shows. It does so at every path, also at those that all valid tokens may read.
+/// OpenBao refuses an invalid token with the same message as a missing permission (see `fetchACLTokenEntryAndEntity` in
+/// its `vault/request_handling.go`). It does so at every path, also at those that all valid tokens may read.
 #[tokio::test]
 async fn an_invalid_token_of_openbao_is_not_a_missing_permission() {
     let invalid = &[("lookup-self", 403, FORBIDDEN), ("GET /v1/sys/internal/ui/mounts ", 403, FORBIDDEN)];

@@ -1,5 +1,6 @@
-//! Issues certificates to services, from a CA that admits no node.
+//! Issues certificates to services. Their CA is separate from the cluster's CA, so they never admit a node.
 
+use std::fmt::Display;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -15,83 +16,105 @@ use zeroize::Zeroizing;
 
 use crate::{Definition, Key, Kind, SourceError, sanitize};
 
-/// Ten years.
-const AUTHORITY_LIFETIME: Duration = Duration::from_secs(10 * 365 * 86_400);
-/// Certificates begin this long in the past, because programs' clocks may be behind.
+/// A new CA is valid for ten years.
+const CA_LIFETIME: Duration = Duration::from_secs(10 * 365 * 86_400);
+/// Certificates are valid from this long before they are issued, because the clocks of other machines may be behind.
 const BACKDATE: Duration = Duration::from_secs(3_600);
 
-fn params(name: &str, life: Duration) -> CertificateParams {
+/// The parameters that the certificates of the CA and of services have in common.
+fn certificate_params(common_name: &str, lifetime: Duration) -> CertificateParams {
     let mut params = CertificateParams::default();
     let now = OffsetDateTime::now_utc();
     params.not_before = now - BACKDATE;
-    params.not_after = now + life;
+    params.not_after = now + lifetime;
     params.distinguished_name = rcgen::DistinguishedName::new();
-    params.distinguished_name.push(DnType::CommonName, name);
+    params.distinguished_name.push(DnType::CommonName, common_name);
     params.use_authority_key_identifier_extension = true;
     params
 }
 
-/// Creates a CA, and returns its certificate and key in PEM.
+/// Creates a CA for services, and returns its certificate followed by its private key, in PEM.
+// RENAME: create_service_ca
 pub fn authority(name: &str) -> Result<Zeroizing<String>, rcgen::Error> {
     let key = KeyPair::generate()?;
-    let mut params = params(&format!("{name} (services)"), AUTHORITY_LIFETIME);
+    let mut params = certificate_params(&format!("{name} (services)"), CA_LIFETIME);
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    let certificate = params.self_signed(&key)?.pem();
-    let key = Zeroizing::new(key.serialize_pem());
-    Ok(Zeroizing::new(format!("{certificate}{}", key.as_str())))
+
+    let certificate_pem = params.self_signed(&key)?.pem();
+    let key_pem = Zeroizing::new(key.serialize_pem());
+    Ok(Zeroizing::new(format!("{certificate_pem}{}", key_pem.as_str())))
 }
 
-/// The CA's certificate without its key, for clients of the services.
-pub(crate) fn root(definition: &Definition) -> Option<String> {
-    let with_key = definition.get(Key::Certificate).filter(|_| definition.kind == Kind::Certificate)?;
-    with_key.split("-----BEGIN PRIVATE KEY").next().map(str::to_owned)
+/// Returns the CA's certificate without its private key, or `None` if the source is not a CA for services.
+pub(crate) fn ca_certificate(definition: &Definition) -> Option<String> {
+    if definition.kind != Kind::Certificate {
+        return None;
+    }
+    let certificate_and_key = definition.get(Key::Certificate)?;
+    certificate_and_key.split("-----BEGIN PRIVATE KEY").next().map(str::to_owned)
 }
 
-/// Parses names and addresses, separated by commas.
-fn names(path: &str) -> Result<Vec<String>, SourceError> {
+/// Parses the path of a certificate, which lists its host names and IP addresses, separated by commas.
+fn parse_names(path: &str) -> Result<Vec<String>, SourceError> {
     let names: Vec<String> = path.split(',').map(|name| name.trim().to_owned()).collect();
-    let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"-._*".contains(&byte);
-    let is_name = |name: &String| !name.is_empty() && (name.bytes().all(fits) || name.parse::<IpAddr>().is_ok());
-    match names.iter().find(|name| !is_name(name)) {
-        None => Ok(names),
-        Some(wrong) => Err(format!(
+    if let Some(invalid_name) = names.iter().find(|name| !is_host_name_or_ip(name)) {
+        return Err(format!(
             "'{}' is not a valid host name or IP address; use a list such as db.example.org,10.0.0.5",
-            sanitize(wrong)
+            sanitize(invalid_name)
         )
-        .into()),
+        .into());
     }
+    Ok(names)
 }
 
-pub(crate) fn check(path: &str) -> Result<SecretBytes, SourceError> {
+fn is_host_name_or_ip(name: &str) -> bool {
+    let is_host_name =
+        !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._*".contains(&byte));
+    is_host_name || name.parse::<IpAddr>().is_ok()
+}
+
+/// Checks that a certificate could be issued for the names in a path. An empty path only tests the source, and passes.
+pub(crate) fn check_path(path: &str) -> Result<(), SourceError> {
     if !path.is_empty() {
-        names(path)?;
+        parse_names(path)?;
     }
-    Ok(SecretBytes::default())
+    Ok(())
 }
 
-/// Issues a certificate. Returns one PEM file with its key, the certificate and the CA's certificate. It is valid for
-/// twice its maximum age, or until the CA expires.
+/// Issues a certificate for the names in `path`. It is valid for twice `max_age`, but not longer than the CA. Returns
+/// one PEM file with the new private key, the new certificate and the CA's certificate.
 pub(crate) fn issue(definition: &Definition, path: &str, max_age: Duration) -> Result<SecretBytes, SourceError> {
-    let names = names(path)?;
-    let with_key = definition.need(Key::Certificate)?;
-    let failed = |error: rcgen::Error| format!("cannot issue the certificate: {error}");
-    let key = PrivateKeyDer::from_pem_slice(with_key.as_bytes()).map_err(|_| "its CA has no key")?;
-    let issuer = Issuer::from_ca_cert_pem(with_key, KeyPair::try_from(&key).map_err(failed)?).map_err(failed)?;
-    let mut params = params(&names[0], max_age.saturating_mul(2));
-    let (_, own) = parse_x509_pem(with_key.as_bytes()).map_err(|_| "its CA has no certificate")?;
-    let ca_end = own.parse_x509().map_err(|_| "its CA has no certificate")?.validity().not_after.to_datetime();
-    params.not_after = params.not_after.min(ca_end);
-    let subjects = CertificateParams::new(names).map_err(failed)?.subject_alt_names;
-    params.subject_alt_names = subjects;
+    let names = parse_names(path)?;
+    let ca_pem = definition.need(Key::Certificate)?;
+    let ca_key = PrivateKeyDer::from_pem_slice(ca_pem.as_bytes()).map_err(|_| "its CA has no key")?;
+    let ca_key_pair = KeyPair::try_from(&ca_key).map_err(issue_error)?;
+    let issuer = Issuer::from_ca_cert_pem(ca_pem, ca_key_pair).map_err(issue_error)?;
+
+    let mut params = certificate_params(&names[0], max_age.saturating_mul(2));
+    let ca_expires_at = expiry_date(ca_pem).ok_or("its CA has no certificate")?;
+    params.not_after = params.not_after.min(ca_expires_at);
+    params.subject_alt_names = CertificateParams::new(names).map_err(issue_error)?.subject_alt_names;
     params.is_ca = IsCa::ExplicitNoCa;
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-    let own = KeyPair::generate().map_err(failed)?;
-    let certificate = params.signed_by(&own, &issuer).map_err(failed)?.pem();
-    let own = Zeroizing::new(own.serialize_pem());
-    let root = root(definition).unwrap_or_default();
-    Ok(SecretBytes::new([own.as_str(), &certificate, &root].concat().into_bytes()))
+
+    let key = KeyPair::generate().map_err(issue_error)?;
+    let certificate_pem = params.signed_by(&key, &issuer).map_err(issue_error)?.pem();
+    let key_pem = Zeroizing::new(key.serialize_pem());
+    let ca_certificate_pem = ca_certificate(definition).unwrap_or_default();
+    Ok(SecretBytes::new([key_pem.as_str(), &certificate_pem, &ca_certificate_pem].concat().into_bytes()))
+}
+
+/// When the certificate at the start of a PEM text expires. Returns `None` if the text does not start with one.
+fn expiry_date(pem: &str) -> Option<OffsetDateTime> {
+    let (_, block) = parse_x509_pem(pem.as_bytes()).ok()?;
+    let certificate = block.parse_x509().ok()?;
+    Some(certificate.validity().not_after.to_datetime())
+}
+
+fn issue_error(cause: impl Display) -> String {
+    format!("cannot issue the certificate: {cause}")
 }
 
 #[cfg(test)]
@@ -113,10 +136,10 @@ mod tests {
         definition.set(Key::Certificate, authority("web").unwrap());
         let root = definition.root().unwrap();
         let day = Duration::from_secs(86_400);
-        let made = issue(&definition, "db.example.org, 10.0.0.5", day).unwrap();
-        let chain: Vec<_> = CertificateDer::pem_slice_iter(made.expose()).collect::<Result<_, _>>().unwrap();
+        let issued_pem = issue(&definition, "db.example.org, 10.0.0.5", day).unwrap();
+        let chain: Vec<_> = CertificateDer::pem_slice_iter(issued_pem.expose()).collect::<Result<_, _>>().unwrap();
         assert_eq!(chain.len(), 2);
-        PrivateKeyDer::from_pem_slice(made.expose()).unwrap();
+        PrivateKeyDer::from_pem_slice(issued_pem.expose()).unwrap();
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_slice(root.as_bytes()).unwrap()).unwrap();
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());

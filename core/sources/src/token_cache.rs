@@ -1,4 +1,4 @@
-//! Caches the tokens that sources hand out, until they expire.
+//! Caches the tokens that sources issue, so that not every request has to log in.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -13,55 +13,68 @@ use crate::Definition;
 
 pub(crate) type Token = Zeroizing<String>;
 
-struct Known {
+struct CachedToken {
     token: Token,
-    until: Instant,
-    /// When the token ends, if it cannot be renewed for ever.
-    end: Option<Timestamp>,
+    /// When the cache stops returning the token.
+    cached_until: Instant,
+    /// When the token expires for good. This is set only for a token that cannot be renewed indefinitely.
+    expires_at: Option<Timestamp>,
 }
 
-/// The key is the digest of the definition, so that another login gets another token.
-#[derive(Default)]
-pub(crate) struct TokenCache(Mutex<BTreeMap<[u8; 32], Known>>);
+/// The digest of a source's definition. A source whose credentials have changed therefore never gets its old token.
+type CacheKey = [u8; 32];
 
-fn id(definition: &Definition) -> [u8; 32] {
+fn cache_key(definition: &Definition) -> CacheKey {
     Sha256::digest(definition.to_bytes().expose()).into()
 }
 
+#[derive(Default)]
+pub(crate) struct TokenCache(Mutex<BTreeMap<CacheKey, CachedToken>>);
+
 impl TokenCache {
-    fn known(&self) -> MutexGuard<'_, BTreeMap<[u8; 32], Known>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<CacheKey, CachedToken>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Returns the cached token of a source. Also removes the outdated tokens of all sources.
     pub(crate) fn get(&self, definition: &Definition) -> Option<Token> {
-        let mut known = self.known();
-        known.retain(|_, known| known.until > Instant::now());
-        known.get(&id(definition)).map(|known| known.token.clone())
+        let mut entries = self.lock();
+        entries.retain(|_, entry| entry.cached_until > Instant::now());
+        entries.get(&cache_key(definition)).map(|entry| entry.token.clone())
     }
 
+    /// How much longer the source's token stays in the cache.
     pub(crate) fn time_left(&self, definition: &Definition) -> Option<Duration> {
-        let known = self.known();
-        known.get(&id(definition)).map(|known| known.until.saturating_duration_since(Instant::now()))
+        let entries = self.lock();
+        let entry = entries.get(&cache_key(definition))?;
+        Some(entry.cached_until.saturating_duration_since(Instant::now()))
     }
 
-    pub(crate) fn end(&self, definition: &Definition) -> Option<Timestamp> {
-        self.known().get(&id(definition))?.end
+    /// When the source's token expires for good, if it cannot be renewed indefinitely.
+    pub(crate) fn expires_at(&self, definition: &Definition) -> Option<Timestamp> {
+        self.lock().get(&cache_key(definition))?.expires_at
     }
 
-    /// Caches a token for its lifetime, less a reserve.
-    pub(crate) fn keep(&self, definition: &Definition, token: &Token, life: Duration, end: Option<Timestamp>) {
-        let known = Known { token: token.clone(), until: Instant::now() + life / 4 * 3, end };
-        self.known().insert(id(definition), known);
+    /// Caches a token for three quarters of its lifetime, so that it is replaced or renewed before it expires.
+    pub(crate) fn insert(
+        &self,
+        definition: &Definition,
+        token: &Token,
+        lifetime: Duration,
+        expires_at: Option<Timestamp>,
+    ) {
+        let entry = CachedToken { token: token.clone(), cached_until: Instant::now() + lifetime / 4 * 3, expires_at };
+        self.lock().insert(cache_key(definition), entry);
     }
 
-    /// Limits how much longer the token is used.
-    pub(crate) fn shorten(&self, definition: &Definition, life: Duration) {
-        if let Some(known) = self.known().get_mut(&id(definition)) {
-            known.until = known.until.min(Instant::now() + life);
+    /// Makes the source's token leave the cache after `time_left` at the latest.
+    pub(crate) fn limit_time_left(&self, definition: &Definition, time_left: Duration) {
+        if let Some(entry) = self.lock().get_mut(&cache_key(definition)) {
+            entry.cached_until = entry.cached_until.min(Instant::now() + time_left);
         }
     }
 
-    pub(crate) fn forget(&self, definition: &Definition) {
-        self.known().remove(&id(definition));
+    pub(crate) fn remove(&self, definition: &Definition) {
+        self.lock().remove(&cache_key(definition));
     }
 }

@@ -1,5 +1,5 @@
-//! Reads secrets from Vault or OpenBao, logged in by token, AppRole or certificate. Supports both versions of the KV
-//! store.
+//! Reads secrets from Vault or OpenBao. A source logs in with a token, an AppRole or a client certificate. Both
+//! versions of the KV store are supported.
 
 use std::io::ErrorKind;
 use std::time::Duration;
@@ -14,26 +14,28 @@ use wardroom_keys::SecretBytes;
 use zeroize::Zeroizing;
 
 use crate::field::pick_field;
-use crate::http_client::{HttpResponse, encoded};
+use crate::http_client::{HttpResponse, percent_encode_path};
 use crate::token_cache::Token;
 use crate::{Key, LISTED_MAX, SourceError, SourceRequest, sanitize};
 
-/// How often a plain token is checked and renewed. The next request may come a day later, or just before the token
-/// expires.
+/// The longest time for which a token that is stored in the source is used without being checked and renewed. Reads
+/// alone would not keep it alive, because the next read may come a day later.
 const TOKEN_CHECK_INTERVAL: Duration = Duration::from_secs(300);
-/// How long a token is used after it was refused a path. Its role may get the permission meanwhile.
-const REFUSED_TOKEN_LIFETIME: Duration = Duration::from_secs(3_600);
-/// A token that expires within this time and cannot be renewed is reported.
-const EXPIRY_WARNING: Duration = Duration::from_secs(7 * 86_400);
+/// How much longer a token stays cached after Vault has denied it access to a path. If an admin gives the missing
+/// permission to the token's role, only a new token may get it.
+const DENIED_TOKEN_LIFETIME: Duration = Duration::from_secs(3_600);
+/// The operator is warned this long before a token expires that cannot be renewed.
+const EXPIRY_WARNING_PERIOD: Duration = Duration::from_secs(7 * 86_400);
 
+/// The envelope around the payload of most responses.
 #[derive(Deserialize)]
 struct Data<T> {
     data: T,
 }
 
-/// A response of KV version 2. A deleted version has metadata, no data and status 404.
+/// A secret in a KV version 2 store. For a deleted version, Vault sends the metadata without data, and the status 404.
 #[derive(Deserialize)]
-struct Versioned {
+struct VersionedSecret {
     data: Option<Box<RawValue>>,
     #[serde(default)]
     metadata: Metadata,
@@ -47,6 +49,7 @@ struct Metadata {
     destroyed: bool,
 }
 
+/// Vault's description of the secrets engine that serves a path.
 #[derive(Deserialize)]
 struct Mount {
     path: String,
@@ -60,8 +63,51 @@ struct MountOptions {
     version: Option<String>,
 }
 
+impl Mount {
+    /// The version of the KV store, or `None` if it is not a number. A store that states no version has version 1.
+    fn kv_version(&self) -> Option<u8> {
+        match &self.options {
+            Some(MountOptions { version: Some(version) }) => version.parse().ok(),
+            _ => Some(1),
+        }
+    }
+}
+
+/// The KV store that contains a path.
+struct Store<'p> {
+    /// The first part of the path, at which the store is mounted.
+    mount_path: &'p str,
+    /// The version of the store, or `None` if it is unknown. An unknown version is treated as version 2.
+    kv_version: Option<u8>,
+}
+
+impl Store<'_> {
+    fn is_versioned(&self) -> bool {
+        self.kv_version != Some(1)
+    }
+
+    /// Converts a path in this store into its path in Vault's API. For a versioned store, `section` is inserted after
+    /// the mount: `data` to read a value, or `metadata` to list.
+    fn api_path(&self, path: &str, section: &str) -> String {
+        let mount_path = self.mount_path;
+        let path_in_store = path[mount_path.len()..].trim_start_matches('/');
+        if !self.is_versioned() {
+            return format!("{mount_path}/{path_in_store}");
+        }
+        // Vault's command line writes `secret/app`, and its API writes `secret/data/app`. Users may write either.
+        let path_in_store = path_in_store.strip_prefix("data/").unwrap_or(path_in_store);
+        format!("{mount_path}/{section}/{path_in_store}")
+    }
+
+    /// The end of an error message that suggests `--kv 1`. It is empty if the version of the store is known.
+    fn version_hint(&self) -> &'static str {
+        if self.kv_version.is_none() { "; for a KV version 1 store, add the source with --kv 1" } else { "" }
+    }
+}
+
+/// The response to a login, or to the renewal of a token.
 #[derive(Deserialize)]
-struct LoggedIn {
+struct AuthResponse {
     auth: Auth,
 }
 
@@ -72,62 +118,83 @@ struct Auth {
 }
 
 #[derive(Deserialize)]
-struct Errors {
+struct ErrorResponse {
     errors: Vec<String>,
 }
 
+/// What Vault reports about a token.
 #[derive(Deserialize)]
-struct OwnToken {
+struct TokenInfo {
+    /// The remaining lifetime in seconds, or 0 for a token that never expires.
     ttl: u64,
-    /// The initial lifetime, which each full renewal restores.
+    /// The initial lifetime in seconds, which a full renewal restores.
     #[serde(default)]
     creation_ttl: u64,
     #[serde(default)]
     renewable: bool,
 }
 
+/// How long a token stays valid.
+struct TokenLifetime {
+    /// The time until the token expires unless it is renewed. It is zero for a token that never expires.
+    remaining: Duration,
+    /// When the token expires for good. This is set only for a token that cannot be renewed indefinitely.
+    expires_at: Option<Timestamp>,
+}
+
+/// Reads the secret at `path`, or one field of it. For a test, only checks that the source can log in.
 pub(crate) async fn read(
     request: &SourceRequest<'_>,
     path: &str,
     field: Option<&str>,
 ) -> Result<SecretBytes, SourceError> {
-    let was_known = request.token_cache.get(request.definition).is_some();
+    let is_token_cached = request.token_cache.get(request.definition).is_some();
     let token = log_in(request).await?;
     if request.is_test {
-        if request.definition.get(Key::RoleId).is_some() {
-            // A secret ID that works only once would fail when its first token expires.
-            request.token_cache.forget(request.definition);
-            let again = log_in(request).await;
-            again.map_err(|error| error.map_text(|why| format!("the source can log in only once: {why}")))?;
-        }
+        check_secret_id_is_reusable(request).await?;
         return Ok(SecretBytes::default());
     }
-    match value(request, &token, path, field).await {
-        Err(error) if was_known && error.kind == ErrorKind::PermissionDenied => {
-            if is_good(request, &token).await {
-                // A token keeps the permissions that it had when it was issued.
-                request.token_cache.shorten(request.definition, REFUSED_TOKEN_LIFETIME);
-                return Err(error);
-            }
-            // The token may have been revoked, so log in again.
-            request.token_cache.forget(request.definition);
-            let token = log_in(request).await?;
-            value(request, &token, path, field).await
-        }
-        read => read,
+
+    let denial = match read_value(request, &token, path, field).await {
+        Err(error) if is_token_cached && error.kind == ErrorKind::PermissionDenied => error,
+        result => return result,
+    };
+    if can_look_up_itself(request, &token).await {
+        // The token is valid, but has only the policies with which it was issued. A later token may have more.
+        request.token_cache.limit_time_left(request.definition, DENIED_TOKEN_LIFETIME);
+        return Err(denial);
+    }
+
+    // The cached token may have been revoked, so the read is repeated after a new login.
+    request.token_cache.remove(request.definition);
+    let new_token = log_in(request).await?;
+    read_value(request, &new_token, path, field).await
+}
+
+/// Logs in a second time if the source uses an AppRole. With a secret ID that works only once, the source would pass
+/// its test, and then fail as soon as its first token expires.
+async fn check_secret_id_is_reusable(request: &SourceRequest<'_>) -> Result<(), SourceError> {
+    if request.definition.get(Key::RoleId).is_none() {
+        return Ok(());
+    }
+    request.token_cache.remove(request.definition);
+    match log_in(request).await {
+        Ok(_) => Ok(()),
+        Err(error) => Err(error.map_text(|cause| format!("the source can log in only once: {cause}"))),
     }
 }
 
-/// The warning about a token that ends at this time. Empty if that is not soon.
-pub(crate) fn expiry_warning(end: Timestamp) -> String {
-    if end > Timestamp::now() + EXPIRY_WARNING {
+/// The warning about a token that cannot be renewed. It is empty if the token does not expire soon.
+pub(crate) fn expiry_warning(expires_at: Timestamp) -> String {
+    if expires_at > Timestamp::now() + EXPIRY_WARNING_PERIOD {
         return String::new();
     }
-    let day = end.strftime("%Y-%m-%d");
+    let day = expires_at.strftime("%Y-%m-%d");
     format!("its token expires on {day} and cannot be renewed; add the source again with a new one (--replace)")
 }
 
-/// Renews the source's own token. Other logins get a new token when theirs expires.
+/// Renews the token that is stored in the source if that is due, and returns the time until the next renewal. Returns
+/// `None` for a source with other credentials, which simply logs in again when its token expires.
 pub(crate) async fn renew(request: &SourceRequest<'_>) -> Result<Option<Duration>, SourceError> {
     if request.definition.get(Key::Token).is_none() {
         return Ok(None);
@@ -136,260 +203,282 @@ pub(crate) async fn renew(request: &SourceRequest<'_>) -> Result<Option<Duration
     Ok(request.token_cache.time_left(request.definition))
 }
 
-async fn value(
+async fn read_value(
     request: &SourceRequest<'_>,
     token: &Token,
     path: &str,
     field: Option<&str>,
 ) -> Result<SecretBytes, SourceError> {
-    let (place, version) = place(request, token, path, "data").await?;
-    let is_versioned = version != Some(1);
-    let response = call(request, Some(token), Method::GET, &place, None).await?;
+    let path = path.trim_matches('/');
+    let store = find_store(request, token, path).await?;
+    let api_path = store.api_path(path, "data");
+
+    let response = call_api(request, Some(token), Method::GET, &api_path, None).await?;
     match response.status {
-        200 if is_versioned => {
-            let Data { data }: Data<Versioned> = parse(&response)?;
-            let data = data.data.ok_or_else(|| deleted(&place, &data.metadata))?;
-            pick_field(data.get(), field)
+        200 if store.is_versioned() => {
+            let secret: VersionedSecret = parse_data(&response)?;
+            let value = secret.data.ok_or_else(|| deleted_error(&api_path, &secret.metadata))?;
+            pick_field(value.get(), field)
         }
         200 => {
-            let Data { data }: Data<Box<RawValue>> = parse(&response)?;
-            pick_field(data.get(), field)
+            let value: Box<RawValue> = parse_data(&response)?;
+            pick_field(value.get(), field)
         }
-        404 => Err(match parse::<Data<Versioned>>(&response) {
-            Ok(Data { data }) => deleted(&place, &data.metadata),
-            Err(_) => SourceError::missing(format!(
+        404 => match parse_data::<VersionedSecret>(&response) {
+            Ok(secret) => Err(deleted_error(&api_path, &secret.metadata)),
+            Err(_) => Err(SourceError::missing(format!(
                 "{} does not exist, or the credentials are not allowed to read it{}",
-                sanitize(&place),
-                guess(version)
-            )),
-        }),
+                sanitize(&api_path),
+                store.version_hint()
+            ))),
+        },
         403 => Err(SourceError::denied(format!(
             "the credentials are not allowed to read {}, or the mount does not exist{}",
-            sanitize(&place),
-            guess(version)
+            sanitize(&api_path),
+            store.version_hint()
         ))),
-        _ => Err(words(&response)),
+        _ => Err(describe_error(&response)),
     }
 }
 
-/// The path of a value in the API, and the version of its store.
-async fn place(
-    request: &SourceRequest<'_>,
-    token: &Token,
-    path: &str,
-    part: &str,
-) -> Result<(String, Option<u8>), SourceError> {
-    let path = path.trim_matches('/');
-    let (mount, version) = mount(request, token, path).await?;
-    let below = path[mount.len()..].trim_start_matches('/');
-    if version == Some(1) {
-        return Ok((format!("{mount}/{below}"), version));
-    }
-    // The command line uses `secret/app`, the API `secret/data/app`. Both are accepted.
-    let below = below.strip_prefix("data/").unwrap_or(below);
-    Ok((format!("{mount}/{part}/{below}"), version))
-}
-
-/// Lists the paths below a folder and its subfolders. A name can be both a value and a folder.
+/// Lists the paths in the directory `prefix` and in all its subdirectories. Stops once it has found more than
+/// [`LISTED_MAX`] paths, or has that many directories left to visit.
 pub(crate) async fn list(request: &SourceRequest<'_>, prefix: &str) -> Result<Vec<String>, SourceError> {
-    #[derive(Deserialize)]
-    struct Keys {
-        keys: Vec<String>,
-    }
     let token = log_in(request).await?;
-    let (top, _) = place(request, &token, prefix, "metadata").await?;
-    let mut folders = vec![String::new()];
+    let prefix = prefix.trim_matches('/');
+    let api_prefix = find_store(request, &token, prefix).await?.api_path(prefix, "metadata");
+
+    let mut pending_directories = vec![String::new()];
     let mut paths = Vec::new();
-    while let Some(folder) = folders.pop() {
-        let query = format!("{}/{folder}", top.trim_end_matches('/'));
-        let response =
-            call(request, Some(&token), Method::from_bytes(b"LIST").unwrap_or(Method::GET), &query, None).await?;
-        match response.status {
-            200 => {}
-            404 => continue,
-            403 => {
-                return Err(SourceError::denied(format!(
-                    "the credentials are not allowed to list {}",
-                    sanitize(&query)
-                )));
-            }
-            _ => return Err(words(&response)),
-        }
-        let Data { data }: Data<Keys> = parse(&response)?;
-        for key in data.keys {
-            if key.ends_with('/') {
-                folders.push(format!("{folder}{key}"));
+    while let Some(directory) = pending_directories.pop() {
+        let api_path = format!("{}/{directory}", api_prefix.trim_end_matches('/'));
+        for name in list_directory(request, &token, &api_path).await? {
+            if name.ends_with('/') {
+                pending_directories.push(format!("{directory}{name}"));
             } else {
-                paths.push(format!("{}/{folder}{key}", prefix.trim_matches('/')));
+                paths.push(format!("{prefix}/{directory}{name}"));
             }
         }
-        if paths.len() > LISTED_MAX || folders.len() > LISTED_MAX {
+        if paths.len() > LISTED_MAX || pending_directories.len() > LISTED_MAX {
             break;
         }
     }
     Ok(paths)
 }
 
-/// Suggests `--kv 1` if the login may not read the version of the store.
-fn guess(version: Option<u8>) -> &'static str {
-    if version.is_none() { "; for a KV version 1 store, add the source with --kv 1" } else { "" }
+/// Returns the names in one directory, or none if it does not exist. The name of a subdirectory ends with a slash, and
+/// a secret may have the same name without the slash.
+async fn list_directory(
+    request: &SourceRequest<'_>,
+    token: &Token,
+    api_path: &str,
+) -> Result<Vec<String>, SourceError> {
+    #[derive(Deserialize)]
+    struct Directory {
+        keys: Vec<String>,
+    }
+
+    let method = Method::from_bytes(b"LIST").unwrap_or(Method::GET);
+    let response = call_api(request, Some(token), method, api_path, None).await?;
+    match response.status {
+        200 => Ok(parse_data::<Directory>(&response)?.keys),
+        404 => Ok(Vec::new()),
+        403 => Err(SourceError::denied(format!("the credentials are not allowed to list {}", sanitize(api_path)))),
+        _ => Err(describe_error(&response)),
+    }
 }
 
-fn deleted(place: &str, metadata: &Metadata) -> SourceError {
-    let how = if metadata.destroyed { "destroyed" } else { "deleted" };
-    let at = if metadata.deletion_time.is_empty() {
+fn deleted_error(api_path: &str, metadata: &Metadata) -> SourceError {
+    let action = if metadata.destroyed { "destroyed" } else { "deleted" };
+    let on_date = if metadata.deletion_time.is_empty() {
         String::new()
     } else {
         format!(" on {}", sanitize(&metadata.deletion_time))
     };
-    SourceError::missing(format!("the latest version of {} was {how}{at}", sanitize(place)))
+    SourceError::missing(format!("the latest version of {} was {action}{on_date}", sanitize(api_path)))
 }
 
-/// The mount of the path's KV store, and the store's version. If the login may not read them, the first part of the
-/// path is the mount. That guess is not cached.
-async fn mount<'p>(
-    request: &SourceRequest<'_>,
-    token: &Token,
-    path: &'p str,
-) -> Result<(&'p str, Option<u8>), SourceError> {
-    let given = request.definition.get(Key::KvVersion).and_then(|version| version.parse().ok());
-    let first = path.split('/').next().unwrap_or(path);
-    let query = format!("sys/internal/ui/mounts/{path}");
-    let Ok(response) = call(request, Some(token), Method::GET, &query, None).await else {
-        return Ok((first, given));
+/// Asks Vault which KV store contains a path. If Vault does not tell, for example because the token may not read that,
+/// the store is assumed to be mounted at the first segment of the path.
+async fn find_store<'p>(request: &SourceRequest<'_>, token: &Token, path: &'p str) -> Result<Store<'p>, SourceError> {
+    let configured_version = request.definition.get(Key::KvVersion).and_then(|version| version.parse().ok());
+    let first_segment = path.split('/').next().unwrap_or(path);
+    let Some(mount) = look_up_mount(request, token, path).await else {
+        return Ok(Store { mount_path: first_segment, kv_version: configured_version });
     };
-    let Ok(Data { data: found }) = parse::<Data<Mount>>(&response) else {
-        return Ok((first, given));
-    };
-    // A static role has one value until Vault changes it.
-    let is_static = path.split('/').any(|part| matches!(part, "static-creds" | "static-cred"));
-    if !is_static && !["", "kv", "generic", "cubbyhole"].contains(&found.kind.as_str()) {
-        return Err(format!(
-            "{} has type {} and is not a KV store, so it may return a different value for each request; for database \
-             credentials, add the database itself as a source",
-            sanitize(&found.path),
-            sanitize(&found.kind)
-        )
-        .into());
+    check_has_stable_values(&mount, path)?;
+
+    let mount_length = mount.path.trim_end_matches('/').len();
+    let mount_path = path.get(..mount_length).unwrap_or(first_segment);
+    let kv_version = if configured_version.is_some() { configured_version } else { mount.kv_version() };
+    Ok(Store { mount_path, kv_version })
+}
+
+async fn look_up_mount(request: &SourceRequest<'_>, token: &Token, path: &str) -> Option<Mount> {
+    let api_path = format!("sys/internal/ui/mounts/{path}");
+    let response = call_api(request, Some(token), Method::GET, &api_path, None).await.ok()?;
+    parse_data(&response).ok()
+}
+
+/// Refuses a path for which Vault may create a new value on every read, such as dynamic database credentials.
+fn check_has_stable_values(mount: &Mount, path: &str) -> Result<(), SourceError> {
+    let is_kv_store = matches!(mount.kind.as_str(), "" | "kv" | "generic" | "cubbyhole");
+    // The credentials of a static role stay the same until Vault rotates them.
+    let is_static_role = path.split('/').any(|segment| matches!(segment, "static-creds" | "static-cred"));
+    if is_kv_store || is_static_role {
+        return Ok(());
     }
-    let mount = path.get(..found.path.trim_end_matches('/').len());
-    let mount_version = found.options.and_then(|options| options.version);
-    // A store without options has version 1.
-    let mount_version = mount_version.map_or(Some(1), |version| version.parse().ok());
-    Ok((mount.unwrap_or(first), given.or(mount_version)))
+    Err(format!(
+        "{} has type {} and is not a KV store, so it may return a different value for each request; for database \
+         credentials, add the database itself as a source",
+        sanitize(&mount.path),
+        sanitize(&mount.kind)
+    )
+    .into())
 }
 
+/// Returns the cached token of the source. If there is none, gets a token with the source's credentials and caches it.
 async fn log_in(request: &SourceRequest<'_>) -> Result<Token, SourceError> {
     let definition = request.definition;
-    if let Some(known) = request.token_cache.get(definition) {
-        return Ok(known);
+    if let Some(token) = request.token_cache.get(definition) {
+        return Ok(token);
     }
-    let (place, body) = if let Some(role) = definition.get(Key::RoleId) {
-        let secret = definition.need(Key::SecretId)?;
-        let body = serde_json::json!({ "role_id": role, "secret_id": secret });
+
+    let (api_path, body) = if let Some(role_id) = definition.get(Key::RoleId) {
+        let secret_id = definition.need(Key::SecretId)?;
+        let body = serde_json::json!({ "role_id": role_id, "secret_id": secret_id });
         ("auth/approle/login", body.to_string())
     } else if definition.get(Key::Certificate).is_some() {
         ("auth/cert/login", "{}".to_owned())
     } else {
-        return own_token(request).await;
+        return use_stored_token(request).await;
     };
-    let response = call(request, None, Method::POST, place, Some(body)).await?;
+    let response = call_api(request, None, Method::POST, api_path, Some(body)).await?;
     if response.status != 200 {
-        let words = words(&response);
-        if parse::<Errors>(&response).is_err() {
-            return Err(words);
-        }
-        let hint = if words.text.contains("client certificate must be supplied") {
-            "; a proxy in front of the server may be terminating TLS"
-        } else if response.status == 400 && definition.get(Key::RoleId).is_some() {
-            "; the secret ID may be expired or used up; add the source with one that has secret_id_num_uses=0"
-        } else {
-            ""
-        };
-        // A server that is sealed or overloaded has not judged the login.
-        let kind = if words.kind == ErrorKind::Other { ErrorKind::PermissionDenied } else { words.kind };
-        return Err(SourceError { kind, text: format!("the credentials were rejected: {words}{hint}") });
+        return Err(describe_login_error(request, &response));
     }
-    let LoggedIn { auth } = parse(&response)?;
-    let life = Duration::from_secs(auth.lease_duration);
-    request.token_cache.keep(definition, &auth.client_token, life, None);
+
+    let AuthResponse { auth } = parse(&response)?;
+    request.token_cache.insert(definition, &auth.client_token, Duration::from_secs(auth.lease_duration), None);
     Ok(auth.client_token)
 }
 
-async fn is_good(request: &SourceRequest<'_>, token: &Token) -> bool {
-    let response = call(request, Some(token), Method::GET, "auth/token/lookup-self", None).await;
+/// Describes a failed login with an AppRole or a certificate, with a hint for the common causes.
+fn describe_login_error(request: &SourceRequest<'_>, response: &HttpResponse) -> SourceError {
+    let error = describe_error(response);
+    let Ok(vault_message) = parse_error_message(response) else { return error };
+
+    let hint = if vault_message.contains("client certificate must be supplied") {
+        "; a proxy in front of the server may be terminating TLS"
+    } else if response.status == 400 && request.definition.get(Key::RoleId).is_some() {
+        "; the secret ID may be expired or used up; add the source with one that has secret_id_num_uses=0"
+    } else {
+        ""
+    };
+    // The error of a sealed or overloaded server keeps its kind, because that server has not checked the credentials.
+    let kind = if error.kind == ErrorKind::Other { ErrorKind::PermissionDenied } else { error.kind };
+    SourceError { kind, text: format!("the credentials were rejected: {error}{hint}") }
+}
+
+/// Whether Vault returns the token's own details. If it does, the token is still valid.
+async fn can_look_up_itself(request: &SourceRequest<'_>, token: &Token) -> bool {
+    let response = call_api(request, Some(token), Method::GET, "auth/token/lookup-self", None).await;
     response.is_ok_and(|response| response.status == 200)
 }
 
-/// Checks the source's own token, and renews it if Vault allows that.
-async fn own_token(request: &SourceRequest<'_>) -> Result<Token, SourceError> {
+/// Checks the token that is stored in the source, renews it if Vault allows that, and caches it until the next check.
+async fn use_stored_token(request: &SourceRequest<'_>) -> Result<Token, SourceError> {
     let token = Zeroizing::new(request.definition.need(Key::Token)?.to_owned());
-    let response = call(request, Some(&token), Method::GET, "auth/token/lookup-self", None).await?;
-    let mut life = TOKEN_CHECK_INTERVAL;
-    let mut end = None;
-    // A token without the right to read its own data is used as it is, and may fail later.
-    if let Ok(Data { data: own }) = parse::<Data<OwnToken>>(&response) {
-        life = Duration::from_secs(own.ttl);
-        let mut goes_on = own.ttl == 0;
-        if own.renewable {
-            let renewed = call(request, Some(&token), Method::POST, "auth/token/renew-self", None).await?;
-            if let Ok(LoggedIn { auth }) = parse(&renewed) {
-                life = Duration::from_secs(auth.lease_duration);
-                // Close to a token's maximum lifetime, each renewal succeeds but grants less time.
-                goes_on = auth.lease_duration >= own.creation_ttl;
-            }
-        }
-        if !goes_on {
-            end = Timestamp::now().checked_add(life).ok();
-        }
-    } else if response.status != 403 {
-        return Err(words(&response));
+    let response = call_api(request, Some(&token), Method::GET, "auth/token/lookup-self", None).await?;
+
+    let lifetime = if let Ok(info) = parse_data::<TokenInfo>(&response) {
+        renew_if_allowed(request, &token, &info).await?
+    } else if response.status == 403 {
+        // A valid token may lack the permission to look itself up. It is used without renewal, and may fail later.
+        reject_invalid_token(request, &token, &response).await?;
+        TokenLifetime { remaining: TOKEN_CHECK_INTERVAL, expires_at: None }
     } else {
-        match is_valid(request, &token, &response).await {
-            Ok(false) => {
-                let words = "its token is no longer valid; add the source again with a new one (--replace)";
-                return Err(SourceError::denied(words.to_owned()));
-            }
-            Err(error) if request.is_test => {
-                return Err(error.map_text(|why| format!("cannot check whether its token is valid: {why}")));
-            }
-            // After an error, the token may still read values.
-            Ok(true) | Err(_) => {}
-        }
-    }
-    // A token that never expires has a lifetime of 0.
-    let life = if life.is_zero() { TOKEN_CHECK_INTERVAL } else { life };
-    let known = life.min(TOKEN_CHECK_INTERVAL);
-    request.token_cache.keep(request.definition, &token, known, end);
+        return Err(describe_error(&response));
+    };
+
+    let never_expires = lifetime.remaining.is_zero();
+    let cache_lifetime =
+        if never_expires { TOKEN_CHECK_INTERVAL } else { lifetime.remaining.min(TOKEN_CHECK_INTERVAL) };
+    request.token_cache.insert(request.definition, &token, cache_lifetime, lifetime.expires_at);
     Ok(token)
 }
 
-/// Whether a token that may not read its own data is valid. Vault's refusal says so. `OpenBao` refuses an invalid token
-/// like a missing permission, but lists the mounts only for a valid one.
-async fn is_valid(request: &SourceRequest<'_>, token: &Token, refusal: &HttpResponse) -> Result<bool, SourceError> {
-    if words(refusal).text.contains("invalid token") {
-        return Ok(false);
+/// Renews a token if it is renewable, and returns how long it is valid afterwards.
+async fn renew_if_allowed(
+    request: &SourceRequest<'_>,
+    token: &Token,
+    info: &TokenInfo,
+) -> Result<TokenLifetime, SourceError> {
+    let mut remaining = Duration::from_secs(info.ttl);
+    let mut will_expire = info.ttl != 0;
+    if info.renewable {
+        let response = call_api(request, Some(token), Method::POST, "auth/token/renew-self", None).await?;
+        if let Ok(AuthResponse { auth }) = parse(&response) {
+            remaining = Duration::from_secs(auth.lease_duration);
+            // Close to a token's maximum lifetime, a renewal still succeeds, but grants less than the initial time.
+            will_expire = auth.lease_duration < info.creation_ttl;
+        }
     }
-    let response = call(request, Some(token), Method::GET, "sys/internal/ui/mounts", None).await?;
-    match response.status {
-        200 => Ok(true),
-        // A proxy that blocks this path responds in another format.
-        403 if parse::<Errors>(&response).is_ok() => Ok(false),
-        _ => Err(words(&response)),
+
+    let expires_at = if will_expire { Timestamp::now().checked_add(remaining).ok() } else { None };
+    Ok(TokenLifetime { remaining, expires_at })
+}
+
+/// Fails if Vault has refused the lookup of a token because the token is invalid. If that cannot be determined, only a
+/// test of the credentials fails, because the token may still be able to read values.
+async fn reject_invalid_token(
+    request: &SourceRequest<'_>,
+    token: &Token,
+    lookup_refusal: &HttpResponse,
+) -> Result<(), SourceError> {
+    match is_token_valid(request, token, lookup_refusal).await {
+        Ok(false) => Err(SourceError::denied(
+            "its token is no longer valid; add the source again with a new one (--replace)".to_owned(),
+        )),
+        Err(error) if request.is_test => {
+            Err(error.map_text(|cause| format!("cannot check whether its token is valid: {cause}")))
+        }
+        Ok(true) | Err(_) => Ok(()),
     }
 }
 
-async fn call(
+/// Finds out whether a token is valid, after the server has refused to look it up.
+async fn is_token_valid(
+    request: &SourceRequest<'_>,
+    token: &Token,
+    lookup_refusal: &HttpResponse,
+) -> Result<bool, SourceError> {
+    if parse_error_message(lookup_refusal).is_ok_and(|message| message.contains("invalid token")) {
+        return Ok(false);
+    }
+    // Unlike Vault, OpenBao sends the same refusal for an invalid token as for a missing permission. But it lists the
+    // mounts for every valid token.
+    let response = call_api(request, Some(token), Method::GET, "sys/internal/ui/mounts", None).await?;
+    match response.status {
+        200 => Ok(true),
+        // A 403 in another format says nothing about the token, because it comes from a proxy that blocks this path.
+        403 if parse::<ErrorResponse>(&response).is_ok() => Ok(false),
+        _ => Err(describe_error(&response)),
+    }
+}
+
+/// Sends a request to a path below `/v1/` of the source's server. The caller checks the status of the response.
+async fn call_api(
     request: &SourceRequest<'_>,
     token: Option<&Token>,
     method: Method,
-    place: &str,
+    api_path: &str,
     body: Option<String>,
 ) -> Result<HttpResponse, SourceError> {
     let endpoint = request.definition.need(Key::Endpoint)?.trim_end_matches('/');
     let mut builder = Request::builder()
         .method(method)
-        .uri(format!("{endpoint}/v1/{}", encoded(place)))
+        .uri(format!("{endpoint}/v1/{}", percent_encode_path(api_path)))
         // Vault can be configured to refuse requests without this header.
         .header("X-Vault-Request", "true");
     if let Some(token) = token {
@@ -398,31 +487,43 @@ async fn call(
     if let Some(namespace) = request.definition.get(Key::Namespace) {
         builder = builder.header("X-Vault-Namespace", namespace);
     }
-    request.http.ask(builder.body(Bytes::from(body.unwrap_or_default()))).await
+    request.http.send(builder.body(Bytes::from(body.unwrap_or_default()))).await
 }
 
 fn parse<T: DeserializeOwned>(response: &HttpResponse) -> Result<T, SourceError> {
-    // Omits the parser's error, which could show a part of the response.
+    // The parser's error is dropped, because it could quote a secret from the response.
     serde_json::from_slice(response.body.expose())
-        .map_err(|_| SourceError::foreign(response.status, "Vault or OpenBao"))
+        .map_err(|_| SourceError::wrong_endpoint(response.status, "Vault or OpenBao"))
 }
 
-/// Describes an error status that does not concern a single path.
-fn words(response: &HttpResponse) -> SourceError {
-    let (said, plain) = match parse::<Errors>(response) {
-        Ok(said) => (sanitize(&said.errors.join(", ")), SourceError::status(response.status)),
-        Err(foreign) => (String::new(), foreign),
+/// Parses the `data` field of a response.
+fn parse_data<T: DeserializeOwned>(response: &HttpResponse) -> Result<T, SourceError> {
+    Ok(parse::<Data<T>>(response)?.data)
+}
+
+/// Returns the messages in an error response as one sanitized line. Fails if the response is not in Vault's format.
+fn parse_error_message(response: &HttpResponse) -> Result<String, SourceError> {
+    let ErrorResponse { errors } = parse(response)?;
+    Ok(sanitize(&errors.join(", ")))
+}
+
+/// Describes an error response by the meaning of its status and by Vault's own message, as far as they are known.
+fn describe_error(response: &HttpResponse) -> SourceError {
+    let (vault_message, generic_error) = match parse_error_message(response) {
+        Ok(message) => (message, SourceError::from_status(response.status)),
+        Err(format_error) => (String::new(), format_error),
     };
-    let meaning = match response.status {
-        307 | 308 => "the server redirects to another node; use the address of the active node or of the cluster",
-        503 => "the server is sealed or in maintenance",
-        _ => "",
+    let status_meaning = match response.status {
+        307 | 308 => Some("the server redirects to another node; use the address of the active node or of the cluster"),
+        429 => Some(generic_error.text.as_str()),
+        503 => Some("the server is sealed or in maintenance"),
+        _ => None,
     };
-    plain.map_text(|plain| match (said.as_str(), meaning) {
-        ("", "") => plain.to_owned(),
-        ("", meaning) => meaning.to_owned(),
-        (said, "") if response.status == 429 => format!("{plain}: {said}"),
-        (said, "") => said.to_owned(),
-        (said, meaning) => format!("{meaning}: {said}"),
-    })
+    let text = match status_meaning {
+        None if vault_message.is_empty() => return generic_error,
+        None => vault_message,
+        Some(meaning) if vault_message.is_empty() => meaning.to_owned(),
+        Some(meaning) => format!("{meaning}: {vault_message}"),
+    };
+    SourceError { kind: generic_error.kind, text }
 }

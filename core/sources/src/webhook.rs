@@ -1,5 +1,5 @@
-//! Sends signed messages to a webhook, as Standard Webhooks 1.0 describes. A repeated message keeps its id. The
-//! signature covers the id, the time and the exact bytes of the body.
+//! Sends signed messages to a webhook, as Standard Webhooks 1.0 describes. A message that is sent again keeps its id.
+//! The signature covers the id, the time and the exact bytes of the body.
 
 use std::io::ErrorKind;
 use std::time::Duration;
@@ -22,59 +22,56 @@ use zeroize::Zeroizing;
 use crate::SourceError;
 use crate::http_client::{HttpClient, HttpResponse};
 
-const BASE64: GeneralPurpose = GeneralPurpose::new(
+/// Decodes signing keys, which may be written with or without padding.
+const KEY_BASE64: GeneralPurpose = GeneralPurpose::new(
     &alphabet::STANDARD,
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
 );
+/// The longest delay that a receiver can ask for with a `Retry-After` header.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(900);
-/// The longest response that an error quotes.
-const QUOTED_MAX: usize = 200;
-/// A response with so many bytes in a row of the address or the login is not quoted.
-const ECHO_BYTES: usize = 5;
+/// The longest response body that an error message quotes.
+const QUOTED_BYTES_MAX: usize = 200;
+/// An error message does not quote a response that repeats this many consecutive bytes of the URL's path or of the
+/// credentials, because both can be secret.
+const REPEATED_BYTES_MIN: usize = 5;
 
 pub struct Webhook {
     http: HttpClient,
+    /// The receiver's URL, without credentials.
     url: Zeroizing<String>,
-    /// The header for the login that the address had.
-    login: Option<Zeroizing<String>>,
-    /// Each signs every message.
-    keys: Vec<SecretBytes>,
+    /// The value of the `authorization` header, if the original URL contained credentials.
+    authorization: Option<Zeroizing<String>>,
+    /// Every message carries one signature for each of these keys.
+    signing_keys: Vec<SecretBytes>,
 }
 
 /// Why a message was not accepted.
 #[derive(Debug, thiserror::Error)]
 #[error("{cause}")]
 pub struct WebhookError {
-    /// Its kind is `InvalidData` if the receiver will never accept this message, and `PermissionDenied` if it refuses
-    /// all messages until its address or the key is corrected. After any other error the message can be sent again.
+    /// The kind of this error is `InvalidData` if the receiver will never accept this message, and `PermissionDenied`
+    /// if it refuses all messages until the URL or the key is corrected. After any other error, the message can be sent
+    /// again.
     pub cause: SourceError,
-    /// How long the receiver wants no request.
+    /// How long the receiver has asked wardroom to wait before the next request.
     pub retry_after: Option<Duration>,
 }
 
 impl Webhook {
     /// `key` signs the messages. `roots` are the CAs that may issue the server's certificate, in PEM.
     pub fn new(url: &str, key: Option<&str>, roots: Option<&str>) -> Result<Self, SourceError> {
-        let keys = key.map(keys).transpose()?.unwrap_or_default();
-        let (url, login) = split_login(url);
-        Ok(Self { http: HttpClient::with(roots, None)?, url, login, keys })
+        let signing_keys = match key {
+            Some(key) => parse_signing_keys(key)?,
+            None => Vec::new(),
+        };
+        let (url, authorization) = split_credentials(url);
+        Ok(Self { http: HttpClient::new(roots, None)?, url, authorization, signing_keys })
     }
 
+    /// Posts one JSON message. The receiver can use `id` to recognize a message that is sent again.
     pub fn send<'a>(&'a self, id: &'a str, body: &'a str) -> BoxFuture<'a, Result<(), WebhookError>> {
         Box::pin(async move {
-            let at = Timestamp::now().as_second().to_string();
-            let mut request = Request::post(self.url.as_str())
-                .header("content-type", "application/json")
-                .header("webhook-id", id)
-                .header("webhook-timestamp", &at);
-            if let Some(login) = &self.login {
-                request = request.header("authorization", login.as_str());
-            }
-            if !self.keys.is_empty() {
-                let signatures: Vec<String> = self.keys.iter().map(|key| signature(key, id, &at, body)).collect();
-                request = request.header("webhook-signature", signatures.join(" "));
-            }
-            let response = self.http.ask(request.body(Bytes::from(body.to_owned()))).await;
+            let response = self.http.send(self.build_request(id, body)).await;
             let response = response.map_err(|cause| WebhookError { cause, retry_after: None })?;
             let kind = match response.status {
                 200..=299 => return Ok(()),
@@ -82,68 +79,121 @@ impl Webhook {
                 408 | 425 | 429 | 500.. => ErrorKind::NotConnected,
                 _ => ErrorKind::PermissionDenied,
             };
-            let text = format!("the server responded with status {}{}", response.status, self.reason(&response));
-            Err(WebhookError { cause: SourceError { kind, text }, retry_after: retry_after(&response.headers) })
+            let text = format!("the server responded with status {}{}", response.status, self.error_detail(&response));
+            Err(WebhookError { cause: SourceError { kind, text }, retry_after: parse_retry_after(&response.headers) })
         })
     }
 
-    /// The host of a redirect, or a short response that repeats nothing secret.
-    fn reason(&self, response: &HttpResponse) -> String {
+    fn build_request(&self, id: &str, body: &str) -> http::Result<Request<Bytes>> {
+        let timestamp = Timestamp::now().as_second().to_string();
+        let mut request = Request::post(self.url.as_str())
+            .header("content-type", "application/json")
+            .header("webhook-id", id)
+            .header("webhook-timestamp", &timestamp);
+        if let Some(authorization) = &self.authorization {
+            request = request.header("authorization", authorization.as_str());
+        }
+        if !self.signing_keys.is_empty() {
+            let signatures: Vec<String> =
+                self.signing_keys.iter().map(|key| signature(key, id, &timestamp, body)).collect();
+            request = request.header("webhook-signature", signatures.join(" "));
+        }
+        request.body(Bytes::from(body.to_owned()))
+    }
+
+    /// The text that follows the status in an error message: the host to which the receiver redirects, or the body of
+    /// its response. The text is empty if the body is long, is not printable, or repeats something secret.
+    fn error_detail(&self, response: &HttpResponse) -> String {
         if (300..400).contains(&response.status) {
-            let to =
-                response.headers.get(LOCATION).and_then(|to| Uri::try_from(to.as_bytes()).ok()).unwrap_or_default();
-            let scheme = to.scheme_str().map(|scheme| format!("{scheme}://")).unwrap_or_default();
-            return format!(", a redirect to {scheme}{}; use that address", to.host().unwrap_or("another path"));
+            return describe_redirect(&response.headers);
         }
         let body = response.body.expose().trim_ascii();
-        let is_short_text = body.len() <= QUOTED_MAX && body.iter().all(|byte| (b' '..=b'~').contains(byte));
-        if body.is_empty() || !is_short_text {
-            return String::new();
-        }
-        let path = self.url.splitn(4, '/').nth(3).unwrap_or_default();
-        let login = self.login.as_ref().and_then(|login| login.strip_prefix("Basic ")).unwrap_or_default();
-        let plain_login = Zeroizing::new(STANDARD.decode(login).unwrap_or_default());
-        let mut pieces =
-            [path.as_bytes(), login.as_bytes(), &plain_login].into_iter().flat_map(|it| it.windows(ECHO_BYTES));
-        if pieces.any(|piece| body.windows(ECHO_BYTES).any(|window| window == piece)) {
+        let is_short_text = body.len() <= QUOTED_BYTES_MAX && body.iter().all(|byte| (b' '..=b'~').contains(byte));
+        if body.is_empty() || !is_short_text || self.repeats_secret(body) {
             return String::new();
         }
         format!(": {}", String::from_utf8_lossy(body))
     }
+
+    /// Whether a response body contains a piece of the URL's path, or of the credentials in plain text or in base64.
+    fn repeats_secret(&self, body: &[u8]) -> bool {
+        // The path follows the third slash of `https://host/path`.
+        let path = self.url.splitn(4, '/').nth(3).unwrap_or_default();
+        let encoded_credentials = match &self.authorization {
+            Some(header) => header.strip_prefix("Basic ").unwrap_or_default(),
+            None => "",
+        };
+        let plain_credentials = Zeroizing::new(STANDARD.decode(encoded_credentials).unwrap_or_default());
+        contains_piece_of(body, path.as_bytes())
+            || contains_piece_of(body, encoded_credentials.as_bytes())
+            || contains_piece_of(body, &plain_credentials)
+    }
 }
 
-/// The standard's libraries read a key as base64, with or without its prefix. Earlier releases signed with the text of
-/// a key without one. A message may have several signatures, so such a key makes both.
-fn keys(text: &str) -> Result<Vec<SecretBytes>, SourceError> {
+/// Whether `body` contains any [`REPEATED_BYTES_MIN`] consecutive bytes of `secret`.
+fn contains_piece_of(body: &[u8], secret: &[u8]) -> bool {
+    secret.windows(REPEATED_BYTES_MIN).any(|piece| body.windows(REPEATED_BYTES_MIN).any(|window| window == piece))
+}
+
+/// Describes the target of a redirect by its scheme and host. Its path is left out, because that can be secret.
+fn describe_redirect(headers: &HeaderMap) -> String {
+    let target = match headers.get(LOCATION) {
+        Some(location) => Uri::try_from(location.as_bytes()).unwrap_or_default(),
+        None => Uri::default(),
+    };
+    let scheme = target.scheme_str().map(|scheme| format!("{scheme}://")).unwrap_or_default();
+    let host = target.host().unwrap_or("another path");
+    format!(", a redirect to {scheme}{host}; use that address")
+}
+
+/// Returns the signing keys that a configured key stands for. A key with the prefix `whsec_` is base64.
+///
+/// A key without the prefix is ambiguous. The libraries of Standard Webhooks decode it as base64, but receivers that
+/// were set up for earlier releases of wardroom use its text. So both are returned, and a message is signed with each.
+fn parse_signing_keys(text: &str) -> Result<Vec<SecretBytes>, SourceError> {
     if let Some(encoded) = text.strip_prefix("whsec_") {
-        let key = BASE64.decode(encoded).map_err(|_| "the key is not base64 after whsec_")?;
+        let key = KEY_BASE64.decode(encoded).map_err(|_| "the key is not base64 after whsec_")?;
         return Ok(vec![SecretBytes::new(key)]);
     }
-    let decoded = BASE64.decode(text).ok().filter(|key| !key.is_empty());
-    Ok(std::iter::once(text.as_bytes().to_vec()).chain(decoded).map(SecretBytes::new).collect())
+    let mut keys = vec![SecretBytes::new(text.as_bytes().to_vec())];
+    if let Ok(decoded) = KEY_BASE64.decode(text)
+        && !decoded.is_empty()
+    {
+        keys.push(SecretBytes::new(decoded));
+    }
+    Ok(keys)
 }
 
-/// Reads seconds or a date.
-fn retry_after(headers: &HeaderMap) -> Option<Duration> {
+/// Reads the `Retry-After` header, which holds a number of seconds or a date. A date in the past is ignored.
+fn parse_retry_after(headers: &HeaderMap) -> Option<Duration> {
     let text = headers.get(RETRY_AFTER)?.to_str().ok()?;
-    let until = || Timestamp::now().duration_until(rfc2822::parse(text).ok()?.timestamp()).try_into().ok();
-    Some(text.parse().ok().map(Duration::from_secs).or_else(until)?.min(RETRY_AFTER_MAX))
+    let delay = if let Ok(seconds) = text.parse() {
+        Duration::from_secs(seconds)
+    } else {
+        let date = rfc2822::parse(text).ok()?;
+        Duration::try_from(Timestamp::now().duration_until(date.timestamp())).ok()?
+    };
+    Some(delay.min(RETRY_AFTER_MAX))
 }
 
-/// Takes `USER:PASSWORD@` out of an address, as the value of a header.
-fn split_login(url: &str) -> (Zeroizing<String>, Option<Zeroizing<String>>) {
-    let (scheme, rest) = url.split_once("://").unwrap_or_default();
-    let authority = rest.split(['/', '?']).next().unwrap_or_default();
-    let Some((login, _)) = authority.rsplit_once('@') else { return (Zeroizing::new(url.to_owned()), None) };
-    let plain: Zeroizing<Vec<u8>> = Zeroizing::new(percent_decode_str(login).collect());
-    let encoded = Zeroizing::new(STANDARD.encode(&*plain));
-    let bare = [scheme, "://", &rest[login.len() + 1..]].concat();
-    (Zeroizing::new(bare), Some(Zeroizing::new(["Basic ", &encoded].concat())))
+/// Removes `USER:PASSWORD@` from a URL. Returns the remaining URL, and the credentials as an `authorization` header.
+fn split_credentials(url: &str) -> (Zeroizing<String>, Option<Zeroizing<String>>) {
+    let (scheme, after_scheme) = url.split_once("://").unwrap_or_default();
+    let authority = after_scheme.split(['/', '?']).next().unwrap_or_default();
+    let Some((credentials, _)) = authority.rsplit_once('@') else { return (Zeroizing::new(url.to_owned()), None) };
+
+    let plain_credentials: Zeroizing<Vec<u8>> = Zeroizing::new(percent_decode_str(credentials).collect());
+    let encoded_credentials = Zeroizing::new(STANDARD.encode(&*plain_credentials));
+    let authorization = Zeroizing::new(["Basic ", &encoded_credentials].concat());
+
+    let host_and_path = &after_scheme[credentials.len() + 1..];
+    (Zeroizing::new([scheme, "://", host_and_path].concat()), Some(authorization))
 }
 
-fn signature(key: &SecretBytes, id: &str, at: &str, body: &str) -> String {
+/// Signs a message with one key, and returns the entry for the `webhook-signature` header.
+fn signature(key: &SecretBytes, id: &str, timestamp: &str, body: &str) -> String {
     let mut mac = Hmac::<Sha256>::new_from_slice(key.expose()).expect("HMAC accepts keys of any length");
-    mac.update(format!("{id}.{at}.{body}").as_bytes());
+    mac.update(format!("{id}.{timestamp}.{body}").as_bytes());
     format!("v1,{}", STANDARD.encode(mac.finalize().into_bytes()))
 }
 
@@ -151,7 +201,7 @@ fn signature(key: &SecretBytes, id: &str, at: &str, body: &str) -> String {
 mod tests {
     use super::*;
 
-    /// The example of the specification.
+    /// The values are those of the example in the specification of Standard Webhooks.
     #[test]
     fn messages_are_signed_as_the_standard_describes() {
         let key = STANDARD.decode("MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw").unwrap_or_default();
@@ -162,7 +212,9 @@ mod tests {
 
     #[test]
     fn a_key_is_read_as_the_standards_libraries_read_it() {
-        let read = |text| keys(text).map(|keys| keys.iter().map(|key| key.expose().to_vec()).collect::<Vec<_>>());
+        let read = |text| {
+            parse_signing_keys(text).map(|keys| keys.iter().map(|key| key.expose().to_vec()).collect::<Vec<_>>())
+        };
         assert_eq!(read("whsec_a2V5IQ=="), Ok(vec![b"key!".to_vec()]));
         assert_eq!(read("whsec_a2V5IQ"), Ok(vec![b"key!".to_vec()]));
         assert_eq!(read("a2V5IQ=="), Ok(vec![b"a2V5IQ==".to_vec(), b"key!".to_vec()]));
@@ -182,7 +234,7 @@ mod tests {
         ] {
             let headers = HeaderMap::from_iter([(LOCATION, "https://new.example/T0Xw8Lk2Qp9Z".parse()?)]);
             let response = HttpResponse { status, headers, body: SecretBytes::new(body.into()) };
-            assert_eq!(webhook.reason(&response), reason);
+            assert_eq!(webhook.error_detail(&response), reason);
         }
         Ok(())
     }
