@@ -15,8 +15,7 @@ use super::credentials::parse_credentials;
 use crate::{Definition, Key, NewValue, NewValueRequest, SourceError, Sources, account_in};
 use servers::{Client, PASSWORD, TestServer, until};
 
-/// A secret of a database source.
-/// The methods do what a manager would do with it.
+/// A secret of a database source. Its methods do what a manager would do with the secret.
 struct Secret<'a> {
     server: &'a TestServer,
     source: Definition,
