@@ -1,4 +1,4 @@
-//! Finds a Docker Engine's address and TLS files, as Docker's own client does: from its contexts and certificates.
+//! Finds the address and the TLS files of a Docker Engine, in the same places as Docker's own client.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -26,19 +26,19 @@ pub enum AddressError {
     InvalidContext { path: PathBuf, source: serde_json::Error },
     #[error("Docker context {name} has an unsupported host: {host:?}")]
     UnsupportedHost { name: String, host: String },
-    #[error("TLS needs ca.pem, cert.pem and key.pem in {}: {file}: {source}", folder.display())]
-    UnreadablePem { folder: PathBuf, file: &'static str, source: pem::Error },
-    #[error("TLS needs ca.pem, cert.pem and key.pem in {}: {file}: {source}", folder.display())]
-    InvalidCertificate { folder: PathBuf, file: &'static str, source: rustls::Error },
+    #[error("TLS needs ca.pem, cert.pem and key.pem in {}: {file}: {source}", directory.display())]
+    UnreadablePem { directory: PathBuf, file: &'static str, source: pem::Error },
+    #[error("TLS needs ca.pem, cert.pem and key.pem in {}: {file}: {source}", directory.display())]
+    InvalidCertificate { directory: PathBuf, file: &'static str, source: rustls::Error },
     #[error(transparent)]
     Tls(#[from] rustls::Error),
 }
 
-/// The file `meta.json` of a context.
+/// The contents of the file `meta.json` of a Docker context.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 struct Context {
-    /// By their kind. That of the engine is `docker`.
+    /// The endpoints by their kind. The engine's endpoint has the kind `docker`.
     endpoints: BTreeMap<String, Endpoint>,
 }
 
@@ -48,7 +48,7 @@ struct Endpoint {
     host: String,
 }
 
-/// The address of an engine, with everything that a connection needs.
+/// The address of an engine, with everything that is needed to connect to it.
 #[derive(Clone)]
 pub(crate) enum EngineAddress {
     Socket(PathBuf),
@@ -56,72 +56,110 @@ pub(crate) enum EngineAddress {
     Tls(String, TlsConnector),
 }
 
+/// A function that reads an environment variable.
+type ReadVariable<'a> = &'a dyn Fn(&str) -> Option<String>;
+
 impl EngineAddress {
-    /// `variable` reads the environment.
-    pub(crate) fn find(host: &EngineHost, variable: &dyn Fn(&str) -> Option<String>) -> Result<Self, AddressError> {
-        let set = |name: &str| variable(name).filter(|text| !text.is_empty()).map(PathBuf::from);
-        let folder = || {
-            let own = set("HOME").map(|home| home.join(".docker"));
-            let folder = set("DOCKER_CONFIG").or(own);
-            folder.ok_or(AddressError::NoConfigDirectory)
-        };
+    /// Resolves a host to an address. This reads the context and the certificates from Docker's configuration files.
+    pub(crate) fn find(host: &EngineHost, read_variable: ReadVariable<'_>) -> Result<Self, AddressError> {
         match host {
             EngineHost::Socket(path) => Ok(Self::Socket(path.clone())),
             EngineHost::Ssh(host) => Ok(Self::Ssh(host.clone())),
             EngineHost::Tcp(address) => {
-                let certificates = set("DOCKER_CERT_PATH").map_or_else(folder, Ok)?;
-                Ok(Self::Tls(address.clone(), tls(&certificates)?))
+                let certificate_directory = match path_variable("DOCKER_CERT_PATH", read_variable) {
+                    Some(directory) => directory,
+                    None => config_directory(read_variable)?,
+                };
+                Ok(Self::Tls(address.clone(), load_tls_connector(&certificate_directory)?))
             }
             EngineHost::Context(name) if name == "default" => Ok(Self::Socket("/var/run/docker.sock".into())),
-            EngineHost::Context(name) => in_context(name, &folder()?.join("contexts")),
+            EngineHost::Context(name) => read_context(name, &config_directory(read_variable)?.join("contexts")),
         }
     }
 }
 
-fn in_context(name: &str, contexts: &Path) -> Result<EngineAddress, AddressError> {
-    // Docker names the directory of a context after the digest of its name.
+/// The configuration directory of Docker's client, which is `$DOCKER_CONFIG` or else `$HOME/.docker`.
+fn config_directory(read_variable: ReadVariable<'_>) -> Result<PathBuf, AddressError> {
+    if let Some(directory) = path_variable("DOCKER_CONFIG", read_variable) {
+        return Ok(directory);
+    }
+    let home = path_variable("HOME", read_variable).ok_or(AddressError::NoConfigDirectory)?;
+    Ok(home.join(".docker"))
+}
+
+/// Reads a path from an environment variable. An empty variable counts as not set.
+fn path_variable(name: &str, read_variable: ReadVariable<'_>) -> Option<PathBuf> {
+    let value = read_variable(name)?;
+    if value.is_empty() { None } else { Some(PathBuf::from(value)) }
+}
+
+/// Reads the address of the engine in a Docker context, with its certificates if it uses TLS.
+fn read_context(name: &str, contexts_directory: &Path) -> Result<EngineAddress, AddressError> {
+    // Docker names the directories of a context after the digest of the context's name.
     let digest = hex(&Sha256::digest(name.as_bytes()));
-    let path = contexts.join("meta").join(&digest).join("meta.json");
-    let text = fs::read(&path).map_err(|source| AddressError::NoContext {
+    let path = contexts_directory.join("meta").join(&digest).join("meta.json");
+    let bytes = fs::read(&path).map_err(|source| AddressError::NoContext {
         name: name.to_owned(),
         path: path.clone(),
         source,
     })?;
-    let context = serde_json::from_slice(&text).map_err(|source| AddressError::InvalidContext { path, source })?;
-    let context: Context = json::read(&context);
-    let host = context.endpoints.get("docker").map_or("", |endpoint| &endpoint.host);
-    let host = host.strip_prefix("unix://").map_or_else(|| host.to_owned(), |path| format!("docker://{path}"));
+    let document = serde_json::from_slice(&bytes).map_err(|source| AddressError::InvalidContext { path, source })?;
+    let host = json::read::<Context>(&document).engine_host();
+
     match Host::parse(&host) {
         Ok(Host::Engine(EngineHost::Socket(path))) => Ok(EngineAddress::Socket(path)),
         Ok(Host::Engine(EngineHost::Ssh(host))) => Ok(EngineAddress::Ssh(host)),
         Ok(Host::Engine(EngineHost::Tcp(address))) => {
-            Ok(EngineAddress::Tls(address, tls(&contexts.join("tls").join(&digest).join("docker"))?))
+            let certificate_directory = contexts_directory.join("tls").join(&digest).join("docker");
+            Ok(EngineAddress::Tls(address, load_tls_connector(&certificate_directory)?))
         }
         _ => Err(AddressError::UnsupportedHost { name: name.to_owned(), host }),
     }
 }
 
-/// Reads `ca.pem`, `cert.pem` and `key.pem`. There is no connection without TLS, because an engine that listens without
-/// it gives every client control of its machine.
-fn tls(folder: &Path) -> Result<TlsConnector, AddressError> {
-    let unreadable = |file, source| AddressError::UnreadablePem { folder: folder.to_owned(), file, source };
-    let invalid = |file, source| AddressError::InvalidCertificate { folder: folder.to_owned(), file, source };
-    let read = |file: &'static str| -> Result<Vec<CertificateDer<'static>>, AddressError> {
-        let all = CertificateDer::pem_file_iter(folder.join(file)).map_err(|error| unreadable(file, error))?;
-        all.collect::<Result<_, _>>().map_err(|error| unreadable(file, error))
-    };
-    let mut roots = RootCertStore::empty();
-    for root in read("ca.pem")? {
-        roots.add(root).map_err(|error| invalid("ca.pem", error))?;
+impl Context {
+    /// The host of the context's engine in wardroom's notation, which writes a socket as `docker://PATH`.
+    /// It is empty if the context has no engine.
+    fn engine_host(&self) -> String {
+        let Some(endpoint) = self.endpoints.get("docker") else { return String::new() };
+        match endpoint.host.strip_prefix("unix://") {
+            Some(socket) => format!("docker://{socket}"),
+            None => endpoint.host.clone(),
+        }
     }
-    let key = PrivateKeyDer::from_pem_file(folder.join("key.pem")).map_err(|error| unreadable("key.pem", error))?;
+}
+
+/// Sets up mutual TLS with the files `ca.pem`, `cert.pem` and `key.pem` in a directory. TCP without TLS is not
+/// supported, because an engine that accepts it gives every client control of its machine.
+fn load_tls_connector(directory: &Path) -> Result<TlsConnector, AddressError> {
+    let mut roots = RootCertStore::empty();
+    for root in read_certificates(directory, "ca.pem")? {
+        roots.add(root).map_err(|error| invalid_certificate(directory, "ca.pem", error))?;
+    }
+    let key = PrivateKeyDer::from_pem_file(directory.join("key.pem"))
+        .map_err(|error| unreadable_pem(directory, "key.pem", error))?;
+
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let config = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&version::TLS13, &version::TLS12])?
         .with_root_certificates(roots)
-        .with_client_auth_cert(read("cert.pem")?, key)
-        .map_err(|error| invalid("cert.pem", error))?;
+        .with_client_auth_cert(read_certificates(directory, "cert.pem")?, key)
+        .map_err(|error| invalid_certificate(directory, "cert.pem", error))?;
     Ok(TlsConnector::from(Arc::new(config)))
+}
+
+fn read_certificates(directory: &Path, file: &'static str) -> Result<Vec<CertificateDer<'static>>, AddressError> {
+    let certificates =
+        CertificateDer::pem_file_iter(directory.join(file)).map_err(|error| unreadable_pem(directory, file, error))?;
+    certificates.collect::<Result<_, _>>().map_err(|error| unreadable_pem(directory, file, error))
+}
+
+fn unreadable_pem(directory: &Path, file: &'static str, source: pem::Error) -> AddressError {
+    AddressError::UnreadablePem { directory: directory.to_owned(), file, source }
+}
+
+fn invalid_certificate(directory: &Path, file: &'static str, source: rustls::Error) -> AddressError {
+    AddressError::InvalidCertificate { directory: directory.to_owned(), file, source }
 }
 
 #[cfg(test)]
@@ -131,14 +169,14 @@ mod tests {
     #[test]
     fn the_contexts_of_dockers_client_are_found() {
         let home = std::env::temp_dir().join(format!("wardroom-docker-contexts-{}", std::process::id()));
-        // SHA-256 of `prod`, as `docker context create prod` names the folder.
-        let folder = home.join("contexts/meta/6754af9632a2745e85c293e5aac0863370d9bd3330b9938c00cadfd215227d77");
+        // `docker context create prod` names the directory after the SHA-256 digest of `prod`.
+        let directory = home.join("contexts/meta/6754af9632a2745e85c293e5aac0863370d9bd3330b9938c00cadfd215227d77");
         let text = r#"{"Name":"prod","Endpoints":{"docker":{"Host":"ssh://ops@m1","SkipTLSVerify":false}}}"#;
-        fs::create_dir_all(&folder).expect("the test directory can be created");
-        fs::write(folder.join("meta.json"), text).expect("the test directory exists");
+        fs::create_dir_all(&directory).expect("the test directory can be created");
+        fs::write(directory.join("meta.json"), text).expect("the test directory exists");
         let variable = |name: &str| (name == "DOCKER_CONFIG").then(|| home.display().to_string());
-        let found = EngineAddress::find(&EngineHost::Context("prod".into()), &variable);
-        assert!(matches!(found, Ok(EngineAddress::Ssh(host)) if host == "ops@m1"));
+        let address = EngineAddress::find(&EngineHost::Context("prod".into()), &variable);
+        assert!(matches!(address, Ok(EngineAddress::Ssh(host)) if host == "ops@m1"));
         let error_of = |host| EngineAddress::find(&host, &variable).err().map(|error| error.to_string());
         let missing = error_of(EngineHost::Context("test".into())).unwrap_or_default();
         assert!(missing.contains("Docker has no context test"), "{missing}");

@@ -1,21 +1,27 @@
-//! Chooses the version of Docker's API for requests about containers. Later versions refuse sysctls of `eth0`, and
-//! leave out fields that clients of wardroom's socket expect.
+//! Chooses the version of Docker's API for requests about containers. That is not always the engine's newest version,
+//! because later versions refuse sysctls for `eth0`, and leave out fields that the clients of wardroom's socket expect.
 
-/// The newest version whose containers wardroom knows.
+/// The newest version of the API that wardroom uses for containers, unless the engine no longer accepts it.
 pub(crate) const FOR_CONTAINERS: &str = "1.47";
 
-/// Whether `version` is later than [`FOR_CONTAINERS`]. False if it is not a version.
-pub(crate) fn is_later(version: &str) -> bool {
-    let number = |text: &str| {
-        let (major, minor) = text.split_once('.')?;
-        Some((major.parse::<u32>().ok()?, minor.parse::<u32>().ok()?))
-    };
-    number(version) > number(FOR_CONTAINERS)
+/// Parses a version such as `1.41` into its major and minor number.
+pub(crate) fn parse(version: &str) -> Option<(u32, u32)> {
+    let (major, minor) = version.split_once('.')?;
+    Some((major.parse().ok()?, minor.parse().ok()?))
 }
 
-/// The version for an engine with a later one. `oldest` is the oldest version that it accepts, if that is known.
-pub(crate) fn for_later_engine(oldest: Option<&str>) -> &str {
-    oldest.filter(|oldest| is_later(oldest)).unwrap_or(FOR_CONTAINERS)
+/// Whether `version` is later than [`FOR_CONTAINERS`]. A text that is not a valid version is not later.
+pub(crate) fn is_later(version: &str) -> bool {
+    parse(version) > parse(FOR_CONTAINERS)
+}
+
+/// Chooses the version for an engine whose newest version is later than [`FOR_CONTAINERS`]. If the engine no longer
+/// accepts that version, the oldest one that it does accept is used.
+pub(crate) fn for_later_engine(oldest_accepted: Option<&str>) -> &str {
+    match oldest_accepted {
+        Some(oldest) if is_later(oldest) => oldest,
+        _ => FOR_CONTAINERS,
+    }
 }
 
 #[cfg(test)]

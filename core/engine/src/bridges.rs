@@ -1,7 +1,11 @@
-//! Recognises the network interfaces that a Docker Engine creates.
+//! Recognizes the network interfaces that a Docker Engine creates.
 
-/// The engine names most of its bridges after their network's id. A machine's own may begin alike, such as `br-lan`.
+/// Whether the network interface with this name is a bridge that a Docker Engine has created.
 pub fn is_bridge_of_engine(name: &str) -> bool {
-    let is_id = |id: &str| id.len() == 12 && id.bytes().all(|byte| byte.is_ascii_hexdigit());
-    ["docker0", "docker_gwbridge"].contains(&name) || name.strip_prefix("br-").is_some_and(is_id)
+    // Most of these bridges are named `br-` and the short id of their network. The prefix alone is not enough, because
+    // a machine may have a bridge of its own with a name such as `br-lan`.
+    match name.strip_prefix("br-") {
+        Some(id) => id.len() == 12 && id.bytes().all(|byte| byte.is_ascii_hexdigit()),
+        None => matches!(name, "docker0" | "docker_gwbridge"),
+    }
 }

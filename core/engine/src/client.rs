@@ -1,6 +1,7 @@
 //! Sends HTTP requests to a Docker Engine, over its socket, TLS or ssh.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::process::Stdio;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -25,6 +26,7 @@ use serde_json::{Value, json};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::process::Command;
 use tokio::sync::{Mutex, OnceCell, Semaphore, watch};
+use tokio_rustls::TlsConnector;
 use wardroom_api::{BoxStream, EngineHost};
 
 use crate::address::{AddressError, EngineAddress};
@@ -33,16 +35,18 @@ use crate::error::{EngineError, OUTDATED};
 use crate::json;
 use crate::objects::{Info, ObjectVersion};
 
-/// Longer than the 20 seconds after which a manager without a quorum answers.
+/// The time limit for a request. It is longer than the 20 seconds after which a Docker Swarm manager without a quorum
+/// sends its own error.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-/// Starting and removing a container takes longer than a change of the swarm's objects.
+/// The time limit for a request about a container. Starting or removing one takes longer than changing a Swarm object.
 const CONTAINER_TIMEOUT: Duration = Duration::from_secs(60);
-/// A task has about 3 KB, and a swarm can have thousands.
+/// The size limit for a response. It is so large because a task takes about 3 KB, and a Swarm can have many thousands.
 const RESPONSE_BYTES_MAX: usize = 256 * 1024 * 1024;
-/// How long ssh may take to exit after its connection has closed.
+/// How long to wait for ssh to exit with an error message, after its connection has closed.
 const SSH_EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The path of the request for the unlock key.
+/// The path of the request for the unlock key of a Docker Swarm.
+// RENAME: UNLOCK_KEY_PATH
 pub const UNLOCK_KEY: &str = "/swarm/unlockkey";
 
 /// The fields of a request that can contain a secret value.
@@ -53,12 +57,15 @@ type Connection = SendRequest<Full<Bytes>>;
 pub type Headers = Vec<(&'static str, String)>;
 
 /// Escapes a text for the path or the query of a request.
+// RENAME: percent_encode
 pub fn escaped(text: &str) -> String {
     const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'/').remove(b':').remove(b'@');
     utf8_percent_encode(text, ESCAPED).to_string()
 }
 
-/// The part of a query that selects objects, such as those with one of these labels.
+/// Builds the query parameter `filters`, which selects the objects of a list. Each pair is the name of a filter, such
+/// as `label`, and its values.
+// RENAME: filters_query
 pub fn filters(values: &[(&str, &[&str])]) -> String {
     let values: BTreeMap<_, _> = values.iter().copied().collect();
     format!("filters={}", escaped(&json!(values).to_string()))
@@ -68,23 +75,22 @@ pub fn filters(values: &[(&str, &[&str])]) -> String {
 #[derive(Clone)]
 pub struct Engine {
     address: EngineAddress,
-    /// The API version of the engine. A lower version would lose fields.
-    version: Arc<OnceCell<String>>,
-    /// The API version for requests about containers.
+    /// The newest API version of the engine. It is used by default, because an older version would leave out fields.
+    newest_version: Arc<OnceCell<String>>,
+    /// The API version for requests about containers, if the engine's newest version is too new for them.
     container_version: Arc<OnceCell<String>>,
     uses_container_version: bool,
-    /// Idle connections for the next requests.
-    idle: Arc<Mutex<Vec<Connection>>>,
-    /// How many requests may run at the same time.
+    idle_connections: Arc<Mutex<Vec<Connection>>>,
+    /// Limits how many requests may run at the same time.
     permits: Arc<Semaphore>,
     timeout: Duration,
-    /// How far the engine's clock is ahead of the local one.
-    ahead_ms: Arc<AtomicI64>,
-    /// The error output of ssh when it last failed.
+    /// How far the engine's clock is ahead of the local clock, according to its last response.
+    clock_offset_ms: Arc<AtomicI64>,
+    /// The error output of the last ssh process that has failed.
     ssh_stderr: watch::Sender<String>,
 }
 
-/// The body of a response with an error.
+/// The body of an error response.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct ErrorBody {
@@ -92,7 +98,7 @@ struct ErrorBody {
     message: Option<String>,
 }
 
-/// The answer to `GET /version`.
+/// The response to `GET /version`.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Versions {
@@ -100,7 +106,8 @@ struct Versions {
     oldest: Option<String>,
 }
 
-/// An object of a swarm whose spec is sent back, with all fields that the engine has given it.
+/// An object of a Docker Swarm that is read in order to be updated. Its spec is kept as raw JSON, so that the update
+/// preserves the fields that wardroom does not know.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct Editable {
@@ -109,55 +116,60 @@ pub struct Editable {
 }
 
 impl Engine {
-    /// `variable` reads the environment, which can set the directory of Docker's contexts and certificates.
-    pub fn find(host: &EngineHost, variable: &dyn Fn(&str) -> Option<String>) -> Result<Self, AddressError> {
-        Ok(Self::new(EngineAddress::find(host, variable)?))
+    /// Creates a client for a host, without connecting yet. `read_variable` reads the environment variables that locate
+    /// Docker's contexts and certificates.
+    pub fn find(host: &EngineHost, read_variable: &dyn Fn(&str) -> Option<String>) -> Result<Self, AddressError> {
+        Ok(Self::new(EngineAddress::find(host, read_variable)?))
     }
 
-    /// The engine behind a socket, for requests about containers.
+    /// Creates a client for the engine at a socket, with the time limit and the API version for containers.
     pub fn for_containers(socket: &str) -> Self {
         Self { timeout: CONTAINER_TIMEOUT, ..Self::new(EngineAddress::Socket(socket.into())) }.with_container_api()
     }
 
+    /// Makes this client use the API version for containers, which may be older than the engine's newest version.
     #[must_use]
     pub fn with_container_api(self) -> Self {
         Self { uses_container_version: true, ..self }
     }
 
-    /// The same engine, whose answers have all its fields.
+    /// Returns a clone that uses the engine's newest API version, so that its responses have all fields.
     #[must_use]
     pub fn with_newest_api(&self) -> Self {
         Self { uses_container_version: false, ..self.clone() }
     }
 
-    /// Another client of the same engine. It asks for the API version again, which an upgrade may have raised.
+    /// Creates an independent client for the same engine. It asks for the API version again, which an upgrade of the
+    /// engine may have raised.
     #[must_use]
+    // RENAME: new_client
     pub fn fresh(&self) -> Self {
         Self::new(self.address.clone())
     }
 
     fn new(address: EngineAddress) -> Self {
-        // Over ssh, each connection is a login, which takes much longer than a request. So all requests share one.
+        // Over ssh, each new connection needs a login, which takes much longer than a request. So requests run one
+        // after another there, and share one connection.
         let permits = if matches!(address, EngineAddress::Ssh(_)) { 1 } else { Semaphore::MAX_PERMITS };
         Self {
             address,
-            version: Arc::default(),
+            newest_version: Arc::default(),
             container_version: Arc::default(),
             uses_container_version: false,
-            idle: Arc::default(),
+            idle_connections: Arc::default(),
             permits: Arc::new(Semaphore::new(permits)),
             timeout: REQUEST_TIMEOUT,
-            ahead_ms: Arc::default(),
+            clock_offset_ms: Arc::default(),
             ssh_stderr: watch::Sender::default(),
         }
     }
 
-    /// The engine's time, to the second. The local clock may differ.
+    /// The current time on the engine's clock, which may differ from the local clock. It is accurate to about a second.
     pub fn now_ms(&self) -> i64 {
-        Timestamp::now().as_millisecond() + self.ahead_ms.load(Ordering::Relaxed)
+        Timestamp::now().as_millisecond() + self.clock_offset_ms.load(Ordering::Relaxed)
     }
 
-    /// Whether this engine is a manager of a Docker Swarm.
+    /// Whether this engine is a manager of a Docker Swarm. An engine that does not respond is not.
     pub async fn is_manager(&self) -> bool {
         self.info().await.unwrap_or_default().swarm.is_manager()
     }
@@ -167,50 +179,47 @@ impl Engine {
     }
 
     async fn connect(&self) -> Result<BoxStream, EngineError> {
-        let failed =
-            |address: &str, error| EngineError::Connect { address: address.to_owned(), source: Arc::new(error) };
         match &self.address {
             EngineAddress::Socket(path) => {
                 let stream = UnixStream::connect(path).await;
-                Ok(Box::new(stream.map_err(|error| failed(&path.to_string_lossy(), error))?))
+                Ok(Box::new(stream.map_err(|error| connect_error(&path.to_string_lossy(), error))?))
             }
-            EngineAddress::Tls(address, tls) => {
-                let stream = TcpStream::connect(address).await.map_err(|error| failed(address, error))?;
-                let host = address.rsplit_once(':').map_or(address.as_str(), |(host, _)| host);
-                let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
-                let name = ServerName::try_from(host)
-                    .map_err(|error| EngineError::InvalidHost { address: address.clone(), source: Arc::new(error) })?;
-                Ok(Box::new(tls.connect(name, stream).await.map_err(|error| failed(address, error))?))
-            }
-            EngineAddress::Ssh(host) => {
-                // ssh must not prompt on the console's terminal. The `--` keeps a host that begins with a dash from
-                // being read as an option.
-                let started = Command::new("ssh")
-                    .args(["-T", "-o", "ConnectTimeout=10", "-o", "BatchMode=yes", "--", &format!("ssh://{host}")])
-                    .args(["docker", "system", "dial-stdio"])
-                    .stdin(Stdio::piped())
-                    .stdout(Stdio::piped())
-                    .stderr(Stdio::piped())
-                    .spawn();
-                let mut ssh = started.map_err(|error| EngineError::SshStart(Arc::new(error)))?;
-                let (Some(output), Some(input)) = (ssh.stdout.take(), ssh.stdin.take()) else {
-                    return Err(EngineError::SshStreams);
-                };
-                // ssh exits when its input is closed.
-                let stderr = self.ssh_stderr.clone();
-                tokio::spawn(async move {
-                    if let Ok(ended) = ssh.wait_with_output().await
-                        && !ended.status.success()
-                    {
-                        stderr.send_replace(String::from_utf8_lossy(&ended.stderr).trim().to_owned());
-                    }
-                });
-                Ok(Box::new(tokio::io::join(output, input)))
-            }
+            EngineAddress::Tls(address, tls) => connect_over_tls(address, tls).await,
+            EngineAddress::Ssh(host) => self.connect_over_ssh(host),
         }
     }
 
-    /// Sends a request without a time limit. The connection is not used again.
+    /// Runs `docker system dial-stdio` on a host. The input and output of ssh then form a connection to its engine.
+    fn connect_over_ssh(&self, host: &str) -> Result<BoxStream, EngineError> {
+        // `BatchMode` keeps ssh from prompting on the console's terminal. The `--` keeps a host that begins with a dash
+        // from being read as an option.
+        let mut ssh = Command::new("ssh")
+            .args(["-T", "-o", "ConnectTimeout=10", "-o", "BatchMode=yes", "--", &format!("ssh://{host}")])
+            .args(["docker", "system", "dial-stdio"])
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .map_err(|error| EngineError::SshStart(Arc::new(error)))?;
+        let (Some(stdout), Some(stdin)) = (ssh.stdout.take(), ssh.stdin.take()) else {
+            return Err(EngineError::SshStreams);
+        };
+
+        // ssh does not have to be killed, because it exits when the connection is dropped, which closes its input.
+        let ssh_stderr = self.ssh_stderr.clone();
+        tokio::spawn(async move {
+            if let Ok(output) = ssh.wait_with_output().await
+                && !output.status.success()
+            {
+                ssh_stderr.send_replace(String::from_utf8_lossy(&output.stderr).trim().to_owned());
+            }
+        });
+        Ok(Box::new(tokio::io::join(stdout, stdin)))
+    }
+
+    /// Sends a request without a time limit, and returns the response before its body is read. The connection is not
+    /// reused after a successful request.
+    // RENAME: send_raw
     pub async fn pass(
         &self,
         method: Method,
@@ -218,11 +227,13 @@ impl Engine {
         headers: Headers,
         body: Vec<u8>,
     ) -> Result<Response<Incoming>, EngineError> {
-        let path = self.path(path).await?;
-        Ok(self.exchange(method, &path, headers, body).await?.0)
+        let path = self.versioned_path(path).await?;
+        let (response, _connection) = self.exchange(method, &path, headers, body).await?;
+        Ok(response)
     }
 
-    /// Sends a request that needs its own headers, or a body that is not JSON.
+    /// Sends a request that needs its own headers or a body that is not JSON, and returns the JSON of the response.
+    // RENAME: request_with_headers
     pub async fn call(
         &self,
         method: Method,
@@ -230,20 +241,24 @@ impl Engine {
         headers: Headers,
         body: Vec<u8>,
     ) -> Result<Value, EngineError> {
-        let called = async { read_body(self.pass(method, path, headers, body).await?).await };
-        Ok(parse(&self.with_timeout(called).await?))
+        let request = async { read_body(self.pass(method, path, headers, body).await?).await };
+        let response_body = self.with_timeout(request).await?;
+        Ok(parse_json(&response_body))
     }
 
-    /// Attaches to a program, whose input and output the connection becomes.
+    /// Attaches to a program in a container. Returns a stream that carries the program's input and output.
     pub async fn attach(&self, path: &str) -> Result<BoxStream, EngineError> {
-        let attached = async {
+        let request = async {
             let response = self.pass(Method::POST, path, upgrade(), Vec::new()).await?;
             Ok(hyper::upgrade::on(response).await?)
         };
-        Ok(Box::new(TokioIo::new(self.with_timeout(attached).await?)))
+        let upgraded_connection = self.with_timeout(request).await?;
+        Ok(Box::new(TokioIo::new(upgraded_connection)))
     }
 
-    /// Sends a request when the stream is first read. The engine answers with one object a line, until it has no more.
+    /// Returns the objects of a response that has one JSON object on each line, such as events, as they arrive. The
+    /// request is sent only when the stream is first polled.
+    // RENAME: stream_json_lines
     pub fn objects(
         &self,
         method: Method,
@@ -251,69 +266,65 @@ impl Engine {
         headers: Headers,
     ) -> stream::BoxStream<'static, Result<Value, EngineError>> {
         let engine = self.clone();
-        let opened = async move {
+        let request = async move {
             let response = engine.with_timeout(engine.pass(method, &path, headers, Vec::new())).await?;
-            let read = (response.into_body(), Vec::<u8>::new());
-            Ok::<_, EngineError>(stream::unfold(read, |(mut body, mut buffer)| async move {
-                loop {
-                    if let Some(end) = buffer.iter().position(|byte| *byte == b'\n') {
-                        let line: Vec<u8> = buffer.drain(..=end).collect();
-                        let object = serde_json::from_slice(&line).map_err(|error| EngineError::Json(Arc::new(error)));
-                        return Some((object, (body, buffer)));
-                    }
-                    match body.frame().await? {
-                        Ok(frame) => buffer.extend(frame.into_data().unwrap_or_default()),
-                        Err(error) => return Some((Err(error.into()), (body, buffer))),
-                    }
-                }
-            }))
+            let lines = JsonLines { body: response.into_body(), buffer: Vec::new() };
+            let objects = stream::unfold(lines, |mut lines| async move {
+                let object = lines.next_object().await?;
+                Some((object, lines))
+            });
+            Ok::<_, EngineError>(objects)
         };
-        stream::once(opened).try_flatten().boxed()
+        stream::once(request).try_flatten().boxed()
     }
 
     pub(crate) async fn with_timeout<T>(
         &self,
         request: impl Future<Output = Result<T, EngineError>>,
     ) -> Result<T, EngineError> {
-        let response = tokio::time::timeout(self.timeout, request).await;
-        response.map_err(|_elapsed| EngineError::Timeout)?
+        let result = tokio::time::timeout(self.timeout, request).await;
+        result.map_err(|_elapsed| EngineError::Timeout)?
     }
 
-    /// Keeps a connection for the next request, if the engine has not closed it.
-    async fn reuse(&self, mut connection: Connection) {
+    /// Keeps a connection for a later request, unless the engine has closed it.
+    async fn keep_for_reuse(&self, mut connection: Connection) {
         if connection.ready().await.is_ok() {
-            self.idle.lock().await.push(connection);
+            self.idle_connections.lock().await.push(connection);
         }
     }
 
-    /// Sends a request over an idle connection, or over a new one.
+    /// Sends a request over an idle connection if one still works, or else over a new connection.
     async fn send(&self, mut request: Request<Full<Bytes>>) -> Result<(Response<Incoming>, Connection), EngineError> {
-        loop {
-            let idle = self.idle.lock().await.pop();
-            let Some(mut connection) = idle else { break };
-            match connection.try_send_request(request).await {
+        while let Some(mut connection) = self.take_idle_connection().await {
+            let mut error = match connection.try_send_request(request).await {
                 Ok(response) => return Ok((response, connection)),
-                // The engine had closed the connection before it received the request.
-                Err(mut error) => match error.take_message() {
-                    Some(unsent) => request = unsent,
-                    None => return Err(self.disconnected(error.into_error()).await),
-                },
+                Err(error) => error,
+            };
+            // hyper gives the request back only if the connection was closed before it was sent, so a retry is safe.
+            match error.take_message() {
+                Some(unsent_request) => request = unsent_request,
+                None => return Err(self.disconnection_error(error.into_error()).await),
             }
         }
+
         let stream = self.connect().await?;
         let (mut connection, driver) = http1::handshake(TokioIo::new(stream)).await?;
         tokio::spawn(driver.with_upgrades());
         match connection.send_request(request).await {
             Ok(response) => Ok((response, connection)),
-            Err(error) => Err(self.disconnected(error).await),
+            Err(error) => Err(self.disconnection_error(error).await),
         }
     }
 
-    /// Describes why a connection ended, with the error output of ssh if it has any.
-    async fn disconnected(&self, error: hyper::Error) -> EngineError {
+    async fn take_idle_connection(&self) -> Option<Connection> {
+        self.idle_connections.lock().await.pop()
+    }
+
+    /// Explains why a connection has closed. Over ssh, waits briefly for the error output of ssh, which says more.
+    async fn disconnection_error(&self, error: hyper::Error) -> EngineError {
         if let EngineAddress::Ssh(host) = &self.address {
-            let mut stderr = self.ssh_stderr.subscribe();
-            let stderr = tokio::time::timeout(SSH_EXIT_TIMEOUT, stderr.wait_for(|stderr| !stderr.is_empty())).await;
+            let mut receiver = self.ssh_stderr.subscribe();
+            let stderr = tokio::time::timeout(SSH_EXIT_TIMEOUT, receiver.wait_for(|stderr| !stderr.is_empty())).await;
             if let Ok(Ok(stderr)) = stderr {
                 return EngineError::SshExit { host: host.clone(), stderr: stderr.clone() };
             }
@@ -321,6 +332,8 @@ impl Engine {
         EngineError::Disconnected(Arc::new(error))
     }
 
+    /// Sends a request to exactly this path, and turns an error status into an error. Returns a successful response
+    /// with its connection, which the caller may keep for reuse after it has read the body.
     fn exchange<'a>(
         &'a self,
         method: Method,
@@ -329,88 +342,91 @@ impl Engine {
         body: Vec<u8>,
     ) -> BoxFuture<'a, Result<(Response<Incoming>, Connection), EngineError>> {
         Box::pin(async move {
-            let is_reusable = method != Method::POST;
-            let mut request = Request::builder()
-                .method(method)
-                .uri(path)
-                .header("host", "docker")
-                .header("content-type", "application/json")
-                .body(Full::new(Bytes::from(body)))
-                .map_err(invalid_request)?;
-            for (name, value) in headers {
-                request.headers_mut().insert(name, HeaderValue::try_from(value).map_err(invalid_request)?);
-            }
+            // The body of a POST may contain a secret value, which would stay in the buffers of a reused connection.
+            let may_carry_value = method == Method::POST;
+            let request = build_request(method, path, headers, body)?;
             let (response, connection) = self.send(request).await?;
-            let date = response.headers().get("date").and_then(|date| date.to_str().ok());
-            if let Some(date) = date.and_then(|date| rfc2822::parse(date).ok()) {
-                let ahead = date.timestamp().as_millisecond() - Timestamp::now().as_millisecond();
-                self.ahead_ms.store(ahead, Ordering::Relaxed);
-            }
-            // An engine answers "not modified" if a container has been started already.
-            let is_done = matches!(response.status(), StatusCode::SWITCHING_PROTOCOLS | StatusCode::NOT_MODIFIED);
-            if response.status().is_success() || is_done {
+            self.update_clock_offset(&response);
+            if is_success(response.status()) {
                 return Ok((response, connection));
             }
+
             let status = response.status().as_u16();
             let body = read_body(response).await.unwrap_or_default();
-            if is_reusable {
-                self.reuse(connection).await;
+            if !may_carry_value {
+                self.keep_for_reuse(connection).await;
             }
-            let ErrorBody { message } = json::read(&parse(&body));
-            Err(EngineError::Response {
-                status,
-                message: message.unwrap_or_else(|| format!("the engine responded with status {status}")),
-            })
+            let ErrorBody { message } = json::read(&parse_json(&body));
+            let message = message.unwrap_or_else(|| format!("the engine responded with status {status}"));
+            Err(EngineError::Response { status, message })
         })
     }
 
-    async fn path(&self, path: &str) -> Result<String, EngineError> {
-        let newest = self.version().await?;
-        if !self.uses_container_version || !api_version::is_later(newest) {
-            return Ok(format!("/v{newest}{path}"));
+    /// Records how far the engine's clock is ahead of the local clock, if the response has a valid `Date` header.
+    fn update_clock_offset(&self, response: &Response<Incoming>) {
+        if let Some(date) = header_text(response, "date")
+            && let Ok(date) = rfc2822::parse(date)
+        {
+            let offset_ms = date.timestamp().as_millisecond() - Timestamp::now().as_millisecond();
+            self.clock_offset_ms.store(offset_ms, Ordering::Relaxed);
         }
-        let version = self.container_version.get_or_try_init(|| async {
-            let (response, _) = self.exchange(Method::GET, "/version", Vec::new(), Vec::new()).await?;
-            let versions: Versions = json::read(&parse(&read_body(response).await?));
-            Ok::<_, EngineError>(api_version::for_later_engine(versions.oldest.as_deref()).to_owned())
-        });
-        Ok(format!("/v{}{path}", version.await?))
     }
 
-    /// The engine's version of the API, such as `1.41`.
+    /// Prefixes a path with the API version that this client uses, as in `/v1.41/info`.
+    async fn versioned_path(&self, path: &str) -> Result<String, EngineError> {
+        let mut version = self.version().await?;
+        if self.uses_container_version && api_version::is_later(version) {
+            version = self.container_version.get_or_try_init(|| self.request_container_version()).await?;
+        }
+        Ok(format!("/v{version}{path}"))
+    }
+
+    /// Asks the engine for the oldest API version that it accepts, and chooses the version for containers.
+    async fn request_container_version(&self) -> Result<String, EngineError> {
+        let (response, _) = self.exchange(Method::GET, "/version", Vec::new(), Vec::new()).await?;
+        let versions: Versions = json::read(&parse_json(&read_body(response).await?));
+        Ok(api_version::for_later_engine(versions.oldest.as_deref()).to_owned())
+    }
+
+    /// The newest API version of the engine, such as `1.41`. It is requested only once.
     pub async fn version(&self) -> Result<&str, EngineError> {
-        let version = self.version.get_or_try_init(|| async {
-            let (response, connection) = self.exchange(Method::GET, "/_ping", Vec::new(), Vec::new()).await?;
-            let version = response.headers().get("api-version").and_then(|version| version.to_str().ok());
-            let version = version.unwrap_or("1.41").to_owned();
-            read_body(response).await?;
-            self.reuse(connection).await;
-            Ok(version)
-        });
-        version.await.map(String::as_str)
+        let version = self.newest_version.get_or_try_init(|| self.request_newest_version()).await?;
+        Ok(version)
     }
 
-    async fn request(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Value, EngineError> {
+    async fn request_newest_version(&self) -> Result<String, EngineError> {
+        let (response, connection) = self.exchange(Method::GET, "/_ping", Vec::new(), Vec::new()).await?;
+        let version = header_text(&response, "api-version").unwrap_or("1.41").to_owned();
+        read_body(response).await?;
+        self.keep_for_reuse(connection).await;
+        Ok(version)
+    }
+
+    /// Sends a request with an optional JSON body within the time limit, and returns the JSON of the response.
+    async fn request_json(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Value, EngineError> {
         let request = async {
             // A connection that has carried a value or the unlock key is not reused, so that its buffers are freed.
-            let has_value = |body: &Value| FIELDS_WITH_VALUES.iter().any(|field| !body[field].is_null());
-            let is_reusable = !body.is_some_and(has_value) && path != UNLOCK_KEY;
-            let path = self.path(path).await?;
-            let body = body.filter(|body| !body.is_null()).map(|body| body.to_string().into_bytes());
-            let (response, connection) = self.exchange(method, &path, Vec::new(), body.unwrap_or_default()).await?;
-            let response = read_body(response).await?;
-            if is_reusable {
-                self.reuse(connection).await;
+            let carries_secret = body.is_some_and(may_contain_value) || path == UNLOCK_KEY;
+            let path = self.versioned_path(path).await?;
+            let request_body = match body {
+                None | Some(Value::Null) => Vec::new(),
+                Some(json) => json.to_string().into_bytes(),
+            };
+            let (response, connection) = self.exchange(method, &path, Vec::new(), request_body).await?;
+            let response_body = read_body(response).await?;
+            if !carries_secret {
+                self.keep_for_reuse(connection).await;
             }
-            Ok::<_, EngineError>(response)
+            Ok::<_, EngineError>(response_body)
         };
-        // Never fails, because the semaphore is never closed.
+
+        // Acquiring a permit cannot fail, because the semaphore is never closed.
         let _permit = self.permits.acquire().await;
-        Ok(parse(&self.with_timeout(request).await?))
+        Ok(parse_json(&self.with_timeout(request).await?))
     }
 
     pub async fn get(&self, path: &str) -> Result<Value, EngineError> {
-        self.request(Method::GET, path, None).await
+        self.request_json(Method::GET, path, None).await
     }
 
     /// Gets an object, and reads the fields that `T` declares.
@@ -419,51 +435,143 @@ impl Engine {
     }
 
     pub async fn post(&self, path: &str, body: &Value) -> Result<Value, EngineError> {
-        self.request(Method::POST, path, Some(body)).await
+        self.request_json(Method::POST, path, Some(body)).await
     }
 
     pub async fn delete(&self, path: &str) -> Result<(), EngineError> {
-        self.request(Method::DELETE, path, None).await.map(drop)
+        self.request_json(Method::DELETE, path, None).await?;
+        Ok(())
     }
 
-    /// Returns a response body that continues, such as events or logs.
+    /// Sends a GET request whose response keeps arriving, such as events or logs, and returns its body unread.
+    // RENAME: open_stream
     pub async fn open(&self, path: &str) -> Result<Incoming, EngineError> {
-        Ok(self.with_timeout(self.pass(Method::GET, path, Vec::new(), Vec::new())).await?.into_body())
+        let response = self.with_timeout(self.pass(Method::GET, path, Vec::new(), Vec::new())).await?;
+        Ok(response.into_body())
     }
 
-    /// Changes the newest spec of an object. Fields that `change` does not touch stay as they are. Returns false if
-    /// nothing changed. `object` is `services/ID`, `nodes/ID`, `secrets/ID`, or `swarm`.
+    /// Updates the spec of a Docker Swarm object, which is `services/ID`, `nodes/ID`, `secrets/ID` or `swarm`.
+    ///
+    /// `change` edits the current spec, and returns whether it has changed anything. If it has not, nothing is sent,
+    /// and the result is `false`. If another client updates the object in the meantime, `change` is called again.
     pub async fn edit(&self, object: &str, change: impl Fn(&mut Value) -> bool) -> Result<bool, EngineError> {
         self.edit_version(object, None, change).await
     }
 
-    /// Like `edit`, but refuses with Docker's error if the object no longer has this version.
+    /// Updates the spec of an object like [`Self::edit`]. If `expected_version` is set and the object has another
+    /// version, fails with the error that Docker sends for an outdated update.
     pub async fn edit_version(
         &self,
         object: &str,
-        expected: Option<u64>,
+        expected_version: Option<u64>,
         change: impl Fn(&mut Value) -> bool,
     ) -> Result<bool, EngineError> {
         const ATTEMPTS_MAX: u32 = 10;
-        for attempt in 1.. {
+        let mut attempt = 1;
+        loop {
             let Editable { version, mut spec } = self.read(&format!("/{object}")).await?;
             let version = version.index;
-            if expected.is_some_and(|expected| version != expected) {
+            if expected_version.is_some_and(|expected| version != expected) {
                 return Err(EngineError::Response { status: 500, message: OUTDATED.to_owned() });
             }
             if !change(&mut spec) {
                 return Ok(false);
             }
+
             match self.post(&format!("/{object}/update?version={version}"), &spec).await {
-                Err(error) if error.mentions(OUTDATED) && attempt < ATTEMPTS_MAX => {}
-                done => return done.map(|_| true),
+                Ok(_) => return Ok(true),
+                // Another client has updated the object since it was read, so it is read again.
+                Err(error) if error.mentions(OUTDATED) && attempt < ATTEMPTS_MAX => attempt += 1,
+                Err(error) => return Err(error),
             }
         }
-        Ok(false)
     }
 }
 
-/// The headers of a request whose connection becomes a stream to a program.
+/// A response body that has one JSON object on each line.
+struct JsonLines {
+    body: Incoming,
+    /// The bytes that have arrived, but were not parsed yet.
+    buffer: Vec<u8>,
+}
+
+impl JsonLines {
+    /// Waits for the next complete line, and parses it. Returns `None` at the end of the body.
+    async fn next_object(&mut self) -> Option<Result<Value, EngineError>> {
+        loop {
+            if let Some(newline) = self.buffer.iter().position(|byte| *byte == b'\n') {
+                let line: Vec<u8> = self.buffer.drain(..=newline).collect();
+                return Some(serde_json::from_slice(&line).map_err(|error| EngineError::Json(Arc::new(error))));
+            }
+            match self.body.frame().await? {
+                Ok(frame) => self.buffer.extend(frame.into_data().unwrap_or_default()),
+                Err(error) => return Some(Err(error.into())),
+            }
+        }
+    }
+}
+
+/// Connects to `HOST:PORT`, and verifies that the engine's certificate is valid for the host.
+async fn connect_over_tls(address: &str, tls: &TlsConnector) -> Result<BoxStream, EngineError> {
+    let stream = TcpStream::connect(address).await.map_err(|error| connect_error(address, error))?;
+
+    let host = match address.rsplit_once(':') {
+        Some((host, _port)) => host,
+        None => address,
+    };
+    let host_without_brackets = host.trim_start_matches('[').trim_end_matches(']').to_owned();
+    let server_name = ServerName::try_from(host_without_brackets)
+        .map_err(|error| EngineError::InvalidHost { address: address.to_owned(), source: Arc::new(error) })?;
+
+    let stream = tls.connect(server_name, stream).await.map_err(|error| connect_error(address, error))?;
+    Ok(Box::new(stream))
+}
+
+fn connect_error(address: &str, source: io::Error) -> EngineError {
+    EngineError::Connect { address: address.to_owned(), source: Arc::new(source) }
+}
+
+/// Builds a request with the content type JSON, which `headers` may replace.
+fn build_request(
+    method: Method,
+    path: &str,
+    headers: Headers,
+    body: Vec<u8>,
+) -> Result<Request<Full<Bytes>>, EngineError> {
+    let mut request = Request::builder()
+        .method(method)
+        .uri(path)
+        .header("host", "docker")
+        .header("content-type", "application/json")
+        .body(Full::new(Bytes::from(body)))
+        .map_err(invalid_request)?;
+    for (name, value) in headers {
+        request.headers_mut().insert(name, HeaderValue::try_from(value).map_err(invalid_request)?);
+    }
+    Ok(request)
+}
+
+fn invalid_request(error: impl Into<http::Error>) -> EngineError {
+    EngineError::InvalidRequest(Arc::new(error.into()))
+}
+
+/// Whether the body of a request has a field that can contain a secret value.
+fn may_contain_value(body: &Value) -> bool {
+    FIELDS_WITH_VALUES.iter().any(|field| !body[field].is_null())
+}
+
+/// Whether the status of a response means success. That includes "not modified", with which an engine responds to the
+/// start of a container that is running already.
+fn is_success(status: StatusCode) -> bool {
+    status.is_success() || matches!(status, StatusCode::SWITCHING_PROTOCOLS | StatusCode::NOT_MODIFIED)
+}
+
+fn header_text<'r>(response: &'r Response<Incoming>, name: &str) -> Option<&'r str> {
+    response.headers().get(name)?.to_str().ok()
+}
+
+/// The headers that ask the engine to turn the connection into a raw stream of a program's input and output.
+// RENAME: upgrade_headers
 pub fn upgrade() -> Headers {
     vec![("connection", "Upgrade".to_owned()), ("upgrade", "tcp".to_owned())]
 }
@@ -473,13 +581,9 @@ pub(crate) async fn read_body(response: Response<Incoming>) -> Result<Bytes, Eng
     Ok(body.map_err(|error| EngineError::Body(error.into()))?.to_bytes())
 }
 
-/// Null for a body that is not JSON, such as an empty one.
-pub(crate) fn parse(body: &[u8]) -> Value {
+/// Parses the body of a response. A body that is not JSON, such as an empty one, becomes null.
+pub(crate) fn parse_json(body: &[u8]) -> Value {
     serde_json::from_slice(body).unwrap_or_default()
-}
-
-fn invalid_request(error: impl Into<http::Error>) -> EngineError {
-    EngineError::InvalidRequest(Arc::new(error.into()))
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Why a request to an engine has failed, and the gRPC status for it.
+//! Defines the errors of requests to an engine, and converts them into gRPC statuses.
 
 use std::error::Error;
 use std::io;
@@ -8,13 +8,14 @@ use rustls::pki_types::InvalidDnsNameError;
 use tonic::{Code, Status};
 use wardroom_api::NO_LEADER;
 
-/// Part of Docker's error when another client has changed the object since it was read.
+/// A part of Docker's error message for an update of an object that another client has changed since it was read.
 pub const OUTDATED: &str = "update out of sequence";
 
-/// Sources are shared, so that each watcher of a swarm can get the error of the same request.
+/// Why a request to an engine has failed. The causes are in an `Arc` so that the error can be cloned, because every
+/// watcher of a Swarm receives the error of the same request.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum EngineError {
-    /// The engine has responded with an error. After all other variants there is no response.
+    /// The engine has responded with an error status. All other variants mean that there is no usable response.
     #[error("{message}")]
     Response { status: u16, message: String },
     #[error("cannot connect to the engine at {address}: {source}")]
@@ -29,15 +30,16 @@ pub enum EngineError {
     SshExit { host: String, stderr: String },
     #[error(transparent)]
     InvalidRequest(Arc<hyper::http::Error>),
-    /// The connection has ended before the response. hyper's own text does not say why, only its cause does.
+    /// The connection was closed before the response arrived. The root cause is shown, because hyper's own message does
+    /// not say why.
     #[error("{}", root_cause(&**.0))]
     Disconnected(#[source] Arc<hyper::Error>),
     #[error(transparent)]
     Http(Arc<hyper::Error>),
-    /// The body of the response broke off, or is too long.
+    /// The body of the response is incomplete or too long.
     #[error(transparent)]
     Body(Arc<dyn Error + Send + Sync>),
-    /// A line of a stream is not JSON.
+    /// A line of a streamed response is not valid JSON.
     #[error(transparent)]
     Json(Arc<serde_json::Error>),
     #[error("the engine is not responding")]
@@ -45,7 +47,7 @@ pub enum EngineError {
 }
 
 impl EngineError {
-    /// The status of the engine's response, if there was one.
+    /// The HTTP status of the engine's response, or `None` if the engine has not responded with an error.
     pub fn status(&self) -> Option<u16> {
         if let Self::Response { status, .. } = self { Some(*status) } else { None }
     }
@@ -59,14 +61,18 @@ impl EngineError {
         self.status() == Some(409)
     }
 
-    /// Whether the message contains `text`. Docker has no codes that tell most of its errors apart.
+    /// Whether the error's message contains `text`. Most of Docker's errors have no code, so only their messages tell
+    /// them apart.
     pub fn mentions(&self, text: &str) -> bool {
         self.to_string().contains(text)
     }
 }
 
 fn root_cause<'a>(error: &'a (dyn Error + 'static)) -> &'a (dyn Error + 'static) {
-    error.source().map_or(error, root_cause)
+    match error.source() {
+        Some(cause) => root_cause(cause),
+        None => error,
+    }
 }
 
 impl From<hyper::Error> for EngineError {
@@ -77,15 +83,17 @@ impl From<hyper::Error> for EngineError {
 
 impl From<EngineError> for Status {
     fn from(error: EngineError) -> Self {
-        let status = error.status();
+        let http_status = error.status();
         let message = error.to_string();
+        // Docker has no codes for these two errors of a Swarm, so they are recognized by Docker's messages.
         if message.contains("does not have a leader") {
             return Status::unavailable(NO_LEADER);
         }
-        if message.contains("locked") && status == Some(503) {
+        if message.contains("locked") && http_status == Some(503) {
             return Status::failed_precondition("this swarm manager is locked: unlock it with `docker swarm unlock`");
         }
-        let code = match status {
+
+        let code = match http_status {
             Some(400) => Code::InvalidArgument,
             Some(403) => Code::PermissionDenied,
             Some(404) => Code::NotFound,

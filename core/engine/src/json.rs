@@ -1,8 +1,9 @@
-//! Reads Docker's JSON into structs. Reading never fails: a field that is missing, null or of another type is empty.
-//! Docker sends null for an empty list or map, and one odd object must not make a whole list unreadable.
+//! Reads Docker's JSON into structs. Reading never fails: a field that is missing, null or of another type gets its
+//! default value. That is needed because Docker sends null for an empty list or map, and because one unexpected object
+//! must not make a whole list unreadable.
 //!
-//! A struct derives `Default` and `Deserialize`, has `#[serde(default)]`, and declares only the fields that are read.
-//! An object that is sent back keeps its other fields in a [`WithRaw`].
+//! A struct for this module derives `Default` and `Deserialize`, has `#[serde(default)]`, and declares only the fields
+//! that wardroom reads. An object that is sent back to Docker keeps its other fields in a [`WithRaw`].
 
 use std::ops::Deref;
 
@@ -13,22 +14,23 @@ use serde::{Deserialize, Deserializer, forward_to_deserialize_any};
 use serde_json::{Error, Value};
 use wardroom_keys::SecretBytes;
 
-/// The nanoseconds of a millisecond.
+/// The number of nanoseconds in a millisecond.
+// RENAME: NANOS_PER_MS
 pub const NS: u64 = 1_000_000;
 
-/// Reads the fields that `T` declares. A number that is too large for a `u32` reads as the largest one.
+/// Reads the fields that `T` declares. A number that is too large for a `u32` field becomes `u32::MAX`.
 pub fn read<T: DeserializeOwned + Default>(value: &Value) -> T {
     T::deserialize(Reader::lenient(value)).unwrap_or_default()
 }
 
-/// Like [`read`], for JSON that contains a secret. Wipes all its texts.
+/// Like [`read`], but for JSON that contains a secret. All strings in the JSON are wiped afterwards.
 pub fn read_and_wipe<T: DeserializeOwned + Default>(value: Value) -> T {
     let fields = read(&value);
     wipe(value);
     fields
 }
 
-/// Overwrites all texts of JSON that contains a secret.
+/// Drops JSON that contains a secret, and overwrites all its string values in memory.
 pub fn wipe(value: Value) {
     match value {
         Value::String(text) => drop(SecretBytes::new(text.into_bytes())),
@@ -38,18 +40,19 @@ pub fn wipe(value: Value) {
     }
 }
 
-/// For `deserialize_with`: a value of another type counts as missing. A plain `Option` reads it as present and empty.
+/// Reads an optional field with `deserialize_with`, so that a value of the wrong type becomes `None`. In a plain
+/// `Option`, such a value would become `Some` with a default value.
 pub fn optional<'de, D: Deserializer<'de>, T: DeserializeOwned>(deserializer: D) -> Result<Option<T>, D::Error> {
     let value = Value::deserialize(deserializer)?;
-    Ok(T::deserialize(Reader { value: &value, checks_type: true }).ok())
+    Ok(T::deserialize(Reader { value: &value, is_strict: true }).ok())
 }
 
-/// For `deserialize_with`: a text that is secret.
+/// Reads a secret string with `deserialize_with`, into bytes that are wiped when they are dropped.
 pub fn secret<'de, D: Deserializer<'de>>(deserializer: D) -> Result<SecretBytes, D::Error> {
     String::deserialize(deserializer).map(|text| SecretBytes::new(text.into_bytes()))
 }
 
-/// The fields that are read of an object, and the whole object as it was received.
+/// A parsed object together with the JSON from which it was read, which also has the fields that `T` does not declare.
 #[derive(Default)]
 pub struct WithRaw<T> {
     fields: T,
@@ -76,20 +79,23 @@ impl<'de, T: DeserializeOwned + Default> Deserialize<'de> for WithRaw<T> {
     }
 }
 
-/// An object of which only the presence matters.
+/// An object whose fields are ignored, because only its presence matters.
 #[derive(Deserialize)]
 pub struct AnyObject {}
 
-/// A point in time, which Docker writes as in RFC 3339.
+/// A point in time, which Docker writes in the format of RFC 3339.
 #[derive(Clone, Copy, Default)]
 pub struct Time {
-    /// 0 for a time that is missing, invalid or before 1970.
+    /// This is 0 for a time that is missing, invalid or before 1970.
     pub unix_ms: i64,
 }
 
 impl Time {
     pub fn parse(text: &str) -> Self {
-        Self { unix_ms: text.parse::<Timestamp>().map_or(0, |time| time.as_millisecond().max(0)) }
+        match text.parse::<Timestamp>() {
+            Ok(time) => Self { unix_ms: time.as_millisecond().max(0) },
+            Err(_) => Self::default(),
+        }
     }
 }
 
@@ -105,28 +111,33 @@ impl<'de> Deserialize<'de> for Time {
 pub struct Nanoseconds(i64);
 
 impl Nanoseconds {
-    /// 0 for a negative duration.
+    /// Converts the duration to milliseconds. A negative duration becomes 0.
     pub fn as_ms(self) -> u64 {
         u64::try_from(self.0).unwrap_or(0) / NS
     }
 }
 
-/// Gives each type the value that it asks for, or its empty one.
+/// A deserializer that tolerates wrong types. If a JSON value does not have the requested type, it supplies the default
+/// value of that type.
 #[derive(Clone, Copy)]
 struct Reader<'de> {
     value: &'de Value,
-    /// Whether another type is an error instead. Never applies to the values inside.
-    checks_type: bool,
+    /// Whether a wrong type is an error instead. This applies only to this value, and not to the values inside it.
+    is_strict: bool,
 }
 
 impl<'de> Reader<'de> {
     fn lenient(value: &'de Value) -> Self {
-        Self { value, checks_type: false }
+        Self { value, is_strict: false }
     }
 
-    /// `found` is the value, if it has the type that was asked for.
-    fn checked<T>(self, found: Option<T>) -> Result<Option<T>, Error> {
-        if found.is_none() && self.checks_type { Err(Error::custom("the value has another type")) } else { Ok(found) }
+    /// Takes the result of a conversion such as `Value::as_bool`, which is `None` for a value of another type. A strict
+    /// reader turns that into an error, and a lenient reader passes it on.
+    fn check_type<T>(self, converted: Option<T>) -> Result<Option<T>, Error> {
+        if converted.is_none() && self.is_strict {
+            return Err(Error::custom("the value has another type"));
+        }
+        Ok(converted)
     }
 }
 
@@ -146,33 +157,33 @@ impl<'de> Deserializer<'de> for Reader<'de> {
     }
 
     fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        visitor.visit_bool(self.checked(self.value.as_bool())?.unwrap_or_default())
+        visitor.visit_bool(self.check_type(self.value.as_bool())?.unwrap_or_default())
     }
 
     fn deserialize_i32<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
         let number = self.value.as_i64().and_then(|number| i32::try_from(number).ok());
-        visitor.visit_i32(self.checked(number)?.unwrap_or_default())
+        visitor.visit_i32(self.check_type(number)?.unwrap_or_default())
     }
 
     fn deserialize_i64<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        visitor.visit_i64(self.checked(self.value.as_i64())?.unwrap_or_default())
+        visitor.visit_i64(self.check_type(self.value.as_i64())?.unwrap_or_default())
     }
 
     fn deserialize_u32<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        let number = self.checked(self.value.as_u64())?.unwrap_or_default();
+        let number = self.check_type(self.value.as_u64())?.unwrap_or_default();
         visitor.visit_u32(u32::try_from(number).unwrap_or(u32::MAX))
     }
 
     fn deserialize_u64<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        visitor.visit_u64(self.checked(self.value.as_u64())?.unwrap_or_default())
+        visitor.visit_u64(self.check_type(self.value.as_u64())?.unwrap_or_default())
     }
 
     fn deserialize_f64<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        visitor.visit_f64(self.checked(self.value.as_f64())?.unwrap_or_default())
+        visitor.visit_f64(self.check_type(self.value.as_f64())?.unwrap_or_default())
     }
 
     fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        visitor.visit_str(self.checked(self.value.as_str())?.unwrap_or_default())
+        visitor.visit_str(self.check_type(self.value.as_str())?.unwrap_or_default())
     }
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
@@ -180,12 +191,12 @@ impl<'de> Deserializer<'de> for Reader<'de> {
     }
 
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        let values = self.checked(self.value.as_array())?.into_iter().flatten();
+        let values = self.check_type(self.value.as_array())?.into_iter().flatten();
         visitor.visit_seq(SeqDeserializer::new(values.map(Self::lenient)))
     }
 
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        let fields = self.checked(self.value.as_object())?.into_iter().flatten();
+        let fields = self.check_type(self.value.as_object())?.into_iter().flatten();
         visitor.visit_map(MapDeserializer::new(fields.map(lenient_field)))
     }
 
@@ -202,13 +213,13 @@ impl<'de> Deserializer<'de> for Reader<'de> {
         visitor.visit_unit()
     }
 
-    // These types would fail on an odd value. No struct has them.
+    // These types are not read leniently, so a struct must not use them: an unexpected value would make it fail.
     forward_to_deserialize_any! {
         i8 i16 u8 u16 f32 char str bytes byte_buf unit unit_struct newtype_struct tuple tuple_struct enum identifier
     }
 }
 
-/// Not a closure, which would be compiled again for each struct.
+/// Prepares one field of an object for lenient reading. As a closure, this would be compiled again for each struct.
 fn lenient_field<'de>((name, value): (&'de String, &'de Value)) -> (&'de str, Reader<'de>) {
     (name, Reader::lenient(value))
 }

@@ -1,12 +1,14 @@
-//! The client of a Docker Engine, and the settings of a service in Docker's JSON. Workers, the command line and the
-//! adapter of Docker Swarm share it.
+//! Provides the client of a Docker Engine, and maps the settings of a service to Docker's JSON. Workers, the command
+//! line and the adapter for Docker Swarm all use this crate.
 //!
 //! - `address` finds an engine as Docker's own client does, `client` sends requests to it, and `api_version` chooses
-//!   their version.
-//! - `local` is the engine of this host, and [`registry`] has it resolve image tags.
-//! - [`json`] reads Docker's JSON into structs, and [`objects`] has those that several crates read.
-//! - [`ports`] publishes the ports of a container, `program_output` reads its output, and `removal` waits for its end.
-//! - [`settings`] lists each setting of a service, for options, stack files and Docker's JSON.
+//!   the API version for them.
+//! - `local` connects to the engine of this host, and [`registry`] uses that engine to resolve image tags.
+//! - [`json`] reads Docker's JSON into structs, and [`objects`] defines the structs that several crates need.
+//! - [`ports`] publishes the ports of a container, `program_output` reads its output, `path_stat` looks at its files,
+//!   and `removal` waits until it is removed.
+//! - `bridges` recognizes the network interfaces that an engine creates.
+//! - [`settings`] lists each setting of a service, with its names in options, stack files and Docker's JSON.
 
 mod address;
 mod api_version;

@@ -8,15 +8,17 @@ use rustix::fs::{Access, access};
 use serde_json::Value;
 use tokio::time::{Duration, timeout};
 
+use crate::api_version;
 use crate::client::Engine;
 use crate::error::EngineError;
 
 const DEFAULT_SOCKET: &str = "/var/run/docker.sock";
-/// Docker 20.10, the first version with all features of Swarm that services here can use.
+/// The oldest supported API version. It belongs to Docker 20.10, the first release with all service settings that
+/// wardroom offers.
 const API_MIN: (u32, u32) = (1, 41);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// An error of this host's engine, in one line and with the next step.
+/// An error of this host's engine. Its message is one line, and says what to do next if that is known.
 #[derive(Debug, thiserror::Error)]
 pub enum LocalEngineError {
     #[error(
@@ -48,7 +50,7 @@ fn is_denied(error: &EngineError) -> bool {
     matches!(error, EngineError::Connect { source, .. } if source.kind() == ErrorKind::PermissionDenied)
 }
 
-/// For a message that names the address already.
+/// Formats an error without the engine's address, for a message that contains the address already.
 fn without_address(error: &EngineError) -> String {
     match error {
         EngineError::Connect { source, .. } => source.to_string(),
@@ -56,19 +58,19 @@ fn without_address(error: &EngineError) -> String {
     }
 }
 
-/// The address of this host's engine, which may not exist.
+/// The address of this host's container engine. No engine has to be running there.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LocalEngine(Address);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Address {
     Socket(Arc<str>),
-    /// Any other value of `DOCKER_HOST`.
+    /// A value of `DOCKER_HOST` that is not a local socket. Such an engine cannot be used.
     Remote(Arc<str>),
 }
 
 impl LocalEngine {
-    /// The engine in `DOCKER_HOST`, or the default socket.
+    /// Returns the engine that `DOCKER_HOST` specifies, or the one at the default socket.
     pub fn from_environment() -> Self {
         match std::env::var("DOCKER_HOST") {
             Ok(host) if !host.is_empty() => Self::at(&host),
@@ -76,64 +78,79 @@ impl LocalEngine {
         }
     }
 
-    /// The path of the socket, for callers that send their own requests.
+    /// The path of the engine's socket, or `None` if its address is not a local socket.
     pub fn socket(&self) -> Option<PathBuf> {
-        self.path().ok().map(PathBuf::from)
+        self.socket_path().ok().map(PathBuf::from)
     }
 
-    /// The engine behind a socket, given as a path or as `unix://` and a path.
+    /// Returns the engine at a socket, which is given as an absolute path with or without `unix://`. Any other address
+    /// causes an error when the engine is used.
     pub fn at(host: &str) -> Self {
         let path = host.strip_prefix("unix://").unwrap_or(host);
         Self(if path.starts_with('/') { Address::Socket(path.into()) } else { Address::Remote(host.into()) })
     }
 
-    /// The text from which [`Self::at`] finds the same engine in another process.
+    /// The engine's address as text. Another process can pass it to [`Self::at`] to find the same engine.
     pub fn address(&self) -> &str {
         let (Address::Socket(address) | Address::Remote(address)) = &self.0;
         address
     }
 
-    /// A client of an engine that may not answer. `None` if the address is no socket.
+    /// Creates a client without checking that the engine responds. Returns `None` if the address is not a local socket.
     pub fn client(&self) -> Option<Engine> {
-        self.path().ok().map(Engine::for_containers)
+        self.socket_path().ok().map(Engine::for_containers)
     }
 
-    /// Connects to the engine, and checks that it answers and is not too old.
+    /// Connects to the engine, and checks that it responds and is not too old.
     pub async fn connect(&self) -> Result<Engine, LocalEngineError> {
-        let path = self.path()?;
+        let path = self.socket_path()?;
         let engine = Engine::for_containers(path);
-        let version = timeout(CONNECT_TIMEOUT, engine.version()).await;
-        let version = version.map_err(|_elapsed| LocalEngineError::Timeout { path: path.to_owned() })?;
-        let version = version.map_err(|error| self.explain(error))?;
-        let number =
-            version.split_once('.').and_then(|(major, minor)| Some((major.parse().ok()?, minor.parse().ok()?)));
-        if number.is_none_or(|number| number < API_MIN) {
+        let version = match timeout(CONNECT_TIMEOUT, engine.version()).await {
+            Ok(Ok(version)) => version,
+            Ok(Err(error)) => return Err(self.explain(error)),
+            Err(_elapsed) => return Err(LocalEngineError::Timeout { path: path.to_owned() }),
+        };
+
+        let is_supported = api_version::parse(version).is_some_and(|number| number >= API_MIN);
+        if !is_supported {
             return Err(LocalEngineError::TooOld { path: path.to_owned(), version: version.to_owned() });
         }
         Ok(engine)
     }
 
-    /// The engine's whole answer to `GET /info`. `None` if there is none, or this user may not use it.
+    /// Returns the engine's whole response to `GET /info`. Returns `None` if its socket does not exist, or if this user
+    /// may not use it.
     pub async fn info(&self) -> Result<Option<Value>, LocalEngineError> {
-        let is_closed = |socket: PathBuf| access(&socket, Access::WRITE_OK).is_err();
-        if self.socket().is_some_and(is_closed) {
+        if let Some(socket) = self.socket()
+            && access(&socket, Access::WRITE_OK).is_err()
+        {
             return Ok(None);
         }
-        self.connect().await?.get("/info").await.map(Some).map_err(|error| self.explain(error))
+        let engine = self.connect().await?;
+        let info = engine.get("/info").await.map_err(|error| self.explain(error))?;
+        Ok(Some(info))
     }
 
-    /// Adds what is known about the socket to an error without a response.
+    /// Converts the error of a request for the user. If the engine has not responded, finds out why: its socket may be
+    /// missing, or this user may not be allowed to use it.
     pub fn explain(&self, source: EngineError) -> LocalEngineError {
-        match self.path() {
-            _ if source.status().is_some() => LocalEngineError::Response(source),
-            Ok(path) if is_denied(&source) => LocalEngineError::Denied { path: path.to_owned(), source },
-            Ok(path) if Path::new(path).exists() => LocalEngineError::Unreachable { path: path.to_owned(), source },
-            Ok(path) => LocalEngineError::NoSocket { path: path.to_owned(), source },
-            Err(error) => error,
+        if source.status().is_some() {
+            return LocalEngineError::Response(source);
+        }
+        let path = match self.socket_path() {
+            Ok(path) => path.to_owned(),
+            Err(error) => return error,
+        };
+        if is_denied(&source) {
+            LocalEngineError::Denied { path, source }
+        } else if Path::new(&path).exists() {
+            LocalEngineError::Unreachable { path, source }
+        } else {
+            LocalEngineError::NoSocket { path, source }
         }
     }
 
-    fn path(&self) -> Result<&str, LocalEngineError> {
+    fn socket_path(&self) -> Result<&str, LocalEngineError> {
         match &self.0 {
             Address::Socket(path) => Ok(path),
             Address::Remote(host) => Err(LocalEngineError::NotASocket { host: host.to_string() }),

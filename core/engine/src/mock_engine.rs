@@ -1,4 +1,4 @@
-//! An engine with fixed answers, for tests of requests.
+//! Provides an engine with fixed responses, for tests of the client.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -16,14 +16,15 @@ use wardroom_api::EngineHost;
 
 use super::Engine;
 
-/// The socket is removed on drop.
+/// An engine that listens on a temporary socket. The socket is removed when this is dropped.
 pub(crate) struct MockEngine {
     socket: PathBuf,
     connections: Arc<AtomicUsize>,
 }
 
 impl MockEngine {
-    /// `respond` gets the path without the API's version. `None` is a 404.
+    /// Starts the engine. `respond` gets the path of each request without the API version, and returns the body of the
+    /// response, or `None` for a 404.
     pub(crate) fn start(respond: fn(&str) -> Option<Value>) -> Self {
         static STARTED: AtomicUsize = AtomicUsize::new(0);
         let number = STARTED.fetch_add(1, Ordering::Relaxed);
@@ -37,7 +38,10 @@ impl MockEngine {
                 let service = service_fn(move |request: Request<Incoming>| async move {
                     let path = request.uri().path();
                     let path = path.strip_prefix("/v1.41").unwrap_or(path);
-                    let body = respond(path).or_else(|| (path == "/_ping").then_some(Value::Null));
+                    let body = match respond(path) {
+                        None if path == "/_ping" => Some(Value::Null),
+                        body => body,
+                    };
                     let status = if body.is_some() { StatusCode::OK } else { StatusCode::NOT_FOUND };
                     let body = body.unwrap_or_default().to_string();
                     Response::builder().status(status).body(Full::new(Bytes::from(body)))

@@ -1,4 +1,4 @@
-//! The answers of an engine that more than one crate reads. See [`crate::json`] for the rules of these structs.
+//! Defines the responses of an engine that more than one crate reads. [`crate::json`] has the rules for these structs.
 
 use std::collections::BTreeMap;
 
@@ -6,34 +6,36 @@ use serde::Deserialize;
 
 pub type Labels = BTreeMap<String, String>;
 
-/// The answer to `GET /info`.
+/// The response to `GET /info`.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct Info {
     #[serde(rename = "ID")]
     pub id: Option<String>,
-    /// Each as `NAME=VALUE`.
+    /// The engine's labels, each as `NAME=VALUE`.
     pub labels: Vec<String>,
-    /// Each as `name=NAME`, with more settings after commas.
+    /// The security features in use, each as `name=NAME`, which may be followed by more settings after commas.
     pub security_options: Vec<String>,
     pub docker_root_dir: String,
     pub swarm: SwarmInfo,
 }
 
 impl Info {
-    /// Whether the engine uses this security option.
-    pub fn has(&self, option: &str) -> bool {
-        let mut parts = self.security_options.iter().flat_map(|found| found.split(','));
-        parts.any(|part| part.strip_prefix("name=") == Some(option))
+    /// Whether the engine uses a security feature, such as `selinux` or `userns`.
+    // RENAME: has_security_option
+    pub fn has(&self, name: &str) -> bool {
+        let mut settings = self.security_options.iter().flat_map(|option| option.split(','));
+        settings.any(|setting| setting.strip_prefix("name=") == Some(name))
     }
 
     /// Whether containers can read a mounted directory only if the engine labels it for `SELinux`.
+    // RENAME: needs_selinux_labels
     pub fn needs_labels(&self) -> bool {
         self.has("selinux")
     }
 }
 
-/// The engine's place in a Docker Swarm.
+/// The engine's membership in a Docker Swarm.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct SwarmInfo {
@@ -50,7 +52,7 @@ impl SwarmInfo {
     }
 }
 
-/// A container, image or network in a list. Only a network has a name.
+/// One entry in a list of containers, images or networks. Only the entries of networks have a name.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct Summary {
@@ -59,22 +61,22 @@ pub struct Summary {
     pub labels: Labels,
 }
 
-/// The answer to the creation of a container, an image or an `exec`.
+/// The response to a request that creates a container, an image or an `exec` instance.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct Created {
     pub id: String,
 }
 
-/// A path in a container.
+/// What the engine reports about a path in a container.
 #[derive(Clone, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct PathStat {
-    /// For a symbolic link, the absolute path at which all links end.
+    /// For a symbolic link, the absolute path of its final target after all links are followed.
     pub link_target: String,
 }
 
-/// The version of an object of a swarm, which a change has to name.
+/// The version of a Docker Swarm object. An update must state the version on which it is based.
 #[derive(Clone, Copy, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct ObjectVersion {

@@ -1,10 +1,10 @@
-//! Asks the engine what is at a path in a container. It answers with a header, and no body.
+//! Asks the engine what is at a path in a container.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hyper::Method;
 
-use crate::client::{Engine, escaped, parse, read_body};
+use crate::client::{Engine, escaped, parse_json, read_body};
 use crate::error::EngineError;
 use crate::json;
 use crate::objects::PathStat;
@@ -12,17 +12,22 @@ use crate::objects::PathStat;
 impl Engine {
     /// Describes a path in a container, or returns `None` if nothing is there.
     pub async fn stat(&self, container: &str, path: &str) -> Result<Option<PathStat>, EngineError> {
-        let asked = async {
-            let path = format!("/containers/{container}/archive?path={}", escaped(path));
-            let response = self.pass(Method::HEAD, &path, Vec::new(), Vec::new()).await?;
-            let header = response.headers().get("x-docker-container-path-stat").cloned();
+        let request = async {
+            let url = format!("/containers/{container}/archive?path={}", escaped(path));
+            let response = self.pass(Method::HEAD, &url, Vec::new(), Vec::new()).await?;
+            // The engine sends the description in a header, as JSON in base64.
+            let stat_json = match response.headers().get("x-docker-container-path-stat") {
+                Some(header) => STANDARD.decode(header).unwrap_or_default(),
+                None => Vec::new(),
+            };
             read_body(response).await?;
-            let text = header.and_then(|header| STANDARD.decode(header).ok()).unwrap_or_default();
-            Ok::<PathStat, EngineError>(json::read(&parse(&text)))
+            Ok::<PathStat, EngineError>(json::read(&parse_json(&stat_json)))
         };
-        match self.with_timeout(asked).await {
+
+        match self.with_timeout(request).await {
+            Ok(stat) => Ok(Some(stat)),
             Err(error) if error.is_not_found() => Ok(None),
-            found => found.map(Some),
+            Err(error) => Err(error),
         }
     }
 }

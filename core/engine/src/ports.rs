@@ -1,14 +1,17 @@
-//! The published ports of one container, as the engine takes them.
+//! Writes the published ports of a container in the engine's format.
 
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use wardroom_api::{Word, v1};
 
+/// A port that a container publishes on its host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PortBinding {
     pub port: v1::Port,
-    /// Lets the engine choose any free port from `port.published` up to this one. Services cannot have this.
+    /// If this is set, the engine chooses any free host port from `port.published` up to this one. Only a one-off
+    /// container can have such a range, and not a service.
+    // RENAME: published_range_end
     pub last_choice: Option<u32>,
 }
 
@@ -18,19 +21,23 @@ impl From<v1::Port> for PortBinding {
     }
 }
 
-/// Sets the ports in a request that creates a container.
+/// Sets the exposed ports and their bindings in a request that creates a container.
+// RENAME: set_port_bindings
 pub fn publish(request: &mut Value, bindings: impl IntoIterator<Item = PortBinding>) {
-    let mut ports: BTreeMap<String, Vec<Value>> = BTreeMap::new();
+    let mut bindings_by_port: BTreeMap<String, Vec<Value>> = BTreeMap::new();
     for PortBinding { port, last_choice } in bindings {
-        let published = match (port.published, last_choice) {
+        let host_port = match (port.published, last_choice) {
+            // An empty port lets the engine choose any free one.
             (0, _) => String::new(),
-            (only, None) => only.to_string(),
+            (published, None) => published.to_string(),
             (first, Some(last)) => format!("{first}-{last}"),
         };
-        let binding = json!({ "HostIp": port.address, "HostPort": published });
-        ports.entry(format!("{}/{}", port.target, port.protocol().word())).or_default().push(binding);
+        let container_port = format!("{}/{}", port.target, port.protocol().word());
+        let binding = json!({ "HostIp": port.address, "HostPort": host_port });
+        bindings_by_port.entry(container_port).or_default().push(binding);
     }
-    let exposed: BTreeMap<&String, Value> = ports.keys().map(|port| (port, json!({}))).collect();
-    request["ExposedPorts"] = json!(exposed);
-    request["HostConfig"]["PortBindings"] = json!(ports);
+
+    let exposed_ports: BTreeMap<&String, Value> = bindings_by_port.keys().map(|port| (port, json!({}))).collect();
+    request["ExposedPorts"] = json!(exposed_ports);
+    request["HostConfig"]["PortBindings"] = json!(bindings_by_port);
 }

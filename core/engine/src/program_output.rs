@@ -1,41 +1,52 @@
-//! Reads the output of one program from an engine. A program with a terminal has plain output. Any other has frames,
-//! which separate the two streams.
+//! Reads the output of a program in a container. If the program has a terminal, the engine sends its output as it is.
+//! Otherwise the engine sends frames, whose headers tell standard output from standard error.
 
 use tokio::io::{AsyncRead, AsyncReadExt};
 use wardroom_keys::SecretBytes;
 
-/// The length of a frame's header: the stream, three zeros and the length.
+/// The length of a frame's header. It has one byte for the stream, three zeros, and four bytes for the frame's length.
 pub const FRAME_HEADER_BYTES: usize = 8;
+/// The first byte of the header of a frame from standard error.
+const STDERR_STREAM: u8 = 2;
 
+/// The most output that is read at once.
 const PIECE_BYTES: usize = 8 * 1024;
 
 pub struct ProgramOutput<S> {
     stream: S,
     is_terminal: bool,
-    /// The number of bytes that follow in the current frame, and whether they are error output.
-    remaining: usize,
-    is_error: bool,
+    /// How many bytes of the current frame were not read yet.
+    unread_frame_bytes: usize,
+    /// Whether the current frame is from standard error.
+    is_stderr: bool,
 }
 
 impl<S: AsyncRead + Unpin> ProgramOutput<S> {
     pub fn new(stream: S, is_terminal: bool) -> Self {
-        Self { stream, is_terminal, remaining: 0, is_error: false }
+        Self { stream, is_terminal, unread_frame_bytes: 0, is_stderr: false }
     }
 
-    /// The next piece, and whether it is error output. `None` at the end. The piece is wiped, because it may contain a
-    /// secret value.
+    /// Reads the next piece of output, and returns whether it is from standard error, and its bytes. Returns `None`
+    /// when the stream ends or fails. The bytes are wiped when they are dropped, because they may contain a secret.
     pub async fn next(&mut self) -> Option<(bool, SecretBytes)> {
-        while self.remaining == 0 && !self.is_terminal {
+        // This is a loop because a frame can be empty.
+        while !self.is_terminal && self.unread_frame_bytes == 0 {
             let mut header = [0; FRAME_HEADER_BYTES];
             self.stream.read_exact(&mut header).await.ok()?;
-            self.is_error = header[0] == 2;
-            self.remaining = u32::from_be_bytes([header[4], header[5], header[6], header[7]]) as usize;
+            let [stream_number, _, _, _, length @ ..] = header;
+            self.is_stderr = stream_number == STDERR_STREAM;
+            self.unread_frame_bytes = u32::from_be_bytes(length) as usize;
         }
-        let mut piece = vec![0; if self.is_terminal { PIECE_BYTES } else { self.remaining.min(PIECE_BYTES) }];
-        let read = self.stream.read(&mut piece).await.unwrap_or(0);
-        piece.truncate(read);
-        self.remaining = self.remaining.saturating_sub(read);
-        (read > 0).then(|| (self.is_error, SecretBytes::new(piece)))
+
+        let capacity = if self.is_terminal { PIECE_BYTES } else { self.unread_frame_bytes.min(PIECE_BYTES) };
+        let mut piece = vec![0; capacity];
+        let length = self.stream.read(&mut piece).await.unwrap_or(0);
+        if length == 0 {
+            return None;
+        }
+        piece.truncate(length);
+        self.unread_frame_bytes = self.unread_frame_bytes.saturating_sub(length);
+        Some((self.is_stderr, SecretBytes::new(piece)))
     }
 }
 

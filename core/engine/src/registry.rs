@@ -1,4 +1,4 @@
-//! Resolves image tags to digests, through an engine that asks the registry.
+//! Resolves image tags to digests, by having this host's engine ask the registry.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE;
@@ -28,12 +28,12 @@ pub enum RegistryError {
 #[serde(default, rename_all = "PascalCase")]
 struct InspectedImage {
     id: String,
-    /// Each as `REPOSITORY@DIGEST`.
+    /// The image's digests, each as `REPOSITORY@DIGEST`.
     repo_digests: Vec<String>,
     identity: Identity,
 }
 
-/// How the engine got an image. Older engines do not record that.
+/// Whether the engine has pulled or built an image. Older engines record neither.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 struct Identity {
@@ -41,7 +41,7 @@ struct Identity {
     build: Option<Vec<AnyObject>>,
 }
 
-/// An image in its registry.
+/// What a registry reports about an image.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 struct Distribution {
@@ -55,15 +55,22 @@ struct Descriptor {
     digest: Option<String>,
 }
 
-/// The header with a registry login, or `None` if the login is not in Docker's format.
+/// Returns the header that passes the credentials for a registry to the engine. Returns `None` if the credentials are
+/// not a JSON object, as Docker's format requires.
+// RENAME: credentials_header
 pub fn login_header(credentials: &[u8]) -> Option<Headers> {
-    let is_login = serde_json::from_slice::<Value>(credentials).is_ok_and(|credentials| credentials.is_object());
-    is_login.then(|| vec![("x-registry-auth", URL_SAFE.encode(credentials))])
+    let document: Value = serde_json::from_slice(credentials).ok()?;
+    if !document.is_object() {
+        return None;
+    }
+    Some(vec![("x-registry-auth", URL_SAFE.encode(credentials))])
 }
 
-/// Returns the image with the digest that its registry currently has for the tag, so that every node runs the same.
-/// `None` if the image already has a digest, if it was built on this engine and never came from a registry, or if this
-/// machine has no engine that can ask.
+/// Pins an image to the digest that its registry currently has for its tag, so that every node runs the same image.
+///
+/// Returns `None` if the image should be used as it is: if it has a digest already, if it was built on this engine and
+/// is not in the registry, or if this machine has no engine that could ask the registry.
+// RENAME: pin_digest
 pub async fn resolve(
     local: &LocalEngine,
     image: &str,
@@ -75,51 +82,60 @@ pub async fn resolve(
     if image.contains('@') {
         return Ok(None);
     }
-    let inspected = engine.with_newest_api().read(&format!("/images/{}/json", escaped(image))).await;
-    let origin = inspected.ok().map(|found| Origin::of(&found, image));
-    let own_digest = match origin {
+
+    let digest_of_unknown_origin = match find_origin(&engine, image).await {
         Some(Origin::ThisEngine) => return Ok(None),
         Some(Origin::Unknown { digest }) => Some(digest),
         Some(Origin::Registry) | None => None,
     };
-    let credentials = credentials.and_then(login_header).unwrap_or_default();
+
+    let headers = credentials.and_then(login_header).unwrap_or_default();
     let image = tagged(image);
-    let digest = match digest_in_registry(&engine, &image, credentials.clone()).await {
-        Err(error) if own_digest.is_some() && is_missing(&error, &image) => return Ok(None),
-        found => found?,
+    let registry_digest = match query_registry(&engine, &image, headers.clone()).await {
+        Ok(digest) => digest,
+        // The engine has an image that the registry does not have, so it was built here.
+        Err(error) if digest_of_unknown_origin.is_some() && is_missing(&error, &image) => return Ok(None),
+        Err(error) => return Err(error),
     };
-    // An image that was pulled before its tag moved is still in the registry. One that was built here is not.
-    if let Some(own) = own_digest.filter(|own| Some(own) != digest.as_ref()) {
-        let own = format!("{}@{own}", repository(&image));
-        if digest_in_registry(&engine, &own, credentials).await.is_err_and(|error| is_missing(&error, &own)) {
+
+    // If the engine's image differs from the registry's, it was either built here, or pulled before the tag was moved.
+    // Only in the second case does the registry know its digest.
+    if let Some(local_digest) = digest_of_unknown_origin
+        && registry_digest.as_ref() != Some(&local_digest)
+    {
+        let local_image = format!("{}@{local_digest}", repository(&image));
+        let result = query_registry(&engine, &local_image, headers).await;
+        if result.is_err_and(|error| is_missing(&error, &local_image)) {
             return Ok(None);
         }
     }
-    Ok(digest.map(|digest| format!("{image}@{digest}")))
+    Ok(registry_digest.map(|digest| format!("{image}@{digest}")))
 }
 
-/// Where an image of this engine came from.
+/// Where an image in this engine came from.
 #[derive(Debug, PartialEq, Eq)]
 enum Origin {
     Registry,
     ThisEngine,
-    /// The containerd store gives every image a digest, and older engines do not record a pull.
+    /// The engine cannot tell. With the containerd store, every image has a digest, even one that was built locally,
+    /// and older engines do not record whether they have pulled it.
     Unknown {
         digest: String,
     },
 }
 
 impl Origin {
-    fn of(inspected: &InspectedImage, image: &str) -> Self {
+    /// Determines the origin from the engine's description of the image with the name `image`.
+    fn from_inspection(inspection: &InspectedImage, image: &str) -> Self {
         let prefix = format!("{}@", repository(image));
-        let Some(digest) = inspected.repo_digests.iter().find_map(|digest| digest.strip_prefix(&prefix)) else {
+        let Some(digest) = inspection.repo_digests.iter().find_map(|digest| digest.strip_prefix(&prefix)) else {
             return Self::ThisEngine;
         };
-        let identity = &inspected.identity;
-        // Only in the containerd store, the digest is also the id.
-        if inspected.id != digest || identity.pull.is_some() {
+        // The containerd store uses the digest as the id. In the classic store, only a registry gives a digest.
+        let is_in_classic_store = inspection.id != digest;
+        if is_in_classic_store || inspection.identity.pull.is_some() {
             Self::Registry
-        } else if identity.build.is_some() {
+        } else if inspection.identity.build.is_some() {
             Self::ThisEngine
         } else {
             Self::Unknown { digest: digest.to_owned() }
@@ -127,41 +143,51 @@ impl Origin {
     }
 }
 
-async fn digest_in_registry(
-    engine: &Engine,
-    image: &str,
-    credentials: Headers,
-) -> Result<Option<String>, RegistryError> {
-    let path = format!("/distribution/{}/json", escaped(image));
-    let response =
-        tokio::time::timeout(REGISTRY_TIMEOUT, engine.call(Method::GET, &path, credentials, Vec::new())).await;
-    let found: Distribution = json::read(&response.map_err(|_elapsed| RegistryError::Timeout)??);
-    Ok(found.descriptor.digest)
+/// Finds out where the engine's copy of an image came from. Returns `None` if the engine cannot describe the image,
+/// usually because it does not have it.
+async fn find_origin(engine: &Engine, image: &str) -> Option<Origin> {
+    let path = format!("/images/{}/json", escaped(image));
+    let inspection = engine.with_newest_api().read(&path).await.ok()?;
+    Some(Origin::from_inspection(&inspection, image))
 }
 
-/// Whether the registry has answered that it lacks the image. Docker Hub denies access to unknown names, but a name
-/// without an owner cannot be a private image.
+/// Has the engine ask the registry for the digest of an image.
+async fn query_registry(engine: &Engine, image: &str, headers: Headers) -> Result<Option<String>, RegistryError> {
+    let path = format!("/distribution/{}/json", escaped(image));
+    let request = engine.call(Method::GET, &path, headers, Vec::new());
+    let response =
+        tokio::time::timeout(REGISTRY_TIMEOUT, request).await.map_err(|_elapsed| RegistryError::Timeout)??;
+    let distribution: Distribution = json::read(&response);
+    Ok(distribution.descriptor.digest)
+}
+
+/// Whether an error shows that the registry does not have an image.
 fn is_missing(error: &RegistryError, image: &str) -> bool {
     let RegistryError::Engine(error) = error else { return false };
-    let is_denied = matches!(error.status(), Some(401 | 403)) && !repository(image).contains('/');
-    error.is_not_found() || error.mentions("manifest unknown") || is_denied
+    // Docker Hub denies access to unknown images as it does to private ones. But a name without an owner cannot be that
+    // of a private image.
+    let is_denied = matches!(error.status(), Some(401 | 403));
+    let could_be_private = repository(image).contains('/');
+    error.is_not_found() || error.mentions("manifest unknown") || (is_denied && !could_be_private)
 }
 
-/// The image's name without tag and digest, shortened as the engine does it.
+/// Returns the name of an image without its tag and digest. Like the engine, it leaves out `docker.io/library/`.
 fn repository(image: &str) -> &str {
     let image = image.split('@').next().unwrap_or(image);
     let image = image.strip_prefix("docker.io/").unwrap_or(image);
     let image = image.strip_prefix("library/").unwrap_or(image);
     match image.rsplit_once(':') {
+        // A colon before a slash belongs to the registry's port, and not to a tag.
         Some((name, tag)) if !tag.contains('/') => name,
         _ => image,
     }
 }
 
-/// Adds `latest` to an image without a tag, because the engine would pull all tags otherwise.
+/// Adds `:latest` to an image that has neither a tag nor a digest, because the engine would otherwise pull all tags.
+// RENAME: with_default_tag
 pub fn tagged(image: &str) -> String {
-    let name = image.rsplit('/').next().unwrap_or(image);
-    if name.contains([':', '@']) { image.to_owned() } else { format!("{image}:latest") }
+    let last_segment = image.rsplit('/').next().unwrap_or(image);
+    if last_segment.contains([':', '@']) { image.to_owned() } else { format!("{image}:latest") }
 }
 
 #[cfg(test)]
@@ -204,7 +230,7 @@ mod tests {
             (json!({ "Id": "sha256:d", "RepoDigests": digests, "Identity": { "Build": [{}] } }), Origin::ThisEngine),
             (json!({ "Id": "sha256:d", "RepoDigests": digests, "Identity": { "Pull": [{}] } }), Origin::Registry),
         ] {
-            assert_eq!(Origin::of(&json::read(&inspected), "app:1"), expected, "{inspected}");
+            assert_eq!(Origin::from_inspection(&json::read(&inspected), "app:1"), expected, "{inspected}");
         }
     }
 

@@ -5,32 +5,35 @@ use hyper::body::Incoming;
 use hyper::{Method, Response};
 use serde::Deserialize;
 
-use crate::client::{Engine, parse, read_body};
+use crate::client::{Engine, parse_json, read_body};
 use crate::error::EngineError;
 use crate::json;
 
-/// A request that the engine answers once the container is removed, or its removal has failed.
+/// A pending response, whose body the engine sends once it has removed the container or has failed to do so.
 pub struct Removal(Response<Incoming>);
 
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
-struct Waited {
+struct WaitResponse {
     #[serde(deserialize_with = "json::optional")]
     status_code: Option<i32>,
 }
 
 impl Engine {
-    /// Returns once the engine watches the container, so that no later removal is missed.
+    /// Starts waiting for the removal of a container. When this returns, the engine is watching the container, so no
+    /// later removal can be missed.
     pub async fn watch_removal(&self, container: &str) -> Result<Removal, EngineError> {
         let path = format!("/containers/{container}/wait?condition=removed");
-        self.with_timeout(self.pass(Method::POST, &path, Vec::new(), Vec::new())).await.map(Removal)
+        let response = self.with_timeout(self.pass(Method::POST, &path, Vec::new(), Vec::new())).await?;
+        Ok(Removal(response))
     }
 }
 
 impl Removal {
-    /// Waits without a limit. -1 if the engine gives no exit code.
+    /// Waits for the removal without a time limit. Returns the container's exit code, or -1 if the engine reports none.
     pub async fn exit_code(self) -> Result<i32, EngineError> {
-        let Waited { status_code } = json::read(&parse(&read_body(self.0).await?));
+        let body = read_body(self.0).await?;
+        let WaitResponse { status_code } = json::read(&parse_json(&body));
         Ok(status_code.unwrap_or(-1))
     }
 }

@@ -1,71 +1,85 @@
-//! Reads and writes the settings of a table in the JSON of Docker's API.
+//! Converts the settings that a table lists to and from the JSON of Docker's API.
 
 use serde::Deserialize;
 use serde_json::{Value, json};
-use wardroom_api::v1::{RunSpec, ServiceSpec, Ulimit};
+use wardroom_api::v1::{Device, RunSpec, ServiceSpec, Ulimit};
 use wardroom_api::{value_of, word_of};
 
 use super::{Form, SETTINGS, Setting, constraint, signal_name};
 use crate::json::{self, NS, Nanoseconds};
 
-/// Docker's policies. All their fields are written, also zeros.
+/// The JSON pointers to the restart, update and rollback policies of a service. All fields of these policies are
+/// written, even those that are zero.
 pub const POLICIES: [&str; 3] = ["/TaskTemplate/RestartPolicy", "/UpdateConfig", "/RollbackConfig"];
 
-/// Reads the fields that the object has. All other settings stay as they are.
-pub fn read<O>(settings: &[Setting<O>], from: &Value, to: &mut O) {
-    for setting in settings.iter().filter(|setting| !setting.field.is_empty()) {
-        if let Some(value) = from.pointer(setting.field).filter(|value| !value.is_null()) {
-            setting.form.set_json(value, to);
+/// Copies settings from Docker's JSON into an object. A setting whose field is missing or null keeps its value.
+pub fn read<O>(settings: &[Setting<O>], json: &Value, object: &mut O) {
+    for setting in settings.iter().filter(|setting| setting.has_field()) {
+        if let Some(value) = json.pointer(setting.field)
+            && !value.is_null()
+        {
+            setting.form.set_from_json(value, object);
         }
     }
 }
 
-/// Removes all settings that Docker's API has.
-pub fn clear<O>(settings: &[Setting<O>], from: &mut O) {
-    let known = settings.iter().filter(|setting| !setting.field.is_empty());
-    known.for_each(|setting| setting.form.set_json(&Value::Null, from));
+/// Empties each setting of an object that has a field in Docker's API. A choice has no empty value, and is left as is.
+pub fn clear<O>(settings: &[Setting<O>], object: &mut O) {
+    for setting in settings.iter().filter(|setting| setting.has_field()) {
+        setting.form.set_from_json(&Value::Null, object);
+    }
 }
 
-/// Writes the settings that are not empty, as Docker does.
-pub fn write<'s, O: 'static>(settings: impl IntoIterator<Item = &'s Setting<O>>, of: &mut O, to: &mut Value) {
-    for setting in settings.into_iter().filter(|setting| !setting.field.is_empty()) {
-        let value = setting.form.to_json(of);
-        if POLICIES.iter().any(|policy| setting.field.starts_with(policy)) || !is_empty(&value) {
-            *field(to, setting.field) = value;
+/// Copies the settings of an object into Docker's JSON. Like Docker, it leaves out empty values, except in policies.
+/// `object` is mutable only because accessing a setting creates the part of the object that contains it.
+pub fn write<'s, O: 'static>(settings: impl IntoIterator<Item = &'s Setting<O>>, object: &mut O, json: &mut Value) {
+    for setting in settings.into_iter().filter(|setting| setting.has_field()) {
+        let value = setting.form.to_json(object);
+        let is_in_policy = POLICIES.iter().any(|policy| setting.field.starts_with(policy));
+        if is_in_policy || !is_empty(&value) {
+            *field(json, setting.field) = value;
         }
     }
 }
 
-/// The field at a JSON pointer. Creates the objects above it.
-pub fn field<'v>(of: &'v mut Value, pointer: &str) -> &'v mut Value {
-    pointer.split('/').skip(1).fold(of, |of, field| &mut of[field])
+/// Returns the field at a JSON pointer such as `/UpdateConfig/Delay`. If the field or its parents are missing, they are
+/// created.
+// RENAME: field_mut
+pub fn field<'v>(json: &'v mut Value, pointer: &str) -> &'v mut Value {
+    let mut current = json;
+    for name in pointer.split('/').skip(1) {
+        current = &mut current[name];
+    }
+    current
 }
 
-/// The settings of an object as Docker's JSON.
-pub fn object<O: Clone>(settings: &[Setting<O>], of: &O) -> Value {
-    let mut written = json!({});
-    write(settings, &mut of.clone(), &mut written);
-    written
+/// Returns the settings of an object as a new object in Docker's JSON.
+// RENAME: to_json_object
+pub fn object<O: Clone>(settings: &[Setting<O>], object: &O) -> Value {
+    let mut json = json!({});
+    write(settings, &mut object.clone(), &mut json);
+    json
 }
 
-/// The settings of a task in the request that creates its container. The engine has its own defaults for the others.
+/// Returns the settings of a task as a request that creates its container. Empty settings are left out, so that the
+/// engine uses its defaults.
 pub fn container_request(run: &RunSpec) -> Value {
-    let mut written = json!({});
+    let mut request = json!({});
     let mut spec = ServiceSpec { run: Some(run.clone()), ..ServiceSpec::default() };
     for setting in SETTINGS.iter().filter(|setting| !setting.container.is_empty()) {
         let value = match &setting.form {
-            // Only services have them in the form of /etc/hosts.
-            Form::Hosts(at) => json!(at(&mut spec)),
+            // A container takes its extra hosts as `NAME:ADDRESS`. Only a service needs them as lines of /etc/hosts.
+            Form::Hosts(access) => json!(access(&mut spec)),
             form => form.to_json(&mut spec),
         };
         if !is_empty(&value) {
-            *field(&mut written, setting.container) = value;
+            *field(&mut request, setting.container) = value;
         }
     }
-    written
+    request
 }
 
-/// Removes the fields that are empty or zero. Docker has its own defaults for missing fields.
+/// Removes the top-level fields of an object that are null, zero or empty, so that Docker uses its defaults for them.
 pub fn without_empty(mut object: Value) -> Value {
     if let Some(fields) = object.as_object_mut() {
         fields.retain(|_, value| !is_empty(value));
@@ -84,104 +98,129 @@ fn is_empty(value: &Value) -> bool {
     }
 }
 
-/// Docker's times are signed. The longest one stands for those that do not fit.
-fn nanoseconds(ms: u64) -> i64 {
-    i64::try_from(ms.saturating_mul(NS)).unwrap_or(i64::MAX)
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-struct DockerUlimit {
-    name: String,
-    soft: i64,
-    hard: i64,
-}
-
 impl<O> Form<O> {
-    /// The value in Docker's JSON. Null for one that Docker leaves out.
-    fn to_json(self, of: &mut O) -> Value {
+    /// Returns this setting of an object in Docker's JSON. It is null if Docker leaves out such a value, or if the
+    /// setting does not correspond to a single field.
+    fn to_json(self, object: &mut O) -> Value {
         match self {
-            Self::Text(at) | Self::Signal(at) => at(of).as_str().into(),
-            Self::Switch(at) => at(of).then_some(true).into(),
-            Self::Number(at, _) | Self::Bytes(at) | Self::Cpus(at) => (*at(of)).into(),
-            Self::Count(at) | Self::Permissions(at) => (*at(of)).into(),
-            Self::Attempts(at) => (*at(of)).into(),
-            Self::Span(at) => nanoseconds(*at(of)).into(),
-            Self::OptionalSpan(at) => at(of).map(nanoseconds).into(),
-            Self::Ratio(at) => (f64::from(*at(of)) / 1e6).into(),
-            Self::Choice(at, words) => word_of(words, *at(of)).into(),
-            Self::Texts(at)
-            | Self::Either(at, _)
-            | Self::Constraints(at)
-            | Self::Command(at)
-            | Self::Test(at)
-            | Self::Environment(at) => json!(at(of)),
-            Self::Hosts(at) => {
-                let hosts = at(of).iter().filter_map(|host| host.split_once(':'));
-                hosts.map(|(name, address)| format!("{address} {name}")).collect()
+            Self::Text(access) | Self::Signal(access) => access(object).as_str().into(),
+            Self::Switch(access) => {
+                let is_on = *access(object);
+                if is_on { Value::Bool(true) } else { Value::Null }
             }
-            Self::Pairs(at) | Self::Labels(at) | Self::LogOptions(at) => json!(at(of)),
-            Self::Ulimits(at) => at(of)
-                .iter()
-                .map(|limit| json!({ "Name": limit.name, "Soft": limit.soft, "Hard": limit.hard }))
-                .collect(),
-            Self::Devices(at) => {
-                let devices = at(of).iter().map(|device| {
-                    json!({
-                        "PathOnHost": device.host,
-                        "PathInContainer": device.container,
-                        "CgroupPermissions": device.permissions,
-                    })
-                });
-                devices.collect()
-            }
+            Self::Number(access, _) | Self::Bytes(access) | Self::Cpus(access) => Value::from(*access(object)),
+            Self::Count(access) | Self::Permissions(access) => Value::from(*access(object)),
+            Self::Attempts(access) => Value::from(*access(object)),
+            Self::Span(access) => to_nanoseconds(*access(object)).into(),
+            Self::OptionalSpan(access) => access(object).map(to_nanoseconds).into(),
+            Self::Ratio(access) => Value::from(f64::from(*access(object)) / 1e6),
+            Self::Choice(access, labels) => word_of(labels, *access(object)).into(),
+            Self::Texts(access)
+            | Self::Either(access, _)
+            | Self::Constraints(access)
+            | Self::Command(access)
+            | Self::Test(access)
+            | Self::Environment(access) => json!(access(object)),
+            Self::Hosts(access) => hosts_to_json(access(object)),
+            Self::Pairs(access) | Self::Labels(access) | Self::LogOptions(access) => json!(access(object)),
+            Self::Ulimits(access) => access(object).iter().map(ulimit_to_json).collect(),
+            Self::Devices(access) => access(object).iter().map(device_to_json).collect(),
             Self::NoHealthCheck(_) | Self::Mode(_) | Self::Part(_) => Value::Null,
         }
     }
 
-    fn set_json(self, value: &Value, to: &mut O) {
-        let text = || json::read::<String>(value);
-        let texts = || json::read::<Vec<String>>(value);
-        let span_ms = || json::read::<Nanoseconds>(value).as_ms();
+    /// Changes this setting of an object to a value from Docker's JSON. Null and values of the wrong type empty it.
+    fn set_from_json(self, value: &Value, object: &mut O) {
         match self {
-            Self::Text(at) => *at(to) = text(),
-            Self::Signal(at) => *at(to) = signal_name(&text()),
-            Self::Switch(at) => *at(to) = json::read(value),
-            Self::Number(at, _) | Self::Bytes(at) | Self::Cpus(at) => *at(to) = json::read(value),
-            Self::Count(at) | Self::Permissions(at) => *at(to) = json::read(value),
-            Self::Attempts(at) => *at(to) = json::read(value),
-            Self::Span(at) => *at(to) = span_ms(),
-            Self::OptionalSpan(at) => *at(to) = value.is_i64().then(span_ms),
-            Self::Ratio(at) => {
-                #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a share, in millionths")]
-                let share = (json::read::<f64>(value) * 1e6).round() as u32;
-                *at(to) = share;
+            Self::Text(access) => *access(object) = json::read(value),
+            Self::Signal(access) => *access(object) = signal_name(&json::read::<String>(value)),
+            Self::Switch(access) => *access(object) = json::read(value),
+            Self::Number(access, _) | Self::Bytes(access) | Self::Cpus(access) => *access(object) = json::read(value),
+            Self::Count(access) | Self::Permissions(access) => *access(object) = json::read(value),
+            Self::Attempts(access) => *access(object) = json::read(value),
+            Self::Span(access) => *access(object) = read_duration_ms(value),
+            Self::OptionalSpan(access) => {
+                *access(object) = if value.is_i64() { Some(read_duration_ms(value)) } else { None };
             }
-            // An unknown word leaves the default.
-            Self::Choice(at, words) => *at(to) = value_of(words, &text()).unwrap_or(*at(to)),
-            Self::Texts(at) | Self::Either(at, _) | Self::Command(at) | Self::Test(at) | Self::Environment(at) => {
-                *at(to) = texts();
+            Self::Ratio(access) => *access(object) = read_millionths(value),
+            Self::Choice(access, labels) => {
+                // An unknown label leaves the choice unchanged.
+                let choice = access(object);
+                *choice = value_of(labels, &json::read::<String>(value)).unwrap_or(*choice);
             }
-            // The managers refuse an invalid constraint.
-            Self::Constraints(at) => {
-                *at(to) = texts().into_iter().map(|text| constraint(&text).unwrap_or(text)).collect();
+            Self::Texts(access)
+            | Self::Either(access, _)
+            | Self::Command(access)
+            | Self::Test(access)
+            | Self::Environment(access) => *access(object) = json::read(value),
+            Self::Constraints(access) => *access(object) = read_constraints(value),
+            Self::Hosts(access) => *access(object) = read_hosts(value),
+            Self::Pairs(access) | Self::Labels(access) | Self::LogOptions(access) => {
+                *access(object) = json::read(value);
             }
-            // A line has an address and its host names.
-            Self::Hosts(at) => {
-                let hosts = texts().into_iter().flat_map(|line| {
-                    let mut words = line.split_whitespace().map(str::to_owned);
-                    let address = words.next().unwrap_or_default();
-                    words.map(|name| format!("{name}:{address}")).collect::<Vec<_>>()
-                });
-                *at(to) = hosts.collect();
-            }
-            Self::Pairs(at) | Self::Labels(at) | Self::LogOptions(at) => *at(to) = json::read(value),
-            Self::Ulimits(at) => {
-                let limits = json::read::<Vec<DockerUlimit>>(value).into_iter();
-                let limits = limits.map(|DockerUlimit { name, soft, hard }| Ulimit { name, soft, hard });
-                *at(to) = limits.collect();
-            }
+            Self::Ulimits(access) => *access(object) = read_ulimits(value),
             Self::Devices(_) | Self::NoHealthCheck(_) | Self::Mode(_) | Self::Part(_) => {}
         }
     }
+}
+
+/// Converts milliseconds to Docker's nanoseconds. A duration that does not fit an `i64` becomes the longest that does.
+fn to_nanoseconds(ms: u64) -> i64 {
+    i64::try_from(ms.saturating_mul(NS)).unwrap_or(i64::MAX)
+}
+
+fn read_duration_ms(value: &Value) -> u64 {
+    json::read::<Nanoseconds>(value).as_ms()
+}
+
+/// Reads a fraction such as 0.2, and returns it in millionths.
+#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a share, in millionths")]
+fn read_millionths(value: &Value) -> u32 {
+    (json::read::<f64>(value) * 1e6).round() as u32
+}
+
+/// Reads and normalizes placement constraints. An invalid one is kept as it is, so that the managers refuse it.
+fn read_constraints(value: &Value) -> Vec<String> {
+    let constraints: Vec<String> = json::read(value);
+    constraints.into_iter().map(|text| constraint(&text).unwrap_or(text)).collect()
+}
+
+/// Converts entries of the form `NAME:ADDRESS` into lines of /etc/hosts, which have the form `ADDRESS NAME`.
+fn hosts_to_json(hosts: &[String]) -> Value {
+    let entries = hosts.iter().filter_map(|host| host.split_once(':'));
+    entries.map(|(name, address)| format!("{address} {name}")).collect()
+}
+
+/// Reads lines of /etc/hosts, which have the form `ADDRESS NAME...`, and returns one `NAME:ADDRESS` for each name.
+fn read_hosts(value: &Value) -> Vec<String> {
+    let mut hosts = Vec::new();
+    for line in json::read::<Vec<String>>(value) {
+        let mut columns = line.split_whitespace();
+        let address = columns.next().unwrap_or_default();
+        for name in columns {
+            hosts.push(format!("{name}:{address}"));
+        }
+    }
+    hosts
+}
+
+fn ulimit_to_json(limit: &Ulimit) -> Value {
+    json!({ "Name": limit.name, "Soft": limit.soft, "Hard": limit.hard })
+}
+
+fn read_ulimits(value: &Value) -> Vec<Ulimit> {
+    #[derive(Default, Deserialize)]
+    #[serde(default, rename_all = "PascalCase")]
+    struct DockerUlimit {
+        name: String,
+        soft: i64,
+        hard: i64,
+    }
+
+    let limits: Vec<DockerUlimit> = json::read(value);
+    limits.into_iter().map(|DockerUlimit { name, soft, hard }| Ulimit { name, soft, hard }).collect()
+}
+
+fn device_to_json(device: &Device) -> Value {
+    json!({ "PathOnHost": device.host, "PathInContainer": device.container, "CgroupPermissions": device.permissions })
 }

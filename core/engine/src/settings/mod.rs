@@ -1,5 +1,5 @@
-//! Lists every setting of a service once: its key in a stack file, its option on the command line, and its field in
-//! Docker's API. All of them are read and written by these tables.
+//! Lists every setting of a service once, with its key in a stack file, its option on the command line, and its field
+//! in Docker's API. The code that reads and writes these three formats is driven by these tables.
 
 mod json;
 mod parts;
@@ -15,73 +15,87 @@ pub use json::{POLICIES, clear, container_request, field, object, read, without_
 pub use parts::{MOUNT, NETWORK, NETWORK_USE, SUBNET};
 pub use service::SETTINGS;
 
-/// Finds a value in an object. Creates the part of the object that contains it, if it is missing.
+/// A function that returns a setting's value inside an object. If the part of the object that contains the value is
+/// missing, the function creates it.
 pub type Access<O, T> = fn(&mut O) -> &mut T;
 
 /// One row of a table: a setting of an object `O`, and its names in each format.
 pub struct Setting<O: 'static = ServiceSpec> {
-    /// The path in a stack file, below the service or another object. Empty if the file has it elsewhere.
+    /// The setting's path in a stack file, relative to the object. It is empty if the file has the setting elsewhere.
     pub key: &'static str,
-    /// The option of `service create`, or the key in a value such as that of `--mount`. Empty if there is none.
+    /// The option of `service create`, or the key inside the value of an option such as `--mount`. It is empty if there
+    /// is none.
     pub option: &'static str,
-    /// The placeholder of the option's value.
+    /// The placeholder for the option's value in the help text.
+    // RENAME: value_name
     pub value: &'static str,
     pub help: &'static str,
-    /// The JSON pointer to the field in Docker's API. Empty if Docker has none, or if it has another structure.
+    /// The JSON pointer to the setting's field in Docker's API. It is empty if no single field corresponds to it.
     pub field: &'static str,
-    /// The JSON pointer to the field in the request that creates a container. Empty if others write it.
+    /// The JSON pointer to the setting's field in a request that creates a container. It is empty if that request does
+    /// not have the setting, or if other code writes it.
+    // RENAME: container_field
     pub container: &'static str,
     pub form: Form<O>,
 }
 
-/// The type of a value, which determines how it is read and written.
+/// The type of a setting, which determines how its value is parsed and formatted. Most variants hold the function that
+/// accesses the value.
 pub enum Form<O: 'static> {
     Text(Access<O, String>),
-    /// `TERM` or `SIGTERM`
+    /// A signal, written as `TERM` or `SIGTERM`.
     Signal(Access<O, String>),
     Switch(Access<O, bool>),
-    /// A number within these limits.
+    /// A number that must be within the given range.
     Number(Access<O, i64>, &'static RangeInclusive<i64>),
     Count(Access<O, u32>),
     Attempts(Access<O, u64>),
     Bytes(Access<O, i64>),
+    /// A number of CPUs, stored in billionths.
     Cpus(Access<O, i64>),
-    /// A duration in milliseconds.
+    /// A duration, stored in milliseconds.
+    // RENAME: Duration
     Span(Access<O, u64>),
-    /// A duration that may be 0.
+    /// A duration in milliseconds for which 0 means something else than not being set.
+    // RENAME: OptionalDuration
     OptionalSpan(Access<O, Option<u64>>),
-    /// A share in millionths.
+    /// A fraction, stored in millionths.
     Ratio(Access<O, u32>),
     Permissions(Access<O, u32>),
+    /// One of the given labels, stored as the number of an enum value.
     Choice(Access<O, i32>, Words),
     Texts(Access<O, Vec<String>>),
-    /// A value that is added to the first list is removed from the second.
+    /// A list that has an opposite, as `cap_add` has `cap_drop`. A value that is added to the first list is removed
+    /// from the second.
+    // RENAME: ListWithOpposite
     Either(Access<O, Vec<String>>, Access<O, Vec<String>>),
-    /// `NAME:ADDRESS` or `NAME=ADDRESS`
+    /// Entries for /etc/hosts, each written as `NAME:ADDRESS` or `NAME=ADDRESS`.
     Hosts(Access<O, Vec<String>>),
-    /// `node.role==worker`
+    /// Placement constraints, such as `node.role==worker`.
     Constraints(Access<O, Vec<String>>),
-    /// A command, which is split into words.
+    /// A command line, stored as a list of arguments.
     Command(Access<O, Vec<String>>),
-    /// The command of a health check, after its type.
+    /// The command of a health check. The first element is its type, such as `CMD-SHELL`.
+    // RENAME: HealthCommand
     Test(Access<O, Vec<String>>),
-    /// Variables as `NAME=value`. A value may come from the caller's environment or from files, so others read them.
+    /// Environment variables, each as `NAME=value`. Other code parses them, because a value may come from the user's
+    /// own environment or from a file.
     Environment(Access<O, Vec<String>>),
-    /// `NAME=VALUE`
+    /// A map whose entries are written as `NAME=VALUE`.
     Pairs(Access<O, BTreeMap<String, String>>),
-    /// `NAME=VALUE`, or `NAME` for an empty value.
+    /// A map whose entries are written as `NAME=VALUE`, or as `NAME` for an empty value.
     Labels(Access<O, BTreeMap<String, String>>),
-    /// Like labels. An update replaces all of them.
+    /// A map that is written like labels. An update replaces all of its entries, instead of adding to them.
     LogOptions(Access<O, BTreeMap<String, String>>),
-    /// `NAME=SOFT[:HARD]`
+    /// Resource limits, each written as `NAME=SOFT[:HARD]`.
     Ulimits(Access<O, Vec<Ulimit>>),
-    /// `HOST[:CONTAINER[:PERMISSIONS]]`
+    /// Devices, each written as `HOST[:CONTAINER[:PERMISSIONS]]`.
     Devices(Access<O, Vec<Device>>),
-    /// Whether the task has no health check, not even that of its image.
+    /// A switch that disables all health checks, including the one in the image.
     NoHealthCheck(Access<O, Option<HealthCheck>>),
-    /// One of [`wardroom_api::MODES`].
+    /// The mode of the service, which is one of [`wardroom_api::MODES`].
     Mode(Access<O, ServiceSpec>),
-    /// Others read and write these lists, whose elements have settings of their own.
+    /// A list whose elements have settings of their own, such as mounts. Other code reads and writes these lists.
     Part(Part),
 }
 
@@ -95,13 +109,18 @@ pub enum Part {
 }
 
 impl<O> Setting<O> {
-    /// A setting that has no key, option or field yet.
+    /// Creates a setting that has no names yet. The rows of the tables fill in those that they have.
     const fn new(form: Form<O>) -> Self {
         Self { key: "", option: "", value: "", help: "", field: "", container: "", form }
     }
+
+    /// Whether the setting has a field in Docker's API.
+    fn has_field(&self) -> bool {
+        !self.field.is_empty()
+    }
 }
 
-// Not derived, because that would ask for an object that is `Copy`.
+// `Copy` and `Clone` are not derived, because the derived implementations would require `O` to have these traits too.
 impl<O> Copy for Setting<O> {}
 impl<O> Copy for Form<O> {}
 
@@ -118,6 +137,7 @@ impl<O> Clone for Form<O> {
 }
 
 impl<O> Form<O> {
+    /// Whether a setting of this type has several entries, as a list or a map does.
     pub fn is_list(&self) -> bool {
         matches!(
             self,
@@ -136,41 +156,60 @@ impl<O> Form<O> {
     }
 }
 
-/// Removes parts that have no setting, and lets a job end after its program has succeeded.
+/// Gives a spec its canonical form after its settings were applied. Parts that have only default values are removed. A
+/// job that would be restarted after any exit is restarted only after a failure, so that it can complete.
 pub fn normalize(spec: &mut ServiceSpec) {
     let is_job = spec.is_job();
     if let Some(run) = &mut spec.run {
-        run.options.iter_mut().for_each(|options| options.tuning.retain(|_, number| *number != 0));
+        if let Some(options) = &mut run.options {
+            options.tuning.retain(|_, number| *number != 0);
+        }
         run.options.take_if(|options| **options == ContainerOptions::default());
         run.health.take_if(|health| *health == HealthCheck::default());
     }
+
     if is_job && spec.restart_or_default().condition() == RestartCondition::Any {
         service::restart(spec).set_condition(RestartCondition::OnFailure);
     }
 }
 
-/// Writes `term` as `SIGTERM`. Real-time signals have only numbers.
+/// Returns the full name of a signal, such as `SIGTERM` for `term`. A number is left as it is, because real-time
+/// signals have no names.
 pub fn signal_name(text: &str) -> String {
-    let upper = text.to_ascii_uppercase();
-    let is_whole = upper.is_empty() || upper.starts_with("SIG") || upper.parse::<u8>().is_ok();
-    if is_whole { upper } else { format!("SIG{upper}") }
+    let name = text.to_ascii_uppercase();
+    let needs_no_prefix = name.is_empty() || name.starts_with("SIG") || name.parse::<u8>().is_ok();
+    if needs_no_prefix { name } else { format!("SIG{name}") }
 }
 
-/// Writes `node.Role == worker` as `node.role==worker`. Only the name of a label has its own case. Returns `None` for a
-/// constraint that no node can be compared with.
+/// Normalizes a placement constraint: `node.Role == worker` becomes `node.role==worker`. Returns `None` if the
+/// constraint has no operator or no value, or if its key is not a property of nodes.
+// RENAME: normalize_constraint
 pub fn constraint(text: &str) -> Option<String> {
-    let at = ["==", "!="].into_iter().filter_map(|operator| text.find(operator)).min()?;
-    let key = text[..at].trim();
-    let value = text[at + 2..].trim();
-    let label = key.to_ascii_lowercase().find(".labels.").map_or(key.len(), |dot| dot + ".labels.".len());
-    let (known, label) = key.split_at(label);
-    let known = known.to_ascii_lowercase();
-    let is_known = match known.as_str() {
-        "node.labels." | "engine.labels." => !label.is_empty(),
-        "node.id" | "node.hostname" | "node.role" | "node.platform.os" | "node.platform.arch" => true,
-        _ => false,
-    };
-    (is_known && !value.is_empty()).then(|| format!("{known}{label}{}{value}", &text[at..at + 2]))
+    let operator_start = ["==", "!="].into_iter().filter_map(|operator| text.find(operator)).min()?;
+    let operator_end = operator_start + 2;
+    let key = normalize_constraint_key(text[..operator_start].trim())?;
+    let operator = &text[operator_start..operator_end];
+    let value = text[operator_end..].trim();
+    if value.is_empty() {
+        return None;
+    }
+    Some(format!("{key}{operator}{value}"))
+}
+
+/// Converts the key of a constraint to lower case, except for the name of a label, which is case-sensitive. Returns
+/// `None` if the key is not a property of nodes.
+fn normalize_constraint_key(key: &str) -> Option<String> {
+    let lowercase_key = key.to_ascii_lowercase();
+    for prefix in ["node.labels.", "engine.labels."] {
+        if lowercase_key.starts_with(prefix) {
+            let label = &key[prefix.len()..];
+            return if label.is_empty() { None } else { Some(format!("{prefix}{label}")) };
+        }
+    }
+    match lowercase_key.as_str() {
+        "node.id" | "node.hostname" | "node.role" | "node.platform.os" | "node.platform.arch" => Some(lowercase_key),
+        _ => None,
+    }
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The tables of what a service has several of: mounts, networks and their subnets.
+//! Lists the settings of the parts of which a service can have several: mounts, networks and their subnets.
 
 use wardroom_api::Word;
 use wardroom_api::v1::{Mount, MountKind, Network, NetworkUse, Subnet};
@@ -73,7 +73,7 @@ pub const MOUNT: &[Setting<Mount>] = &[
     },
 ];
 
-/// The settings of a service's place on a network.
+/// The settings with which a service is attached to a network.
 pub const NETWORK_USE: &[Setting<NetworkUse>] = &[
     Setting { option: "name", ..Setting::new(Form::Text(|network_use| &mut network_use.name)) },
     Setting {

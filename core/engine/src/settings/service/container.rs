@@ -1,4 +1,4 @@
-//! The settings that only a container has: its log driver, limits, privileges and namespaces.
+//! Lists the settings that only a container has: its log driver, limits, privileges and namespaces.
 
 use super::{options, tuning};
 use crate::settings::{Form, Setting};

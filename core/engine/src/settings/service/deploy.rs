@@ -1,4 +1,5 @@
-//! The settings below `deploy` in a stack file: the number and placement of tasks, restarts, updates and rollbacks.
+//! Lists the settings that a stack file has below `deploy`: the number and placement of tasks, and the policies for
+//! restarts, updates and rollbacks.
 
 use wardroom_api::v1::{FailureAction, RestartCondition, RollOrder};
 use wardroom_api::{Word, Words};
@@ -6,8 +7,9 @@ use wardroom_api::{Word, Words};
 use super::{restart, rollback, update};
 use crate::settings::{Form, Setting};
 
-/// A failed rollback is not rolled back itself. It pauses, as in Docker.
-const AFTER_ROLLBACK: Words = &[
+/// The choices for what happens if a rollback fails. As in Docker, `rollback` pauses it, because a rollback is never
+/// rolled back itself.
+const ROLLBACK_FAILURE_ACTIONS: Words = &[
     ("pause", FailureAction::Pause as i32),
     ("continue", FailureAction::Continue as i32),
     ("rollback", FailureAction::Pause as i32),
@@ -154,7 +156,7 @@ pub(super) const ROWS: &[Setting] = &[
         value: "ACTION",
         help: "Set what happens if a rollback fails (default pause)",
         field: "/RollbackConfig/FailureAction",
-        ..Setting::new(Form::Choice(|spec| &mut rollback(spec).on_failure, AFTER_ROLLBACK))
+        ..Setting::new(Form::Choice(|spec| &mut rollback(spec).on_failure, ROLLBACK_FAILURE_ACTIONS))
     },
     Setting {
         key: "deploy.rollback_config.monitor",

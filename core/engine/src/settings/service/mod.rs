@@ -1,5 +1,5 @@
-//! The table of a service's settings, in the order in which help texts and stack files list them. Each file has one
-//! section of it.
+//! Builds the table of a service's settings, in the order in which help texts and stack files list them. Each submodule
+//! defines one section of the table.
 
 /// The JSON pointer to a field of a service's `ContainerSpec`.
 macro_rules! container_spec {
@@ -19,19 +19,26 @@ use super::Setting;
 const SECTIONS: [&[Setting]; 3] = [program::ROWS, container::ROWS, deploy::ROWS];
 const ROW_COUNT: usize = program::ROWS.len() + container::ROWS.len() + deploy::ROWS.len();
 
-/// The settings of a service, except its name.
-pub const SETTINGS: &[Setting] = &{
-    let mut all = [SECTIONS[0][0]; ROW_COUNT];
-    let mut rest: &mut [Setting] = &mut all;
-    let mut section = 0;
-    while section < SECTIONS.len() {
-        let (rows, after) = rest.split_at_mut(SECTIONS[section].len());
-        rows.copy_from_slice(SECTIONS[section]);
-        rest = after;
-        section += 1;
+/// All settings of a service, except its name.
+pub const SETTINGS: &[Setting] = &concatenate_sections();
+
+/// Joins the sections into one array. This runs at compile time, where neither iterators nor `for` are available.
+const fn concatenate_sections() -> [Setting; ROW_COUNT] {
+    // The first row only serves as a placeholder, which is overwritten below.
+    let mut table = [SECTIONS[0][0]; ROW_COUNT];
+    let mut unfilled: &mut [Setting] = &mut table;
+    let mut index = 0;
+    while index < SECTIONS.len() {
+        let section = SECTIONS[index];
+        let (destination, after_section) = unfilled.split_at_mut(section.len());
+        destination.copy_from_slice(section);
+        unfilled = after_section;
+        index += 1;
     }
-    all
-};
+    table
+}
+
+// Each of the following functions returns one part of a spec, which it creates with default values if it is missing.
 
 fn run(spec: &mut ServiceSpec) -> &mut RunSpec {
     spec.run.get_or_insert_default()
@@ -41,7 +48,7 @@ fn options(spec: &mut ServiceSpec) -> &mut ContainerOptions {
     run(spec).options.get_or_insert_default()
 }
 
-/// A number that is 0 by default, by its key in a stack file.
+/// Returns a numeric container option by its key in a stack file. A missing option is created with the value 0.
 fn tuning<'s>(spec: &'s mut ServiceSpec, key: &str) -> &'s mut i64 {
     options(spec).tuning.entry(key.to_owned()).or_default()
 }

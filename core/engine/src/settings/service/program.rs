@@ -1,4 +1,4 @@
-//! The settings of a task's program: its command, files, user and health check.
+//! Lists the settings of a task's program: its command, files, user and health check.
 
 use super::{health, run};
 use crate::settings::{Form, Part, Setting};
