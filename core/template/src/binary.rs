@@ -1,51 +1,61 @@
-//! Carries bytes that are not UTF-8 through a template, whose texts must be UTF-8. Each such byte is replaced by one of
-//! the last 128 characters of Unicode, which are for private use.
+//! Carries binary values through a template, whose strings must be UTF-8. Each byte that is not valid UTF-8 is escaped
+//! as one of the last 128 characters of Unicode, which are reserved for private use.
 
 use std::borrow::Cow;
 
-/// Added to a byte of 0x80 or more, this gives its character.
-const OFFSET: u32 = 0x10_ff00;
-/// The first byte of each of these characters in UTF-8. Searching for it is much faster than decoding a text.
-const FIRST_BYTE: u8 = 0xf4;
+/// The code point of an escaped byte is this number plus the byte, which is always 0x80 or more.
+const ESCAPE_OFFSET: u32 = 0x10_ff00;
+/// In UTF-8, every escape character starts with this byte. Searching for it is much faster than decoding a text.
+const ESCAPE_FIRST_BYTE: u8 = 0xf4;
 
-fn byte_of(character: char) -> Option<u8> {
-    u8::try_from(u32::from(character).checked_sub(OFFSET)?).ok().filter(|byte| !byte.is_ascii())
+/// Returns the byte that an escape character stands for, or `None` for an ordinary character.
+fn unescape(character: char) -> Option<u8> {
+    let difference = u32::from(character).checked_sub(ESCAPE_OFFSET)?;
+    let byte = u8::try_from(difference).ok()?;
+    if byte.is_ascii() { None } else { Some(byte) }
 }
 
-fn character_of(byte: u8) -> char {
-    char::from_u32(OFFSET + u32::from(byte)).unwrap_or(char::REPLACEMENT_CHARACTER)
+fn escape(byte: u8) -> char {
+    char::from_u32(ESCAPE_OFFSET + u32::from(byte)).unwrap_or(char::REPLACEMENT_CHARACTER)
 }
 
-/// Whether a text stands for bytes that are not text.
+/// Whether a text contains escaped bytes, and therefore stands for a binary value.
 pub fn is_binary(text: &str) -> bool {
-    text.as_bytes().contains(&FIRST_BYTE) && text.chars().any(|character| byte_of(character).is_some())
+    text.as_bytes().contains(&ESCAPE_FIRST_BYTE) && text.chars().any(|character| unescape(character).is_some())
 }
 
+/// Converts any bytes into a text from which [`decode`] restores them. Ordinary text is returned unchanged.
 pub fn encode(bytes: &[u8]) -> Cow<'_, str> {
-    if let Some(text) = std::str::from_utf8(bytes).ok().filter(|text| !is_binary(text)) {
+    if let Ok(text) = std::str::from_utf8(bytes)
+        && !is_binary(text)
+    {
         return Cow::Borrowed(text);
     }
+
     let mut text = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
         for character in chunk.valid().chars() {
-            match byte_of(character) {
-                // The input has one of the private characters itself, which must not be decoded as one byte.
-                Some(_) => text.extend(character.encode_utf8(&mut [0; 4]).bytes().map(character_of)),
-                None => text.push(character),
+            if unescape(character).is_some() {
+                // The input itself contains an escape character. Its bytes are escaped, so that decoding restores it.
+                text.extend(character.encode_utf8(&mut [0; 4]).bytes().map(escape));
+            } else {
+                text.push(character);
             }
         }
-        text.extend(chunk.invalid().iter().copied().map(character_of));
+        text.extend(chunk.invalid().iter().copied().map(escape));
     }
     Cow::Owned(text)
 }
 
+/// Converts a text into bytes, and restores those that [`encode`] has escaped.
 pub fn decode(text: &str) -> Cow<'_, [u8]> {
     if !is_binary(text) {
         return Cow::Borrowed(text.as_bytes());
     }
+
     let mut bytes = Vec::with_capacity(text.len());
     for character in text.chars() {
-        match byte_of(character) {
+        match unescape(character) {
             Some(byte) => bytes.push(byte),
             None => bytes.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes()),
         }

@@ -5,15 +5,19 @@ use std::sync::Arc;
 use gotmpl::{TemplateError, Value};
 use parking_lot::Mutex;
 
+/// The steps in a full budget.
 const STEPS_MAX: usize = 1_000_000;
-/// The sum of the source, of all arguments and results of functions, and of the result.
+/// The bytes in a full budget. They pay for the template's source, for all arguments and results of its functions, and
+/// for its output.
 const BYTES_MAX: usize = 64 * 1024 * 1024;
-/// The limits while a worker's reserve is empty.
+/// The steps in a small budget, which a worker uses while it has temporarily done too much work for templates.
 const SMALL_STEPS: usize = 10_000;
+/// The bytes in a small budget.
 const SMALL_BYTES: usize = 4 * 1024 * 1024;
-/// What a value costs beside its text, for example as an element of a list.
+/// The bytes that every value costs in addition to its content, so that a long list of empty strings is not free.
 pub const VALUE_BYTES: usize = 32;
-/// The bytes that each byte of a row adds to the budget: enough to pass the whole row through several functions.
+/// How many bytes are added to the budget for each byte of a row. That is enough to pass the whole row through several
+/// functions.
 const BYTES_PER_ROW_BYTE: usize = 16;
 
 const TOO_MANY_STEPS: &str = "it takes more than 1,000,000 steps; use fewer loops and template calls";
@@ -21,80 +25,106 @@ const TOO_MANY_BYTES: &str = "it processes more than 64 MiB of text in total; bu
 const RESERVE_IS_EMPTY: &str = "it needs more than 10,000 steps or 4 MiB, and this worker has temporarily used up its \
                                 budget for such templates; simplify the template";
 
-/// Clones share what is left, so that all templates of one task or command together stay within the limits.
+/// The steps and bytes that templates may still use. Clones share one balance, so that the limits apply to all
+/// templates of a task or a command together.
 #[derive(Clone)]
-pub struct Budget(Arc<Mutex<Left>>);
+pub struct Budget(Arc<Mutex<Balance>>);
 
-struct Left {
+struct Balance {
     steps: usize,
     bytes: usize,
+    /// Whether the budget was created by [`Budget::small`].
     is_small: bool,
 }
 
 impl Default for Budget {
     fn default() -> Self {
-        Self(Arc::new(Mutex::new(Left { steps: STEPS_MAX, bytes: BYTES_MAX, is_small: false })))
+        Self(Arc::new(Mutex::new(Balance { steps: STEPS_MAX, bytes: BYTES_MAX, is_small: false })))
     }
 }
 
 impl Budget {
-    /// A budget that is enough for usual templates only.
+    /// Creates a budget that is enough for ordinary templates, but not for expensive ones.
     pub fn small() -> Self {
-        Self(Arc::new(Mutex::new(Left { steps: SMALL_STEPS, bytes: SMALL_BYTES, is_small: true })))
+        Self(Arc::new(Mutex::new(Balance { steps: SMALL_STEPS, bytes: SMALL_BYTES, is_small: true })))
     }
 
-    /// How much of a whole budget was used. `None` if a small one was enough.
+    /// Returns the percentage of a full budget that was used, in steps or in bytes, whichever is higher. Returns `None`
+    /// if this is a small budget, or if a small one would have been enough.
     pub fn percent_used_beyond_small(&self) -> Option<u32> {
-        let left = self.0.lock();
-        let steps = STEPS_MAX.saturating_sub(left.steps);
-        let bytes = BYTES_MAX.saturating_sub(left.bytes);
-        if left.is_small || steps <= SMALL_STEPS && bytes <= SMALL_BYTES {
+        let balance = self.0.lock();
+        let used_steps = STEPS_MAX.saturating_sub(balance.steps);
+        let used_bytes = BYTES_MAX.saturating_sub(balance.bytes);
+        let fits_small_budget = used_steps <= SMALL_STEPS && used_bytes <= SMALL_BYTES;
+        if balance.is_small || fits_small_budget {
             return None;
         }
-        u32::try_from((steps / (STEPS_MAX / 100)).max(bytes / (BYTES_MAX / 100))).ok()
+
+        let percent_of_steps = used_steps / (STEPS_MAX / 100);
+        let percent_of_bytes = used_bytes / (BYTES_MAX / 100);
+        u32::try_from(percent_of_steps.max(percent_of_bytes)).ok()
     }
 
-    /// Allows more work in proportion to a row of a list, so that a list of any length can be formatted.
+    /// Refills the budget in proportion to the size of one row of a list, so that `--format` works for a list of any
+    /// length. The budget grows beyond its full size only for a row that needs more bytes than that by itself.
     pub fn add_for_row(&self, row: &Value) {
-        let size = size(row);
-        let mut left = self.0.lock();
-        left.steps = (left.steps + size).min(STEPS_MAX);
-        left.bytes = (left.bytes + size * BYTES_PER_ROW_BYTE).min(BYTES_MAX.max(size * BYTES_PER_ROW_BYTE));
+        let row_size = value_size(row);
+        let added_bytes = row_size * BYTES_PER_ROW_BYTE;
+        let bytes_limit = BYTES_MAX.max(added_bytes);
+
+        let mut balance = self.0.lock();
+        balance.steps = (balance.steps + row_size).min(STEPS_MAX);
+        balance.bytes = (balance.bytes + added_bytes).min(bytes_limit);
     }
 
-    /// Refuses a result of `count` times `each` bytes that would not fit, before it is computed.
-    pub fn check_room(&self, count: usize, each: usize) -> Result<(), TemplateError> {
-        let left = self.0.lock();
-        if count.saturating_mul(each) > left.bytes { Err(left.refusal(TOO_MANY_BYTES)) } else { Ok(()) }
+    /// Fails if the budget could not pay for `count` times `bytes_each` bytes, but charges nothing. A function calls
+    /// this before it computes a result that may be huge.
+    // RENAME: check_can_afford
+    pub fn check_room(&self, count: usize, bytes_each: usize) -> Result<(), TemplateError> {
+        let balance = self.0.lock();
+        if count.saturating_mul(bytes_each) > balance.bytes {
+            return Err(balance.exhausted_error(TOO_MANY_BYTES));
+        }
+        Ok(())
     }
 
+    /// Takes bytes from the budget. If it has too few, takes all of them and fails.
     pub fn charge_bytes(&self, bytes: usize) -> Result<(), TemplateError> {
-        let mut left = self.0.lock();
-        let fits = bytes <= left.bytes;
-        left.bytes = left.bytes.saturating_sub(bytes);
-        if fits { Ok(()) } else { Err(left.refusal(TOO_MANY_BYTES)) }
+        let mut balance = self.0.lock();
+        if bytes > balance.bytes {
+            balance.bytes = 0;
+            return Err(balance.exhausted_error(TOO_MANY_BYTES));
+        }
+        balance.bytes -= bytes;
+        Ok(())
     }
 
+    /// Takes steps from the budget. If it has too few, takes all of them and fails.
     pub fn charge_steps(&self, steps: usize) -> Result<(), TemplateError> {
-        let mut left = self.0.lock();
-        let fits = steps <= left.steps;
-        left.steps = left.steps.saturating_sub(steps);
-        if fits { Ok(()) } else { Err(left.refusal(TOO_MANY_STEPS)) }
+        let mut balance = self.0.lock();
+        if steps > balance.steps {
+            balance.steps = 0;
+            return Err(balance.exhausted_error(TOO_MANY_STEPS));
+        }
+        balance.steps -= steps;
+        Ok(())
     }
 }
 
-impl Left {
-    fn refusal(&self, limit: &str) -> TemplateError {
-        TemplateError::Exec(if self.is_small { RESERVE_IS_EMPTY } else { limit }.to_owned())
+impl Balance {
+    /// The error for an exhausted budget. A small budget has its own message, because its limits are only temporary.
+    fn exhausted_error(&self, full_budget_message: &str) -> TemplateError {
+        let message = if self.is_small { RESERVE_IS_EMPTY } else { full_budget_message };
+        TemplateError::Exec(message.to_owned())
     }
 }
 
-/// The bytes of a value, with everything in it.
-pub(super) fn size(value: &Value) -> usize {
+/// The bytes that a value costs, including all values inside it.
+pub(super) fn value_size(value: &Value) -> usize {
     let content = match value {
         Value::String(text) => text.len(),
-        Value::List(elements) => elements.iter().map(size).sum(),
-        Value::Map(fields) => fields.iter().map(|(name, field)| name.len() + size(field)).sum(),
+        Value::List(elements) => elements.iter().map(value_size).sum(),
+        Value::Map(fields) => fields.iter().map(|(name, field)| name.len() + value_size(field)).sum(),
         _ => 0,
     };
     VALUE_BYTES + content

@@ -1,11 +1,11 @@
-//! Expands Go templates under limits of depth, steps and bytes, for workers, `render` and `--format`.
+//! Expands Go templates for workers, `render` and `--format`, with limits on their depth, steps and bytes.
 //!
 //! ```text
 //! source -> nesting (depth) -> gotmpl's parser -> metering (adds charges to the tree) -> gotmpl -> bytes
 //! ```
 //!
-//! The limits count work and not time, so they are the same on every machine. The expansion runs
-//! in the caller's process, so it needs no privileges and no value leaves that process.
+//! The limits count work and not time, so they are the same on every machine. The expansion runs in the caller's
+//! process, so it needs no privileges, and no value leaves that process.
 
 pub mod binary;
 mod budget;
@@ -23,10 +23,10 @@ use gotmpl::{Template, TemplateError, Value};
 
 pub use budget::{Budget, VALUE_BYTES};
 
-/// More than the largest config.
+/// The size limit for the source of a template. It is larger than the largest config that a cluster can store.
 pub const SOURCE_BYTES_MAX: usize = 1024 * 1024;
-/// The name of the template's own text beside those that it defines.
-const MAIN: &str = "\0";
+/// The internal name of the top-level template, as opposed to those that it declares with `define` or `block`.
+const MAIN_TEMPLATE: &str = "\0";
 
 /// A parsed template that charges all its work to a budget.
 pub struct LimitedTemplate {
@@ -35,16 +35,19 @@ pub struct LimitedTemplate {
 }
 
 impl LimitedTemplate {
-    /// `functions` has the caller's functions and options, and no text yet. A function whose result can be many times
-    /// as large as its arguments must call [`Budget::check_room`] first.
+    /// Parses a template. `functions` is an empty template that holds the caller's functions and options. A function
+    /// whose result can be many times as large as its arguments must first check that the budget can pay for it.
     pub fn parse(functions: Template, source: &[u8], budget: &Budget) -> Result<Self, TemplateError> {
         budget.charge_bytes(source.len())?;
         let source = binary::encode(source);
-        nesting::check(&source)?;
-        let (main, defines) = Parser::new(&source, "{{", "}}")?.parse()?;
-        let mut trees = by_name(defines)?;
-        trees.insert(MAIN.to_owned(), main);
-        let mut template = printf::limit(metering::with_functions(functions, budget), budget);
+        nesting::check_depth(&source)?;
+
+        let (main_tree, definitions) = Parser::new(&source, "{{", "}}")?.parse()?;
+        let mut trees = trees_by_name(definitions)?;
+        trees.insert(MAIN_TEMPLATE.to_owned(), main_tree);
+
+        let mut template = metering::register_charge_functions(functions, budget);
+        template = printf::register_limited_printf(template, budget);
         for (name, mut tree) in trees {
             metering::add_charges(&mut tree, budget)?;
             template = template.add_parse_tree(&name, tree);
@@ -52,35 +55,42 @@ impl LimitedTemplate {
         Ok(Self { template, budget: budget.clone() })
     }
 
-    /// Writes the result, in which [`binary::decode`] finds the bytes that are not text.
-    pub fn execute(&self, data: &Value, result: &mut dyn fmt::Write) -> Result<(), TemplateError> {
-        let mut writer = ChargingWriter { result, budget: &self.budget, refusal: None };
-        let outcome = self.template.execute_template_fmt(&mut writer, MAIN, data);
-        writer.refusal.map_or(outcome, Err)
+    /// Expands the template into `output`. Binary values are still escaped there, and [`binary::decode`] restores them.
+    pub fn execute(&self, data: &Value, output: &mut dyn fmt::Write) -> Result<(), TemplateError> {
+        let mut writer = ChargingWriter { output, budget: &self.budget, budget_error: None };
+        let result = self.template.execute_template_fmt(&mut writer, MAIN_TEMPLATE, data);
+        match writer.budget_error {
+            Some(error) => Err(error),
+            None => result,
+        }
     }
 }
 
+/// Charges everything that a template writes to a budget.
 struct ChargingWriter<'a> {
-    result: &'a mut dyn fmt::Write,
+    output: &'a mut dyn fmt::Write,
     budget: &'a Budget,
-    /// The cause of a failed write, which `fmt::Error` cannot carry.
-    refusal: Option<TemplateError>,
+    /// Why the budget has refused a write. It is kept here because `fmt::Error` cannot carry a cause.
+    budget_error: Option<TemplateError>,
 }
 
 impl fmt::Write for ChargingWriter<'_> {
     fn write_str(&mut self, text: &str) -> fmt::Result {
-        // A list is written in many short parts, and each costs more than its bytes.
-        if let Err(refusal) = self.budget.charge_bytes(text.len().max(VALUE_BYTES)) {
-            self.refusal = Some(refusal);
+        // Each write has a minimum price, because a list is written in many short pieces, which each take time.
+        if let Err(error) = self.budget.charge_bytes(text.len().max(VALUE_BYTES)) {
+            self.budget_error = Some(error);
             return Err(fmt::Error);
         }
-        self.result.write_str(text)
+        self.output.write_str(text)
     }
 }
 
-/// The defined templates. As in Go, only one definition of a name may have a body.
-fn by_name(defines: Vec<DefineNode>) -> Result<BTreeMap<String, ListNode>, TemplateError> {
-    let (with_body, empty): (Vec<_>, Vec<_>) = defines.into_iter().partition(|define| !define.body.is_empty_tree());
+/// Collects the templates that a source defines. As in Go, a name may be defined several times, as long as at most one
+/// of its definitions has a body. That one is used.
+fn trees_by_name(definitions: Vec<DefineNode>) -> Result<BTreeMap<String, ListNode>, TemplateError> {
+    let (with_body, without_body): (Vec<_>, Vec<_>) =
+        definitions.into_iter().partition(|definition| !definition.body.is_empty_tree());
+
     let mut trees = BTreeMap::new();
     for DefineNode { pos, name, body } in with_body {
         if trees.insert(name.to_string(), body).is_some() {
@@ -88,14 +98,15 @@ fn by_name(defines: Vec<DefineNode>) -> Result<BTreeMap<String, ListNode>, Templ
             return Err(TemplateError::Parse { name: None, line: pos.line, col: 1, message });
         }
     }
-    for define in empty {
-        trees.entry(define.name.to_string()).or_insert(define.body);
+    for definition in without_body {
+        trees.entry(definition.name.to_string()).or_insert(definition.body);
     }
     Ok(trees)
 }
 
-/// The name of a secret for an error. One that the template has computed is left out, because it can be a value.
+/// Returns how an error message refers to a secret that a template has requested. The name is shown only if it appears
+/// in quotes in the template's source, because a computed name could contain a secret value.
 pub fn name_in_error(source: &str, name: &str) -> String {
-    let is_written = ['"', '`'].iter().any(|quote| source.contains(&format!("{quote}{name}{quote}")));
-    if is_written { format!("\"{name}\"") } else { "with a computed name".to_owned() }
+    let is_in_source = ['"', '`'].iter().any(|quote| source.contains(&format!("{quote}{name}{quote}")));
+    if is_in_source { format!("\"{name}\"") } else { "with a computed name".to_owned() }
 }

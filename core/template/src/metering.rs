@@ -1,151 +1,219 @@
-//! Adds calls to a parsed template that charge its work to a budget, because gotmpl has no hook for that.
+//! Makes a parsed template charge its work to a budget. gotmpl has no hook for that, so calls are added to the tree.
 //!
 //! Each list of nodes begins with a call that charges the steps of those nodes. Each argument and each result of a
-//! function passes through a call that charges its bytes. No template can name these functions itself.
+//! function passes through a call that charges its bytes. The names of the added functions begin with `#`, so no
+//! template can call them itself.
 
 use gotmpl::parse::{ActionNode, CommandNode, Expr, ListNode, Node, Number, PipeNode, Pos, SmolStr};
 use gotmpl::{Template, TemplateError, Value};
 
 use super::binary::is_binary;
-use super::budget::{Budget, size};
+use super::budget::{Budget, value_size};
 
+/// The template function that charges a number of steps.
 const CHARGE_STEPS: &str = "#steps";
+/// The template function that charges the size of any value, and returns the value.
 const CHARGE_BYTES: &str = "#bytes";
+/// The template function that charges the size of any value, and returns the value unless it is a binary string.
 const CHARGE_TEXT: &str = "#text";
+/// The template function that works like [`CHARGE_TEXT`] for a string, and returns any other value without a charge.
 const CHARGE_IF_TEXT: &str = "#if text";
 
-/// The steps for entering a list of nodes, and for calling a function.
+/// The steps that it costs to enter a list of nodes, or to call a function.
 const CALL_STEPS: usize = 4;
-/// Looking up a name takes one more step for each so many bytes.
+/// Looking up a name costs one step, and one more each time its length reaches a multiple of this many bytes.
 const NAME_BYTES_PER_STEP: usize = 64;
-/// The functions whose result is right for bytes that are not text.
-const FOR_BINARY: [&str; 10] =
+/// The functions that return a correct result for a binary value, although its bytes are escaped.
+const BINARY_SAFE_FUNCTIONS: [&str; 10] =
     ["base64Encode", "eq", "ne", "print", "println", "printf", "shell", "trimSpace", "replaceAll", "indent"];
 
-pub(super) fn with_functions(template: Template, budget: &Budget) -> Template {
-    let steps = budget.clone();
-    let template = template.func(CHARGE_STEPS, move |args| {
-        let count = args.first().and_then(Value::as_int).and_then(|count| usize::try_from(count).ok());
-        steps.charge_steps(count.unwrap_or(usize::MAX)).map(|()| Value::Nil)
-    });
-    [CHARGE_BYTES, CHARGE_TEXT, CHARGE_IF_TEXT].into_iter().fold(template, |template, charge| {
-        let budget = budget.clone();
-        template.func(charge, move |args| {
-            let value = args.first().cloned().unwrap_or(Value::Nil);
-            if charge != CHARGE_IF_TEXT || value.as_str().is_some() {
-                budget.charge_bytes(size(&value))?;
-            }
-            if charge != CHARGE_BYTES && value.as_str().is_some_and(is_binary) {
-                return Err(not_text());
-            }
-            Ok(value)
-        })
-    })
+/// Registers the template functions whose calls [`add_charges`] inserts.
+pub(super) fn register_charge_functions(mut template: Template, budget: &Budget) -> Template {
+    let step_budget = budget.clone();
+    template = template.func(CHARGE_STEPS, move |args| charge_steps(&step_budget, args));
+    for function in [CHARGE_BYTES, CHARGE_TEXT, CHARGE_IF_TEXT] {
+        let byte_budget = budget.clone();
+        template = template.func(function, move |args| charge_value(&byte_budget, function, args));
+    }
+    template
 }
 
-pub(super) fn not_text() -> TemplateError {
+/// Charges the number of steps in the first argument. Anything but a valid number uses up the whole budget.
+fn charge_steps(budget: &Budget, args: &[Value]) -> Result<Value, TemplateError> {
+    let steps = match args.first().and_then(Value::as_int) {
+        Some(steps) => usize::try_from(steps).unwrap_or(usize::MAX),
+        None => usize::MAX,
+    };
+    budget.charge_steps(steps)?;
+    Ok(Value::Nil)
+}
+
+/// Charges the size of the first argument, and returns that argument. `function` is [`CHARGE_BYTES`], [`CHARGE_TEXT`]
+/// or [`CHARGE_IF_TEXT`], and determines which values are free and which are refused.
+fn charge_value(budget: &Budget, function: &str, args: &[Value]) -> Result<Value, TemplateError> {
+    let value = args.first().cloned().unwrap_or(Value::Nil);
+    let is_free = function == CHARGE_IF_TEXT && value.as_str().is_none();
+    if !is_free {
+        budget.charge_bytes(value_size(&value))?;
+    }
+
+    let accepts_binary = function == CHARGE_BYTES;
+    if !accepts_binary && value.as_str().is_some_and(is_binary) {
+        return Err(not_text_error());
+    }
+    Ok(value)
+}
+
+pub(super) fn not_text_error() -> TemplateError {
     TemplateError::Exec(
         "a function needs text, and the value is not UTF-8; insert the value unchanged, or as base64".to_owned(),
     )
 }
 
-/// Also charges each list once now, which limits the size of the tree.
+/// Rewrites a list of nodes, and all lists inside it, so that executing it charges its steps and bytes. The steps are
+/// also charged once right now, which limits the size of the tree.
 pub(super) fn add_charges(list: &mut ListNode, budget: &Budget) -> Result<(), TemplateError> {
-    let mut steps = 0;
+    let mut list_steps = CALL_STEPS;
     for node in &mut list.nodes {
-        let own = 1 + match node {
-            Node::Action(action) => meter_pipe(&mut action.pipe),
-            Node::If(branch) | Node::Range(branch) | Node::With(branch) => {
-                add_charges(&mut branch.body, budget)?;
-                branch.else_body.iter_mut().try_for_each(|body| add_charges(body, budget))?;
-                meter_pipe(&mut branch.pipe)
-            }
-            Node::Template(call) => name_steps(&call.name) + call.pipe.as_mut().map_or(0, meter_pipe),
-            Node::List(inner) => add_charges(inner, budget).map(|()| 0)?,
-            Node::Text(_) | Node::Define(_) | Node::Break(_) | Node::Continue(_) => 0,
-        };
-        budget.charge_steps(own)?;
-        steps += own;
+        let node_steps = 1 + meter_node(node, budget)?;
+        budget.charge_steps(node_steps)?;
+        list_steps += node_steps;
     }
-    let pos = list.pos;
-    let count = Expr::Number(pos, Number::Int(i64::try_from(CALL_STEPS + steps).unwrap_or(i64::MAX)));
-    let mut pipe = pipe_of(call(CHARGE_STEPS, pos, Some(count)));
-    // An action that sets a variable writes nothing.
-    pipe.decl.push(SmolStr::new_static(CHARGE_STEPS));
-    list.nodes.insert(0, Node::Action(ActionNode { pos, pipe }));
+    list.nodes.insert(0, charge_steps_action(list_steps, list.pos));
     Ok(())
 }
 
-/// Adds the charges for bytes to a pipeline, and returns its steps.
+/// Adds charges to the contents of a node, and returns the steps of its pipeline. The steps of nested lists are not
+/// included, because each list charges its own whenever it is executed.
+fn meter_node(node: &mut Node, budget: &Budget) -> Result<usize, TemplateError> {
+    match node {
+        Node::Action(action) => Ok(meter_pipe(&mut action.pipe)),
+        Node::If(branch) | Node::Range(branch) | Node::With(branch) => {
+            add_charges(&mut branch.body, budget)?;
+            if let Some(else_body) = &mut branch.else_body {
+                add_charges(else_body, budget)?;
+            }
+            Ok(meter_pipe(&mut branch.pipe))
+        }
+        Node::Template(template_call) => {
+            let argument_steps = match &mut template_call.pipe {
+                Some(pipe) => meter_pipe(pipe),
+                None => 0,
+            };
+            Ok(name_steps(&template_call.name) + argument_steps)
+        }
+        Node::List(list) => {
+            add_charges(list, budget)?;
+            Ok(0)
+        }
+        Node::Text(_) | Node::Define(_) | Node::Break(_) | Node::Continue(_) => Ok(0),
+    }
+}
+
+/// Builds an action that charges this many steps each time it is executed.
+fn charge_steps_action(steps: usize, pos: Pos) -> Node {
+    let argument = Expr::Number(pos, Number::Int(i64::try_from(steps).unwrap_or(i64::MAX)));
+    let mut pipe = pipe_of(function_call(CHARGE_STEPS, pos, [argument]));
+    // The result is assigned to an unused variable, because the action would otherwise print it.
+    pipe.decl.push(SmolStr::new_static(CHARGE_STEPS));
+    Node::Action(ActionNode { pos, pipe })
+}
+
+/// Makes a pipeline charge the bytes of the arguments and results of its functions. Returns the steps of the pipeline.
 fn meter_pipe(pipe: &mut PipeNode) -> usize {
-    let mut steps = pipe.decl.iter().map(name_steps).sum();
+    let mut steps = total_name_steps(&pipe.decl);
     for mut command in std::mem::take(&mut pipe.commands) {
         steps += command.args.iter_mut().map(meter_expression).sum::<usize>();
-        let pos = command.pos;
-        // These only ask whether a value is empty, and `and` and `or` return one of their arguments.
-        let Some(function) = function(&command).filter(|name| !matches!(name.as_str(), "and" | "or" | "not")) else {
+        let Some(function) = metered_function(&command) else {
             pipe.commands.push(command);
             continue;
         };
-        for (position, argument) in command.args.iter_mut().skip(1).enumerate() {
-            let inner = std::mem::replace(argument, Expr::Nil(pos));
-            *argument = Expr::Pipe(pos, pipe_of(call(charge_for(&function, position), pos, Some(inner))));
-        }
-        if !pipe.commands.is_empty() {
-            // The piped value is the last argument.
-            pipe.commands.push(call(charge_for(&function, command.args.len() - 1), pos, None));
-        }
         steps += CALL_STEPS + command.args.len();
+
+        let pos = command.pos;
+        charge_arguments(&mut command, &function);
+        if !pipe.commands.is_empty() {
+            // The result of the previous command becomes the function's last argument.
+            let piped_position = command.args.len() - 1;
+            pipe.commands.push(function_call(charge_function_for(&function, piped_position), pos, []));
+        }
         pipe.commands.push(command);
+        // The result of `index` is free, because it is only a part of a value that exists already.
         if function != "index" {
-            pipe.commands.push(call(CHARGE_BYTES, pos, None));
+            pipe.commands.push(function_call(CHARGE_BYTES, pos, []));
         }
     }
     steps
 }
 
+/// Wraps each argument of a function call in a call that charges its bytes.
+fn charge_arguments(command: &mut CommandNode, function: &str) {
+    let pos = command.pos;
+    // The first element of `args` is the function itself.
+    for (position, argument) in command.args.iter_mut().skip(1).enumerate() {
+        let original = std::mem::replace(argument, Expr::Nil(pos));
+        let charge = function_call(charge_function_for(function, position), pos, [original]);
+        *argument = Expr::Pipe(pos, pipe_of(charge));
+    }
+}
+
+/// Adds charges to the pipelines inside an expression, and returns the steps of the expression.
 fn meter_expression(expression: &mut Expr) -> usize {
-    let names = |names: &[SmolStr]| names.iter().map(name_steps).sum::<usize>();
     match expression {
         Expr::Pipe(_, pipe) => 1 + meter_pipe(pipe),
-        Expr::Chain(_, inner, fields) => meter_expression(inner) + names(fields),
-        Expr::Field(_, fields) => names(fields),
-        Expr::Variable(_, name, fields) => name_steps(name) + names(fields),
+        Expr::Chain(_, inner, fields) => meter_expression(inner) + total_name_steps(fields),
+        Expr::Field(_, fields) => total_name_steps(fields),
+        Expr::Variable(_, name, fields) => name_steps(name) + total_name_steps(fields),
         Expr::Identifier(_, name) => name_steps(name),
         Expr::Dot(_) | Expr::String(..) | Expr::Number(..) | Expr::Bool(..) | Expr::Nil(_) => 1,
     }
 }
 
+/// The steps that it costs to look up the name of a variable, a field, a function or a template.
 fn name_steps(name: &SmolStr) -> usize {
     1 + name.len() / NAME_BYTES_PER_STEP
 }
 
-/// The function that a command calls.
-fn function(command: &CommandNode) -> Option<SmolStr> {
-    let first = match command.args.first()? {
+fn total_name_steps(names: &[SmolStr]) -> usize {
+    names.iter().map(name_steps).sum()
+}
+
+/// Returns the name of the function that a command calls. Returns `None` if it calls no function, or one whose
+/// arguments and result cost no bytes.
+fn metered_function(command: &CommandNode) -> Option<SmolStr> {
+    let callee = match command.args.first()? {
         Expr::Chain(_, inner, _) => inner,
-        first => first,
+        expression => expression,
     };
-    match first {
-        Expr::Identifier(_, name) => Some(name.clone()),
-        _ => None,
+    let Expr::Identifier(_, name) = callee else { return None };
+    // These functions only test whether a value is empty. `and` and `or` then return one of their arguments unchanged.
+    let is_free = matches!(name.as_str(), "and" | "or" | "not");
+    if is_free { None } else { Some(name.clone()) }
+}
+
+/// Chooses the template function that charges the argument at `position` in a call of `function`.
+fn charge_function_for(function: &str, position: usize) -> &'static str {
+    if position == 0 && matches!(function, "len" | "index") {
+        // These functions do not read a whole list or map, so its size does not matter.
+        CHARGE_IF_TEXT
+    } else if BINARY_SAFE_FUNCTIONS.contains(&function) {
+        CHARGE_BYTES
+    } else {
+        CHARGE_TEXT
     }
 }
 
-fn charge_for(function: &str, position: usize) -> &'static str {
-    match (function, position) {
-        // These do not read a whole list or map.
-        ("len" | "index", 0) => CHARGE_IF_TEXT,
-        _ if FOR_BINARY.contains(&function) => CHARGE_BYTES,
-        _ => CHARGE_TEXT,
-    }
-}
-
-pub(super) fn call(function: &'static str, pos: Pos, arguments: impl IntoIterator<Item = Expr>) -> CommandNode {
+/// Builds the node for a call of a template function.
+pub(super) fn function_call(
+    function: &'static str,
+    pos: Pos,
+    arguments: impl IntoIterator<Item = Expr>,
+) -> CommandNode {
     let function = Expr::Identifier(pos, SmolStr::new_static(function));
     CommandNode { pos, args: std::iter::once(function).chain(arguments).collect() }
 }
 
+/// Builds a pipeline that consists of one command.
 pub(super) fn pipe_of(command: CommandNode) -> PipeNode {
     PipeNode { pos: command.pos, decl: Vec::new(), commands: vec![command], is_assign: false }
 }

@@ -1,75 +1,107 @@
-//! Checks how deeply a template is nested, before it is parsed. gotmpl limits blocks and brackets to 100 levels, but
-//! its parser also calls itself for each `else if`, without a limit.
+//! Checks how deeply a template is nested, before it is parsed. gotmpl limits blocks and parentheses to 100 levels, but
+//! its parser also recurses for each `else if`, without a limit, and could overflow the stack.
+
+use std::str::Chars;
 
 use gotmpl::TemplateError;
 
-/// The depth to which gotmpl executes a template.
+/// The deepest nesting that is accepted. gotmpl would not execute a deeper template anyway.
 const DEPTH_MAX: usize = 200;
 
-pub(super) fn check(source: &str) -> Result<(), TemplateError> {
-    // The depth before each open block. One `end` closes a block with all its `else if`.
+/// Fails if blocks are nested more than [`DEPTH_MAX`] levels deep. Each `else if` and `else with` counts as a level.
+pub(super) fn check_depth(source: &str) -> Result<(), TemplateError> {
+    // The depth outside of each open block is remembered, because one `end` closes a block with all its `else if`.
     let mut outer_depths = Vec::new();
     let mut depth = 0;
-    let mut rest = source;
-    while let Some((_, action)) = rest.split_once("{{") {
-        let action = without_trim_mark(action).trim_start();
-        let (keyword, after_keyword) = word(action);
+    let mut unread = source;
+    while let Some((_, action)) = unread.split_once("{{") {
+        let action = without_trim_marker(action).trim_start();
+        let (keyword, after_keyword) = split_first_word(action);
         match keyword {
             "if" | "range" | "with" | "define" | "block" => {
                 outer_depths.push(depth);
                 depth += 1;
             }
-            "else" if matches!(word(after_keyword.trim_start()).0, "if" | "with") => depth += 1,
+            "else" => {
+                let (next_word, _) = split_first_word(after_keyword.trim_start());
+                if matches!(next_word, "if" | "with") {
+                    depth += 1;
+                }
+            }
             "end" => depth = outer_depths.pop().unwrap_or(depth),
             _ => {}
         }
+
         if depth > DEPTH_MAX {
-            let line = source[..source.len() - action.len()].matches('\n').count() + 1;
+            let text_before_action = &source[..source.len() - action.len()];
+            let line = text_before_action.matches('\n').count() + 1;
             let message = format!("it is nested more than {DEPTH_MAX} levels deep; each `else if` counts as a level");
             return Err(TemplateError::Parse { name: None, line, col: 1, message });
         }
-        // gotmpl refuses an action without an end before it parses anything.
-        rest = after_action(action).unwrap_or_default();
+        // The check may stop at an action that is never closed, because gotmpl refuses that before it parses anything.
+        unread = skip_action(action).unwrap_or_default();
     }
     Ok(())
 }
 
-fn without_trim_mark(action: &str) -> &str {
-    action.strip_prefix('-').filter(|rest| rest.starts_with(char::is_whitespace)).unwrap_or(action)
+/// Removes the `-` of `{{- ` from the start of an action. Without a space after it, it is the sign of a number.
+fn without_trim_marker(action: &str) -> &str {
+    match action.strip_prefix('-') {
+        Some(after_marker) if after_marker.starts_with(char::is_whitespace) => after_marker,
+        _ => action,
+    }
 }
 
-fn word(text: &str) -> (&str, &str) {
-    text.split_at(text.find(|letter: char| !letter.is_alphanumeric() && letter != '_').unwrap_or(text.len()))
+/// Splits a text after its leading letters, digits and underscores.
+fn split_first_word(text: &str) -> (&str, &str) {
+    let word_end = text.find(|character: char| !character.is_alphanumeric() && character != '_');
+    text.split_at(word_end.unwrap_or(text.len()))
 }
 
-/// The text after an action. Braces in comments and quotes do not end it.
-fn after_action(action: &str) -> Option<&str> {
-    let action = match action.strip_prefix("/*") {
-        Some(comment) => comment.split_once("*/")?.1,
-        None => action,
-    };
-    let mut letters = action.chars();
+/// Returns the text after the `}}` that closes an action, or `None` if it is not properly closed. Braces in comments
+/// and in quotes do not count.
+fn skip_action(mut action: &str) -> Option<&str> {
+    if let Some(comment) = action.strip_prefix("/*") {
+        let (_, after_comment) = comment.split_once("*/")?;
+        action = after_comment;
+    }
+
+    let mut characters = action.chars();
     loop {
-        match letters.next()? {
-            '}' => return letters.as_str().strip_prefix('}'),
-            '`' => {
-                letters.find(|letter| *letter == '`')?;
-            }
-            '"' => loop {
-                match letters.next()? {
-                    '"' => break,
-                    '\\' => drop(letters.next()),
-                    _ => {}
-                }
-            },
-            '\'' => {
-                // The first character, or the one after a backslash, can be a quote itself.
-                if letters.next()? == '\\' {
-                    letters.next();
-                }
-                letters.find(|letter| *letter == '\'')?;
+        match characters.next()? {
+            '}' => return characters.as_str().strip_prefix('}'),
+            '`' => skip_past(&mut characters, '`')?,
+            '"' => skip_string(&mut characters)?,
+            '\'' => skip_character_constant(&mut characters)?,
+            _ => {}
+        }
+    }
+}
+
+/// Advances past the next `quote`. Returns `None` if there is none.
+fn skip_past(characters: &mut Chars<'_>, quote: char) -> Option<()> {
+    characters.find(|character| *character == quote)?;
+    Some(())
+}
+
+/// Advances past the closing quote of a string with backslash escapes. Returns `None` if there is none.
+fn skip_string(characters: &mut Chars<'_>) -> Option<()> {
+    loop {
+        match characters.next()? {
+            '"' => return Some(()),
+            '\\' => {
+                characters.next();
             }
             _ => {}
         }
     }
+}
+
+/// Advances past the closing quote of a character constant such as `'a'`. Returns `None` if there is none.
+fn skip_character_constant(characters: &mut Chars<'_>) -> Option<()> {
+    // The first character, or the one after a backslash, is skipped unseen, because it can be a quote itself.
+    if characters.next()? == '\\' {
+        characters.next();
+    }
+    skip_past(characters, '\'')
 }

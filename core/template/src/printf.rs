@@ -7,63 +7,93 @@ use gotmpl::parse::{ActionNode, Expr, ListNode, Node, Pos};
 use gotmpl::{Template, TemplateError, Value};
 
 use super::binary::is_binary;
-use super::budget::{Budget, size};
-use super::metering::{call, not_text, pipe_of};
+use super::budget::{Budget, value_size};
+use super::metering::{function_call, not_text_error, pipe_of};
 
 const PRINTF: &str = "printf";
-/// The largest width or precision.
+/// The largest width or precision that a format may use.
 const WIDTH_MAX: usize = 10_000;
-/// `%q` writes a control character as four bytes.
+/// The factor by which formatting can enlarge a value. The worst case is `%q`, which needs four bytes for a control
+/// character.
 const GROWTH_MAX: usize = 4;
-/// The steps of one call, and of each of its verbs.
-const STEPS: usize = 4;
+/// The steps that a call of `printf` costs. Each verb in its format, such as `%s`, costs as many again.
+const CALL_STEPS: usize = 4;
 
-pub(super) fn limit(template: Template, budget: &Budget) -> Template {
+/// Replaces a template's `printf` with a version that first checks the budget, and then calls the original.
+pub(super) fn register_limited_printf(template: Template, budget: &Budget) -> Template {
     let budget = budget.clone();
     template.func(PRINTF, move |args| {
         let Some((Value::String(format), values)) = args.split_first() else {
             return Err(TemplateError::Exec("printf requires a quoted format, followed by its values".to_owned()));
         };
-        check(format, values, &budget)?;
-        original(args).map(Value::from)
+        check_and_charge(format, values, &budget)?;
+        call_builtin_printf(args).map(Value::from)
     })
 }
 
-fn check(format: &str, values: &[Value], budget: &Budget) -> Result<(), TemplateError> {
-    let verbs = format.matches('%').count();
-    budget.charge_steps(STEPS * (1 + verbs))?;
-    let integers = values.iter().filter_map(Value::as_int);
-    let largest_integer = integers.map(|number| usize::try_from(number.unsigned_abs()).unwrap_or(usize::MAX)).max();
-    let has_binary = values.iter().filter_map(Value::as_str).any(is_binary);
+/// Charges the steps and the padding of a call of `printf`. Fails if the budget could not pay for the largest possible
+/// result, or if a binary value could be formatted wrongly.
+fn check_and_charge(format: &str, values: &[Value], budget: &Budget) -> Result<(), TemplateError> {
+    let verb_count = format.matches('%').count();
+    budget.charge_steps(CALL_STEPS * (1 + verb_count))?;
+
+    let largest_integer = largest_integer(values);
+    let has_binary_value = values.iter().filter_map(Value::as_str).any(is_binary);
     for verb in format.split('%').skip(1) {
-        let flags = verb.split(|letter: char| !letter.is_ascii_digit() && !"+-# .*[]".contains(letter)).next();
-        let flags = flags.unwrap_or_default();
-        let numbers = flags.split(|letter: char| !letter.is_ascii_digit()).filter(|digits| !digits.is_empty());
-        let numbers = numbers.map(|digits| digits.parse().unwrap_or(usize::MAX));
-        let width = numbers.chain(largest_integer.filter(|_| flags.contains('*'))).max().unwrap_or(0);
+        let width = width_bound(verb, largest_integer);
         if width > WIDTH_MAX {
             return Err(TemplateError::Exec("printf has a width or precision above 10,000".to_owned()));
         }
         budget.charge_bytes(width)?;
-        if has_binary && !verb.starts_with(['s', 'v']) {
-            return Err(not_text());
+        if has_binary_value && !verb.starts_with(['s', 'v']) {
+            return Err(not_text_error());
         }
     }
+
     if format.contains('[') {
-        // Each verb can repeat the largest value, and can make gotmpl search the whole format for a closing bracket.
-        let largest = values.iter().map(size).max().unwrap_or(0);
-        budget.charge_bytes(verbs.saturating_mul(format.len()))?;
-        return budget.check_room(verbs, GROWTH_MAX * largest);
+        // With an index such as `%[1]s`, every verb can repeat the largest value. Every verb can also make gotmpl
+        // search the whole format for a closing bracket.
+        let largest_size = values.iter().map(value_size).max().unwrap_or(0);
+        budget.charge_bytes(verb_count.saturating_mul(format.len()))?;
+        budget.check_room(verb_count, GROWTH_MAX * largest_size)
+    } else {
+        budget.check_room(GROWTH_MAX, values.iter().map(value_size).sum())
     }
-    budget.check_room(GROWTH_MAX, values.iter().map(size).sum())
 }
 
-/// Calls gotmpl's own `printf`, which only a template can reach.
-fn original(args: &[Value]) -> Result<String, TemplateError> {
+/// The largest absolute value of the integers among `values`, or 0 if there are none.
+fn largest_integer(values: &[Value]) -> usize {
+    let largest = values.iter().filter_map(Value::as_int).map(i64::unsigned_abs).max().unwrap_or(0);
+    usize::try_from(largest).unwrap_or(usize::MAX)
+}
+
+/// Returns an upper bound for the width and the precision of a verb. `verb` is the text after its `%`. A `*` takes its
+/// number from the values, so it counts as the largest integer among them.
+fn width_bound(verb: &str, largest_integer: usize) -> usize {
+    let flags_end = verb.find(|character: char| !character.is_ascii_digit() && !"+-# .*[]".contains(character));
+    let flags = &verb[..flags_end.unwrap_or(verb.len())];
+
+    let mut bound = if flags.contains('*') { largest_integer } else { 0 };
+    for digits in flags.split(|character: char| !character.is_ascii_digit()) {
+        if !digits.is_empty() {
+            bound = bound.max(digits.parse().unwrap_or(usize::MAX));
+        }
+    }
+    bound
+}
+
+/// Calls gotmpl's own `printf`. Only a template can call it, so this executes `{{printf .0 .1 ...}}` with the arguments
+/// as the fields of its data.
+fn call_builtin_printf(args: &[Value]) -> Result<String, TemplateError> {
     let pos = Pos::new(0, 0);
-    let fields = (0..args.len()).map(|position| Expr::Field(pos, vec![position.to_string().into()]));
-    let action = Node::Action(ActionNode { pos, pipe: pipe_of(call(PRINTF, pos, fields)) });
-    let data: BTreeMap<String, Value> = (0_usize..).map(|position| position.to_string()).zip(args.to_vec()).collect();
+    let mut data = BTreeMap::new();
+    let mut fields = Vec::new();
+    for (index, argument) in args.iter().enumerate() {
+        data.insert(index.to_string(), argument.clone());
+        fields.push(Expr::Field(pos, vec![index.to_string().into()]));
+    }
+
+    let action = Node::Action(ActionNode { pos, pipe: pipe_of(function_call(PRINTF, pos, fields)) });
     let template = Template::new("").add_parse_tree(PRINTF, ListNode { pos, nodes: vec![action] });
     template.execute_template_to_string(PRINTF, &data.into())
 }

@@ -1,4 +1,4 @@
-//! Tests that the limits stop endless templates, and change the result of no other.
+//! Tests that the limits stop runaway templates, and do not change the result of any other template.
 #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use gotmpl::{ToValue, tmap};
@@ -22,7 +22,7 @@ fn expand(source: &str) -> Result<String, String> {
     expand_with(source, &Budget::default())
 }
 
-/// Sets `$x` to a text of 2 to the power of `doublings` copies of `text`.
+/// Returns a template that sets `$x` to `text`, and then doubles it this many times.
 fn doubled(text: &str, doublings: u32) -> String {
     format!("{{{{$x := `{text}`}}}}{{{{range {doublings}}}}}{{{{$x = print $x $x}}}}{{{{end}}}}")
 }

@@ -1,26 +1,28 @@
-//! Matches names with patterns, in which `*` stands for any text.
+//! Matches names against patterns, in which `*` stands for any text.
 
-/// Matches a pattern in which `*` stands for any text, even none. Each part takes the first match from the left, which
-/// leaves the most text for the remaining parts.
+/// Whether the whole text matches a pattern in which `*` stands for any text, including the empty one.
 pub fn glob(pattern: &str, text: &str) -> bool {
-    let mut parts = pattern.split('*');
-    let first = parts.next().unwrap_or("");
-    let Some(mut rest) = text.strip_prefix(first) else {
+    let mut literals = pattern.split('*');
+    let prefix = literals.next().unwrap_or("");
+    let Some(mut unmatched) = text.strip_prefix(prefix) else {
         return false;
     };
-    let Some(last) = parts.next_back() else {
-        return rest.is_empty();
+    let Some(suffix) = literals.next_back() else {
+        // The pattern has no `*`.
+        return unmatched.is_empty();
     };
-    for part in parts {
-        match rest.find(part) {
-            Some(at) => rest = &rest[at + part.len()..],
+
+    // Each literal takes its leftmost match. That leaves the most text for the others, so no backtracking is needed.
+    for literal in literals {
+        match unmatched.find(literal) {
+            Some(start) => unmatched = &unmatched[start + literal.len()..],
             None => return false,
         }
     }
-    rest.ends_with(last)
+    unmatched.ends_with(suffix)
 }
 
-/// Whether one of the patterns matches the name, in any letter case.
+/// Whether at least one of the patterns matches the name, ignoring case.
 pub fn any_matches(patterns: &[String], name: &str) -> bool {
     let name = name.to_lowercase();
     patterns.iter().any(|pattern| glob(&pattern.to_lowercase(), &name))

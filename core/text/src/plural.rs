@@ -1,6 +1,6 @@
 //! Forms the plural of regular nouns.
 
-/// `file` for 1, and `files` for any other count.
+/// Returns the noun unchanged for a count of 1, and with an `s` for any other count.
 pub fn plural(count: impl TryInto<u64>, noun: &str) -> String {
     match count.try_into() {
         Ok(1) => noun.to_owned(),
@@ -8,7 +8,7 @@ pub fn plural(count: impl TryInto<u64>, noun: &str) -> String {
     }
 }
 
-/// `1 file`, `2000 files`.
+/// Returns a count followed by its noun, such as `1 file` or `2000 files`.
 pub fn counted(count: usize, noun: &str) -> String {
     format!("{count} {}", plural(count, noun))
 }
