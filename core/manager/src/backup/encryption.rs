@@ -15,14 +15,15 @@ use super::BackupError;
 
 /// scrypt's work factor for a passphrase, as a power of two. 17 takes about 0.4 s and 128 MiB on one core. Tests of
 /// this crate check formats and errors, which do not depend on it.
-const WORK: u8 = if cfg!(test) { 8 } else { 17 };
+const WORK_FACTOR: u8 = if cfg!(test) { 8 } else { 17 };
 /// Highest accepted work factor. This allows four times the work that `age` itself uses.
-const WORK_MAX: u8 = 20;
+const WORK_FACTOR_MAX: u8 = 20;
 const RECIPIENTS_MAX: usize = 64;
 
 /// The first line of an age file in text form.
-const ARMOR: &[u8] = b"-----BEGIN AGE ENCRYPTED FILE-----";
+const ARMOR_HEADER: &[u8] = b"-----BEGIN AGE ENCRYPTED FILE-----";
 
+/// The recipients or the passphrase for which one backup is encrypted.
 pub struct BackupEncryption(Encryptor);
 
 impl BackupEncryption {
@@ -31,8 +32,9 @@ impl BackupEncryption {
         if recipients.is_empty() || recipients.len() > RECIPIENTS_MAX {
             return Err(BackupError::NoKey);
         }
-        let parsed: Vec<x25519::Recipient> = recipients.iter().map(|text| recipient(text)).collect::<Result<_, _>>()?;
-        let encryptor = Encryptor::with_recipients(parsed.iter().map(|recipient| recipient as &dyn age::Recipient));
+        let recipients: Vec<x25519::Recipient> =
+            recipients.iter().map(|text| parse_recipient(text)).collect::<Result<_, _>>()?;
+        let encryptor = Encryptor::with_recipients(recipients.iter().map(|recipient| recipient as &dyn age::Recipient));
         encryptor.map(Self).map_err(|error| BackupError::Encrypt(error.to_string()))
     }
 
@@ -43,29 +45,39 @@ impl BackupEncryption {
             return Err(BackupError::PassphraseShort);
         }
         let mut recipient = scrypt::Recipient::new(SecretString::from(text));
-        recipient.set_work_factor(WORK);
+        recipient.set_work_factor(WORK_FACTOR);
         let encryptor = Encryptor::with_recipients(std::iter::once(&recipient as &dyn age::Recipient));
         encryptor.map(Self).map_err(|error| BackupError::Encrypt(error.to_string()))
     }
 }
 
-fn recipient(text: &str) -> Result<x25519::Recipient, BackupError> {
+/// Parses an age public key. The error never contains a private key that was passed by mistake.
+fn parse_recipient(text: &str) -> Result<x25519::Recipient, BackupError> {
     if text.to_uppercase().contains("AGE-SECRET-KEY") {
         return Err(BackupError::RecipientIsPrivate);
     }
     let text = text.trim();
-    let cause = if text.starts_with("ssh-") {
+    text.parse().map_err(|_: &str| BackupError::Recipient {
+        text: text.escape_default().take(80).collect(),
+        cause: invalid_recipient_hint(text),
+    })
+}
+
+/// Guesses why `text` is not a valid recipient, and returns that part of the error message. It may be empty.
+fn invalid_recipient_hint(text: &str) -> &'static str {
+    if text.starts_with("ssh-") {
         "; it is an SSH key"
     } else if text.contains([',', ' ', '\n']) {
         "; it looks like several keys, so repeat --recipient for each key"
-    } else if text.strip_prefix("age1").is_some_and(|rest| rest.contains('1')) {
+    } else if text.strip_prefix("age1").is_some_and(|key| key.contains('1')) {
+        // The data of a key never contains `1`, so this key has a longer prefix, such as `age1pq1`.
         " of the supported type (X25519); it is a post-quantum key or a plugin key"
     } else {
         ""
-    };
-    text.parse().map_err(|_: &str| BackupError::Recipient { text: text.escape_default().take(80).collect(), cause })
+    }
 }
 
+/// The secret that decrypts a backup.
 pub enum BackupKey {
     Passphrase(SecretBytes),
     /// `AGE-SECRET-KEY-1...`, alone or as the file that `age-keygen` writes. The file may have comments and several
@@ -73,65 +85,77 @@ pub enum BackupKey {
     Identity(SecretBytes),
 }
 
-pub(super) fn encrypt(content: &SecretBytes, lock: BackupEncryption, out: impl Write) -> io::Result<()> {
-    let mut writer = lock.0.wrap_output(out)?;
+pub(super) fn encrypt(content: &SecretBytes, encryption: BackupEncryption, out: impl Write) -> io::Result<()> {
+    let BackupEncryption(encryptor) = encryption;
+    let mut writer = encryptor.wrap_output(out)?;
     writer.write_all(content.expose())?;
     writer.finish()?.flush()
 }
 
-/// The decrypted content, which is wiped when it is dropped.
+/// Decrypts an age file, in binary form or in the text form that `age -a` writes. A passphrase is tried in each of its
+/// [`spellings`].
 pub(super) fn decrypt(file: &[u8], key: &BackupKey) -> Result<SecretBytes, BackupError> {
-    // The text form that `age -a` writes.
-    let mut bare = Vec::new();
-    let file = if file.starts_with(ARMOR) {
-        let read = ArmoredReader::new(file).read_to_end(&mut bare);
-        read.map_err(|_| BackupError::Damaged)?;
-        bare.as_slice()
+    let mut binary_file = Vec::new();
+    let file = if file.starts_with(ARMOR_HEADER) {
+        ArmoredReader::new(file).read_to_end(&mut binary_file).map_err(|_| BackupError::Damaged)?;
+        binary_file.as_slice()
     } else {
         file
     };
-    let BackupKey::Passphrase(passphrase) = key else { return open(file, key) };
-    let text = std::str::from_utf8(passphrase.expose()).map_err(|_| BackupError::PassphraseText)?;
-    let mut attempts = spellings(text).into_iter().map(|spelling| open(file, &BackupKey::Passphrase(spelling)));
-    attempts.find(|opened| !matches!(opened, Err(BackupError::WrongKey))).unwrap_or(Err(BackupError::WrongKey))
-}
 
-/// The passphrase as it was given, and as it may have been saved: without blanks around it, with accents in the other
-/// form of Unicode, or with the byte order mark that earlier releases kept.
-fn spellings(passphrase: &str) -> Vec<SecretBytes> {
-    let bare = passphrase.trim();
-    let all = [passphrase.to_owned(), bare.nfc().collect(), bare.nfd().collect(), format!("\u{feff}{passphrase}")];
-    let mut different: Vec<SecretBytes> = Vec::new();
-    for spelling in all.map(|text| SecretBytes::new(text.into_bytes())) {
-        if !different.iter().any(|known| known.equals(spelling.expose())) {
-            different.push(spelling);
+    let BackupKey::Passphrase(passphrase) = key else {
+        return decrypt_binary(file, key);
+    };
+    let text = std::str::from_utf8(passphrase.expose()).map_err(|_| BackupError::PassphraseText)?;
+    for spelling in spellings(text) {
+        let result = decrypt_binary(file, &BackupKey::Passphrase(spelling));
+        if !matches!(result, Err(BackupError::WrongKey)) {
+            return result;
         }
     }
-    different
+    Err(BackupError::WrongKey)
 }
 
-fn open(file: &[u8], key: &BackupKey) -> Result<SecretBytes, BackupError> {
-    let decryptor = Decryptor::new_buffered(file).map_err(|error| not_opened(&error))?;
+/// Returns the distinct forms in which a passphrase may have been used for the backup: exactly as given, without
+/// surrounding whitespace in both Unicode normal forms, and with the byte order mark that earlier releases kept.
+fn spellings(passphrase: &str) -> Vec<SecretBytes> {
+    let trimmed = passphrase.trim();
+    let candidates =
+        [passphrase.to_owned(), trimmed.nfc().collect(), trimmed.nfd().collect(), format!("\u{feff}{passphrase}")];
+
+    let mut spellings: Vec<SecretBytes> = Vec::new();
+    for candidate in candidates.map(|text| SecretBytes::new(text.into_bytes())) {
+        if !spellings.iter().any(|spelling| spelling.equals(candidate.expose())) {
+            spellings.push(candidate);
+        }
+    }
+    spellings
+}
+
+/// Decrypts an age file in binary form with exactly this key.
+fn decrypt_binary(file: &[u8], key: &BackupKey) -> Result<SecretBytes, BackupError> {
+    let decryptor = Decryptor::new_buffered(file).map_err(|error| to_backup_error(&error))?;
     let identities: Vec<Box<dyn age::Identity>> = match key {
         BackupKey::Passphrase(_) if !decryptor.is_scrypt() => return Err(BackupError::WantsIdentity),
         BackupKey::Identity(_) if decryptor.is_scrypt() => return Err(BackupError::WantsPassphrase),
         BackupKey::Passphrase(passphrase) => {
             let text = std::str::from_utf8(passphrase.expose()).map_err(|_| BackupError::PassphraseText)?;
             let mut identity = scrypt::Identity::new(SecretString::from(text.to_owned()));
-            identity.set_max_work_factor(WORK_MAX);
+            identity.set_max_work_factor(WORK_FACTOR_MAX);
             vec![Box::new(identity)]
         }
-        BackupKey::Identity(text) => identities(text)?,
+        BackupKey::Identity(text) => parse_identities(text)?,
     };
+
     let mut reader =
-        decryptor.decrypt(identities.iter().map(|identity| &**identity)).map_err(|error| not_opened(&error))?;
+        decryptor.decrypt(identities.iter().map(|identity| &**identity)).map_err(|error| to_backup_error(&error))?;
     // The content is smaller than the file, so the buffer never grows and leaves no copies in memory.
     let mut content = SecretBuffer(Vec::with_capacity(file.len()));
     reader.read_to_end(&mut content.0).map_err(|_| BackupError::Damaged)?;
     Ok(SecretBytes::new(std::mem::take(&mut content.0)))
 }
 
-/// A buffer that is wiped even if reading fails.
+/// A buffer that is wiped when it is dropped, so that no plaintext stays in memory if reading fails.
 struct SecretBuffer(Vec<u8>);
 
 impl Drop for SecretBuffer {
@@ -140,20 +164,24 @@ impl Drop for SecretBuffer {
     }
 }
 
-fn identities(text: &SecretBytes) -> Result<Vec<Box<dyn age::Identity>>, BackupError> {
+/// Parses an identity file, which has at least one private key, one on each line. Empty lines and comments are skipped.
+fn parse_identities(text: &SecretBytes) -> Result<Vec<Box<dyn age::Identity>>, BackupError> {
     let text = std::str::from_utf8(text.expose()).map_err(|_| BackupError::Identity)?;
-    let lines = text.lines().map(str::trim);
-    let keys = lines.filter(|line| !line.is_empty() && !line.starts_with('#'));
-    let parsed: Result<Vec<x25519::Identity>, _> = keys.map(str::parse).collect();
-    match parsed {
-        Ok(parsed) if !parsed.is_empty() => {
-            Ok(parsed.into_iter().map(|identity| Box::new(identity) as Box<dyn age::Identity>).collect())
+    let mut identities: Vec<Box<dyn age::Identity>> = Vec::new();
+    for line in text.lines().map(str::trim) {
+        if line.is_empty() || line.starts_with('#') {
+            continue;
         }
-        _ => Err(BackupError::Identity),
+        let identity: x25519::Identity = line.parse().map_err(|_| BackupError::Identity)?;
+        identities.push(Box::new(identity));
     }
+    if identities.is_empty() {
+        return Err(BackupError::Identity);
+    }
+    Ok(identities)
 }
 
-fn not_opened(error: &DecryptError) -> BackupError {
+fn to_backup_error(error: &DecryptError) -> BackupError {
     match error {
         DecryptError::InvalidHeader | DecryptError::UnknownFormat => BackupError::NotAge,
         DecryptError::Io(error) if error.kind() == io::ErrorKind::InvalidData => BackupError::NotAge,

@@ -1,15 +1,15 @@
-//! Writes a cluster's state and its sealing root into one encrypted file, and reads it back.
+//! Writes a cluster's state and its master key into one encrypted file, and reads it back.
 //!
 //! The content is encrypted before any of it leaves the manager, and checked completely when it is read.
 //!
 //! The file is an age file (age-encryption.org/v1, binary) for X25519 recipients or with a passphrase, so `age -d`
-//! opens it too. It contains, with little-endian numbers:
+//! decrypts it too. It contains, with little-endian numbers:
 //!
 //! | bytes | what |
 //! |---|---|
 //! | 8 | `WARDBKUP` |
-//! | 1 | format: 1 with a state before format 5, so that earlier releases can restore it; else 2 |
-//! | 32 | the sealing root, which decrypts every value in the state, so the decrypted file reveals all secrets |
+//! | 1 | format: 1 if the state's format is below 5, so that earlier releases can restore it; otherwise 2 |
+//! | 32 | the master key, which decrypts every value in the state, so the decrypted file reveals all secrets |
 //! | 8 | Raft index of the state |
 //! | 8 | when the backup was made, Unix milliseconds |
 //! | 2 + n | the cluster's id, after its length |
@@ -19,16 +19,25 @@
 //! Every part of an age file is authenticated and the last one is marked, so damage and truncation are detected.
 
 mod encryption;
+#[cfg(test)]
+mod tests;
 
 use wardroom_ca::{JoinToken, Root};
 use wardroom_keys::{MasterKey, SecretBytes, ValueContext, pem};
 use wardroom_state::model::cluster::Cluster;
 use wardroom_state::model::node::Role;
-use wardroom_state::model::secret::{Secret, Version};
+use wardroom_state::model::secret::{EncryptedValue, Secret, Version};
 use wardroom_state::{DecodeError, State};
 
 pub use encryption::{BackupEncryption, BackupKey};
 
+const MAGIC: &[u8; 8] = b"WARDBKUP";
+const MASTER_KEY_BYTES: usize = 32;
+/// Maximum number of problems that the error for an inconsistent backup lists.
+const LISTED_PROBLEMS_MAX: usize = 5;
+
+/// The data to write into a backup.
+// RENAME: BackupContent
 pub struct Content<'a> {
     pub cluster_id: &'a str,
     pub created_at_ms: i64,
@@ -36,8 +45,11 @@ pub struct Content<'a> {
     pub master_key: &'a SecretBytes,
 }
 
+/// The data that was read from a backup. The values in its state are still encrypted with `master_key`.
+// RENAME: DecryptedBackup
 pub struct Opened {
     pub cluster_id: String,
+    /// The Raft index of the state.
     pub index: u64,
     pub created_at_ms: i64,
     pub state: State,
@@ -45,18 +57,19 @@ pub struct Opened {
 }
 
 impl Opened {
-    /// Decrypts the current value of each secret, one at a time. Configs and the logins of sources have their prefix.
+    /// Decrypts the current value of each secret, one at a time, and returns it with the secret's name. Configs and the
+    /// credentials of sources are included, under names with their internal prefix.
     pub fn current_values(&self) -> impl Iterator<Item = Result<(&str, SecretBytes), BackupError>> {
-        let root = MasterKey::from_bytes(&self.master_key);
+        let master_key = MasterKey::from_bytes(&self.master_key);
         self.state.secrets().values().filter_map(move |secret| {
             let version = secret.versions.get(&secret.current?)?;
             let encrypted = version.encrypted.as_ref()?;
-            let context =
-                ValueContext { cluster: &self.cluster_id, secret: secret.id.as_str(), version: version.id.as_str() };
-            let opened = root
-                .as_ref()
-                .and_then(|root| root.open(&context, encrypted.wrapped_key(), encrypted.ciphertext()).ok());
-            Some(opened.map(|opened| (secret.name.as_str(), opened.value)).ok_or(BackupError::Damaged))
+            if let Some(master_key) = &master_key
+                && let Some(value) = decrypt_value(master_key, &self.cluster_id, secret, version, encrypted)
+            {
+                return Some(Ok((secret.name.as_str(), value)));
+            }
+            Some(Err(BackupError::Damaged))
         })
     }
 }
@@ -105,149 +118,186 @@ pub enum BackupError {
     Broken(String),
 }
 
-/// Reads a backup with its key, and checks that it is complete, that the state is consistent and that every encrypted
-/// value opens. With a passphrase this takes about a second, so do not call it on an async thread.
+/// Decrypts a backup, and checks that it is complete, that its state is consistent and that every value in it can be
+/// decrypted. With a passphrase this takes about a second, so do not call it on an async thread.
+// RENAME: read
 pub fn open(file: &[u8], key: &BackupKey) -> Result<Opened, BackupError> {
-    let content = encryption::decrypt(file, key)?;
-    let opened = decode(content.expose())?;
-    check(&opened)?;
-    Ok(opened)
+    let plaintext = encryption::decrypt(file, key)?;
+    let backup = decode(plaintext.expose())?;
+    check_consistency(&backup)?;
+    Ok(backup)
 }
 
 /// Encrypts a backup and writes it to `out`. Returns the errors of `out` unchanged.
-pub fn write(content: &Content<'_>, lock: BackupEncryption, out: impl std::io::Write) -> std::io::Result<()> {
-    encryption::encrypt(&encode(content), lock, out)
+pub fn write(content: &Content<'_>, encryption: BackupEncryption, out: impl std::io::Write) -> std::io::Result<()> {
+    encryption::encrypt(&encode(content), encryption, out)
 }
 
-#[cfg(test)]
-mod tests;
-
-const MAGIC: &[u8; 8] = b"WARDBKUP";
-pub(super) const MASTER_KEY_BYTES: usize = 32;
-
+/// Returns the format of a backup of `state`. An older state gets format 1, so that earlier releases can restore it.
 fn format_for(state: &State) -> u8 {
     if state.format() < 5 { 1 } else { 2 }
 }
 
-pub(super) fn encode(content: &Content<'_>) -> SecretBytes {
-    let state = content.state.encode();
+/// Encodes the plaintext of a backup, in the layout that the module's documentation describes.
+fn encode(content: &Content<'_>) -> SecretBytes {
+    let state_bytes = content.state.encode();
     // Allocate the full size at once, so that no partial copy of the key stays in memory.
-    let frame = MAGIC.len() + 1 + MASTER_KEY_BYTES + 8 + 8 + 2 + content.cluster_id.len() + 8 + 32;
-    let mut bytes = Vec::with_capacity(frame + state.len());
+    let size_without_state = MAGIC.len() + 1 + MASTER_KEY_BYTES + 8 + 8 + 2 + content.cluster_id.len() + 8 + 32;
+    let mut bytes = Vec::with_capacity(size_without_state + state_bytes.len());
+
     bytes.extend_from_slice(MAGIC);
     bytes.push(format_for(content.state));
     bytes.extend_from_slice(content.master_key.expose());
     bytes.extend_from_slice(&content.state.index().to_le_bytes());
     bytes.extend_from_slice(&content.created_at_ms.to_le_bytes());
-    let length = u16::try_from(content.cluster_id.len()).expect("cluster ids have 25 characters");
-    bytes.extend_from_slice(&length.to_le_bytes());
+
+    let cluster_id_length = u16::try_from(content.cluster_id.len()).expect("cluster ids have 25 characters");
+    bytes.extend_from_slice(&cluster_id_length.to_le_bytes());
     bytes.extend_from_slice(content.cluster_id.as_bytes());
-    bytes.extend_from_slice(&(state.len() as u64).to_le_bytes());
-    bytes.extend_from_slice(&state);
+
+    bytes.extend_from_slice(&(state_bytes.len() as u64).to_le_bytes());
+    bytes.extend_from_slice(&state_bytes);
     bytes.extend_from_slice(&content.state.digest());
     SecretBytes::new(bytes)
 }
 
-pub(super) fn decode(bytes: &[u8]) -> Result<Opened, BackupError> {
-    let mut rest = Reader(bytes);
-    if rest.array::<8>()? != *MAGIC {
+/// Decodes the plaintext of a backup, and checks the state against the stored digest and index.
+fn decode(bytes: &[u8]) -> Result<Opened, BackupError> {
+    let mut reader = Reader { remaining: bytes };
+    if reader.take_array::<8>()? != *MAGIC {
         return Err(BackupError::Format(0));
     }
-    let [format] = rest.array()?;
+    let [format] = reader.take_array()?;
     if !matches!(format, 1 | 2) {
         return Err(BackupError::Format(format));
     }
-    let master_key = SecretBytes::new(rest.take(MASTER_KEY_BYTES)?.to_vec());
-    let index = u64::from_le_bytes(rest.array()?);
-    let created_at_ms = i64::from_le_bytes(rest.array()?);
-    let length = u16::from_le_bytes(rest.array()?);
-    let cluster_id = rest.take(length.into())?;
+
+    let master_key = SecretBytes::new(reader.take(MASTER_KEY_BYTES)?.to_vec());
+    let index = u64::from_le_bytes(reader.take_array()?);
+    let created_at_ms = i64::from_le_bytes(reader.take_array()?);
+
+    let cluster_id_length = u16::from_le_bytes(reader.take_array()?);
+    let cluster_id = reader.take(cluster_id_length.into())?;
     let cluster_id = std::str::from_utf8(cluster_id).map_err(|_| BackupError::Damaged)?.to_owned();
-    let length = u64::from_le_bytes(rest.array()?);
-    let state = State::decode(rest.take(usize::try_from(length).map_err(|_| BackupError::Damaged)?)?)?;
-    // A backup of format 1 with a later state has a digest of another kind. Its encryption shows that it is whole.
-    let is_same = rest.array::<32>()? == state.digest() || format < format_for(&state);
-    if !is_same || !rest.0.is_empty() || state.index() != index {
+
+    let state_length = u64::from_le_bytes(reader.take_array()?);
+    let state_length = usize::try_from(state_length).map_err(|_| BackupError::Damaged)?;
+    let state = State::decode(reader.take(state_length)?)?;
+
+    let digest_matches = reader.take_array::<32>()? == state.digest();
+    // If a backup of format 1 has a state of format 5 or later, its digest was computed in another way and cannot be
+    // compared. The encryption still proves that the backup is undamaged.
+    let is_digest_comparable = format >= format_for(&state);
+    if (is_digest_comparable && !digest_matches) || !reader.remaining.is_empty() || state.index() != index {
         return Err(BackupError::Damaged);
     }
     Ok(Opened { cluster_id, index, created_at_ms, state, master_key })
 }
 
-struct Reader<'a>(&'a [u8]);
+/// Reads the fields of a backup in order. Reading past the end reports the backup as damaged.
+struct Reader<'a> {
+    remaining: &'a [u8],
+}
 
 impl<'a> Reader<'a> {
     fn take(&mut self, length: usize) -> Result<&'a [u8], BackupError> {
-        let (taken, rest) = self.0.split_at_checked(length).ok_or(BackupError::Damaged)?;
-        self.0 = rest;
-        Ok(taken)
+        let (field, remaining) = self.remaining.split_at_checked(length).ok_or(BackupError::Damaged)?;
+        self.remaining = remaining;
+        Ok(field)
     }
 
-    fn array<const N: usize>(&mut self) -> Result<[u8; N], BackupError> {
+    fn take_array<const N: usize>(&mut self) -> Result<[u8; N], BackupError> {
         Ok(self.take(N)?.try_into().expect("`take` returned N bytes"))
     }
 }
 
-/// Maximum number of problems that an error lists.
-const NAMED: usize = 5;
+/// Checks that the state and the master key of a backup belong together, and that a cluster can be restored from them.
+fn check_consistency(backup: &Opened) -> Result<(), BackupError> {
+    let master_key = MasterKey::from_bytes(&backup.master_key).ok_or(BackupError::Damaged)?;
+    let Some(cluster) = backup.state.cluster() else {
+        return Err(BackupError::Broken("it contains no cluster".to_owned()));
+    };
+    if cluster.id.as_str() != backup.cluster_id {
+        return Err(BackupError::Broken("its state belongs to another cluster".to_owned()));
+    }
+    if master_key.check() != cluster.master_key_check {
+        return Err(BackupError::Broken("its key does not belong to its state".to_owned()));
+    }
 
-pub(super) fn check(opened: &Opened) -> Result<(), BackupError> {
-    let broken = |text: &str| BackupError::Broken(text.to_owned());
-    let root = MasterKey::from_bytes(&opened.master_key).ok_or(BackupError::Damaged)?;
-    let cluster = opened.state.cluster().ok_or_else(|| broken("it contains no cluster"))?;
-    if cluster.id.as_str() != opened.cluster_id {
-        return Err(broken("its state belongs to another cluster"));
+    let problems = find_problems(&backup.state, cluster, &master_key);
+    if problems.is_empty() { Ok(()) } else { Err(BackupError::Broken(summarize_problems(problems))) }
+}
+
+/// Returns the broken invariants of the state, and every key, join token and value in it that cannot be decrypted.
+fn find_problems(state: &State, cluster: &Cluster, master_key: &MasterKey) -> Vec<String> {
+    let mut problems = state.check();
+    if let Err(problem) = check_root_ca(master_key, cluster) {
+        problems.push(problem);
     }
-    if root.check() != cluster.master_key_check {
-        return Err(broken("its key does not belong to its state"));
+    for role in [Role::Manager, Role::Worker] {
+        if let Err(problem) = check_join_token(master_key, cluster, role) {
+            problems.push(problem);
+        }
     }
-    let mut problems = opened.state.check();
-    problems.extend(root_problem(&root, cluster));
-    problems.extend([Role::Manager, Role::Worker].into_iter().filter_map(|role| token_problem(&root, cluster, role)));
+    for secret in state.secrets().values() {
+        for version in secret.versions.values() {
+            // The decrypted value is wiped at once.
+            if let Some(encrypted) = &version.encrypted
+                && decrypt_value(master_key, cluster.id.as_str(), secret, version, encrypted).is_none()
+            {
+                problems.push(format!("the value of {} cannot be decrypted", version.name));
+            }
+        }
+    }
     problems
-        .extend(values(&opened.state).filter_map(|(secret, version)| value_problem(&root, cluster, secret, version)));
-    if problems.is_empty() {
+}
+
+/// Lists the first problems in one line, and says how many more there are.
+fn summarize_problems(mut problems: Vec<String>) -> String {
+    let omitted_count = problems.len().saturating_sub(LISTED_PROBLEMS_MAX);
+    problems.truncate(LISTED_PROBLEMS_MAX);
+    let suffix = if omitted_count == 0 { String::new() } else { format!("; and {omitted_count} more") };
+    problems.join("; ") + &suffix
+}
+
+/// Checks that the key of the root CA can be decrypted, and belongs to the root certificate.
+fn check_root_ca(master_key: &MasterKey, cluster: &Cluster) -> Result<(), String> {
+    let root_key = master_key
+        .decrypt_root_key(cluster.id.as_str(), &cluster.encrypted_root_key)
+        .map_err(|error| error.to_string())?;
+    Root::from_parts(&cluster.root_certificate, root_key).map_err(|error| error.to_string())?;
+    Ok(())
+}
+
+/// Checks that the join token for `role` can be decrypted, and matches its stored digest. A token that was never
+/// created is not a problem.
+fn check_join_token(master_key: &MasterKey, cluster: &Cluster, role: Role) -> Result<(), String> {
+    let stored_token = cluster.token(role);
+    if stored_token.encrypted_secret.is_empty() {
         return Ok(());
     }
-    let more = problems.len().saturating_sub(NAMED);
-    problems.truncate(NAMED);
-    let rest = if more == 0 { String::new() } else { format!("; and {more} more") };
-    Err(BackupError::Broken(problems.join("; ") + &rest))
-}
+    let secret = master_key
+        .decrypt_join_secret(cluster.id.as_str(), role.as_str(), &stored_token.encrypted_secret)
+        .map_err(|error| error.to_string())?;
 
-fn root_problem(root: &MasterKey, cluster: &Cluster) -> Option<String> {
-    let key = match root.decrypt_root_key(cluster.id.as_str(), &cluster.encrypted_root_key) {
-        Ok(key) => key,
-        Err(error) => return Some(error.to_string()),
-    };
-    Root::from_parts(&cluster.root_certificate, key).err().map(|error| error.to_string())
-}
-
-/// Checks a join token. A token that was never created is not a problem.
-fn token_problem(root: &MasterKey, cluster: &Cluster, role: Role) -> Option<String> {
-    let kept = cluster.token(role);
-    if kept.encrypted_secret.is_empty() {
-        return None;
+    if let Some(root_der) = pem::decode("CERTIFICATE", cluster.root_certificate.as_bytes())
+        && let Ok(token) = JoinToken::from_parts(root_der.expose(), secret)
+        && token.digest() == stored_token.digest
+    {
+        return Ok(());
     }
-    let secret = match root.decrypt_join_secret(cluster.id.as_str(), role.as_str(), &kept.encrypted_secret) {
-        Ok(secret) => secret,
-        Err(error) => return Some(error.to_string()),
-    };
-    let der = pem::decode("CERTIFICATE", cluster.root_certificate.as_bytes());
-    let token = der.and_then(|der| JoinToken::from_parts(der.expose(), secret).ok());
-    let same = token.is_some_and(|token| token.digest() == kept.digest);
-    (!same).then(|| format!("the join token for a {role} does not match its digest"))
+    Err(format!("the join token for a {role} does not match its digest"))
 }
 
-fn values(state: &State) -> impl Iterator<Item = (&Secret, &Version)> {
-    let secrets = state.secrets().values();
-    secrets.flat_map(|secret| secret.versions.values().map(move |version| (secret, version)))
-}
-
-fn value_problem(root: &MasterKey, cluster: &Cluster, secret: &Secret, version: &Version) -> Option<String> {
-    let encrypted = version.encrypted.as_ref()?;
-    let context =
-        ValueContext { cluster: cluster.id.as_str(), secret: secret.id.as_str(), version: version.id.as_str() };
-    // The decrypted value is wiped at once.
-    let opened = root.open(&context, encrypted.wrapped_key(), encrypted.ciphertext());
-    opened.is_err().then(|| format!("the value of {} cannot be decrypted", version.name))
+/// Decrypts the value of a version, or returns `None` if it is damaged or was encrypted with another key.
+fn decrypt_value(
+    master_key: &MasterKey,
+    cluster_id: &str,
+    secret: &Secret,
+    version: &Version,
+    encrypted: &EncryptedValue,
+) -> Option<SecretBytes> {
+    let context = ValueContext { cluster: cluster_id, secret: secret.id.as_str(), version: version.id.as_str() };
+    let decrypted = master_key.open(&context, encrypted.wrapped_key(), encrypted.ciphertext()).ok()?;
+    Some(decrypted.value)
 }

@@ -8,7 +8,7 @@ use age::secrecy::ExposeSecret;
 use wardroom_ca::{JoinToken, Root, SystemClock};
 use wardroom_keys::{MasterKey, Random, SeededRandom, ValueContext};
 use wardroom_state::command::{Actor, Command, CreateSecret, NewVersion, Proposal};
-use wardroom_state::model::cluster::{Cluster, JoinToken as Kept};
+use wardroom_state::model::cluster::{Cluster, JoinToken as StoredToken};
 use wardroom_state::model::ids::{ClusterId, NodeId, SecretId, VersionId};
 use wardroom_state::model::node::{Availability, Certificate, Node, NodeState, Role};
 use wardroom_state::model::secret::{EncryptedValue, Template};
@@ -29,15 +29,15 @@ fn apply(state: &mut State, command: Command) {
     state.apply(state.index() + 1, &proposal).unwrap();
 }
 
-/// A cluster with one secret, encrypted with `root`.
-fn state(root: &MasterKey) -> State {
+/// A cluster with one secret, encrypted with `master_key`.
+fn state(master_key: &MasterKey) -> State {
     let authority = Root::create(CLUSTER, &SystemClock, &random()).unwrap();
     let token = |role: &str, random: &dyn Random| {
         let token = JoinToken::create(authority.certificate_der(), random);
-        Kept {
-            encrypted_secret: root.encrypt_join_secret(random, CLUSTER, role, token.secret()),
+        StoredToken {
+            encrypted_secret: master_key.encrypt_join_secret(random, CLUSTER, role, token.secret()),
             digest: token.digest(),
-            ..Kept::default()
+            ..StoredToken::default()
         }
     };
     let cluster = Cluster {
@@ -48,12 +48,12 @@ fn state(root: &MasterKey) -> State {
         root_fingerprint: authority.fingerprint().to_owned(),
         root_key_id: authority.key_id().to_owned(),
         root_not_after_ms: i64::MAX,
-        encrypted_root_key: root.encrypt_root_key(&random(), CLUSTER, authority.key_der()),
+        encrypted_root_key: master_key.encrypt_root_key(&random(), CLUSTER, authority.key_der()),
         retiring: Vec::new(),
         certificate_lifetime_ms: 90 * 24 * 3_600_000,
         worker_token: token("worker", &random().derive("worker")),
         manager_token: token("manager", &random().derive("manager")),
-        master_key_check: root.check(),
+        master_key_check: master_key.check(),
         autolock: false,
         heartbeat_ms: 5_000,
         task_history: 5,
@@ -64,7 +64,7 @@ fn state(root: &MasterKey) -> State {
     let mut state = State::default();
     let nodes = vec![manager()];
     apply(&mut state, Command::Bootstrap { cluster, nodes });
-    apply(&mut state, secret(root));
+    apply(&mut state, secret(master_key));
     state
 }
 
@@ -89,9 +89,9 @@ fn manager() -> Node {
     }
 }
 
-fn secret(root: &MasterKey) -> Command {
+fn secret(master_key: &MasterKey) -> Command {
     let context = ValueContext { cluster: CLUSTER, secret: "s1", version: "v1" };
-    let encrypted = root.encrypt(&random(), &context, &SecretBytes::new(CANARY.to_vec()));
+    let encrypted = master_key.encrypt(&random(), &context, &SecretBytes::new(CANARY.to_vec()));
     Command::CreateSecret(CreateSecret {
         id: SecretId::new("s1"),
         name: "db".into(),
@@ -109,10 +109,10 @@ fn secret(root: &MasterKey) -> Command {
     })
 }
 
-fn made(state: &State, root: &MasterKey, lock: BackupEncryption) -> Vec<u8> {
-    let content = Content { cluster_id: CLUSTER, created_at_ms: 5, state, master_key: &root.danger_expose() };
+fn write_backup(state: &State, master_key: &MasterKey, encryption: BackupEncryption) -> Vec<u8> {
+    let content = Content { cluster_id: CLUSTER, created_at_ms: 5, state, master_key: &master_key.danger_expose() };
     let mut file = Vec::new();
-    write(&content, lock, &mut file).unwrap();
+    write(&content, encryption, &mut file).unwrap();
     file
 }
 
@@ -138,32 +138,32 @@ fn refusal(file: &[u8], key: &BackupKey) -> BackupError {
 
 #[test]
 fn each_recipient_can_read_the_whole_backup_alone() {
-    let root = MasterKey::generate(&random());
-    let state = state(&root);
+    let master_key = MasterKey::generate(&random());
+    let state = state(&master_key);
     let (one, mut recipients) = identity();
     let (two, more) = identity();
     recipients.extend(more);
-    let file = made(&state, &root, BackupEncryption::to_recipients(&recipients).unwrap());
+    let file = write_backup(&state, &master_key, BackupEncryption::to_recipients(&recipients).unwrap());
     for holder in [&one, &two] {
         let opened = open(&file, &key_of(holder)).unwrap();
         assert_eq!(opened.state, state);
         assert_eq!((opened.cluster_id.as_str(), opened.index, opened.created_at_ms), (CLUSTER, 2, 5));
-        assert!(opened.master_key.equals(root.danger_expose().expose()));
+        assert!(opened.master_key.equals(master_key.danger_expose().expose()));
     }
     assert!(matches!(refusal(&file, &key_of(&identity().0)), BackupError::WrongKey));
     assert!(matches!(refusal(&file, &passphrase(PASSPHRASE)), BackupError::WantsIdentity));
-    for secret in [CANARY, root.danger_expose().expose()] {
+    for secret in [CANARY, master_key.danger_expose().expose()] {
         assert!(!file.windows(secret.len()).any(|window| window == secret));
     }
 }
 
 #[test]
 fn a_backup_with_a_passphrase_opens_with_that_passphrase_only() {
-    let root = MasterKey::generate(&random());
-    let state = state(&root);
+    let master_key = MasterKey::generate(&random());
+    let state = state(&master_key);
     let began = std::time::Instant::now();
-    let lock = BackupEncryption::to_passphrase(&SecretBytes::new(PASSPHRASE.to_vec())).unwrap();
-    let file = made(&state, &root, lock);
+    let encryption = BackupEncryption::to_passphrase(&SecretBytes::new(PASSPHRASE.to_vec())).unwrap();
+    let file = write_backup(&state, &master_key, encryption);
     assert!(began.elapsed() < std::time::Duration::from_secs(20), "the limit is high enough for an unoptimised build");
     assert_eq!(open(&file, &passphrase(PASSPHRASE)).unwrap().state, state);
     assert!(matches!(refusal(&file, &passphrase(b"correct horse battery")), BackupError::WrongKey));
@@ -172,10 +172,10 @@ fn a_backup_with_a_passphrase_opens_with_that_passphrase_only() {
 
 #[test]
 fn a_passphrase_that_was_stored_with_a_byte_order_mark_works_without_it() {
-    let root = MasterKey::generate(&random());
-    let state = state(&root);
+    let master_key = MasterKey::generate(&random());
+    let state = state(&master_key);
     let marked = SecretBytes::new([b"\xef\xbb\xbf", PASSPHRASE].concat());
-    let file = made(&state, &root, BackupEncryption::to_passphrase(&marked).unwrap());
+    let file = write_backup(&state, &master_key, BackupEncryption::to_passphrase(&marked).unwrap());
     assert_eq!(open(&file, &passphrase(PASSPHRASE)).unwrap().state, state);
 }
 
@@ -193,8 +193,8 @@ fn invalid_keys_are_refused_with_a_clear_error() {
     assert!(matches!(short, Some(BackupError::PassphraseShort)));
     let binary = BackupEncryption::to_passphrase(&SecretBytes::new(vec![0xff; 20])).err();
     assert!(matches!(binary, Some(BackupError::PassphraseText)));
-    let root = MasterKey::generate(&random());
-    let file = made(&state(&root), &root, BackupEncryption::to_recipients(&identity().1).unwrap());
+    let master_key = MasterKey::generate(&random());
+    let file = write_backup(&state(&master_key), &master_key, BackupEncryption::to_recipients(&identity().1).unwrap());
     for text in ["", "# nothing\n", "age1abc", "AGE-SECRET-KEY-1QQQQ"] {
         let key = BackupKey::Identity(SecretBytes::new(text.as_bytes().to_vec()));
         assert!(matches!(refusal(&file, &key), BackupError::Identity), "{text:?}");
@@ -203,20 +203,20 @@ fn invalid_keys_are_refused_with_a_clear_error() {
 
 #[test]
 fn a_key_of_another_state_is_detected() {
-    let root = MasterKey::generate(&random());
+    let master_key = MasterKey::generate(&random());
     let (holder, recipients) = identity();
     let other = MasterKey::generate(&SeededRandom::new(8));
-    let mixed = made(&state(&root), &other, BackupEncryption::to_recipients(&recipients).unwrap());
+    let mixed = write_backup(&state(&master_key), &other, BackupEncryption::to_recipients(&recipients).unwrap());
     let text = refusal(&mixed, &key_of(&holder)).to_string();
     assert!(text.contains("its key does not belong to its state"), "{text}");
-    let empty = made(&State::default(), &root, BackupEncryption::to_recipients(&recipients).unwrap());
+    let empty = write_backup(&State::default(), &master_key, BackupEncryption::to_recipients(&recipients).unwrap());
     assert!(refusal(&empty, &key_of(&holder)).to_string().contains("it contains no cluster"));
 }
 
 #[test]
 fn a_value_that_cannot_be_decrypted_is_named() {
-    let root = MasterKey::generate(&random());
-    let mut state = state(&root);
+    let master_key = MasterKey::generate(&random());
+    let mut state = state(&master_key);
     let other = MasterKey::generate(&SeededRandom::new(8));
     let Command::CreateSecret(CreateSecret { mut version, labels, .. }) = secret(&other) else {
         unreachable!("a creation")
@@ -235,7 +235,7 @@ fn a_value_that_cannot_be_decrypted_is_named() {
         }),
     );
     let (holder, recipients) = identity();
-    let file = made(&state, &root, BackupEncryption::to_recipients(&recipients).unwrap());
+    let file = write_backup(&state, &master_key, BackupEncryption::to_recipients(&recipients).unwrap());
     let text = refusal(&file, &key_of(&holder)).to_string();
     assert!(text.contains("the value of lost cannot be decrypted"), "{text}");
     assert!(!text.contains("the value of db"), "{text}");
@@ -243,9 +243,9 @@ fn a_value_that_cannot_be_decrypted_is_named() {
 
 #[test]
 fn every_truncation_is_detected() {
-    let root = MasterKey::generate(&random());
+    let master_key = MasterKey::generate(&random());
     let (holder, recipients) = identity();
-    let file = made(&state(&root), &root, BackupEncryption::to_recipients(&recipients).unwrap());
+    let file = write_backup(&state(&master_key), &master_key, BackupEncryption::to_recipients(&recipients).unwrap());
     let key = key_of(&holder);
     for length in (0..file.len()).step_by(7) {
         assert!(open(&file[..length], &key).is_err(), "cut at {length} of {}", file.len());
@@ -256,7 +256,7 @@ fn every_truncation_is_detected() {
 }
 
 /// A random number below `below`.
-fn draw(random: &SeededRandom, below: usize) -> usize {
+fn random_below(random: &SeededRandom, below: usize) -> usize {
     usize::try_from(random.next_u64() % below as u64).unwrap()
 }
 
@@ -264,7 +264,7 @@ fn draw(random: &SeededRandom, below: usize) -> usize {
 fn any_content_is_read_or_refused() {
     let random = random();
     for round in 0..2_000 {
-        let mut content = vec![0; draw(&random, 400)];
+        let mut content = vec![0; random_below(&random, 400)];
         random.fill(&mut content);
         if round % 2 == 0 {
             content.splice(0..0, *b"WARDBKUP\x01");
@@ -275,10 +275,10 @@ fn any_content_is_read_or_refused() {
 
 #[test]
 fn the_digest_is_checked_unless_it_is_of_another_kind() {
-    let root = MasterKey::generate(&random());
-    let mut state = state(&root);
+    let master_key = MasterKey::generate(&random());
+    let mut state = state(&master_key);
     let opens_with_another_digest = |state: &State, format: u8| {
-        let content = Content { cluster_id: CLUSTER, created_at_ms: 5, state, master_key: &root.danger_expose() };
+        let content = Content { cluster_id: CLUSTER, created_at_ms: 5, state, master_key: &master_key.danger_expose() };
         let mut bytes = encode(&content).expose().to_vec();
         assert_eq!((bytes[MAGIC.len()], &decode(&bytes).unwrap().state), (format_for(state), state));
         bytes[MAGIC.len()] = format;
@@ -292,14 +292,14 @@ fn the_digest_is_checked_unless_it_is_of_another_kind() {
 
 #[test]
 fn any_damage_is_detected() {
-    let root = MasterKey::generate(&random());
+    let master_key = MasterKey::generate(&random());
     let (holder, recipients) = identity();
-    let file = made(&state(&root), &root, BackupEncryption::to_recipients(&recipients).unwrap());
+    let file = write_backup(&state(&master_key), &master_key, BackupEncryption::to_recipients(&recipients).unwrap());
     let random = random();
     let key = key_of(&holder);
     for _ in 0..300 {
-        let at = draw(&random, file.len());
-        let by = draw(&random, 255) + 1;
+        let at = random_below(&random, file.len());
+        let by = random_below(&random, 255) + 1;
         let mut damaged = file.clone();
         damaged[at] ^= u8::try_from(by).unwrap();
         assert!(open(&damaged, &key).is_err(), "byte {at}");

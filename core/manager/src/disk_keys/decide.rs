@@ -1,4 +1,4 @@
-//! Compares this manager's keyring with the replicated state, and names the next step.
+//! Compares this manager's keyring with the replicated state, and decides on the next step.
 
 use wardroom_keys::KeyStatus;
 use wardroom_state::State;
@@ -17,8 +17,8 @@ pub(crate) struct KeyProgress {
     pub(crate) step: &'static str,
     /// Why the keys do not match the state yet.
     pub(crate) error: String,
-    /// Number of steps done since the start. A change makes the reporter read the keys again.
-    pub(crate) done: u64,
+    /// Number of steps finished since the start. Each increase makes the status reporter read the keys again.
+    pub(crate) finished_steps: u64,
 }
 
 /// The next change of this manager's keys.
@@ -26,59 +26,68 @@ pub(crate) struct KeyProgress {
 pub(super) enum KeyStep {
     /// Encrypt the keyring with another unlock key, or turn its autolock on or off.
     Rewrap(KeyringTarget),
-    /// Create a new DEK, which fulfils the order with this number.
-    Begin { order: u64 },
+    /// Create a new DEK, which fulfils the cluster's rotation orders up to the number `dek_order`.
+    BeginRotation { dek_order: u64 },
     /// Continue a DEK rotation that has begun, maybe before a restart.
-    Continue,
-    /// Nothing to do, at least until this time.
+    ContinueRotation,
+    /// There is nothing to do until the state changes, or until this time.
     Wait { until_ms: Option<i64> },
 }
 
 /// How the keyring must be stored on the disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct KeyringTarget {
+    /// The epoch of the unlock key that must encrypt the keyring.
     pub(super) epoch: u32,
     /// Whether autolock is on, so that the unlock key must not be on the disk.
-    pub(super) locks: bool,
-    /// The new unlock key, encrypted. `None` keeps the current one.
-    pub(super) encrypted: Option<EncryptedUnlockKey>,
+    pub(super) autolock: bool,
+    /// The new unlock key, encrypted with the master key. `None` keeps the current unlock key.
+    pub(super) new_unlock_key: Option<EncryptedUnlockKey>,
 }
 
-/// `records` is the number of records written with the current DEK.
-pub(super) fn decide(state: &State, keys: &KeyStatus, records: u64, now_ms: i64) -> KeyStep {
+/// Returns the next step for a manager with these `keys`. `record_count` is the number of records written with its
+/// current DEK.
+pub(super) fn decide(state: &State, keys: &KeyStatus, record_count: u64, now_ms: i64) -> KeyStep {
     if state.cluster().is_none() {
         return KeyStep::Wait { until_ms: None };
     }
-    if let Some(wanted) = rewrap(state, keys) {
-        return KeyStep::Rewrap(wanted);
+    if let Some(target) = required_rewrap(state, keys) {
+        return KeyStep::Rewrap(target);
     }
     if keys.pending_dek_epoch.is_some() {
-        return KeyStep::Continue;
+        return KeyStep::ContinueRotation;
     }
-    let ordered = state.keys().last_order;
-    if keys.dek_order < ordered {
-        return KeyStep::Begin { order: ordered };
+
+    let last_dek_order = state.keys().last_order;
+    if keys.dek_order < last_dek_order {
+        return KeyStep::BeginRotation { dek_order: last_dek_order };
     }
     let due_ms = due_ms(keys);
-    if now_ms >= due_ms || records >= DEK_RECORDS {
-        return KeyStep::Begin { order: keys.dek_order };
+    if now_ms >= due_ms || record_count >= DEK_RECORDS {
+        return KeyStep::BeginRotation { dek_order: keys.dek_order };
     }
     KeyStep::Wait { until_ms: Some(due_ms) }
 }
 
-/// When the current DEK must be replaced because of its age, in Unix milliseconds.
+/// Returns when the current DEK must be replaced because of its age, in Unix milliseconds.
+// RENAME: dek_rotation_due_ms
 pub(crate) fn due_ms(keys: &KeyStatus) -> i64 {
     keys.dek_created_at_ms.saturating_add(DEK_AGE_MS)
 }
 
-/// The required change of the keyring, if any. A keyring that is newer than the state stays, because it came from a
-/// leader with a newer state. A new unlock key that no operator has confirmed is not used, because otherwise nobody
-/// might be able to open the disk.
-fn rewrap(state: &State, keys: &KeyStatus) -> Option<KeyringTarget> {
-    let (epoch, encrypted) = state.keys().kept_unlock_key();
-    let locks = state.disks_need_unlock_key();
-    if keys.kek_epoch > epoch || (keys.kek_epoch == epoch && keys.autolock == locks) {
-        return None;
+/// Returns how the keyring must be stored, or `None` if it needs no change.
+///
+/// A new unlock key is used only once an operator has confirmed it, because otherwise nobody might be able to unlock
+/// the disk.
+fn required_rewrap(state: &State, keys: &KeyStatus) -> Option<KeyringTarget> {
+    let (epoch, confirmed_key) = state.keys().kept_unlock_key();
+    let autolock = state.disks_need_unlock_key();
+    if keys.kek_epoch < epoch {
+        return Some(KeyringTarget { epoch, autolock, new_unlock_key: confirmed_key.cloned() });
     }
-    Some(KeyringTarget { epoch, locks, encrypted: encrypted.filter(|_| keys.kek_epoch < epoch).cloned() })
+    if keys.kek_epoch == epoch && keys.autolock != autolock {
+        return Some(KeyringTarget { epoch, autolock, new_unlock_key: None });
+    }
+    // The keyring matches the state, or is newer than the state because it came from a leader that is further ahead.
+    None
 }

@@ -24,17 +24,17 @@ fn keys() -> KeyStatus {
     }
 }
 
-fn lock(epoch: u32) -> Command {
+fn set_unlock_key(epoch: u32) -> Command {
     let key =
         NewUnlockKey { epoch, check: [7; 4], encrypted: vec![u8::try_from(epoch).expect("few epochs"); 60].into() };
     Command::SetLock { autolock: true, unlock_key: Some(key), expected: None }
 }
 
-fn keep(epoch: u32) -> Command {
+fn confirm_key(epoch: u32) -> Command {
     Command::KeepUnlockKey { epoch }
 }
 
-fn open() -> Command {
+fn turn_off_autolock() -> Command {
     Command::SetLock { autolock: false, unlock_key: None, expected: None }
 }
 
@@ -49,14 +49,14 @@ fn cluster(commands: Vec<Command>) -> TestCluster {
 #[derive(Debug, PartialEq, Eq)]
 struct Rewrap {
     epoch: u32,
-    locks: bool,
+    autolock: bool,
     has_key: bool,
 }
 
-fn rewraps(cluster: &TestCluster, keys: &KeyStatus) -> Option<Rewrap> {
+fn decided_rewrap(cluster: &TestCluster, keys: &KeyStatus) -> Option<Rewrap> {
     match decide(&cluster.state, keys, 0, 0) {
-        KeyStep::Rewrap(KeyringTarget { epoch, locks, encrypted }) => {
-            Some(Rewrap { epoch, locks, has_key: encrypted.is_some() })
+        KeyStep::Rewrap(KeyringTarget { epoch, autolock, new_unlock_key }) => {
+            Some(Rewrap { epoch, autolock, has_key: new_unlock_key.is_some() })
         }
         _ => None,
     }
@@ -64,12 +64,12 @@ fn rewraps(cluster: &TestCluster, keys: &KeyStatus) -> Option<Rewrap> {
 
 #[test]
 fn a_new_unlock_key_comes_first_and_the_order_after_it() {
-    let cluster = cluster(vec![lock(2), keep(2)]);
-    assert_eq!(rewraps(&cluster, &keys()), Some(Rewrap { epoch: 2, locks: true, has_key: true }));
+    let cluster = cluster(vec![set_unlock_key(2), confirm_key(2)]);
+    assert_eq!(decided_rewrap(&cluster, &keys()), Some(Rewrap { epoch: 2, autolock: true, has_key: true }));
     let rewrapped = KeyStatus { kek_epoch: 2, autolock: true, ..keys() };
-    assert_eq!(decide(&cluster.state, &rewrapped, 0, 0), KeyStep::Begin { order: 1 });
+    assert_eq!(decide(&cluster.state, &rewrapped, 0, 0), KeyStep::BeginRotation { dek_order: 1 });
     let begun = KeyStatus { pending_dek_epoch: Some(2), pending_dek_order: Some(1), ..rewrapped };
-    assert_eq!(decide(&cluster.state, &begun, 0, 0), KeyStep::Continue);
+    assert_eq!(decide(&cluster.state, &begun, 0, 0), KeyStep::ContinueRotation);
     let finished = KeyStatus { dek_epoch: 2, dek_order: 1, ..rewrapped };
     let until_ms = Some(due_ms(&finished));
     assert_eq!(decide(&cluster.state, &finished, 0, 0), KeyStep::Wait { until_ms });
@@ -77,53 +77,62 @@ fn a_new_unlock_key_comes_first_and_the_order_after_it() {
 
 #[test]
 fn a_new_unlock_key_does_not_wait_for_a_rotation_to_end() {
-    let cluster = cluster(vec![lock(2), keep(2), lock(3), keep(3)]);
+    let cluster = cluster(vec![set_unlock_key(2), confirm_key(2), set_unlock_key(3), confirm_key(3)]);
     let under_way =
         KeyStatus { kek_epoch: 2, autolock: true, pending_dek_epoch: Some(2), pending_dek_order: Some(1), ..keys() };
-    assert_eq!(rewraps(&cluster, &under_way), Some(Rewrap { epoch: 3, locks: true, has_key: true }));
+    assert_eq!(decided_rewrap(&cluster, &under_way), Some(Rewrap { epoch: 3, autolock: true, has_key: true }));
 }
 
 #[test]
 fn a_manager_that_was_down_gets_the_newest_key_and_one_new_dek() {
-    let cluster = cluster(vec![lock(2), keep(2), lock(3), keep(3), lock(4), keep(4), Command::OrderDek]);
+    let cluster = cluster(vec![
+        set_unlock_key(2),
+        confirm_key(2),
+        set_unlock_key(3),
+        confirm_key(3),
+        set_unlock_key(4),
+        confirm_key(4),
+        Command::OrderDek,
+    ]);
     let back = KeyStatus { kek_epoch: 2, autolock: true, dek_order: 1, ..keys() };
-    assert_eq!(rewraps(&cluster, &back), Some(Rewrap { epoch: 4, locks: true, has_key: true }));
+    assert_eq!(decided_rewrap(&cluster, &back), Some(Rewrap { epoch: 4, autolock: true, has_key: true }));
     let rewrapped = KeyStatus { kek_epoch: 4, ..back };
-    assert_eq!(decide(&cluster.state, &rewrapped, 0, 0), KeyStep::Begin { order: 4 });
+    assert_eq!(decide(&cluster.state, &rewrapped, 0, 0), KeyStep::BeginRotation { dek_order: 4 });
 }
 
 #[test]
 fn an_unconfirmed_unlock_key_is_not_used() {
-    let cluster = cluster(vec![lock(2)]);
+    let cluster = cluster(vec![set_unlock_key(2)]);
     let until_ms = Some(due_ms(&keys()));
     assert_eq!(decide(&cluster.state, &keys(), 0, 0), KeyStep::Wait { until_ms });
     let mut cluster = cluster;
-    cluster.apply(open());
+    cluster.apply(turn_off_autolock());
     assert_eq!(decide(&cluster.state, &keys(), 0, 0), KeyStep::Wait { until_ms });
 }
 
 #[test]
 fn an_unconfirmed_unlock_key_does_not_block_other_changes() {
     let locked = KeyStatus { kek_epoch: 2, autolock: true, dek_order: 1, ..keys() };
-    let opened = cluster(vec![lock(2), keep(2), lock(3), open()]);
-    assert_eq!(rewraps(&opened, &locked), Some(Rewrap { epoch: 2, locks: false, has_key: false }));
+    let opened = cluster(vec![set_unlock_key(2), confirm_key(2), set_unlock_key(3), turn_off_autolock()]);
+    assert_eq!(decided_rewrap(&opened, &locked), Some(Rewrap { epoch: 2, autolock: false, has_key: false }));
     // This manager was down while the others changed to the key of epoch 3.
-    let rotated = cluster(vec![lock(2), keep(2), lock(3), keep(3), lock(4)]);
-    assert_eq!(rewraps(&rotated, &locked), Some(Rewrap { epoch: 3, locks: true, has_key: true }));
+    let rotated =
+        cluster(vec![set_unlock_key(2), confirm_key(2), set_unlock_key(3), confirm_key(3), set_unlock_key(4)]);
+    assert_eq!(decided_rewrap(&rotated, &locked), Some(Rewrap { epoch: 3, autolock: true, has_key: true }));
 }
 
 #[test]
 fn turning_autolock_off_keeps_the_current_unlock_key() {
-    let cluster = cluster(vec![lock(2), keep(2), open()]);
+    let cluster = cluster(vec![set_unlock_key(2), confirm_key(2), turn_off_autolock()]);
     let locked = KeyStatus { kek_epoch: 2, autolock: true, dek_order: 1, ..keys() };
-    assert_eq!(rewraps(&cluster, &locked), Some(Rewrap { epoch: 2, locks: false, has_key: false }));
+    assert_eq!(decided_rewrap(&cluster, &locked), Some(Rewrap { epoch: 2, autolock: false, has_key: false }));
 }
 
 #[test]
 fn a_keyring_that_is_newer_than_the_state_is_not_changed() {
-    let cluster = cluster(vec![lock(2), keep(2), open()]);
+    let cluster = cluster(vec![set_unlock_key(2), confirm_key(2), turn_off_autolock()]);
     let ahead = KeyStatus { kek_epoch: 3, autolock: true, dek_order: 1, ..keys() };
-    assert_eq!(rewraps(&cluster, &ahead), None);
+    assert_eq!(decided_rewrap(&cluster, &ahead), None);
 }
 
 #[test]
@@ -133,8 +142,8 @@ fn an_old_or_much_used_dek_is_replaced_without_an_order() {
     let at = |records, now_ms| decide(&cluster.state, &keys, records, now_ms);
     let waits = KeyStep::Wait { until_ms: Some(90 * DAY_MS) };
     assert_eq!(at(10, 90 * DAY_MS - 1), waits);
-    assert_eq!(at(10, 90 * DAY_MS), KeyStep::Begin { order: 0 });
-    assert_eq!(at(1 << 32, 5), KeyStep::Begin { order: 0 });
+    assert_eq!(at(10, 90 * DAY_MS), KeyStep::BeginRotation { dek_order: 0 });
+    assert_eq!(at(1 << 32, 5), KeyStep::BeginRotation { dek_order: 0 });
 }
 
 #[test]

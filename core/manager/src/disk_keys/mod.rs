@@ -10,7 +10,7 @@
 //! ```
 //!
 //! No progress is stored. After a crash at any point, the next comparison of the keyring, the disk and the state finds
-//! the remaining steps. The points at which tests stop a manager are named beside the steps.
+//! the remaining steps. The calls of `reach` between the steps mark the points at which tests stop a manager.
 
 mod decide;
 #[cfg(test)]
@@ -41,9 +41,9 @@ const PAUSE: Duration = Duration::from_secs(5);
 /// Timers stop while the machine is suspended, so the clock is checked at least this often.
 const LONGEST_WAIT: Duration = Duration::from_secs(3600);
 
-/// Changes this manager's keys as the state requires.
+/// Changes this manager's keys as the state requires, and reports the progress to `progress`. Never returns.
 pub(crate) async fn run(context: Context, progress: watch::Sender<KeyProgress>) {
-    KeyUpdater { applied: context.replica.subscribe(), context, progress }.keep().await;
+    KeyUpdater { applied: context.replica.subscribe(), context, progress }.run().await;
 }
 
 struct KeyUpdater {
@@ -53,95 +53,101 @@ struct KeyUpdater {
 }
 
 impl KeyUpdater {
-    async fn keep(mut self) {
-        // A crash may have interrupted a change between the keyring and the node key.
-        let mut is_at_rest = false;
+    /// Performs one step after the other, and waits while there is nothing to do. A failed step is tried again.
+    async fn run(mut self) {
+        // A crash or a failure may have come after a change of the keyring, and before the node key was saved to match
+        // it. So the node key is saved again after the start, and after every failure.
+        let mut is_node_key_saved = false;
         loop {
             skip(&mut self.applied);
-            caught_up(&self.context).await;
-            let step = next_step(&self.context);
-            let done = match step {
-                KeyStep::Wait { until_ms } if is_at_rest => {
-                    self.update_progress("", String::new());
-                    self.wait(until_ms).await;
+            wait_until_state_is_current(&self.context).await;
+            let result = match next_step(&self.context) {
+                KeyStep::Wait { until_ms } if is_node_key_saved => {
+                    self.set_progress("", String::new());
+                    self.wait_for_work(until_ms).await;
                     continue;
                 }
                 KeyStep::Wait { .. } => {
-                    is_at_rest = true;
-                    rotate::rest_node_key(&self.context)
+                    is_node_key_saved = true;
+                    rotate::save_node_key(&self.context)
                 }
-                KeyStep::Rewrap(wanted) => rotate::rewrap(&self.context, &wanted),
-                KeyStep::Begin { order } => rotate::begin(&self.context, order),
-                KeyStep::Continue => {
+                KeyStep::Rewrap(target) => rotate::rewrap_keyring(&self.context, &target),
+                KeyStep::BeginRotation { dek_order } => rotate::begin_rotation(&self.context, dek_order),
+                KeyStep::ContinueRotation => {
                     // A new unlock key must not wait for a DEK rotation. The rotation continues afterwards.
                     tokio::select! {
                         biased;
-                        () = wants_rewrap(&self.context, &mut self.applied) => continue,
-                        done = rotate::continue_rotation(&self.context, &self.progress) => done,
+                        () = wait_until_rewrap_is_needed(&self.context, &mut self.applied) => continue,
+                        result = rotate::continue_rotation(&self.context, &self.progress) => result,
                     }
                 }
             };
-            match done {
-                Ok(()) => self.progress.send_modify(|current| current.done += 1),
-                Err(error) => self.failed(error.to_string(), &mut is_at_rest).await,
+
+            match result {
+                Ok(()) => self.progress.send_modify(|progress| progress.finished_steps += 1),
+                Err(error) => {
+                    is_node_key_saved = false;
+                    self.report_failure(error.to_string());
+                    tokio::time::sleep(PAUSE).await;
+                }
             }
         }
     }
 
-    async fn failed(&self, reason: String, is_at_rest: &mut bool) {
+    /// Logs why a step has failed, and shows the reason in this manager's status.
+    fn report_failure(&self, reason: String) {
         tracing::error!(%reason, "could not update this manager's keys; retrying");
-        *is_at_rest = false;
         let step = self.progress.borrow().step;
-        self.update_progress(step, reason);
-        tokio::time::sleep(PAUSE).await;
+        self.set_progress(step, reason);
     }
 
-    fn update_progress(&self, step: &'static str, error: String) {
-        update_progress(&self.progress, |current| {
-            current.step = step;
-            current.error = error;
+    fn set_progress(&self, step: &'static str, error: String) {
+        update_progress(&self.progress, |progress| {
+            progress.step = step;
+            progress.error = error;
         });
     }
 
-    /// Waits until the next step may have changed.
-    async fn wait(&mut self, until_ms: Option<i64>) {
+    /// Waits until the cluster's key settings may have changed, or until the time `until_ms` has come.
+    async fn wait_for_work(&mut self, until_ms: Option<i64>) {
         tokio::select! {
             biased;
             () = next_key_change(&mut self.applied) => {}
-            () = until(&self.context, until_ms) => {}
+            () = sleep_until_due(&self.context, until_ms) => {}
         }
     }
 }
 
-/// Publishes the progress if it has changed.
-fn update_progress(progress: &watch::Sender<KeyProgress>, change: impl FnOnce(&mut KeyProgress)) {
-    progress.send_if_modified(|current| {
-        let before = current.clone();
-        change(current);
-        *current != before
+/// Applies `change` to the progress, and notifies the subscribers if that made a difference.
+fn update_progress(sender: &watch::Sender<KeyProgress>, change: impl FnOnce(&mut KeyProgress)) {
+    sender.send_if_modified(|progress| {
+        let before = progress.clone();
+        change(progress);
+        *progress != before
     });
 }
 
 /// Finds the next step from the current state.
 fn next_step(context: &Context) -> KeyStep {
     let keys = context.keyring.status();
-    let records = context.consensus.log.records();
+    let record_count = context.consensus.log.records();
     let now_ms = context.clock.now_ms();
-    context.replica.read(|state| decide(state, &keys, records, now_ms))
+    context.replica.read(|state| decide(state, &keys, record_count, now_ms))
 }
 
 /// Waits until a leader is known and everything that is known to be committed is applied. While a starting manager
-/// applies its log again, the state contains old settings that must not be followed.
-async fn caught_up(context: &Context) {
+/// replays its log, the state contains old settings that must not be followed.
+async fn wait_until_state_is_current(context: &Context) {
     let mut leadership = context.leadership.clone();
-    if leadership.wait_for(|known| known.leader.is_some()).await.is_err() {
+    if leadership.wait_for(|current| current.leader.is_some()).await.is_err() {
         return std::future::pending().await; // the manager is stopping
     }
-    let committed = context.consensus.view().pointers.committed;
-    context.replica.wait_index(committed).await;
+    let committed_index = context.consensus.view().pointers.committed;
+    context.replica.wait_index(committed_index).await;
 }
 
-async fn wants_rewrap(context: &Context, applied: &mut Receiver<Arc<Applied>>) {
+/// Waits until the state asks for another unlock key or another autolock setting.
+async fn wait_until_rewrap_is_needed(context: &Context, applied: &mut Receiver<Arc<Applied>>) {
     loop {
         next_key_change(applied).await;
         if matches!(next_step(context), KeyStep::Rewrap(_)) {
@@ -150,81 +156,78 @@ async fn wants_rewrap(context: &Context, applied: &mut Receiver<Arc<Applied>>) {
     }
 }
 
-/// Waits for a change that may concern keys. Never returns once the replica is gone.
+/// Waits for a change of the cluster object, which includes the key settings. Never returns once the replica is gone.
 async fn next_key_change(applied: &mut Receiver<Arc<Applied>>) {
-    if !next_change(applied, |applied| applied.touches(|key| *key == ObjectKey::Cluster)).await {
+    let is_running = next_change(applied, |applied| applied.touches(|key| *key == ObjectKey::Cluster)).await;
+    if !is_running {
         std::future::pending::<()>().await;
     }
 }
 
-/// Waits until `due_ms`, but at most [`LONGEST_WAIT`]. Never returns without a time.
-async fn until(context: &Context, due_ms: Option<i64>) {
+/// Sleeps until `due_ms`, but at most for [`LONGEST_WAIT`]. Never returns if `due_ms` is `None`.
+async fn sleep_until_due(context: &Context, due_ms: Option<i64>) {
     let Some(due_ms) = due_ms else {
         return std::future::pending().await;
     };
-    let left = u64::try_from(due_ms.saturating_sub(context.clock.now_ms())).unwrap_or(0);
-    tokio::time::sleep(Duration::from_millis(left).min(LONGEST_WAIT)).await;
+    let remaining_ms = u64::try_from(due_ms.saturating_sub(context.clock.now_ms())).unwrap_or(0);
+    tokio::time::sleep(Duration::from_millis(remaining_ms).min(LONGEST_WAIT)).await;
 }
 
-/// Pause after a record that was not accepted, for example because the leader is changing.
+/// Pause before a manager's keys are proposed again after a failure, for example because the leader is changing.
 const RECORD_PAUSE: Duration = Duration::from_millis(500);
 
-/// Runs while this manager leads.
+/// On the leader: records in the state which keys each manager reports in its status. Returns when the manager stops.
+// RENAME: record_manager_keys
 pub(crate) async fn record(context: Context) {
-    let mut table = context.managers.subscribe();
+    let mut statuses = context.managers.subscribe();
     let mut applied = context.replica.subscribe();
     loop {
         skip(&mut applied);
-        let statuses = table.borrow_and_update().clone();
-        let changed = context.replica.read(|state| unrecorded(state, &statuses));
-        let mut is_done = true;
-        for (node, keys) in changed {
+        let table = statuses.borrow_and_update().clone();
+        let changed_keys = context.replica.read(|state| unrecorded_keys(state, &table));
+        let mut must_retry = false;
+        for (node, keys) in changed_keys {
             let command = Command::RecordKeys { node, keys };
             if let Err(reason) = context.proposer.propose_as_system(command).await {
                 tracing::debug!(%reason, "could not record a manager's keys yet");
-                is_done = false;
+                must_retry = true;
             }
         }
-        if !wait(&mut table, &mut applied, is_done).await {
-            return;
+
+        tokio::select! {
+            biased;
+            changed = statuses.changed() => if changed.is_err() { return },
+            () = next_key_change(&mut applied) => {}
+            () = tokio::time::sleep(RECORD_PAUSE), if must_retry => {}
         }
     }
 }
 
-/// Waits for news. Returns `false` when the manager stops.
-async fn wait(
-    table: &mut watch::Receiver<StatusTable>,
-    applied: &mut Receiver<std::sync::Arc<Applied>>,
-    is_done: bool,
-) -> bool {
-    tokio::select! {
-        biased;
-        current = table.changed() => current.is_ok(),
-        () = next_key_change(applied) => true,
-        () = tokio::time::sleep(RECORD_PAUSE), if !is_done => true,
+/// Returns the keys in the managers' statuses that differ from those in the state. Statuses of nodes that are not
+/// managers are ignored.
+fn unrecorded_keys(state: &State, table: &StatusTable) -> Vec<(NodeId, ManagerKeys)> {
+    let mut unrecorded = Vec::new();
+    for (node_id, status) in table.statuses() {
+        let Some(reported_keys) = status.keys.as_ref().and_then(to_manager_keys) else {
+            continue;
+        };
+        let node_id = NodeId::new(node_id);
+        let is_manager = state.managers().any(|manager| manager.id == node_id);
+        let recorded_keys = state.keys().managers.get(&node_id);
+        let is_recorded = recorded_keys.is_some_and(|keys| equal_except_time(keys, &reported_keys));
+        if is_manager && !is_recorded {
+            unrecorded.push((node_id, reported_keys));
+        }
     }
+    unrecorded
 }
 
-/// The keys in the managers' statuses that differ from the state. Statuses of nodes that are not managers are ignored.
-fn unrecorded(state: &State, table: &StatusTable) -> Vec<(NodeId, ManagerKeys)> {
-    let reported = table.statuses();
-    let reported = reported.filter_map(|(node, status)| Some((NodeId::new(node), keys_of(status.keys.as_ref()?)?)));
-    reported
-        .filter(|(node, keys)| {
-            let is_manager = state.managers().any(|manager| manager.id == *node);
-            let known = state.keys().managers.get(node);
-            is_manager && known.is_none_or(|known| !has_same_keys(known, keys))
-        })
-        .collect()
+fn equal_except_time(recorded: &ManagerKeys, reported: &ManagerKeys) -> bool {
+    *recorded == ManagerKeys { at_ms: recorded.at_ms, ..reported.clone() }
 }
 
-fn has_same_keys(known: &ManagerKeys, reported: &ManagerKeys) -> bool {
-    let timeless = |keys: &ManagerKeys| ManagerKeys { at_ms: 0, ..keys.clone() };
-    timeless(known) == timeless(reported)
-}
-
-/// Converts the keys of a status. `None` if the manager runs an incompatible version.
-fn keys_of(status: &v1::KeyStatus) -> Option<ManagerKeys> {
+/// Converts the keys in a manager's status. Returns `None` if the manager runs an incompatible version.
+fn to_manager_keys(status: &v1::KeyStatus) -> Option<ManagerKeys> {
     let dek_check = u32::from_str_radix(&status.dek_check, 16).ok()?.to_be_bytes();
     Some(ManagerKeys {
         kek_epoch: status.kek_epoch,
@@ -257,23 +260,23 @@ mod record_tests {
     #[test]
     fn known_keys_are_not_recorded_again() {
         let mut cluster = TestCluster::with_managers(2);
-        let changed = unrecorded(&cluster.state, &table_with("m2", 1));
+        let changed = unrecorded_keys(&cluster.state, &table_with("m2", 1));
         assert_eq!(changed.len(), 1);
         assert_eq!((changed[0].1.kek_epoch, changed[0].1.dek_check), (1, [1, 2, 3, 4]));
         let (node, keys) = changed[0].clone();
         cluster.apply(Command::RecordKeys { node, keys });
-        assert_eq!(unrecorded(&cluster.state, &table_with("m2", 1)), []);
-        assert_eq!(unrecorded(&cluster.state, &table_with("m2", 2)).len(), 1);
+        assert_eq!(unrecorded_keys(&cluster.state, &table_with("m2", 1)), []);
+        assert_eq!(unrecorded_keys(&cluster.state, &table_with("m2", 2)).len(), 1);
     }
 
     #[test]
     fn only_managers_that_answer_have_keys_to_record() {
         let cluster = TestCluster::with_managers(2);
         for node in ["w1", "nobody"] {
-            assert_eq!(unrecorded(&cluster.state, &table_with(node, 1)), [], "{node}");
+            assert_eq!(unrecorded_keys(&cluster.state, &table_with(node, 1)), [], "{node}");
         }
         let mut table = table_with("m2", 1);
         table.entries.insert("m2".to_owned(), (2, StatusEntry::Lost("gone".to_owned())));
-        assert_eq!(unrecorded(&cluster.state, &table), []);
+        assert_eq!(unrecorded_keys(&cluster.state, &table), []);
     }
 }

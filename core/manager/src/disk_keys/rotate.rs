@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::timeout;
 use wardroom_keys::failpoint::reach;
-use wardroom_keys::{DecryptError, Keyring, UnlockKey};
+use wardroom_keys::{DecryptError, UnlockKey};
 
 use super::decide::KeyringTarget;
 use super::{KeyProgress, update_progress};
@@ -27,7 +27,7 @@ pub(super) enum KeyStepError {
     #[error("cannot write the node's key: {0}; free up space on this manager's disk")]
     WriteNodeKey(#[source] io::Error),
     #[error("cannot decrypt the unlock key of epoch {epoch}: {source}")]
-    OpenUnlockKey { epoch: u32, source: DecryptError },
+    DecryptUnlockKey { epoch: u32, source: DecryptError },
     #[error("data was written with the old DEK in the meantime")]
     OldDekInUse,
     #[error("a snapshot was not taken within {} s; check the free space on this manager's \
@@ -42,103 +42,124 @@ pub(super) enum KeyStepError {
 
 /// Stores the keyring with the required unlock key and autolock setting. The change is durable when this function
 /// returns. The node key is changed right after it. If a crash comes in between, the next start finishes the change.
-pub(super) fn rewrap(context: &Context, wanted: &KeyringTarget) -> Result<(), KeyStepError> {
-    let key = wanted.encrypted.as_ref().map(|encrypted| open(context, wanted.epoch, encrypted));
-    let key = key.transpose()?;
+pub(super) fn rewrap_keyring(context: &Context, target: &KeyringTarget) -> Result<(), KeyStepError> {
+    let new_unlock_key = match &target.new_unlock_key {
+        Some(encrypted_key) => Some(decrypt_unlock_key(context, target.epoch, encrypted_key)?),
+        None => None,
+    };
+
     reach("kek.saving");
-    let saved = context.consensus.run_blocking(|| {
+    let result = context.consensus.run_blocking(|| {
         context.keyring.change(|keyring| {
-            change(context, keyring, wanted, key.as_ref());
-            true
+            match &new_unlock_key {
+                Some(unlock_key) => keyring.rewrap(&*context.random, unlock_key, target.epoch, target.autolock),
+                None => keyring.set_autolock(target.autolock),
+            }
+            true // the keyring has changed, and must be saved
         })
     });
-    saved.map_err(KeyStepError::WriteKeyring)?;
+    result.map_err(KeyStepError::WriteKeyring)?;
     reach("kek.saved");
     tracing::info!(
-        epoch = wanted.epoch,
-        locks = wanted.locks,
+        epoch = target.epoch,
+        locks = target.autolock,
         "this manager's keys are encrypted with the current unlock key"
     );
-    rest_node_key(context)
+
+    save_node_key(context)
 }
 
-fn change(context: &Context, keyring: &mut Keyring, wanted: &KeyringTarget, key: Option<&UnlockKey>) {
-    match key {
-        Some(key) => keyring.rewrap(&*context.random, key, wanted.epoch, wanted.locks),
-        None => keyring.set_autolock(wanted.locks),
-    }
-}
-
-fn open(context: &Context, epoch: u32, encrypted: &[u8]) -> Result<UnlockKey, KeyStepError> {
-    let root = context.keyring.master_key();
-    let opened = root.decrypt_unlock_key(&context.config.cluster_id, epoch, encrypted);
-    opened.map_err(|source| KeyStepError::OpenUnlockKey { epoch, source })
+fn decrypt_unlock_key(context: &Context, epoch: u32, encrypted_key: &[u8]) -> Result<UnlockKey, KeyStepError> {
+    let master_key = context.keyring.master_key();
+    master_key
+        .decrypt_unlock_key(&context.config.cluster_id, epoch, encrypted_key)
+        .map_err(|source| KeyStepError::DecryptUnlockKey { epoch, source })
 }
 
 /// Adds a new DEK to the keyring, which keeps the old one too. The change is durable when this function returns.
-pub(super) fn begin(context: &Context, order: u64) -> Result<(), KeyStepError> {
+pub(super) fn begin_rotation(context: &Context, dek_order: u64) -> Result<(), KeyStepError> {
     let now_ms = context.clock.now_ms();
-    let begun = context.consensus.run_blocking(|| {
-        let fresh = |keyring: &mut Keyring| keyring.begin_dek_rotation(&*context.random, order, now_ms);
-        context.keyring.change(fresh)
+    let result = context.consensus.run_blocking(|| {
+        context.keyring.change(|keyring| keyring.begin_dek_rotation(&*context.random, dek_order, now_ms))
     });
-    begun.map_err(KeyStepError::WriteKeyring)?;
+    result.map_err(KeyStepError::WriteKeyring)?;
     reach("dek.begun");
-    tracing::info!(epoch = context.keyring.dek().epoch(), order, "a new DEK is in use");
+    tracing::info!(epoch = context.keyring.dek().epoch(), order = dek_order, "a new DEK is in use");
     Ok(())
 }
 
-/// Continues a rotation from the step that an earlier attempt reached, until the end.
+/// Finishes a DEK rotation: replaces everything on the disk that the old DEK encrypts, and then destroys that DEK. It
+/// continues from wherever an earlier attempt stopped.
 pub(super) async fn continue_rotation(
     context: &Context,
     progress: &watch::Sender<KeyProgress>,
 ) -> Result<(), KeyStepError> {
-    let step = |name| update_progress(progress, |current| current.step = name);
-    let consensus = &context.consensus;
     let epoch = context.keyring.dek().epoch();
-    step("roll");
-    loop {
-        let old = consensus.start_segment_under_new_key().await?;
-        reach("dek.rolled");
-        if let Some(upto) = old {
-            step("commit");
-            context.replica.wait_index(upto).await;
-        }
-        if old.is_some() || !consensus.snapshot_is_under(epoch) {
-            step("snapshot");
-            let taken = timeout(STEP_TIMEOUT, consensus.snapshot_under(epoch, old.unwrap_or(0))).await;
-            taken.map_err(|_elapsed| KeyStepError::SnapshotTimeout)??;
-            reach("dek.snapshot");
-        }
-        let Some(upto) = old else { break };
-        step("purge");
-        let purged = timeout(STEP_TIMEOUT, consensus.purge(upto)).await;
-        purged.map_err(|_elapsed| KeyStepError::PurgeTimeout)??;
-        reach("dek.purged");
-    }
-    step("node key");
-    rest_node_key(context)?;
+    move_data_to_new_dek(context, progress, epoch).await?;
+
+    show_step(progress, "node key");
+    save_node_key(context)?;
     reach("dek.node-key");
-    step("finish");
-    finish(context, epoch)?;
+
+    show_step(progress, "finish");
+    destroy_old_dek(context, epoch)?;
     reach("dek.finished");
     Ok(())
 }
 
-/// Encrypts the node's TLS key with the current DEK, or stores it unencrypted if autolock is off.
-pub(super) fn rest_node_key(context: &Context) -> Result<(), KeyStepError> {
-    let stored = context.consensus.run_blocking(|| context.keyring.rest_node_key());
-    stored.map_err(KeyStepError::WriteNodeKey)
+/// Replaces the log entries and the snapshot that an older DEK encrypts with a snapshot under the DEK of `epoch`.
+async fn move_data_to_new_dek(
+    context: &Context,
+    progress: &watch::Sender<KeyProgress>,
+    epoch: u32,
+) -> Result<(), KeyStepError> {
+    let consensus = &context.consensus;
+    show_step(progress, "roll");
+    // After a purge, another round removes the emptied segments, and checks that no old entry is left.
+    loop {
+        let last_old_index = consensus.start_segment_under_new_key().await?;
+        reach("dek.rolled");
+
+        // A snapshot can replace the old entries only after they are committed and applied.
+        if let Some(index) = last_old_index {
+            show_step(progress, "commit");
+            context.replica.wait_index(index).await;
+        }
+        if last_old_index.is_some() || !consensus.snapshot_uses_dek(epoch) {
+            show_step(progress, "snapshot");
+            let snapshot = consensus.take_snapshot_with_dek(epoch, last_old_index.unwrap_or(0));
+            timeout(STEP_TIMEOUT, snapshot).await.map_err(|_elapsed| KeyStepError::SnapshotTimeout)??;
+            reach("dek.snapshot");
+        }
+
+        let Some(index) = last_old_index else {
+            return Ok(());
+        };
+        show_step(progress, "purge");
+        timeout(STEP_TIMEOUT, consensus.purge(index)).await.map_err(|_elapsed| KeyStepError::PurgeTimeout)??;
+        reach("dek.purged");
+    }
 }
 
-fn finish(context: &Context, epoch: u32) -> Result<(), KeyStepError> {
-    let destroy = || context.keyring.change(|keyring| keyring.finish_dek_rotation(&*context.random));
-    match context.consensus.when_all_is_under(epoch, destroy) {
-        None => Err(KeyStepError::OldDekInUse),
-        Some(Err(error)) => Err(KeyStepError::WriteKeyring(error)),
-        Some(Ok(_)) => {
-            tracing::info!(epoch, "destroyed the previous DEK, which is no longer needed");
-            Ok(())
-        }
-    }
+/// Shows the current step of the DEK rotation in this manager's status.
+fn show_step(sender: &watch::Sender<KeyProgress>, step: &'static str) {
+    update_progress(sender, |progress| progress.step = step);
+}
+
+/// Saves the node's TLS key: encrypted with the current DEK, or unencrypted if autolock is off.
+pub(super) fn save_node_key(context: &Context) -> Result<(), KeyStepError> {
+    context.consensus.run_blocking(|| context.keyring.rest_node_key()).map_err(KeyStepError::WriteNodeKey)
+}
+
+/// Removes the old DEK from the keyring, provided that the log and all snapshots use the DEK of `epoch`.
+fn destroy_old_dek(context: &Context, epoch: u32) -> Result<(), KeyStepError> {
+    let result = context.consensus.run_if_all_data_uses_dek(epoch, || {
+        context.keyring.change(|keyring| keyring.finish_dek_rotation(&*context.random))
+    });
+    let Some(result) = result else {
+        return Err(KeyStepError::OldDekInUse);
+    };
+    result.map_err(KeyStepError::WriteKeyring)?;
+    tracing::info!(epoch, "destroyed the previous DEK, which is no longer needed");
+    Ok(())
 }

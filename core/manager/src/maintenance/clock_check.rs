@@ -1,5 +1,5 @@
-//! Compares the managers' clocks with the cluster's time, which the leader corrects if they keep differing: ahead for
-//! itself, back with [`Command::SetTimeBack`].
+//! Compares the managers' clocks with the cluster's time. If they keep differing, the leader corrects the cluster's
+//! time. It moves the time forward directly, and back by proposing [`Command::SetTimeBack`].
 
 use std::time::Duration;
 
@@ -11,71 +11,98 @@ use wardroom_state::command::Command;
 use crate::cluster_time::TOLERANCE_MS;
 use crate::context::Context;
 
-/// How long the clocks must have told another time before the leader corrects the cluster's time.
+/// How long the managers' clocks must differ from the cluster's time before the leader corrects it.
 const CORRECTION_DELAY: Duration = Duration::from_secs(30);
 /// Time between two comparisons.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Since when the clocks have told another time, and by how much the cluster's time is ahead of them.
+/// Tracks for how long the cluster's time has differed from the managers' clocks.
 #[derive(Default)]
-struct Difference(Option<(Instant, i64)>);
+struct OffsetTracker {
+    current: Option<Offset>,
+}
 
-impl Difference {
-    /// Whether the clocks have told about the same other time for long enough.
-    fn lasts(&mut self, ahead_ms: i64, now: Instant) -> bool {
+/// A difference between the cluster's time and the managers' clocks, as it was first measured.
+#[derive(Clone, Copy)]
+struct Offset {
+    since: Instant,
+    /// By how much the cluster's time was ahead of the clocks. Negative if it was behind.
+    ahead_ms: i64,
+}
+
+impl OffsetTracker {
+    /// Records that the cluster's time is `ahead_ms` ahead of the clocks. Returns whether it has differed by about that
+    /// much for so long that it should be corrected.
+    fn needs_correction(&mut self, ahead_ms: i64, now: Instant) -> bool {
         if ahead_ms.abs() <= TOLERANCE_MS {
-            self.0 = None;
+            self.current = None;
             return false;
         }
-        let known = self.0.filter(|(_, before_ms)| ahead_ms.abs_diff(*before_ms) <= TOLERANCE_MS.unsigned_abs());
-        let (since, _) = *self.0.insert(known.unwrap_or((now, ahead_ms)));
-        now.saturating_duration_since(since) >= CORRECTION_DELAY
+        let offset = match self.current {
+            Some(previous) if ahead_ms.abs_diff(previous.ahead_ms) <= TOLERANCE_MS.unsigned_abs() => previous,
+            // The difference is new, or the clocks have jumped again, so the wait starts now.
+            _ => Offset { since: now, ahead_ms },
+        };
+        self.current = Some(offset);
+        now.saturating_duration_since(offset.since) >= CORRECTION_DELAY
     }
 }
 
-/// Compares the clocks with the cluster's time for as long as this manager runs. `problem_sender` is set while this
-/// manager's own clock differs from the others'.
+/// Compares the clocks with the cluster's time for as long as this manager runs. `problem_sender` has a message while
+/// this manager's own clock differs from those of the others.
 pub(crate) async fn run(context: Context, problem_sender: watch::Sender<Option<String>>) {
-    let mut difference = Difference::default();
+    let mut offset_tracker = OffsetTracker::default();
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
         let now = Instant::now();
-        // A leader that has heard no other clock for as long as a correction takes is the only voter.
+        // This can be this manager's clock alone. That is safe for a correction, because a manager that hears no other
+        // cannot stay the leader for `CORRECTION_DELAY` unless it is the only voter.
         let clocks_ms = context.replica.read(|state| context.time.clocks_ms(state, now));
-        let problem = clock_problem(&context.config.hostname, context.clock.now_ms().saturating_sub(clocks_ms));
-        problem_sender.send_if_modified(|known| {
-            let is_new = *known != problem;
-            *known = problem;
-            is_new
+
+        let own_clock_ahead_ms = context.clock.now_ms().saturating_sub(clocks_ms);
+        let problem = clock_problem(&context.config.hostname, own_clock_ahead_ms);
+        problem_sender.send_if_modified(|published| {
+            let has_changed = *published != problem;
+            *published = problem;
+            has_changed
         });
+
         if !context.leadership.borrow().mine {
-            difference = Difference::default();
+            offset_tracker = OffsetTracker::default();
             continue;
         }
         let ahead_ms = context.now_ms().saturating_sub(clocks_ms);
-        if !difference.lasts(ahead_ms, now) {
-            continue;
-        }
-        if ahead_ms < 0 {
-            tracing::warn!(by_ms = -ahead_ms, "the managers' clocks were set forward; the cluster time follows them");
-            context.time.set_ahead(clocks_ms);
-        } else if context.replica.read(State::format) >= Command::SetTimeBack.format()
-            && let Err(error) = context.proposer.local.set_time_back(clocks_ms).await
-        {
-            tracing::warn!(%error, ahead_ms, "cannot set the cluster's time back yet");
+        if offset_tracker.needs_correction(ahead_ms, now) {
+            correct_cluster_time(&context, clocks_ms, ahead_ms).await;
         }
     }
 }
 
+/// Sets the cluster's time to `clocks_ms`, of which it is `ahead_ms` ahead. The time can be set back only if all
+/// managers support that.
+async fn correct_cluster_time(context: &Context, clocks_ms: i64, ahead_ms: i64) {
+    if ahead_ms < 0 {
+        tracing::warn!(by_ms = -ahead_ms, "the managers' clocks were set forward; the cluster time follows them");
+        context.time.set_ahead(clocks_ms);
+        return;
+    }
+    let can_set_back = context.replica.read(State::format) >= Command::SetTimeBack.format();
+    if can_set_back && let Err(error) = context.proposer.local.set_time_back(clocks_ms).await {
+        tracing::warn!(%error, ahead_ms, "cannot set the cluster's time back yet");
+    }
+}
+
+/// Returns the message for a manager whose clock is `ahead_ms` ahead of the others, or `None` if that is tolerable.
 fn clock_problem(hostname: &str, ahead_ms: i64) -> Option<String> {
+    if ahead_ms.abs() <= TOLERANCE_MS {
+        return None;
+    }
     let direction = if ahead_ms > 0 { "ahead of" } else { "behind" };
-    (ahead_ms.abs() > TOLERANCE_MS).then(|| {
-        format!(
-            "the clock of manager {hostname} is more than {} s {direction} the other managers' clocks; correct that \
-             clock, for example with chrony",
-            TOLERANCE_MS / 1_000
-        )
-    })
+    Some(format!(
+        "the clock of manager {hostname} is more than {} s {direction} the other managers' clocks; correct that \
+         clock, for example with chrony",
+        TOLERANCE_MS / 1_000
+    ))
 }
 
 #[cfg(test)]
@@ -87,8 +114,8 @@ mod tests {
     #[test]
     fn only_a_lasting_difference_is_corrected() {
         let start = Instant::now();
-        let mut difference = Difference::default();
-        let mut lasts = |ahead_ms, second| difference.lasts(ahead_ms, start + SECOND * second);
+        let mut tracker = OffsetTracker::default();
+        let mut lasts = |ahead_ms, second| tracker.needs_correction(ahead_ms, start + SECOND * second);
         assert!(!lasts(3_600_000, 0));
         assert!(!lasts(3_600_000, 29));
         assert!(!lasts(0, 30), "the clocks agree again");

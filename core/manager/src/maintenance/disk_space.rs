@@ -1,5 +1,5 @@
-//! Frees space on a manager whose disk is almost full: a snapshot replaces the entries of its log. Until then, removed
-//! data still takes space there.
+//! Frees space on a manager whose disk is almost full, by replacing the entries of its log with a snapshot. Removed
+//! data takes up space in the log until then.
 
 use std::time::Duration;
 
@@ -13,31 +13,49 @@ const COMPACTION_TIMEOUT: Duration = Duration::from_secs(60);
 /// Shortest pause between two snapshots.
 const PAUSE: Duration = Duration::from_secs(5);
 
-/// Returns only when the manager stops.
+/// Compacts the log whenever this manager's disk is almost full. Returns only when the manager stops.
 pub(crate) async fn run(context: Context) {
     context.consensus.log.restore_reserves();
-    let mut managers = context.managers.subscribe();
-    let mut applied = context.replica.indices();
-    let needs_space = |table: &StatusTable| {
-        let mut own = table.statuses().filter(|(node, _)| *node == context.config.node_id);
-        own.any(|(_, status)| status.is_disk_full || status.log.is_some_and(|log| log.unsaved_snapshot_bytes > 0))
-    };
-    while managers.wait_for(needs_space).await.is_ok() {
-        applied.mark_unchanged();
-        // Lets the log turn its reserve into a segment first, because the snapshot would take a part of that space.
+    let mut statuses = context.managers.subscribe();
+    let mut applied_index = context.replica.indices();
+    while statuses.wait_for(|table| needs_space(table, &context.config.node_id)).await.is_ok() {
+        applied_index.mark_unchanged();
+        // This check lets the log turn its reserve into a segment, before the snapshot can take a part of that space.
         context.consensus.log.room(0).await;
-        let compacted = timeout(COMPACTION_TIMEOUT, context.consensus.compact()).await;
-        match &compacted {
-            Ok(Ok(())) => tracing::info!("replaced the log with a snapshot, because the disk is almost full"),
-            Ok(Err(reason)) => tracing::warn!(%reason, "cannot free space on the almost full disk"),
-            Err(_elapsed) => tracing::warn!("could not free space on the almost full disk in time"),
-        }
-        // Checks whether there is space now.
+        let is_compacted = compact_log(&context).await;
+        // Check again, so that the status shows whether there is space now.
         context.consensus.log.room(0).await;
         sleep(PAUSE).await;
-        // Without another change, the next snapshot would be the same. One that found no room is tried again.
-        if matches!(compacted, Ok(Ok(()))) && applied.changed().await.is_err() {
+
+        // A failed compaction is tried again. After a successful one, another helps only once the state has changed.
+        if is_compacted && applied_index.changed().await.is_err() {
             return;
+        }
+    }
+}
+
+/// Whether a manager's status shows a full disk, or a snapshot for which its disk had no space.
+fn needs_space(table: &StatusTable, manager_id: &str) -> bool {
+    let Some((_, status)) = table.statuses().find(|(node_id, _)| *node_id == manager_id) else {
+        return false;
+    };
+    status.is_disk_full || status.log.is_some_and(|log| log.unsaved_snapshot_bytes > 0)
+}
+
+/// Replaces the log with a snapshot, logs the result, and returns whether it succeeded.
+async fn compact_log(context: &Context) -> bool {
+    match timeout(COMPACTION_TIMEOUT, context.consensus.compact()).await {
+        Ok(Ok(())) => {
+            tracing::info!("replaced the log with a snapshot, because the disk is almost full");
+            true
+        }
+        Ok(Err(reason)) => {
+            tracing::warn!(%reason, "cannot free space on the almost full disk");
+            false
+        }
+        Err(_elapsed) => {
+            tracing::warn!("could not free space on the almost full disk in time");
+            false
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Raises the cluster's format once every manager understands it.
 //!
-//! Until then nothing is proposed that an older version would treat as damage. So a running cluster can be upgraded
+//! Until then, nothing is proposed that an older version could not decode. That allows a running cluster to be upgraded
 //! node by node.
 
 use std::time::Duration;
@@ -10,41 +10,52 @@ use wardroom_state::model::node::Role;
 use wardroom_state::{FORMAT, State};
 
 use crate::context::Context;
+use crate::raft::ProposeError;
 use crate::status_table::StatusTable;
 
 /// Pause after a proposal that was not confirmed.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Checks the managers' statuses while this manager leads, until the format is raised. The format is never lowered.
+/// On the leader: waits until every manager supports the newest format, raises the cluster's format, and returns. The
+/// format is never lowered.
 pub(crate) async fn lead(context: Context) {
-    let mut table = context.managers.subscribe();
+    let mut statuses = context.managers.subscribe();
     while context.replica.read(|state| state.cluster().is_none() || state.format() < FORMAT) {
-        let ready = context.replica.read(|state| is_understood(state, &table.borrow_and_update()));
-        if ready && propose(&context).await.is_ok() {
+        let can_raise = context.replica.read(|state| can_raise_format(state, &statuses.borrow_and_update()));
+        if can_raise && propose(&context).await.is_ok() {
             // Workers have to register again, to send details that the old format could not store.
-            for node in context.replica.read(|state| state.nodes().keys().cloned().collect::<Vec<_>>()) {
-                context.tables.sessions.drop_node(&node);
+            let node_ids: Vec<_> = context.replica.read(|state| state.nodes().keys().cloned().collect());
+            for node_id in &node_ids {
+                context.tables.sessions.drop_node(node_id);
             }
             return;
         }
+
+        // Wait for a new status of a manager, or pause after a failed proposal.
         tokio::select! {
             biased;
-            changed = table.changed(), if !ready => if changed.is_err() { return },
-            () = tokio::time::sleep(PAUSE), if ready => {}
+            changed = statuses.changed(), if !can_raise => if changed.is_err() { return },
+            () = tokio::time::sleep(PAUSE), if can_raise => {}
         }
     }
 }
 
-/// Whether every manager supports the new format. A manager without a status may run any version.
-fn is_understood(state: &State, table: &StatusTable) -> bool {
+/// Whether the cluster exists, and all its current and future managers support the newest format.
+fn can_raise_format(state: &State, table: &StatusTable) -> bool {
     let mut managers = state.nodes().values().filter(|node| node.is_in_raft() || node.desired_role == Role::Manager);
-    let understands =
-        |id: &str| table.statuses().any(|(node, status)| node == id && status.format >= u32::from(FORMAT));
-    state.cluster().is_some() && managers.all(|node| understands(node.id.as_str()))
+    state.cluster().is_some() && managers.all(|node| supports_newest_format(table, node.id.as_str()))
 }
 
-pub(crate) async fn propose(context: &Context) -> Result<(), crate::raft::ProposeError> {
-    context.proposer.propose_as_system(Command::RaiseFormat { format: FORMAT }).await.map(drop)
+/// Whether a manager's status shows that it supports the newest format. A manager without a status may run any version.
+fn supports_newest_format(table: &StatusTable, manager_id: &str) -> bool {
+    table.statuses().any(|(node_id, status)| node_id == manager_id && status.format >= u32::from(FORMAT))
+}
+
+/// Raises the cluster's format to the newest one, without checking whether the other managers support it.
+// RENAME: raise_format
+pub(crate) async fn propose(context: &Context) -> Result<(), ProposeError> {
+    context.proposer.propose_as_system(Command::RaiseFormat { format: FORMAT }).await?;
+    Ok(())
 }
 
 #[cfg(test)]
@@ -79,10 +90,10 @@ mod tests {
             };
             StatusTable { revision: 1, entries, ..StatusTable::default() }
         };
-        assert!(is_understood(&cluster.state, &table(Some(status(FORMAT.into())))));
+        assert!(can_raise_format(&cluster.state, &table(Some(status(FORMAT.into())))));
         for missing in [Some(status(0)), Some(status(4)), Some(StatusEntry::Lost("gone".into())), None] {
-            assert!(!is_understood(&cluster.state, &table(missing)));
+            assert!(!can_raise_format(&cluster.state, &table(missing)));
         }
-        assert!(!is_understood(&State::default(), &table(Some(status(FORMAT.into())))));
+        assert!(!can_raise_format(&State::default(), &table(Some(status(FORMAT.into())))));
     }
 }

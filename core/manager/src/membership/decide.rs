@@ -1,5 +1,5 @@
-//! Compares the wanted managers with Raft's membership, and names the next change. It only computes. A change that is
-//! impossible now is skipped, so that a manager that does not answer does not block the others.
+//! Compares the desired managers with Raft's membership, and decides on the next change. A change that is impossible
+//! now is skipped, so that an unreachable manager does not block the others.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,50 +15,38 @@ use crate::net::Peer;
 use crate::raft::Members;
 use crate::status_table::StatusTable;
 
-/// Most entries that a learner may lack when it gets a vote. It receives them together with the change.
-const CLOSE: u64 = 64;
+/// Maximum number of entries that a learner may be behind when it becomes a voter. It receives them with that change.
+const PROMOTION_LAG_MAX: u64 = 64;
 /// How long a demotion waits for the statuses of the other managers.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// One change.
+/// One step that brings Raft's membership and the state closer together.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Change {
-    /// Finish an interrupted change: two sets of voters are in force.
+    /// Finish an interrupted change of the voters, which has left both the old and the new voters in force.
     Settle,
     /// Record in the state that a node has its new role.
-    SetRole {
-        node: NodeId,
-        role: Role,
-    },
-    /// Mark a manager as ready. A manager without an agent has no worker that could report it.
-    Welcome {
-        node: NodeId,
-    },
-    Readdress {
-        raft_id: u64,
-        peer: Peer,
-    },
-    DropLearner {
-        raft_id: u64,
-    },
-    RemoveVoter {
-        raft_id: u64,
-    },
-    Promote {
-        raft_id: u64,
-    },
-    AddLearner {
-        raft_id: u64,
-        peer: Peer,
-    },
+    SetRole { node: NodeId, role: Role },
+    /// Mark a manager that runs no tasks as ready. Other nodes become ready when their worker connects.
+    Welcome { node: NodeId },
+    /// Give a member the address that the state has for it.
+    Readdress { raft_id: u64, peer: Peer },
+    /// Remove a learner that should not be a manager.
+    DropLearner { raft_id: u64 },
+    /// Remove a voter that should not be a manager.
+    RemoveVoter { raft_id: u64 },
+    /// Make a learner a voter.
+    Promote { raft_id: u64 },
+    /// Add a new manager, at first without a vote.
+    AddLearner { raft_id: u64, peer: Peer },
     /// Transfer the leadership, because this manager has to leave, or its disk is almost full. The next leader removes
     /// a manager that leaves.
     HandOver,
 }
 
 impl Change {
-    /// The name under which failures of a change are counted and delayed: the member, or the kind of change if it
-    /// concerns no member.
+    /// Returns the key under which the failures of this change are counted. It identifies the affected member, or the
+    /// kind of change if no single member is affected.
     pub(crate) fn subject(&self) -> String {
         match self {
             Self::Settle => "settle".to_owned(),
@@ -74,249 +62,314 @@ impl Change {
     }
 }
 
-/// What a leader knows of Raft's membership, without values that change constantly.
+/// What a leader knows of Raft's membership. It omits values that change with every entry, so two views differ only if
+/// a decision might.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct MembershipView {
-    /// Raft id of this manager, which leads.
-    pub(crate) me: u64,
+    /// The Raft id of this manager, which leads.
+    pub(crate) own_raft_id: u64,
     pub(crate) voters: BTreeMap<u64, Peer>,
     pub(crate) learners: BTreeMap<u64, Peer>,
-    pub(crate) joint: bool,
-    /// Learners that have caught up.
-    pub(crate) close: BTreeSet<u64>,
-    /// Node ids of the managers that answer, including this one.
+    /// Whether a change of the voters is unfinished.
+    pub(crate) is_joint: bool,
+    /// The Raft ids of the learners that have almost all entries.
+    pub(crate) caught_up_learners: BTreeSet<u64>,
+    /// The node ids of the reachable managers, including this one.
     pub(crate) reachable: BTreeSet<String>,
-    /// Node ids of the managers whose disk is almost full.
-    pub(crate) full: BTreeSet<String>,
+    /// The node ids of the managers whose disk is almost full.
+    pub(crate) full_disks: BTreeSet<String>,
 }
 
 impl MembershipView {
-    pub(crate) fn new(me: u64, members: Members, reachable: BTreeSet<String>, full: BTreeSet<String>) -> Self {
-        let close = |id: &&u64| members.lag(**id).is_some_and(|lag| lag <= CLOSE);
+    fn new(own_raft_id: u64, members: Members, reachable: BTreeSet<String>, full_disks: BTreeSet<String>) -> Self {
+        let learner_ids = members.learners.keys().copied();
+        let caught_up_learners =
+            learner_ids.filter(|raft_id| members.lag(*raft_id).is_some_and(|lag| lag <= PROMOTION_LAG_MAX)).collect();
         Self {
-            me,
-            close: members.learners.keys().filter(close).copied().collect(),
+            own_raft_id,
             voters: members.voters,
             learners: members.learners,
-            joint: members.joint,
+            is_joint: members.joint,
+            caught_up_learners,
             reachable,
-            full,
+            full_disks,
         }
     }
 
-    fn answers(&self, peer: &Peer) -> bool {
+    /// Compares only Raft's membership in two views, and ignores the condition of the members.
+    pub(crate) fn has_same_members(&self, other: &Self) -> bool {
+        self.voters == other.voters && self.learners == other.learners && self.is_joint == other.is_joint
+    }
+
+    pub(crate) fn is_reachable(&self, peer: &Peer) -> bool {
         self.reachable.contains(&peer.node_id)
     }
 
-    /// Whether more than half of these voters answer.
-    pub(crate) fn has_quorum<'a>(&self, voters: impl Iterator<Item = &'a Peer>) -> bool {
-        self.count(voters).is_quorum()
+    pub(crate) fn has_full_disk(&self, peer: &Peer) -> bool {
+        self.full_disks.contains(&peer.node_id)
     }
 
-    /// How many of these voters answer, and how many there are.
-    pub(crate) fn count<'a>(&self, voters: impl Iterator<Item = &'a Peer>) -> VoterCount {
-        let mut count = VoterCount { reachable: 0, all: 0 };
+    /// Whether more than half of these voters are reachable.
+    fn has_quorum<'a>(&self, voters: impl Iterator<Item = &'a Peer>) -> bool {
+        self.count_reachable(voters).is_quorum()
+    }
+
+    fn count_reachable<'a>(&self, voters: impl Iterator<Item = &'a Peer>) -> VoterCount {
+        let mut count = VoterCount { reachable: 0, total: 0 };
         for peer in voters {
-            count.reachable += usize::from(self.answers(peer));
-            count.all += 1;
+            count.total += 1;
+            if self.is_reachable(peer) {
+                count.reachable += 1;
+            }
         }
         count
     }
 
-    /// All voters except one.
-    pub(crate) fn others(&self, raft_id: u64) -> impl Iterator<Item = &Peer> {
+    fn voters_except(&self, raft_id: u64) -> impl Iterator<Item = &Peer> {
         self.voters.iter().filter(move |(id, _)| **id != raft_id).map(|(_, peer)| peer)
     }
 
+    /// Returns the voter or learner with this Raft id.
     fn member(&self, raft_id: u64) -> Option<&Peer> {
-        self.voters.get(&raft_id).or_else(|| self.learners.get(&raft_id))
+        match self.voters.get(&raft_id) {
+            Some(voter) => Some(voter),
+            None => self.learners.get(&raft_id),
+        }
     }
 }
 
-/// Returns the next change; `None` if there is nothing to do. `waiting`: subjects whose last change failed recently.
-pub(crate) fn decide(state: &State, view: &MembershipView, waiting: &BTreeSet<String>) -> Option<Change> {
-    let comparison = Comparison::of(state, view)?;
-    let steps: [&dyn Fn() -> Vec<Change>; 9] = [
-        &|| {
-            if view.joint { vec![Change::Settle] } else { Vec::new() }
-        },
-        &|| comparison.roles(),
-        &|| comparison.arrivals(),
-        &|| comparison.addresses(),
-        &|| comparison.learners_to_drop(),
-        &|| comparison.voters_to_remove(),
-        &|| comparison.learners_to_promote(),
-        &|| comparison.newcomers(),
-        &|| comparison.hand_over(),
+/// Returns the next change, or `None` if there is nothing to do now. It skips changes whose [`Change::subject`] is in
+/// `delayed_subjects`, because they have failed recently.
+pub(crate) fn decide(state: &State, view: &MembershipView, delayed_subjects: &BTreeSet<String>) -> Option<Change> {
+    let comparison = Comparison::new(state, view)?;
+    if view.is_joint {
+        // No other change is possible until the interrupted one is finished.
+        let is_delayed = delayed_subjects.contains(&Change::Settle.subject());
+        return if is_delayed { None } else { Some(Change::Settle) };
+    }
+
+    let rules_by_priority = [
+        Comparison::roles_to_record,
+        Comparison::managers_to_mark_ready,
+        Comparison::addresses_to_update,
+        Comparison::learners_to_drop,
+        Comparison::voters_to_remove,
+        Comparison::learners_to_promote,
+        Comparison::learners_to_add,
     ];
-    for step in steps {
-        let free = |change: &Change| !waiting.contains(&change.subject());
-        if let Some(change) = step().into_iter().find(free) {
-            return Some(change);
+    for rule in rules_by_priority {
+        for change in rule(&comparison) {
+            if !delayed_subjects.contains(&change.subject()) {
+                return Some(change);
+            }
         }
-        if view.joint {
-            // No other change is possible until this one is finished.
-            return None;
-        }
+    }
+
+    if comparison.should_hand_over() && !delayed_subjects.contains(&Change::HandOver.subject()) {
+        return Some(Change::HandOver);
     }
     None
 }
 
 #[derive(Clone, Copy)]
-pub(crate) struct VoterCount {
+struct VoterCount {
     reachable: usize,
-    all: usize,
+    total: usize,
 }
 
 impl VoterCount {
     fn is_quorum(self) -> bool {
-        self.reachable > self.all / 2
+        self.reachable > self.total / 2
     }
 }
 
-/// The actual members beside the wanted ones.
+/// Compares Raft's actual members with the managers that the state asks for.
 struct Comparison<'a> {
     state: &'a State,
     view: &'a MembershipView,
     /// The nodes that should be managers, by Raft id.
-    wanted: BTreeMap<u64, &'a Node>,
+    desired_managers: BTreeMap<u64, &'a Node>,
 }
 
 impl<'a> Comparison<'a> {
     /// Returns `None` if the state does not list this leader. That happens just after a cluster was initialized or
     /// restored, until the change that adds the leader is applied.
-    fn of(state: &'a State, view: &'a MembershipView) -> Option<Self> {
-        state.cluster()?;
-        state.managers().find(|node| node.raft_id == view.me)?;
-        let wanted = state.managers().filter(|node| node.desired_role == Role::Manager);
-        Some(Self { state, view, wanted: wanted.map(|node| (node.raft_id, node)).collect() })
+    fn new(state: &'a State, view: &'a MembershipView) -> Option<Self> {
+        if state.cluster().is_none() || !state.managers().any(|node| node.raft_id == view.own_raft_id) {
+            return None;
+        }
+        let desired_managers = state
+            .managers()
+            .filter(|node| node.desired_role == Role::Manager)
+            .map(|node| (node.raft_id, node))
+            .collect();
+        Some(Self { state, view, desired_managers })
     }
 
-    fn is_wanted(&self, raft_id: u64, peer: &Peer) -> bool {
-        let node = self.wanted.get(&raft_id);
-        node.is_some_and(|node| node.id.as_str() == peer.node_id)
+    /// Whether the state says that this member should be a manager with this Raft id.
+    fn is_desired(&self, raft_id: u64, peer: &Peer) -> bool {
+        self.desired_managers.get(&raft_id).is_some_and(|node| node.id.as_str() == peer.node_id)
     }
 
-    /// Nodes that have their new role already, while the state still has the old one.
-    fn roles(&self) -> Vec<Change> {
-        let set = |node: &Node| Change::SetRole { node: node.id.clone(), role: node.desired_role };
-        let arrived = |node: &&Node| match node.desired_role {
-            Role::Manager => self.view.voters.contains_key(&node.raft_id),
-            Role::Worker => self.view.member(node.raft_id).is_none(),
-        };
-        // Includes a worker whose promotion was cancelled, because it may still have been added to Raft.
-        let changing = |node: &&Node| (node.role, node.desired_role) != (Role::Manager, Role::Manager);
-        self.state.managers().filter(changing).filter(arrived).map(set).collect()
+    /// Finds the nodes whose promotion or demotion is complete in Raft, but not recorded in the state yet.
+    fn roles_to_record(&self) -> Vec<Change> {
+        let mut changes = Vec::new();
+        for node in self.state.managers() {
+            let must_record = match node.desired_role {
+                Role::Manager => node.role != Role::Manager && self.view.voters.contains_key(&node.raft_id),
+                // This includes a worker whose promotion was cancelled, because it may have been added to Raft anyway.
+                Role::Worker => self.view.member(node.raft_id).is_none(),
+            };
+            if must_record {
+                changes.push(Change::SetRole { node: node.id.clone(), role: node.desired_role });
+            }
+        }
+        changes
     }
 
-    fn arrivals(&self) -> Vec<Change> {
-        let arrived = self.wanted.iter().filter(|(raft_id, node)| {
-            !node.runs_tasks && node.state == NodeState::Unknown && self.view.voters.contains_key(raft_id)
-        });
-        arrived.map(|(_, node)| Change::Welcome { node: node.id.clone() }).collect()
+    /// Finds the voters whose state is still unknown, because they have no worker that could report it.
+    fn managers_to_mark_ready(&self) -> Vec<Change> {
+        let mut changes = Vec::new();
+        for (raft_id, node) in &self.desired_managers {
+            if !node.runs_tasks && node.state == NodeState::Unknown && self.view.voters.contains_key(raft_id) {
+                changes.push(Change::Welcome { node: node.id.clone() });
+            }
+        }
+        changes
     }
 
-    fn addresses(&self) -> Vec<Change> {
-        let moved = self.wanted.iter().filter_map(|(raft_id, node)| {
-            let known = self.view.member(*raft_id)?;
-            let moved = known.node_id == node.id.as_str() && known.address != node.address && !node.address.is_empty();
-            moved.then(|| Change::Readdress { raft_id: *raft_id, peer: peer(node) })
-        });
-        moved.collect()
+    /// Finds the members for which the state has another address than Raft.
+    fn addresses_to_update(&self) -> Vec<Change> {
+        let mut changes = Vec::new();
+        for (&raft_id, node) in &self.desired_managers {
+            let Some(member) = self.view.member(raft_id) else { continue };
+            let has_new_address = !node.address.is_empty() && node.address != member.address;
+            if member.node_id == node.id.as_str() && has_new_address {
+                changes.push(Change::Readdress { raft_id, peer: to_peer(node) });
+            }
+        }
+        changes
     }
 
+    /// Finds the learners that should not be managers.
     fn learners_to_drop(&self) -> Vec<Change> {
-        let learners = self.view.learners.iter();
-        let unwanted = learners.filter(|(raft_id, peer)| !self.is_wanted(**raft_id, peer));
-        unwanted.map(|(raft_id, _)| Change::DropLearner { raft_id: *raft_id }).collect()
+        let mut changes = Vec::new();
+        for (&raft_id, peer) in &self.view.learners {
+            if !self.is_desired(raft_id, peer) {
+                changes.push(Change::DropLearner { raft_id });
+            }
+        }
+        changes
     }
 
-    /// Unwanted voters whose removal leaves a quorum. The leader itself is not removed but transfers the leadership.
+    /// Finds the voters that should not be managers, and whose removal leaves a reachable quorum. The leader does not
+    /// remove itself, but hands over the leadership first.
     fn voters_to_remove(&self) -> Vec<Change> {
         let view = self.view;
-        let unwanted = view.voters.iter().filter(|(raft_id, peer)| {
-            **raft_id != view.me && !self.is_wanted(**raft_id, peer) && view.has_quorum(view.others(**raft_id))
-        });
-        unwanted.map(|(raft_id, _)| Change::RemoveVoter { raft_id: *raft_id }).collect()
+        let mut changes = Vec::new();
+        for (&raft_id, peer) in &view.voters {
+            let should_leave = raft_id != view.own_raft_id && !self.is_desired(raft_id, peer);
+            if should_leave && view.has_quorum(view.voters_except(raft_id)) {
+                changes.push(Change::RemoveVoter { raft_id });
+            }
+        }
+        changes
     }
 
+    /// Finds the learners that are ready to vote, and with which the voters would still have a reachable quorum.
     fn learners_to_promote(&self) -> Vec<Change> {
         let view = self.view;
-        let ready = view.learners.iter().filter(|(raft_id, peer)| {
-            self.is_wanted(**raft_id, peer)
-                && view.close.contains(raft_id)
-                && view.answers(peer)
-                && view.has_quorum(view.voters.values().chain([*peer]))
-        });
-        ready.map(|(raft_id, _)| Change::Promote { raft_id: *raft_id }).collect()
+        let mut changes = Vec::new();
+        for (&raft_id, peer) in &view.learners {
+            let is_ready = view.caught_up_learners.contains(&raft_id) && view.is_reachable(peer);
+            let future_voters = view.voters.values().chain([peer]);
+            if self.is_desired(raft_id, peer) && is_ready && view.has_quorum(future_voters) {
+                changes.push(Change::Promote { raft_id });
+            }
+        }
+        changes
     }
 
-    fn newcomers(&self) -> Vec<Change> {
-        let absent = self
-            .wanted
-            .iter()
-            .filter(|(raft_id, node)| self.view.member(**raft_id).is_none() && !node.address.is_empty());
-        absent.map(|(raft_id, node)| Change::AddLearner { raft_id: *raft_id, peer: peer(node) }).collect()
+    /// Finds the desired managers that are not members of Raft yet, and have reported their address.
+    fn learners_to_add(&self) -> Vec<Change> {
+        let mut changes = Vec::new();
+        for (&raft_id, node) in &self.desired_managers {
+            if self.view.member(raft_id).is_none() && !node.address.is_empty() {
+                changes.push(Change::AddLearner { raft_id, peer: to_peer(node) });
+            }
+        }
+        changes
     }
 
-    fn hand_over(&self) -> Vec<Change> {
+    /// Whether this leader is leaving or has a full disk, and another voter can take over.
+    fn should_hand_over(&self) -> bool {
         let view = self.view;
-        let Some(me) = view.voters.get(&view.me) else { return Vec::new() };
-        let goes = !self.is_wanted(view.me, me);
-        let is_full = view.full.contains(&me.node_id) && !is_planted("membership.full-leader-stays");
-        let can_lead = |(raft_id, peer): (&u64, &Peer)| {
-            *raft_id != view.me
-                && self.is_wanted(*raft_id, peer)
-                && view.answers(peer)
-                && (goes || !view.full.contains(&peer.node_id))
-        };
-        if (goes || is_full) && view.voters.iter().any(can_lead) { vec![Change::HandOver] } else { Vec::new() }
+        let Some(own_peer) = view.voters.get(&view.own_raft_id) else { return false };
+        let is_leaving = !self.is_desired(view.own_raft_id, own_peer);
+        let is_disk_full = view.has_full_disk(own_peer) && !is_planted("membership.full-leader-stays");
+        if !is_leaving && !is_disk_full {
+            return false;
+        }
+
+        view.voters.iter().any(|(&raft_id, peer)| {
+            let can_lead = raft_id != view.own_raft_id && self.is_desired(raft_id, peer) && view.is_reachable(peer);
+            // A successor with a full disk is of use only if this leader has to leave.
+            can_lead && (is_leaving || !view.has_full_disk(peer))
+        })
     }
 }
 
-fn peer(node: &Node) -> Peer {
+fn to_peer(node: &Node) -> Peer {
     Peer { address: node.address.clone(), node_id: node.id.to_string() }
 }
 
-/// Without that manager, too few voters would answer.
+/// Reports that too few voters would be reachable after the removal of a manager.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct QuorumRisk {
-    /// Remaining managers that answer.
+    /// The number of remaining voters that are reachable.
+    // RENAME: reachable
     pub(crate) left: usize,
-    /// Remaining managers.
+    /// The number of remaining voters.
+    // RENAME: total
     pub(crate) of: usize,
 }
 
-/// Node ids of the managers that answer, including this one.
-pub(crate) fn reachable(me: &str, table: &StatusTable) -> BTreeSet<String> {
-    table.statuses().map(|(node, _)| node).chain([me]).map(str::to_owned).collect()
+/// Returns the node ids of the reachable managers, including this one.
+fn reachable_managers(own_node_id: &str, table: &StatusTable) -> BTreeSet<String> {
+    table.statuses().map(|(node_id, _)| node_id).chain([own_node_id]).map(str::to_owned).collect()
 }
 
-/// Raft's membership as this manager sees it now.
+/// Returns Raft's membership as this manager sees it now.
 pub(crate) fn membership_view(context: &Context) -> MembershipView {
-    let full = context.managers.full().into_keys().collect();
-    let reachable = reachable(&context.config.node_id, &context.managers.subscribe().borrow());
-    MembershipView::new(context.config.raft_id, context.consensus.members(), reachable, full)
+    let full_disks = context.managers.full().into_keys().collect();
+    let reachable = reachable_managers(&context.config.node_id, &context.managers.subscribe().borrow());
+    MembershipView::new(context.config.raft_id, context.consensus.members(), reachable, full_disks)
 }
 
-/// Whether the cluster would keep a quorum without that manager. Removing a manager without a vote is always safe. A
-/// manager that has just started has not heard the others yet, so it waits a moment for them.
+/// Checks that the cluster would keep a reachable quorum without `node`. Before it reports a risk, it waits a moment
+/// for more statuses, because a manager that has just started has not heard from the others yet.
+// RENAME: check_quorum_without
 pub(crate) async fn quorum_without(context: &Context, node: &NodeId) -> Result<(), QuorumRisk> {
     let mut statuses = context.managers.subscribe();
     let deadline = Instant::now() + STATUS_TIMEOUT;
     loop {
-        let outcome = without(&membership_view(context), node);
-        if outcome.is_ok() || !matches!(timeout_at(deadline, statuses.changed()).await, Ok(Ok(()))) {
-            return outcome;
+        let Err(risk) = check_removal(&membership_view(context), node) else {
+            return Ok(());
+        };
+        let has_new_status = matches!(timeout_at(deadline, statuses.changed()).await, Ok(Ok(())));
+        if !has_new_status {
+            return Err(risk);
         }
     }
 }
 
-fn without(view: &MembershipView, node: &NodeId) -> Result<(), QuorumRisk> {
-    let voter = view.voters.iter().find(|(_, peer)| peer.node_id == node.as_str());
-    let Some((raft_id, _)) = voter else { return Ok(()) };
-    let count = view.count(view.others(*raft_id));
-    if count.is_quorum() { Ok(()) } else { Err(QuorumRisk { left: count.reachable, of: count.all }) }
+/// Checks that more than half of the other voters are reachable. Removing a node without a vote is always safe.
+fn check_removal(view: &MembershipView, node: &NodeId) -> Result<(), QuorumRisk> {
+    let Some((raft_id, _)) = view.voters.iter().find(|(_, peer)| peer.node_id == node.as_str()) else {
+        return Ok(());
+    };
+    let count = view.count_reachable(view.voters_except(*raft_id));
+    if count.is_quorum() { Ok(()) } else { Err(QuorumRisk { left: count.reachable, of: count.total }) }
 }
 
 #[cfg(test)]
@@ -328,7 +381,7 @@ mod quorum_tests {
     fn view(voters: &[&str], reachable: &[&str]) -> MembershipView {
         let peer = |name: &&str| Peer { address: String::new(), node_id: (*name).to_owned() };
         MembershipView {
-            me: 1,
+            own_raft_id: 1,
             voters: (1..).zip(voters.iter().map(peer)).collect(),
             reachable: reachable.iter().map(|name| (*name).to_owned()).collect(),
             ..MembershipView::default()
@@ -336,7 +389,7 @@ mod quorum_tests {
     }
 
     fn risk(voters: &[&str], reachable: &[&str], node: &str) -> Option<(usize, usize)> {
-        let risk = without(&view(voters, reachable), &NodeId::new(node)).err();
+        let risk = check_removal(&view(voters, reachable), &NodeId::new(node)).err();
         risk.map(|risk| (risk.left, risk.of))
     }
 
@@ -356,6 +409,6 @@ mod quorum_tests {
         let mut table = StatusTable::default();
         table.entries.insert("b".into(), (1, StatusEntry::Status(std::sync::Arc::default())));
         table.entries.insert("c".into(), (2, StatusEntry::Lost("gone".into())));
-        assert_eq!(reachable("a", &table), ["a", "b"].map(str::to_owned).into());
+        assert_eq!(reachable_managers("a", &table), ["a", "b"].map(str::to_owned).into());
     }
 }

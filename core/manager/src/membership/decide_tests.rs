@@ -13,177 +13,181 @@ fn peer(name: &str) -> Peer {
     Peer { address: format!("{name}:1"), node_id: name.to_owned() }
 }
 
-/// Managers 1 to `voters` vote and answer; `m1` leads.
+/// Managers 1 to `voters` vote and are reachable; `m1` leads.
 fn view(voters: u64) -> MembershipView {
     let voters: Vec<u64> = (1..=voters).collect();
     MembershipView {
-        me: 1,
+        own_raft_id: 1,
         voters: voters.iter().map(|n| (*n, peer(&format!("m{n}")))).collect(),
         reachable: voters.iter().map(|n| format!("m{n}")).collect(),
         ..MembershipView::default()
     }
 }
 
-fn next(cluster: &TestCluster, view: &MembershipView) -> Option<Change> {
+fn next_change(cluster: &TestCluster, view: &MembershipView) -> Option<Change> {
     decide(&cluster.state, view, &BTreeSet::new())
 }
 
-fn desire(cluster: &mut TestCluster, node: &str, role: Role, raft_id: u64) {
+fn set_desired_role(cluster: &mut TestCluster, node: &str, role: Role, raft_id: u64) {
     cluster.apply(Command::SetDesiredRole { node: node_id(node), role, raft_id });
 }
 
-fn address(cluster: &mut TestCluster, node: &str, address: &str) {
+fn set_address(cluster: &mut TestCluster, node: &str, address: &str) {
     cluster.apply(Command::SetNodeAddress { node: node_id(node), address: address.into() });
 }
 
 #[test]
 fn a_membership_that_matches_the_state_is_not_changed() {
-    assert_eq!(next(&TestCluster::with_managers(3), &view(3)), None);
+    assert_eq!(next_change(&TestCluster::with_managers(3), &view(3)), None);
 }
 
 #[test]
 fn a_promoted_worker_becomes_a_learner_then_a_voter_then_a_manager() {
     let mut cluster = TestCluster::with_managers(3);
-    let mut seen = view(3);
-    desire(&mut cluster, "w1", Role::Manager, 9);
-    assert_eq!(next(&cluster, &seen), None, "the node has not reported its address");
-    address(&mut cluster, "w1", "w1:1");
+    let mut members = view(3);
+    set_desired_role(&mut cluster, "w1", Role::Manager, 9);
+    assert_eq!(next_change(&cluster, &members), None, "the node has not reported its address");
+    set_address(&mut cluster, "w1", "w1:1");
     let learn = Change::AddLearner { raft_id: 9, peer: peer("w1") };
-    assert_eq!(next(&cluster, &seen), Some(learn));
+    assert_eq!(next_change(&cluster, &members), Some(learn));
 
-    seen.learners.insert(9, peer("w1"));
-    seen.reachable.insert("w1".into());
-    assert_eq!(next(&cluster, &seen), None, "the learner has not caught up");
-    seen.close.insert(9);
-    assert_eq!(next(&cluster, &seen), Some(Change::Promote { raft_id: 9 }));
+    members.learners.insert(9, peer("w1"));
+    members.reachable.insert("w1".into());
+    assert_eq!(next_change(&cluster, &members), None, "the learner has not caught up");
+    members.caught_up_learners.insert(9);
+    assert_eq!(next_change(&cluster, &members), Some(Change::Promote { raft_id: 9 }));
 
-    seen.learners.clear();
-    seen.voters.insert(9, peer("w1"));
+    members.learners.clear();
+    members.voters.insert(9, peer("w1"));
     let role = Change::SetRole { node: node_id("w1"), role: Role::Manager };
-    assert_eq!(next(&cluster, &seen), Some(role));
+    assert_eq!(next_change(&cluster, &members), Some(role));
 }
 
 #[test]
 fn a_cancelled_promotion_ends_once_raft_has_removed_the_node() {
     let mut cluster = TestCluster::with_managers(3);
-    desire(&mut cluster, "w1", Role::Manager, 9);
-    desire(&mut cluster, "w1", Role::Worker, 0);
-    let mut seen = view(3);
-    seen.voters.insert(9, peer("w1"));
-    assert_eq!(next(&cluster, &seen), Some(Change::RemoveVoter { raft_id: 9 }));
-    seen.voters.remove(&9);
-    seen.learners.insert(9, peer("w1"));
-    assert_eq!(next(&cluster, &seen), Some(Change::DropLearner { raft_id: 9 }));
-    seen.learners.clear();
+    set_desired_role(&mut cluster, "w1", Role::Manager, 9);
+    set_desired_role(&mut cluster, "w1", Role::Worker, 0);
+    let mut members = view(3);
+    members.voters.insert(9, peer("w1"));
+    assert_eq!(next_change(&cluster, &members), Some(Change::RemoveVoter { raft_id: 9 }));
+    members.voters.remove(&9);
+    members.learners.insert(9, peer("w1"));
+    assert_eq!(next_change(&cluster, &members), Some(Change::DropLearner { raft_id: 9 }));
+    members.learners.clear();
     let role = Change::SetRole { node: node_id("w1"), role: Role::Worker };
-    assert_eq!(next(&cluster, &seen), Some(role));
+    assert_eq!(next_change(&cluster, &members), Some(role));
     cluster.apply(Command::SetRole { node: node_id("w1"), role: Role::Worker, certificate: None });
-    assert_eq!(next(&cluster, &seen), None);
+    assert_eq!(next_change(&cluster, &members), None);
 }
 
 #[test]
 fn a_learner_that_does_not_answer_gets_no_vote_and_blocks_no_change() {
     let mut cluster = TestCluster::with_managers(3);
-    desire(&mut cluster, "w1", Role::Manager, 9);
-    desire(&mut cluster, "m3", Role::Worker, 0);
-    let mut seen = view(3);
-    seen.learners.insert(9, peer("w1"));
-    seen.close.insert(9);
-    assert_eq!(next(&cluster, &seen), Some(Change::RemoveVoter { raft_id: 3 }));
-    seen.voters.remove(&3);
+    set_desired_role(&mut cluster, "w1", Role::Manager, 9);
+    set_desired_role(&mut cluster, "m3", Role::Worker, 0);
+    let mut members = view(3);
+    members.learners.insert(9, peer("w1"));
+    members.caught_up_learners.insert(9);
+    assert_eq!(next_change(&cluster, &members), Some(Change::RemoveVoter { raft_id: 3 }));
+    members.voters.remove(&3);
     let role = Change::SetRole { node: node_id("m3"), role: Role::Worker };
-    assert_eq!(next(&cluster, &seen), Some(role));
+    assert_eq!(next_change(&cluster, &members), Some(role));
 }
 
 #[test]
 fn a_demoted_manager_is_removed_only_if_a_quorum_remains() {
     let mut cluster = TestCluster::with_managers(3);
-    desire(&mut cluster, "m2", Role::Worker, 0);
-    let mut seen = view(3);
-    assert_eq!(next(&cluster, &seen), Some(Change::RemoveVoter { raft_id: 2 }));
-    seen.reachable.remove("m3");
-    assert_eq!(next(&cluster, &seen), None, "m1 alone is not a quorum of two");
-    seen.reachable.insert("m3".into());
-    seen.reachable.remove("m2");
-    assert_eq!(next(&cluster, &seen), Some(Change::RemoveVoter { raft_id: 2 }), "the lost manager may be removed");
+    set_desired_role(&mut cluster, "m2", Role::Worker, 0);
+    let mut members = view(3);
+    assert_eq!(next_change(&cluster, &members), Some(Change::RemoveVoter { raft_id: 2 }));
+    members.reachable.remove("m3");
+    assert_eq!(next_change(&cluster, &members), None, "m1 alone is not a quorum of two");
+    members.reachable.insert("m3".into());
+    members.reachable.remove("m2");
+    assert_eq!(
+        next_change(&cluster, &members),
+        Some(Change::RemoveVoter { raft_id: 2 }),
+        "the lost manager may be removed"
+    );
 }
 
 #[test]
 fn a_member_without_a_node_in_the_state_is_removed() {
     let cluster = TestCluster::with_managers(3);
-    let mut seen = view(3);
-    seen.voters.insert(77, peer("gone"));
-    assert_eq!(next(&cluster, &seen), Some(Change::RemoveVoter { raft_id: 77 }));
-    let mut seen = view(3);
-    seen.learners.insert(77, peer("gone"));
-    assert_eq!(next(&cluster, &seen), Some(Change::DropLearner { raft_id: 77 }));
+    let mut members = view(3);
+    members.voters.insert(77, peer("gone"));
+    assert_eq!(next_change(&cluster, &members), Some(Change::RemoveVoter { raft_id: 77 }));
+    let mut members = view(3);
+    members.learners.insert(77, peer("gone"));
+    assert_eq!(next_change(&cluster, &members), Some(Change::DropLearner { raft_id: 77 }));
 }
 
 #[test]
 fn a_learner_that_would_cost_the_quorum_gets_no_vote_yet() {
     let mut cluster = TestCluster::with_managers(2);
-    desire(&mut cluster, "w1", Role::Manager, 9);
-    address(&mut cluster, "w1", "w1:1");
-    let mut seen = view(2);
-    seen.learners.insert(9, peer("w1"));
-    seen.close.insert(9);
-    seen.reachable = ["m1".to_owned(), "w1".to_owned()].into();
-    assert_eq!(next(&cluster, &seen), Some(Change::Promote { raft_id: 9 }), "two of three answer");
-    seen.reachable.remove("w1");
-    assert_eq!(next(&cluster, &seen), None);
+    set_desired_role(&mut cluster, "w1", Role::Manager, 9);
+    set_address(&mut cluster, "w1", "w1:1");
+    let mut members = view(2);
+    members.learners.insert(9, peer("w1"));
+    members.caught_up_learners.insert(9);
+    members.reachable = ["m1".to_owned(), "w1".to_owned()].into();
+    assert_eq!(next_change(&cluster, &members), Some(Change::Promote { raft_id: 9 }), "two of three answer");
+    members.reachable.remove("w1");
+    assert_eq!(next_change(&cluster, &members), None);
 }
 
 #[test]
 fn a_leaving_leader_transfers_the_leadership_first() {
     let mut cluster = TestCluster::with_managers(3);
-    desire(&mut cluster, "m1", Role::Worker, 0);
-    let mut seen = view(3);
-    assert_eq!(next(&cluster, &seen), Some(Change::HandOver));
-    seen.reachable = ["m1".to_owned()].into();
-    assert_eq!(next(&cluster, &seen), None, "no other manager could take over");
+    set_desired_role(&mut cluster, "m1", Role::Worker, 0);
+    let mut members = view(3);
+    assert_eq!(next_change(&cluster, &members), Some(Change::HandOver));
+    members.reachable = ["m1".to_owned()].into();
+    assert_eq!(next_change(&cluster, &members), None, "no other manager could take over");
     // The next leader removes the old one.
-    let seen = MembershipView { me: 2, ..view(3) };
-    assert_eq!(next(&cluster, &seen), Some(Change::RemoveVoter { raft_id: 1 }));
+    let members = MembershipView { own_raft_id: 2, ..view(3) };
+    assert_eq!(next_change(&cluster, &members), Some(Change::RemoveVoter { raft_id: 1 }));
 }
 
 #[test]
 fn a_leader_with_a_full_disk_hands_over_to_a_manager_with_room() {
     let cluster = TestCluster::with_managers(3);
-    let mut seen = view(3);
-    seen.full = ["m1".to_owned()].into();
-    assert_eq!(next(&cluster, &seen), Some(Change::HandOver));
-    seen.full.insert("m2".into());
-    assert_eq!(next(&cluster, &seen), Some(Change::HandOver), "m3 has room");
-    seen.full.insert("m3".into());
-    assert_eq!(next(&cluster, &seen), None, "no manager has room");
-    seen.full = ["m2".to_owned()].into();
-    assert_eq!(next(&cluster, &seen), None, "only a follower is full");
+    let mut members = view(3);
+    members.full_disks = ["m1".to_owned()].into();
+    assert_eq!(next_change(&cluster, &members), Some(Change::HandOver));
+    members.full_disks.insert("m2".into());
+    assert_eq!(next_change(&cluster, &members), Some(Change::HandOver), "m3 has room");
+    members.full_disks.insert("m3".into());
+    assert_eq!(next_change(&cluster, &members), None, "no manager has room");
+    members.full_disks = ["m2".to_owned()].into();
+    assert_eq!(next_change(&cluster, &members), None, "only a follower is full");
 }
 
 #[test]
 fn a_new_address_of_a_manager_is_recorded_in_the_membership() {
     let mut cluster = TestCluster::with_managers(3);
-    address(&mut cluster, "m2", "elsewhere:7");
+    set_address(&mut cluster, "m2", "elsewhere:7");
     let moved = Peer { address: "elsewhere:7".into(), node_id: "m2".into() };
     let change = Change::Readdress { raft_id: 2, peer: moved };
-    assert_eq!(next(&cluster, &view(3)), Some(change));
+    assert_eq!(next_change(&cluster, &view(3)), Some(change));
 }
 
 #[test]
 fn an_interrupted_change_is_finished_before_any_other() {
     let mut cluster = TestCluster::with_managers(3);
-    desire(&mut cluster, "m2", Role::Worker, 0);
-    let seen = MembershipView { joint: true, ..view(3) };
-    assert_eq!(next(&cluster, &seen), Some(Change::Settle));
+    set_desired_role(&mut cluster, "m2", Role::Worker, 0);
+    let members = MembershipView { is_joint: true, ..view(3) };
+    assert_eq!(next_change(&cluster, &members), Some(Change::Settle));
     let waiting = [Change::Settle.subject()].into();
-    assert_eq!(decide(&cluster.state, &seen, &waiting), None);
+    assert_eq!(decide(&cluster.state, &members, &waiting), None);
 }
 
 #[test]
 fn a_change_that_failed_recently_is_skipped() {
     let mut cluster = TestCluster::with_managers(4);
-    desire(&mut cluster, "m2", Role::Worker, 0);
-    desire(&mut cluster, "m3", Role::Worker, 0);
+    set_desired_role(&mut cluster, "m2", Role::Worker, 0);
+    set_desired_role(&mut cluster, "m3", Role::Worker, 0);
     let waiting = ["2".to_owned()].into();
     let change = decide(&cluster.state, &view(4), &waiting);
     assert_eq!(change, Some(Change::RemoveVoter { raft_id: 3 }));
@@ -194,17 +198,17 @@ fn a_manager_without_an_agent_is_ready_once_it_votes() {
     let mut cluster = TestCluster::with_managers(2);
     cluster.node_state("m2", NodeState::Unknown);
     let welcome = Change::Welcome { node: node_id("m2") };
-    assert_eq!(next(&cluster, &view(2)), Some(welcome));
+    assert_eq!(next_change(&cluster, &view(2)), Some(welcome));
     cluster.node_state("w1", NodeState::Unknown);
     cluster.node_state("m2", NodeState::Ready);
-    assert_eq!(next(&cluster, &view(2)), None, "a worker reports its state itself");
+    assert_eq!(next_change(&cluster, &view(2)), None, "a worker reports its state itself");
 }
 
 #[test]
 fn a_leader_that_is_not_in_the_state_changes_nothing() {
     let cluster = TestCluster::with_managers(3);
-    let mut seen = view(1);
-    seen.me = 50;
-    seen.voters = [(50, peer("restored"))].into();
-    assert_eq!(next(&cluster, &seen), None);
+    let mut members = view(1);
+    members.own_raft_id = 50;
+    members.voters = [(50, peer("restored"))].into();
+    assert_eq!(next_change(&cluster, &members), None);
 }

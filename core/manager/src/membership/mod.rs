@@ -1,8 +1,8 @@
 //! Keeps Raft's membership in line with the state, one change at a time. A new manager receives all entries before it
 //! votes, and a leaving manager loses its vote before its role.
 //!
-//! The loop runs on the leader only. It starts when a change is applied, when a manager reports a new status, and when
-//! a learner catches up. A failed change is retried with growing pauses, and does not block the others.
+//! The loop runs on the leader only. It wakes when a change is applied, when a manager reports a new status, and when a
+//! learner catches up. A failed change is retried with growing pauses, and does not block the others.
 
 mod decide;
 #[cfg(test)]
@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use decide::{Change, MembershipView, decide, membership_view};
 use tokio::sync::broadcast::Receiver;
+use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 use tonic::Status;
 use wardroom_api::{Backoff, channel, v1};
@@ -29,6 +30,7 @@ use crate::net::Peer;
 use crate::net::channel_pool::Lane;
 use crate::raft::{ChangeMembersError, Changes, MemberChange, ProposeError, StopReason};
 use crate::replica::{Applied, next_change};
+use crate::status_table::StatusTable;
 
 pub(crate) use decide::{QuorumRisk, quorum_without};
 pub(crate) use step_down::{StepDownError, step_down};
@@ -63,64 +65,72 @@ enum ChangeError {
     Stopped(#[from] StopReason),
 }
 
-/// Runs for one term. Returns only if the replica is gone; the caller drops the future when the term ends.
+/// Changes Raft's membership, one step at a time, whenever it differs from the state. The caller drops the future when
+/// this manager no longer leads. It returns only if the manager stops.
 pub(crate) async fn lead(context: Context) {
     let context = &context;
-    let mut wakes = WakeEvents::new(context);
+    let mut wake_events = WakeEvents::new(context);
     let mut retries = Retries::default();
     loop {
-        let seen = membership_view(context);
+        let view = membership_view(context);
         let now = Instant::now();
-        let waiting = retries.waiting(now);
-        let held = is_held(context);
-        let decided = context.replica.read(|state| decide(state, &seen, &waiting));
-        let Some(change) = decided.filter(|_| !held) else {
-            if !wakes.next(context, &seen, retries.next(now)).await {
-                return;
+        let delayed_subjects = retries.delayed_subjects(now);
+        let is_blocked = is_blocked_by_new_cluster(context);
+        let change = match context.replica.read(|state| decide(state, &view, &delayed_subjects)) {
+            Some(change) if !is_blocked => change,
+            _ => {
+                if !wake_events.wait(context, &view, retries.next_retry(now)).await {
+                    return;
+                }
+                continue;
             }
-            continue;
         };
+
         if let Err(reason) = check_possible(context, &change).await {
-            tracing::info!(?change, %reason, "cannot change the membership yet; retrying");
-            retries.failed(change.subject(), Instant::now());
+            schedule_retry(&mut retries, &change, &reason);
             continue;
         }
-        // The state may have changed meanwhile: a forced new cluster may have removed the manager that answered.
-        let seen = membership_view(context);
-        if context.replica.read(|state| decide(state, &seen, &waiting)).as_ref() != Some(&change) {
+        // Decide again, because the state may have changed during the check. For example, a forced new cluster may have
+        // removed the manager that was about to be added.
+        let view = membership_view(context);
+        let latest_change = context.replica.read(|state| decide(state, &view, &delayed_subjects));
+        if latest_change.as_ref() != Some(&change) {
             continue;
         }
-        match carry_out(context, &change, &seen).await {
+
+        match carry_out(context, &change, &view).await {
             Ok(()) => {
                 tracing::info!(?change, "changed the membership");
-                retries.succeeded(&change.subject());
+                retries.note_success(&change.subject());
             }
-            Err(reason) => {
-                tracing::info!(?change, %reason, "cannot change the membership yet; retrying");
-                retries.failed(change.subject(), Instant::now());
-            }
+            Err(reason) => schedule_retry(&mut retries, &change, &reason),
         }
     }
 }
 
-/// Whether changes must wait. After a forced new cluster no manager may join before the state has removed the old
-/// managers.
-fn is_held(context: &Context) -> bool {
+fn schedule_retry(retries: &mut Retries, change: &Change, reason: &ChangeError) {
+    tracing::info!(?change, %reason, "cannot change the membership yet; retrying");
+    retries.note_failure(change.subject(), Instant::now());
+}
+
+/// Whether changes must wait because a new cluster was forced, and the state still lists the old managers. They would
+/// be added again otherwise. Once the state no longer lists them, this removes the marker of the new cluster.
+fn is_blocked_by_new_cluster(context: &Context) -> bool {
     if !context.new_cluster_marker.is_set() {
         return false;
     }
-    let me = context.config.node_id.as_str();
-    let others = context.replica.read(|state| state.managers().any(|node| node.id.as_str() != me));
-    if !others {
+    let own_node_id = context.config.node_id.as_str();
+    let has_old_managers = context.replica.read(|state| state.managers().any(|node| node.id.as_str() != own_node_id));
+    if !has_old_managers {
         context.new_cluster_marker.remove();
     }
-    others
+    has_old_managers
 }
 
 /// The events after which the loop decides again.
 struct WakeEvents {
     applied: Receiver<Arc<Applied>>,
-    managers: tokio::sync::watch::Receiver<crate::status_table::StatusTable>,
+    statuses: watch::Receiver<StatusTable>,
     raft: Changes,
 }
 
@@ -128,75 +138,86 @@ impl WakeEvents {
     fn new(context: &Context) -> Self {
         Self {
             applied: context.replica.subscribe(),
-            managers: context.managers.subscribe(),
+            statuses: context.managers.subscribe(),
             raft: context.consensus.changes(),
         }
     }
 
-    /// Waits until the decision may differ from the last one. Returns `false` if the manager stops.
-    async fn next(&mut self, context: &Context, seen: &MembershipView, again: Option<Instant>) -> bool {
-        let concerns = |key: &ObjectKey| matches!(key, ObjectKey::Node(_));
+    /// Waits until a node changes in the state, the membership differs from `last_view`, or it is time for a retry.
+    /// Returns `false` if the manager stops.
+    async fn wait(&mut self, context: &Context, last_view: &MembershipView, retry_at: Option<Instant>) -> bool {
+        // The progress of the log matters only while a learner is catching up.
+        let has_learners = !last_view.learners.is_empty();
         loop {
-            tokio::select! {
+            let is_running = tokio::select! {
                 biased;
-                open = next_change(&mut self.applied, |applied| applied.touches(concerns)) => return open,
-                changed = self.managers.changed() => match changed {
-                    Ok(()) if membership_view(context) != *seen => return true,
-                    Ok(()) => {}
-                    Err(_) => return false,
-                },
-                // Only learners have to catch up with the entries.
-                moved = self.raft.next_of(!seen.learners.is_empty()) => match moved {
-                    Ok(()) if membership_view(context) != *seen => return true,
-                    Ok(()) => {}
-                    Err(_) => return false,
-                },
-                () = tokio::time::sleep_until(again.unwrap_or_else(Instant::now)), if again.is_some() => return true,
+                is_running = next_change(&mut self.applied, changes_a_node) => return is_running,
+                changed = self.statuses.changed() => changed.is_ok(),
+                changed = self.raft.next_of(has_learners) => changed.is_ok(),
+                () = tokio::time::sleep_until(retry_at.unwrap_or_else(Instant::now)), if retry_at.is_some() => {
+                    return true;
+                }
+            };
+            if !is_running {
+                return false;
+            }
+            if membership_view(context) != *last_view {
+                return true;
             }
         }
     }
 }
 
-/// Checks whether a change can be made at all, if that needs a connection.
+fn changes_a_node(applied: &Applied) -> bool {
+    applied.touches(|key| matches!(key, ObjectKey::Node(_)))
+}
+
+/// Before a manager is added as a learner, checks that it is reachable and free to join. Other changes need no check.
 async fn check_possible(context: &Context, change: &Change) -> Result<(), ChangeError> {
     let Change::AddLearner { raft_id, peer } = change else {
         return Ok(());
     };
-    let answered = timeout(PROBE_TIMEOUT, probe(context, *raft_id, peer)).await;
-    answered.unwrap_or_else(|_elapsed| Err(ChangeError::NoAnswer { address: peer.address.clone() }))
+    match timeout(PROBE_TIMEOUT, probe_new_manager(context, *raft_id, peer)).await {
+        Ok(result) => result,
+        Err(_elapsed) => Err(ChangeError::NoAnswer { address: peer.address.clone() }),
+    }
 }
 
-async fn carry_out(context: &Context, change: &Change, seen: &MembershipView) -> Result<(), ChangeError> {
+/// Makes one change, which was decided on the basis of `view`.
+async fn carry_out(context: &Context, change: &Change, view: &MembershipView) -> Result<(), ChangeError> {
     match change {
         Change::HandOver => {
-            let handed = step_down(context, None).await?;
+            let handover = step_down(context, None).await?;
             tracing::info!(
-                leader = %handed.leader.node_id,
+                leader = %handover.leader.node_id,
                 "transferred leadership, because this manager is leaving or its disk is almost full"
             );
             Ok(())
         }
         Change::SetRole { node, role } => {
-            let command = context.replica.read(|state| set_role(state, node, *role));
+            let command = context.replica.read(|state| set_role_command(state, node, *role));
             propose(context, command).await
         }
         Change::Welcome { node } => {
             let command = Command::SetNodeState { node: node.clone(), state: NodeState::Ready, message: String::new() };
             propose(context, command).await
         }
-        _ => change_members(context, change, seen).await,
+        _ => change_raft_members(context, change, view).await,
     }
 }
 
+/// Returns the command that records a node's new role.
+///
 /// A demotion clears the node's address, which its next promotion needs. A node that was demoted before it had a
-/// manager's certificate would not report it again until its certificate is due, so the address is set again at once.
-fn set_role(state: &State, node: &NodeId, role: Role) -> Command {
-    let set_role = Command::SetRole { node: node.clone(), role, certificate: None };
-    let address = state.nodes().get(node).map(|known| known.address.clone()).unwrap_or_default();
+/// manager's certificate would not report its address again until it renews its certificate. So the command sets the
+/// address again.
+fn set_role_command(state: &State, node_id: &NodeId, role: Role) -> Command {
+    let set_role = Command::SetRole { node: node_id.clone(), role, certificate: None };
+    let address = state.nodes().get(node_id).map(|node| node.address.clone()).unwrap_or_default();
     if role == Role::Manager || address.is_empty() || !state.has_format_4() {
         return set_role;
     }
-    Command::All(vec![set_role, Command::SetNodeAddress { node: node.clone(), address }])
+    Command::All(vec![set_role, Command::SetNodeAddress { node: node_id.clone(), address }])
 }
 
 async fn propose(context: &Context, command: Command) -> Result<(), ChangeError> {
@@ -204,48 +225,56 @@ async fn propose(context: &Context, command: Command) -> Result<(), ChangeError>
     Ok(())
 }
 
-/// Checks that a new manager answers, has the identity and Raft id that the state gives it, and follows no other
+/// Checks that a new manager is reachable, has the identity and Raft id that the state gives it, and follows no other
 /// leader. Otherwise adding it could take a member away from another quorum.
-async fn probe(context: &Context, raft_id: u64, peer: &Peer) -> Result<(), ChangeError> {
+async fn probe_new_manager(context: &Context, raft_id: u64, peer: &Peer) -> Result<(), ChangeError> {
     let (connection, attempt) = context.channels.attempt(peer, Lane::Urgent);
     let mut client = channel::peer(connection);
-    let answer = client.follow(v1::FollowRequest {}).await;
+    let response = client.follow(v1::FollowRequest {}).await;
     attempt.answered();
-    let mut feed = answer.map_err(Box::new)?.into_inner();
-    let status = feed.message().await.map_err(Box::new)?;
-    let status = status.ok_or_else(|| ChangeError::NoStatus { address: peer.address.clone() })?;
-    let term = context.leadership.borrow().term;
+    let mut statuses = response.map_err(Box::new)?.into_inner();
+    let Some(status) = statuses.message().await.map_err(Box::new)? else {
+        return Err(ChangeError::NoStatus { address: peer.address.clone() });
+    };
+
+    let own_term = context.leadership.borrow().term;
     let voters = context.consensus.members().voters;
-    let is_voter = |leader: &str| voters.values().any(|voter| voter.node_id == leader);
-    check_is_free(&peer.address, &status, raft_id, term, is_voter)
+    check_may_join(&peer.address, &status, raft_id, own_term, |node_id| {
+        voters.values().any(|voter| voter.node_id == node_id)
+    })
 }
 
-/// Checks that a new manager belongs to no other cluster. It may still name an earlier leader of this cluster that
-/// contacted it and did not add it.
-fn check_is_free(
+/// Checks that a new manager's status has the expected Raft id, and shows no leader of another cluster. The status may
+/// show a leader of this cluster, which contacted the manager earlier and did not finish adding it.
+fn check_may_join(
     address: &str,
     status: &v1::ManagerStatus,
     raft_id: u64,
-    term: u64,
+    own_term: u64,
     is_voter: impl Fn(&str) -> bool,
 ) -> Result<(), ChangeError> {
     let address = address.to_owned();
     if status.raft_id != raft_id {
         return Err(ChangeError::OtherRaftId { address, found: status.raft_id, expected: raft_id });
     }
-    if status.leader.is_empty() || (is_voter(&status.leader) && status.term <= term) {
+    if status.leader.is_empty() {
         return Ok(());
     }
-    Err(ChangeError::OtherLeader { address, leader: status.leader.clone() })
+    let follows_this_cluster = is_voter(&status.leader) && status.term <= own_term;
+    if !follows_this_cluster {
+        return Err(ChangeError::OtherLeader { address, leader: status.leader.clone() });
+    }
+    Ok(())
 }
 
-async fn change_members(context: &Context, change: &Change, seen: &MembershipView) -> Result<(), ChangeError> {
+/// Changes Raft's membership, and waits until the new membership differs from `old_view`.
+async fn change_raft_members(context: &Context, change: &Change, old_view: &MembershipView) -> Result<(), ChangeError> {
     let consensus = &context.consensus;
-    let mut moved = consensus.changes();
-    let changing = async {
+    let mut raft_changes = consensus.changes();
+    let change_and_wait = async {
         let _guard = consensus.membership_lock().await;
-        let change = match change.clone() {
-            // Afterwards only the newest configuration is in force.
+        let member_change = match change.clone() {
+            // Setting the newest voters again ends the old configuration.
             Change::Settle => MemberChange::ReplaceAllVoters(consensus.members().voters.into_keys().collect()),
             Change::Readdress { raft_id, peer } => MemberChange::SetNodes([(raft_id, peer)].into()),
             Change::DropLearner { raft_id } => MemberChange::RemoveNodes([raft_id].into()),
@@ -254,52 +283,49 @@ async fn change_members(context: &Context, change: &Change, seen: &MembershipVie
             Change::AddLearner { raft_id, peer } => MemberChange::AddNodes([(raft_id, peer)].into()),
             Change::SetRole { .. } | Change::Welcome { .. } | Change::HandOver => return Ok(()),
         };
-        consensus.change_members(change).await?;
-        // A change becomes visible a moment later. Until then the loop would decide the same change again.
-        let same = |now: &MembershipView| {
-            (&now.voters, &now.learners, now.joint) == (&seen.voters, &seen.learners, seen.joint)
-        };
-        while same(&membership_view(context)) {
-            moved.next().await?;
+        consensus.change_members(member_change).await?;
+
+        // Raft's metrics show the change a moment later. Until then the loop would decide on the same change again.
+        while membership_view(context).has_same_members(old_view) {
+            raft_changes.next().await?;
         }
         Ok(())
     };
-    let changed = timeout(CHANGE_TIMEOUT, changing).await;
-    changed.unwrap_or(Err(ChangeError::NoQuorum))
+    timeout(CHANGE_TIMEOUT, change_and_wait).await.unwrap_or(Err(ChangeError::NoQuorum))
 }
 
 /// The pauses before a failed change is tried again.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(10));
 
-/// The failed changes, by subject.
+/// When the failed changes may be tried again, by [`Change::subject`].
 #[derive(Debug, Default)]
 pub(crate) struct Retries(BTreeMap<String, Retry>);
 
 #[derive(Debug)]
 struct Retry {
     backoff: Backoff,
-    again: Instant,
+    not_before: Instant,
 }
 
 impl Retries {
-    /// The subjects that must not be tried yet.
-    pub(crate) fn waiting(&self, now: Instant) -> BTreeSet<String> {
-        let early = self.0.iter().filter(|(_, retry)| retry.again > now);
-        early.map(|(subject, _)| subject.clone()).collect()
+    /// Returns the subjects that must not be tried again yet.
+    pub(crate) fn delayed_subjects(&self, now: Instant) -> BTreeSet<String> {
+        self.0.iter().filter(|(_, retry)| retry.not_before > now).map(|(subject, _)| subject.clone()).collect()
     }
 
-    /// When the next subject may be tried again. Subjects whose pause is over do not count, because the loop has
-    /// considered them. Pass the `now` given to [`Self::waiting`], or a pause that ends in between would be missed.
-    pub(crate) fn next(&self, now: Instant) -> Option<Instant> {
-        self.0.values().map(|retry| retry.again).filter(|again| *again > now).min()
+    /// Returns when the next delayed subject may be tried again. Pass the same `now` as to [`Self::delayed_subjects`],
+    /// or a pause that ends between the two calls would be missed.
+    pub(crate) fn next_retry(&self, now: Instant) -> Option<Instant> {
+        self.0.values().map(|retry| retry.not_before).filter(|not_before| *not_before > now).min()
     }
 
-    pub(crate) fn failed(&mut self, subject: String, now: Instant) {
-        let retry = self.0.entry(subject).or_insert(Retry { backoff: BACKOFF, again: now });
-        retry.again = now + retry.backoff.fail();
+    /// Delays the next attempt for `subject`, for longer with each failure in a row.
+    pub(crate) fn note_failure(&mut self, subject: String, now: Instant) {
+        let retry = self.0.entry(subject).or_insert(Retry { backoff: BACKOFF, not_before: now });
+        retry.not_before = now + retry.backoff.fail();
     }
 
-    pub(crate) fn succeeded(&mut self, subject: &str) {
+    pub(crate) fn note_success(&mut self, subject: &str) {
         self.0.remove(subject);
     }
 }
@@ -312,7 +338,7 @@ mod tests {
     fn a_new_manager_may_name_an_earlier_leader_but_not_one_of_another_quorum() {
         let is_free = |raft_id: u64, leader: &str, term: u64| {
             let status = v1::ManagerStatus { raft_id, leader: leader.to_owned(), term, ..v1::ManagerStatus::default() };
-            super::check_is_free("m9:1", &status, 9, 5, |node| ["ada", "bob"].contains(&node))
+            super::check_may_join("m9:1", &status, 9, 5, |node| ["ada", "bob"].contains(&node))
                 .map_err(|error| error.to_string())
         };
         assert_eq!(is_free(9, "", 0), Ok(()));
@@ -334,17 +360,17 @@ mod backoff_tests {
         let mut pauses = Vec::new();
         for _ in 0..8 {
             let now = Instant::now();
-            retries.failed("2".to_owned(), now);
-            assert_eq!(retries.waiting(now), ["2".to_owned()].into());
-            let again = retries.next(now).expect("a failed change is retried");
+            retries.note_failure("2".to_owned(), now);
+            assert_eq!(retries.delayed_subjects(now), ["2".to_owned()].into());
+            let again = retries.next_retry(now).expect("a failed change is retried");
             pauses.push((again - now).as_millis());
             tokio::time::advance(again - now).await;
-            assert_eq!(retries.waiting(Instant::now()), BTreeSet::new());
-            assert_eq!(retries.next(again), None);
+            assert_eq!(retries.delayed_subjects(Instant::now()), BTreeSet::new());
+            assert_eq!(retries.next_retry(again), None);
         }
         assert_eq!(pauses, [250, 500, 1_000, 2_000, 4_000, 8_000, 10_000, 10_000]);
-        retries.succeeded("2");
-        retries.failed("2".to_owned(), Instant::now());
-        assert_eq!(retries.next(Instant::now()), Some(Instant::now() + BACKOFF.pause()));
+        retries.note_success("2");
+        retries.note_failure("2".to_owned(), Instant::now());
+        assert_eq!(retries.next_retry(Instant::now()), Some(Instant::now() + BACKOFF.pause()));
     }
 }

@@ -1,6 +1,6 @@
-//! Hands the leadership to another manager, and holds new changes back meanwhile. The leader waits until its successor
-//! has all entries, holds back new changes, stops its heartbeats, and asks the successor to start an election. The
-//! changes that were held back go to the new leader, so none is refused.
+//! Hands the leadership to another manager. The leader waits until its successor has all entries, holds back new
+//! changes, stops its heartbeats, and asks the successor to start an election. The changes that were held back go to
+//! the new leader, so none is refused.
 //!
 //! A voter refuses its vote for a while after the last heartbeat. The leader receives no heartbeats itself. So in a
 //! cluster of two or three voters, its own vote and the successor's are enough at once. In a larger cluster the leader
@@ -25,10 +25,11 @@ const DEADLINE: Duration = Duration::from_secs(4);
 /// How long the successor may take to confirm that it starts an election.
 const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The new leader, and how long changes were held back.
+/// The result of a successful handover.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Handover {
     pub(crate) leader: Peer,
+    /// How long new changes were held back.
     pub(crate) gap: Duration,
 }
 
@@ -57,38 +58,47 @@ pub(crate) enum StepDownError {
     NotInTime { successor: String },
 }
 
-/// Hands the leadership to the given manager, or to the one that lacks the fewest entries. A manager with an almost
-/// full disk is the last choice.
+/// Hands the leadership to the manager `to`, or to the most suitable one if none is specified.
 pub(crate) async fn step_down(context: &Context, to: Option<NodeId>) -> Result<Handover, StepDownError> {
     let deadline = Instant::now() + DEADLINE;
-    let not_in_time = |successor: &Peer| StepDownError::NotInTime { successor: hostname(context, &successor.node_id) };
     let membership_lock = timeout_at(deadline, context.consensus.membership_lock()).await;
+    // Find the successor even without the lock, because the error for a timeout has to name it.
     let (raft_id, successor) = find_successor(context, to.as_ref())?;
     let Ok(_guard) = membership_lock else {
-        return Err(not_in_time(&successor));
+        return Err(timeout_error(context, &successor));
     };
-    let handing = hand_over(context, raft_id, &successor);
-    timeout_at(deadline, handing).await.unwrap_or_else(|_elapsed| Err(not_in_time(&successor)))
+    let result = timeout_at(deadline, hand_over(context, raft_id, &successor)).await;
+    result.unwrap_or_else(|_elapsed| Err(timeout_error(context, &successor)))
 }
 
-/// Transfers the leadership. If the future is dropped, this manager continues to lead.
+fn timeout_error(context: &Context, successor: &Peer) -> StepDownError {
+    StepDownError::NotInTime { successor: hostname(context, successor) }
+}
+
+/// Transfers the leadership to `successor`, whose Raft id is `raft_id`. If the future is dropped, this manager resumes
+/// its heartbeats and accepts changes again.
 async fn hand_over(context: &Context, raft_id: u64, successor: &Peer) -> Result<Handover, StepDownError> {
     let mut leadership = context.leadership.clone();
     let term = leadership.borrow_and_update().term;
-    // Send most entries before changes are held back.
-    caught_up(context, raft_id).await?;
-    let began = Instant::now();
-    let _held = context.proposer.local.block_proposals().await;
-    let _quiet = context.consensus.silence_leader();
-    caught_up(context, raft_id).await?;
-    tokio::time::sleep(silence_needed(context).await).await;
-    ask(context, successor, term).await?;
-    let led = leadership.wait_for(|known| known.term > term && known.leader.is_some()).await;
-    let leader = led.ok().and_then(|known| known.leader.clone());
-    let leader = leader.ok_or(StepDownError::NotLeader { leader: None })?;
-    Ok(Handover { leader, gap: began.elapsed() })
+    // Let the successor catch up first, so that changes are held back only briefly.
+    wait_until_caught_up(context, raft_id).await?;
+
+    let blocked_since = Instant::now();
+    let _proposals_blocked = context.proposer.local.block_proposals().await;
+    let _heartbeats_stopped = context.consensus.suspend_for_handover();
+    wait_until_caught_up(context, raft_id).await?;
+    tokio::time::sleep(time_until_votes_are_granted(context).await).await;
+    request_election(context, successor, term).await?;
+
+    let new_leader = match leadership.wait_for(|current| current.term > term && current.leader.is_some()).await {
+        Ok(current) => current.leader.clone(),
+        Err(_closed) => None,
+    };
+    let leader = new_leader.ok_or(StepDownError::NotLeader { leader: None })?;
+    Ok(Handover { leader, gap: blocked_since.elapsed() })
 }
 
+/// Returns the Raft id and the address of the manager that should take over. Fails unless this manager leads.
 fn find_successor(context: &Context, to: Option<&NodeId>) -> Result<(u64, Peer), StepDownError> {
     let leadership = context.leadership.borrow().clone();
     if !leadership.mine {
@@ -96,48 +106,64 @@ fn find_successor(context: &Context, to: Option<&NodeId>) -> Result<(u64, Peer),
     }
     let view = membership_view(context);
     let members = context.consensus.members();
-    context.replica.read(|state| choose(state, &view, &members, to))
+    context.replica.read(|state| match to {
+        Some(node_id) => find_requested_successor(state, &view, node_id),
+        None => choose_best_successor(state, &view, &members),
+    })
 }
 
-/// Chooses the successor. It only computes, so that every refusal can be tested.
-fn choose(
+/// Finds the voter that the operator has specified, and checks that it can take over.
+fn find_requested_successor(
+    state: &State,
+    view: &MembershipView,
+    node_id: &NodeId,
+) -> Result<(u64, Peer), StepDownError> {
+    let node_id = node_id.as_str();
+    if view.voters.get(&view.own_raft_id).is_some_and(|own_peer| own_peer.node_id == node_id) {
+        return Err(StepDownError::LeadsAlready(hostname_or_id(state, node_id)));
+    }
+
+    let voter = other_voters(view).find(|(_, peer)| peer.node_id == node_id && stays_manager(state, peer));
+    let Some((raft_id, peer)) = voter else {
+        return Err(StepDownError::NotAManager(hostname_or_id(state, node_id)));
+    };
+    if !view.is_reachable(peer) {
+        return Err(StepDownError::NotReachable(hostname_or_id(state, node_id)));
+    }
+    Ok((raft_id, peer.clone()))
+}
+
+/// Chooses the reachable voter that is missing the fewest entries. A voter with an almost full disk is the last choice.
+fn choose_best_successor(
     state: &State,
     view: &MembershipView,
     members: &Members,
-    to: Option<&NodeId>,
 ) -> Result<(u64, Peer), StepDownError> {
-    let name = |node_id: &str| name_in(state, node_id);
-    let stays = |peer: &Peer| {
-        let node = state.nodes().get(&NodeId::new(peer.node_id.as_str()));
-        node.is_none_or(|node| node.desired_role == Role::Manager)
-    };
-    let answers = |peer: &Peer| view.reachable.contains(&peer.node_id);
-    let others = || view.voters.iter().filter(|(raft_id, _)| **raft_id != view.me);
-    if let Some(to) = to {
-        let me = view.voters.get(&view.me);
-        if me.is_some_and(|me| me.node_id == to.as_str()) {
-            return Err(StepDownError::LeadsAlready(name(to.as_str())));
-        }
-        let named = others().find(|(_, peer)| peer.node_id == to.as_str() && stays(peer));
-        return match named {
-            None => Err(StepDownError::NotAManager(name(to.as_str()))),
-            Some((_, peer)) if !answers(peer) => Err(StepDownError::NotReachable(name(to.as_str()))),
-            Some((raft_id, peer)) => Ok((*raft_id, peer.clone())),
-        };
-    }
-    if others().next().is_none() {
+    if other_voters(view).next().is_none() {
         return Err(StepDownError::OnlyManager);
     }
-    let able = others().filter(|(_, peer)| stays(peer) && answers(peer));
-    let nearest = able.min_by_key(|(raft_id, peer)| {
-        (view.full.contains(&peer.node_id), members.lag(**raft_id).unwrap_or(u64::MAX), **raft_id)
+    let candidates = other_voters(view).filter(|(_, peer)| stays_manager(state, peer) && view.is_reachable(peer));
+    let best = candidates.min_by_key(|(raft_id, peer)| {
+        let lag = members.lag(*raft_id).unwrap_or(u64::MAX);
+        (view.has_full_disk(peer), lag, *raft_id)
     });
-    let (raft_id, peer) = nearest.ok_or(StepDownError::NobodyReachable)?;
-    Ok((*raft_id, peer.clone()))
+    let (raft_id, peer) = best.ok_or(StepDownError::NobodyReachable)?;
+    Ok((raft_id, peer.clone()))
+}
+
+/// Returns all voters except this manager, with their Raft ids.
+fn other_voters(view: &MembershipView) -> impl Iterator<Item = (u64, &Peer)> {
+    view.voters.iter().map(|(raft_id, peer)| (*raft_id, peer)).filter(|(raft_id, _)| *raft_id != view.own_raft_id)
+}
+
+/// Whether a voter stays a manager, which is the case unless the state says that it is being demoted.
+fn stays_manager(state: &State, peer: &Peer) -> bool {
+    let node = state.nodes().get(&NodeId::new(peer.node_id.as_str()));
+    node.is_none_or(|node| node.desired_role == Role::Manager)
 }
 
 /// Waits until a member has every entry of this manager's log.
-async fn caught_up(context: &Context, raft_id: u64) -> Result<(), StepDownError> {
+async fn wait_until_caught_up(context: &Context, raft_id: u64) -> Result<(), StepDownError> {
     let mut changes = context.consensus.changes();
     while context.consensus.members().lag(raft_id) != Some(0) {
         if changes.next().await.is_err() || !context.consensus.leads() {
@@ -147,32 +173,40 @@ async fn caught_up(context: &Context, raft_id: u64) -> Result<(), StepDownError>
     Ok(())
 }
 
-/// How long to wait without heartbeats until enough voters may vote for another manager.
-async fn silence_needed(context: &Context) -> Duration {
+/// Returns how long this leader must send no heartbeats before enough voters are willing to vote for its successor. A
+/// voter refuses for one election timeout after the last heartbeat, which is called its lease.
+async fn time_until_votes_are_granted(context: &Context) -> Duration {
     let timing = context.config.timing;
     let lease = Duration::from_millis(timing.election_max_ms);
-    let own = context.consensus.lease_left(lease).await;
+    let own_lease = context.consensus.remaining_lease(lease).await;
     let members = context.consensus.members();
     if members.voters.len() <= 3 && !members.joint {
-        return own;
+        // The votes of this manager and its successor are a majority.
+        return own_lease;
     }
-    // The last heartbeat may arrive up to one interval late.
-    own.max(lease + Duration::from_millis(timing.heartbeat_ms))
+    // The other voters are needed too, and the last heartbeat may reach them up to one interval late.
+    own_lease.max(lease + Duration::from_millis(timing.heartbeat_ms))
 }
 
-async fn ask(context: &Context, successor: &Peer, term: u64) -> Result<(), StepDownError> {
-    let answer = context.channels.call(successor, Lane::Urgent, v1::ElectRequest { term }, CALL_TIMEOUT).await;
-    answer.map(drop).map_err(|status| StepDownError::Declined {
-        successor: hostname(context, &successor.node_id),
-        reason: status.message().to_owned(),
-    })
+/// Asks `successor` to start an election. `term` is the term in which this manager leads.
+async fn request_election(context: &Context, successor: &Peer, term: u64) -> Result<(), StepDownError> {
+    match context.channels.call(successor, Lane::Urgent, v1::ElectRequest { term }, CALL_TIMEOUT).await {
+        Ok(_) => Ok(()),
+        Err(status) => Err(StepDownError::Declined {
+            successor: hostname(context, successor),
+            reason: status.message().to_owned(),
+        }),
+    }
 }
 
-fn hostname(context: &Context, node_id: &str) -> String {
-    context.replica.read(|state| name_in(state, node_id))
+fn hostname(context: &Context, peer: &Peer) -> String {
+    context.replica.read(|state| hostname_or_id(state, &peer.node_id))
 }
 
-fn name_in(state: &State, node_id: &str) -> String {
-    let node = state.nodes().get(&NodeId::new(node_id));
-    node.map_or_else(|| node_id.to_owned(), |node| node.hostname.clone())
+/// Returns the hostname of a node, or its id if the state does not list it.
+fn hostname_or_id(state: &State, node_id: &str) -> String {
+    match state.nodes().get(&NodeId::new(node_id)) {
+        Some(node) => node.hostname.clone(),
+        None => node_id.to_owned(),
+    }
 }

@@ -1,5 +1,5 @@
-//! Sends log entries and heartbeats to another manager in calls that stay open, because a new call costs more than its
-//! message.
+//! Sends log entries and heartbeats to another manager in long-lived calls, because opening a call costs more than
+//! sending a small message.
 
 use std::mem;
 
@@ -10,58 +10,69 @@ use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 use wardroom_api::{channel, v1};
 
-/// The open calls on one connection. Each carries one message at a time.
+/// The long-lived append calls on one connection. Each call carries one message at a time.
 #[derive(Default)]
-pub(crate) struct AppendCalls(Mutex<Idle>);
+pub(crate) struct AppendCalls(Mutex<IdleCalls>);
 
 #[derive(Default)]
-struct Idle {
-    /// Whether the manager takes several messages in one call. Earlier releases do not.
-    are_kept: bool,
+struct IdleCalls {
+    /// Whether the other manager has said that it accepts several messages in one call. Earlier releases do not.
+    may_keep_open: bool,
     calls: Vec<AppendCall>,
 }
 
 struct AppendCall {
-    messages: mpsc::Sender<v1::AppendRequest>,
-    answers: Streaming<v1::AppendResponse>,
+    sender: mpsc::Sender<v1::AppendRequest>,
+    responses: Streaming<v1::AppendResponse>,
 }
 
 impl AppendCalls {
-    /// Sends a message and returns its answer. If this future is dropped before, its call ends.
+    /// Sends a message in an idle call, or in a new one, and returns the response. Dropping the future ends that call.
     pub(crate) async fn send(
         &self,
         connection: Channel,
         message: v1::AppendRequest,
     ) -> Result<v1::AppendResponse, Status> {
-        let (open, is_kept) = self.take();
-        let (messages, mut answers) = if let Some(call) = open {
-            // There is room, because the last message was answered. If the call has just ended, so have its answers.
-            let _ = call.messages.try_send(message);
-            (Some(call.messages), call.answers)
+        let (idle_call, keep_new_call_open) = self.take_idle_call();
+        let (sender, mut responses) = if let Some(call) = idle_call {
+            // The channel has space, because the previous message was answered. If the call has just ended, reading the
+            // response reports that.
+            let _ = call.sender.try_send(message);
+            (Some(call.sender), call.responses)
         } else {
-            let (messages, sent) = mpsc::channel(1);
-            let _ = messages.try_send(message);
-            // Earlier releases answer only once no message can follow.
-            let messages = is_kept.then_some(messages);
-            let answers = channel::raft(connection).append(ReceiverStream::new(sent)).await?;
-            (messages, answers.into_inner())
+            let (sender, receiver) = mpsc::channel(1);
+            let _ = sender.try_send(message);
+            let sender = if keep_new_call_open {
+                Some(sender)
+            } else {
+                // End the stream of messages, because earlier releases respond only after its end.
+                drop(sender);
+                None
+            };
+            let responses = channel::raft(connection).append(ReceiverStream::new(receiver)).await?;
+            (sender, responses.into_inner())
         };
-        let answer = answers.message().await?;
-        let answer = answer.ok_or_else(|| Status::unavailable("the manager has closed the call"))?;
+        let Some(response) = responses.message().await? else {
+            return Err(Status::unavailable("the manager has closed the call"));
+        };
+
         let mut idle = self.0.lock();
-        idle.are_kept = answer.takes_more;
-        idle.calls.extend(messages.map(|messages| AppendCall { messages, answers }));
-        Ok(answer)
+        idle.may_keep_open = response.takes_more;
+        if let Some(sender) = sender {
+            idle.calls.push(AppendCall { sender, responses });
+        }
+        Ok(response)
     }
 
-    /// Takes an open call, if there is one. Also returns whether a new one may be kept open.
-    fn take(&self) -> (Option<AppendCall>, bool) {
+    /// Takes an idle call, if there is one. Otherwise the second result says whether a new call may be kept open.
+    fn take_idle_call(&self) -> (Option<AppendCall>, bool) {
         let mut idle = self.0.lock();
-        idle.calls.retain(|call| !call.messages.is_closed());
-        let open = idle.calls.pop();
-        // The manager may run an earlier release again, so the next answer has to confirm it.
-        let is_kept = open.is_none() && mem::take(&mut idle.are_kept);
-        (open, is_kept)
+        idle.calls.retain(|call| !call.sender.is_closed());
+        if let Some(call) = idle.calls.pop() {
+            return (Some(call), false);
+        }
+        // Reset the flag until the next response confirms it, because the manager may have been downgraded.
+        (None, mem::take(&mut idle.may_keep_open))
     }
 }
 
@@ -150,7 +161,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_manager_that_runs_an_earlier_release_again_misses_one_message() {
         let (connection, _) = connect(false);
-        let appends = AppendCalls(Mutex::new(Idle { are_kept: true, calls: Vec::new() }));
+        let appends = AppendCalls(Mutex::new(IdleCalls { may_keep_open: true, calls: Vec::new() }));
         let send = || timeout(Duration::from_secs(1), appends.send(connection.clone(), v1::AppendRequest::default()));
         assert!(send().await.is_err());
         send().await.unwrap().unwrap();

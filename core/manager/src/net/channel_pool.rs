@@ -1,8 +1,8 @@
 //! Pools mutual-TLS channels to the other managers, two for each of them.
 //!
-//! Each channel accepts answers only from its own manager. Two lanes for each manager keep a heartbeat from waiting
-//! behind a snapshot. A channel connects with its first call. A lane whose calls keep missing their deadlines is
-//! replaced, because a broken connection can lose data without ever closing.
+//! Each channel accepts answers only from its own manager. The two channels, called lanes, keep a heartbeat from
+//! waiting behind a snapshot. A channel connects with its first call. A lane whose calls keep missing their deadlines
+//! is replaced, because a broken connection can lose data without ever closing.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,9 +23,9 @@ use crate::opaque::Opaque;
 
 /// Number of missed deadlines in a row after which a lane is replaced.
 const MISSED_DEADLINES_MAX: u32 = 3;
-/// After one call that has waited this long for its answer, the lane is replaced at once. A snapshot may be all that is
-/// sent on it, and three of them would take minutes.
-const SILENCE_MAX: Duration = Duration::from_secs(5);
+/// A lane is replaced at once if a single call has gone unanswered for this long. The lane may carry nothing but
+/// snapshots, and it would take minutes for three of those to miss their deadlines.
+const UNANSWERED_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// Which of the connections to a manager carries a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -36,14 +36,14 @@ pub(crate) enum Lane {
     Bulk,
 }
 
-/// Cheap to clone. All clones share the pool.
+/// The channels to the other managers. Cheap to clone; all clones share the pool.
 #[derive(Clone)]
 pub(crate) struct ChannelPool(Opaque<Inner>);
 
 struct Inner {
     net: Arc<dyn Net>,
     tls: NodeTls,
-    pool: Mutex<BTreeMap<LinkKey, Link>>,
+    links: Mutex<BTreeMap<LinkKey, Link>>,
 }
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -52,24 +52,39 @@ struct LinkKey {
     peer: Peer,
 }
 
+impl LinkKey {
+    fn new(peer: &Peer, lane: Lane) -> Self {
+        Self { lane, peer: peer.clone() }
+    }
+}
+
+/// The connection that currently serves one lane to one manager.
 #[derive(Clone)]
 struct Link {
     channel: Channel,
-    missed: Arc<AtomicU32>,
-    appends: Arc<AppendCalls>,
+    /// Number of calls in a row that have missed their deadline.
+    missed_deadlines: Arc<AtomicU32>,
+    append_calls: Arc<AppendCalls>,
 }
 
 impl ChannelPool {
     pub(crate) fn new(net: Arc<dyn Net>, tls: NodeTls) -> Self {
-        Self(Opaque::new(Inner { net, tls, pool: Mutex::default() }))
+        Self(Opaque::new(Inner { net, tls, links: Mutex::default() }))
     }
 
     /// Returns a channel on which only `peer` can answer, and a guard that counts missed deadlines on it.
+    // RENAME: start_attempt
     pub(crate) fn attempt(&self, peer: &Peer, lane: Lane) -> (Channel, CallAttempt) {
         let link = self.link(peer, lane);
         let channel = link.channel.clone();
-        let began = Instant::now();
-        (channel, CallAttempt { channels: self.clone(), key: key(peer, lane), link, began, answered: false })
+        let attempt = CallAttempt {
+            channels: self.clone(),
+            key: LinkKey::new(peer, lane),
+            link,
+            started_at: Instant::now(),
+            is_answered: false,
+        };
+        (channel, attempt)
     }
 
     /// Makes one call. A missed deadline counts against the lane.
@@ -83,7 +98,7 @@ impl ChannelPool {
         self.send(peer, lane, channel::request(message, time_limit), time_limit).await
     }
 
-    /// Like [`Self::call`], for a request that has its metadata.
+    /// Like [`Self::call`], but takes a complete request, so that the caller can set its metadata.
     pub(crate) async fn send<M: Method>(
         &self,
         peer: &Peer,
@@ -92,7 +107,7 @@ impl ChannelPool {
         time_limit: Duration,
     ) -> Result<M::Answer, Status> {
         let (connection, attempt) = self.attempt(peer, lane);
-        attempt.within(time_limit, channel::call(connection, request)).await.map(Response::into_inner)
+        attempt.wait_for_answer(time_limit, channel::call(connection, request)).await.map(Response::into_inner)
     }
 
     /// Sends a message with log entries, or a heartbeat.
@@ -104,16 +119,18 @@ impl ChannelPool {
         time_limit: Duration,
     ) -> Result<v1::AppendResponse, Status> {
         let (connection, attempt) = self.attempt(peer, lane);
-        let appends = Arc::clone(&attempt.link.appends);
-        attempt.within(time_limit, appends.send(connection, message)).await
+        let append_calls = Arc::clone(&attempt.link.append_calls);
+        attempt.wait_for_answer(time_limit, append_calls.send(connection, message)).await
     }
 
+    /// Returns the pooled link for a lane, and creates it if there is none.
     fn link(&self, peer: &Peer, lane: Lane) -> Link {
-        let mut pool = self.0.pool.lock();
-        pool.entry(key(peer, lane)).or_insert_with(|| self.open(peer)).clone()
+        let mut links = self.0.links.lock();
+        links.entry(LinkKey::new(peer, lane)).or_insert_with(|| self.new_link(peer)).clone()
     }
 
-    fn open(&self, peer: &Peer) -> Link {
+    /// Creates a link that connects to `peer` with its first call, and again whenever the connection was closed.
+    fn new_link(&self, peer: &Peer) -> Link {
         let net = Arc::clone(&self.0.net);
         let tls = self.0.tls.clone();
         let peer = peer.clone();
@@ -126,64 +143,67 @@ impl ChannelPool {
                 tls.connect(stream, ExpectPeer::Node(peer.node_id)).await
             }
         });
-        Link { channel, missed: Arc::default(), appends: Arc::default() }
+        Link { channel, missed_deadlines: Arc::default(), append_calls: Arc::default() }
     }
 }
 
-/// Whether the deadline passed without an answer. If tonic's own timer is first, the code is `Cancelled`.
+/// Whether a call failed because its deadline passed. If tonic's own timer fires first, the code is `Cancelled`.
+// RENAME: is_timeout
 pub(crate) fn is_late(status: &Status) -> bool {
     matches!(status.code(), Code::DeadlineExceeded | Code::Cancelled)
 }
 
-fn key(peer: &Peer, lane: Lane) -> LinkKey {
-    LinkKey { lane, peer: peer.clone() }
-}
-
-/// One call under way. Counts as a missed deadline if it is dropped without [`CallAttempt::answered`].
+/// A call in progress. It counts as a missed deadline if it is dropped before it was marked as answered.
 pub(crate) struct CallAttempt {
     channels: ChannelPool,
     key: LinkKey,
     link: Link,
-    began: Instant,
-    answered: bool,
+    started_at: Instant,
+    is_answered: bool,
 }
 
 impl CallAttempt {
-    /// Waits for the answer, at most for `time_limit`.
-    async fn within<T>(
+    /// Waits for the result of `call`, at most for `time_limit`, and records whether it arrived in time.
+    async fn wait_for_answer<T>(
         self,
         time_limit: Duration,
-        calling: impl Future<Output = Result<T, Status>>,
+        call: impl Future<Output = Result<T, Status>>,
     ) -> Result<T, Status> {
-        let answer = tokio::time::timeout(time_limit, calling).await;
-        let answer =
-            answer.unwrap_or_else(|_elapsed| Err(Status::deadline_exceeded("the manager did not respond in time")));
-        if !answer.as_ref().is_err_and(is_late) {
+        let Ok(result) = tokio::time::timeout(time_limit, call).await else {
+            return Err(Status::deadline_exceeded("the manager did not respond in time"));
+        };
+        if !result.as_ref().is_err_and(is_late) {
             self.answered();
         }
-        answer
+        result
     }
 
-    /// Records that an answer arrived. An error counts too, because the connection works then or is known to be closed.
+    /// Records that an answer arrived. An error counts too, because it shows that the connection either works or is
+    /// known to be closed.
+    // RENAME: mark_answered
     pub(crate) fn answered(mut self) {
-        self.link.missed.store(0, Ordering::Relaxed);
-        self.answered = true;
+        self.link.missed_deadlines.store(0, Ordering::Relaxed);
+        self.is_answered = true;
     }
 }
 
+/// Counts an unanswered call against its link, and removes the link from the pool if it seems to be broken.
 impl Drop for CallAttempt {
     fn drop(&mut self) {
-        if self.answered {
+        if self.is_answered {
             return;
         }
-        let missed = self.link.missed.fetch_add(1, Ordering::Relaxed) + 1;
-        if missed < MISSED_DEADLINES_MAX && self.began.elapsed() < SILENCE_MAX {
+        let missed_deadlines = self.link.missed_deadlines.fetch_add(1, Ordering::Relaxed) + 1;
+        if missed_deadlines < MISSED_DEADLINES_MAX && self.started_at.elapsed() < UNANSWERED_TIME_MAX {
             return;
         }
-        let mut pool = self.channels.0.pool.lock();
-        // Remove only the lane on which the deadline was missed. A newer lane under the same key has its own count.
-        if pool.get(&self.key).is_some_and(|link| Arc::ptr_eq(&link.missed, &self.link.missed)) {
-            pool.remove(&self.key);
+
+        let mut links = self.channels.0.links.lock();
+        // The pool may already have replaced this link. Keep the new one, which has its own counter.
+        if let Some(pooled_link) = links.get(&self.key)
+            && Arc::ptr_eq(&pooled_link.missed_deadlines, &self.link.missed_deadlines)
+        {
+            links.remove(&self.key);
         }
     }
 }
@@ -217,7 +237,7 @@ pub(crate) mod tests {
 
     /// The counter of a lane, which differs for each new connection.
     fn count_of(channels: &ChannelPool, lane: Lane) -> Arc<AtomicU32> {
-        channels.link(&peer(), lane).missed
+        channels.link(&peer(), lane).missed_deadlines
     }
 
     #[tokio::test]
@@ -238,7 +258,7 @@ pub(crate) mod tests {
         let channels = channels();
         let bulk = count_of(&channels, Lane::Bulk);
         let (_, snapshot) = channels.attempt(&peer(), Lane::Bulk);
-        tokio::time::advance(SILENCE_MAX).await;
+        tokio::time::advance(UNANSWERED_TIME_MAX).await;
         drop(snapshot);
         assert!(!Arc::ptr_eq(&bulk, &count_of(&channels, Lane::Bulk)));
     }
@@ -257,12 +277,12 @@ pub(crate) mod tests {
     #[tokio::test]
     async fn a_missed_deadline_on_an_old_connection_does_not_affect_the_new_one() {
         let channels = channels();
-        let late = channels.attempt(&peer(), Lane::Urgent).1;
+        let old_attempt = channels.attempt(&peer(), Lane::Urgent).1;
         for _ in 0..MISSED_DEADLINES_MAX {
             drop(channels.attempt(&peer(), Lane::Urgent));
         }
         let replacement = count_of(&channels, Lane::Urgent);
-        drop(late);
+        drop(old_attempt);
         assert!(Arc::ptr_eq(&replacement, &count_of(&channels, Lane::Urgent)));
     }
 }

@@ -1,4 +1,4 @@
-//! Tracks open TLS connections by certificate, so that they can be closed when a holder is removed.
+//! Tracks open TLS connections by certificate, so that they can be closed when their node or operator is removed.
 //!
 //! Callers without a valid certificate get few connections, and each of them only for a short time.
 
@@ -11,133 +11,153 @@ use tokio_util::sync::CancellationToken;
 
 /// Maximum number of open connections without a valid certificate.
 const UNAUTHENTICATED_MAX: usize = 64;
-/// Maximum duration of such a connection. A node needs only one call to join.
+/// Maximum duration of a connection without a valid certificate. A node needs only one call to join.
 pub(crate) const UNAUTHENTICATED_LIFETIME: Duration = Duration::from_secs(30);
 
-/// Cheap to clone. All clones share one table.
+/// The open connections on the TLS port. Cheap to clone; all clones share one table.
 #[derive(Clone, Default)]
 pub(crate) struct Connections(Arc<Mutex<Table>>);
 
 #[derive(Default)]
 struct Table {
-    next: u64,
-    /// By number, oldest first.
+    next_id: u64,
+    /// The connections by id. Ids increase, so the oldest connection comes first.
     open: BTreeMap<u64, Connection>,
 }
 
 struct Connection {
-    holder: Holder,
-    cut: CancellationToken,
+    client: Client,
+    /// Cancelling this token closes the connection.
+    close: CancellationToken,
 }
 
-enum Holder {
-    /// The subject of a valid certificate. For a manager's, also whether the state listed the holder as a manager when
-    /// the connection was accepted.
-    Subject(String, Option<bool>),
-    /// The host of a caller without a valid certificate.
-    Stranger(String),
+enum Client {
+    /// A caller with a valid certificate.
+    Authenticated {
+        subject: String,
+        /// Whether the caller counted as a manager when it connected. `None` unless it has a manager's certificate.
+        accepted_as_manager: Option<bool>,
+    },
+    Unauthenticated {
+        host: String,
+    },
 }
 
 impl Connections {
-    /// Registers an open connection until the ticket is dropped.
-    pub(crate) fn open(&self, subject: &str, as_manager: Option<bool>) -> Ticket {
-        self.register(Holder::Subject(subject.to_owned(), as_manager), None)
+    /// Registers a connection with a valid certificate. `accepted_as_manager` is set only for a manager's certificate,
+    /// and says whether its holder still counts as a manager.
+    pub(crate) fn register(&self, subject: &str, accepted_as_manager: Option<bool>) -> Registration {
+        self.insert(Client::Authenticated { subject: subject.to_owned(), accepted_as_manager }, None)
     }
 
-    /// Registers a connection without a valid certificate. If the table is full, closes the oldest one of the host that
-    /// has the most.
-    pub(crate) fn stranger(&self, host: &str) -> Ticket {
-        self.0.lock().evict();
-        self.register(Holder::Stranger(host.to_owned()), Some(UNAUTHENTICATED_LIFETIME))
+    /// Registers a connection without a valid certificate. If there are too many of those, another one is closed.
+    pub(crate) fn register_unauthenticated(&self, host: &str) -> Registration {
+        self.0.lock().evict_if_full();
+        self.insert(Client::Unauthenticated { host: host.to_owned() }, Some(UNAUTHENTICATED_LIFETIME))
     }
 
-    fn register(&self, holder: Holder, until: Option<Duration>) -> Ticket {
+    fn insert(&self, client: Client, time_limit: Option<Duration>) -> Registration {
         let mut table = self.0.lock();
-        let cut = CancellationToken::new();
-        let number = table.next;
-        table.next += 1;
-        let is_stranger = matches!(holder, Holder::Stranger(_));
-        table.open.insert(number, Connection { holder, cut: cut.clone() });
-        Ticket { connections: self.clone(), number, is_stranger, cut, until }
+        let close = CancellationToken::new();
+        let id = table.next_id;
+        table.next_id += 1;
+        let is_authenticated = matches!(client, Client::Authenticated { .. });
+        table.open.insert(id, Connection { client, close: close.clone() });
+        Registration { connections: self.clone(), id, is_authenticated, close, time_limit }
     }
 
-    pub(crate) fn cut(&self, subject: &str) {
-        self.cut_if(|id, _| id == subject);
-    }
-
-    /// Closes connections with a manager's certificate whose holder has been promoted or demoted since. The holder
-    /// reconnects and is identified by its current role.
-    pub(crate) fn review(&self, is_manager: impl Fn(&str) -> bool) {
-        self.cut_if(|id, as_manager| as_manager.is_some_and(|taken| taken != is_manager(id)));
-    }
-
-    fn cut_if(&self, is_affected: impl Fn(&str, Option<bool>) -> bool) {
+    /// Closes all connections of a node or operator.
+    pub(crate) fn close_all_of(&self, removed_subject: &str) {
         for connection in self.0.lock().open.values() {
-            if matches!(&connection.holder, Holder::Subject(id, as_manager) if is_affected(id, *as_manager)) {
-                connection.cut.cancel();
+            if let Client::Authenticated { subject, .. } = &connection.client
+                && subject == removed_subject
+            {
+                connection.close.cancel();
+            }
+        }
+    }
+
+    /// Closes connections with a manager's certificate whose holder has been promoted or demoted since it connected.
+    /// The holder reconnects and is identified by its current role.
+    pub(crate) fn close_if_role_changed(&self, is_manager: impl Fn(&str) -> bool) {
+        for connection in self.0.lock().open.values() {
+            if let Client::Authenticated { subject, accepted_as_manager: Some(was_manager) } = &connection.client
+                && *was_manager != is_manager(subject)
+            {
+                connection.close.cancel();
             }
         }
     }
 }
 
 impl Table {
-    fn evict(&mut self) {
-        let mut by_host: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
-        for (number, connection) in &self.open {
-            if let Holder::Stranger(host) = &connection.holder {
-                by_host.entry(host).or_default().push(*number);
+    /// If the limit of unauthenticated connections is reached, closes the oldest one of the host that has the most.
+    fn evict_if_full(&mut self) {
+        let mut ids_by_host: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
+        for (id, connection) in &self.open {
+            if let Client::Unauthenticated { host } = &connection.client {
+                ids_by_host.entry(host).or_default().push(*id);
             }
         }
-        if by_host.values().map(Vec::len).sum::<usize>() < UNAUTHENTICATED_MAX {
+        let unauthenticated_count: usize = ids_by_host.values().map(Vec::len).sum();
+        if unauthenticated_count < UNAUTHENTICATED_MAX {
             return;
         }
-        let oldest = by_host.values().max_by_key(|numbers| numbers.len()).map(|numbers| numbers[0]);
-        if let Some(connection) = oldest.and_then(|number| self.open.remove(&number)) {
-            connection.cut.cancel();
+
+        let Some(ids_of_busiest_host) = ids_by_host.values().max_by_key(|ids| ids.len()) else {
+            return;
+        };
+        let oldest_id = ids_of_busiest_host[0];
+        if let Some(connection) = self.open.remove(&oldest_id) {
+            connection.close.cancel();
         }
     }
 }
 
-/// The registration of one open connection. Dropped with the connection.
-pub(crate) struct Ticket {
+/// Keeps one connection in [`Connections`] until it is dropped.
+pub(crate) struct Registration {
     connections: Connections,
-    number: u64,
-    is_stranger: bool,
-    cut: CancellationToken,
-    /// Maximum duration of the connection. `None` means no limit while its holder is a member.
-    until: Option<Duration>,
+    id: u64,
+    is_authenticated: bool,
+    close: CancellationToken,
+    /// Maximum duration of the connection. With `None`, it stays open for as long as its client is in the cluster.
+    time_limit: Option<Duration>,
 }
 
-impl Ticket {
-    /// Limits the connection to `time` from now on. An earlier limit stays.
-    pub(crate) fn for_at_most(mut self, time: Duration) -> Self {
-        self.until = Some(self.until.map_or(time, |until| until.min(time)));
+impl Registration {
+    /// Limits the duration of the connection, unless it already has a shorter limit.
+    pub(crate) fn with_time_limit(mut self, limit: Duration) -> Self {
+        let existing_limit = self.time_limit.unwrap_or(Duration::MAX);
+        self.time_limit = Some(existing_limit.min(limit));
         self
     }
 
-    /// Returns when the connection must close, with the reason. The registration lasts until then, or until the future
-    /// is dropped.
-    pub(crate) async fn ended(self) -> &'static str {
-        let (cut, over) = if self.is_stranger {
+    /// Waits until the connection must close, and returns the reason. The registration lasts until then, or until the
+    /// future is dropped.
+    pub(crate) async fn wait_for_close(self) -> &'static str {
+        let (eviction_reason, timeout_reason) = if self.is_authenticated {
+            ("the client's role or membership has changed", "the client's certificate has expired")
+        } else {
             (
                 "too many connections without a valid certificate, most of them from this host",
                 "the time limit for connections without a valid certificate has passed",
             )
-        } else {
-            ("the client's role or membership has changed", "the client's certificate has expired")
         };
-        match self.until {
-            Some(time) if tokio::time::timeout(time, self.cut.cancelled()).await.is_err() => return over,
-            Some(_) => {}
-            None => self.cut.cancelled().await,
+
+        let Some(time_limit) = self.time_limit else {
+            self.close.cancelled().await;
+            return eviction_reason;
+        };
+        match tokio::time::timeout(time_limit, self.close.cancelled()).await {
+            Ok(()) => eviction_reason,
+            Err(_elapsed) => timeout_reason,
         }
-        cut
     }
 }
 
-impl Drop for Ticket {
+impl Drop for Registration {
     fn drop(&mut self) {
-        self.connections.0.lock().open.remove(&self.number);
+        self.connections.0.lock().open.remove(&self.id);
     }
 }
 
@@ -149,18 +169,18 @@ mod tests {
 
     use super::*;
 
-    fn is_cut(ticket: &Ticket) -> bool {
-        ticket.cut.is_cancelled()
+    fn is_closed(registration: &Registration) -> bool {
+        registration.close.is_cancelled()
     }
 
     #[tokio::test]
     async fn cut_closes_all_connections_of_one_subject_and_no_others() {
         let connections = Connections::default();
-        let one = connections.open("w1", None);
-        let two = connections.open("w1", None);
-        let other = connections.open("w2", None);
-        connections.cut("w1");
-        assert_eq!([&one, &two, &other].map(is_cut), [true, true, false]);
+        let one = connections.register("w1", None);
+        let two = connections.register("w1", None);
+        let other = connections.register("w2", None);
+        connections.close_all_of("w1");
+        assert_eq!([&one, &two, &other].map(is_closed), [true, true, false]);
         drop((one, two, other));
         assert!(connections.0.lock().open.is_empty());
     }
@@ -168,42 +188,43 @@ mod tests {
     #[tokio::test]
     async fn review_closes_only_managers_whose_role_has_changed() {
         let connections = Connections::default();
-        let manager = connections.open("m1", Some(true));
-        let demoted = connections.open("m2", Some(true));
-        let promoted = connections.open("m3", Some(false));
-        let worker = connections.open("m2", None);
-        connections.review(|subject| subject != "m2");
-        let found = [&manager, &demoted, &promoted, &worker].map(is_cut);
-        assert_eq!(found, [false, true, true, false]);
+        let manager = connections.register("m1", Some(true));
+        let demoted = connections.register("m2", Some(true));
+        let promoted = connections.register("m3", Some(false));
+        let worker = connections.register("m2", None);
+        connections.close_if_role_changed(|subject| subject != "m2");
+        let closed = [&manager, &demoted, &promoted, &worker].map(is_closed);
+        assert_eq!(closed, [false, true, true, false]);
     }
 
     #[tokio::test(start_paused = true)]
     async fn connections_without_a_certificate_are_closed_after_a_time_limit() {
         let connections = Connections::default();
         let before = tokio::time::Instant::now();
-        connections.stranger("10.0.0.7").ended().await;
+        connections.register_unauthenticated("10.0.0.7").wait_for_close().await;
         assert_eq!(before.elapsed(), UNAUTHENTICATED_LIFETIME);
-        let node = Box::pin(connections.open("w1", None).ended());
+        let node = Box::pin(connections.register("w1", None).wait_for_close());
         assert!(tokio::time::timeout(UNAUTHENTICATED_LIFETIME * 2, node).await.is_err(), "a node has no time limit");
-        let cut = connections.open("w1", None);
-        connections.cut("w1");
-        assert!(cut.ended().now_or_never().is_some());
-        let operator = connections.open("o1", None).for_at_most(UNAUTHENTICATED_LIFETIME * 3);
+        let cut = connections.register("w1", None);
+        connections.close_all_of("w1");
+        assert!(cut.wait_for_close().now_or_never().is_some());
+        let operator = connections.register("o1", None).with_time_limit(UNAUTHENTICATED_LIFETIME * 3);
         let before = tokio::time::Instant::now();
-        operator.ended().await;
+        operator.wait_for_close().await;
         assert_eq!(before.elapsed(), UNAUTHENTICATED_LIFETIME * 3, "closed when the certificate expires");
     }
 
     #[tokio::test]
     async fn a_full_table_closes_the_oldest_connection_of_the_busiest_host() {
         let connections = Connections::default();
-        let honest = connections.stranger("10.0.0.8");
-        let many: Vec<Ticket> = (1..UNAUTHENTICATED_MAX).map(|_| connections.stranger("10.0.0.7")).collect();
-        assert!(many.iter().all(|ticket| !is_cut(ticket)));
-        let late = connections.stranger("10.0.0.9");
-        assert!(is_cut(&many[0]) && many[1..].iter().all(|ticket| !is_cut(ticket)));
-        assert!(!is_cut(&honest) && !is_cut(&late));
-        drop((honest, many, late));
+        let honest = connections.register_unauthenticated("10.0.0.8");
+        let many: Vec<Registration> =
+            (1..UNAUTHENTICATED_MAX).map(|_| connections.register_unauthenticated("10.0.0.7")).collect();
+        assert!(many.iter().all(|registration| !is_closed(registration)));
+        let newest = connections.register_unauthenticated("10.0.0.9");
+        assert!(is_closed(&many[0]) && many[1..].iter().all(|registration| !is_closed(registration)));
+        assert!(!is_closed(&honest) && !is_closed(&newest));
+        drop((honest, many, newest));
         assert!(connections.0.lock().open.is_empty());
     }
 }

@@ -1,10 +1,11 @@
-//! Identifies the caller behind a certificate, by what the state says of its holder now.
+//! Identifies the caller behind a certificate, using what the current state says about the certificate's holder.
 
 use std::time::Duration;
 
-use wardroom_ca::{Identity as Certified, Role};
+use wardroom_ca::{Identity as CertifiedIdentity, Role};
 use wardroom_state::State;
 use wardroom_state::model::ids::{NodeId, OperatorId};
+use wardroom_state::model::node::Node;
 use wardroom_state::model::operator::OperatorRole;
 
 use crate::auth::caller::{Caller, Identity};
@@ -18,62 +19,70 @@ const LISTING_TIMEOUT: Duration = Duration::from_secs(1);
 /// still empty.
 pub(crate) fn counts_as_manager(state: &State, id: &str) -> bool {
     let node = state.nodes().get(&NodeId::new(id));
-    !state.subject_removed(id) && node.is_none_or(wardroom_state::model::node::Node::is_in_raft)
+    !state.subject_removed(id) && node.is_none_or(Node::is_in_raft)
 }
 
-/// Whether a manager's certificate was issued at a later index than that of this state, which may be from before the
-/// node's promotion. If it refused the node, which may lead by now, it would never get the newer entries. The state
-/// that lists a node's demotion is newer than all its certificates as a manager.
-fn was_promoted_since(state: &State, id: &str, issued_at: u64) -> bool {
-    !state.subject_removed(id) && state.index() < issued_at
+/// Whether a manager's certificate is newer than `state`, which may therefore not include the node's promotion yet.
+///
+/// Such a node must be accepted: it may be the leader by now, and refusing it would keep this manager from ever getting
+/// the newer entries. This never admits a node whose demotion the state has, because all manager certificates of that
+/// node were issued before the demotion.
+fn is_certificate_newer_than_state(state: &State, id: &str, issued_at_index: u64) -> bool {
+    !state.subject_removed(id) && state.index() < issued_at_index
 }
 
-/// Returns the caller that a certificate identifies, which was issued at the index `issued_at` of the state. For a
-/// manager's certificate, also returns whether its holder counts as a manager.
+/// Returns the caller that a certificate identifies. `issued_at_index` is the Raft index at which the certificate was
+/// issued, and `from` is the caller's address.
+///
+/// The second result is set only for a manager's certificate, and says whether its holder counts as a manager.
 pub(crate) async fn identify_caller(
     replica: &Replica,
-    certified: Certified,
-    issued_at: u64,
+    certified: CertifiedIdentity,
+    issued_at_index: u64,
     from: String,
 ) -> (Caller, Option<bool>) {
     let id = certified.node_id;
-    let role = match certified.role {
+    let operator_role = match certified.role {
         Role::Worker => return (Caller::new(Identity::Worker(id), from), None),
         Role::Manager => {
-            let as_manager =
-                replica.read(|state| counts_as_manager(state, &id) || was_promoted_since(state, &id, issued_at));
-            let identity = if as_manager { Identity::Manager(id) } else { Identity::Worker(id) };
-            return (Caller::new(identity, from), Some(as_manager));
+            let is_manager = replica.read(|state| {
+                counts_as_manager(state, &id) || is_certificate_newer_than_state(state, &id, issued_at_index)
+            });
+            let identity = if is_manager { Identity::Manager(id) } else { Identity::Worker(id) };
+            return (Caller::new(identity, from), Some(is_manager));
         }
         Role::Viewer => OperatorRole::Viewer,
         Role::Operator => OperatorRole::Operator,
         Role::Admin => OperatorRole::Admin,
     };
-    let listed = tokio::time::timeout(LISTING_TIMEOUT, operator_name(replica, &id)).await;
-    let identity = match listed {
-        Ok(name) => Identity::Operator(role, name),
+
+    let identity = match tokio::time::timeout(LISTING_TIMEOUT, wait_for_operator_name(replica, &id)).await {
+        Ok(name) => Identity::Operator(operator_role, name),
         Err(_elapsed) => Identity::Unlisted(id.clone()),
     };
     (Caller::certified(identity, id, from), None)
 }
 
-/// Returns the operator's current or last name. Waits until the state has one.
-async fn operator_name(replica: &Replica, id: &str) -> String {
-    let named = |state: &State| {
-        let listed = state.operators().get(&OperatorId::new(id)).map(|operator| &operator.name);
-        let removed = || state.removed().get(id).map(|tombstone| &tombstone.name);
-        listed.or_else(removed).cloned()
-    };
-    let mut indices = replica.indices();
+/// Waits until the state has an operator with this id, and returns its name. Call it with a deadline.
+async fn wait_for_operator_name(replica: &Replica, id: &str) -> String {
+    let mut applied_index = replica.indices();
     loop {
-        indices.mark_unchanged();
-        if let Some(name) = replica.read(named) {
+        applied_index.mark_unchanged();
+        if let Some(name) = replica.read(|state| operator_name(state, id)) {
             return name;
         }
-        if indices.changed().await.is_err() {
+        if applied_index.changed().await.is_err() {
             return std::future::pending().await;
         }
     }
+}
+
+/// Returns an operator's name, even if the operator has been removed.
+fn operator_name(state: &State, id: &str) -> Option<String> {
+    if let Some(operator) = state.operators().get(&OperatorId::new(id)) {
+        return Some(operator.name.clone());
+    }
+    state.removed().get(id).map(|tombstone| tombstone.name.clone())
 }
 
 #[cfg(test)]
@@ -87,8 +96,8 @@ mod tests {
     use super::*;
     use crate::reconcile::cluster_fixture::TestCluster;
 
-    fn certified(id: &str, role: Role) -> Certified {
-        Certified { node_id: id.into(), role, cluster_id: "c1".into() }
+    fn certified(id: &str, role: Role) -> CertifiedIdentity {
+        CertifiedIdentity { node_id: id.into(), role, cluster_id: "c1".into() }
     }
 
     fn replica(cluster: &TestCluster) -> Replica {

@@ -1,5 +1,6 @@
 //! Decides who may use the manager's local socket: root, the user that runs the manager, and the members of one system
-//! group. The kernel names the user at the other end of the socket, and the machine's name service lists the members.
+//! group. The kernel reports the user at the other end of the socket, and the machine's name service lists the members
+//! of the group.
 
 use std::io;
 
@@ -14,22 +15,28 @@ use crate::auth::caller::{Caller, Identity};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LocalUser {
     pub name: String,
-    /// For root, the user who has logged in, as before `sudo`. Other users' processes could name anybody.
+    /// If the user is root: the user who originally logged in, for example before running `sudo`. This is not set for
+    /// other users, because their processes could claim any login.
     pub login: Option<String>,
-    /// Whether only the socket's group admits the user. The cluster may then give the user another role than admin.
+    /// Whether the user has access only as a member of the socket's group. The cluster may then give the user a role
+    /// other than admin.
+    // RENAME: is_admitted_by_group
     pub is_by_group: bool,
 }
 
 impl LocalUser {
-    /// The user of a connection of the Unix socket, if that user may use this manager. The name service is asked each
-    /// time, so that a user who is removed from the group loses access at once. That can block.
+    /// Returns the user at the other end of a Unix socket, or an error if that user may not use this manager.
+    ///
+    /// The name service is asked each time, so that a user who is removed from the group loses access at once. This can
+    /// block.
+    // RENAME: authorize
     pub fn of(peer: UCred, allowed_group: Option<&SocketGroup>) -> io::Result<Self> {
-        let is_own = peer.uid() == 0 || peer.uid() == rustix::process::geteuid().as_raw();
-        let name = name_of(peer.uid());
-        if is_own || allowed_group.is_some_and(|group| groups_of(peer).contains(&group.gid)) {
-            let login = peer.pid().filter(|_| peer.uid() == 0).and_then(login_uid).filter(|uid| *uid != 0);
-            return Ok(Self { name, login: login.map(name_of), is_by_group: !is_own });
+        let is_root_or_owner = peer.uid() == 0 || peer.uid() == rustix::process::geteuid().as_raw();
+        let name = user_name(peer.uid());
+        if is_root_or_owner || allowed_group.is_some_and(|group| group_ids(peer).contains(&group.gid)) {
+            return Ok(Self { name, login: login_behind_root(peer), is_by_group: !is_root_or_owner });
         }
+
         let others = match allowed_group {
             None => " or root".to_owned(),
             Some(allowed_group) => format!(" root, or a member of group {}", allowed_group.name),
@@ -38,13 +45,15 @@ impl LocalUser {
         Err(io::Error::new(io::ErrorKind::PermissionDenied, text))
     }
 
-    /// The id of the user with that name on this machine. This can block.
+    /// Returns the id of the user with that name on this machine. This can block.
+    // RENAME: find_uid
     pub fn id_of(name: &str) -> Option<u32> {
         uzers::get_user_by_name(name).map(|user| user.uid())
     }
 
-    pub(crate) fn caller(self) -> Caller {
-        let subject = self.is_by_group.then(|| format!("{GROUP_ADMIN}{}", self.name));
+    pub(crate) fn into_caller(self) -> Caller {
+        // A member of the socket's group gets a subject, under which the cluster may give it another role.
+        let subject = if self.is_by_group { Some(format!("{GROUP_ADMIN}{}", self.name)) } else { None };
         let name = match self.login {
             Some(login) => format!("{} ({login})", self.name),
             None => self.name,
@@ -60,7 +69,7 @@ pub struct LocalConnection {
 }
 
 impl LocalConnection {
-    /// Wraps a stream that this process made, on behalf of an admin.
+    /// Wraps a stream that this process has created itself. Its user is an admin, without any check.
     pub fn trusted(stream: BoxStream, user: impl Into<String>) -> Self {
         Self { stream, user: LocalUser { name: user.into(), login: None, is_by_group: false } }
     }
@@ -81,42 +90,65 @@ pub struct SocketGroup {
 
 impl SocketGroup {
     /// Finds the group by name, or returns `None` if this machine has no such group.
+    // RENAME: find
     pub fn of(name: &str) -> Option<Self> {
-        Some(Self { name: name.to_owned(), gid: uzers::get_group_by_name(name)?.gid() })
+        let group = uzers::get_group_by_name(name)?;
+        Some(Self { name: name.to_owned(), gid: group.gid() })
     }
 }
 
-fn name_of(uid: u32) -> String {
-    uzers::get_user_by_uid(uid)
-        .map_or_else(|| format!("{NAMELESS}{uid}"), |user| user.name().to_string_lossy().into_owned())
+/// Returns the name of a user, or a name made from `uid` if the name service does not know the user.
+fn user_name(uid: u32) -> String {
+    match uzers::get_user_by_uid(uid) {
+        Some(user) => user.name().to_string_lossy().into_owned(),
+        None => format!("{NAMELESS}{uid}"),
+    }
 }
 
-/// The group of the process, and those of its user. For a user that the name service lacks, the process has to tell.
-fn groups_of(peer: UCred) -> Vec<u32> {
+/// Returns the groups of the user at the other end of a socket, and the group of its process. If the name service does
+/// not know the user, the groups are read from the process's status in `/proc`.
+fn group_ids(peer: UCred) -> Vec<u32> {
     let mut groups = if let Some(user) = uzers::get_user_by_uid(peer.uid()) {
         user.groups().unwrap_or_default().iter().map(uzers::Group::gid).collect()
+    } else if let Some(pid) = peer.pid()
+        && let Ok(status) = std::fs::read_to_string(format!("/proc/{pid}/status"))
+    {
+        groups_in_process_status(&status, peer.uid())
     } else {
-        let status = peer.pid().and_then(|pid| std::fs::read_to_string(format!("/proc/{pid}/status")).ok());
-        groups_in(&status.unwrap_or_default(), peer.uid())
+        Vec::new()
     };
     groups.push(peer.gid());
     groups
 }
 
-/// The groups in the status of a process, unless its id has passed to a process of another user.
-fn groups_in(status: &str, uid: u32) -> Vec<u32> {
-    let numbers = |name: &str| -> Vec<u32> {
-        let line = status.lines().find_map(|line| line.strip_prefix(name)).unwrap_or_default();
-        line.split_whitespace().filter_map(|number| number.parse().ok()).collect()
-    };
-    if numbers("Uid:").first() == Some(&uid) { numbers("Groups:") } else { Vec::new() }
+/// Returns the groups listed in the text of `/proc/PID/status`. Returns none if the process does not belong to `uid`,
+/// because the process id has then been reused by another user's process.
+fn groups_in_process_status(status: &str, uid: u32) -> Vec<u32> {
+    let is_same_user = numbers_in_field(status, "Uid:").first() == Some(&uid);
+    if is_same_user { numbers_in_field(status, "Groups:") } else { Vec::new() }
 }
 
-/// The user with whose login a process began. The kernel keeps it across `sudo` and `su`.
+/// Returns the numbers in the line of `status` that starts with `label`.
+fn numbers_in_field(status: &str, label: &str) -> Vec<u32> {
+    let values = status.lines().find_map(|line| line.strip_prefix(label)).unwrap_or_default();
+    values.split_whitespace().filter_map(|value| value.parse().ok()).collect()
+}
+
+/// If the peer runs as root, but another user originally logged in, returns the name of that user.
+fn login_behind_root(peer: UCred) -> Option<String> {
+    if peer.uid() != 0 {
+        return None;
+    }
+    let uid = login_uid(peer.pid()?)?;
+    if uid == 0 { None } else { Some(user_name(uid)) }
+}
+
+/// Returns the user whose login session a process belongs to. The kernel preserves this across `sudo` and `su`.
 fn login_uid(pid: i32) -> Option<u32> {
     let text = std::fs::read_to_string(format!("/proc/{pid}/loginuid")).ok()?;
-    // The largest number stands for no login.
-    text.trim().parse().ok().filter(|uid| *uid != u32::MAX)
+    let uid: u32 = text.trim().parse().ok()?;
+    // The kernel reports the largest number for a process that belongs to no login session.
+    if uid == u32::MAX { None } else { Some(uid) }
 }
 
 #[cfg(test)]
@@ -129,7 +161,7 @@ mod tests {
 
     #[test]
     fn users_and_groups_have_the_names_of_the_machine() {
-        assert_eq!([name_of(0), name_of(4_711_001)], ["root", "uid 4711001"]);
+        assert_eq!([user_name(0), user_name(4_711_001)], ["root", "uid 4711001"]);
         assert_eq!(SocketGroup::of("root").map(|group| group.gid), Some(0));
         assert_eq!(SocketGroup::of("no such group"), None);
     }
@@ -137,7 +169,10 @@ mod tests {
     #[test]
     fn only_the_users_own_process_tells_its_groups() {
         let status = "Name:\tsh\nUid:\t4711\t4711\t4711\t4711\nGroups:\t27 100 \n";
-        assert_eq!([groups_in(status, 4711), groups_in(status, 4712)], [vec![27, 100], vec![]]);
+        assert_eq!(
+            [groups_in_process_status(status, 4711), groups_in_process_status(status, 4712)],
+            [vec![27, 100], vec![]]
+        );
     }
 
     #[tokio::test]

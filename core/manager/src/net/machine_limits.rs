@@ -1,5 +1,5 @@
-//! Limits what one machine may do at once, so that it uses up only its own share: TLS handshakes, and wrong join
-//! tokens.
+//! Limits the concurrent TLS handshakes and wrong join tokens of each machine, so that one machine cannot lock out the
+//! others.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -10,98 +10,116 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 use wardroom_api::channel::CONNECT_DEADLINE;
 
-/// Maximum number of handshakes at once.
-const HANDSHAKES: usize = 64;
-/// Maximum number of handshakes at once from one machine. Further connections wait.
-const SHARE: usize = 16;
-/// Maximum number of connections from one machine that may wait. Further ones are closed.
-const WAITING: usize = 256;
-/// A client gives up at this time. After a restart of thousands of workers, handshakes with those that have given up
-/// would delay the others until they give up as well.
+/// Maximum number of concurrent handshakes.
+const HANDSHAKES_MAX: usize = 64;
+/// Maximum number of concurrent handshakes from one machine. Further connections wait.
+const HANDSHAKES_PER_MACHINE: usize = 16;
+/// Maximum number of connections from one machine that have not finished their handshake. Further ones are closed.
+const WAITING_PER_MACHINE: usize = 256;
+/// How long a connection may wait for its handshake. Its client gives up after the same time. When thousands of workers
+/// restart, handshakes with clients that have given up would delay the others until they give up as well.
 const HANDSHAKE_TIMEOUT: Duration = CONNECT_DEADLINE;
-/// Delay of the answer to a wrong join token.
-const PENALTY: Duration = Duration::from_millis(250);
-/// Maximum number of wrong tokens from one machine at once.
-const WRONG_TOKENS: usize = 5;
+/// How long the answer to a wrong join token is delayed.
+const WRONG_TOKEN_DELAY: Duration = Duration::from_millis(250);
+/// Maximum number of wrong tokens from one machine whose answers are being delayed.
+const WRONG_TOKENS_PER_MACHINE: usize = 5;
 
-/// One value for each machine, as long as somebody holds it.
+/// Shares one value among all connections from the same machine. A value lives only as long as somebody holds it, so
+/// its reference count tells how many connections use it.
 struct PerMachine<T>(Mutex<Machines<T>>);
 
 struct Machines<T> {
     values: BTreeMap<String, Weak<T>>,
-    /// The number of machines at which those that nobody holds are removed. Not each time, because thousands of
-    /// machines may connect at once.
-    sweep_at: usize,
+    /// The size of `values` at which unused entries are removed. Removing them with every connection would be too slow
+    /// when thousands of machines connect at once.
+    cleanup_threshold: usize,
 }
 
 impl<T> Default for PerMachine<T> {
     fn default() -> Self {
-        Self(Mutex::new(Machines { values: BTreeMap::new(), sweep_at: 0 }))
+        Self(Mutex::new(Machines { values: BTreeMap::new(), cleanup_threshold: 0 }))
     }
 }
 
 impl<T> PerMachine<T> {
-    fn of(&self, host: &str, new: impl FnOnce() -> T) -> Arc<T> {
-        let Machines { values, sweep_at } = &mut *self.0.lock();
-        if values.len() >= *sweep_at {
+    /// Returns the value for `host`. If nobody holds one, `create` makes it.
+    fn get_or_create(&self, host: &str, create: impl FnOnce() -> T) -> Arc<T> {
+        let Machines { values, cleanup_threshold } = &mut *self.0.lock();
+        if values.len() >= *cleanup_threshold {
             values.retain(|_, value| value.strong_count() > 0);
-            *sweep_at = 2 * values.len() + 1;
+            *cleanup_threshold = 2 * values.len() + 1;
         }
-        let value = values.get(host).and_then(Weak::upgrade).unwrap_or_else(|| Arc::new(new()));
+
+        if let Some(value) = values.get(host).and_then(Weak::upgrade) {
+            return value;
+        }
+        let value = Arc::new(create());
         values.insert(host.to_owned(), Arc::downgrade(&value));
         value
     }
 }
 
+/// Limits the number of concurrent TLS handshakes, in total and for each machine.
 pub(crate) struct HandshakeLimit {
-    all: Arc<Semaphore>,
-    machines: PerMachine<Semaphore>,
+    total_slots: Arc<Semaphore>,
+    machine_slots: PerMachine<Semaphore>,
 }
 
-/// A connection that waits for its TLS handshake. Dropped when the handshake is over.
+/// A connection that waits for its TLS handshake. Drop it when the handshake is over.
 pub(crate) struct WaitingHandshake {
-    own: Arc<Semaphore>,
-    all: Arc<Semaphore>,
+    machine_slots: Arc<Semaphore>,
+    total_slots: Arc<Semaphore>,
 }
 
 impl Default for HandshakeLimit {
     fn default() -> Self {
-        Self { all: Arc::new(Semaphore::new(HANDSHAKES)), machines: PerMachine::default() }
+        Self { total_slots: Arc::new(Semaphore::new(HANDSHAKES_MAX)), machine_slots: PerMachine::default() }
     }
 }
 
 impl HandshakeLimit {
-    /// Registers a new connection, or returns `None` if too many connections from that machine wait already.
-    pub(crate) fn arrive(&self, host: &str) -> Option<WaitingHandshake> {
-        let own = self.machines.of(host, || Semaphore::new(SHARE));
-        (Arc::strong_count(&own) <= WAITING).then(|| WaitingHandshake { own, all: Arc::clone(&self.all) })
+    /// Registers a new connection, or returns `None` if too many connections from that machine are already waiting.
+    pub(crate) fn enqueue(&self, host: &str) -> Option<WaitingHandshake> {
+        let machine_slots = self.machine_slots.get_or_create(host, || Semaphore::new(HANDSHAKES_PER_MACHINE));
+        // Each waiting connection holds one reference, including this one.
+        if Arc::strong_count(&machine_slots) > WAITING_PER_MACHINE {
+            return None;
+        }
+        Some(WaitingHandshake { machine_slots, total_slots: Arc::clone(&self.total_slots) })
     }
 }
 
 impl WaitingHandshake {
-    /// Waits for a free slot of this machine, then for one of the total. Hold both during the handshake. Returns `None`
-    /// if the client has given up meanwhile.
-    pub(crate) async fn permit(&self) -> Option<[SemaphorePermit<'_>; 2]> {
-        let slots = async { Some([self.own.acquire().await.ok()?, self.all.acquire().await.ok()?]) };
-        timeout(HANDSHAKE_TIMEOUT, slots).await.ok().flatten()
+    /// Waits for one of this machine's slots, and then for one of the total. Hold both permits during the handshake.
+    /// Returns `None` if the wait takes so long that the client has given up.
+    pub(crate) async fn acquire_permits(&self) -> Option<[SemaphorePermit<'_>; 2]> {
+        let acquire_both = async {
+            let machine_permit = self.machine_slots.acquire().await.ok()?;
+            let total_permit = self.total_slots.acquire().await.ok()?;
+            Some([machine_permit, total_permit])
+        };
+        timeout(HANDSHAKE_TIMEOUT, acquire_both).await.ok()?
     }
 }
 
-/// Limits how fast one machine may try join tokens. Counts its wrong tries until their delays are over or their callers
-/// disconnect.
+/// Limits how fast one machine may try join tokens. A wrong token counts against its machine until the delay of the
+/// answer is over, or the caller disconnects.
 #[derive(Clone, Default)]
 pub(crate) struct WrongTokens(Arc<PerMachine<()>>);
 
 impl WrongTokens {
     /// Whether a machine may try a token now.
+    // RENAME: allows_attempt
     pub(crate) fn admits(&self, host: &str) -> bool {
-        Arc::strong_count(&self.0.of(host, || ())) <= WRONG_TOKENS
+        // Each delayed answer holds one reference, and this check holds one for the new attempt.
+        let counter = self.0.get_or_create(host, || ());
+        Arc::strong_count(&counter) <= WRONG_TOKENS_PER_MACHINE
     }
 
-    /// Delays the answer to a wrong token, and counts the try meanwhile.
+    /// Delays the answer to a wrong token, which counts against the machine's limit during that time.
     pub(crate) async fn delay(&self, host: &str) {
-        let _counted = self.0.of(host, || ());
-        tokio::time::sleep(PENALTY).await;
+        let _counter = self.0.get_or_create(host, || ());
+        tokio::time::sleep(WRONG_TOKEN_DELAY).await;
     }
 }
 
@@ -117,23 +135,25 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn one_machine_cannot_use_more_than_its_share_of_handshakes() {
         let handshake_limit = HandshakeLimit::default();
-        let silent: Vec<WaitingHandshake> = (0..WAITING).map(|_| handshake_limit.arrive("10.0.0.7").unwrap()).collect();
-        assert!(handshake_limit.arrive("10.0.0.7").is_none());
-        let turns: Vec<_> = silent.iter().filter_map(|visit| visit.permit().now_or_never()).collect();
-        assert_eq!(turns.len(), SHARE);
-        let other = handshake_limit.arrive("10.0.0.8").unwrap();
-        assert!(other.permit().now_or_never().is_some(), "another machine does not wait");
-        assert!(silent[SHARE].permit().await.is_none(), "its client has given up");
-        drop(turns);
-        drop(silent);
-        (1..=100).for_each(|machine| drop(handshake_limit.arrive(&format!("10.0.1.{machine}"))));
-        assert!(handshake_limit.machines.0.lock().values.len() <= 3, "only one machine is still here");
+        let waiting: Vec<WaitingHandshake> =
+            (0..WAITING_PER_MACHINE).map(|_| handshake_limit.enqueue("10.0.0.7").unwrap()).collect();
+        assert!(handshake_limit.enqueue("10.0.0.7").is_none());
+        let permits: Vec<_> =
+            waiting.iter().filter_map(|handshake| handshake.acquire_permits().now_or_never()).collect();
+        assert_eq!(permits.len(), HANDSHAKES_PER_MACHINE);
+        let other = handshake_limit.enqueue("10.0.0.8").unwrap();
+        assert!(other.acquire_permits().now_or_never().is_some(), "another machine does not wait");
+        assert!(waiting[HANDSHAKES_PER_MACHINE].acquire_permits().await.is_none(), "its client has given up");
+        drop(permits);
+        drop(waiting);
+        (1..=100).for_each(|machine| drop(handshake_limit.enqueue(&format!("10.0.1.{machine}"))));
+        assert!(handshake_limit.machine_slots.0.lock().values.len() <= 3, "only one machine is still here");
     }
 
     #[tokio::test(start_paused = true)]
     async fn wrong_tokens_of_one_machine_are_limited_and_do_not_affect_others() {
         let attempts = WrongTokens::default();
-        let wrong = join_all((0..WRONG_TOKENS).map(|_| attempts.delay("10.0.0.7")));
+        let wrong = join_all((0..WRONG_TOKENS_PER_MACHINE).map(|_| attempts.delay("10.0.0.7")));
         let watched = async {
             tokio::task::yield_now().await;
             assert!(!attempts.admits("10.0.0.7"));
@@ -141,14 +161,14 @@ mod tests {
         };
         let before = tokio::time::Instant::now();
         tokio::join!(biased; wrong, watched);
-        assert_eq!(before.elapsed(), PENALTY);
+        assert_eq!(before.elapsed(), WRONG_TOKEN_DELAY);
         assert!(attempts.admits("10.0.0.7"), "the delay is over");
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_caller_that_disconnects_is_not_counted_any_more() {
         let attempts = WrongTokens::default();
-        let mut tries: Vec<_> = (0..WRONG_TOKENS).map(|_| Box::pin(attempts.delay("10.0.0.7"))).collect();
+        let mut tries: Vec<_> = (0..WRONG_TOKENS_PER_MACHINE).map(|_| Box::pin(attempts.delay("10.0.0.7"))).collect();
         for one in &mut tries {
             assert!(futures_util::poll!(one).is_pending());
         }

@@ -1,7 +1,8 @@
 //! Accepts and opens this manager's connections, and establishes who is at their other end.
 //!
-//! Nothing here knows what a call means. `server` accepts connections and `identify` names their callers; `trust` keeps
-//! both in line with the state. `channel_pool` connects to the other managers.
+//! Nothing here knows what a call means. `server` accepts connections, and `identify` determines their callers. `trust`
+//! updates the trusted roots and closes connections as the state changes. `channel_pool` connects to the other
+//! managers.
 
 mod append_calls;
 pub(crate) mod channel_pool;

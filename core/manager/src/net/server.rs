@@ -7,7 +7,7 @@
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context as Poller, Poll};
+use std::task::{Context as TaskContext, Poll};
 use std::time::Duration;
 
 use futures_util::future::{self, BoxFuture, MaybeDone};
@@ -27,41 +27,44 @@ use wardroom_state::command::Actor;
 use wardroom_state::model::ids::NodeId;
 
 use crate::auth::caller::{Caller, Identity};
-use crate::net::connections::{Connections, Ticket};
+use crate::net::connections::{Connections, Registration};
 use crate::net::identify::identify_caller;
 use crate::net::local_socket::LocalConnection;
 use crate::net::machine_limits::HandshakeLimit;
 use crate::replica::Replica;
 
 /// Number of accepted connections that may wait for the server.
-const QUEUE: usize = 16;
+const ACCEPT_QUEUE: usize = 16;
 /// Pause after a failed accept, so that a lack of file descriptors does not cause a busy loop.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// Interval after which an idle connection is probed, and then closed if the probe gets no answer in the same time.
 const KEEPALIVE: Duration = Duration::from_secs(20);
 
-/// Until this time after its begin, the certificate of a worker that the state does not list counts as new: the
-/// worker's admission is not applied here yet. Certificates begin an hour before they are issued, and the id of a
-/// removed node is refused for at least an hour.
-const NEW_MS: i64 = 2 * 3_600_000;
+/// For how long after the start of its validity a certificate counts as new. If the state does not list a worker with a
+/// new certificate, this manager assumes that it has not applied the worker's admission yet.
+///
+/// Certificates are valid from one hour before they are issued, so this is one hour after the issue. A removed worker
+/// cannot take advantage of that, because its id is refused for at least an hour.
+const NEW_CERTIFICATE_MS: i64 = 2 * 3_600_000;
 
 /// A connection with an identified caller.
 pub(crate) struct Connection {
     stream: BoxStream,
     caller: Caller,
-    /// Returns the reason when this manager closes the connection. Until then it keeps the connection registered.
-    ended: MaybeDone<BoxFuture<'static, &'static str>>,
+    /// Completes with the reason when this manager closes the connection. Until then it holds the registration.
+    close_reason: MaybeDone<BoxFuture<'static, &'static str>>,
 }
 
 impl Connection {
-    fn new(stream: BoxStream, caller: Caller, ended: BoxFuture<'static, &'static str>) -> Self {
-        Self { stream, caller, ended: future::maybe_done(ended) }
+    fn new(stream: BoxStream, caller: Caller, close_reason: BoxFuture<'static, &'static str>) -> Self {
+        Self { stream, caller, close_reason: future::maybe_done(close_reason) }
     }
 
-    fn check_open(&mut self, cx: &mut Poller<'_>) -> io::Result<()> {
-        let mut ended = Pin::new(&mut self.ended);
-        let _ = ended.as_mut().poll(cx);
-        match ended.output_mut() {
+    /// Fails if this manager has closed the connection. Otherwise the task of `cx` is woken when that happens.
+    fn check_open(&mut self, cx: &mut TaskContext<'_>) -> io::Result<()> {
+        let mut close_reason = Pin::new(&mut self.close_reason);
+        let _ = close_reason.as_mut().poll(cx);
+        match close_reason.output_mut() {
             Some(reason) => Err(io::Error::new(io::ErrorKind::ConnectionAborted, *reason)),
             None => Ok(()),
         }
@@ -77,40 +80,46 @@ impl Connected for Connection {
 }
 
 impl AsyncRead for Connection {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Poller<'_>, out: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut TaskContext<'_>, out: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         self.check_open(cx)?;
         Pin::new(&mut self.stream).poll_read(cx, out)
     }
 }
 
 impl AsyncWrite for Connection {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Poller<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut TaskContext<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         self.check_open(cx)?;
         Pin::new(&mut self.stream).poll_write(cx, bytes)
     }
 
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Poller<'_>) -> Poll<io::Result<()>> {
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut TaskContext<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.stream).poll_flush(cx)
     }
 
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Poller<'_>) -> Poll<io::Result<()>> {
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut TaskContext<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.stream).poll_shutdown(cx)
     }
 }
 
-/// The actor that the audit chain records for a request. `None` unless the request came through [`serve_local`].
+/// Returns the actor that the audit log records for a request, or `None` if the request has no identified caller.
+/// Requests that came through [`serve_local`] always have one.
+// RENAME: request_actor
 pub fn actor_of<T>(request: &Request<T>) -> Option<Actor> {
     request.extensions().get::<Caller>().map(Caller::actor)
 }
 
-/// The same for a call that is answered without the roles, so that a user of the socket's group may be no admin.
+/// Returns the actor for a request that is answered without looking up the caller's role. A member of the socket's
+/// group is recorded as `user:NAME`, because it is not known to be an admin.
 pub fn actor_without_role<T>(request: &Request<T>) -> Option<Actor> {
     let caller = request.extensions().get::<Caller>()?;
-    let by_group = caller.group_user().map(|user| Actor { name: format!("user:{user}"), from: caller.from.clone() });
-    by_group.or_else(|| actor_of(request))
+    match caller.group_user() {
+        Some(user) => Some(Actor { name: format!("user:{user}"), from: caller.from.clone() }),
+        None => Some(caller.actor()),
+    }
 }
 
-/// Whether only the socket's group admits the user who has sent a request through [`serve_local`].
+/// Whether a request came through [`serve_local`] from a user who has access only as a member of the socket's group.
+// RENAME: is_from_group_user
 pub fn is_by_group<B>(request: &http::Request<B>) -> bool {
     request.extensions().get::<Caller>().is_some_and(|caller| caller.group_user().is_some())
 }
@@ -131,9 +140,10 @@ pub(crate) async fn serve_tls(
     routes: Routes,
     stop: CancellationToken,
 ) {
-    let (ready, incoming) = mpsc::channel(QUEUE);
-    let accepting = accept(listener, acceptor, ready, stop.clone());
-    tokio::join!(accepting, serve(Box::pin(ReceiverStream::new(incoming).map(io::Result::Ok)), routes, stop));
+    let (sender, receiver) = mpsc::channel(ACCEPT_QUEUE);
+    let accept_loop = accept_connections(listener, acceptor, sender, stop.clone());
+    let incoming = Box::pin(ReceiverStream::new(receiver).map(io::Result::Ok));
+    tokio::join!(accept_loop, serve(incoming, routes, stop));
 }
 
 /// Serves `routes` to local connections until `stop` or the end of `incoming`. This also works on machines without a
@@ -144,48 +154,59 @@ pub fn serve_local(
     stop: CancellationToken,
 ) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let connections = incoming
-            .map(|local| io::Result::Ok(Connection::new(local.stream, local.user.caller(), future::pending().boxed())));
+        let connections = incoming.map(|local| {
+            let never_closed = future::pending().boxed();
+            io::Result::Ok(Connection::new(local.stream, local.user.into_caller(), never_closed))
+        });
         serve(Box::pin(connections), routes, stop).await;
     })
 }
 
-/// The stream is boxed, so that the HTTP/2 server is compiled once.
+/// Serves `routes` on the incoming connections until `stop`. The stream is boxed, so that the HTTP/2 server is compiled
+/// only once.
 async fn serve(
     incoming: Pin<Box<dyn Stream<Item = io::Result<Connection>> + Send>>,
     routes: Routes,
     stop: CancellationToken,
 ) {
-    let served = Server::builder()
+    let result = Server::builder()
         .http2_keepalive_interval(Some(KEEPALIVE))
         .http2_keepalive_timeout(Some(KEEPALIVE))
         .add_routes(routes)
         .serve_with_incoming_shutdown(incoming, stop.cancelled_owned())
         .await;
-    if let Err(error) = served {
+    if let Err(error) = result {
         tracing::error!(%error, "a server of this manager stopped");
     }
 }
 
-fn host(from: &str) -> &str {
-    from.rsplit_once(':').map_or(from, |(host, _port)| host)
+fn host_without_port(address: &str) -> &str {
+    match address.rsplit_once(':') {
+        Some((host, _port)) => host,
+        None => address,
+    }
 }
 
-/// Runs TLS handshakes in a thread of their own, so that no other work of this manager waits while thousands of workers
-/// connect. `None` if the caller's runtime has only one thread, as in a simulation: its own tasks run the handshakes.
-struct HandshakeThread(Option<Runtime>);
+/// Runs TLS handshakes in a separate thread, so that no other work of this manager waits while thousands of workers
+/// connect.
+struct HandshakeThread {
+    /// `None` if the handshakes run on the manager's own runtime: in a simulation, which must have only one thread, or
+    /// if the thread could not be started.
+    runtime: Option<Runtime>,
+}
 
 impl HandshakeThread {
     fn start() -> Self {
         let is_simulated = Handle::current().runtime_flavor() == RuntimeFlavor::CurrentThread;
-        let mut own = Builder::new_multi_thread();
-        own.worker_threads(1).thread_name("wardroom-tls").enable_time();
-        Self((!is_simulated).then(|| own.build().ok()).flatten())
+        let mut builder = Builder::new_multi_thread();
+        builder.worker_threads(1).thread_name("wardroom-tls").enable_time();
+        let runtime = if is_simulated { None } else { builder.build().ok() };
+        Self { runtime }
     }
 
     fn spawn(&self, handshake: impl Future<Output = ()> + Send + 'static) {
-        match &self.0 {
-            Some(own) => drop(own.spawn(handshake)),
+        match &self.runtime {
+            Some(runtime) => drop(runtime.spawn(handshake)),
             None => drop(tokio::spawn(handshake)),
         }
     }
@@ -193,27 +214,28 @@ impl HandshakeThread {
 
 impl Drop for HandshakeThread {
     fn drop(&mut self) {
-        if let Some(own) = self.0.take() {
-            own.shutdown_background();
+        if let Some(runtime) = self.runtime.take() {
+            runtime.shutdown_background();
         }
     }
 }
 
-async fn accept(
+/// Accepts connections until `stop`, and sends each to `server` once its TLS handshake has succeeded.
+async fn accept_connections(
     mut listener: Box<dyn Listener>,
     acceptor: ConnectionAcceptor,
-    ready: mpsc::Sender<Connection>,
+    server: mpsc::Sender<Connection>,
     stop: CancellationToken,
 ) {
     let handshake_limit = HandshakeLimit::default();
-    let handshakes = HandshakeThread::start();
+    let handshake_thread = HandshakeThread::start();
     loop {
-        let accepted = tokio::select! {
+        let result = tokio::select! {
             biased;
             () = stop.cancelled() => return,
-            accepted = listener.accept() => accepted,
+            result = listener.accept() => result,
         };
-        let (stream, from) = match accepted {
+        let (stream, from) = match result {
             Ok(accepted) => accepted,
             Err(error) => {
                 tracing::warn!(%error, "could not accept a connection");
@@ -221,69 +243,75 @@ async fn accept(
                 continue;
             }
         };
-        let Some(visit) = handshake_limit.arrive(host(&from)) else {
+        let Some(waiting_handshake) = handshake_limit.enqueue(host_without_port(&from)) else {
             tracing::info!(%from, "refused a connection: too many connections from that machine are waiting");
             continue;
         };
+
         let acceptor = acceptor.clone();
-        let ready = ready.clone();
-        handshakes.spawn(async move {
-            let connection = match visit.permit().await {
-                Some(_turn) => acceptor.enter(stream, from).await,
+        let server = server.clone();
+        handshake_thread.spawn(async move {
+            let connection = match waiting_handshake.acquire_permits().await {
+                Some(_permits) => acceptor.handshake(stream, from).await,
                 None => None,
             };
-            drop(visit);
+            drop(waiting_handshake);
             if let Some(connection) = connection {
-                // The server stops taking connections when the manager stops.
-                let _ = ready.send(connection).await;
+                // Sending fails only if the manager is stopping.
+                let _ = server.send(connection).await;
             }
         });
     }
 }
 
 impl ConnectionAcceptor {
-    async fn enter(&self, stream: BoxStream, from: String) -> Option<Connection> {
+    /// Performs the TLS handshake, identifies the caller and registers the connection. Returns `None` if the handshake
+    /// fails.
+    async fn handshake(&self, stream: BoxStream, from: String) -> Option<Connection> {
         // `accept` has its own deadline.
-        let (stream, peer) = match self.tls.accept(stream).await {
+        let (stream, client_certificate) = match self.tls.accept(stream).await {
             Ok(accepted) => accepted,
             Err(error) => {
                 tracing::info!(%from, %error, "refused a connection");
                 return None;
             }
         };
-        let mut expires_ms = None;
-        let mut is_new = false;
-        let (caller, as_manager) = match peer {
-            Some((certified, facts)) => {
-                // A node's connection may outlast its certificate, which is renewed meanwhile. An operator's connection
-                // may not.
-                expires_ms = (!certified.role.is_node()).then_some(facts.not_after_ms);
-                is_new = self.clock.now_ms().saturating_sub(facts.not_before_ms) < NEW_MS;
-                identify_caller(&self.replica, certified, facts.state_index, from).await
-            }
-            None => (Caller::new(Identity::Nobody, from), None),
+        let Some((certified, certificate)) = client_certificate else {
+            let caller = Caller::new(Identity::Nobody, from);
+            let registration = self.connections.register_unauthenticated(caller.host());
+            return Some(Connection::new(Box::new(stream), caller, registration.wait_for_close().boxed()));
         };
-        let mut ticket = self.ticket(&caller, as_manager, is_new);
-        if let Some(at_ms) = expires_ms {
-            let left = u64::try_from(at_ms.saturating_sub(self.clock.now_ms())).unwrap_or(0);
-            ticket = ticket.for_at_most(Duration::from_millis(left));
+
+        let is_node = certified.role.is_node();
+        let is_certificate_new = self.clock.now_ms().saturating_sub(certificate.not_before_ms) < NEW_CERTIFICATE_MS;
+        let (caller, as_manager) = identify_caller(&self.replica, certified, certificate.state_index, from).await;
+        let mut registration = self.register(&caller, as_manager, is_certificate_new);
+        // An operator's connection ends when its certificate expires. A node's stays open, because the node renews its
+        // certificate in the meantime.
+        if !is_node {
+            let remaining_ms = u64::try_from(certificate.not_after_ms.saturating_sub(self.clock.now_ms())).unwrap_or(0);
+            registration = registration.with_time_limit(Duration::from_millis(remaining_ms));
         }
-        Some(Connection::new(Box::new(stream), caller, ticket.ended().boxed()))
+        Some(Connection::new(Box::new(stream), caller, registration.wait_for_close().boxed()))
     }
 
-    /// A caller whose certificate is no longer accepted gets a short-lived connection, so that it can receive the
-    /// refusal. So does a worker that the state does not list, unless its certificate is new: it was removed long ago.
-    fn ticket(&self, caller: &Caller, as_manager: Option<bool>, is_new: bool) -> Ticket {
+    /// Registers the connection of a caller that has presented a certificate.
+    ///
+    /// A caller that was removed, or that the state does not list, counts as unauthenticated. It gets a short-lived
+    /// connection, on which it can still receive the refusal. An unlisted worker with a new certificate is accepted,
+    /// because it may have just joined.
+    fn register(&self, caller: &Caller, as_manager: Option<bool>, is_certificate_new: bool) -> Registration {
         let is_listed = match &caller.identity {
             Identity::Worker(id) => {
                 let id = NodeId::new(id.as_str());
-                is_new || self.replica.read(|state| state.nodes().contains_key(&id))
+                is_certificate_new || self.replica.read(|state| state.nodes().contains_key(&id))
             }
-            identity => !matches!(identity, Identity::Unlisted(_)),
+            Identity::Unlisted(_) => false,
+            _ => true,
         };
         match caller.subject.as_deref() {
-            Some(id) if is_listed && !self.tls.refused().contains(id) => self.connections.open(id, as_manager),
-            _ => self.connections.stranger(caller.host()),
+            Some(id) if is_listed && !self.tls.refused().contains(id) => self.connections.register(id, as_manager),
+            _ => self.connections.register_unauthenticated(caller.host()),
         }
     }
 }
@@ -308,7 +336,8 @@ mod tests {
             clock: Arc::new(SystemClock),
         };
         let caller = Caller::new(Identity::Worker("w1".into()), "10.0.0.7:1");
-        let ends = |is_new| timeout(2 * UNAUTHENTICATED_LIFETIME, acceptor.ticket(&caller, None, is_new).ended());
+        let ends =
+            |is_new| timeout(2 * UNAUTHENTICATED_LIFETIME, acceptor.register(&caller, None, is_new).wait_for_close());
         assert!(ends(true).await.is_err());
         assert!(ends(false).await.is_ok());
     }

@@ -1,6 +1,6 @@
-//! Keeps TLS in line with the state: trusted roots, and removed nodes and operators.
+//! Updates the TLS settings as the state changes: the trusted roots, and the nodes and operators that are refused.
 //!
-//! A removed node or operator is informed first. Then its connections are closed.
+//! The connections of a removed node or operator are closed after a short delay, so that it can be informed first.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,26 +17,24 @@ use crate::net::identify::counts_as_manager;
 use crate::replica::{Applied, Replica, next_change};
 
 /// Delay between a removal and the closing of the connections, so that the dispatcher's last messages arrive.
-const GRACE: Duration = Duration::from_millis(500);
+const CLOSE_DELAY: Duration = Duration::from_millis(500);
 
 /// The parts of the state that decide which callers are accepted.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct TrustState {
     roots_pem: String,
-    /// The key ids of the same roots.
+    /// The key ids of the roots in `roots_pem`.
     root_key_ids: BTreeSet<String>,
+    /// The ids of the removed nodes and operators.
     removed: BTreeSet<String>,
+    /// The node ids of the managers.
     managers: BTreeSet<String>,
 }
 
 impl TrustState {
-    fn of(state: &State) -> Self {
-        let key_ids = |cluster: &Cluster| {
-            let older = cluster.retiring.iter().map(|root| root.key_id.clone());
-            older.chain([cluster.root_key_id.clone()]).collect()
-        };
+    fn from_state(state: &State) -> Self {
         Self {
-            root_key_ids: state.cluster().map(key_ids).unwrap_or_default(),
+            root_key_ids: state.cluster().map(root_key_ids).unwrap_or_default(),
             roots_pem: state.cluster().map(roots_pem).unwrap_or_default(),
             removed: state.removed().keys().cloned().collect(),
             managers: state.managers().map(|node| node.id.to_string()).collect(),
@@ -44,71 +42,88 @@ impl TrustState {
     }
 }
 
-/// The trusted root certificates, newest first.
-pub(crate) fn roots_pem(cluster: &Cluster) -> String {
-    let older = cluster.retiring.iter().rev().map(|root| root.certificate.as_str());
-    std::iter::once(cluster.root_certificate.as_str()).chain(older).collect()
+/// Returns the key ids of the current root and of the roots that are being retired.
+fn root_key_ids(cluster: &Cluster) -> BTreeSet<String> {
+    let mut key_ids: BTreeSet<String> = cluster.retiring.iter().map(|root| root.key_id.clone()).collect();
+    key_ids.insert(cluster.root_key_id.clone());
+    key_ids
 }
 
-/// The handles that have to follow the state.
+/// Returns the trusted root certificates, newest first.
+pub(crate) fn roots_pem(cluster: &Cluster) -> String {
+    let mut pem = cluster.root_certificate.clone();
+    for root in cluster.retiring.iter().rev() {
+        pem.push_str(&root.certificate);
+    }
+    pem
+}
+
+/// The replica, and the TLS settings and connections that must be kept in sync with it.
 pub(crate) struct TrustKeeper {
     pub(crate) replica: Replica,
     pub(crate) tls: NodeTls,
     pub(crate) connections: Connections,
 }
 
-/// Applies the current state before the first caller is accepted, and then follows it until the manager stops.
+/// Applies the current state at once, so that it is in force before the first caller is accepted. The returned future
+/// applies later changes until the manager stops.
+// RENAME: keep_in_sync
 pub(crate) fn keep(keeper: TrustKeeper) -> impl Future<Output = ()> + Send {
-    let mut known = TrustState::default();
-    let (now, applied) = keeper.replica.follow(TrustState::of);
-    apply(&keeper, &mut known, now);
-    run(keeper, known, applied)
+    let (initial, changes) = keeper.replica.follow(TrustState::from_state);
+    apply_change(&keeper, &TrustState::default(), &initial);
+    apply_later_changes(keeper, initial, changes)
 }
 
-async fn run(keeper: TrustKeeper, mut known: TrustState, mut applied: Receiver<Arc<Applied>>) {
-    let concerns = |key: &ObjectKey| matches!(key, ObjectKey::Cluster | ObjectKey::Node(_) | ObjectKey::Operator(_));
-    while next_change(&mut applied, |applied| applied.touches(concerns)).await {
-        apply(&keeper, &mut known, keeper.replica.read(TrustState::of));
+async fn apply_later_changes(keeper: TrustKeeper, mut previous: TrustState, mut changes: Receiver<Arc<Applied>>) {
+    while next_change(&mut changes, |applied| applied.touches(affects_trust)).await {
+        let current = keeper.replica.read(TrustState::from_state);
+        apply_change(&keeper, &previous, &current);
+        previous = current;
     }
 }
 
-fn apply(keeper: &TrustKeeper, known: &mut TrustState, now: TrustState) {
-    let tls = &keeper.tls;
-    if now == *known {
+fn affects_trust(key: &ObjectKey) -> bool {
+    matches!(key, ObjectKey::Cluster | ObjectKey::Node(_) | ObjectKey::Operator(_))
+}
+
+/// Updates the TLS settings from `previous` to `current`, and schedules the closing of the affected connections.
+fn apply_change(keeper: &TrustKeeper, previous: &TrustState, current: &TrustState) {
+    if current == previous {
         return;
     }
-    if now.removed != known.removed {
-        tls.refused().replace(now.removed.iter().cloned());
+
+    let tls = &keeper.tls;
+    if current.removed != previous.removed {
+        tls.refused().replace(current.removed.iter().cloned());
     }
-    if now.roots_pem != known.roots_pem
-        && let Err(error) = tls.trust(&to_trust(&now, tls))
+    if current.roots_pem != previous.roots_pem
+        && let Err(error) = tls.trust(&roots_to_trust(current, tls))
     {
         tracing::error!(%error, "could not load the cluster's new roots; the previous roots stay trusted");
     }
-    let gone: Vec<String> = now.removed.difference(&known.removed).cloned().collect();
-    if !gone.is_empty() || now.managers != known.managers {
-        let connections = keeper.connections.clone();
-        let replica = keeper.replica.clone();
-        tokio::spawn(cut(connections, replica, gone));
+
+    let newly_removed: Vec<String> = current.removed.difference(&previous.removed).cloned().collect();
+    if !newly_removed.is_empty() || current.managers != previous.managers {
+        tokio::spawn(close_outdated_connections(keeper.connections.clone(), keeper.replica.clone(), newly_removed));
     }
-    *known = now;
 }
 
-/// The roots to trust: those of the state. If the state does not list this manager's own root yet, the roots in use
-/// stay trusted too. That happens after a restart during a root rotation.
-fn to_trust(now: &TrustState, tls: &NodeTls) -> String {
-    if now.root_key_ids.contains(&tls.root_key_id()) {
-        return now.roots_pem.clone();
+/// Returns the root certificates to trust, which are those in the state. If the state does not list this manager's own
+/// root yet, the roots in use stay trusted too. That happens after a restart during a root rotation.
+fn roots_to_trust(trust_state: &TrustState, tls: &NodeTls) -> String {
+    if trust_state.root_key_ids.contains(&tls.root_key_id()) {
+        return trust_state.roots_pem.clone();
     }
-    tls.roots_pem() + &now.roots_pem
+    tls.roots_pem() + &trust_state.roots_pem
 }
 
-async fn cut(connections: Connections, replica: Replica, gone: Vec<String>) {
-    tokio::time::sleep(GRACE).await;
-    for subject in &gone {
-        connections.cut(subject);
+/// After a short delay, closes the connections of removed nodes and operators, and of promoted or demoted nodes.
+async fn close_outdated_connections(connections: Connections, replica: Replica, removed_subjects: Vec<String>) {
+    tokio::time::sleep(CLOSE_DELAY).await;
+    for subject in &removed_subjects {
+        connections.close_all_of(subject);
     }
-    connections.review(|id| replica.read(|state| counts_as_manager(state, id)));
+    connections.close_if_role_changed(|id| replica.read(|state| counts_as_manager(state, id)));
 }
 
 #[cfg(test)]
@@ -142,13 +157,13 @@ mod tests {
             root_key_ids: roots.iter().map(|root| root.key_id().to_owned()).collect(),
             ..TrustState::default()
         };
-        let of = |text: &str| {
+        let contains_roots = |text: &str| {
             [&old, &new].map(|root| text.replace('\r', "").contains(root.certificate_pem().replace('\r', "").trim()))
         };
         let tls = tls(&new, &[&old]);
-        assert_eq!(of(&to_trust(&trust_state(&[&old]), &tls)), [true, true]);
-        assert_eq!(of(&to_trust(&trust_state(&[&new, &old]), &tls)), [true, true]);
-        assert_eq!(of(&to_trust(&trust_state(&[&new]), &tls)), [false, true]);
-        tls.trust(&to_trust(&trust_state(&[&old]), &tls)).unwrap();
+        assert_eq!(contains_roots(&roots_to_trust(&trust_state(&[&old]), &tls)), [true, true]);
+        assert_eq!(contains_roots(&roots_to_trust(&trust_state(&[&new, &old]), &tls)), [true, true]);
+        assert_eq!(contains_roots(&roots_to_trust(&trust_state(&[&new]), &tls)), [false, true]);
+        tls.trust(&roots_to_trust(&trust_state(&[&old]), &tls)).unwrap();
     }
 }

@@ -28,7 +28,8 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Pause before asking all managers again.
 const PAUSE: Duration = Duration::from_millis(250);
 
-const PATH: &str = "/wardroom.v1.Peer/Keys";
+/// The gRPC path of the call, under which refusals are recorded.
+const KEYS_METHOD: &str = "/wardroom.v1.Peer/Keys";
 
 /// Why a new manager did not get the keys.
 #[derive(Debug, thiserror::Error)]
@@ -69,54 +70,68 @@ enum KeysDenial {
     AlreadyVotes { hostname: String },
 }
 
-/// Answers a caller that is connected directly. Forwarded calls are refused, because the keys would pass through
-/// another manager.
-pub(crate) async fn answer(context: &Context, request: &Request<v1::KeysRequest>) -> Result<v1::KeysResponse, Status> {
-    let caller = request.extensions().get::<Caller>();
-    let Some(caller) = caller.filter(|caller| !caller.forwarded) else {
+/// On the leader: returns the cluster's keys to a new manager. Forwarded calls are refused, because the keys would pass
+/// through another manager.
+pub(crate) async fn send_keys(
+    context: &Context,
+    request: &Request<v1::KeysRequest>,
+) -> Result<v1::KeysResponse, Status> {
+    let Some(caller @ Caller { forwarded: false, .. }) = request.extensions().get() else {
         return Err(Status::permission_denied("Permission denied: keys are sent only over a direct connection"));
     };
+
     // A quorum has to confirm the leader, so that the state includes the latest promotion and removal.
     context.proposer.confirm().await.map_err(|error| Status::from(Failure::from(error)))?;
-    let votes = |raft_id| context.consensus.votes(raft_id);
-    if let Err(reason) = context.replica.read(|state| check_may_have_keys(state, &caller.identity, votes)) {
-        let reason = format!("Permission denied: {reason}");
-        context.tables.refusals.note(caller, PATH, &reason, 1);
+    let permission = context
+        .replica
+        .read(|state| check_may_have_keys(state, &caller.identity, |raft_id| context.consensus.is_voter(raft_id)));
+    if let Err(denial) = permission {
+        let reason = format!("Permission denied: {denial}");
+        context.tables.refusals.note(caller, KEYS_METHOD, &reason, 1);
         return Err(Status::permission_denied(reason));
     }
-    let keyring = &context.keyring;
+
     let status = context.keyring.status();
-    let confidential = |secret: SecretBytes| Some(v1::Confidential::new(secret.expose().to_vec()));
     tracing::info!(to = %caller.identity.actor_name(), "sending the cluster's keys to a manager");
+    let master_key = to_confidential(&context.keyring.master_key().danger_expose());
+    let unlock_key = to_confidential(&context.keyring.unlock_key().text());
     Ok(v1::KeysResponse {
-        master_key: confidential(keyring.master_key().danger_expose()),
-        unlock_key: confidential(keyring.unlock_key().text()),
+        master_key: Some(master_key),
+        unlock_key: Some(unlock_key),
         kek_epoch: status.kek_epoch,
         autolock: status.autolock,
     })
 }
 
-/// Refuses voters, because a voter already has the keys. A voter that asks again has lost its store. It must not return
-/// with an empty one under the Raft id with which it confirmed writes.
-fn check_may_have_keys(state: &State, caller: &Identity, votes: impl Fn(u64) -> bool) -> Result<(), KeysDenial> {
+fn to_confidential(secret: &SecretBytes) -> v1::Confidential {
+    v1::Confidential::new(secret.expose().to_vec())
+}
+
+/// Checks that the caller has been promoted to manager, and is not a voter yet.
+///
+/// A voter already has the keys, so one that asks again has lost its data. It must not return with an empty log under
+/// the Raft id with which it acknowledged writes.
+fn check_may_have_keys(state: &State, caller: &Identity, is_voter: impl Fn(u64) -> bool) -> Result<(), KeysDenial> {
     let Identity::Manager(id) = caller else {
         return Err(KeysDenial::NoManagerCertificate);
     };
     if state.subject_removed(id) {
         return Err(KeysDenial::Removed { id: id.clone() });
     }
-    match state.nodes().get(&NodeId::new(id.as_str())) {
-        None => Err(KeysDenial::UnknownNode { id: id.clone() }),
-        Some(node) if node.desired_role != Role::Manager => {
-            Err(KeysDenial::NotPromoted { hostname: node.hostname.clone() })
-        }
-        Some(node) if votes(node.raft_id) => Err(KeysDenial::AlreadyVotes { hostname: node.hostname.clone() }),
-        Some(_) => Ok(()),
+    let Some(node) = state.nodes().get(&NodeId::new(id.as_str())) else {
+        return Err(KeysDenial::UnknownNode { id: id.clone() });
+    };
+    if node.desired_role != Role::Manager {
+        return Err(KeysDenial::NotPromoted { hostname: node.hostname.clone() });
     }
+    if is_voter(node.raft_id) {
+        return Err(KeysDenial::AlreadyVotes { hostname: node.hostname.clone() });
+    }
+    Ok(())
 }
 
 /// Asks the managers at these addresses (`host:port`) for the keys of `cluster`. Returns a keyring for `node` with the
-/// cluster's sealing root and unlock key, and a new key for the node's own disk.
+/// cluster's master key and unlock key, and a new key for the node's own disk.
 pub fn fetch_keys<'a>(
     dependencies: &'a Dependencies,
     tls: &'a NodeTls,
@@ -127,73 +142,85 @@ pub fn fetch_keys<'a>(
     Box::pin(async move {
         let deadline = Instant::now() + FETCH_TIMEOUT;
         let mut addresses = managers.to_vec();
-        let mut last = FetchError::NobodyToAsk;
+        let mut last_error = FetchError::NobodyToAsk;
         loop {
-            let mut place = 0;
-            while let Some(address) = addresses.get(place).cloned() {
-                place += 1;
-                match tokio::time::timeout(CALL_TIMEOUT, ask(dependencies, tls, &address)).await {
-                    Err(_elapsed) => last = unanswered(format!("no response from {address}")),
-                    Ok(Ok(keys)) => return keyring(dependencies, cluster, node, keys),
+            // The list can grow during this loop, so it cannot be borrowed by an iterator.
+            let mut index = 0;
+            while let Some(address) = addresses.get(index).cloned() {
+                index += 1;
+                let reason = match tokio::time::timeout(CALL_TIMEOUT, request_keys(dependencies, tls, &address)).await {
+                    Ok(Ok(keys)) => return build_keyring(dependencies, cluster, node, keys),
                     Ok(Err(status)) if status.code() == Code::PermissionDenied => {
                         return Err(FetchError::Denied(status.message().to_owned()));
                     }
                     Ok(Err(status)) => {
-                        let leader = status.metadata().get(LEADER).and_then(|at| at.to_str().ok());
-                        if let Some(leader) = leader.filter(|leader| !addresses.iter().any(|known| known == leader)) {
-                            addresses.push(leader.to_owned());
-                        }
-                        last = unanswered(format!("{address}: {}", status.message()));
+                        add_leader_address(&mut addresses, &status);
+                        format!("{address}: {}", status.message())
                     }
-                }
+                    Err(_elapsed) => format!("no response from {address}"),
+                };
+                last_error = FetchError::Unanswered { reason };
             }
+
             if addresses.is_empty() || Instant::now() + PAUSE > deadline {
-                return Err(last);
+                return Err(last_error);
             }
             tokio::time::sleep(PAUSE).await;
         }
     })
 }
 
-fn unanswered(reason: String) -> FetchError {
-    FetchError::Unanswered { reason }
+/// Adds the leader's address to `addresses`, if a follower's refusal contains it and it is not listed yet.
+fn add_leader_address(addresses: &mut Vec<String>, refusal: &Status) {
+    if let Some(value) = refusal.metadata().get(LEADER)
+        && let Ok(leader_address) = value.to_str()
+        && !addresses.iter().any(|address| address == leader_address)
+    {
+        addresses.push(leader_address.to_owned());
+    }
 }
 
-async fn ask(dependencies: &Dependencies, tls: &NodeTls, address: &str) -> Result<v1::KeysResponse, Status> {
+/// Connects to the manager at `address`, and asks it for the keys.
+async fn request_keys(dependencies: &Dependencies, tls: &NodeTls, address: &str) -> Result<v1::KeysResponse, Status> {
     let net = Arc::clone(&dependencies.net);
     let tls = tls.clone();
-    let to = address.to_owned();
+    let address = address.to_owned();
     let connection = channel::lazy(move || {
         let net = Arc::clone(&net);
         let tls = tls.clone();
-        let to = to.clone();
+        let address = address.clone();
         async move {
-            let stream = net.connect(&to).await.map_err(HandshakeError::Stream)?;
+            let stream = net.connect(&address).await.map_err(HandshakeError::Stream)?;
             tls.connect(stream, ExpectPeer::AnyManager).await
         }
     });
-    let answer = channel::peer(connection).keys(channel::request(v1::KeysRequest {}, CALL_TIMEOUT)).await;
-    answer.map(tonic::Response::into_inner)
+    let response = channel::peer(connection).keys(channel::request(v1::KeysRequest {}, CALL_TIMEOUT)).await?;
+    Ok(response.into_inner())
 }
 
-fn keyring(
+/// Creates a new manager's keyring from the keys that the leader has sent.
+fn build_keyring(
     dependencies: &Dependencies,
     cluster: &str,
     node: &str,
     keys: v1::KeysResponse,
 ) -> Result<Keyring, FetchError> {
-    let secret = |part: Option<v1::Confidential>| {
-        let mut part = part.ok_or(FetchError::Malformed)?;
-        Ok(SecretBytes::new(part.take()))
-    };
-    let root = MasterKey::from_bytes(&secret(keys.master_key)?).ok_or(FetchError::Malformed)?;
-    let unlock = secret(keys.unlock_key)?;
-    let unlock = std::str::from_utf8(unlock.expose()).map_err(|_| FetchError::Malformed)?;
-    let unlock = UnlockKey::parse(unlock).map_err(|_| FetchError::Malformed)?;
+    let master_key = MasterKey::from_bytes(&take_secret(keys.master_key)?).ok_or(FetchError::Malformed)?;
+    let unlock_key_bytes = take_secret(keys.unlock_key)?;
+    let unlock_key_text = std::str::from_utf8(unlock_key_bytes.expose()).map_err(|_| FetchError::Malformed)?;
+    let unlock_key = UnlockKey::parse(unlock_key_text).map_err(|_| FetchError::Malformed)?;
+
     let now_ms = dependencies.clock.now_ms();
-    let mut keyring = Keyring::join(&*dependencies.random, cluster, node, &root, &unlock, keys.kek_epoch, now_ms);
+    let random = &*dependencies.random;
+    let mut keyring = Keyring::join(random, cluster, node, &master_key, &unlock_key, keys.kek_epoch, now_ms);
     keyring.set_autolock(keys.autolock);
     Ok(keyring)
+}
+
+/// Moves a required secret out of a field of the response.
+fn take_secret(field: Option<v1::Confidential>) -> Result<SecretBytes, FetchError> {
+    let mut confidential = field.ok_or(FetchError::Malformed)?;
+    Ok(SecretBytes::new(confidential.take()))
 }
 
 #[cfg(test)]

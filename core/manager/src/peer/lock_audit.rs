@@ -1,7 +1,7 @@
-//! Records in the audit chain that a manager was locked or unlocked.
+//! Records in the audit log that a manager was locked or unlocked.
 //!
-//! Only the leader writes the audit chain, and a manager that was just unlocked seldom leads. It sends the event to the
-//! leader until the record is made.
+//! Only the leader writes the audit log, and a manager that was just unlocked is rarely the leader. So the manager
+//! keeps sending the event to the leader until it is recorded.
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ const PAUSE: Duration = Duration::from_secs(5);
 /// The actions that managers may record with this call.
 const ACTIONS: [&str; 2] = [LockEvent::UNLOCKED, LockEvent::LOCKED];
 
-/// A change of a manager's lock.
+/// The event that a manager was locked or unlocked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LockEvent {
     pub actor: Actor,
@@ -38,61 +38,57 @@ impl LockEvent {
     pub const LOCKED: &'static str = "swarm.lock";
 }
 
-/// Returns once the audit chain has the event. An event may be recorded twice if the leader's confirmation was lost,
-/// which is better than a missing record.
-pub(crate) async fn write(context: &Context, note: &LockEvent) {
+/// Sends an event to the leader, and returns once the audit log has it. An event may be recorded twice if the leader's
+/// confirmation was lost, which is better than a missing record.
+// RENAME: ensure_recorded
+pub(crate) async fn write(context: &Context, event: &LockEvent) {
     let mut leadership = context.leadership.clone();
     loop {
-        let known = leadership.borrow_and_update().clone();
-        let other = known.leader.filter(|leader| leader.node_id != context.config.node_id);
-        let written = match other {
-            _ if known.mine => record(context, note.clone().into()).await.map(|_| ()),
-            Some(leader) => {
-                let request = v1::NoteRequest::from(note.clone());
-                context.channels.call(&leader, Lane::Urgent, request, CALL_TIMEOUT).await.map(drop)
+        let current = leadership.borrow_and_update().clone();
+        let result = if current.mine {
+            record_on_leader(context, event.clone().into()).await
+        } else if let Some(leader) = &current.leader
+            && leader.node_id != context.config.node_id
+        {
+            let request = v1::NoteRequest::from(event.clone());
+            context.channels.call(leader, Lane::Urgent, request, CALL_TIMEOUT).await
+        } else {
+            // There is no leader, so wait for the next one.
+            if leadership.changed().await.is_err() {
+                return;
             }
-            None => {
-                // Without a leader, wait for the next one.
-                if leadership.changed().await.is_err() {
-                    return;
-                }
-                continue;
-            }
+            continue;
         };
-        match written {
-            Ok(()) => return,
-            Err(status) => {
-                tracing::debug!(
-                    action = note.action,
-                    reason = status.message(),
-                    "the audit log does not contain this event yet"
-                );
-            }
-        }
+
+        let Err(status) = result else { return };
+        tracing::debug!(
+            action = event.action,
+            reason = status.message(),
+            "the audit log does not contain this event yet"
+        );
         let _ = timeout(PAUSE, leadership.changed()).await;
     }
 }
 
-/// On the leader: records an event of this manager or another one.
-pub(crate) async fn record(context: &Context, note: v1::NoteRequest) -> Result<v1::NoteResponse, Status> {
-    if !ACTIONS.contains(&note.action.as_str()) {
+/// Adds a lock or unlock event of any manager to the audit log. This manager must be the leader.
+pub(crate) async fn record_on_leader(context: &Context, request: v1::NoteRequest) -> Result<v1::NoteResponse, Status> {
+    if !ACTIONS.contains(&request.action.as_str()) {
         return Err(Failure::invalid("only lock and unlock events can be recorded with this call").into());
     }
-    let actor = Actor { name: note.actor, from: note.from };
-    let command = Command::NoteAccess { action: note.action, object: note.object, detail: note.detail };
-    let noted = context.proposer.propose(actor, command).await;
-    let index = noted.map_err(Failure::from)?.index;
-    Ok(v1::NoteResponse { index })
+    let actor = Actor { name: request.actor, from: request.from };
+    let command = Command::NoteAccess { action: request.action, object: request.object, detail: request.detail };
+    let committed = context.proposer.propose(actor, command).await.map_err(Failure::from)?;
+    Ok(v1::NoteResponse { index: committed.index })
 }
 
 impl From<LockEvent> for v1::NoteRequest {
-    fn from(note: LockEvent) -> Self {
+    fn from(event: LockEvent) -> Self {
         Self {
-            actor: note.actor.name,
-            from: note.actor.from,
-            action: note.action.to_owned(),
-            object: note.object,
-            detail: note.detail,
+            actor: event.actor.name,
+            from: event.actor.from,
+            action: event.action.to_owned(),
+            object: event.object,
+            detail: event.detail,
         }
     }
 }

@@ -21,12 +21,11 @@ use crate::auth::caller::Caller;
 use crate::context::Context;
 use crate::net::Peer;
 use crate::net::channel_pool::{ChannelPool, Lane};
-
 use crate::status_table::{FIRST_WITH_TIME, ManagerStatuses, StatusEntry};
 
 /// Interval after which an unchanged status is sent again, to show that the manager is running.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(2);
-/// How long a stream may be silent before its manager counts as lost.
+/// How long a manager may send no status before it counts as unreachable.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(6);
 /// Pause before a lost stream is opened again.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -52,7 +51,7 @@ enum FollowError {
     #[error("the manager stopped")]
     Stopped,
     #[error("no status for {} s", STATUS_TIMEOUT.as_secs())]
-    Silent,
+    Timeout,
 }
 
 struct PeerHandler {
@@ -66,19 +65,20 @@ pub(crate) fn service(status: watch::Receiver<v1::ManagerStatus>, context: &Cont
 }
 
 impl PeerHandler {
-    /// Checks that the current leader asks for the election, and asks in its own term. Any other request would cost the
-    /// cluster its leader.
+    /// Checks that a request for an election comes from the current leader, and is for the current term. Following any
+    /// other request would depose a working leader.
     fn check_election_request(&self, request: &Request<v1::ElectRequest>) -> Result<(), ElectionRefusal> {
-        let known = self.context.leadership.borrow().clone();
-        let caller = request.extensions().get::<Caller>().filter(|caller| !caller.forwarded);
-        let caller = caller.and_then(|caller| caller.identity.node_id());
-        let leader = known.leader.as_ref().map(|leader| leader.node_id.as_str());
-        if caller.is_none() || caller != leader {
+        let leadership = self.context.leadership.borrow().clone();
+        let (Some(caller), Some(leader)) = (request.extensions().get::<Caller>(), &leadership.leader) else {
+            return Err(ElectionRefusal::NotFromLeader);
+        };
+        if caller.forwarded || caller.identity.node_id() != Some(leader.node_id.as_str()) {
             return Err(ElectionRefusal::NotFromLeader);
         }
-        let asked = request.get_ref().term;
-        if asked != known.term {
-            return Err(ElectionRefusal::OtherTerm { requested: asked, current: known.term });
+
+        let requested_term = request.get_ref().term;
+        if requested_term != leadership.term {
+            return Err(ElectionRefusal::OtherTerm { requested: requested_term, current: leadership.term });
         }
         Ok(())
     }
@@ -91,38 +91,39 @@ impl PeerService for PeerHandler {
     async fn follow(&self, _: Request<v1::FollowRequest>) -> Result<Response<Self::FollowStream>, Status> {
         let stop = self.context.stop.clone();
         let clock = Arc::clone(&self.context.clock);
-        let feed = repeated(self.status.clone()).take_until(stop.cancelled_owned());
-        // Also a repeated status tells what this manager's clock shows now.
-        let timed = feed.map(move |status| Ok(v1::ManagerStatus { at_ms: clock.now_ms(), ..status }));
-        Ok(Response::new(timed.boxed()))
+        let statuses = status_stream(self.status.clone()).take_until(stop.cancelled_owned());
+        // Set the current time even in a repeated status, because the managers compare their clocks with it.
+        let statuses = statuses.map(move |status| Ok(v1::ManagerStatus { at_ms: clock.now_ms(), ..status }));
+        Ok(Response::new(statuses.boxed()))
     }
 
     async fn elect(&self, request: Request<v1::ElectRequest>) -> Result<Response<v1::ElectResponse>, Status> {
         self.check_election_request(&request).map_err(|refusal| Status::failed_precondition(refusal.to_string()))?;
         tracing::info!(term = request.get_ref().term, "the leader is stepping down in favor of this manager");
-        if !self.context.consensus.elect().await {
+        if self.context.consensus.start_election().await.is_err() {
             return Err(Status::unavailable("this manager has stopped"));
         }
         Ok(Response::new(v1::ElectResponse { term: request.get_ref().term }))
     }
 
     async fn keys(&self, request: Request<v1::KeysRequest>) -> Result<Response<v1::KeysResponse>, Status> {
-        key_transfer::answer(&self.context, &request).await.map(Response::new)
+        key_transfer::send_keys(&self.context, &request).await.map(Response::new)
     }
 
     async fn note(&self, request: Request<v1::NoteRequest>) -> Result<Response<v1::NoteResponse>, Status> {
-        lock_audit::record(&self.context, request.into_inner()).await.map(Response::new)
+        lock_audit::record_on_leader(&self.context, request.into_inner()).await.map(Response::new)
     }
 
     async fn propose(&self, request: Request<v1::ProposeRequest>) -> Result<Response<v1::ProposeResponse>, Status> {
-        self.context.proposer.answer(request).await.map(Response::new)
+        self.context.proposer.answer_forwarded(request).await.map(Response::new)
     }
 }
 
-/// Streams each new status. Repeats the last one if nothing has changed for a while.
-fn repeated(status: watch::Receiver<v1::ManagerStatus>) -> impl Stream<Item = v1::ManagerStatus> + Send {
-    futures_util::stream::unfold((status, true), |(mut status, first)| async move {
-        if !first && matches!(tokio::time::timeout(REPEAT_INTERVAL, status.changed()).await, Ok(Err(_))) {
+/// Streams the current status, and then each new one. Repeats the last status if nothing has changed for a while.
+fn status_stream(status: watch::Receiver<v1::ManagerStatus>) -> impl Stream<Item = v1::ManagerStatus> + Send {
+    let is_first = true;
+    futures_util::stream::unfold((status, is_first), |(mut status, is_first)| async move {
+        if !is_first && let Ok(Err(_closed)) = tokio::time::timeout(REPEAT_INTERVAL, status.changed()).await {
             return None;
         }
         let latest = status.borrow_and_update().clone();
@@ -130,94 +131,111 @@ fn repeated(status: watch::Receiver<v1::ManagerStatus>) -> impl Stream<Item = v1
     })
 }
 
-/// A manager that moves to another address is followed anew.
+/// Identifies the task that follows a manager. It includes the address, so that a manager that moves gets a new task.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct PeerKey {
     node_id: String,
     address: String,
 }
 
-/// Follows the statuses of this manager and of every other member.
+impl From<&Peer> for PeerKey {
+    fn from(peer: &Peer) -> Self {
+        Self { node_id: peer.node_id.clone(), address: peer.address.clone() }
+    }
+}
+
+/// Keeps `managers` up to date with this manager's own status and with those of all other members. It runs one task for
+/// each other member.
 pub(crate) async fn follow_all(
     managers: ManagerStatuses,
-    own: watch::Receiver<v1::ManagerStatus>,
+    own_status: watch::Receiver<v1::ManagerStatus>,
     mut members: watch::Receiver<Vec<Peer>>,
     channels: ChannelPool,
 ) {
-    let me = own.borrow().node_id.clone();
-    // Dropping a task stops it.
-    let mut following: BTreeMap<PeerKey, AbortOnDropHandle<()>> = BTreeMap::new();
-    let mut own = WatchStream::new(own);
+    let own_node_id = own_status.borrow().node_id.clone();
+    // Removing a task from this map stops it.
+    let mut tasks: BTreeMap<PeerKey, AbortOnDropHandle<()>> = BTreeMap::new();
+    let mut own_statuses = WatchStream::new(own_status);
     loop {
-        let current = members.borrow_and_update().clone();
-        let key = |peer: &Peer| PeerKey { node_id: peer.node_id.clone(), address: peer.address.clone() };
-        following.retain(|known, _| current.iter().any(|peer| key(peer) == *known));
-        for peer in current.iter().filter(|peer| peer.node_id != me) {
-            let start = || tokio::spawn(follow(managers.clone(), peer.clone(), channels.clone()));
-            following.entry(key(peer)).or_insert_with(|| AbortOnDropHandle::new(start()));
+        let peers = members.borrow_and_update().clone();
+        tasks.retain(|key, _| peers.iter().any(|peer| PeerKey::from(peer) == *key));
+        for peer in peers.iter().filter(|peer| peer.node_id != own_node_id) {
+            tasks.entry(PeerKey::from(peer)).or_insert_with(|| {
+                AbortOnDropHandle::new(tokio::spawn(follow_manager(managers.clone(), peer.clone(), channels.clone())))
+            });
         }
-        let known = current.iter().map(|peer| peer.node_id.as_str()).chain([me.as_str()]).collect();
-        // The list is empty until Raft has read its log, or has been contacted by a leader.
-        if !current.is_empty() {
-            managers.keep(&known);
+
+        // Forget the statuses of former members. An empty list only means that Raft has not read its log yet, or has
+        // not been contacted by a leader.
+        if !peers.is_empty() {
+            let node_ids = peers.iter().map(|peer| peer.node_id.as_str()).chain([own_node_id.as_str()]).collect();
+            managers.keep(&node_ids);
         }
+
+        // Record this manager's own statuses until the members change.
         loop {
             tokio::select! {
                 biased;
                 changed = members.changed() => if changed.is_ok() { break } else { return },
-                Some(latest) = own.next() => managers.note(&me, StatusEntry::Status(Arc::new(latest))),
+                Some(status) = own_statuses.next() => {
+                    managers.note(&own_node_id, StatusEntry::Status(Arc::new(status)));
+                }
             }
         }
     }
 }
 
-async fn follow(managers: ManagerStatuses, peer: Peer, channels: ChannelPool) {
+/// Records the statuses of another manager, and reconnects whenever its stream ends. Never returns.
+async fn follow_manager(managers: ManagerStatuses, peer: Peer, channels: ChannelPool) {
     loop {
-        let reason = follow_once(&managers, &peer, &channels).await;
+        let reason = follow_until_error(&managers, &peer, &channels).await;
         managers.note(&peer.node_id, StatusEntry::Lost(reason.to_string()));
         tokio::time::sleep(PAUSE).await;
     }
 }
 
-/// Follows one manager until its stream ends, and returns the reason.
-async fn follow_once(managers: &ManagerStatuses, peer: &Peer, channels: &ChannelPool) -> FollowError {
-    // Open a connection for urgent calls too, so that a later election does not have to wait for a handshake.
-    if let Err(reason) = warm(peer, channels).await {
-        return reason;
+/// Records the statuses of another manager until its stream ends, and returns the reason.
+async fn follow_until_error(managers: &ManagerStatuses, peer: &Peer, channels: &ChannelPool) -> FollowError {
+    // Connect the urgent lane too, so that a later election does not have to wait for a handshake.
+    match open_status_stream(peer, channels, Lane::Urgent).await {
+        Ok(unused_stream) => drop(unused_stream),
+        Err(reason) => return reason,
     }
-    let mut feed = match open(peer, channels, Lane::Bulk).await {
-        Ok(feed) => feed,
+    let mut statuses = match open_status_stream(peer, channels, Lane::Bulk).await {
+        Ok(statuses) => statuses,
         Err(reason) => return reason,
     };
+
     loop {
-        match tokio::time::timeout(STATUS_TIMEOUT, feed.message()).await {
-            Ok(Ok(Some(status))) if status.node_id == peer.node_id => {
-                // Managers of older versions repeat an old time.
-                if status.format >= FIRST_WITH_TIME {
-                    managers.note_clock(&peer.node_id, status.at_ms);
-                }
-                managers.note(&peer.node_id, StatusEntry::Status(Arc::new(status)));
-            }
-            Ok(Ok(Some(_))) => return FollowError::OtherManager { address: peer.address.clone() },
+        let status = match tokio::time::timeout(STATUS_TIMEOUT, statuses.message()).await {
+            Ok(Ok(Some(status))) => status,
             Ok(Ok(None)) => return FollowError::Stopped,
-            Ok(Err(status)) => return FollowError::Call(Box::new(status)),
-            Err(_elapsed) => return FollowError::Silent,
+            Ok(Err(error)) => return FollowError::Call(Box::new(error)),
+            Err(_elapsed) => return FollowError::Timeout,
+        };
+        if status.node_id != peer.node_id {
+            return FollowError::OtherManager { address: peer.address.clone() };
         }
+        // Managers of older versions do not update the time in a repeated status, so their clocks are ignored.
+        if status.format >= FIRST_WITH_TIME {
+            managers.note_clock(&peer.node_id, status.at_ms);
+        }
+        managers.note(&peer.node_id, StatusEntry::Status(Arc::new(status)));
     }
 }
 
-async fn open(peer: &Peer, channels: &ChannelPool, lane: Lane) -> Result<Streaming<v1::ManagerStatus>, FollowError> {
+async fn open_status_stream(
+    peer: &Peer,
+    channels: &ChannelPool,
+    lane: Lane,
+) -> Result<Streaming<v1::ManagerStatus>, FollowError> {
     let (connection, attempt) = channels.attempt(peer, lane);
     let mut client = channel::peer(connection);
-    let opened = tokio::time::timeout(STATUS_TIMEOUT, client.follow(v1::FollowRequest {})).await;
-    let answer = opened.map_err(|_elapsed| FollowError::NoAnswer { address: peer.address.clone() })?;
+    let Ok(response) = tokio::time::timeout(STATUS_TIMEOUT, client.follow(v1::FollowRequest {})).await else {
+        return Err(FollowError::NoAnswer { address: peer.address.clone() });
+    };
     attempt.answered();
-    let feed = answer.map_err(Box::new)?;
-    Ok(feed.into_inner())
-}
-
-async fn warm(peer: &Peer, channels: &ChannelPool) -> Result<(), FollowError> {
-    open(peer, channels, Lane::Urgent).await.map(drop)
+    Ok(response.map_err(Box::new)?.into_inner())
 }
 
 #[cfg(test)]
@@ -227,7 +245,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn an_unchanged_status_is_repeated() {
         let (sender, status) = watch::channel(v1::ManagerStatus::default());
-        let mut feed = Box::pin(repeated(status));
+        let mut feed = Box::pin(status_stream(status));
         assert_eq!(feed.next().await.map(|latest| latest.applied), Some(0));
         sender.send_modify(|latest| latest.applied = 7);
         assert_eq!(feed.next().await.map(|latest| latest.applied), Some(7));

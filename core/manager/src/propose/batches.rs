@@ -1,4 +1,5 @@
-//! Sends the proposals that wait for a leader in one call, because a call costs both managers more than its proposal.
+//! Sends several waiting proposals to the leader in one call, because a call costs both managers more than a small
+//! proposal does.
 
 use std::collections::VecDeque;
 use std::iter;
@@ -10,17 +11,20 @@ use tokio::time::{Instant, timeout_at};
 use tonic::Status;
 use wardroom_api::v1;
 
+use crate::entry_limits::is_small;
 use crate::net::Peer;
 use crate::net::channel_pool::{ChannelPool, Lane};
 
 /// The most calls at a time. With one, each proposal would wait for the commit of those before it.
-const CALLS: usize = 2;
-/// The most proposals in a call. Only small ones share a call, so that it stays far below the limit of a message.
-const PROPOSALS: usize = 128;
+/// Maximum number of concurrent calls. With only one, each proposal would wait for the commit of those before it.
+const CALLS_MAX: usize = 2;
+/// Maximum number of proposals in one call. Only small proposals are added to a call, so that it stays far below the
+/// size limit of a message.
+const PROPOSALS_PER_CALL: usize = 128;
 
 type ProposeResult = Result<v1::ProposeResponse, Status>;
 
-/// The proposals for the leader of one term. Cheap to clone.
+/// Queues the proposals for the leader of one term, and sends them in batches. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct ProposalBatches {
     channels: ChannelPool,
@@ -31,12 +35,14 @@ pub(crate) struct ProposalBatches {
 #[derive(Default)]
 struct Queue {
     waiting: VecDeque<(v1::ProposeRequest, Caller)>,
-    calls: usize,
+    /// Number of tasks that are sending batches. Each makes one call at a time.
+    running_senders: usize,
 }
 
+/// A caller that waits for the leader's response to its proposal.
 struct Caller {
     deadline: Instant,
-    answer: oneshot::Sender<ProposeResult>,
+    result_sender: oneshot::Sender<ProposeResult>,
 }
 
 impl ProposalBatches {
@@ -44,69 +50,83 @@ impl ProposalBatches {
         Self { channels, leader, queue: Arc::default() }
     }
 
-    /// Sends a proposal at once, or with others as soon as a call has ended. A call runs in its own task, because its
-    /// answer may arrive after the change was seen here, and must still count as an answer on this connection.
+    /// Sends a proposal and returns the leader's response. If too many calls are running, the proposal waits and is
+    /// sent together with others.
     pub(crate) async fn send(&self, request: v1::ProposeRequest, deadline: Instant) -> ProposeResult {
-        let (answer, answered) = oneshot::channel();
+        let (result_sender, result_receiver) = oneshot::channel();
         {
             let mut queue = self.queue.lock();
-            queue.waiting.push_back((request, Caller { deadline, answer }));
-            if queue.calls < CALLS {
-                queue.calls += 1;
-                tokio::spawn(self.clone().run());
+            queue.waiting.push_back((request, Caller { deadline, result_sender }));
+            if queue.running_senders < CALLS_MAX {
+                queue.running_senders += 1;
+                // The call needs its own task. The caller stops waiting once it sees its change in the log, and a call
+                // that was dropped then would count as a missed deadline on the connection.
+                tokio::spawn(self.clone().send_batches());
             }
         }
-        let answer = timeout_at(deadline, answered).await.ok().and_then(Result::ok);
-        answer.unwrap_or_else(|| Err(Status::deadline_exceeded("the leader did not respond in time")))
+        match timeout_at(deadline, result_receiver).await {
+            Ok(Ok(result)) => result,
+            Ok(Err(_)) | Err(_) => Err(Status::deadline_exceeded("the leader did not respond in time")),
+        }
     }
 
-    async fn run(self) {
-        while let Some((request, callers)) = self.next() {
+    /// Sends one batch after the other until the queue is empty, and passes each result to its caller.
+    async fn send_batches(self) {
+        while let Some((request, callers)) = self.next_batch() {
             let deadline = callers.iter().map(|caller| caller.deadline).max().expect("a batch has a proposal");
-            let left = deadline.saturating_duration_since(Instant::now());
-            let answers = split(self.channels.call(&self.leader, Lane::Urgent, request, left).await, callers.len());
-            for (caller, answer) in callers.into_iter().zip(answers) {
-                // Ignore the result: the caller may have seen its change in the log already.
-                let _ = caller.answer.send(answer);
+            let time_limit = deadline.saturating_duration_since(Instant::now());
+            let batch_result = self.channels.call(&self.leader, Lane::Urgent, request, time_limit).await;
+
+            let results = split_result(batch_result, callers.len());
+            for (caller, result) in callers.into_iter().zip(results) {
+                // The caller has stopped waiting if it has already seen its change in the log.
+                let _ = caller.result_sender.send(result);
             }
         }
     }
 
-    fn next(&self) -> Option<(v1::ProposeRequest, Vec<Caller>)> {
+    /// Takes the next batch from the queue. If there is none, the calling task is no longer counted, and must end.
+    fn next_batch(&self) -> Option<(v1::ProposeRequest, Vec<Caller>)> {
         let mut queue = self.queue.lock();
         let batch = queue.take_batch();
-        queue.calls -= usize::from(batch.is_none());
+        if batch.is_none() {
+            queue.running_senders -= 1;
+        }
         batch
     }
 }
 
 impl Queue {
+    /// Combines the oldest proposal and the small ones directly behind it into one request. Also returns their callers,
+    /// in the same order.
     fn take_batch(&mut self) -> Option<(v1::ProposeRequest, Vec<Caller>)> {
-        // These callers have reported a failure, or have turned to the next leader.
-        self.waiting.retain(|(_, caller)| !caller.answer.is_closed());
-        let (mut request, first) = self.waiting.pop_front()?;
-        let is_small =
-            |(request, _): &&(v1::ProposeRequest, Caller)| crate::entry_limits::is_small(request.proposal.len());
-        let more = self.waiting.iter().take(PROPOSALS - 1).take_while(is_small).count();
-        let mut callers = vec![first];
-        for (next, caller) in self.waiting.drain(..more) {
-            request.more.push(next);
+        // Drop the proposals whose callers have given up, or have moved on to the next leader.
+        self.waiting.retain(|(_, caller)| !caller.result_sender.is_closed());
+
+        let (mut batch, first_caller) = self.waiting.pop_front()?;
+        let candidates = self.waiting.iter().take(PROPOSALS_PER_CALL - 1);
+        let small_count = candidates.take_while(|(request, _)| is_small(request.proposal.len())).count();
+        let mut callers = vec![first_caller];
+        for (request, caller) in self.waiting.drain(..small_count) {
+            batch.more.push(request);
             callers.push(caller);
         }
-        Some((request, callers))
+        Some((batch, callers))
     }
 }
 
-/// The answer to each proposal of a call.
-fn split(answer: ProposeResult, proposals: usize) -> Vec<ProposeResult> {
-    match answer {
-        Ok(mut first) => {
-            // A leader that runs an earlier release again has taken only the first.
-            let more = std::mem::take(&mut first.more).into_iter().chain(iter::repeat_with(Default::default));
-            iter::once(first).chain(more).map(Ok).take(proposals).collect()
-        }
-        Err(status) => vec![Err(status); proposals],
-    }
+/// Splits the result of a call into one result for each of its proposals.
+fn split_result(batch_result: ProposeResult, proposal_count: usize) -> Vec<ProposeResult> {
+    let mut first_response = match batch_result {
+        Ok(response) => response,
+        Err(status) => return vec![Err(status); proposal_count],
+    };
+    let other_responses = std::mem::take(&mut first_response.more);
+    let mut results: Vec<ProposeResult> = iter::once(first_response).chain(other_responses).map(Ok).collect();
+    // A leader that was downgraded to an earlier release answers only the first proposal. The default response tells
+    // the other callers that theirs were not accepted.
+    results.resize_with(proposal_count, || Ok(v1::ProposeResponse::default()));
+    results
 }
 
 #[cfg(test)]
@@ -119,22 +139,25 @@ mod tests {
     fn a_batch_has_small_proposals_whose_callers_still_wait() {
         let mut queue = Queue::default();
         let mut add = |bytes: usize| {
-            let (answer, answered) = oneshot::channel();
+            let (result_sender, result_receiver) = oneshot::channel();
             let request = v1::ProposeRequest { proposal: vec![0; bytes], ..Default::default() };
-            queue.waiting.push_back((request, Caller { deadline: Instant::now(), answer }));
-            answered
+            queue.waiting.push_back((request, Caller { deadline: Instant::now(), result_sender }));
+            result_receiver
         };
         drop(add(1));
-        let _callers: Vec<_> = [2, 3, 900_000].into_iter().chain([4; PROPOSALS]).map(add).collect();
+        let _callers: Vec<_> = [2, 3, 900_000].into_iter().chain([4; PROPOSALS_PER_CALL]).map(add).collect();
         let batches = iter::from_fn(|| queue.take_batch());
         let batches = batches.map(|(request, callers)| (request.proposal.len(), request.more.len(), callers.len()));
-        assert_eq!(batches.collect::<Vec<_>>(), [(2, 1, 2), (900_000, PROPOSALS - 1, PROPOSALS), (4, 0, 1)]);
+        assert_eq!(
+            batches.collect::<Vec<_>>(),
+            [(2, 1, 2), (900_000, PROPOSALS_PER_CALL - 1, PROPOSALS_PER_CALL), (4, 0, 1)]
+        );
     }
 
     #[test]
     fn a_proposal_without_an_answer_was_not_taken() {
         let applied = |index| v1::ProposeResponse { taken: true, index, ..Default::default() };
-        let answers = split(Ok(v1::ProposeResponse { more: vec![applied(8)], ..applied(7) }), 3);
+        let answers = split_result(Ok(v1::ProposeResponse { more: vec![applied(8)], ..applied(7) }), 3);
         let answers: Vec<_> = answers.into_iter().map(Result::unwrap).collect();
         assert_eq!(answers, [applied(7), applied(8), v1::ProposeResponse::default()]);
     }

@@ -19,6 +19,7 @@ use tonic::{Request, Status};
 use wardroom_api::v1;
 use wardroom_state::command::{Actor, Command, Proposal};
 use wardroom_state::model::ids::NodeId;
+use wardroom_state::model::node::Node;
 use wardroom_state::{DecodeError, State, decode_proposal, encode_proposal};
 
 use crate::auth::caller::{Caller, Identity};
@@ -26,15 +27,16 @@ use crate::cluster_time::TOLERANCE_MS;
 use crate::net::Peer;
 use crate::net::channel_pool::{ChannelPool, Lane};
 use crate::propose::batches::ProposalBatches;
-use crate::propose::local::{Committed, LeaderReply, LocalProposer, check_size, system};
-use crate::raft::{CommitResult, DEADLINE, Leadership, Outcome, ProposeError};
+use crate::propose::local::{Committed, LeaderReply, LocalProposer, check_size, system_actor};
+use crate::raft::{CommitResult, DEADLINE, Leadership, ProposeError};
 use crate::single_flight::SingleFlight;
 use crate::wire::error::Failure;
 
 /// Pause before a change or a call that a leader did not accept is sent again.
+// RENAME: RETRY_PAUSE
 pub(crate) const PAUSE: Duration = Duration::from_millis(50);
-/// How long after the leader has told its time this manager proposes without asking again.
-const CONTACT_LIFETIME: Duration = Duration::from_secs(1);
+/// For how long after catching up with the leader this manager may propose without catching up again.
+const CATCH_UP_LIFETIME: Duration = Duration::from_secs(1);
 
 /// Proposes changes, on this manager or through the leader. Cheap to clone.
 #[derive(Clone)]
@@ -42,228 +44,278 @@ pub struct Proposer {
     pub(crate) local: LocalProposer,
     pub(crate) channels: ChannelPool,
     leadership: watch::Receiver<Leadership>,
-    /// How far the leader is, for all calls that wait for it here.
-    leader_index: Arc<SingleFlight<Option<v1::ProposeResponse>>>,
-    contact: Arc<Mutex<Option<Contact>>>,
+    /// Lets all calls that are catching up share one request for the leader's read index.
+    read_index_requests: Arc<SingleFlight<Option<v1::ProposeResponse>>>,
+    /// `None` if this manager has last caught up with itself, or with a leader that runs an earlier release.
+    last_catch_up: Arc<Mutex<Option<CatchUp>>>,
     route: Route,
 }
 
-/// When this manager has last caught up with another one that leads, unless that one runs an earlier release.
-struct Contact {
+/// Records that this manager has caught up with the leader of `term`, which accepts batches of proposals.
+struct CatchUp {
     term: u64,
-    at: Instant,
+    finished_at: Instant,
     batches: ProposalBatches,
 }
 
-/// Where changes are sent.
+/// Where a proposer sends its changes.
 #[derive(Clone, PartialEq, Eq)]
 enum Route {
-    /// Only to this manager's own log. It has to lead.
-    Here,
+    /// Only to this manager's own log, which requires that this manager leads.
+    Local,
     /// To the leader, and again to its successor if they are lost.
     AnyLeader,
-    /// Once to the leader of this term, without catching up first. `caller` is the operator's id, if there is one.
-    Unread { term: u64, caller: String },
+    /// Only to the leader of `term`, without catching up first. The leader checks that the caller with the id
+    /// `caller_id` has not been removed. The id is empty for a caller that has none.
+    WithoutCatchUp { term: u64, caller_id: String },
 }
 
 impl Proposer {
     pub(crate) fn new(local: LocalProposer, channels: ChannelPool, leadership: watch::Receiver<Leadership>) -> Self {
-        Self { local, channels, leadership, leader_index: Arc::default(), contact: Arc::default(), route: Route::Here }
+        Self {
+            local,
+            channels,
+            leadership,
+            read_index_requests: Arc::default(),
+            last_catch_up: Arc::default(),
+            route: Route::Local,
+        }
     }
 
-    /// Returns a proposer that sends the changes of one call to the current leader.
+    /// Returns a proposer that sends its changes to whichever manager leads.
+    // RENAME: with_forwarding
     pub(crate) fn routed(&self) -> Self {
         Self { route: Route::AnyLeader, ..self.clone() }
     }
 
-    /// Like [`Self::routed`], for a manager that has not caught up. A change fails with [`ProposeError::NotLeader`] if
-    /// the leader of this term does not make it, for example because it knows that the caller was removed.
+    /// Returns a proposer that sends its changes to the leader of `term`, for a manager whose state may be outdated. A
+    /// change fails with [`ProposeError::NotLeader`] if that leader does not accept it, for example because it knows
+    /// that the caller was removed.
+    // RENAME: without_catch_up
     pub(crate) fn unread(&self, term: u64, caller: &Caller) -> Self {
-        let caller = caller.subject.as_deref().unwrap_or_default().to_owned();
-        Self { route: Route::Unread { term, caller }, ..self.clone() }
+        let caller_id = caller.subject.as_deref().unwrap_or_default().to_owned();
+        Self { route: Route::WithoutCatchUp { term, caller_id }, ..self.clone() }
     }
 
-    /// Whether this manager has just caught up with a leader of this term that takes proposals of [`Self::unread`].
+    /// Whether this manager has caught up with the leader of `term` so recently that it may propose without doing so
+    /// again.
+    // RENAME: has_recently_caught_up
     pub(crate) fn is_in_contact(&self, term: u64) -> bool {
-        self.contact.lock().as_ref().is_some_and(|known| known.term == term && known.at.elapsed() < CONTACT_LIFETIME)
+        match &*self.last_catch_up.lock() {
+            Some(catch_up) => catch_up.term == term && catch_up.finished_at.elapsed() < CATCH_UP_LIFETIME,
+            None => false,
+        }
     }
 
-    /// Whether changes are forwarded. This manager need not be the leader then.
+    /// Whether this proposer forwards its changes to the leader, so that this manager does not have to lead.
+    // RENAME: is_forwarding
     pub(crate) fn is_routed(&self) -> bool {
-        self.route != Route::Here
+        self.route != Route::Local
     }
 
-    /// The leader, if it is another manager.
+    /// Returns the leader, if it is another manager.
     pub(crate) fn other_leader(&self) -> Option<Peer> {
-        let known = self.leadership.borrow();
-        known.leader.clone().filter(|leader| !known.mine && leader.node_id != self.local.config.node_id)
+        let leadership = self.leadership.borrow();
+        let leader = leadership.leader.as_ref()?;
+        if leadership.mine || self.is_this_manager(leader) {
+            return None;
+        }
+        Some(leader.clone())
+    }
+
+    fn is_this_manager(&self, peer: &Peer) -> bool {
+        peer.node_id == self.local.config.node_id
     }
 
     /// Proposes `command` in the name of `actor` and returns once it is applied here.
     pub fn propose(&self, actor: Actor, command: Command) -> BoxFuture<'_, Result<Committed, ProposeError>> {
         Box::pin(async move {
-            let is_new = command.format() > self.local.replica.read(State::format);
-            if is_new && !matches!(command, Command::RaiseFormat { .. }) {
+            let needs_newer_format = command.format() > self.local.replica.read(State::format);
+            if needs_newer_format && !matches!(command, Command::RaiseFormat { .. }) {
                 return Err(ProposeError::NotUnderstood);
             }
-            // After all managers were down, the first changes would get the time at which they went down.
+            // After all managers were down, the cluster's time is still that of the last change. Wait until the
+            // managers have compared their clocks, so that this change does not get that old time.
             if self.local.replica.read(|state| self.local.time.is_provisional(state)) {
                 self.local.time.wait_for_clocks().await;
             }
+
             let proposal = Proposal { at_ms: self.local.now_ms(), actor, command };
-            if self.is_routed() { self.deliver(proposal).await } else { self.local.propose(proposal).await }
+            if self.is_routed() { self.propose_to_leader(proposal).await } else { self.local.propose(proposal).await }
         })
     }
 
     /// Proposes a change that the managers make by themselves.
     pub(crate) async fn propose_as_system(&self, command: Command) -> Result<Committed, ProposeError> {
-        self.propose(system(), command).await
+        self.propose(system_actor(), command).await
     }
 
     /// Returns once a quorum has confirmed that this manager leads, and everything committed before is applied here.
     /// The replica is then at least as new as this call.
+    // RENAME: confirm_leadership
     pub fn confirm(&self) -> BoxFuture<'_, Result<u64, ProposeError>> {
-        Box::pin(self.local.confirm())
+        Box::pin(self.local.confirm_leadership())
     }
 
-    /// Has a proposal applied exactly once, by the current leader or a later one within the deadline.
-    async fn deliver(&self, mut proposal: Proposal) -> Result<Committed, ProposeError> {
+    /// Sends a proposal to the leader, and waits until it is applied. The proposal is sent again only if it is known to
+    /// have changed nothing, so it takes effect at most once.
+    ///
+    /// The result is usually read from this manager's own log. The leader's reply matters only if the leader did not
+    /// accept the proposal, or if the log cannot tell the result.
+    async fn propose_to_leader(&self, mut proposal: Proposal) -> Result<Committed, ProposeError> {
         let deadline = Instant::now() + DEADLINE;
         let mut leadership = self.leadership.clone();
-        let mut leader_ms = None;
+        let mut corrected_time_ms = None;
         loop {
-            proposal.at_ms = leader_ms.take().unwrap_or(proposal.at_ms);
+            if let Some(at_ms) = corrected_time_ms.take() {
+                proposal.at_ms = at_ms;
+            }
             let bytes: Arc<[u8]> = check_size(encode_proposal(&proposal))?.into();
-            let led = leadership.wait_for(|known| known.leader.is_some());
-            let (leader_id, leader) = match timeout_at(deadline, led).await {
-                Ok(Ok(known)) => (known.leader_id, known.leader.clone().expect("`wait_for` returned a known leader")),
+
+            let wait_for_leader = leadership.wait_for(|current| current.leader.is_some());
+            let (leader_id, leader) = match timeout_at(deadline, wait_for_leader).await {
+                Ok(Ok(current)) => {
+                    (current.leader_id, current.leader.clone().expect("`wait_for` returned a known leader"))
+                }
                 Ok(Err(_)) | Err(_) => return Err(ProposeError::NotLeader { leader: None }),
             };
             let term = leader_id.term;
-            if matches!(self.route, Route::Unread { term: only, .. } if only != term) {
+            if let Route::WithoutCatchUp { term: required_term, .. } = self.route
+                && required_term != term
+            {
                 return Err(ProposeError::NotLeader { leader: None });
             }
-            let mut result = self.local.consensus.pending.follow(&bytes, leader_id);
+
+            let mut result_from_log = self.local.consensus.pending.register(&bytes, leader_id);
             // Boxed, because this future would otherwise make the future of every call larger.
-            let mut reply = Box::pin(async {
-                if leader.node_id == self.local.config.node_id {
-                    return self.local.take(term, &proposal, bytes.to_vec()).await;
+            let mut reply_from_leader = Box::pin(async {
+                if self.is_this_manager(&leader) {
+                    return self.local.propose_in_term(term, &proposal, bytes.to_vec()).await;
                 }
-                self.send(leader, term, bytes.to_vec(), deadline).await
+                self.forward(leader, term, bytes.to_vec(), deadline).await
             });
             let (result, reply) = tokio::select! {
                 biased;
-                result = &mut result => match result.ok() {
-                    unknown @ Some(CommitResult::Unknown) => (unknown, timeout_at(deadline, reply).await.ok()),
-                    result => (result, None),
+                result = &mut result_from_log => match result {
+                    Ok(CommitResult::Unknown) => {
+                        (Some(CommitResult::Unknown), timeout_at(deadline, reply_from_leader).await.ok())
+                    }
+                    result => (result.ok(), None),
                 },
-                reply = &mut reply => match reply {
-                    LeaderReply::No if self.route == Route::AnyLeader && Instant::now() + PAUSE < deadline => {
-                        drop(result); // the next entry with these bytes belongs to another call
+                reply = &mut reply_from_leader => match reply {
+                    LeaderReply::NotAccepted if self.route == Route::AnyLeader && Instant::now() + PAUSE < deadline => {
+                        // Stop waiting now, because the next entry with these bytes belongs to another call.
+                        drop(result_from_log);
                         sleep(PAUSE).await;
                         continue;
                     }
-                    LeaderReply::TooFarAhead(now_ms) if Instant::now() < deadline => {
-                        leader_ms = Some(now_ms);
+                    LeaderReply::TooFarAhead { leader_time_ms } if Instant::now() < deadline => {
+                        corrected_time_ms = Some(leader_time_ms);
                         continue;
                     }
-                    LeaderReply::No | LeaderReply::TooFarAhead(_) => {
+                    LeaderReply::NotAccepted | LeaderReply::TooFarAhead { .. } => {
                         return Err(ProposeError::NotLeader { leader: None });
                     }
                     LeaderReply::DiskFull { manager } => return Err(ProposeError::DiskFull { manager }),
-                    taken => (timeout_at(deadline, result).await.ok().and_then(Result::ok), Some(taken)),
+                    LeaderReply::Unknown | LeaderReply::Refused | LeaderReply::Applied(_) => {
+                        (timeout_at(deadline, result_from_log).await.ok().and_then(Result::ok), Some(reply))
+                    }
                 },
             };
+
             match (result, reply) {
-                (Some(CommitResult::Applied(index, outcome)), _) => return Committed::of(index, outcome),
+                (Some(CommitResult::Applied(index, outcome)), _) => return Committed::from_outcome(index, outcome),
                 (Some(CommitResult::Lost), _) => {
                     tracing::info!(term, "a change was lost with its leader; sending it to the next leader");
                     let _ = timeout(PAUSE, leadership.changed()).await;
                 }
-                (Some(CommitResult::Unknown), Some(LeaderReply::Applied(index))) => {
-                    let seen = timeout_at(deadline, self.local.replica.wait_index(index)).await;
-                    seen.map_err(|_elapsed| ProposeError::Unseen)?;
-                    return Committed::of(index, Outcome::default());
+                (Some(CommitResult::Unknown), reply) => {
+                    if let Some(committed) = self.result_after_snapshot(reply, deadline).await? {
+                        return Ok(committed);
+                    }
                 }
-                // The proposal changed nothing. Propose it again to learn the reason, but catch up first: the refused
-                // entry may follow the snapshot, and would be mistaken for the new one, which has the same bytes.
-                (Some(CommitResult::Unknown), Some(LeaderReply::Refused)) => {
-                    Box::pin(self.catch_up(deadline.saturating_duration_since(Instant::now()))).await?;
-                }
-                (Some(CommitResult::Unknown), Some(LeaderReply::No | LeaderReply::TooFarAhead(_))) => {}
-                (Some(CommitResult::Unknown), Some(LeaderReply::DiskFull { manager })) => {
-                    return Err(ProposeError::DiskFull { manager });
-                }
-                (Some(CommitResult::Unknown), Some(LeaderReply::Unknown) | None) => {
-                    return Err(ProposeError::Unseen);
-                }
-                // This manager has fallen behind. The change is made, and the caller needs nothing from the state.
+                // The change was made, but this manager has fallen behind. On this route that is no problem, because
+                // the caller reads nothing from the state.
                 (None, Some(LeaderReply::Applied(index))) if self.route != Route::AnyLeader => {
-                    return Committed::of(index, Outcome::default());
+                    return Ok(Committed::without_events(index));
                 }
                 (None, _) => return Err(ProposeError::NoQuorum),
             }
         }
     }
 
-    /// Sends a proposal to the leader and returns its reply.
-    async fn send(&self, leader: Peer, term: u64, proposal: Vec<u8>, deadline: Instant) -> LeaderReply {
+    /// Derives the result of a proposal from the leader's reply, when a snapshot has replaced the entries that would
+    /// tell it. Returns `None` if the proposal has changed nothing, and should be sent again.
+    async fn result_after_snapshot(
+        &self,
+        reply: Option<LeaderReply>,
+        deadline: Instant,
+    ) -> Result<Option<Committed>, ProposeError> {
+        match reply {
+            Some(LeaderReply::Applied(index)) => {
+                let wait_until_applied = timeout_at(deadline, self.local.replica.wait_index(index));
+                wait_until_applied.await.map_err(|_elapsed| ProposeError::Unseen)?;
+                Ok(Some(Committed::without_events(index)))
+            }
+            // The reply has no reason for the refusal, so the proposal is repeated to learn it. Catch up first: the
+            // refused entry may follow the snapshot, and would be mistaken for the new one, which has the same bytes.
+            Some(LeaderReply::Refused) => {
+                Box::pin(self.catch_up(deadline.saturating_duration_since(Instant::now()))).await?;
+                Ok(None)
+            }
+            Some(LeaderReply::NotAccepted | LeaderReply::TooFarAhead { .. }) => Ok(None),
+            Some(LeaderReply::DiskFull { manager }) => Err(ProposeError::DiskFull { manager }),
+            Some(LeaderReply::Unknown) | None => Err(ProposeError::Unseen),
+        }
+    }
+
+    /// Sends an encoded proposal to another manager that leads in `term`, and returns its reply.
+    async fn forward(&self, leader: Peer, term: u64, proposal: Vec<u8>, deadline: Instant) -> LeaderReply {
         let unchecked_caller = match &self.route {
-            Route::Unread { caller, .. } => Some(caller.clone()),
-            Route::Here | Route::AnyLeader => None,
+            Route::WithoutCatchUp { caller_id, .. } => Some(caller_id.clone()),
+            Route::Local | Route::AnyLeader => None,
         };
-        // Other changes get a call of their own, so that a revoke never waits behind many new secrets.
-        let may_share = |known: &&Contact| known.term == term && unchecked_caller.is_some();
-        let shared = self.contact.lock().as_ref().filter(may_share).map(|known| known.batches.clone());
-        let batches = shared.unwrap_or_else(|| ProposalBatches::new(self.channels.clone(), leader));
+        // Only new secrets, which are proposed without catching up, share calls. Every other change gets its own call,
+        // so that a revocation never waits behind many new secrets.
+        let batches = match &*self.last_catch_up.lock() {
+            Some(catch_up) if catch_up.term == term && unchecked_caller.is_some() => catch_up.batches.clone(),
+            _ => ProposalBatches::new(self.channels.clone(), leader),
+        };
+
         let request = v1::ProposeRequest { term, proposal, unchecked_caller, more: Vec::new() };
         match batches.send(request, deadline).await {
-            Ok(answer) if !answer.full_disk.is_empty() => LeaderReply::DiskFull { manager: answer.full_disk },
-            Ok(answer) if answer.refused => LeaderReply::Refused,
-            Ok(answer) if answer.index > 0 => LeaderReply::Applied(answer.index),
-            // Earlier releases report only that the proposal was accepted.
-            Ok(answer) if answer.taken => LeaderReply::Unknown,
-            Ok(answer) if answer.at_ms > 0 => LeaderReply::TooFarAhead(answer.at_ms),
-            Ok(_) => LeaderReply::No,
-            Err(status) if was_never_sent(&status) || was_refused(&status) => LeaderReply::No,
+            Ok(response) => decode_reply(response),
+            Err(status) if was_never_sent(&status) || was_refused(&status) => LeaderReply::NotAccepted,
             Err(_) => LeaderReply::Unknown,
         }
     }
 
     /// Waits until this manager has applied everything that was committed before the call, so that callers here see
     /// changes made through other managers. A quorum confirms the leader, which could have been replaced otherwise.
-    /// Also takes over the leader's time.
+    /// Also adopts the leader's time.
     pub(crate) async fn catch_up(&self, time_limit: Duration) -> Result<(), ProposeError> {
         let deadline = Instant::now() + time_limit;
         let mut leadership = self.leadership.clone();
         loop {
-            let known = leadership.borrow_and_update().clone();
-            let Some(leader) = known.leader else {
+            let Leadership { term, leader, .. } = leadership.borrow_and_update().clone();
+            let Some(leader) = leader else {
                 match timeout_at(deadline, leadership.changed()).await {
                     Ok(Ok(())) => continue,
                     Ok(Err(_)) | Err(_) => return Err(ProposeError::NotLeader { leader: None }),
                 }
             };
-            let leads_here = leader.node_id == self.local.config.node_id;
-            let how_far = async {
-                if leads_here {
-                    return timeout_at(deadline, self.read_index()).await.ok();
-                }
-                timeout_at(deadline, self.leader_index.get(self.ask_leader(&leader, deadline))).await.ok().flatten()
-            };
-            let answer = tokio::select! {
+
+            let response = tokio::select! {
                 biased;
-                answer = how_far => answer,
+                response = self.read_index_of(&leader, deadline) => response,
                 Ok(()) = leadership.changed() => continue,
             };
-            if let Some(answer) = answer.filter(|answer| answer.taken) {
-                if !leads_here && answer.at_ms > 0 {
-                    self.local.time.follow(answer.at_ms);
-                }
-                let seen = timeout_at(deadline, self.local.replica.wait_index(answer.index)).await;
-                self.note_contact(known.term, (seen.is_ok() && answer.takes_more && !leads_here).then_some(leader));
-                return seen.map_err(|_elapsed| ProposeError::NoQuorum);
+            if let Some(response) = response
+                && response.taken
+            {
+                return self.catch_up_to(&response, term, leader, deadline).await;
             }
+
             if Instant::now() + PAUSE >= deadline {
                 return Err(ProposeError::NotLeader { leader: None });
             }
@@ -271,103 +323,182 @@ impl Proposer {
         }
     }
 
-    fn note_contact(&self, term: u64, leader: Option<Peer>) {
-        let mut contact = self.contact.lock();
-        let same = contact.take().filter(|known| known.term == term && leader.as_ref() == Some(&known.batches.leader));
-        *contact = leader.map(|leader| {
-            let batches =
-                same.map_or_else(|| ProposalBatches::new(self.channels.clone(), leader), |known| known.batches);
-            Contact { term, at: Instant::now(), batches }
-        });
+    /// Adopts the time in the leader's `response`, and waits until this manager has applied the index in it.
+    async fn catch_up_to(
+        &self,
+        response: &v1::ProposeResponse,
+        term: u64,
+        leader: Peer,
+        deadline: Instant,
+    ) -> Result<(), ProposeError> {
+        let is_follower = !self.is_this_manager(&leader);
+        if is_follower && response.at_ms > 0 {
+            self.local.time.follow(response.at_ms);
+        }
+
+        let has_caught_up = timeout_at(deadline, self.local.replica.wait_index(response.index)).await.is_ok();
+        if has_caught_up && is_follower && response.takes_more {
+            self.note_catch_up(term, leader);
+        } else {
+            *self.last_catch_up.lock() = None;
+        }
+        if has_caught_up { Ok(()) } else { Err(ProposeError::NoQuorum) }
     }
 
-    /// Asks another manager that leads how far it is.
-    async fn ask_leader(&self, leader: &Peer, deadline: Instant) -> Option<v1::ProposeResponse> {
-        let left = deadline.saturating_duration_since(Instant::now());
-        match self.channels.call(leader, Lane::Urgent, v1::ProposeRequest::default(), left).await {
-            // Leaders of the first release do not tell how far they are. Since format 4 there are none.
+    /// Records that this manager has just caught up with `leader`. The queue of proposals for that leader is kept.
+    fn note_catch_up(&self, term: u64, leader: Peer) {
+        let mut last_catch_up = self.last_catch_up.lock();
+        let batches = match last_catch_up.take() {
+            Some(previous) if previous.term == term && previous.batches.leader == leader => previous.batches,
+            _ => ProposalBatches::new(self.channels.clone(), leader),
+        };
+        *last_catch_up = Some(CatchUp { term, finished_at: Instant::now(), batches });
+    }
+
+    /// Returns the read index and the time of `leader`, which may be this manager. Returns `None` if the leader does
+    /// not answer before the deadline.
+    async fn read_index_of(&self, leader: &Peer, deadline: Instant) -> Option<v1::ProposeResponse> {
+        if self.is_this_manager(leader) {
+            return timeout_at(deadline, self.own_read_index()).await.ok();
+        }
+        let shared_request = self.read_index_requests.get(self.request_read_index(leader, deadline));
+        timeout_at(deadline, shared_request).await.ok()?
+    }
+
+    /// Asks another manager that leads for its read index, by sending it a request without a proposal.
+    async fn request_read_index(&self, leader: &Peer, deadline: Instant) -> Option<v1::ProposeResponse> {
+        let time_limit = deadline.saturating_duration_since(Instant::now());
+        match self.channels.call(leader, Lane::Urgent, v1::ProposeRequest::default(), time_limit).await {
+            Ok(response) => Some(response),
+            // A leader of the first release refuses this request, so continue without catching up. A cluster with
+            // format 4 or later has no such managers.
             Err(status) if was_refused(&status) && !self.local.replica.read(State::has_format_4) => {
                 Some(v1::ProposeResponse { taken: true, ..v1::ProposeResponse::default() })
             }
-            answer => answer.ok(),
+            Err(_) => None,
         }
     }
 
-    /// On the leader: how far the entries were committed when a quorum confirmed it.
-    async fn read_index(&self) -> v1::ProposeResponse {
-        let confirmed = self.confirm().await;
-        let at_ms = self.local.now_ms();
-        let index = confirmed.as_ref().copied().unwrap_or_default();
+    /// On the leader: confirms the leadership with a quorum, and returns the cluster's time and the *read index*, which
+    /// is the index of the last committed entry. `taken` is `false` if no quorum confirmed the leadership.
+    async fn own_read_index(&self) -> v1::ProposeResponse {
+        let read_index = self.confirm().await.ok();
         v1::ProposeResponse {
-            taken: confirmed.is_ok(),
-            index,
-            at_ms,
+            taken: read_index.is_some(),
+            index: read_index.unwrap_or(0),
+            at_ms: self.local.now_ms(),
             takes_more: true,
             ..v1::ProposeResponse::default()
         }
     }
 
-    /// On the leader: accepts the proposals of another manager. Without a proposal, returns [`Self::read_index`].
-    pub(crate) async fn answer(&self, request: Request<v1::ProposeRequest>) -> Result<v1::ProposeResponse, Status> {
-        self.check_manager(&request)?;
-        let mut first = request.into_inner();
-        if first.proposal.is_empty() {
-            return Ok(self.read_index().await);
+    /// On the leader: writes the proposals that another manager has forwarded, and returns a response for each. A
+    /// request without a proposal asks for the read index.
+    pub(crate) async fn answer_forwarded(
+        &self,
+        request: Request<v1::ProposeRequest>,
+    ) -> Result<v1::ProposeResponse, Status> {
+        // Only current managers may forward proposals, because a proposal can name any actor.
+        if !self.is_from_manager(&request) {
+            return Err(Failure::Denied("only a manager of this cluster may propose".to_owned()).into());
         }
-        let more = std::mem::take(&mut first.more);
-        // All are decoded first, because the sender takes this error to mean that none was accepted.
-        let decoded = iter::once(first).chain(more).map(|request| Ok((decode_proposal(&request.proposal)?, request)));
-        let decoded: Result<Vec<_>, DecodeError> = decoded.collect();
-        let decoded = decoded.map_err(|error| Status::invalid_argument(error.to_string()))?;
-        if decoded.iter().any(|(_, request)| request.unchecked_caller.is_some())
-            && !matches!(timeout(DEADLINE, self.local.consensus.apply_committed()).await, Ok(Ok(())))
-        {
-            return Ok(v1::ProposeResponse::default());
+        let batch = request.into_inner();
+        if batch.proposal.is_empty() {
+            return Ok(self.own_read_index().await);
         }
-        let mut more = join_all(decoded.into_iter().map(|(proposal, request)| self.accept(proposal, request))).await;
-        let first = more.remove(0);
-        Ok(v1::ProposeResponse { more, ..first })
-    }
 
-    async fn accept(&self, proposal: Proposal, request: v1::ProposeRequest) -> v1::ProposeResponse {
-        let is_outdated = |caller: &String| {
-            self.local.replica.read(|state| state.subject_removed(caller))
-                || proposal.at_ms < self.local.now_ms().saturating_sub(TOLERANCE_MS)
-        };
-        if request.unchecked_caller.as_ref().is_some_and(is_outdated) {
-            return v1::ProposeResponse::default();
-        }
-        let not_taken = v1::ProposeResponse::default();
-        match self.local.take(request.term, &proposal, request.proposal).await {
-            LeaderReply::No => not_taken,
-            LeaderReply::DiskFull { manager } => v1::ProposeResponse { full_disk: manager, ..not_taken },
-            LeaderReply::TooFarAhead(now_ms) => {
-                tracing::warn!(
-                    at_ms = proposal.at_ms,
-                    "a manager with a wrong clock proposed a change; its clock must be corrected"
-                );
-                v1::ProposeResponse { at_ms: now_ms, ..not_taken }
+        // Decode all proposals before accepting any, because the sender takes an error to mean that none was accepted.
+        let proposals = decode_batch(batch).map_err(|error| Status::invalid_argument(error.to_string()))?;
+
+        // If the sender has not caught up, its callers are checked here, against all changes committed so far.
+        let has_unchecked_caller = proposals.iter().any(|(_, request)| request.unchecked_caller.is_some());
+        if has_unchecked_caller {
+            let wait_result = timeout(DEADLINE, self.local.consensus.apply_committed()).await;
+            if !matches!(wait_result, Ok(Ok(()))) {
+                return Ok(encode_reply(LeaderReply::NotAccepted));
             }
-            LeaderReply::Unknown => v1::ProposeResponse { taken: true, ..not_taken },
-            LeaderReply::Refused => v1::ProposeResponse { taken: true, refused: true, ..not_taken },
-            LeaderReply::Applied(index) => v1::ProposeResponse { taken: true, index, ..not_taken },
         }
+
+        let writes = proposals.into_iter().map(|(proposal, request)| self.write_forwarded(proposal, request));
+        let mut responses = join_all(writes).await;
+        let first_response = responses.remove(0);
+        Ok(v1::ProposeResponse { more: responses, ..first_response })
     }
 
-    /// Accepts proposals only from current managers, because a proposal names its own actor.
-    fn check_manager(&self, request: &Request<v1::ProposeRequest>) -> Result<(), Failure> {
-        let caller = request.extensions().get::<Caller>().filter(|caller| !caller.forwarded);
-        let is_manager = caller.is_some_and(|caller| match &caller.identity {
-            Identity::Manager(id) => self.local.replica.read(|state| {
-                let node = state.nodes().get(&NodeId::new(id.as_str()));
-                node.is_some_and(wardroom_state::model::node::Node::is_in_raft)
-            }),
-            _ => false,
-        });
-        if is_manager { Ok(()) } else { Err(Failure::Denied("only a manager of this cluster may propose".to_owned())) }
+    /// On the leader: writes one forwarded proposal, and returns the response for its sender.
+    async fn write_forwarded(&self, proposal: Proposal, request: v1::ProposeRequest) -> v1::ProposeResponse {
+        if let Some(caller_id) = &request.unchecked_caller
+            && self.is_based_on_outdated_state(&proposal, caller_id)
+        {
+            return encode_reply(LeaderReply::NotAccepted);
+        }
+
+        let reply = self.local.propose_in_term(request.term, &proposal, request.proposal).await;
+        if matches!(reply, LeaderReply::TooFarAhead { .. }) {
+            tracing::warn!(
+                at_ms = proposal.at_ms,
+                "a manager with a wrong clock proposed a change; its clock must be corrected"
+            );
+        }
+        encode_reply(reply)
+    }
+
+    /// Whether a manager that did not catch up has missed something that matters for its proposal: the removal of the
+    /// caller, or the cluster's current time.
+    fn is_based_on_outdated_state(&self, proposal: &Proposal, caller_id: &str) -> bool {
+        self.local.replica.read(|state| state.subject_removed(caller_id))
+            || proposal.at_ms < self.local.now_ms().saturating_sub(TOLERANCE_MS)
+    }
+
+    /// Whether a request comes directly from a node that the state lists as a manager.
+    fn is_from_manager(&self, request: &Request<v1::ProposeRequest>) -> bool {
+        let Some(Caller { identity: Identity::Manager(id), forwarded: false, .. }) = request.extensions().get() else {
+            return false;
+        };
+        self.local.replica.read(|state| state.nodes().get(&NodeId::new(id.as_str())).is_some_and(Node::is_in_raft))
     }
 }
 
+/// Splits a batch into its requests, and returns each with its decoded proposal.
+fn decode_batch(mut batch: v1::ProposeRequest) -> Result<Vec<(Proposal, v1::ProposeRequest)>, DecodeError> {
+    let other_requests = std::mem::take(&mut batch.more);
+    let mut proposals = Vec::new();
+    for request in iter::once(batch).chain(other_requests) {
+        proposals.push((decode_proposal(&request.proposal)?, request));
+    }
+    Ok(proposals)
+}
+
+fn encode_reply(reply: LeaderReply) -> v1::ProposeResponse {
+    let empty = v1::ProposeResponse::default();
+    match reply {
+        LeaderReply::NotAccepted => empty,
+        LeaderReply::DiskFull { manager } => v1::ProposeResponse { full_disk: manager, ..empty },
+        LeaderReply::TooFarAhead { leader_time_ms } => v1::ProposeResponse { at_ms: leader_time_ms, ..empty },
+        LeaderReply::Unknown => v1::ProposeResponse { taken: true, ..empty },
+        LeaderReply::Refused => v1::ProposeResponse { taken: true, refused: true, ..empty },
+        LeaderReply::Applied(index) => v1::ProposeResponse { taken: true, index, ..empty },
+    }
+}
+
+fn decode_reply(response: v1::ProposeResponse) -> LeaderReply {
+    if !response.full_disk.is_empty() {
+        LeaderReply::DiskFull { manager: response.full_disk }
+    } else if response.refused {
+        LeaderReply::Refused
+    } else if response.index > 0 {
+        LeaderReply::Applied(response.index)
+    } else if response.taken {
+        // The leader does not know the result, or runs an earlier release that does not report it.
+        LeaderReply::Unknown
+    } else if response.at_ms > 0 {
+        LeaderReply::TooFarAhead { leader_time_ms: response.at_ms }
+    } else {
+        LeaderReply::NotAccepted
+    }
+}
+
+/// Whether the other manager refused a request as a whole, before it acted on it.
 fn was_refused(status: &Status) -> bool {
     use tonic::Code::{InvalidArgument, PermissionDenied, Unimplemented};
     matches!(status.code(), InvalidArgument | PermissionDenied | Unimplemented)
@@ -375,6 +506,6 @@ fn was_refused(status: &Status) -> bool {
 
 /// Whether the request was never sent because there was no connection.
 pub(crate) fn was_never_sent(status: &Status) -> bool {
-    std::iter::successors(std::error::Error::source(status), |cause| cause.source())
-        .any(<dyn std::error::Error>::is::<tonic::ConnectError>)
+    let mut causes = iter::successors(std::error::Error::source(status), |cause| cause.source());
+    causes.any(<dyn std::error::Error>::is::<tonic::ConnectError>)
 }

@@ -2,6 +2,7 @@
 //!
 //! [`LocalProposer`] adds the cluster's time, encodes the changes, and refuses those for which the disks have no space.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,55 +18,73 @@ use wardroom_state::event::Event;
 use crate::cluster_time::{ClusterTime, TOLERANCE_MS};
 use crate::config::ManagerConfig;
 use crate::entry_limits::{ENTRY_OVERHEAD, KEPT_FOR_SMALL_ENTRIES, PROPOSAL_BYTES_MAX, fits_on_full_disk, is_small};
-use crate::raft::StopReason;
-use crate::raft::{Consensus, DEADLINE, Outcome, ProposeError, Room};
+use crate::raft::{Consensus, DEADLINE, Members, Outcome, ProposeError, Room, StopReason};
 use crate::replica::Replica;
 use crate::status_table::ManagerStatuses;
 
-/// Part of the last space on a full disk that only removals may use.
+/// Number of bytes of the remaining space on a full disk that only removals may use.
 const RESERVED_FOR_REMOVALS: usize = 64 << 10;
 
-/// Most bytes of proposals that are checked and not written yet. They always fit into one segment of the log, so all of
-/// them have space once the log has prepared its next segment.
+/// Maximum total size of the proposals that have passed the check for disk space, and are not written yet. They always
+/// fit into one segment of the log, so all of them have space once the log has prepared its next segment.
 const IN_FLIGHT_MAX: usize = 2 * (PROPOSAL_BYTES_MAX + ENTRY_OVERHEAD);
 
 /// How long a leader with a full disk may take to hand over. Until then its callers wait for the next leader.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A follower that has lacked entries and accepted none for so long is stuck, and not only slow.
+/// A follower that is behind and has accepted no entry for this long counts as stuck, and not just as slow.
 const STUCK_AFTER: Duration = Duration::from_secs(5);
+
+/// The managers with a full disk by node id, each with its hostname and the number of bytes that it can still write.
+type FullDisks = BTreeMap<String, (String, u64)>;
 
 /// A change that a quorum has stored and this manager has applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Committed {
-    /// Raft index.
+    /// The Raft index of the change.
     pub index: u64,
     pub events: Vec<Event>,
 }
 
 impl Committed {
-    pub(crate) fn of(index: u64, outcome: Outcome) -> Result<Self, ProposeError> {
-        match outcome.refusal {
-            Some(refusal) => Err(refusal.into()),
-            None => {
-                Ok(Self { index, events: outcome.applied.map(|applied| applied.events.clone()).unwrap_or_default() })
-            }
+    /// Converts the outcome of an applied entry. Returns an error if the state machine refused the change.
+    pub(crate) fn from_outcome(index: u64, outcome: Outcome) -> Result<Self, ProposeError> {
+        if let Some(refusal) = outcome.refusal {
+            return Err(refusal.into());
         }
+        let events = outcome.applied.map(|applied| applied.events.clone()).unwrap_or_default();
+        Ok(Self { index, events })
+    }
+
+    /// Describes a change whose events are unknown, because this manager has not applied its entry itself.
+    pub(crate) fn without_events(index: u64) -> Self {
+        Self { index, events: Vec::new() }
     }
 }
 
+/// Returns an encoded proposal unchanged, or an error if it is too large to replicate.
 pub(crate) fn check_size(bytes: Vec<u8>) -> Result<Vec<u8>, ProposeError> {
-    match bytes.len() {
-        0..=PROPOSAL_BYTES_MAX => Ok(bytes),
-        bytes => Err(ProposeError::TooLarge { bytes }),
+    if bytes.len() > PROPOSAL_BYTES_MAX {
+        return Err(ProposeError::TooLarge { bytes: bytes.len() });
+    }
+    Ok(bytes)
+}
+
+/// Whether a command of this size is allowed although disks are full, and fits into the leader's remaining `space`.
+fn may_use_last_space(space: Room, command: &Command, bytes: usize) -> bool {
+    if frees_space(command) {
+        space.fits(bytes + KEPT_FOR_SMALL_ENTRIES)
+    } else if must_be_recorded(command) {
+        space.fits(bytes + RESERVED_FOR_REMOVALS + KEPT_FOR_SMALL_ENTRIES)
+    } else {
+        false
     }
 }
 
-/// Whether a proposal is allowed although disks are full, and fits into the leader's last space. Only removals,
-/// workers' reports and access records are allowed. A lost report would leave the state wrong, because the tasks go on
-/// anyway. A backup waits for its access record.
-fn may_use_last_space(room: Room, command: &Command, bytes: usize) -> bool {
-    let must_go_on = matches!(
+/// Whether a command is a report or an access record, which are written even if disks are full. Without its reports the
+/// state would be wrong, because the tasks keep running. Without an access record, no backup could be made.
+fn must_be_recorded(command: &Command) -> bool {
+    matches!(
         command,
         Command::Report { .. }
             | Command::ReportWithReads { .. }
@@ -74,12 +93,11 @@ fn may_use_last_space(room: Room, command: &Command, bytes: usize) -> bool {
             | Command::SetNodeState { .. }
             | Command::RecordKeys { .. }
             | Command::NoteAccess { .. }
-    );
-    let kept = if frees_space(command) { 0 } else { RESERVED_FOR_REMOVALS };
-    (frees_space(command) || must_go_on) && room.fits(bytes + kept + KEPT_FOR_SMALL_ENTRIES)
+    )
 }
 
-/// Whether a command removes data, or is needed for that: a secret can be removed once no task has it.
+/// Whether a command removes data, or may be needed before a removal. For example, a secret can be removed only after
+/// the tasks that use it have been stopped.
 fn frees_space(command: &Command) -> bool {
     match command {
         Command::RevokeSecret { .. }
@@ -103,9 +121,9 @@ pub(crate) struct LocalProposer {
     pub(crate) time: ClusterTime,
     managers: ManagerStatuses,
     pub(crate) config: Arc<ManagerConfig>,
-    /// Since when this leader refuses changes because of its full disk.
+    /// When this leader began to refuse changes because of full disks.
     full_since: Arc<Mutex<Option<Instant>>>,
-    /// The free part of [`IN_FLIGHT_MAX`].
+    /// Has one permit for each byte of [`IN_FLIGHT_MAX`] that no proposal is using.
     pub(crate) in_flight: Arc<Semaphore>,
     /// Proposals hold this lock for reading. A leader that steps down holds it for writing, so that no new proposal
     /// starts.
@@ -139,49 +157,54 @@ impl LocalProposer {
         let Ok(_guard) = tokio::time::timeout_at(deadline, self.proposal_lock.read()).await else {
             return Err(ProposeError::NotLeader { leader: None });
         };
-        // The time may have been set back while this proposal waited.
+        // The cluster's time may have been set back while this proposal waited.
         proposal.at_ms = self.now_ms();
         let bytes = check_size(encode_proposal(&proposal))?;
-        // No slot becomes free if no quorum confirms the proposals that have one.
-        let Ok(slot) = tokio::time::timeout_at(deadline, self.write_slot(bytes.len())).await else {
+
+        // This times out if no quorum confirms the proposals that are in flight.
+        let Ok(permit) = tokio::time::timeout_at(deadline, self.reserve_in_flight(bytes.len())).await else {
             return Err(ProposeError::NotLeader { leader: None });
         };
         if self.consensus.leads() {
-            let room = self.consensus.log.room(IN_FLIGHT_MAX).await;
-            self.check_room(room, &proposal.command, bytes.len())?;
+            let own_space = self.consensus.log.room(IN_FLIGHT_MAX).await;
+            self.check_disk_space(own_space, &proposal.command, bytes.len())?;
         }
-        let (index, outcome) = self.write(bytes, Some(slot), deadline).await?;
-        Committed::of(index, outcome)
+
+        let (index, outcome) = self.write(bytes, Some(permit), deadline).await?;
+        Committed::from_outcome(index, outcome)
     }
 
-    /// Waits until a proposal may be checked and written. Hold the permit until it is written.
-    async fn write_slot(&self, bytes: usize) -> OwnedSemaphorePermit {
-        let bytes = u32::try_from(bytes + ENTRY_OVERHEAD).unwrap_or(u32::MAX);
-        let fits = Arc::clone(&self.in_flight).acquire_many_owned(bytes).await;
-        fits.expect("the semaphore is never closed")
+    /// Waits until a proposal of this size fits into [`IN_FLIGHT_MAX`]. Hold the permit until the proposal is written.
+    async fn reserve_in_flight(&self, bytes: usize) -> OwnedSemaphorePermit {
+        let entry_bytes = u32::try_from(bytes + ENTRY_OVERHEAD).unwrap_or(u32::MAX);
+        let permit = Arc::clone(&self.in_flight).acquire_many_owned(entry_bytes).await;
+        permit.expect("the semaphore is never closed")
     }
 
-    /// Writes a proposal, and keeps its slot until that is done. That may be after the deadline, or after the caller
-    /// has dropped this future: the call of another manager ends with that manager's deadline.
+    /// Passes an encoded proposal to Raft, and waits for its index and outcome until the deadline.
+    ///
+    /// The write runs in its own task, which keeps `permit` until Raft is done. That may be after the deadline, or
+    /// after this future was dropped, as happens when the call of a forwarding manager times out.
     async fn write(
         &self,
         bytes: Vec<u8>,
-        slot: Option<OwnedSemaphorePermit>,
+        permit: Option<OwnedSemaphorePermit>,
         deadline: Instant,
     ) -> Result<(u64, Outcome), ProposeError> {
         let consensus = self.consensus.clone();
-        let mut writing = Box::pin(async move {
-            let written = consensus.write(bytes).await;
-            drop(slot);
-            written
+        let mut write = Box::pin(async move {
+            let result = consensus.write(bytes).await;
+            drop(permit);
+            result
         });
-        // Hand it to Raft at once, because a new task may begin when this manager leads in another term.
-        if let Some(written) = (&mut writing).now_or_never() {
-            return written;
+        // Poll once before spawning, so that Raft gets the proposal now. By the time a new task runs, this manager
+        // could lead in another term.
+        if let Some(result) = (&mut write).now_or_never() {
+            return result;
         }
-        match tokio::time::timeout_at(deadline, tokio::spawn(writing)).await {
-            Ok(Ok(written)) => written,
-            Ok(Err(ended)) => Err(ProposeError::Stopped(StopReason::Task(Arc::new(ended)))),
+        match tokio::time::timeout_at(deadline, tokio::spawn(write)).await {
+            Ok(Ok(result)) => result,
+            Ok(Err(join_error)) => Err(ProposeError::Stopped(StopReason::Task(Arc::new(join_error)))),
             Err(_elapsed) => Err(ProposeError::NoQuorum),
         }
     }
@@ -190,97 +213,143 @@ impl LocalProposer {
     /// ahead again.
     pub(crate) async fn set_time_back(&self, at_ms: i64) -> Result<(), ProposeError> {
         let deadline = Instant::now() + DEADLINE;
-        let Ok(_blocked) = tokio::time::timeout_at(deadline, self.block_proposals()).await else {
+        let Ok(_guard) = tokio::time::timeout_at(deadline, self.block_proposals()).await else {
             return Err(ProposeError::NoQuorum);
         };
-        let proposal = Proposal { at_ms, actor: system(), command: Command::SetTimeBack };
+        let proposal = Proposal { at_ms, actor: system_actor(), command: Command::SetTimeBack };
         let (index, outcome) = self.write(encode_proposal(&proposal), None, deadline).await?;
-        Committed::of(index, outcome).map(drop)
+        Committed::from_outcome(index, outcome)?;
+        Ok(())
     }
 
-    /// Refuses a change for which this leader or a quorum has no room on the disk. An entry that the others cannot
-    /// write would block everything behind it. If only this leader's disk is full, another manager will lead soon, so
-    /// the error lets the caller try again.
-    fn check_room(&self, room: Room, command: &Command, bytes: usize) -> Result<(), ProposeError> {
-        // Other proposals were checked, and take their space soon.
-        let taken = (IN_FLIGHT_MAX - self.in_flight.available_permits()).saturating_sub(bytes + ENTRY_OVERHEAD) as u64;
-        let room = match room {
-            Room::Last(left) => Room::Last(left.saturating_sub(taken)),
+    /// Refuses a change for which this leader or a quorum has no disk space. An entry that the other managers cannot
+    /// write would block every entry behind it.
+    fn check_disk_space(&self, own_space: Room, command: &Command, bytes: usize) -> Result<(), ProposeError> {
+        // The other proposals in flight have passed this check, and will soon take up their space.
+        let all_in_flight = IN_FLIGHT_MAX - self.in_flight.available_permits();
+        let others_in_flight = all_in_flight.saturating_sub(bytes + ENTRY_OVERHEAD) as u64;
+        let own_space = match own_space {
+            Room::Last(remaining) => Room::Last(remaining.saturating_sub(others_in_flight)),
             Room::Enough => Room::Enough,
         };
-        let mut full = self.managers.full();
-        // The status of this manager may be outdated.
-        full.remove(&self.config.node_id);
-        if let Room::Last(left) = room {
-            full.insert(self.config.node_id.clone(), (self.config.hostname.clone(), left));
-        }
+
+        let full_disks = self.full_disks(own_space);
         let mut full_since = self.full_since.lock();
-        if full.is_empty() {
+        if full_disks.is_empty() {
             *full_since = None;
             return Ok(());
         }
+
         let members = self.consensus.members();
-        let quorum = members.voters.len() / 2 + 1;
-        let with_room = members.voters.values().filter(|peer| !full.contains_key(&peer.node_id));
-        let has_quorum = with_room.count() >= quorum;
-        if room == Room::Enough && has_quorum {
+        let voters_with_space = members.voters.values().filter(|peer| !full_disks.contains_key(&peer.node_id)).count();
+        let quorum_has_space = voters_with_space >= members.quorum_size();
+        if own_space == Room::Enough && quorum_has_space {
             *full_since = None;
             return Ok(());
         }
-        let accepting = members.voters.iter().filter(|(raft_id, peer)| match full.get(&peer.node_id) {
-            Some((_, left)) if peer.node_id != self.config.node_id => {
-                fits_on_full_disk(left.saturating_sub(taken), members.lag(**raft_id), bytes)
-            }
-            _ => true,
-        });
-        // A manager that cannot write an entry gets no later one either, not even a removal. So if no quorum has room,
-        // a large entry must fit on a slow follower too. One that is stuck already must not hold up the others.
-        let keep_up = members.voters.iter().filter(|(raft_id, peer)| {
-            peer.node_id == self.config.node_id
-                || !full.contains_key(&peer.node_id)
-                || members.lag(**raft_id).is_some_and(|lag| lag <= 1)
-                || self.managers.has_progressed(&peer.node_id, STUCK_AFTER)
-        });
-        let needed = if is_small(bytes) { quorum } else { quorum.max(keep_up.count()) };
-        if may_use_last_space(room, command, bytes) && (has_quorum || accepting.count() >= needed) {
+        if may_use_last_space(own_space, command, bytes)
+            && (quorum_has_space || self.fits_on_enough_voters(&members, &full_disks, others_in_flight, bytes))
+        {
             return Ok(());
         }
-        let since = *full_since.get_or_insert_with(Instant::now);
-        if has_quorum && since.elapsed() < HANDOVER_TIMEOUT {
+
+        let first_refusal = *full_since.get_or_insert_with(Instant::now);
+        if quorum_has_space && first_refusal.elapsed() < HANDOVER_TIMEOUT {
+            // A manager with free space will take over soon. This error makes the caller try again.
             return Err(ProposeError::NotLeader { leader: None });
         }
-        let names: Vec<_> = full.into_values().map(|(hostname, _)| hostname).collect();
-        Err(ProposeError::DiskFull { manager: names.join(", ") })
+        let hostnames: Vec<_> = full_disks.into_values().map(|(hostname, _)| hostname).collect();
+        Err(ProposeError::DiskFull { manager: hostnames.join(", ") })
     }
 
+    /// Returns the managers with a full disk. For this manager it uses `own_space`, because its status may be outdated.
+    fn full_disks(&self, own_space: Room) -> FullDisks {
+        let mut full_disks = self.managers.full();
+        full_disks.remove(&self.config.node_id);
+        if let Room::Last(remaining) = own_space {
+            full_disks.insert(self.config.node_id.clone(), (self.config.hostname.clone(), remaining));
+        }
+        full_disks
+    }
+
+    /// Whether enough voters can write a proposal of this size, although too many of them have a full disk.
+    ///
+    /// A small proposal has to fit on a quorum. A large one has to fit on as many voters as still accept entries,
+    /// because a manager that cannot write an entry gets no later one either, not even a removal.
+    fn fits_on_enough_voters(
+        &self,
+        members: &Members,
+        full_disks: &FullDisks,
+        others_in_flight: u64,
+        bytes: usize,
+    ) -> bool {
+        let mut fitting_voters = 0;
+        for (raft_id, peer) in &members.voters {
+            let fits = match full_disks.get(&peer.node_id) {
+                Some((_, remaining)) if peer.node_id != self.config.node_id => {
+                    fits_on_full_disk(remaining.saturating_sub(others_in_flight), members.lag(*raft_id), bytes)
+                }
+                // The voter has free space, or is this leader, whose space the caller has checked.
+                _ => true,
+            };
+            if fits {
+                fitting_voters += 1;
+            }
+        }
+
+        if fitting_voters < members.quorum_size() {
+            return false;
+        }
+        if is_small(bytes) {
+            return true;
+        }
+        let stuck_voters = members
+            .voters
+            .iter()
+            .filter(|(raft_id, peer)| self.is_stuck(&peer.node_id, members.lag(**raft_id), full_disks))
+            .count();
+        fitting_voters >= members.voters.len() - stuck_voters
+    }
+
+    /// Whether a manager is a follower that has a full disk, is `lag` entries behind, and no longer accepts entries.
+    fn is_stuck(&self, node_id: &str, lag: Option<u64>, full_disks: &FullDisks) -> bool {
+        let is_full_follower = node_id != self.config.node_id && full_disks.contains_key(node_id);
+        let is_up_to_date = lag.is_some_and(|lag| lag <= 1);
+        is_full_follower && !is_up_to_date && !self.managers.has_progressed(node_id, STUCK_AFTER)
+    }
+
+    /// Returns the cluster's time for a change that is proposed now, in Unix milliseconds.
     pub(crate) fn now_ms(&self) -> i64 {
         self.replica.read(|state| self.time.change_ms(state))
     }
 
-    /// Writes an encoded proposal to the log if this manager leads in `term`. Every manager learns the result from the
-    /// log, except one that received a snapshot instead: that one needs this reply.
-    pub(crate) async fn take(&self, term: u64, proposal: &Proposal, bytes: Vec<u8>) -> LeaderReply {
+    /// Writes a proposal, whose encoding is `bytes`, if this manager leads in `term`. The proposing manager usually
+    /// learns the result from its own log. It needs the result in the reply only if it received a snapshot instead.
+    pub(crate) async fn propose_in_term(&self, term: u64, proposal: &Proposal, bytes: Vec<u8>) -> LeaderReply {
         let deadline = Instant::now() + DEADLINE;
         let Ok(_guard) = tokio::time::timeout_at(deadline, self.proposal_lock.read()).await else {
-            return LeaderReply::No;
+            return LeaderReply::NotAccepted;
         };
-        let Ok(slot) = tokio::time::timeout_at(deadline, self.write_slot(bytes.len())).await else {
-            return LeaderReply::No;
+        let Ok(permit) = tokio::time::timeout_at(deadline, self.reserve_in_flight(bytes.len())).await else {
+            return LeaderReply::NotAccepted;
         };
-        let room = self.consensus.log.room(IN_FLIGHT_MAX).await;
-        if !self.consensus.leads_in(term) {
-            return LeaderReply::No;
+        let own_space = self.consensus.log.room(IN_FLIGHT_MAX).await;
+
+        // There must be no `await` between this check and the write.
+        if !self.consensus.is_leader_in_term(term) {
+            return LeaderReply::NotAccepted;
         }
         let now_ms = self.now_ms();
         if proposal.at_ms > now_ms.saturating_add(TOLERANCE_MS) && !is_planted("time.own-clock") {
-            return LeaderReply::TooFarAhead(now_ms);
+            return LeaderReply::TooFarAhead { leader_time_ms: now_ms };
         }
-        match self.check_room(room, &proposal.command, bytes.len()) {
+        match self.check_disk_space(own_space, &proposal.command, bytes.len()) {
             Ok(()) => {}
             Err(ProposeError::DiskFull { manager }) => return LeaderReply::DiskFull { manager },
-            Err(_) => return LeaderReply::No,
+            Err(_) => return LeaderReply::NotAccepted,
         }
-        match self.write(bytes, Some(slot), deadline).await {
+
+        match self.write(bytes, Some(permit), deadline).await {
             Ok((_, outcome)) if outcome.refusal.is_some() => LeaderReply::Refused,
             Ok((index, _)) => LeaderReply::Applied(index),
             Err(_) => LeaderReply::Unknown,
@@ -288,12 +357,12 @@ impl LocalProposer {
     }
 
     /// Returns once a quorum has confirmed that this manager leads, and everything committed before is applied here.
-    pub(crate) async fn confirm(&self) -> Result<u64, ProposeError> {
-        let confirming = tokio::time::timeout(DEADLINE, async {
+    pub(crate) async fn confirm_leadership(&self) -> Result<u64, ProposeError> {
+        let confirmation = tokio::time::timeout(DEADLINE, async {
             let _guard = self.proposal_lock.read().await;
-            self.consensus.confirm().await
+            self.consensus.confirm_leadership().await
         });
-        confirming.await.unwrap_or(Err(ProposeError::NotLeader { leader: None }))
+        confirmation.await.unwrap_or(Err(ProposeError::NotLeader { leader: None }))
     }
 
     /// Waits for all running proposals, and blocks new ones until the guard is dropped. Blocked proposals wait and are
@@ -303,8 +372,8 @@ impl LocalProposer {
     }
 }
 
-/// The actor of the changes that the managers themselves make.
-pub(crate) fn system() -> Actor {
+/// Returns the actor of the changes that the managers make by themselves.
+pub(crate) fn system_actor() -> Actor {
     Actor { name: "system".to_owned(), from: "local".to_owned() }
 }
 
@@ -312,11 +381,11 @@ pub(crate) fn system() -> Actor {
 #[derive(Clone, Debug)]
 pub(crate) enum LeaderReply {
     /// Nothing was written, and the proposal may be sent again.
-    No,
-    /// Nothing was written. `manager` names all managers with a full disk.
+    NotAccepted,
+    /// Nothing was written. `manager` lists all managers with a full disk.
     DiskFull { manager: String },
-    /// Nothing was written, because the proposal's time is too far ahead of the leader's, which is returned.
-    TooFarAhead(i64),
+    /// Nothing was written, because the proposal's time is too far ahead of the leader's.
+    TooFarAhead { leader_time_ms: i64 },
     /// The proposal may be in the log.
     Unknown,
     /// The proposal was committed and refused, so it changed nothing.

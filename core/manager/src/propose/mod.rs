@@ -1,7 +1,7 @@
-//! Turns a command into a committed entry, on whichever manager it is given.
+//! Turns a command into a committed entry, on whichever manager the command arrives.
 //!
-//! `forwarding` is the entry point, and finds the leader. `local` writes to Raft's log there. `batches` carries the
-//! proposals of a follower.
+//! `forwarding` is the entry point, and sends each proposal to the leader. On the leader, `local` writes it to Raft's
+//! log. `batches` combines the proposals of a follower into few calls.
 
 mod batches;
 pub(crate) mod forwarding;

@@ -5,12 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use openraft::error::{ChangeMembershipError, ClientWriteError, RaftError};
+use openraft::metrics::RaftDataMetrics;
 
 use crate::net::Peer;
 use crate::raft::Consensus;
 use crate::raft::propose_error::ProposeError;
 use crate::raft::stop_reason::StopReason;
-use crate::raft::types::MemberChange;
+use crate::raft::types::{MemberChange, Membership};
 
 /// Raft's membership at one moment, as known to this manager.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -19,20 +20,26 @@ pub(crate) struct Members {
     pub(crate) voters: BTreeMap<u64, Peer>,
     /// Members without a vote.
     pub(crate) learners: BTreeMap<u64, Peer>,
-    /// Two configurations are in force at once, because a change of the voters is not finished.
+    /// Whether a change of the voters is unfinished, so that both the old and the new configuration are in force.
+    // RENAME: is_joint
     pub(crate) joint: bool,
     /// On the leader: the last index that each other member has acknowledged. A member that has acknowledged nothing is
-    /// missing, because in a young cluster index 0 would look almost up to date.
+    /// left out, because index 0 would look almost up to date in a new cluster.
     pub(crate) matched: BTreeMap<u64, u64>,
-    /// Last index of this manager's log.
-    pub(crate) last: u64,
+    /// The index of the last entry in this manager's log.
+    pub(crate) last_index: u64,
 }
 
 impl Members {
-    /// On the leader: the number of entries that a member lacks; `None` until it has answered.
+    /// Returns the number of voters that form a majority.
+    pub(crate) fn quorum_size(&self) -> usize {
+        self.voters.len() / 2 + 1
+    }
+
+    /// On the leader: returns how many entries a member is behind, or `None` if it has not acknowledged any yet.
     pub(crate) fn lag(&self, raft_id: u64) -> Option<u64> {
         let matched = self.matched.get(&raft_id)?;
-        Some(self.last.saturating_sub(*matched))
+        Some(self.last_index.saturating_sub(*matched))
     }
 }
 
@@ -68,53 +75,69 @@ impl Consensus {
     /// Initializes a cluster of `members`, all of them voters. Call it on exactly one manager, whose disk must be
     /// empty.
     pub(crate) async fn initialize(&self, members: BTreeMap<u64, Peer>) -> Result<(), InitializeError> {
-        use openraft::error::InitializeError as Raw;
+        use openraft::error::InitializeError as RaftRefusal;
         self.raft.initialize(members).await.map_err(|error| match error {
-            RaftError::APIError(Raw::NotAllowed(_)) => InitializeError::NotPristine,
-            RaftError::APIError(Raw::NotInMembers(refused)) => InitializeError::NotAMember(refused.node_id),
+            RaftError::APIError(RaftRefusal::NotAllowed(_)) => InitializeError::NotPristine,
+            RaftError::APIError(RaftRefusal::NotInMembers(refusal)) => InitializeError::NotAMember(refusal.node_id),
             RaftError::Fatal(fatal) => InitializeError::Stopped(fatal.into()),
         })
     }
 
+    /// Returns Raft's current membership, and how far each member has replicated the log.
     pub(crate) fn members(&self) -> Members {
-        let data = self.raft.data_metrics();
-        let server = self.raft.server_metrics();
-        let stored = Arc::clone(&server.borrow().membership_config);
-        let membership = stored.membership();
+        let data_metrics = self.raft.data_metrics();
+        let server_metrics = self.raft.server_metrics();
+        let stored_membership = Arc::clone(&server_metrics.borrow().membership_config);
+        let membership = stored_membership.membership();
+
         let configs = membership.get_joint_config();
-        let newest = configs.last().cloned().unwrap_or_default();
-        let of = |ids: &BTreeSet<u64>| {
-            let known = membership.nodes().filter(|(id, _)| ids.contains(id));
-            known.map(|(id, peer)| (*id, peer.clone())).collect()
-        };
-        let matched =
-            data.borrow().replication.iter().flatten().filter_map(|(id, at)| Some((*id, (*at)?.index))).collect();
+        let voter_ids = configs.last().cloned().unwrap_or_default();
+        let learner_ids = membership.learner_ids().collect();
+        let matched = acknowledged_indexes(&data_metrics.borrow());
         Members {
-            voters: of(&newest),
-            learners: of(&membership.learner_ids().collect()),
+            voters: peers_with_ids(membership, &voter_ids),
+            learners: peers_with_ids(membership, &learner_ids),
             joint: configs.len() > 1,
             matched,
-            last: self.log.pointers().last,
+            last_index: self.log.pointers().last,
         }
     }
 
-    /// Whether that member is a voter in any configuration in force.
-    pub(crate) fn votes(&self, raft_id: u64) -> bool {
-        let server = self.raft.server_metrics();
-        let stored = Arc::clone(&server.borrow().membership_config);
-        stored.membership().voter_ids().any(|id| id == raft_id)
+    /// Whether a member is a voter. While the voters change, both the old and the new voters count.
+    pub(crate) fn is_voter(&self, raft_id: u64) -> bool {
+        let server_metrics = self.raft.server_metrics();
+        let stored_membership = Arc::clone(&server_metrics.borrow().membership_config);
+        stored_membership.membership().voter_ids().any(|id| id == raft_id)
     }
 
     /// Makes one change to the membership, and returns once it is committed.
     pub(crate) async fn change_members(&self, change: MemberChange) -> Result<(), ChangeMembersError> {
-        let changed = self.raft.change_membership(change, false).await;
-        changed.map(drop).map_err(|error| match error {
+        let keep_removed_voters_as_learners = false;
+        let result = self.raft.change_membership(change, keep_removed_voters_as_learners).await;
+        result.map(drop).map_err(|error| match error {
             RaftError::APIError(ClientWriteError::ForwardToLeader(_)) => ChangeMembersError::NotLeader,
-            RaftError::APIError(ClientWriteError::ChangeMembershipError(refused)) => match refused {
+            RaftError::APIError(ClientWriteError::ChangeMembershipError(refusal)) => match refusal {
                 ChangeMembershipError::InProgress(_) => ChangeMembersError::InProgress,
                 invalid => ChangeMembersError::Invalid(Box::new(invalid)),
             },
             RaftError::Fatal(fatal) => ChangeMembersError::Stopped(fatal.into()),
         })
     }
+}
+
+fn peers_with_ids(membership: &Membership, raft_ids: &BTreeSet<u64>) -> BTreeMap<u64, Peer> {
+    membership.nodes().filter(|(id, _)| raft_ids.contains(id)).map(|(id, peer)| (*id, peer.clone())).collect()
+}
+
+/// Returns the last index that each member has acknowledged, by Raft id. Only the leader knows them.
+fn acknowledged_indexes(metrics: &RaftDataMetrics<u64>) -> BTreeMap<u64, u64> {
+    let mut indexes = BTreeMap::new();
+    if let Some(replication) = &metrics.replication {
+        for (raft_id, last_entry) in replication {
+            if let Some(entry) = last_entry {
+                indexes.insert(*raft_id, entry.index);
+            }
+        }
+    }
+    indexes
 }

@@ -12,8 +12,8 @@ use wardroom_api::v1;
 use crate::config::Timing;
 use crate::net::Peer;
 use crate::raft::stop_reason::StopReason;
-use crate::raft::storage::log_store::{LogStore, Pointers};
-use crate::raft::types::{LeaderId, LogId, StoredMembership, Vote};
+use crate::raft::storage::log_store::{LogIndexes, LogStore};
+use crate::raft::types::{LeaderId, LogId, StoredMembership, Vote, index_or_zero};
 
 /// The current leader, as this manager knows it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -23,13 +23,14 @@ pub struct Leadership {
     pub leader: Option<Peer>,
     /// Whether this manager leads, a quorum has confirmed that recently, and everything committed before its term is
     /// applied here. Only then may it make decisions from the state.
+    // RENAME: leads_here
     pub mine: bool,
     /// The leader's term and Raft id, if `leader` is known.
     pub(crate) leader_id: LeaderId,
 }
 
 impl Leadership {
-    /// Whether there is a leader: this manager with a quorum, or another one.
+    /// Whether the cluster has a usable leader: either this manager, confirmed by a quorum, or another manager.
     pub(crate) fn is_decided(&self, own_node_id: &str) -> bool {
         self.mine || self.leader.as_ref().is_some_and(|leader| leader.node_id != own_node_id)
     }
@@ -41,137 +42,164 @@ pub(crate) struct RaftStatus {
     /// `leader`, `follower`, `candidate`, `learner` or `stopped`.
     pub(crate) role: &'static str,
     pub(crate) term: u64,
+    /// The Raft id of the manager for which this manager voted in `term`.
     pub(crate) voted_for: u64,
-    leader: Option<u64>,
-    me: u64,
-    /// The last applied entry.
-    applied: Option<LogId>,
+    leader_raft_id: Option<u64>,
+    own_raft_id: u64,
+    last_applied: Option<LogId>,
+    /// The last index that the newest snapshot covers, or 0 if there is no snapshot.
+    // RENAME: snapshot_index
     pub(crate) snapshot: u64,
-    pub(crate) pointers: Pointers,
+    // RENAME: log_indexes
+    pub(crate) pointers: LogIndexes,
     pub(crate) is_disk_full: bool,
     /// On the leader: milliseconds since a quorum last answered.
     pub(crate) quorum_acked_ms_ago: Option<u64>,
     membership: Arc<StoredMembership>,
+    /// On the leader: the last index that each member has acknowledged, by Raft id.
     matched: BTreeMap<u64, u64>,
 }
 
 impl RaftStatus {
-    /// Uses the two streams that [`Changes`] wakes on. openraft sends the whole metrics after them, so a reader that
-    /// wakes in between would keep outdated values until the next change. Only whether Raft runs comes from the whole
-    /// metrics. `is_lost`: the leader is not heard any more, and this manager looks for votes.
+    /// Builds the status from openraft's data and server metrics, which are the two that wake [`Changes`]. openraft
+    /// updates its combined metrics only afterwards, so a reader that was just woken could get outdated values there.
+    ///
+    /// `is_leader_lost` means that this manager no longer hears its leader, and is asking the others for pre-votes.
     pub(super) fn new(
-        running: bool,
+        is_running: bool,
         data: &RaftDataMetrics<u64>,
         server: &RaftServerMetrics<u64, Peer>,
         log: &LogStore,
-        is_lost: bool,
+        is_leader_lost: bool,
     ) -> Self {
-        let role = match server.state {
-            _ if !running => "stopped",
-            ServerState::Shutdown => "stopped",
-            ServerState::Leader => "leader",
-            ServerState::Follower if is_lost => "candidate",
-            ServerState::Follower => "follower",
-            ServerState::Candidate => "candidate",
-            ServerState::Learner => "learner",
+        let state = if is_running { server.state } else { ServerState::Shutdown };
+        let (role, leader_raft_id) = match state {
+            ServerState::Shutdown => ("stopped", None),
+            ServerState::Leader => ("leader", server.current_leader),
+            ServerState::Follower if is_leader_lost => ("candidate", None),
+            ServerState::Follower => ("follower", server.current_leader),
+            ServerState::Candidate => ("candidate", None),
+            ServerState::Learner => ("learner", server.current_leader),
         };
-        let matched = data.replication.iter().flatten();
+        let matched = match &data.replication {
+            Some(replication) => replication.iter().map(|(id, entry)| (*id, index_or_zero(*entry))).collect(),
+            None => BTreeMap::new(),
+        };
+
         Self {
             role,
             term: server.vote.leader_id.term,
             voted_for: server.vote.leader_id.node_id,
-            leader: server.current_leader.filter(|_| role != "stopped" && role != "candidate"),
-            me: server.id,
-            applied: data.last_applied,
-            snapshot: data.snapshot.map_or(0, |id| id.index),
+            leader_raft_id,
+            own_raft_id: server.id,
+            last_applied: data.last_applied,
+            snapshot: index_or_zero(data.snapshot),
             pointers: log.pointers(),
             is_disk_full: log.is_full(),
             quorum_acked_ms_ago: data.millis_since_quorum_ack,
             membership: Arc::clone(&server.membership_config),
-            matched: matched.map(|(id, at)| (*id, at.map_or(0, |at| at.index))).collect(),
+            matched,
         }
     }
 
     /// Compares everything but the time since the quorum's last answer, which changes with every heartbeat.
     pub(crate) fn equals_except_times(&self, other: &Self) -> bool {
-        let still = |view: &Self| Self { quorum_acked_ms_ago: None, ..view.clone() };
-        still(self) == still(other)
+        self.without_times() == other.without_times()
     }
 
-    /// The current leader. A candidate that this manager voted for does not count.
+    fn without_times(&self) -> Self {
+        Self { quorum_acked_ms_ago: None, ..self.clone() }
+    }
+
+    /// Returns the current leader. A candidate that this manager voted for does not count.
     pub(crate) fn leader_peer(&self) -> Option<Peer> {
-        self.membership.membership().get_node(&self.leader?).cloned()
+        let raft_id = self.leader_raft_id?;
+        self.membership.membership().get_node(&raft_id).cloned()
     }
 
-    /// How much longer this leader may rely on its quorum's last answer: until two election timeouts after it. `None`
-    /// if there was no recent answer.
+    /// Returns how much longer this leader counts as confirmed by a quorum. A quorum's answer is valid for two election
+    /// timeouts. Returns `None` if no quorum has answered in that time.
+    // RENAME: confirmation_time_left
     pub(crate) fn confirmation_left(&self, timing: Timing) -> Option<Duration> {
-        let left = (2 * timing.election_max_ms).checked_sub(self.quorum_acked_ms_ago?);
-        left.filter(|left| *left > 0).map(Duration::from_millis)
+        let age_ms = self.quorum_acked_ms_ago?;
+        let lifetime_ms = 2 * timing.election_max_ms;
+        if age_ms >= lifetime_ms {
+            return None;
+        }
+        Some(Duration::from_millis(lifetime_ms - age_ms))
     }
 
-    /// Whether this manager is the only voter. Then it leads without an answer from others.
+    /// Whether this manager is the only voter, so that it can lead without an answer from any other manager.
     pub(crate) fn is_only_voter(&self) -> bool {
-        self.membership.membership().voter_ids().eq([self.me])
+        self.membership.membership().voter_ids().eq([self.own_raft_id])
     }
 
-    /// `confirmed`: a quorum has answered this manager recently. It is needed because openraft restores the role of
-    /// leader after a restart, and keeps it without any answer.
-    pub(crate) fn leadership(&self, confirmed: bool) -> Leadership {
+    /// Returns who leads. `is_confirmed` says whether a quorum has answered this manager recently. Raft's role alone is
+    /// not enough, because openraft restores the role of leader after a restart and keeps it without any answer.
+    pub(crate) fn leadership(&self, is_confirmed: bool) -> Leadership {
         let leader_id = LeaderId::new(self.term, self.voted_for);
-        let mine = self.role == "leader" && self.applied.is_some_and(|entry| entry.leader_id == leader_id) && confirmed;
-        Leadership { term: self.term, leader: self.leader_peer(), mine, leader_id }
+        // Once a leader has applied an entry of its own, it has also applied those of all earlier leaders.
+        let has_applied_own_entry = self.last_applied.is_some_and(|entry| entry.leader_id == leader_id);
+        Leadership {
+            term: self.term,
+            leader: self.leader_peer(),
+            mine: self.role == "leader" && has_applied_own_entry && is_confirmed,
+            leader_id,
+        }
     }
 
     pub(crate) fn members(&self) -> Vec<Peer> {
         self.membership.nodes().map(|(_, peer)| peer.clone()).collect()
     }
 
-    /// The node id of a member; empty if the membership does not have it.
+    /// Returns the node id of a member, or an empty string if no member has that Raft id.
     pub(crate) fn node_id_of(&self, raft_id: u64) -> String {
         self.membership.membership().get_node(&raft_id).map(|peer| peer.node_id.clone()).unwrap_or_default()
     }
 
-    /// On the leader: the last entry that each other manager has acknowledged.
+    /// On the leader: returns the other managers, each with the last index that it has acknowledged.
     pub(crate) fn followers(&self) -> Vec<v1::Follower> {
-        let others = self.matched.iter().filter(|(raft_id, _)| **raft_id != self.me);
-        others
+        self.matched
+            .iter()
+            .filter(|(raft_id, _)| **raft_id != self.own_raft_id)
             .map(|(&raft_id, &matched)| v1::Follower { raft_id, node_id: self.node_id_of(raft_id), matched })
             .collect()
     }
 }
 
-/// Wakes when Raft's data or its role changes.
+/// A subscription to the changes of [`RaftStatus`].
 pub(crate) struct Changes {
-    pub(super) whole: watch::Receiver<RaftMetrics<u64, Peer>>,
+    /// openraft's combined metrics, which are read only to learn why Raft has stopped.
+    pub(super) combined: watch::Receiver<RaftMetrics<u64, Peer>>,
+    /// The progress of the log and of its replication.
     pub(super) data: watch::Receiver<RaftDataMetrics<u64>>,
+    /// The role, the vote and the membership.
     pub(super) server: watch::Receiver<RaftServerMetrics<u64, Peer>>,
-    pub(super) lost: watch::Receiver<Option<Vote>>,
-    pub(super) full: watch::Receiver<bool>,
+    pub(super) lost_leader: watch::Receiver<Option<Vote>>,
+    pub(super) is_disk_full: watch::Receiver<bool>,
 }
 
 impl Changes {
     /// Waits for the next change. The error is the reason why Raft has stopped.
     pub(crate) async fn next(&mut self) -> Result<(), StopReason> {
-        self.next_of(true).await
+        let with_data = true;
+        self.next_of(with_data).await
     }
 
-    /// Like [`Self::next`]. Each entry causes several changes of the data, and each heartbeat one, so ask for them only
-    /// if they matter.
+    /// Like [`Self::next`], but ignores the progress of the log unless `with_data` is set. Every entry and every
+    /// heartbeat changes that progress, so it would wake the caller very often.
+    // RENAME: next_filtered
     pub(crate) async fn next_of(&mut self, with_data: bool) -> Result<(), StopReason> {
         let changed = tokio::select! {
             biased;
             changed = self.server.changed() => changed,
             changed = self.data.changed(), if with_data => changed,
-            changed = self.lost.changed() => changed,
-            changed = self.full.changed() => changed,
+            changed = self.lost_leader.changed() => changed,
+            changed = self.is_disk_full.changed() => changed,
         };
-        let running = self.whole.borrow().running_state.clone();
-        match (running, changed) {
-            (Ok(()), Ok(())) => Ok(()),
-            (Err(reason), _) => Err(reason.into()),
-            (Ok(()), Err(_)) => Err(StopReason::Ended),
-        }
+        let running_state = self.combined.borrow().running_state.clone();
+        running_state?;
+        changed.map_err(|_closed| StopReason::Ended)
     }
 }
 
@@ -189,11 +217,11 @@ mod tests {
         let lost = watch::Sender::new(None);
         let full = watch::Sender::new(false);
         let mut changes = Changes {
-            whole: whole.subscribe(),
+            combined: whole.subscribe(),
             data: data.subscribe(),
             server: server.subscribe(),
-            lost: lost.subscribe(),
-            full: full.subscribe(),
+            lost_leader: lost.subscribe(),
+            is_disk_full: full.subscribe(),
         };
         data.send_modify(|data| data.last_log = Some(crate::raft::storage::encode::position(1, 1, 1)));
         assert!(changes.next_of(false).now_or_never().is_none());

@@ -34,10 +34,10 @@ use wardroom_api::v1;
 use wardroom_api::v1::raft_server::RaftServer;
 use wardroom_log::Disk;
 
-use self::election::quorum_check::Silence;
+use self::election::quorum_check::ReplicationPause;
 use self::election::timer::Elections;
 use self::election::timing::AdaptiveTiming;
-use self::pending::Pending;
+use self::pending::PendingProposals;
 use self::storage::log_store::LogStore;
 use self::storage::snapshot_store::SnapshotStore;
 use self::transport::acknowledgements::Acknowledgements;
@@ -68,7 +68,7 @@ pub(crate) use self::storage::compaction::{CompactionError, run as run_snapshots
 pub(crate) use self::storage::disk_reserve::Room;
 pub(crate) use self::types::{MemberChange, Outcome};
 
-/// Pause before a quorum is asked again to confirm this leader.
+/// Pause before this leader asks a quorum again to confirm its leadership.
 const CONFIRMATION_RETRY: Duration = Duration::from_millis(20);
 
 /// This manager's Raft node. Cheap to clone.
@@ -78,24 +78,30 @@ pub(crate) struct Consensus {
     pub(crate) log: LogStore,
     snapshots: Arc<SnapshotStore>,
     /// Reports whether this manager's proposals were committed.
-    pub(crate) pending: Pending,
-    /// The timeouts, and the measurements that they follow.
+    pub(crate) pending: PendingProposals,
+    /// The timeouts of calls and elections, which adapt to the measured speed of disks and network.
     pub(crate) timing: AdaptiveTiming,
     elections: Elections,
     /// Held while the membership or the leader is changed, so that only one such change runs at a time.
     membership_lock: Arc<Mutex<()>>,
+    /// Lets concurrent reads share one confirmation of the leadership by a quorum.
     confirmations: Arc<SingleFlight<Result<u64, ProposeError>>>,
     /// The last entry in the log when this manager started.
-    end_at_start: Option<LogId>,
+    last_entry_at_start: Option<LogId>,
     pub(crate) acknowledgements: Acknowledgements,
-    silence: Silence,
+    replication_pause: ReplicationPause,
     pub(crate) failure: ManagerFailure,
     disk: Arc<dyn Disk>,
 }
 
-/// The last entry that a read needs on this leader.
-fn read_index(read: Option<LogId>, end_at_start: Option<LogId>, leader: LeaderId) -> Option<u64> {
-    read.max(end_at_start.filter(|end| end.leader_id == leader)).map(|id| id.index)
+/// Returns the index that `leader` must have applied before it serves a read.
+///
+/// That is usually the index of `committed`. But a leader that resumes its term after a restart may not know yet that
+/// its last entries were committed, so it also waits for all entries that its log had at the start.
+fn read_index(committed: Option<LogId>, last_entry_at_start: Option<LogId>, leader: LeaderId) -> Option<u64> {
+    let has_resumed_term = last_entry_at_start.is_some_and(|entry| entry.leader_id == leader);
+    let last_needed = if has_resumed_term { committed.max(last_entry_at_start) } else { committed };
+    last_needed.map(|entry| entry.index)
 }
 
 impl Consensus {
@@ -109,8 +115,10 @@ impl Consensus {
     /// deadline.
     pub(crate) async fn write(&self, bytes: Vec<u8>) -> Result<(u64, Outcome), ProposeError> {
         match self.raft.client_write(Proposed(bytes)).await {
-            Ok(written) => Ok((written.log_id.index, written.data)),
-            Err(RaftError::APIError(ClientWriteError::ForwardToLeader(to))) => Err(self.not_leader(to.leader_node)),
+            Ok(response) => Ok((response.log_id.index, response.data)),
+            Err(RaftError::APIError(ClientWriteError::ForwardToLeader(redirect))) => {
+                Err(self.not_leader_error(redirect.leader_node))
+            }
             Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(error))) => {
                 Err(ProposeError::Stopped(StopReason::Membership(Arc::new(error))))
             }
@@ -118,119 +126,127 @@ impl Consensus {
         }
     }
 
-    /// The error for a change that another manager has to make. Raft names a lost leader until the next election.
-    fn not_leader(&self, leader: Option<Peer>) -> ProposeError {
+    /// Returns the error for a request that only the leader can handle. Raft keeps reporting an unreachable leader
+    /// until the next election, so `leader` is left out of the error if this manager no longer hears it.
+    fn not_leader_error(&self, leader: Option<Peer>) -> ProposeError {
         let vote = self.raft.server_metrics().borrow().vote;
-        ProposeError::NotLeader { leader: leader.filter(|_| !self.elections.is_lost(&vote)) }
+        if self.elections.is_leader_lost(&vote) {
+            return ProposeError::NotLeader { leader: None };
+        }
+        ProposeError::NotLeader { leader }
     }
 
-    /// Confirms with a quorum that this manager leads, and waits until all entries committed before are applied here.
-    /// All calls that wait share the next confirmation, because each asks every voter.
-    pub(crate) async fn confirm(&self) -> Result<u64, ProposeError> {
-        self.confirmations.get(self.ask_quorum()).await
+    /// Confirms with a quorum that this manager leads, waits until all entries committed so far are applied here, and
+    /// returns the index of the last one. Concurrent callers share one confirmation, because it contacts every voter.
+    pub(crate) async fn confirm_leadership(&self) -> Result<u64, ProposeError> {
+        self.confirmations.get(self.ask_quorum_to_confirm()).await
     }
 
-    /// Waits until everything that this leader has committed is applied here, without asking the others. Another
-    /// manager may lead already. A change that is committed in this term proves that none did before.
+    /// Waits until everything that this leader has committed is applied here.
+    ///
+    /// No quorum is asked, so another manager may already have taken over. That is safe before a proposal, because the
+    /// proposal can be committed in this term only if none has.
+    // RENAME: wait_for_committed_entries
     pub(crate) async fn apply_committed(&self) -> Result<(), ProposeError> {
         let committed = self.raft.with_raft_state(|state| state.committed).await;
         let committed = committed.map_err(|fatal| ProposeError::Stopped(fatal.into()))?;
-        self.with_earlier_entries(committed).await.map(drop)
+        self.wait_for_read_index(committed).await?;
+        Ok(())
     }
 
-    /// Waits until everything that was handed to Raft before is applied here, also if its caller has stopped waiting.
-    /// It has no deadline, so drop it when this manager no longer leads.
+    /// Waits until all proposals that were passed to Raft so far are applied here, including those whose callers have
+    /// stopped waiting. There is no deadline, so drop the future when this manager no longer leads.
+    // RENAME: wait_for_proposed_entries
     pub(crate) async fn apply_proposed(&self) -> Result<(), ProposeError> {
-        // Raft takes requests in order, so the earlier writes are in the log when it answers.
+        // Raft handles requests in order, so the earlier proposals are in the log once it has answered this empty one.
         self.raft.with_raft_state(|_| ()).await.map_err(|fatal| ProposeError::Stopped(fatal.into()))?;
-        let last = Some(self.log.pointers().last);
-        let waited = self.raft.wait(None).applied_index_at_least(last, "earlier proposals").await;
-        waited.map(drop).map_err(|error| ProposeError::Stopped(StopReason::Wait(Arc::new(error))))
+
+        let last_index = self.log.pointers().last;
+        let result = self.raft.wait(None).applied_index_at_least(Some(last_index), "earlier proposals").await;
+        result.map_err(|error| ProposeError::Stopped(StopReason::Wait(Arc::new(error))))?;
+        Ok(())
     }
 
-    async fn ask_quorum(&self) -> Result<u64, ProposeError> {
-        // Managers that are busy may miss the deadline of a single heartbeat.
-        let until = Instant::now() + 2 * Duration::from_millis(self.timing.now().election_max_ms);
+    /// Does the work of [`Self::confirm_leadership`]. It retries for two election timeouts, because busy managers may
+    /// miss the deadline of a single heartbeat.
+    async fn ask_quorum_to_confirm(&self) -> Result<u64, ProposeError> {
+        let deadline = Instant::now() + 2 * Duration::from_millis(self.timing.now().election_max_ms);
         loop {
-            return match self.raft.ensure_linearizable().await {
-                Ok(read) => self.with_earlier_entries(read).await,
-                Err(RaftError::APIError(CheckIsLeaderError::ForwardToLeader(to))) => {
-                    Err(self.not_leader(to.leader_node))
-                }
-                Err(RaftError::APIError(CheckIsLeaderError::QuorumNotEnough(_))) if Instant::now() < until => {
-                    tokio::time::sleep(CONFIRMATION_RETRY).await;
-                    continue;
+            match self.raft.ensure_linearizable().await {
+                Ok(committed) => return self.wait_for_read_index(committed).await,
+                Err(RaftError::APIError(CheckIsLeaderError::ForwardToLeader(redirect))) => {
+                    return Err(self.not_leader_error(redirect.leader_node));
                 }
                 Err(RaftError::APIError(CheckIsLeaderError::QuorumNotEnough(_))) => {
-                    Err(ProposeError::NotLeader { leader: None })
+                    if Instant::now() >= deadline {
+                        return Err(ProposeError::NotLeader { leader: None });
+                    }
+                    tokio::time::sleep(CONFIRMATION_RETRY).await;
                 }
-                Err(RaftError::Fatal(fatal)) => Err(ProposeError::Stopped(fatal.into())),
-            };
+                Err(RaftError::Fatal(fatal)) => return Err(ProposeError::Stopped(fatal.into())),
+            }
         }
     }
 
-    /// Raft lets a leader go on in its term after an orderly stop, but it does not know yet which entries were
-    /// committed before. A read waits for all of them, because each may have been confirmed to a caller.
-    async fn with_earlier_entries(&self, read: Option<LogId>) -> Result<u64, ProposeError> {
+    /// Waits until this leader has applied every entry that a read must see, and returns the index of the last one. See
+    /// [`read_index`] for why that may be after `committed`.
+    async fn wait_for_read_index(&self, committed: Option<LogId>) -> Result<u64, ProposeError> {
         let leader = self.raft.server_metrics().borrow().vote.leader_id;
-        let index = read_index(read, self.end_at_start, leader);
-        let waited = self.raft.wait(None).applied_index_at_least(index, "entries of before the restart").await;
-        waited.map_err(|error| ProposeError::Stopped(StopReason::Wait(Arc::new(error))))?;
+        let index = read_index(committed, self.last_entry_at_start, leader);
+        let result = self.raft.wait(None).applied_index_at_least(index, "entries of before the restart").await;
+        result.map_err(|error| ProposeError::Stopped(StopReason::Wait(Arc::new(error))))?;
         Ok(index.unwrap_or(0))
     }
 
-    /// The gRPC service that answers the Raft messages of the other managers until `stop`.
+    /// Returns the gRPC service that answers the Raft messages of the other managers until `stop` is cancelled.
     pub(crate) fn service(&self, stop: CancellationToken) -> RaftServer<impl v1::raft_server::Raft> {
+        let handler =
+            transport::service::RaftHandler { consensus: self.clone(), stop, has_lost_entries: Arc::default() };
         let limit = wardroom_api::channel::MESSAGE_BYTES_MAX;
-        RaftServer::new(transport::service::RaftHandler {
-            consensus: self.clone(),
-            stop,
-            has_lost_entries: Arc::default(),
-        })
-        .max_decoding_message_size(limit)
-        .max_encoding_message_size(limit)
+        RaftServer::new(handler).max_decoding_message_size(limit).max_encoding_message_size(limit)
     }
 
-    /// Whether Raft leads here in exactly that term. Write at once, with no await in between: losing the lead and
-    /// winning it again takes an election.
-    pub(crate) fn leads_in(&self, term: u64) -> bool {
-        let server = self.raft.server_metrics();
-        let server = server.borrow();
+    /// Whether this manager is Raft's leader in exactly that term. A write that depends on the result must follow
+    /// without an `await` in between, during which this manager could be elected again in a later term.
+    pub(crate) fn is_leader_in_term(&self, term: u64) -> bool {
+        let server_metrics = self.raft.server_metrics();
+        let server = server_metrics.borrow();
         server.state.is_leader() && server.vote.leader_id.term == term
     }
 
-    /// Whether Raft leads here, even if no quorum has confirmed it.
+    /// Whether this manager has the role of leader in Raft, even if no quorum has confirmed that recently.
+    // RENAME: is_leader
     pub(crate) fn leads(&self) -> bool {
         self.raft.server_metrics().borrow().state.is_leader()
     }
 
-    /// Raft's current status.
+    /// Returns Raft's current status.
+    // RENAME: status
     pub(crate) fn view(&self) -> RaftStatus {
-        let running = self.raft.metrics().borrow().running_state.is_ok();
-        let data = self.raft.data_metrics();
-        let server = self.raft.server_metrics();
-        let data = data.borrow().clone();
-        let server = server.borrow().clone();
-        let is_lost = self.elections.is_lost(&server.vote);
-        RaftStatus::new(running, &data, &server, &self.log, is_lost)
+        let is_running = self.raft.metrics().borrow().running_state.is_ok();
+        let data = self.raft.data_metrics().borrow().clone();
+        let server = self.raft.server_metrics().borrow().clone();
+        let is_leader_lost = self.elections.is_leader_lost(&server.vote);
+        RaftStatus::new(is_running, &data, &server, &self.log, is_leader_lost)
     }
 
-    /// The node id of the leader; empty if none is known.
+    /// Returns the node id of the leader, or an empty string if no leader is known.
     fn leader_node_id(&self) -> String {
         self.view().leader_peer().map(|peer| peer.node_id).unwrap_or_default()
     }
 
+    /// Subscribes to the changes of Raft's status.
     pub(crate) fn changes(&self) -> Changes {
         Changes {
-            whole: self.raft.metrics(),
+            combined: self.raft.metrics(),
             data: self.raft.data_metrics(),
             server: self.raft.server_metrics(),
-            lost: self.elections.changes(),
-            full: self.log.fullness(),
+            lost_leader: self.elections.watch_lost_leader(),
+            is_disk_full: self.log.watch_is_full(),
         }
     }
 
-    /// Figures about the log and the snapshots on disk.
+    /// Returns statistics about the log and the snapshots on the disk.
     pub(crate) fn log_status(&self) -> v1::LogStatus {
         self.log.status(&self.snapshots)
     }
@@ -248,13 +264,13 @@ impl Consensus {
         self.log.close().await;
     }
 
-    /// How often a quorum was asked to confirm this leader.
+    /// Returns how many times a quorum was asked to confirm this leader.
     #[cfg(test)]
     pub(crate) fn confirmations(&self) -> u64 {
         self.confirmations.started.load(std::sync::atomic::Ordering::SeqCst)
     }
 
-    /// Closes the log's files without writing the last commit mark, as after a kill.
+    /// Closes the log's files without writing the last commit mark, as if the process had been killed.
     #[cfg(test)]
     pub(crate) async fn halt(&self) {
         self.log.halt().await;

@@ -12,12 +12,12 @@ use crate::failure::ManagerFailure;
 use crate::net::channel_pool::ChannelPool;
 use crate::opaque::Opaque;
 use crate::raft::Consensus;
-use crate::raft::election::quorum_check::Silence;
+use crate::raft::election::quorum_check::ReplicationPause;
 use crate::raft::election::timer::Elections;
 use crate::raft::election::timing::AdaptiveTiming;
 use crate::raft::recovery::lost_entries::{self, LostEntries};
 use crate::raft::stop_reason::StopReason;
-use crate::raft::storage::disk_reserve::DiskReserve;
+use crate::raft::storage::disk_reserve::{DiskReserve, DiskReserves};
 use crate::raft::storage::log_store::LogStore;
 use crate::raft::storage::snapshot_store::SnapshotStore;
 use crate::raft::storage::state_machine::StateMachine;
@@ -27,12 +27,13 @@ use crate::raft::types::{LogId, Raft, StorageError};
 use crate::replica::Replica;
 use crate::status_table::ManagerStatuses;
 
-/// Time for a snapshot to be sent and installed.
+/// How long it may take to send and install a snapshot.
 const SNAPSHOT_DEADLINE: Duration = Duration::from_secs(60);
-/// Most entries in one message to a follower. The log store also limits their bytes.
-const BATCH: u64 = 300;
+/// Maximum number of entries in one message to a follower. The log store also limits their total size.
+const ENTRIES_PER_MESSAGE_MAX: u64 = 300;
 
 /// The parts that Raft is started with.
+// RENAME: ConsensusParts
 pub(crate) struct Opening {
     pub(crate) config: Arc<ManagerConfig>,
     pub(crate) keyring: Arc<SharedKeyring>,
@@ -45,6 +46,7 @@ pub(crate) struct Opening {
 
 /// Why Raft could not start.
 #[derive(Debug, thiserror::Error)]
+// RENAME: OpenError
 pub enum CipherError {
     #[error(transparent)]
     Log(#[from] RecoverError),
@@ -65,7 +67,7 @@ pub enum CipherError {
     Storage(StopReason),
 }
 
-/// The log no longer has entries that only a missing snapshot holds: its file was removed, or replaced by an older one.
+/// Entries were purged from the log, and the snapshot that holds them was removed or replaced by an older one.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "the log starts after entry {purged}, and the snapshot of the earlier entries is missing or was replaced by an \
@@ -77,39 +79,47 @@ pub struct SnapshotGone {
 
 /// Checks that the newest snapshot covers all purged entries. A purge becomes durable only after that snapshot, so a
 /// power cut cannot cause a gap.
-pub(crate) fn snapshot_reaches(purged: Option<LogId>, covered: Option<LogId>) -> Result<(), SnapshotGone> {
-    match purged.filter(|purged| Some(*purged) > covered) {
-        Some(purged) => Err(SnapshotGone { purged: purged.index }),
-        None => Ok(()),
+pub(crate) fn check_snapshot_covers_purged(
+    last_purged: Option<LogId>,
+    last_in_snapshot: Option<LogId>,
+) -> Result<(), SnapshotGone> {
+    if let Some(purged) = last_purged
+        && last_purged > last_in_snapshot
+    {
+        return Err(SnapshotGone { purged: purged.index });
     }
+    Ok(())
 }
 
 /// Opens the stores and starts Raft on them.
-pub(crate) async fn open(opening: Opening) -> Result<Consensus, CipherError> {
-    let config = settings(&opening.config)?;
-    lost_entries::check_none_lost(&*opening.dependencies.disk)?;
-    let timing = AdaptiveTiming::new(opening.config.timing);
-    let (log, snapshots) = stores(&opening, timing.clone())?;
-    let machine = StateMachine::recover(opening.replica, Arc::clone(&snapshots), log.clone()).map_err(storage)?;
+pub(crate) async fn open(parts: Opening) -> Result<Consensus, CipherError> {
+    let config = openraft_config(&parts.config)?;
+    lost_entries::check_none_lost(&*parts.dependencies.disk)?;
+
+    let timing = AdaptiveTiming::new(parts.config.timing);
+    let (log, snapshots) = open_stores(&parts, timing.clone())?;
+    let machine = StateMachine::recover(parts.replica, Arc::clone(&snapshots), log.clone()).map_err(storage_error)?;
     let pending = machine.pending.clone();
-    snapshot_reaches(log.head().purged, snapshots.covers())?;
-    let me = opening.config.raft_id;
+    check_snapshot_covers_purged(log.head().purged, snapshots.last_covered())?;
+
+    let own_raft_id = parts.config.raft_id;
     let acknowledgements = Acknowledgements::default();
-    let silence = Silence::default();
+    let replication_pause = ReplicationPause::default();
     let network = Network {
-        me,
-        channels: opening.channels,
-        pause: Duration::from_millis(opening.config.timing.heartbeat_ms),
+        own_raft_id,
+        channels: parts.channels,
+        first_retry_pause: Duration::from_millis(parts.config.timing.heartbeat_ms),
         timing: timing.clone(),
-        managers: opening.managers,
+        managers: parts.managers,
         log: log.clone(),
         snapshots: Arc::clone(&snapshots),
         acknowledgements: acknowledgements.clone(),
-        silence: silence.clone(),
+        replication_pause: replication_pause.clone(),
     };
-    let end_at_start = log.head().last;
-    let raft = Raft::new(me, Arc::new(config), network, log.clone(), machine).await;
+    let last_entry_at_start = log.head().last;
+    let raft = Raft::new(own_raft_id, Arc::new(config), network, log.clone(), machine).await;
     let raft = raft.map_err(|fatal| CipherError::Storage(fatal.into()))?;
+
     let consensus = Consensus {
         raft: Opaque::new(raft),
         log,
@@ -119,14 +129,15 @@ pub(crate) async fn open(opening: Opening) -> Result<Consensus, CipherError> {
         elections: Elections::new(),
         membership_lock: Arc::default(),
         confirmations: Arc::default(),
-        end_at_start,
+        last_entry_at_start,
         acknowledgements,
-        silence,
-        failure: opening.failure,
-        disk: opening.dependencies.disk,
+        replication_pause,
+        failure: parts.failure,
+        disk: parts.dependencies.disk,
     };
-    // From now on the membership is known, by which the messages of other managers are judged.
-    consensus.contact().await.map_err(CipherError::Storage)?;
+    // Once Raft has answered a request, it has published its membership, against which the senders of incoming messages
+    // are checked.
+    consensus.last_contact().await.map_err(CipherError::Storage)?;
     Ok(consensus)
 }
 
@@ -137,41 +148,49 @@ pub(super) fn open_disk(
     dependencies: &Dependencies,
 ) -> Result<(Log, Snapshots), CipherError> {
     let identity = Identity { cluster: config.cluster_id.clone(), node: config.node_id.clone() };
-    let disk = || Arc::clone(&dependencies.disk);
-    let random = || Arc::clone(&dependencies.random);
-    lost_entries::check_log_exists(&*dependencies.disk)?;
-    let (log, cut) = Log::open(disk(), identity.clone(), Arc::clone(keyring), random(), LogOptions::default())?;
+    let Dependencies { disk, random, .. } = dependencies;
+
+    lost_entries::check_log_exists(&**disk)?;
+    let (log, cut) =
+        Log::open(Arc::clone(disk), identity.clone(), Arc::clone(keyring), Arc::clone(random), LogOptions::default())?;
     if let Some(Cut { segment, offset, bytes }) = cut {
         tracing::warn!(segment, offset, bytes, "removed an unfinished write from the end of the log");
     }
-    lost_entries::note_log_begun(&*dependencies.disk)?;
-    Ok((log, Snapshots::open(disk(), identity, Arc::clone(keyring), random())?))
+    lost_entries::mark_log_created(&**disk)?;
+
+    let snapshots = Snapshots::open(Arc::clone(disk), identity, Arc::clone(keyring), Arc::clone(random))?;
+    Ok((log, snapshots))
 }
 
-fn stores(opening: &Opening, timing: AdaptiveTiming) -> Result<(LogStore, Arc<SnapshotStore>), CipherError> {
-    let Opening { config, keyring, dependencies, .. } = opening;
-    let (log, files) = open_disk(config, keyring, dependencies)?;
-    let reserve = |path| DiskReserve::new(&dependencies.disk, dependencies.spawn, path);
-    let reserves = [reserve("log/reserve"), reserve("log/reserve-for-snapshot")];
+fn open_stores(parts: &Opening, timing: AdaptiveTiming) -> Result<(LogStore, Arc<SnapshotStore>), CipherError> {
+    let Opening { config, keyring, dependencies, .. } = parts;
+    let spawn = dependencies.spawn;
+    let (log, snapshot_files) = open_disk(config, keyring, dependencies)?;
+    let reserves = DiskReserves {
+        for_log: DiskReserve::new(&dependencies.disk, spawn, "log/reserve"),
+        for_snapshot: DiskReserve::new(&dependencies.disk, spawn, "log/reserve-for-snapshot"),
+    };
+
     let clock = Arc::clone(&dependencies.clock);
-    let snapshots = Arc::new(SnapshotStore::new(files, clock, dependencies.spawn, Arc::clone(&reserves[1])));
-    let log = LogStore::new(log, config.raft_id, snapshots.coverage(), dependencies.spawn, timing, reserves);
-    Ok((log.map_err(storage)?, snapshots))
+    let snapshots = Arc::new(SnapshotStore::new(snapshot_files, clock, spawn, Arc::clone(&reserves.for_snapshot)));
+    let log =
+        LogStore::new(log, config.raft_id, snapshots.coverage(), spawn, timing, reserves).map_err(storage_error)?;
+    Ok((log, snapshots))
 }
 
-fn storage(error: StorageError) -> CipherError {
+fn storage_error(error: StorageError) -> CipherError {
     CipherError::Storage(openraft::error::Fatal::StorageError(error).into())
 }
 
-fn settings(config: &ManagerConfig) -> Result<Config, CipherError> {
+fn openraft_config(config: &ManagerConfig) -> Result<Config, CipherError> {
     let settings = Config {
         cluster_name: config.cluster_id.clone(),
         heartbeat_interval: config.timing.heartbeat_ms,
         election_timeout_min: config.timing.election_min_ms,
         election_timeout_max: config.timing.election_max_ms,
         install_snapshot_timeout: u64::try_from(SNAPSHOT_DEADLINE.as_millis()).unwrap_or(u64::MAX),
-        max_payload_entries: BATCH,
-        snapshot_policy: SnapshotPolicy::Never, // `compaction` requests them
+        max_payload_entries: ENTRIES_PER_MESSAGE_MAX,
+        snapshot_policy: SnapshotPolicy::Never, // `storage::compaction` requests snapshots
         max_in_snapshot_log_to_keep: config.kept_entries,
         enable_elect: false, // `election::timer` starts elections
         ..Config::default()

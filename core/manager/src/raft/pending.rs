@@ -1,4 +1,4 @@
-//! Reports whether this manager's proposals were committed, whichever leader took them.
+//! Reports whether this manager's proposals were committed, whichever leader accepted them.
 //!
 //! A leader can crash after it has replicated a change and before it has answered. The proposer then finds the result
 //! in its own log, because every manager applies the same entries. A proposal sent to one leader is either
@@ -19,18 +19,18 @@ pub(crate) enum CommitResult {
     Applied(u64, Outcome),
     /// The proposal is not in the log and never will be.
     Lost,
-    /// A snapshot replaced the entries among which the proposal may have been.
+    /// A snapshot replaced the entries that may have contained the proposal.
     Unknown,
 }
 
-/// Cheap to clone; all clones share one table.
+/// This manager's proposals that wait for their result. Cheap to clone; all clones share one table.
 #[derive(Clone, Default)]
-pub(crate) struct Pending(Arc<Mutex<Table>>);
+pub(crate) struct PendingProposals(Arc<Mutex<Table>>);
 
 #[derive(Default)]
 struct Table {
     /// The leader that wrote the last entry applied here.
-    leader: LeaderId,
+    latest_leader: LeaderId,
     waiting: Vec<PendingProposal>,
 }
 
@@ -41,17 +41,18 @@ struct PendingProposal {
     sender: oneshot::Sender<CommitResult>,
 }
 
-impl Pending {
-    /// Registers a proposal that is about to be sent to `leader`. No other leader accepts it.
-    pub(crate) fn follow(&self, proposal: &Arc<[u8]>, leader: LeaderId) -> oneshot::Receiver<CommitResult> {
-        let (sender, result) = oneshot::channel();
+impl PendingProposals {
+    /// Registers a proposal that is about to be sent to `leader`, and returns the receiver for its result. No other
+    /// leader will accept the proposal, so it is lost from the start if a later leader has already written an entry.
+    pub(crate) fn register(&self, proposal: &Arc<[u8]>, leader: LeaderId) -> oneshot::Receiver<CommitResult> {
+        let (sender, receiver) = oneshot::channel();
         let mut table = self.0.lock();
-        if table.leader > leader {
+        if table.latest_leader > leader {
             let _ = sender.send(CommitResult::Lost);
         } else {
             table.waiting.push(PendingProposal { proposal: Arc::clone(proposal), leader, sender });
         }
-        result
+        receiver
     }
 
     /// Whether no proposal of this manager waits for its result.
@@ -59,42 +60,50 @@ impl Pending {
         self.0.lock().waiting.is_empty()
     }
 
-    /// Reports an applied entry to its proposer; `payload` is empty for Raft's own entries.
-    pub(super) fn applied(&self, leader: LeaderId, index: u64, payload: &[u8], outcome: &Outcome) {
+    /// Reports an applied entry to its proposer, and reports all proposals to earlier leaders as lost. `payload` is
+    /// empty for Raft's own entries.
+    pub(super) fn report_applied(&self, leader: LeaderId, index: u64, payload: &[u8], outcome: &Outcome) {
         let mut table = self.0.lock();
-        table.leader = leader;
-        // Equal proposals have an entry each, and only the first one may have changed something.
-        let mut is_matched = false;
-        table.settle(|waiting| {
-            if !is_matched && *waiting.proposal == *payload && !waiting.sender.is_closed() {
-                is_matched = true;
+        table.latest_leader = leader;
+
+        // Identical proposals each get their own entry and may have different outcomes, so an entry is reported to only
+        // one proposer.
+        let mut is_reported = false;
+        table.send_results(|pending| {
+            if !is_reported && *pending.proposal == *payload && !pending.sender.is_closed() {
+                is_reported = true;
                 Some(CommitResult::Applied(index, outcome.clone()))
+            } else if pending.leader < leader {
+                Some(CommitResult::Lost)
             } else {
-                (waiting.leader < leader).then_some(CommitResult::Lost)
+                None
             }
         });
     }
 
-    /// Reports that a snapshot replaced the state up to an entry of `leader`. A snapshot does not contain the log's
-    /// entries.
+    /// Reports that a snapshot replaced the state up to an entry of `leader`. A snapshot does not show which entries it
+    /// was built from, so the result of every waiting proposal is unknown.
+    // RENAME: report_snapshot
     pub(crate) fn skipped(&self, leader: LeaderId) {
         let mut table = self.0.lock();
-        table.leader = leader;
-        table.settle(|_| Some(CommitResult::Unknown));
+        table.latest_leader = leader;
+        table.send_results(|_| Some(CommitResult::Unknown));
     }
 }
 
 impl Table {
-    fn settle(&mut self, mut result: impl FnMut(&PendingProposal) -> Option<CommitResult>) {
+    /// Sends each waiting proposal the result that `result_for` returns. A proposal without a result keeps waiting,
+    /// unless its proposer has given up.
+    fn send_results(&mut self, mut result_for: impl FnMut(&PendingProposal) -> Option<CommitResult>) {
         if self.waiting.is_empty() {
             return;
         }
-        for waiting in std::mem::take(&mut self.waiting) {
-            match result(&waiting) {
-                // Ignore the result: the proposer may have stopped waiting.
-                Some(result) => drop(waiting.sender.send(result)),
-                None if waiting.sender.is_closed() => {}
-                None => self.waiting.push(waiting),
+        for pending in std::mem::take(&mut self.waiting) {
+            if let Some(result) = result_for(&pending) {
+                // The proposer may have stopped waiting, which is not an error.
+                let _ = pending.sender.send(result);
+            } else if !pending.sender.is_closed() {
+                self.waiting.push(pending);
             }
         }
     }
@@ -114,14 +123,14 @@ mod tests {
         LeaderId::new(term, 1)
     }
 
-    fn apply(pending: &Pending, term: u64, index: u64, payload: &str) {
-        pending.applied(leader(term), index, payload.as_bytes(), &Outcome::default());
+    fn apply(pending: &PendingProposals, term: u64, index: u64, payload: &str) {
+        pending.report_applied(leader(term), index, payload.as_bytes(), &Outcome::default());
     }
 
     #[test]
     fn a_proposal_is_applied_even_if_a_later_leader_commits_it() {
-        let pending = Pending::default();
-        let mut result = pending.follow(&proposal("a"), leader(3));
+        let pending = PendingProposals::default();
+        let mut result = pending.register(&proposal("a"), leader(3));
         apply(&pending, 3, 10, "b");
         assert!(result.try_recv().is_err(), "the entry belongs to another proposal");
         // The leader of term 3 crashed. The next leader commits the entries that were replicated.
@@ -132,9 +141,9 @@ mod tests {
 
     #[test]
     fn each_of_two_equal_proposals_gets_the_result_of_its_own_entry() {
-        let pending = Pending::default();
-        drop(pending.follow(&proposal("a"), leader(3)));
-        let mut results = [(); 2].map(|()| pending.follow(&proposal("a"), leader(3)));
+        let pending = PendingProposals::default();
+        drop(pending.register(&proposal("a"), leader(3)));
+        let mut results = [(); 2].map(|()| pending.register(&proposal("a"), leader(3)));
         apply(&pending, 3, 10, "a");
         apply(&pending, 3, 11, "a");
         let indexes = results.each_mut().map(|result| match result.try_recv() {
@@ -146,31 +155,31 @@ mod tests {
 
     #[test]
     fn a_proposal_is_lost_with_the_first_entry_of_a_later_term() {
-        let pending = Pending::default();
-        let mut old = pending.follow(&proposal("a"), leader(3));
-        let mut new = pending.follow(&proposal("b"), leader(4));
+        let pending = PendingProposals::default();
+        let mut old = pending.register(&proposal("a"), leader(3));
+        let mut new = pending.register(&proposal("b"), leader(4));
         apply(&pending, 4, 12, "");
         assert!(matches!(old.try_recv(), Ok(CommitResult::Lost)));
         assert!(new.try_recv().is_err(), "its leader may still accept it");
-        let mut late = pending.follow(&proposal("c"), leader(3));
-        assert!(matches!(late.try_recv(), Ok(CommitResult::Lost)), "that term ended before the proposal was sent");
+        let mut outdated = pending.register(&proposal("c"), leader(3));
+        assert!(matches!(outdated.try_recv(), Ok(CommitResult::Lost)), "that term ended before the proposal was sent");
     }
 
     #[test]
     fn a_proposal_is_lost_with_the_first_entry_of_a_later_leader_in_the_same_term() {
-        let pending = Pending::default();
+        let pending = PendingProposals::default();
         let later = LeaderId::new(5, 2);
-        let mut old = pending.follow(&proposal("a"), leader(5));
-        let mut new = pending.follow(&proposal("b"), later);
-        pending.applied(later, 12, &[], &Outcome::default());
+        let mut old = pending.register(&proposal("a"), leader(5));
+        let mut new = pending.register(&proposal("b"), later);
+        pending.report_applied(later, 12, &[], &Outcome::default());
         assert!(matches!(old.try_recv(), Ok(CommitResult::Lost)));
         assert!(new.try_recv().is_err(), "its leader may still accept it");
     }
 
     #[test]
     fn a_proposal_covered_by_a_snapshot_has_an_unknown_result() {
-        let pending = Pending::default();
-        let mut result = pending.follow(&proposal("a"), leader(3));
+        let pending = PendingProposals::default();
+        let mut result = pending.register(&proposal("a"), leader(3));
         pending.skipped(leader(3));
         assert!(matches!(result.try_recv(), Ok(CommitResult::Unknown)));
     }

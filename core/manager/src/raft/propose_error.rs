@@ -20,7 +20,7 @@ pub enum ProposeError {
     #[error(transparent)]
     Refused(#[from] Refusal),
     /// This manager is not the leader. Nothing changed. `leader` is `None` if no leader is known.
-    #[error("{}", not_leader(leader.as_ref()))]
+    #[error("{}", not_leader_message(leader.as_ref()))]
     NotLeader { leader: Option<Peer> },
     /// The change is in the leader's log, but no quorum confirmed it in time. It may still be applied.
     #[error(
@@ -35,19 +35,19 @@ pub enum ProposeError {
          manager"
     )]
     Unseen,
-    /// Nothing was proposed.
+    /// The encoded proposal exceeds the size limit. Nothing was proposed.
     #[error(
         "the change is {bytes} bytes, which exceeds the replication limit of {PROPOSAL_BYTES_MAX}; make the change \
          smaller"
     )]
     TooLarge { bytes: usize },
-    /// Nothing was proposed.
+    /// The command needs a newer format than the cluster has. Nothing was proposed.
     #[error(
         "a manager runs an older version of wardroom without this feature; `wardroom status` shows which one. Upgrade \
          that manager, then try again"
     )]
     NotUnderstood,
-    /// Nothing was proposed. `manager` names all managers with a full disk.
+    /// Too few managers have disk space. Nothing was proposed. `manager` lists all managers with a full disk.
     #[error(
         "the disk is full on {manager}, and too few other managers have free space: free up space, then try again. \
          Secrets, versions and services can still be removed"
@@ -57,7 +57,7 @@ pub enum ProposeError {
     Stopped(StopReason),
 }
 
-fn not_leader(leader: Option<&Peer>) -> String {
+fn not_leader_message(leader: Option<&Peer>) -> String {
     match leader {
         Some(peer) => format!("this manager does not lead; ask the one at {}", peer.address),
         None => NO_LEADER.to_owned(),

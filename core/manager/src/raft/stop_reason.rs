@@ -8,13 +8,13 @@ use openraft::error::{ChangeMembershipError, Fatal};
 use openraft::metrics::WaitError;
 use tokio::task::JoinError;
 
-/// Why Raft did not answer. Cheap to clone, because all callers that wait get the same reason.
+/// Why Raft has stopped. Cheap to clone, because every waiting caller gets the same reason.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum StopReason {
     /// The storage has failed, or Raft's task has panicked or was stopped.
-    #[error("{}", cause(.0))]
+    #[error("{}", root_cause_message(.0))]
     Fatal(Arc<Fatal<u64>>),
-    /// Raft ended during a wait for entries.
+    /// Raft stopped while a caller was waiting for entries to be applied.
     #[error(transparent)]
     Wait(Arc<WaitError>),
     /// The task that waited for a write was cancelled, or has panicked.
@@ -35,8 +35,9 @@ impl From<Fatal<u64>> for StopReason {
     }
 }
 
-/// The storage's own message. openraft would put the `Debug` text of its subject and the name of a type before it.
-fn cause(fatal: &Fatal<u64>) -> String {
+/// Returns the message of the storage error behind `fatal`, without the debug text and the type name that openraft puts
+/// before it. Other fatal errors keep openraft's message.
+fn root_cause_message(fatal: &Fatal<u64>) -> String {
     let mut sources = std::iter::successors(fatal.source(), |error| (*error).source());
     match sources.find_map(|error| error.downcast_ref::<AnyError>()) {
         Some(cause) => cause.clone().with_type(None::<&str>).to_string(),

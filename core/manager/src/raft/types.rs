@@ -33,19 +33,35 @@ openraft::declare_raft_types!(
 pub(crate) type Raft = openraft::Raft<TypeConfig>;
 pub(crate) type Entry = openraft::Entry<TypeConfig>;
 pub(crate) type LogId = openraft::LogId<u64>;
-/// A term and a Raft id. A term may have several leaders, of which the one with the higher id comes later.
+/// A term and a Raft id. A term may have several successive leaders, and a later one always has a higher Raft id.
 pub(crate) type LeaderId = openraft::LeaderId<u64>;
 pub(crate) type Vote = openraft::Vote<u64>;
 pub(crate) type Membership = openraft::Membership<u64, Peer>;
 pub(crate) type StoredMembership = openraft::StoredMembership<u64, Peer>;
 pub(crate) type SnapshotMeta = openraft::SnapshotMeta<u64, Peer>;
-/// A change of the membership. `SetNodes` also changes addresses: two nodes under one id, of which openraft warns,
-/// cannot happen here, because a member proves its identity in the TLS handshake.
+/// A change of the membership. `SetNodes` is used to change addresses. openraft warns that it could put two nodes under
+/// one id, but that cannot happen here, because a member proves its identity in the TLS handshake.
 pub(crate) type MemberChange = openraft::ChangeMembers<u64, Peer>;
 pub(crate) type StorageError = openraft::StorageError<u64>;
 pub(crate) type StorageIoError = openraft::StorageIOError<u64>;
 
-/// An encoded `wardroom_state::command::Proposal`. It may hold sealed values, so Debug shows its length only.
+/// Returns the index of an entry, or 0 if there is none.
+pub(crate) fn index_or_zero(entry: Option<LogId>) -> u64 {
+    match entry {
+        Some(entry) => entry.index,
+        None => 0,
+    }
+}
+
+/// Returns the index that follows an entry. Without an entry, that is the first index of a log, 0.
+pub(crate) fn index_after(entry: Option<LogId>) -> u64 {
+    match entry {
+        Some(entry) => entry.index.saturating_add(1),
+        None => 0,
+    }
+}
+
+/// An encoded `wardroom_state::command::Proposal`. It may hold encrypted values, so `Debug` shows only its length.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Proposed(pub(crate) Vec<u8>);
 
@@ -73,11 +89,11 @@ pub(crate) enum SnapshotData {
     InMemory(State),
 }
 
-/// openraft limits calls by timeouts that are fixed at the start. [`crate::raft::transport::network`] sets deadlines
-/// that follow the disks instead, all of them shorter than this.
-const CALL_MAX: Duration = Duration::from_secs(30);
+/// The shortest timeout that openraft may put on a call. Its own timeouts are fixed at the start, so they are raised to
+/// this value. The shorter deadlines of [`crate::raft::transport::network`], which adapt to the disks, apply instead.
+const OPENRAFT_TIMEOUT_MIN: Duration = Duration::from_secs(30);
 
-/// Tokio with longer timeouts.
+/// The Tokio runtime for openraft, except that no timeout is shorter than [`OPENRAFT_TIMEOUT_MIN`].
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Runtime;
 
@@ -110,7 +126,7 @@ impl AsyncRuntime for Runtime {
     }
 
     fn timeout<R, F: Future<Output = R> + OptionalSend>(duration: Duration, future: F) -> Self::Timeout<R, F> {
-        TokioRuntime::timeout(duration.max(CALL_MAX), future)
+        TokioRuntime::timeout(duration.max(OPENRAFT_TIMEOUT_MIN), future)
     }
 
     fn timeout_at<R, F: Future<Output = R> + OptionalSend>(deadline: Self::Instant, future: F) -> Self::Timeout<R, F> {
@@ -121,7 +137,7 @@ impl AsyncRuntime for Runtime {
         TokioRuntime::is_panic(error)
     }
 
-    /// openraft draws its own election timeout with it, which is not used; see [`crate::raft::election::timer`].
+    /// openraft uses this only for its own election timeout, which [`crate::raft::election::timer`] replaces.
     fn thread_rng() -> Self::ThreadLocalRng {
         TokioRuntime::thread_rng()
     }

@@ -1,81 +1,95 @@
-//! Silences a leader that reaches no quorum.
+//! Pauses the heartbeats and entries of a leader that cannot reach a quorum.
 //!
 //! A manager that hears its leader refuses every pre-vote. So a leader that reaches only a few managers could keep a
 //! connected majority from electing another one. openraft cannot make a leader step down. Instead the leader sends
-//! neither heartbeats nor entries until a quorum answers again. It asks with pre-votes, which change nothing on the
-//! others.
+//! neither heartbeats nor entries until a quorum answers again. To find out when that is, it sends pre-votes, which
+//! change nothing on the other managers.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tokio::time::sleep;
-use wardroom_api::v1;
 use wardroom_keys::failpoint::is_planted;
 
 use crate::net::channel_pool::ChannelPool;
 use crate::raft::Consensus;
 use crate::raft::transport::wire;
 
-/// Whether this leader sends nothing. Cheap to clone.
+/// While this is on, the leader sends neither heartbeats nor entries. Cheap to clone; all clones share one flag.
 #[derive(Clone, Default)]
-pub(crate) struct Silence(Arc<AtomicBool>);
+pub(crate) struct ReplicationPause(Arc<AtomicBool>);
 
-impl Silence {
+impl ReplicationPause {
     pub(crate) fn is_on(&self) -> bool {
         self.0.load(Ordering::Relaxed)
     }
 
-    fn set(&self, is_on: bool) {
-        if !self.0.swap(is_on, Ordering::Relaxed) && is_on {
+    fn turn_on(&self) {
+        let was_on = self.0.swap(true, Ordering::Relaxed);
+        if !was_on {
             tracing::warn!(
                 "this leader cannot reach a quorum; it stops sending heartbeats so that the other managers can elect a \
                  new leader"
             );
         }
     }
+
+    fn turn_off(&self) {
+        self.0.store(false, Ordering::Relaxed);
+    }
 }
 
-/// Checks the quorum whenever this manager leads other voters. Returns only if Raft has stopped.
+/// Runs the quorum check, and restarts it whenever this manager's role, vote or membership changes. Returns only if
+/// Raft has stopped.
 pub(crate) async fn run(consensus: Consensus, channels: ChannelPool) {
-    let mut server = consensus.raft.server_metrics();
+    let mut server_metrics = consensus.raft.server_metrics();
     loop {
-        server.mark_unchanged();
-        let checking = async {
-            if !consensus.leads() || consensus.view().is_only_voter() || is_planted("raft.no-quorum-check") {
-                return std::future::pending().await;
-            }
-            check(&consensus, &channels).await;
-        };
+        server_metrics.mark_unchanged();
         tokio::select! {
             biased;
-            changed = server.changed() => if changed.is_err() { return },
-            () = checking => {}
+            changed = server_metrics.changed() => if changed.is_err() { return },
+            () = pause_while_without_quorum(&consensus, &channels) => {}
         }
-        consensus.silence.set(false);
+        consensus.replication_pause.turn_off();
     }
 }
 
-/// Never returns.
-async fn check(consensus: &Consensus, channels: &ChannelPool) {
+/// Keeps replication paused for as long as this leader cannot reach a quorum. Does nothing unless this manager leads
+/// other voters. Never returns.
+async fn pause_while_without_quorum(consensus: &Consensus, channels: &ChannelPool) {
+    if !consensus.leads() || consensus.view().is_only_voter() || is_planted("raft.no-quorum-check") {
+        return std::future::pending().await;
+    }
     loop {
-        // A new leader needs that long for its first answers.
-        let shortest = Duration::from_millis(consensus.timing.now().election_min_ms);
-        sleep(consensus.view().confirmation_left(consensus.timing.now()).unwrap_or(shortest)).await;
-        let is_confirmed = consensus.view().confirmation_left(consensus.timing.now()).is_some();
-        consensus.silence.set(!is_confirmed && !should_send(consensus, channels).await);
+        // Sleep until the last confirmation expires. A new leader has none yet, and gets one election timeout for it.
+        let election_timeout = Duration::from_millis(consensus.timing.now().election_min_ms);
+        sleep(confirmation_time_left(consensus).unwrap_or(election_timeout)).await;
+
+        if confirmation_time_left(consensus).is_some() || should_send_heartbeats(consensus, channels).await {
+            consensus.replication_pause.turn_off();
+        } else {
+            consensus.replication_pause.turn_on();
+        }
     }
 }
 
-/// Whether a quorum answers, or any manager has a later vote. Raft learns of that vote from the answer to a heartbeat,
-/// and then steps down.
-async fn should_send(consensus: &Consensus, channels: &ChannelPool) -> bool {
-    let own = consensus.raft.server_metrics().borrow().vote;
+fn confirmation_time_left(consensus: &Consensus) -> Option<Duration> {
+    consensus.view().confirmation_left(consensus.timing.now())
+}
+
+/// Probes the other voters with a pre-vote. Returns `true` if a quorum answers, or if any manager has a later vote. In
+/// the second case, Raft needs the answer to a heartbeat to learn of that vote and step down.
+async fn should_send_heartbeats(consensus: &Consensus, channels: &ChannelPool) -> bool {
+    let own_vote = consensus.raft.server_metrics().borrow().vote;
     let time_limit = 2 * Duration::from_millis(consensus.timing.now().election_max_ms);
-    let mut is_replaced = false;
-    let counts = |answer: &v1::VoteResponse, _: &v1::VoteRequest| {
-        is_replaced |= wire::vote_from(answer.vote).is_ok_and(|vote| vote > own);
-        true
-    };
-    consensus.collect_pre_votes(channels, time_limit, counts).await || is_replaced
+    let mut has_seen_later_vote = false;
+    let has_quorum_answered = consensus
+        .collect_pre_votes(channels, time_limit, |response, _request| {
+            has_seen_later_vote |= wire::decode_vote(response.vote).is_ok_and(|vote| vote > own_vote);
+            // Every answer counts, even a refusal.
+            true
+        })
+        .await;
+    has_quorum_answered || has_seen_later_vote
 }

@@ -1,15 +1,15 @@
 //! Starts an election when no leader is heard. This replaces openraft's own timer, whose timeouts are fixed at the
 //! start.
 //!
-//! Also hands the leadership over, which openraft cannot do.
+//! This module also has the steps with which a leader hands over to another manager, which openraft does not support.
 //!
 //! Before an election, this manager asks the others whether they would vote for it (pre-vote). It raises the term only
 //! if a quorum would. So a manager that misses heartbeats cannot unseat a leader that the others hear, and a manager
 //! that is alone keeps its term.
 //!
 //! Managers of earlier versions do not know pre-votes and treat them as real ones. Therefore a pre-vote has term 0,
-//! which they refuse without any effect. They count as willing, so during an upgrade a manager that misses heartbeats
-//! can still cause an election, as before.
+//! which they refuse without any effect. Such a refusal counts as a granted pre-vote, so during an upgrade a manager
+//! that misses heartbeats can still cause an election.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -28,80 +28,86 @@ use crate::net::channel_pool::{ChannelPool, Lane};
 use crate::raft::Consensus;
 use crate::raft::stop_reason::StopReason;
 use crate::raft::transport::wire;
-use crate::raft::types::{LogId, Vote};
+use crate::raft::types::{LogId, Membership, Vote};
 use crate::status_table::ManagerStatuses;
 
 /// Greatest factor by which the pause between two unsuccessful pre-votes grows.
 const PAUSE_FACTOR_MAX: u32 = 4;
 
-/// What the timer shares with the rest of this module. Cheap to clone.
+/// The state that the election timer shares with the rest of the Raft module. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Elections {
-    /// Set while this manager hands the leadership over.
-    held: Arc<watch::Sender<bool>>,
-    /// The vote of a leader from which neither this manager nor any that answers has heard for too long.
-    lost: Arc<watch::Sender<Option<Vote>>>,
-    /// The term of the leader that this manager has tried to replace, and when it was last heard.
+    /// While this is set, this manager starts no election. It is handing over its leadership, or has lost entries.
+    is_suspended: Arc<watch::Sender<bool>>,
+    /// The vote of a leader that has not been heard for too long, neither here nor by any manager that answers.
+    lost_leader: Arc<watch::Sender<Option<Vote>>>,
+    /// The term of the last leader that this manager tried to replace, and when that leader was last heard.
     last_heard: Arc<watch::Sender<Option<(u64, Instant)>>>,
 }
 
 impl Elections {
     pub(crate) fn new() -> Self {
         Self {
-            held: Arc::new(watch::Sender::new(false)),
-            lost: Arc::new(watch::Sender::new(None)),
+            is_suspended: Arc::new(watch::Sender::new(false)),
+            lost_leader: Arc::new(watch::Sender::new(None)),
             last_heard: Arc::new(watch::Sender::new(None)),
         }
     }
 
-    /// Keeps this manager from starting elections.
-    pub(crate) fn hold(&self, held: bool) {
-        self.held.send_replace(held);
+    /// Keeps this manager from starting elections until [`Self::resume`] is called.
+    pub(crate) fn suspend(&self) {
+        self.is_suspended.send_replace(true);
     }
 
-    pub(crate) fn is_lost(&self, vote: &Vote) -> bool {
-        self.lost.borrow().as_ref() == Some(vote)
+    fn resume(&self) {
+        self.is_suspended.send_replace(false);
     }
 
-    pub(crate) fn changes(&self) -> watch::Receiver<Option<Vote>> {
-        self.lost.subscribe()
+    /// Whether the leader with this vote has not been heard for too long.
+    pub(crate) fn is_leader_lost(&self, vote: &Vote) -> bool {
+        self.lost_leader.borrow().as_ref() == Some(vote)
+    }
+
+    pub(crate) fn watch_lost_leader(&self) -> watch::Receiver<Option<Vote>> {
+        self.lost_leader.subscribe()
     }
 
     /// Records when the leader was last heard. Call it before this manager starts an election.
-    pub(crate) fn note_last_heard(&self, contact: &Contact) {
-        let at = Instant::now().checked_sub(contact.heard_ago);
-        if let Some(at) = at.filter(|_| contact.vote.committed) {
-            self.last_heard.send_replace(Some((contact.vote.leader_id.term, at)));
+    fn note_last_heard(&self, contact: &Contact) {
+        if let Some(heard_at) = Instant::now().checked_sub(contact.heard_ago)
+            && contact.is_with_leader()
+        {
+            self.last_heard.send_replace(Some((contact.vote.leader_id.term, heard_at)));
         }
     }
 
-    /// The term of the leader that this manager has tried to replace, and how long ago it was last heard.
-    pub(crate) fn last_heard(&self) -> Option<(u64, Duration)> {
-        self.last_heard.borrow().map(|(term, at)| (term, at.elapsed()))
-    }
-
-    /// Records the leader that is lost, or that there is a leader again.
-    pub(crate) fn note_lost(&self, vote: Option<Vote>) {
-        self.lost.send_if_modified(|lost| {
-            let is_new = *lost != vote;
-            *lost = vote;
-            is_new
+    /// Records the vote of the leader that is no longer heard, or `None` if a leader is heard again.
+    pub(crate) fn set_lost_leader(&self, vote: Option<Vote>) {
+        self.lost_leader.send_if_modified(|lost_leader| {
+            let has_changed = *lost_leader != vote;
+            *lost_leader = vote;
+            has_changed
         });
     }
 }
 
-/// What a manager knows about the leader or candidate for which it voted last.
+/// This manager's last contact with the leader or candidate for which it voted most recently.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Contact {
     pub(crate) vote: Vote,
-    /// Time since it was heard, or since this manager's start.
+    /// Time since that leader or candidate was last heard, or since this manager's start.
     pub(crate) heard_ago: Duration,
     /// Whether this manager has started an election that is not decided yet.
     pub(crate) is_candidate: bool,
 }
 
 impl Contact {
-    /// Whether anybody was heard, or got this manager's vote, since the earlier contact.
+    /// Whether the contact was with an elected leader, and not with a candidate.
+    fn is_with_leader(&self) -> bool {
+        self.vote.committed
+    }
+
+    /// Whether this manager has heard its leader or candidate again, or changed its vote, since the earlier contact.
     fn is_newer_than(&self, earlier: &Self) -> bool {
         self.vote != earlier.vote || self.heard_ago < earlier.heard_ago
     }
@@ -109,222 +115,265 @@ impl Contact {
 
 /// The answer to a pre-vote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct PreVote {
+pub(crate) struct PreVoteAnswer {
     pub(crate) granted: bool,
-    /// Whether the manager hears a leader.
-    pub(crate) is_led: bool,
+    /// Whether the answering manager is the leader, or has heard it recently.
+    pub(crate) hears_leader: bool,
 }
 
-/// Decides whether this manager would vote for a candidate. `leads`: a quorum has confirmed recently that this manager
-/// leads. `last`: the last entry of this manager.
-pub(crate) fn pre_vote(
+/// Decides whether this manager would vote for the candidate that sent `request`. It refuses if it leads, if it has
+/// recently heard another leader or candidate, or if its own log is ahead of the candidate's.
+pub(crate) fn decide_pre_vote(
     contact: &Contact,
-    leads: bool,
-    last: Option<LogId>,
-    ballot: &VoteRequest<u64>,
+    is_confirmed_leader: bool,
+    own_last_entry: Option<LogId>,
+    request: &VoteRequest<u64>,
     timing: Timing,
-) -> PreVote {
-    // After its vote, a candidate needs some time to be heard as the leader.
-    let time_limit = if contact.vote.committed { timing.election_max_ms } else { timing.election_min_ms };
-    let is_recent = contact.heard_ago <= Duration::from_millis(time_limit);
-    let is_other = contact.vote.leader_id.node_id != ballot.vote.leader_id.node_id;
-    let hears = leads || (is_recent && is_other);
-    PreVote { granted: !hears && ballot.last_log_id >= last, is_led: hears && contact.vote.committed }
+) -> PreVoteAnswer {
+    // A candidate that got this manager's vote is also supported for a while, so that it has time to become the leader.
+    let support_ms = if contact.is_with_leader() { timing.election_max_ms } else { timing.election_min_ms };
+    let is_contact_recent = contact.heard_ago <= Duration::from_millis(support_ms);
+    let voted_for_other = contact.vote.leader_id.node_id != request.vote.leader_id.node_id;
+    let supports_other = is_confirmed_leader || (is_contact_recent && voted_for_other);
+
+    let is_candidate_up_to_date = request.last_log_id >= own_last_entry;
+    PreVoteAnswer {
+        granted: !supports_other && is_candidate_up_to_date,
+        hears_leader: supports_other && contact.is_with_leader(),
+    }
 }
 
-/// How long to wait for the leader or candidate. The others grant no pre-vote until the leader's lease has ended for
-/// them, too; they may have heard it later by `difference`. `share`, from 0 to 1, keeps two managers from starting
-/// elections at the same time. The only voter does not wait for a leader, because there is no other.
-fn timeout_left(contact: &Contact, is_only_voter: bool, timing: Timing, difference: Duration, share: f64) -> Duration {
-    let min = Duration::from_millis(timing.election_min_ms);
-    let max = Duration::from_millis(timing.election_max_ms);
+/// Returns how much longer this manager waits for its leader or candidate before it tries to start an election.
+///
+/// The other voters refuse pre-votes for the longest election timeout after they last heard the leader, which may be up
+/// to `contact_skew` later than this manager did. `jitter` is a random number from 0 to 1, which keeps two managers
+/// from starting elections at the same time.
+fn time_until_election(
+    contact: &Contact,
+    is_only_voter: bool,
+    timing: Timing,
+    contact_skew: Duration,
+    jitter: f64,
+) -> Duration {
     if is_only_voter && !contact.is_candidate {
+        // No other manager could be the leader.
         return Duration::ZERO;
     }
-    let shortest = if contact.vote.committed { max + difference } else { min };
-    (shortest + max.saturating_sub(min).mul_f64(share)).saturating_sub(contact.heard_ago)
+    let min_timeout = Duration::from_millis(timing.election_min_ms);
+    let max_timeout = Duration::from_millis(timing.election_max_ms);
+    let fixed_wait = if contact.is_with_leader() { max_timeout + contact_skew } else { min_timeout };
+    let random_wait = max_timeout.saturating_sub(min_timeout).mul_f64(jitter);
+    (fixed_wait + random_wait).saturating_sub(contact.heard_ago)
 }
 
-/// A random number from 0 to 1.
-fn draw(random: &dyn Random) -> f64 {
-    f64::from(u16::try_from(random.next_u64() >> 48).unwrap_or_default()) / f64::from(u16::MAX)
+/// Returns a random number from 0 to 1.
+fn random_fraction(random: &dyn Random) -> f64 {
+    let top_bits = u16::try_from(random.next_u64() >> 48).unwrap_or_default();
+    f64::from(top_bits) / f64::from(u16::MAX)
 }
 
 /// Keeps this manager from sending heartbeats and starting elections until it is dropped.
-pub(crate) struct SilencedLeader(Consensus);
+pub(crate) struct HandoverGuard {
+    consensus: Consensus,
+}
 
-impl Drop for SilencedLeader {
+impl Drop for HandoverGuard {
     fn drop(&mut self) {
-        self.0.raft.runtime_config().heartbeat(true);
-        self.0.elections.hold(false);
+        self.consensus.raft.runtime_config().heartbeat(true);
+        self.consensus.elections.resume();
     }
 }
 
-/// The result of asking all voters.
+/// The result of asking all voters for a pre-vote.
 enum PreVoteResult {
-    Quorum,
-    /// Somebody still hears the leader.
-    Led,
+    /// A quorum would vote for this manager.
+    Granted,
+    /// No quorum would, and at least one voter still hears the leader.
+    LeaderStillHeard,
+    /// No quorum would, and no voter that answered hears the leader.
     NoQuorum,
 }
 
-/// Starts elections when they are needed. Returns only if Raft has stopped.
+/// Starts an election whenever this manager has not heard a leader for too long, and a quorum would vote for it.
+/// Returns only if Raft has stopped.
 pub(crate) async fn run(
     consensus: Consensus,
     managers: ManagerStatuses,
     channels: ChannelPool,
     random: Arc<dyn Random>,
 ) {
-    let mut server = consensus.raft.server_metrics();
-    let mut held = consensus.elections.held.subscribe();
-    let mut managers = managers.subscribe();
-    let mut share = draw(&*random);
-    let mut unsuccessful = 0_u32;
+    let mut server_metrics = consensus.raft.server_metrics();
+    let mut is_suspended = consensus.elections.is_suspended.subscribe();
+    let mut statuses = managers.subscribe();
+    let mut jitter = random_fraction(&*random);
+    let mut failed_pre_votes = 0_u32;
     loop {
-        server.mark_unchanged();
-        held.mark_unchanged();
-        consensus.timing.follow(&managers.borrow_and_update(), &consensus.leader_node_id());
-        if !consensus.may_elect() {
-            unsuccessful = 0;
+        server_metrics.mark_unchanged();
+        is_suspended.mark_unchanged();
+        consensus.timing.adopt_measurements(&statuses.borrow_and_update(), &consensus.leader_node_id());
+        if !consensus.may_start_election() {
+            failed_pre_votes = 0;
             tokio::select! {
                 biased;
-                changed = server.changed() => if changed.is_err() { return },
-                _ = held.changed() => {}
-                _ = managers.changed() => {}
+                changed = server_metrics.changed() => if changed.is_err() { return },
+                _ = is_suspended.changed() => {}
+                _ = statuses.changed() => {}
             }
             continue;
         }
-        // Raft answers this after the heartbeats that arrived before, so none is overlooked after a slow write.
-        let Ok(contact) = consensus.contact().await else { return };
+
+        // Raft first handles the heartbeats that have already arrived, so none is overlooked after a slow write.
+        let Ok(contact) = consensus.last_contact().await else { return };
         let timing = consensus.timing.now();
-        let shortest = Duration::from_millis(timing.election_min_ms);
-        let difference = consensus.timing.contact_difference();
-        if contact.vote.committed && contact.vote.leader_id.node_id == consensus.raft.server_metrics().borrow().id {
-            // This manager has just been elected, and its metrics will tell soon.
-            sleep(shortest).await;
+        let min_timeout = Duration::from_millis(timing.election_min_ms);
+        let contact_skew = consensus.timing.contact_skew();
+        if contact.is_with_leader() && contact.vote.leader_id.node_id == consensus.own_raft_id() {
+            // This manager has just been elected, but Raft's metrics do not show that yet.
+            sleep(min_timeout).await;
             continue;
         }
-        let left = timeout_left(&contact, consensus.view().is_only_voter(), timing, difference, share);
-        if !left.is_zero() {
-            consensus.elections.note_lost(None);
-            unsuccessful = 0;
-            sleep(left).await;
+        let wait = time_until_election(&contact, consensus.view().is_only_voter(), timing, contact_skew, jitter);
+        if !wait.is_zero() {
+            consensus.elections.set_lost_leader(None);
+            failed_pre_votes = 0;
+            sleep(wait).await;
             continue;
         }
-        share = draw(&*random);
-        // Distant managers may need longer than the first patience before the round trip to them has been measured.
-        let asked = consensus.ask_voters(&contact.vote, &channels, shortest * (1 + unsuccessful)).await;
-        let Ok(latest) = consensus.contact().await else { return };
-        if latest.is_newer_than(&contact) {
+
+        jitter = random_fraction(&*random);
+        // Allow more time after each failure, because the round trip to distant managers may not be measured yet.
+        let time_limit = min_timeout * (1 + failed_pre_votes);
+        let result = consensus.hold_pre_vote(&contact.vote, &channels, time_limit).await;
+        let Ok(latest_contact) = consensus.last_contact().await else { return };
+        if latest_contact.is_newer_than(&contact) {
             continue;
         }
-        match asked {
-            PreVoteResult::Quorum => {
+
+        match result {
+            PreVoteResult::Granted => {
                 tracing::info!(term = contact.vote.leader_id.term, "no heartbeat from a leader; starting an election");
-                unsuccessful = 0;
-                if !consensus.elect().await {
+                failed_pre_votes = 0;
+                if consensus.start_election().await.is_err() {
                     return;
                 }
                 continue;
             }
-            PreVoteResult::Led => consensus.elections.note_lost(None),
-            PreVoteResult::NoQuorum => consensus.elections.note_lost(Some(contact.vote)),
+            PreVoteResult::LeaderStillHeard => consensus.elections.set_lost_leader(None),
+            PreVoteResult::NoQuorum => consensus.elections.set_lost_leader(Some(contact.vote)),
         }
-        unsuccessful = PAUSE_FACTOR_MAX.min(unsuccessful + 1);
-        sleep(difference.mul_f64(1.0 + share) * unsuccessful).await;
+        failed_pre_votes = PAUSE_FACTOR_MAX.min(failed_pre_votes + 1);
+        sleep(contact_skew.mul_f64(1.0 + jitter) * failed_pre_votes).await;
     }
 }
 
 impl Consensus {
-    pub(crate) fn silence_leader(&self) -> SilencedLeader {
+    /// Stops this leader's heartbeats, and keeps it from starting elections, until the guard is dropped.
+    pub(crate) fn suspend_for_handover(&self) -> HandoverGuard {
         self.raft.runtime_config().heartbeat(false);
-        self.elections.hold(true);
-        SilencedLeader(self.clone())
+        self.elections.suspend();
+        HandoverGuard { consensus: self.clone() }
     }
 
-    /// How long this manager still refuses its vote to others, because it knows a leader (possibly itself).
-    pub(crate) async fn lease_left(&self, lease: Duration) -> Duration {
-        let modified = self.raft.with_raft_state(openraft::RaftState::vote_last_modified).await;
-        let age = modified.ok().flatten().map(|at| at.elapsed());
-        age.map_or(Duration::ZERO, |age| lease.saturating_sub(age))
+    /// Returns how much longer this manager refuses to vote for others. It refuses for the duration of `lease` after it
+    /// last heard a leader, or was elected itself.
+    pub(crate) async fn remaining_lease(&self, lease: Duration) -> Duration {
+        match self.raft.with_raft_state(openraft::RaftState::vote_last_modified).await {
+            Ok(Some(modified_at)) => lease.saturating_sub(modified_at.elapsed()),
+            Ok(None) | Err(_) => Duration::ZERO,
+        }
     }
 
-    /// Starts an election now. Returns `false` if Raft has stopped.
-    pub(crate) async fn elect(&self) -> bool {
-        let Ok(contact) = self.contact().await else { return false };
+    /// Starts an election now, without a pre-vote. The error means that Raft has stopped.
+    pub(crate) async fn start_election(&self) -> Result<(), StopReason> {
+        let contact = self.last_contact().await?;
         self.elections.note_last_heard(&contact);
-        self.raft.trigger().elect().await.is_ok()
+        self.raft.trigger().elect().await.map_err(StopReason::from)
     }
 
-    /// The term of the leader that this manager has tried to replace, and how long ago it was last heard.
+    /// Returns the term of the last leader that this manager tried to replace, and how long ago that leader was heard.
+    // RENAME: previous_leader_last_heard
     pub(crate) fn last_heard(&self) -> Option<(u64, Duration)> {
-        self.elections.last_heard()
+        self.elections.last_heard.borrow().map(|(term, heard_at)| (term, heard_at.elapsed()))
     }
 
-    /// Whether this manager has to start an election if it hears no leader: it is a voter, does not lead, and does not
-    /// hand the leadership over.
-    fn may_elect(&self) -> bool {
-        let server = self.raft.server_metrics();
-        let server = server.borrow();
+    fn own_raft_id(&self) -> u64 {
+        self.raft.server_metrics().borrow().id
+    }
+
+    /// Whether this manager may start an election if it hears no leader.
+    fn may_start_election(&self) -> bool {
+        let server_metrics = self.raft.server_metrics();
+        let server = server_metrics.borrow();
         let is_voter = server.membership_config.membership().voter_ids().any(|id| id == server.id);
-        is_voter && !server.state.is_leader() && !*self.elections.held.borrow()
+        is_voter && !server.state.is_leader() && !*self.elections.is_suspended.borrow()
     }
 
-    /// Waits until Raft has handled everything that arrived before. The error means that Raft has stopped.
-    pub(crate) async fn contact(&self) -> Result<Contact, StopReason> {
-        let contact = self.raft.with_raft_state(|state| Contact {
-            vote: *state.vote_ref(),
-            heard_ago: state.vote_last_modified().map_or(Duration::MAX, |at| at.elapsed()),
-            is_candidate: state.server_state.is_candidate(),
+    /// Returns this manager's last contact with a leader or candidate, once Raft has handled all messages that have
+    /// already arrived. The error means that Raft has stopped.
+    pub(crate) async fn last_contact(&self) -> Result<Contact, StopReason> {
+        let contact = self.raft.with_raft_state(|state| {
+            let heard_ago = match state.vote_last_modified() {
+                Some(modified_at) => modified_at.elapsed(),
+                None => Duration::MAX,
+            };
+            Contact { vote: *state.vote_ref(), heard_ago, is_candidate: state.server_state.is_candidate() }
         });
         contact.await.map_err(StopReason::from)
     }
 
-    /// Asks the other voters whether they would vote for this manager. `leader`: the vote of the leader that this
-    /// manager no longer hears.
-    async fn ask_voters(&self, leader: &Vote, channels: &ChannelPool, time_limit: Duration) -> PreVoteResult {
-        let mut is_led = false;
-        let counts = |answer: &v1::VoteResponse, ballot: &v1::VoteRequest| {
-            // A voter that hears another leader may belong to a new cluster, which was forced after this one was lost.
-            is_led |= answer.is_led && answer.vote == Some(wire::vote(leader));
-            is_willing(answer, ballot)
-        };
-        if self.collect_pre_votes(channels, time_limit, counts).await {
-            return PreVoteResult::Quorum;
+    /// Asks the other voters whether they would vote for this manager. `leader_vote` is the vote of the leader that
+    /// this manager no longer hears.
+    async fn hold_pre_vote(&self, leader_vote: &Vote, channels: &ChannelPool, time_limit: Duration) -> PreVoteResult {
+        let mut is_leader_heard = false;
+        let is_granted = self
+            .collect_pre_votes(channels, time_limit, |response, request| {
+                // Only the same leader counts. A voter that hears another one may belong to a forced new cluster.
+                is_leader_heard |= response.is_led && response.vote == Some(wire::encode_vote(leader_vote));
+                would_grant_vote(response, request)
+            })
+            .await;
+
+        if is_granted {
+            PreVoteResult::Granted
+        } else if is_leader_heard {
+            PreVoteResult::LeaderStillHeard
+        } else {
+            PreVoteResult::NoQuorum
         }
-        if is_led { PreVoteResult::Led } else { PreVoteResult::NoQuorum }
     }
 
-    /// Sends a pre-vote to the other voters. Returns whether this manager and those whose answer `counts` are a quorum.
+    /// Sends a pre-vote to the other voters, and returns whether this manager and its supporters form a quorum.
+    /// `is_supporter` decides which responses count as support.
     pub(crate) async fn collect_pre_votes(
         &self,
         channels: &ChannelPool,
         time_limit: Duration,
-        mut counts: impl FnMut(&v1::VoteResponse, &v1::VoteRequest) -> bool,
+        mut is_supporter: impl FnMut(&v1::VoteResponse, &v1::VoteRequest) -> bool,
     ) -> bool {
         let server = self.raft.server_metrics().borrow().clone();
         let membership = server.membership_config.membership();
-        let mut granted = BTreeSet::from([server.id]);
-        // While the voters change, both the old and the new ones have to agree.
-        let is_quorum = |granted: &BTreeSet<u64>| {
-            let mut configs = membership.get_joint_config().iter();
-            configs.all(|voters| voters.intersection(granted).count() > voters.len() / 2)
-        };
-        if is_quorum(&granted) {
+        let mut supporters = BTreeSet::from([server.id]);
+        if is_quorum(membership, &supporters) {
             return true;
         }
-        let vote = VoteRequest::new(Vote::new(0, server.id), self.log.head().last);
-        let ballot = v1::VoteRequest { pre_vote: true, ..wire::ballot(&vote) };
-        let voters = membership.voter_ids().filter(|id| *id != server.id);
-        let voters = voters.filter_map(|id| Some((id, membership.get_node(&id)?)));
-        let mut answers: FuturesUnordered<_> = voters
-            .map(|(id, peer)| async move { (id, channels.call(peer, Lane::Urgent, ballot, time_limit).await) })
-            .collect();
-        while let Some((id, answer)) = answers.next().await {
-            if answer.is_ok_and(|answer| counts(&answer, &ballot)) {
-                granted.insert(id);
+
+        // Managers of earlier versions take a pre-vote for a real vote. Term 0 makes them refuse it without any effect.
+        let vote_request = VoteRequest::new(Vote::new(0, server.id), self.log.head().last);
+        let request = v1::VoteRequest { pre_vote: true, ..wire::encode_vote_request(&vote_request) };
+        let mut calls = FuturesUnordered::new();
+        for raft_id in membership.voter_ids() {
+            if raft_id != server.id
+                && let Some(peer) = membership.get_node(&raft_id)
+            {
+                calls.push(async move { (raft_id, channels.call(peer, Lane::Urgent, request, time_limit).await) });
             }
-            if is_quorum(&granted) {
+        }
+
+        while let Some((raft_id, response)) = calls.next().await {
+            if response.is_ok_and(|response| is_supporter(&response, &request)) {
+                supporters.insert(raft_id);
+            }
+            if is_quorum(membership, &supporters) {
                 return true;
             }
         }
@@ -332,11 +381,24 @@ impl Consensus {
     }
 }
 
-/// Whether a voter would vote for this manager. Only managers of earlier versions answer with their last entry. They
-/// may vote for a manager that lacks none.
-fn is_willing(answer: &v1::VoteResponse, ballot: &v1::VoteRequest) -> bool {
-    let order = |last: Option<v1::LogPosition>| last.map(|last| (last.term, last.node, last.index));
-    answer.granted || (answer.last.is_some() && order(answer.last) <= order(ballot.last))
+/// Whether these members are a majority of the voters. While the voters change, they must be a majority of both the old
+/// and the new voters.
+fn is_quorum(membership: &Membership, raft_ids: &BTreeSet<u64>) -> bool {
+    membership.get_joint_config().iter().all(|voters| voters.intersection(raft_ids).count() > voters.len() / 2)
+}
+
+/// Whether the response to a pre-vote means that the voter would vote for this manager.
+///
+/// Managers of earlier versions refuse every pre-vote, and only they include their last entry in the response. Such a
+/// manager may grant a real vote unless its log is ahead of this manager's.
+fn would_grant_vote(response: &v1::VoteResponse, request: &v1::VoteRequest) -> bool {
+    if response.granted {
+        return true;
+    }
+    let (Some(voter_last), Some(own_last)) = (response.last, request.last) else {
+        return false;
+    };
+    (voter_last.term, voter_last.node, voter_last.index) <= (own_last.term, own_last.node, own_last.index)
 }
 
 #[cfg(test)]
@@ -356,26 +418,26 @@ mod tests {
     #[test]
     fn a_manager_that_hears_its_leader_grants_no_pre_vote() {
         let last = Some(encode::position(3, 1, 8));
-        let asked = |contact, leads, behind| {
+        let answer_of = |contact, leads, behind| {
             let last_of_candidate = Some(encode::position(3, 1, if behind { 7 } else { 8 }));
-            let ballot = VoteRequest::new(Vote::new(4, 2), last_of_candidate);
-            let answer = pre_vote(&contact, leads, last, &ballot, TIMING);
-            (answer.granted, answer.is_led)
+            let request = VoteRequest::new(Vote::new(4, 2), last_of_candidate);
+            let answer = decide_pre_vote(&contact, leads, last, &request, TIMING);
+            (answer.granted, answer.hears_leader)
         };
         let follower = |ago| contact(Vote::new_committed(3, 1), ago);
-        assert_eq!(asked(follower(160), false, false), (false, true));
-        assert_eq!(asked(follower(161), false, false), (true, false));
-        assert_eq!(asked(follower(900), false, true), (false, false), "the candidate lacks an entry");
+        assert_eq!(answer_of(follower(160), false, false), (false, true));
+        assert_eq!(answer_of(follower(161), false, false), (true, false));
+        assert_eq!(answer_of(follower(900), false, true), (false, false), "the candidate lacks an entry");
         let leader = contact(Vote::new_committed(3, 9), 60_000);
-        assert_eq!(asked(leader, true, false), (false, true));
-        assert_eq!(asked(leader, false, false), (true, false), "no quorum confirms the leader");
+        assert_eq!(answer_of(leader, true, false), (false, true));
+        assert_eq!(answer_of(leader, false, false), (true, false), "no quorum confirms the leader");
     }
 
     #[test]
     fn a_candidate_gets_time_to_win_before_another_one_begins() {
-        let ballot = VoteRequest::new(Vote::new(5, 2), None);
+        let request = VoteRequest::new(Vote::new(5, 2), None);
         let voted = |node, ago| contact(Vote::new(4, node), ago);
-        let grants = |contact: Contact| pre_vote(&contact, false, None, &ballot, TIMING).granted;
+        let grants = |contact: Contact| decide_pre_vote(&contact, false, None, &request, TIMING).granted;
         assert!(!grants(voted(3, 100)));
         assert!(grants(voted(3, 101)));
         assert!(grants(voted(2, 50)), "it was the same candidate");
@@ -384,25 +446,26 @@ mod tests {
     #[test]
     fn a_manager_of_an_earlier_version_counts_as_willing_unless_it_has_more_entries() {
         let last = |index| Some(encode::position(3, 1, index));
-        let ballot = wire::ballot(&VoteRequest::new(Vote::new(0, 2), last(8)));
-        let old = |index| wire::ballot_answer(&VoteResponse::new(Vote::new(9, 1), last(index), false));
-        assert!(is_willing(&old(8), &ballot));
-        assert!(!is_willing(&old(9), &ballot));
+        let request = wire::encode_vote_request(&VoteRequest::new(Vote::new(0, 2), last(8)));
+        let old = |index| wire::encode_vote_response(&VoteResponse::new(Vote::new(9, 1), last(index), false));
+        assert!(would_grant_vote(&old(8), &request));
+        assert!(!would_grant_vote(&old(9), &request));
         let new = |granted| v1::VoteResponse { granted, last: None, ..old(8) };
-        assert!(is_willing(&new(true), &ballot));
-        assert!(!is_willing(&new(false), &ballot));
+        assert!(would_grant_vote(&new(true), &request));
+        assert!(!would_grant_vote(&new(false), &request));
     }
 
     #[test]
     fn an_election_begins_after_the_lease_and_a_random_pause() {
-        let difference = Duration::from_millis(TIMING.election_min_ms);
-        let left = |contact: Contact, share| timeout_left(&contact, false, TIMING, difference, share).as_millis();
+        let contact_skew = Duration::from_millis(TIMING.election_min_ms);
+        let left =
+            |contact: Contact, jitter| time_until_election(&contact, false, TIMING, contact_skew, jitter).as_millis();
         let led = |ago| contact(Vote::new_committed(3, 1), ago);
         assert_eq!((left(led(0), 0.0), left(led(0), 1.0)), (260, 320));
         assert_eq!(left(led(259), 0.0), 1);
         assert_eq!(left(led(260), 0.0), 0);
         assert_eq!(left(contact(Vote::new(3, 1), 0), 0.0), 100);
-        assert!(timeout_left(&led(0), true, TIMING, difference, 1.0).is_zero(), "there is no other voter");
+        assert!(time_until_election(&led(0), true, TIMING, contact_skew, 1.0).is_zero(), "there is no other voter");
     }
 
     #[test]
@@ -411,7 +474,7 @@ mod tests {
         let timing = AdaptiveTiming::new(TIMING);
         (0..9).for_each(|_| timing.note_write(write));
         let led = contact(Vote::new_committed(3, 1), 0);
-        let left = |share| timeout_left(&led, false, timing.now(), timing.contact_difference(), share);
+        let left = |jitter| time_until_election(&led, false, timing.now(), timing.contact_skew(), jitter);
         assert_eq!((left(0.0), left(1.0)), (write * 7, write * 9));
     }
 }

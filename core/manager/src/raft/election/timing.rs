@@ -1,8 +1,8 @@
 //! Adapts the timeouts of calls and elections to the managers' disks and the network between them.
 //!
 //! A manager writes votes and entries to its disk before it answers. So every timeout must be several times as long as
-//! one write. Each manager measures its own writes, the leader also measures how fast the others answer, and their
-//! statuses tell the results to all. On quick disks the configured timeouts stay in force.
+//! one write. Each manager measures its own writes, and the leader also measures how fast the others answer. The
+//! managers share these measurements through their statuses. On fast disks the configured timeouts stay in force.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -10,158 +10,161 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use wardroom_api::v1;
 use wardroom_keys::failpoint::is_planted;
 
 use crate::config::Timing;
 use crate::status_table::StatusTable;
 
-/// Number of measurements of which the median counts, so that single stalls have no effect.
+/// Number of recent measurements that are kept. Only their median is used, so that single stalls have no effect.
 const WINDOW: usize = 9;
-/// A new leader is heard after four writes: two votes of the candidate, one of a voter, and the first entry.
+/// Number of consecutive writes until a new leader is heard: the candidate saves its vote twice, a voter saves its vote
+/// once, and the leader writes its first entry.
 const WRITES_UNTIL_ELECTED: u32 = 4;
-/// A leader may be silent for this many writes. A follower that has received entries gets no heartbeat before the
-/// leader's disk has them too.
-const WRITES_OF_SILENCE: u32 = 6;
-/// Most writes after which a follower answers.
+/// Number of writes for which a leader may go without sending a heartbeat. After sending entries to a follower, the
+/// leader sends it no heartbeat until its own disk has written them too.
+const WRITES_BETWEEN_HEARTBEATS: u32 = 6;
+/// Maximum number of writes that a follower may need before it answers.
 const WRITES_PER_ANSWER: u32 = 5;
-/// Longest write that the timeouts follow. A leader whose disk is slower is better replaced.
+/// Longest write time to which the timeouts adapt. A leader with an even slower disk should be replaced.
 const DELAY_MAX: Duration = Duration::from_secs(1);
-/// In slow motion the timeouts are those for writes of this length, so an election begins after five to seven seconds.
+/// In slow motion, the timeouts assume that a write takes this long, so an election begins after five to seven seconds.
 const SLOW_MOTION_DELAY: Duration = Duration::from_millis(750);
 
-/// Cheap to clone. All clones share the measurements.
+/// Raft's timeouts, and the measurements to which they adapt. Cheap to clone; all clones share the measurements.
 #[derive(Clone)]
 pub(crate) struct AdaptiveTiming(Arc<Inner>);
 
 struct Inner {
-    /// The timeouts for quick disks.
+    /// The timeouts for fast disks.
     configured: Timing,
-    measured: Mutex<Measurements>,
-    is_slowed: watch::Sender<bool>,
+    measurements: Mutex<Measurements>,
+    is_slow_motion: watch::Sender<bool>,
 }
 
 #[derive(Default)]
 struct Measurements {
-    writes: Recent,
-    answers: Recent,
-    /// How long a write of the last known leader takes.
-    leader_write: Duration,
-    /// How long the others took to answer it.
-    leader_answer: Duration,
-    /// How long the slowest manager takes for both.
-    slowest: Duration,
+    own_writes: RecentDurations,
+    /// On the leader: how long the other managers took to answer its heartbeats.
+    heartbeat_answers: RecentDurations,
+    /// The write time that the last known leader reported.
+    leader_write_time: Duration,
+    /// The time in which the other managers answered the last known leader's heartbeats.
+    leader_answer_time: Duration,
+    /// The highest sum of write time and answer time among all managers.
+    slowest_delay: Duration,
 }
 
 impl AdaptiveTiming {
     pub(crate) fn new(configured: Timing) -> Self {
-        Self(Arc::new(Inner { configured, measured: Mutex::default(), is_slowed: watch::Sender::new(false) }))
+        Self(Arc::new(Inner { configured, measurements: Mutex::default(), is_slow_motion: watch::Sender::new(false) }))
     }
 
-    /// Whether the manager is in slow motion.
+    /// Returns a receiver that tells whether the manager is in a demo's slow motion.
     pub(crate) fn slow_motion(&self) -> watch::Receiver<bool> {
-        self.0.is_slowed.subscribe()
+        self.0.is_slow_motion.subscribe()
     }
 
     pub(crate) fn set_slow_motion(&self, is_on: bool) {
-        self.0.is_slowed.send_replace(is_on);
+        self.0.is_slow_motion.send_replace(is_on);
     }
 
-    /// The timeouts in force.
+    /// Returns the timeouts in force: the configured ones, or longer ones if the disks or the network are slow.
+    // RENAME: current
     pub(crate) fn now(&self) -> Timing {
-        stretched(self.0.configured, self.delay())
+        let configured = self.0.configured;
+        let delay = self.delay();
+        Timing {
+            heartbeat_ms: configured.heartbeat_ms,
+            election_min_ms: configured.election_min_ms.max(to_millis(delay * WRITES_UNTIL_ELECTED)),
+            election_max_ms: configured.election_max_ms.max(to_millis(delay * WRITES_BETWEEN_HEARTBEATS)),
+        }
     }
 
-    /// How much later another manager may have heard the leader.
-    pub(crate) fn contact_difference(&self) -> Duration {
+    /// Returns how much later than this manager another manager may have last heard the leader.
+    pub(crate) fn contact_skew(&self) -> Duration {
         Duration::from_millis(self.0.configured.election_min_ms).max(self.delay())
     }
 
-    /// How long a write and its answer take, at most [`DELAY_MAX`].
+    /// Returns how long one write and one round trip to another manager take together, at most [`DELAY_MAX`].
     fn delay(&self) -> Duration {
-        let least = if *self.0.is_slowed.borrow() { SLOW_MOTION_DELAY } else { Duration::ZERO };
-        let measured = self.0.measured.lock();
-        // This manager's own writes count without a leader too, as after a restart of the whole cluster.
-        (measured.leader_write.max(measured.writes.median()) + measured.leader_answer).clamp(least, DELAY_MAX)
+        let min_delay = if *self.0.is_slow_motion.borrow() { SLOW_MOTION_DELAY } else { Duration::ZERO };
+        let measurements = self.0.measurements.lock();
+        // This manager's own writes also count, because no leader has reported any after a restart of the cluster.
+        let write_time = measurements.leader_write_time.max(measurements.own_writes.median());
+        (write_time + measurements.leader_answer_time).clamp(min_delay, DELAY_MAX)
     }
 
-    /// How long another manager may take to answer.
+    /// Returns how long another manager may take to answer a message.
     pub(crate) fn answer_deadline(&self) -> Duration {
-        let usual = Duration::from_millis(self.0.configured.heartbeat_ms);
-        usual.max(self.0.measured.lock().slowest.min(DELAY_MAX) * WRITES_PER_ANSWER)
+        let heartbeat_interval = Duration::from_millis(self.0.configured.heartbeat_ms);
+        let slowest_delay = self.0.measurements.lock().slowest_delay.min(DELAY_MAX);
+        heartbeat_interval.max(slowest_delay * WRITES_PER_ANSWER)
     }
 
     /// Records how long a write to this manager's log took, including its sync.
-    pub(crate) fn note_write(&self, took: Duration) {
+    pub(crate) fn note_write(&self, duration: Duration) {
         if is_planted("raft.fixed-timeouts") {
             return;
         }
-        self.0.measured.lock().writes.add(took);
+        self.0.measurements.lock().own_writes.add(duration);
     }
 
     /// Records how long another manager took to answer a heartbeat.
-    pub(crate) fn note_answer(&self, took: Duration) {
-        self.0.measured.lock().answers.add(took);
+    pub(crate) fn note_answer(&self, duration: Duration) {
+        self.0.measurements.lock().heartbeat_answers.add(duration);
     }
 
-    /// The median of this manager's last writes.
+    /// Returns the median duration of this manager's recent writes.
     pub(crate) fn write_time(&self) -> Duration {
-        self.0.measured.lock().writes.median()
+        self.0.measurements.lock().own_writes.median()
     }
 
-    /// On the leader: the median of the last answers to its heartbeats.
+    /// On the leader: returns the median time in which its recent heartbeats were answered.
     pub(crate) fn answer_time(&self) -> Duration {
-        self.0.measured.lock().answers.median()
+        self.0.measurements.lock().heartbeat_answers.median()
     }
 
-    /// Whether the answers take much longer or shorter than published, so that the other managers have to adapt their
-    /// timeouts. Differences that change no timeout do not count.
+    /// Whether the answer time is more than twice or less than half the published one, so that the other managers have
+    /// to adapt their timeouts. Times that are too short to affect any timeout all count as equal.
     pub(crate) fn has_answer_time_changed(&self, published_us: u64) -> bool {
-        let floor = Duration::from_millis(self.0.configured.election_min_ms) / WRITES_UNTIL_ELECTED;
-        let now = self.answer_time().max(floor);
-        let published = Duration::from_micros(published_us).max(floor);
-        now > published * 2 || published > now * 2
+        let shortest_relevant = Duration::from_millis(self.0.configured.election_min_ms) / WRITES_UNTIL_ELECTED;
+        let current = self.answer_time().max(shortest_relevant);
+        let published = Duration::from_micros(published_us).max(shortest_relevant);
+        current > published * 2 || published > current * 2
     }
 
-    /// Takes over what the managers have measured. `leader` is a node id, empty if no leader is known; then the
-    /// timeouts stay as the last leader needed them.
-    pub(crate) fn follow(&self, table: &StatusTable, leader: &str) {
-        let mut measured = self.0.measured.lock();
-        let own = measured.writes.median();
-        if let Some((_, status)) = table.statuses().find(|(node, _)| *node == leader) {
-            measured.leader_write = write_time_of(status);
-            measured.leader_answer = Duration::from_micros(status.answer_us);
+    /// Adopts the measurements in the managers' statuses. `leader_node_id` is empty if no leader is known. In that case
+    /// the measurements of the last leader stay in force.
+    pub(crate) fn adopt_measurements(&self, table: &StatusTable, leader_node_id: &str) {
+        let mut measurements = self.0.measurements.lock();
+        let mut slowest_delay = measurements.own_writes.median();
+        for (node_id, status) in table.statuses() {
+            let write_time = Duration::from_micros(status.log.unwrap_or_default().write_us);
+            let answer_time = Duration::from_micros(status.answer_us);
+            if node_id == leader_node_id {
+                measurements.leader_write_time = write_time;
+                measurements.leader_answer_time = answer_time;
+            }
+            slowest_delay = slowest_delay.max(write_time + answer_time);
         }
-        let others =
-            table.statuses().map(|(_, status)| write_time_of(status) + Duration::from_micros(status.answer_us));
-        measured.slowest = others.chain([own]).max().unwrap_or_default();
+        measurements.slowest_delay = slowest_delay;
     }
 }
 
-fn write_time_of(status: &v1::ManagerStatus) -> Duration {
-    Duration::from_micros(status.log.map_or(0, |log| log.write_us))
+fn to_millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// The configured timeouts, or longer ones if a write and its answer take `delay`.
-fn stretched(configured: Timing, delay: Duration) -> Timing {
-    let ms = |writes: u32| u64::try_from((delay * writes).as_millis()).unwrap_or(u64::MAX);
-    Timing {
-        heartbeat_ms: configured.heartbeat_ms,
-        election_min_ms: configured.election_min_ms.max(ms(WRITES_UNTIL_ELECTED)),
-        election_max_ms: configured.election_max_ms.max(ms(WRITES_OF_SILENCE)),
-    }
-}
-
-/// The last measurements.
+/// The last [`WINDOW`] measurements of one kind.
 #[derive(Default)]
-struct Recent(VecDeque<Duration>);
+struct RecentDurations(VecDeque<Duration>);
 
-impl Recent {
-    fn add(&mut self, took: Duration) {
+impl RecentDurations {
+    fn add(&mut self, duration: Duration) {
         if self.0.len() == WINDOW {
             self.0.pop_front();
         }
-        self.0.push_back(took);
+        self.0.push_back(duration);
     }
 
     fn median(&self) -> Duration {
@@ -173,6 +176,8 @@ impl Recent {
 
 #[cfg(test)]
 mod tests {
+    use wardroom_api::v1;
+
     use super::*;
     use crate::status_table::StatusEntry;
 
@@ -190,7 +195,7 @@ mod tests {
         answer_ms: u64,
     }
 
-    /// A table of statuses: node, milliseconds of a write, and of an answer.
+    /// Builds a status table in which each manager reports these measurements.
     fn table(statuses: &[Reported]) -> StatusTable {
         let mut table = StatusTable::default();
         for (revision, Reported { node, write_ms, answer_ms }) in (1..).zip(statuses) {
@@ -205,7 +210,7 @@ mod tests {
     #[test]
     fn quick_disks_keep_the_configured_timeouts() {
         let timing = timing(3);
-        timing.follow(
+        timing.adopt_measurements(
             &table(&[
                 Reported { node: "a", write_ms: 3, answer_ms: 1 },
                 Reported { node: "b", write_ms: 20, answer_ms: 0 },
@@ -228,10 +233,10 @@ mod tests {
     fn elections_wait_for_the_disks_of_the_leader_and_of_this_manager() {
         for (own, leader) in [(300, 3), (3, 300)] {
             let timing = timing(own);
-            timing.follow(&table(&[Reported { node: "a", write_ms: leader, answer_ms: 0 }]), "a");
+            timing.adopt_measurements(&table(&[Reported { node: "a", write_ms: leader, answer_ms: 0 }]), "a");
             let expected = Timing { heartbeat_ms: 40, election_min_ms: 1_200, election_max_ms: 1_800 };
             assert_eq!(timing.now(), expected);
-            timing.follow(&StatusTable::default(), "");
+            timing.adopt_measurements(&StatusTable::default(), "");
             assert_eq!(timing.now(), expected, "the leader is lost, and its successor has to be elected");
         }
     }
@@ -245,7 +250,7 @@ mod tests {
     #[test]
     fn a_disk_that_hardly_works_does_not_keep_its_leader_in_office() {
         let timing = timing(3);
-        timing.follow(&table(&[Reported { node: "a", write_ms: 30_000, answer_ms: 0 }]), "a");
+        timing.adopt_measurements(&table(&[Reported { node: "a", write_ms: 30_000, answer_ms: 0 }]), "a");
         assert_eq!((timing.now().election_min_ms, timing.now().election_max_ms), (4_000, 6_000));
         assert_eq!(timing.answer_deadline(), MS * 5_000);
     }
@@ -264,7 +269,7 @@ mod tests {
     #[test]
     fn a_slow_follower_delays_only_the_calls_to_it() {
         let timing = timing(3);
-        timing.follow(
+        timing.adopt_measurements(
             &table(&[
                 Reported { node: "a", write_ms: 3, answer_ms: 1 },
                 Reported { node: "b", write_ms: 300, answer_ms: 0 },
@@ -278,7 +283,7 @@ mod tests {
     #[test]
     fn distant_managers_get_longer_timeouts() {
         let timing = timing(3);
-        timing.follow(&table(&[Reported { node: "a", write_ms: 3, answer_ms: 97 }]), "a");
+        timing.adopt_measurements(&table(&[Reported { node: "a", write_ms: 3, answer_ms: 97 }]), "a");
         assert_eq!((timing.now().election_min_ms, timing.now().election_max_ms), (400, 600));
         assert_eq!(timing.answer_deadline(), MS * 500);
     }

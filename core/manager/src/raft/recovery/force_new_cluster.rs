@@ -2,9 +2,11 @@
 //!
 //! When the manager starts, it leads alone and removes the other managers from the state.
 //!
-//! A surviving manager's log only gets one more batch: a vote above every term in the store, then a membership entry. A
-//! crash leaves at most the vote, which changes nothing. A restored state is written as a snapshot after a vote, and
-//! the log is purged up to it last. Until then the log has no entries and no purge mark.
+//! On a surviving manager, one batch is appended to the log: a vote in a term above all stored terms, then a membership
+//! entry. A crash leaves at most the vote, which is harmless.
+//!
+//! A restored state is written in three steps: a vote, a snapshot of the state, and a purge of the log up to that
+//! snapshot. Until the last step, the log has no entries and no purge mark, so an interrupted attempt can be repeated.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -18,12 +20,12 @@ use wardroom_state::State;
 
 use crate::config::{Dependencies, ManagerConfig};
 use crate::net::Peer;
-use crate::raft::open::{CipherError, open_disk, snapshot_reaches};
+use crate::raft::open::{CipherError, check_snapshot_covers_purged, open_disk};
 use crate::raft::recovery::lost_entries;
 use crate::raft::recovery::new_cluster_marker::NewClusterMarker;
 use crate::raft::storage::encode::{self, DecodeError};
-use crate::raft::storage::snapshot_store::name;
-use crate::raft::types::{Entry, LogId, Membership, SnapshotMeta, StoredMembership, Vote};
+use crate::raft::storage::snapshot_store::snapshot_name;
+use crate::raft::types::{Entry, LogId, Membership, SnapshotMeta, StoredMembership, Vote, index_or_zero};
 
 /// The data from which the cluster continues.
 #[derive(Debug)]
@@ -34,7 +36,7 @@ pub enum NewClusterSource {
     State(Box<State>),
 }
 
-/// The position of the prepared store, on which [`crate::Manager::start`] leads alone.
+/// The position in the log from which the new cluster continues when [`crate::Manager::start`] is called.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NewClusterPosition {
     /// The last term in the store. The next leader's term is higher.
@@ -82,7 +84,7 @@ pub fn force_new_cluster<'a>(
     config: &'a ManagerConfig,
     keyring: Arc<SharedKeyring>,
     dependencies: &'a Dependencies,
-    from: NewClusterSource,
+    source: NewClusterSource,
 ) -> BoxFuture<'a, Result<NewClusterPosition, ForceNewClusterError>> {
     Box::pin(async move {
         if keyring.cluster() != config.cluster_id || keyring.node() != config.node_id {
@@ -94,24 +96,26 @@ pub fn force_new_cluster<'a>(
         if address.is_empty() || address.ends_with(":0") {
             return Err(ForceNewClusterError::NoAddress);
         }
+
         let config = ManagerConfig { advertise: address.clone(), ..config.clone() };
         let survivor = Survivor { config, keyring, dependencies: dependencies.clone() };
         // Disk access blocks, so it runs outside the async threads.
-        let done = tokio::task::spawn_blocking(move || {
-            let done = match &from {
-                NewClusterSource::Survivor => make_only_voter(&survivor),
-                NewClusterSource::State(state) => write_restored_state(&survivor, state),
-            };
-            done.and_then(|end| {
-                NewClusterMarker::set(&*survivor.dependencies.disk)?;
-                lost_entries::accept_loss(&*survivor.dependencies.disk)?;
-                Ok(end)
-            })
-        });
-        let end = done.await.expect("the task does not panic")?;
-        tracing::warn!(term = end.term, index = end.index, "this manager is now its cluster's only voter");
-        Ok(end)
+        let task = tokio::task::spawn_blocking(move || prepare_disk(&survivor, &source));
+        let position = task.await.expect("the task does not panic")?;
+        tracing::warn!(term = position.term, index = position.index, "this manager is now its cluster's only voter");
+        Ok(position)
     })
+}
+
+/// Writes everything that `survivor` needs to start as the only voter of a new cluster.
+fn prepare_disk(survivor: &Survivor, source: &NewClusterSource) -> Result<NewClusterPosition, ForceNewClusterError> {
+    let position = match source {
+        NewClusterSource::Survivor => make_only_voter(survivor)?,
+        NewClusterSource::State(state) => write_restored_state(survivor, state)?,
+    };
+    NewClusterMarker::set(&*survivor.dependencies.disk)?;
+    lost_entries::accept_loss(&*survivor.dependencies.disk)?;
+    Ok(position)
 }
 
 /// The manager that becomes the only voter.
@@ -122,11 +126,11 @@ pub(crate) struct Survivor {
 }
 
 impl Survivor {
-    fn membership(&self) -> Membership {
-        let id = self.config.raft_id;
-        let address = self.config.advertise.clone();
-        let peer = Peer { address, node_id: self.config.node_id.clone() };
-        Membership::new(vec![[id].into()], BTreeMap::from([(id, peer)]))
+    /// Returns the membership in which this manager is the only member.
+    fn sole_membership(&self) -> Membership {
+        let raft_id = self.config.raft_id;
+        let peer = Peer { address: self.config.advertise.clone(), node_id: self.config.node_id.clone() };
+        Membership::new(vec![[raft_id].into()], BTreeMap::from([(raft_id, peer)]))
     }
 }
 
@@ -135,134 +139,166 @@ struct Store {
     log: Log,
     snapshots: Snapshots,
     vote: Vote,
-    purged: Option<LogId>,
-    /// The newest entry, in the log or in the snapshot.
-    last: Option<LogId>,
-    /// The newest entry in the log itself.
-    logged: Option<LogId>,
-    snapshot: Option<SnapshotMeta>,
+    last_purged: Option<LogId>,
+    /// The newest entry in the log, or the last purged one if the log has no entries.
+    last_in_log: Option<LogId>,
+    /// The metadata of the newest snapshot.
+    snapshot_meta: Option<SnapshotMeta>,
     /// The newest membership, committed or not.
     membership: StoredMembership,
 }
 
 impl Store {
+    /// Opens the survivor's log and snapshots, and checks that they are complete and undamaged.
     fn open(survivor: &Survivor) -> Result<Self, ForceNewClusterError> {
         let (log, snapshots) = open_disk(&survivor.config, &survivor.keyring, &survivor.dependencies)?;
-        let newest = snapshots.newest()?;
-        // A manager whose snapshot is damaged cannot start, so read all of it before anything is changed.
-        newest.as_ref().map(SnapshotReader::check).transpose()?;
-        let snapshot =
-            newest.map(|found| encode::decode_snapshot_header(&found.meta)).transpose()?.map(|(meta, _)| meta);
+        let snapshot_meta = check_newest_snapshot(&snapshots)?;
         let reader = log.reader();
-        let vote = reader.vote().as_deref().map(encode::decode_vote).transpose()?;
-        let purged = reader.purged().map(|purged| encode::decode_log_id(&purged.id)).transpose()?;
-        let mut logged = purged;
-        let mut membership = snapshot.as_ref().map(|meta| meta.last_membership.clone()).unwrap_or_default();
-        if let Some((first, last)) = reader.bounds() {
-            for index in first..=last {
-                for found in reader.read(index..=index)? {
-                    let entry = encode::decode_entry(found.term, found.index, &found.payload)?;
-                    logged = Some(entry.log_id);
-                    // The log may still have memberships older than the one in a leader's snapshot.
-                    if let EntryPayload::Membership(members) = entry.payload
-                        && Some(entry.log_id) > *membership.log_id()
-                    {
-                        membership = StoredMembership::new(Some(entry.log_id), members);
-                    }
+        let vote = match reader.vote() {
+            Some(bytes) => encode::decode_vote(&bytes)?,
+            None => Vote::default(),
+        };
+        let last_purged = reader.purged().map(|purged| encode::decode_log_id(&purged.id)).transpose()?;
+        let membership = snapshot_meta.as_ref().map(|meta| meta.last_membership.clone()).unwrap_or_default();
+
+        let mut store = Self { log, snapshots, vote, last_purged, last_in_log: last_purged, snapshot_meta, membership };
+        store.scan_log()?;
+        check_snapshot_covers_purged(last_purged, store.last_in_snapshot()).map_err(CipherError::from)?;
+        Ok(store)
+    }
+
+    /// Reads all entries of the log, one at a time, to find the last entry and the newest membership.
+    fn scan_log(&mut self) -> Result<(), ForceNewClusterError> {
+        let reader = self.log.reader();
+        let Some((first_index, last_index)) = reader.bounds() else {
+            return Ok(());
+        };
+        for index in first_index..=last_index {
+            for stored_entry in reader.read(index..=index)? {
+                let entry = encode::decode_entry(stored_entry.term, stored_entry.index, &stored_entry.payload)?;
+                self.last_in_log = Some(entry.log_id);
+                // The log may still have memberships older than the one in a snapshot that a leader sent.
+                if let EntryPayload::Membership(members) = entry.payload
+                    && Some(entry.log_id) > *self.membership.log_id()
+                {
+                    self.membership = StoredMembership::new(Some(entry.log_id), members);
                 }
             }
         }
-        let covered = snapshot.as_ref().and_then(|meta| meta.last_log_id);
-        snapshot_reaches(purged, covered).map_err(CipherError::from)?;
-        Ok(Self {
-            log,
-            snapshots,
-            vote: vote.unwrap_or_default(),
-            purged,
-            last: logged.max(covered),
-            logged,
-            snapshot,
-            membership,
-        })
+        Ok(())
     }
 
-    /// A vote in a term above all terms in this store.
+    fn last_in_snapshot(&self) -> Option<LogId> {
+        self.snapshot_meta.as_ref()?.last_log_id
+    }
+
+    /// Returns the newest entry, whether it is in the log or in the snapshot.
+    fn last_entry(&self) -> Option<LogId> {
+        self.last_in_log.max(self.last_in_snapshot())
+    }
+
+    /// Returns a vote for `raft_id` in a term above all terms in this store.
     fn next_vote(&self, raft_id: u64) -> Vote {
-        let in_log = self.last.map_or(0, |last| last.leader_id.term);
-        Vote::new(self.vote.leader_id.term.max(in_log) + 1, raft_id)
+        let mut highest_term = self.vote.leader_id.term;
+        if let Some(entry) = self.last_entry() {
+            highest_term = highest_term.max(entry.leader_id.term);
+        }
+        Vote::new(highest_term + 1, raft_id)
     }
 
-    fn end(&self) -> NewClusterPosition {
-        let term = self.vote.leader_id.term;
-        NewClusterPosition { term, index: self.last.map_or(0, |last| last.index) }
+    fn position(&self) -> NewClusterPosition {
+        NewClusterPosition { term: self.vote.leader_id.term, index: index_or_zero(self.last_entry()) }
     }
+}
+
+/// Checks the whole newest snapshot for damage, and returns its metadata. A manager with a damaged snapshot cannot
+/// start, so the damage must be reported before anything is changed.
+fn check_newest_snapshot(snapshots: &Snapshots) -> Result<Option<SnapshotMeta>, ForceNewClusterError> {
+    let Some(reader) = snapshots.newest()? else {
+        return Ok(None);
+    };
+    reader.check()?;
+    let (meta, _created_at_ms) = encode::decode_snapshot_header(&reader.meta)?;
+    Ok(Some(meta))
 }
 
 /// Makes a surviving manager the only voter. Keeps all entries, even if they may be uncommitted, because any of them
 /// may have been acknowledged.
 pub(crate) fn make_only_voter(survivor: &Survivor) -> Result<NewClusterPosition, ForceNewClusterError> {
     let mut store = Store::open(survivor)?;
-    let Some(last) = store.last else {
+    let Some(last_entry) = store.last_entry() else {
         return Err(ForceNewClusterError::NothingHere);
     };
-    if *store.membership.membership() == survivor.membership() {
-        return Ok(store.end());
+    if *store.membership.membership() == survivor.sole_membership() {
+        return Ok(store.position());
     }
+
     let vote = store.next_vote(survivor.config.raft_id);
     let mut batch = vec![Record::Vote(encode::vote(&vote))];
-    if store.logged < Some(last) {
-        // After a crash, the log may still lack the purge up to a snapshot that a leader sent.
-        batch.push(purge(last));
+    if store.last_in_log < Some(last_entry) {
+        // The manager crashed after it saved a leader's snapshot, and before it purged its log up to that snapshot.
+        batch.push(purge_record(last_entry));
     }
+
     let term = vote.leader_id.term;
-    let entry = Entry {
-        log_id: encode::position(term, survivor.config.raft_id, last.index + 1),
-        payload: EntryPayload::Membership(survivor.membership()),
+    let index = last_entry.index + 1;
+    let membership_entry = Entry {
+        log_id: encode::position(term, survivor.config.raft_id, index),
+        payload: EntryPayload::Membership(survivor.sole_membership()),
     };
-    batch.push(Record::Entry { term, index: entry.log_id.index, payload: encode::entry(&entry).into() });
+    batch.push(Record::Entry { term, index, payload: encode::entry(&membership_entry).into() });
     store.log.append(&batch)?;
-    Ok(NewClusterPosition { term, index: entry.log_id.index })
+    Ok(NewClusterPosition { term, index })
 }
 
-/// Writes a restored state. The disk must be empty, or hold an earlier attempt.
+/// Writes a restored state to the disk. The disk must be empty, or hold only an earlier attempt to restore the state.
 pub(crate) fn write_restored_state(
     survivor: &Survivor,
     state: &State,
 ) -> Result<NewClusterPosition, ForceNewClusterError> {
     let mut store = Store::open(survivor)?;
-    let begun = store.logged.is_some();
-    let earlier =
-        store.snapshot.as_ref().is_none_or(|meta| *meta.last_membership.membership() == survivor.membership());
-    if begun && is_restored(&store, survivor, state)? {
-        return Ok(store.end());
+    let is_log_used = store.last_in_log.is_some();
+    if is_log_used && is_already_restored(&store, survivor, state)? {
+        return Ok(store.position());
     }
-    if begun || !earlier {
+    // An interrupted attempt may have left a snapshot, but only one in which this manager is the only member.
+    let has_other_snapshot = match &store.snapshot_meta {
+        Some(meta) => *meta.last_membership.membership() != survivor.sole_membership(),
+        None => false,
+    };
+    if is_log_used || has_other_snapshot {
         return Err(ForceNewClusterError::NotEmpty);
     }
+
     let vote = store.next_vote(survivor.config.raft_id);
     store.log.append(&[Record::Vote(encode::vote(&vote))])?;
-    let last = encode::position(vote.leader_id.term, survivor.config.raft_id, state.index());
+
+    let last_entry = encode::position(vote.leader_id.term, survivor.config.raft_id, state.index());
     let meta = SnapshotMeta {
-        last_log_id: Some(last),
-        last_membership: StoredMembership::new(Some(last), survivor.membership()),
-        snapshot_id: name(Some(last)),
+        last_log_id: Some(last_entry),
+        last_membership: StoredMembership::new(Some(last_entry), survivor.sole_membership()),
+        snapshot_id: snapshot_name(Some(last_entry)),
     };
     let header = encode::snapshot_header(&meta, survivor.dependencies.clock.now_ms());
-    store.snapshots.save(&header, |take| state.snapshot().encode(take))?;
-    store.log.append(&[purge(last)])?;
-    Ok(NewClusterPosition { term: vote.leader_id.term, index: last.index })
+    store.snapshots.save(&header, |write_piece| state.snapshot().encode(write_piece))?;
+
+    store.log.append(&[purge_record(last_entry)])?;
+    Ok(NewClusterPosition { term: vote.leader_id.term, index: last_entry.index })
 }
 
-/// Whether an earlier attempt was completed, and nothing has been written since.
-fn is_restored(store: &Store, survivor: &Survivor, state: &State) -> Result<bool, ForceNewClusterError> {
-    let covers = store.snapshot.as_ref().and_then(|meta| meta.last_log_id);
-    if store.purged.is_none() || store.logged != store.purged || covers != store.purged {
+/// Whether an earlier attempt has completely restored `state`, and nothing has been written since.
+fn is_already_restored(store: &Store, survivor: &Survivor, state: &State) -> Result<bool, ForceNewClusterError> {
+    let purged = store.last_purged;
+    let has_only_snapshot = purged.is_some() && store.last_in_log == purged && store.last_in_snapshot() == purged;
+    if !has_only_snapshot {
         return Ok(false);
     }
-    let kept = store.snapshots.newest()?.map(SnapshotReader::read_all).transpose()?;
-    Ok(*store.membership.membership() == survivor.membership() && kept.as_deref() == Some(&*state.encode()))
+
+    let snapshot_bytes = store.snapshots.newest()?.map(SnapshotReader::read_all).transpose()?;
+    let is_only_member = *store.membership.membership() == survivor.sole_membership();
+    Ok(is_only_member && snapshot_bytes.as_deref() == Some(&*state.encode()))
 }
 
-fn purge(upto: LogId) -> Record {
+fn purge_record(upto: LogId) -> Record {
     Record::PurgeUpTo(Purged { index: upto.index, id: encode::log_id(&upto) })
 }

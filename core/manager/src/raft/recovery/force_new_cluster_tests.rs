@@ -22,7 +22,7 @@ use crate::raft::recovery::force_new_cluster::{
     ForceNewClusterError, NewClusterPosition, Survivor, make_only_voter, write_restored_state,
 };
 use crate::raft::storage::encode;
-use crate::raft::storage::snapshot_store::name;
+use crate::raft::storage::snapshot_store::snapshot_name;
 use crate::raft::types::{Entry, Membership, Proposed, SnapshotMeta, StoredMembership, Vote};
 use crate::reconcile::cluster_fixture::TestCluster;
 
@@ -70,21 +70,21 @@ fn open(disk: &MemDisk) -> (Log, Snapshots) {
     open_disk(&config, &keyring, &dependencies).unwrap()
 }
 
-fn three() -> Membership {
+fn three_voters() -> Membership {
     let nodes: BTreeMap<u64, Peer> = (1..=3).map(|id| (id, peer(id))).collect();
     Membership::new(vec![[1, 2, 3].into()], nodes)
 }
 
 fn entry(index: u64) -> Record {
     let payload =
-        if index == 1 { EntryPayload::Membership(three()) } else { EntryPayload::Normal(Proposed(vec![7; 40])) };
+        if index == 1 { EntryPayload::Membership(three_voters()) } else { EntryPayload::Normal(Proposed(vec![7; 40])) };
     let log_id = encode::position(TERM, 2, index);
     let entry = Entry { log_id, payload };
     Record::Entry { term: TERM, index, payload: encode::entry(&entry).into() }
 }
 
 /// The disk of a follower in a cluster of three, with a snapshot.
-fn survived() -> MemDisk {
+fn surviving_disk() -> MemDisk {
     let disk = MemDisk::new();
     let (mut log, snapshots) = open(&disk);
     log.append(&[Record::Vote(encode::vote(&Vote::new_committed(TERM, 2)))]).unwrap();
@@ -94,14 +94,14 @@ fn survived() -> MemDisk {
     let at = encode::position(TERM, 2, COVERED);
     let meta = SnapshotMeta {
         last_log_id: Some(at),
-        last_membership: StoredMembership::new(Some(encode::position(TERM, 2, 1)), three()),
-        snapshot_id: name(Some(at)),
+        last_membership: StoredMembership::new(Some(encode::position(TERM, 2, 1)), three_voters()),
+        snapshot_id: snapshot_name(Some(at)),
     };
     save(&snapshots, &encode::snapshot_header(&meta, 1), b"state");
     disk
 }
 
-fn copy(disk: &MemDisk) -> MemDisk {
+fn copy_disk(disk: &MemDisk) -> MemDisk {
     let copy = MemDisk::new();
     for dir in ["log", "snapshots"] {
         copy.create_dir(dir).unwrap();
@@ -120,8 +120,8 @@ fn check_survivor(disk: &MemDisk, end: NewClusterPosition) {
     let (log, _) = open(disk);
     let reader = log.reader();
     assert_eq!(reader.bounds(), Some((1, LAST + 1)));
-    let found = reader.read(1..=LAST + 1).unwrap();
-    let last = found.last().unwrap();
+    let entries = reader.read(1..=LAST + 1).unwrap();
+    let last = entries.last().unwrap();
     let last = encode::decode_entry(last.term, last.index, &last.payload).unwrap();
     let EntryPayload::Membership(members) = &last.payload else { panic!("{last:?}") };
     assert!(members.voter_ids().eq([ME]));
@@ -133,8 +133,8 @@ fn check_survivor(disk: &MemDisk, end: NewClusterPosition) {
 
 #[test]
 fn a_surviving_manager_loses_no_entry_in_a_power_cut() {
-    let survived = survived();
-    let whole = copy(&survived);
+    let original = surviving_disk();
+    let whole = copy_disk(&original);
     let before = whole.operations();
     let end = make_only_voter(&survivor_on(&whole)).unwrap();
     let operations = whole.operations() - before;
@@ -142,7 +142,7 @@ fn a_surviving_manager_loses_no_entry_in_a_power_cut() {
     let mut interrupted = 0;
     for after in 0..operations {
         for seed in 0..4 {
-            let disk = copy(&survived);
+            let disk = copy_disk(&original);
             disk.inject(Fault::PowerCut { after });
             let result = make_only_voter(&survivor_on(&disk));
             disk.crash(seed);
@@ -158,21 +158,21 @@ fn a_surviving_manager_loses_no_entry_in_a_power_cut() {
 
 #[test]
 fn a_missing_or_older_snapshot_is_refused_when_the_log_was_purged() {
-    let disk = survived();
+    let disk = surviving_disk();
     let before = disk.dump().into_iter().find(|(path, _)| path.starts_with("snapshots/"));
     let (path, older) = before.unwrap();
     let (mut log, snapshots) = open(&disk);
     let upto = encode::position(TERM, 2, COVERED + 5);
     let meta = SnapshotMeta {
         last_log_id: Some(upto),
-        last_membership: StoredMembership::new(Some(encode::position(TERM, 2, 1)), three()),
-        snapshot_id: name(Some(upto)),
+        last_membership: StoredMembership::new(Some(encode::position(TERM, 2, 1)), three_voters()),
+        snapshot_id: snapshot_name(Some(upto)),
     };
     save(&snapshots, &encode::snapshot_header(&meta, 1), b"state");
     let id = encode::log_id(&upto);
     let purged = Purged { index: upto.index, id };
     log.append(&[Record::PurgeUpTo(purged)]).unwrap();
-    make_only_voter(&survivor_on(&copy(&disk))).unwrap();
+    make_only_voter(&survivor_on(&copy_disk(&disk))).unwrap();
 
     let newer = disk.list("snapshots").unwrap().remove(0);
     disk.unlink(&format!("snapshots/{newer}")).unwrap();
@@ -187,7 +187,7 @@ fn a_missing_or_older_snapshot_is_refused_when_the_log_was_purged() {
 
 #[test]
 fn a_damaged_snapshot_is_refused_before_anything_is_changed() {
-    let disk = survived();
+    let disk = surviving_disk();
     let (_, snapshots) = open(&disk);
     let meta = snapshots.newest().unwrap().unwrap().meta;
     save(&snapshots, &meta, &vec![7; 100_000]);
@@ -208,8 +208,8 @@ fn a_surviving_manager_continues_from_a_snapshot_newer_than_its_log() {
     let at = encode::position(TERM, 2, COVERED);
     let meta = SnapshotMeta {
         last_log_id: Some(at),
-        last_membership: StoredMembership::new(Some(encode::position(TERM, 2, 1)), three()),
-        snapshot_id: name(Some(at)),
+        last_membership: StoredMembership::new(Some(encode::position(TERM, 2, 1)), three_voters()),
+        snapshot_id: snapshot_name(Some(at)),
     };
     save(&snapshots, &encode::snapshot_header(&meta, 1), b"state");
     drop((log, snapshots));
@@ -233,8 +233,8 @@ fn a_membership_older_than_the_snapshot_is_ignored() {
     let at = encode::position(TERM, 2, COVERED);
     let meta = SnapshotMeta {
         last_log_id: Some(at),
-        last_membership: StoredMembership::new(Some(encode::position(TERM, 2, 20)), three()),
-        snapshot_id: name(Some(at)),
+        last_membership: StoredMembership::new(Some(encode::position(TERM, 2, 20)), three_voters()),
+        snapshot_id: snapshot_name(Some(at)),
     };
     save(&snapshots, &encode::snapshot_header(&meta, 1), b"state");
     drop((log, snapshots));
@@ -256,9 +256,9 @@ fn check_restored(disk: &MemDisk, end: NewClusterPosition) {
     let index = reader.purged().map(|purged| purged.index);
     let bounds = reader.bounds();
     assert_eq!((index, bounds), (Some(state().index()), None));
-    let kept = snapshots.newest().unwrap().unwrap();
-    let (meta, _) = encode::decode_snapshot_header(&kept.meta).unwrap();
-    assert_eq!(kept.read_all().unwrap(), state().encode());
+    let snapshot = snapshots.newest().unwrap().unwrap();
+    let (meta, _) = encode::decode_snapshot_header(&snapshot.meta).unwrap();
+    assert_eq!(snapshot.read_all().unwrap(), state().encode());
     assert!(meta.last_membership.membership().voter_ids().eq([ME]));
     assert_eq!(meta.last_log_id, Some(encode::position(end.term, ME, end.index)));
     assert_eq!(encode::decode_vote(&reader.vote().unwrap()).unwrap(), Vote::new(end.term, ME));
@@ -293,7 +293,7 @@ fn a_restored_state_is_complete_after_a_power_cut_and_a_second_attempt() {
 
 #[test]
 fn a_disk_that_holds_a_manager_is_not_overwritten() {
-    let refused = write_restored_state(&survivor_on(&survived()), &state());
+    let refused = write_restored_state(&survivor_on(&surviving_disk()), &state());
     assert!(matches!(refused, Err(ForceNewClusterError::NotEmpty)), "{refused:?}");
     let nothing = make_only_voter(&survivor_on(&MemDisk::new()));
     assert!(matches!(nothing, Err(ForceNewClusterError::NothingHere)), "{nothing:?}");

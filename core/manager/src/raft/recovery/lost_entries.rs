@@ -1,9 +1,9 @@
 //! Keeps a manager out of Raft if its disk has lost entries. Its vote could elect a leader that lacks acknowledged
 //! changes.
 //!
-//! Two empty files beside the log say that it once existed, and that a leader has found it to be shorter than before
-//! ([`crate::raft::transport::acknowledgements`]). They go with the rest of the manager's files when the node is
-//! demoted or leaves.
+//! Two empty marker files lie beside the log. One records that the log was created. The other records that a leader
+//! found acknowledged entries missing from it ([`crate::raft::transport::acknowledgements`]). Both are removed with the
+//! manager's other files when the node is demoted or leaves.
 
 use std::io;
 
@@ -33,40 +33,48 @@ pub enum LostEntries {
     ByLeader,
 }
 
-fn has(disk: &dyn Disk, marker: &str) -> io::Result<bool> {
+fn has_marker(disk: &dyn Disk, marker: &str) -> io::Result<bool> {
     Ok(disk.list("")?.iter().any(|name| name == marker))
 }
 
-/// Call it before the log is opened, which would begin an empty one.
+/// Fails if this disk once had a log that is now missing. Call it before opening the log, which would create a new one.
 pub(crate) fn check_log_exists(disk: &dyn Disk) -> Result<(), CipherError> {
-    // Earlier releases wrote no marker. They created the folder of the snapshots once the log existed.
-    let has_begun = has(disk, LOG_BEGUN)? || disk.list("snapshots").is_ok();
-    if has_begun && !Log::exists(disk)? { Err(LostEntries::NoLog.into()) } else { Ok(()) }
+    // Earlier releases wrote no marker, but they created the snapshot directory once the log existed.
+    let had_log = has_marker(disk, LOG_BEGUN)? || disk.list("snapshots").is_ok();
+    if had_log && !Log::exists(disk)? {
+        return Err(LostEntries::NoLog.into());
+    }
+    Ok(())
 }
 
-/// Call it once the log is durable.
-pub(crate) fn note_log_begun(disk: &dyn Disk) -> io::Result<()> {
-    if has(disk, LOG_BEGUN)? {
+/// Records that this disk has a log, so that its loss can be detected. Call it once the log is durable.
+pub(crate) fn mark_log_created(disk: &dyn Disk) -> io::Result<()> {
+    if has_marker(disk, LOG_BEGUN)? {
         return Ok(());
     }
     match write_file(disk, LOG_BEGUN, b"") {
-        // A manager with a full disk has to start. The next start tries again.
+        // A manager must be able to start with a full disk. The next start tries again.
         Err(error) if is_no_space(&error) => Ok(()),
-        written => written,
+        result => result,
     }
 }
 
+/// Fails if an earlier run of this manager found that it had lost entries.
 pub(crate) fn check_none_lost(disk: &dyn Disk) -> Result<(), CipherError> {
-    if has(disk, ENTRIES_LOST)? { Err(LostEntries::EarlierCopy.into()) } else { Ok(()) }
+    if has_marker(disk, ENTRIES_LOST)? {
+        return Err(LostEntries::EarlierCopy.into());
+    }
+    Ok(())
 }
 
-pub(crate) fn note_lost(disk: &dyn Disk) -> io::Result<()> {
+/// Records that this manager has lost entries, so that it does not start again.
+pub(crate) fn mark_entries_lost(disk: &dyn Disk) -> io::Result<()> {
     write_file(disk, ENTRIES_LOST, b"")
 }
 
-/// Lets the manager start again, because a forced new cluster continues with what this disk has.
+/// Lets a manager that has lost entries start again, because a forced new cluster continues with what this disk has.
 pub(crate) fn accept_loss(disk: &dyn Disk) -> io::Result<()> {
-    if has(disk, ENTRIES_LOST)? {
+    if has_marker(disk, ENTRIES_LOST)? {
         disk.unlink(ENTRIES_LOST)?;
         disk.sync_dir("")?;
     }

@@ -1,4 +1,4 @@
-//! Deals with losses that Raft cannot repair: entries that a disk has lost, and a majority that is gone for good.
+//! Handles losses that Raft cannot repair: a disk that has lost entries, and the permanent loss of a majority.
 
 pub(crate) mod force_new_cluster;
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Marks a manager's disk after a forced new cluster, until the state has removed the old managers.
 //!
-//! Until then the state still lists them, so a manager that returned too early would be added to the cluster again. The
-//! marker is a file beside the log.
+//! While the state still lists the old managers, one that came back would be added to the cluster again. The marker
+//! prevents that. It is a file beside the log.
 
 use std::io;
 use std::sync::Arc;
@@ -38,11 +38,15 @@ impl NewClusterMarker {
 
     /// Removes the marker. If the file cannot be deleted, the next start tries again.
     pub(crate) fn remove(&self) {
-        let disk = &self.0.disk;
-        if let Err(error) = disk.unlink(FILE).and_then(|()| disk.sync_dir("")) {
+        if let Err(error) = self.delete_file() {
             tracing::warn!(%error, "could not remove the marker of a forced new cluster");
         }
         self.0.is_set.store(false, Ordering::Relaxed);
+    }
+
+    fn delete_file(&self) -> io::Result<()> {
+        self.0.disk.unlink(FILE)?;
+        self.0.disk.sync_dir("")
     }
 }
 

@@ -13,6 +13,7 @@ use crate::raft::Consensus;
 use crate::raft::propose_error::ProposeError;
 use crate::raft::stop_reason::StopReason;
 use crate::raft::storage::snapshot_store::NoSnapshot;
+use crate::raft::types::index_or_zero;
 use crate::replica::Replica;
 
 /// Pause before a snapshot is requested again.
@@ -21,7 +22,7 @@ const RETRY: Duration = Duration::from_secs(1);
 /// Why the log was not shortened, or not moved to another DEK.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CompactionError {
-    /// Raft did not take the request for a snapshot.
+    /// Raft did not accept the request for a snapshot.
     #[error(transparent)]
     Request(#[from] ProposeError),
     #[error(transparent)]
@@ -32,79 +33,94 @@ pub(crate) enum CompactionError {
     Roll(#[source] LogError),
 }
 
-/// Takes a snapshot whenever as many entries were applied as the cluster's settings say. openraft's own interval is
-/// fixed at the start. Ends when Raft has stopped.
+/// Takes a snapshot each time the number of entries given in the cluster's settings has been applied. openraft's own
+/// interval is not used, because it cannot be changed after the start. Returns when Raft has stopped.
 pub(crate) async fn run(consensus: Consensus, replica: Replica) {
-    let mut applied = replica.indices();
+    let mut applied_index = replica.indices();
     loop {
-        applied.mark_unchanged();
-        let covered = consensus.snapshots.covers().map_or(0, |last| last.index);
-        let is_due = |state: &State| {
-            state.cluster().is_some_and(|cluster| state.index() >= covered.saturating_add(cluster.snapshot_every))
-        };
-        if replica.read(is_due) {
-            if consensus.take_snapshot().await.is_err() {
-                if consensus.raft.metrics().borrow().running_state.is_err() {
-                    return;
-                }
-                sleep(RETRY).await;
+        applied_index.mark_unchanged();
+        let snapshot_index = index_or_zero(consensus.snapshots.last_covered());
+        if !replica.read(|state| is_snapshot_due(state, snapshot_index)) {
+            if applied_index.changed().await.is_err() {
+                return;
             }
-        } else if applied.changed().await.is_err() {
-            return;
+            continue;
+        }
+
+        if consensus.take_snapshot().await.is_err() {
+            let has_raft_stopped = consensus.raft.metrics().borrow().running_state.is_err();
+            if has_raft_stopped {
+                return;
+            }
+            sleep(RETRY).await;
         }
     }
 }
 
+fn is_snapshot_due(state: &State, last_snapshot_index: u64) -> bool {
+    let Some(cluster) = state.cluster() else {
+        return false;
+    };
+    state.index() >= last_snapshot_index.saturating_add(cluster.snapshot_every)
+}
+
 impl Consensus {
     /// Starts a snapshot of the applied state, and does not wait for it.
+    // RENAME: request_snapshot
     pub(crate) async fn snapshot(&self) -> Result<(), ProposeError> {
         self.raft.trigger().snapshot().await.map_err(|fatal| ProposeError::Stopped(fatal.into()))
     }
 
-    /// Takes a snapshot, and returns the last index that it covers. Set a deadline around the call, because it has
-    /// none.
+    /// Takes a snapshot, and returns the last index that it covers. This function has no deadline of its own.
     async fn take_snapshot(&self) -> Result<u64, CompactionError> {
         // Subscribe before the request, so that no snapshot is missed.
-        let mut newest = self.snapshots.watch();
+        let mut snapshot_watch = self.snapshots.watch();
         loop {
             self.snapshot().await?;
-            // Raft ignores the request while it takes another snapshot, so ask again.
-            if let Ok(covered) = timeout(RETRY, newest.next()).await {
-                return Ok(covered?);
+            // Raft ignores the request while it takes another snapshot, so repeat it after a while.
+            if let Ok(last_index) = timeout(RETRY, snapshot_watch.next()).await {
+                return Ok(last_index?);
             }
         }
     }
 
     /// Takes a snapshot, and removes all entries that it covers from the log. Call it with a deadline.
     pub(crate) async fn compact(&self) -> Result<(), CompactionError> {
-        let covered = self.take_snapshot().await?;
-        self.purge(covered).await
+        let last_index = self.take_snapshot().await?;
+        self.purge(last_index).await
     }
 
-    /// Continues the log under the keyring's current DEK, and removes segments without live entries. Returns the
-    /// highest entry that is still encrypted under another DEK, if there is one. Calling it again repeats nothing.
+    /// Continues the log under the keyring's current DEK, and removes segments without live entries. Returns the index
+    /// of the last entry that is still encrypted with another DEK, if there is one. It is safe to call this again.
     pub(crate) async fn start_segment_under_new_key(&self) -> Result<Option<u64>, CompactionError> {
-        let rolled = self.log.writer().roll().await;
-        rolled.map(|rolled| rolled.upto).map_err(|error| {
-            let error = CompactionError::Roll(error);
-            // Raft learns only of its own writes that fail, and would take this log for a full one.
-            if self.log.reader().has_failed() {
-                self.failure.report(error.to_string());
+        match self.log.writer().roll().await {
+            Ok(rolled) => Ok(rolled.upto),
+            Err(cause) => {
+                let error = CompactionError::Roll(cause);
+                // Stop the manager if the log has failed. Raft notices only failures of its own writes, and until then
+                // the failed log would be mistaken for a full disk.
+                if self.log.reader().has_failed() {
+                    self.failure.report(error.to_string());
+                }
+                Err(error)
             }
-            error
-        })
+        }
     }
 
-    /// Whether the newest snapshot, if there is one, is encrypted under the DEK of that epoch.
-    pub(crate) fn snapshot_is_under(&self, epoch: u32) -> bool {
-        self.snapshots.epoch().is_none_or(|found| found == epoch)
+    /// Whether the newest snapshot is encrypted with the DEK of that epoch. This is also true if there is no snapshot.
+    pub(crate) fn snapshot_uses_dek(&self, epoch: u32) -> bool {
+        self.snapshots.epoch().is_none_or(|snapshot_epoch| snapshot_epoch == epoch)
     }
 
-    /// Takes snapshots until one covers at least `index` and is encrypted under the DEK of that epoch. Call it with a
+    /// Takes snapshots until one covers at least `index` and is encrypted with the DEK of that epoch. Call it with a
     /// deadline.
-    pub(crate) async fn snapshot_under(&self, epoch: u32, index: u64) -> Result<(), CompactionError> {
-        while self.take_snapshot().await? < index || !self.snapshot_is_under(epoch) {}
-        Ok(())
+    pub(crate) async fn take_snapshot_with_dek(&self, epoch: u32, index: u64) -> Result<(), CompactionError> {
+        loop {
+            let last_index = self.take_snapshot().await?;
+            if last_index >= index && self.snapshot_uses_dek(epoch) {
+                return Ok(());
+            }
+        }
     }
 
     /// Removes all entries up to `index` from the log; a durable snapshot must cover them. The removal is durable on
@@ -116,40 +132,44 @@ impl Consensus {
         while self.view().snapshot < index {
             changes.next().await?;
         }
-        let trigger = self.raft.trigger();
-        trigger.purge_log(index).await.map_err(StopReason::from)?;
+
+        self.raft.trigger().purge_log(index).await.map_err(StopReason::from)?;
         while self.log.pointers().first <= index {
             changes.next().await?;
         }
         Ok(())
     }
 
-    /// Runs `work` if everything on the disk is encrypted under the DEK of `epoch`, and allows no other write
-    /// meanwhile. Returns `None` otherwise.
-    pub(crate) fn when_all_is_under<R>(&self, epoch: u32, work: impl FnOnce() -> R) -> Option<R> {
-        let is_log_under = self.log.reader().uses().iter().all(|found| found.epoch == epoch);
-        if !is_log_under {
+    /// Runs `work` if the log and all snapshots are encrypted with the DEK of `epoch`, and returns `None` otherwise. No
+    /// snapshot is written while `work` runs.
+    pub(crate) fn run_if_all_data_uses_dek<R>(&self, epoch: u32, work: impl FnOnce() -> R) -> Option<R> {
+        let log_uses_other_dek = self.log.reader().uses().iter().any(|usage| usage.epoch != epoch);
+        if log_uses_other_dek {
             return None;
         }
-        self.snapshots.when_under(epoch, work)
+        self.snapshots.run_if_all_use_dek(epoch, work)
     }
 
-    /// What is stored on the disk under each DEK, oldest epoch first.
+    /// Returns how much data on the disk each DEK encrypts, oldest epoch first.
     pub(crate) fn dek_uses(&self) -> Vec<v1::DekUse> {
-        let in_log = self.log.reader().uses().into_iter().map(|found| v1::DekUse {
-            epoch: found.epoch,
-            segments: u32::try_from(found.segments).unwrap_or(u32::MAX),
-            log_bytes: found.bytes,
-            records: found.records,
-            ..v1::DekUse::default()
-        });
-        let mut uses: BTreeMap<u32, v1::DekUse> = in_log.map(|found| (found.epoch, found)).collect();
-        if let Some(epoch) = self.snapshots.epoch() {
-            let of_epoch = uses.entry(epoch).or_insert(v1::DekUse { epoch, ..v1::DekUse::default() });
-            let (bytes, _) = self.snapshots.size_and_time();
-            of_epoch.snapshots = 1;
-            of_epoch.snapshot_bytes = bytes;
+        let mut uses_by_epoch = BTreeMap::new();
+        for log_use in self.log.reader().uses() {
+            let dek_use = v1::DekUse {
+                epoch: log_use.epoch,
+                segments: u32::try_from(log_use.segments).unwrap_or(u32::MAX),
+                log_bytes: log_use.bytes,
+                records: log_use.records,
+                ..v1::DekUse::default()
+            };
+            uses_by_epoch.insert(log_use.epoch, dek_use);
         }
-        uses.into_values().collect()
+
+        if let Some(epoch) = self.snapshots.epoch() {
+            let dek_use = uses_by_epoch.entry(epoch).or_insert(v1::DekUse { epoch, ..v1::DekUse::default() });
+            let (bytes, _) = self.snapshots.size_and_time();
+            dek_use.snapshots = 1;
+            dek_use.snapshot_bytes = bytes;
+        }
+        uses_by_epoch.into_values().collect()
     }
 }

@@ -1,6 +1,7 @@
-//! Keeps space on the disk for elections, removals and a snapshot: files of zeros that are removed once the disk is
-//! full.
+//! Reserves disk space for elections, removals and a snapshot. A reserve is a file of zeros that is removed once the
+//! disk is full.
 
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -8,15 +9,17 @@ use parking_lot::Mutex;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use wardroom_log::{Disk, LogOptions, Spawn, create_zeros, is_no_space};
 
-/// Bytes besides those of a segment that a file system may need for a new file.
-const METADATA: u64 = 64 << 10;
+/// Extra bytes that a file system may need for the metadata of a new segment file.
+const METADATA_BYTES: u64 = 64 << 10;
 
 /// How much may still be written to the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+// RENAME: DiskSpace
 pub(crate) enum Room {
     Enough,
-    /// The disk is full. Only writes that must not be refused may take these bytes of the reserve. An append that does
-    /// not fit would stop this manager.
+    /// The disk is full, except for this many bytes of the reserve. Only writes that must not be refused may use them.
+    /// An append that does not fit would stop this manager.
+    // RENAME: Remaining
     Last(u64),
 }
 
@@ -24,69 +27,90 @@ impl Room {
     pub(crate) fn fits(self, bytes: usize) -> bool {
         match self {
             Self::Enough => true,
-            Self::Last(left) => bytes as u64 <= left,
+            Self::Last(remaining) => bytes as u64 <= remaining,
         }
     }
 }
 
-/// The disk's reserve for one purpose, as large as a segment of the log.
+/// The reserves on a manager's disk.
+pub(crate) struct DiskReserves {
+    /// Space for the log's next segment.
+    pub(crate) for_log: Arc<DiskReserve>,
+    pub(crate) for_snapshot: Arc<DiskReserve>,
+}
+
+/// A file that reserves as much disk space as one segment of the log takes.
 pub(crate) struct DiskReserve {
     disk: Arc<dyn Disk>,
     spawn: Spawn,
     path: &'static str,
+    /// `false` once the reserve was released, or could not be created because the disk is full.
     exists: AtomicBool,
     /// Held while the file is created or removed.
-    changing: Mutex<()>,
+    file_lock: Mutex<()>,
 }
 
 impl DiskReserve {
-    /// [`Self::restore`] creates the file later, because a manager that has just started has more urgent work.
+    /// Does not create the file, because a manager that has just started has more urgent work. [`Self::restore`] does
+    /// that later.
     pub(crate) fn new(disk: &Arc<dyn Disk>, spawn: Spawn, path: &'static str) -> Arc<Self> {
         let disk = Arc::clone(disk);
         let exists = AtomicBool::new(true);
-        Arc::new(Self { disk, spawn, path, exists, changing: Mutex::default() })
+        Arc::new(Self { disk, spawn, path, exists, file_lock: Mutex::default() })
     }
 
     pub(crate) fn exists(&self) -> bool {
         self.exists.load(Ordering::Relaxed)
     }
 
-    /// Removes the file, so that its space can be used. Returns `false` if it was removed before.
+    /// Removes the file, so that its space can be used. Returns whether that has freed any space.
     pub(crate) fn release(&self) -> bool {
-        let _changing = self.changing.lock();
-        // The file may be missing, because the disk was full at the start.
-        self.exists.swap(false, Ordering::Relaxed) && self.disk.unlink(self.path).is_ok()
+        let _guard = self.file_lock.lock();
+        let existed = self.exists.swap(false, Ordering::Relaxed);
+        // The file may never have been created, if the disk was already full at the start.
+        existed && self.disk.unlink(self.path).is_ok()
     }
 
     /// Creates the file if it is missing and the disk has space for it.
     pub(crate) fn restore(&self) {
         run_blocking(self.spawn, || {
-            let _changing = self.changing.lock();
-            // A missing file means that the disk is full, so any other failure does not count.
-            let is_full = !self.is_complete()
-                && create_zeros(&*self.disk, self.path, Self::bytes()).is_err_and(|error| is_no_space(&error));
-            self.exists.store(!is_full, Ordering::Relaxed);
+            let _guard = self.file_lock.lock();
+            // A missing reserve makes the disk count as full, so errors other than a lack of space are ignored.
+            let is_disk_full = self.create_if_missing().is_err_and(|error| is_no_space(&error));
+            self.exists.store(!is_disk_full, Ordering::Relaxed);
         });
     }
 
-    fn bytes() -> u64 {
-        LogOptions::default().segment_bytes + METADATA
+    fn create_if_missing(&self) -> io::Result<()> {
+        if !self.has_full_size() {
+            create_zeros(&*self.disk, self.path, Self::size())?;
+        }
+        Ok(())
     }
 
-    fn is_complete(&self) -> bool {
-        let size = self.disk.open(self.path).and_then(|file| file.size());
-        size.is_ok_and(|size| size >= Self::bytes())
+    fn size() -> u64 {
+        LogOptions::default().segment_bytes + METADATA_BYTES
+    }
+
+    fn has_full_size(&self) -> bool {
+        let Ok(file) = self.disk.open(self.path) else {
+            return false;
+        };
+        file.size().is_ok_and(|size| size >= Self::size())
     }
 }
 
 /// Runs file operations without blocking the runtime's other tasks. If the log has no thread of its own, the disk is
 /// simulated and takes no time, so `work` runs directly.
 pub(crate) fn run_blocking<R>(spawn: Spawn, work: impl FnOnce() -> R) -> R {
-    let has_workers = || Handle::try_current().is_ok_and(|now| now.runtime_flavor() == RuntimeFlavor::MultiThread);
-    if spawn == Spawn::Thread && has_workers() {
+    if spawn == Spawn::Thread && is_on_multi_thread_runtime() {
         return tokio::task::block_in_place(work);
     }
     work()
+}
+
+fn is_on_multi_thread_runtime() -> bool {
+    Handle::try_current().is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread)
 }
 
 #[cfg(test)]

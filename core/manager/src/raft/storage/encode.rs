@@ -7,9 +7,11 @@
 use openraft::{CommittedLeaderId, EntryPayload};
 use serde::{Deserialize, Serialize};
 
-use crate::raft::types::{Entry, LogId, Proposed, SnapshotMeta, StoredMembership, Vote};
+use crate::raft::types::{Entry, LogId, Proposed, SnapshotMeta, StoredMembership, TypeConfig, Vote};
 
 const VERSION: u8 = 1;
+
+// The first byte of an entry's body says which kind of entry it is.
 const BLANK: u8 = 0;
 const NORMAL: u8 = 1;
 const MEMBERSHIP: u8 = 2;
@@ -23,7 +25,7 @@ pub(crate) enum DecodeError {
     Malformed(&'static str),
 }
 
-/// A vote: version, term, node, committed.
+/// Encodes a vote: the version, the term, the Raft id, and whether the vote is committed.
 pub(crate) fn vote(vote: &Vote) -> Vec<u8> {
     let mut out = vec![VERSION];
     out.extend(vote.leader_id.term.to_le_bytes());
@@ -33,16 +35,16 @@ pub(crate) fn vote(vote: &Vote) -> Vec<u8> {
 }
 
 pub(crate) fn decode_vote(bytes: &[u8]) -> Result<Vote, DecodeError> {
-    let (numbers, rest) = integers::<2>(versioned(bytes)?, "vote")?;
-    let [committed @ (0 | 1)] = rest else {
-        return Err(DecodeError::Malformed("vote"));
+    let ([term, node], remainder) = split_integers(strip_version(bytes)?, "vote")?;
+    let committed = match remainder {
+        [0] => false,
+        [1] => true,
+        _ => return Err(DecodeError::Malformed("vote")),
     };
-    let mut vote = Vote::new(numbers[0], numbers[1]);
-    vote.committed = *committed == 1;
-    Ok(vote)
+    Ok(Vote { committed, ..Vote::new(term, node) })
 }
 
-/// A log id: version, term, node, index.
+/// Encodes a log id: the version, the term, the leader's Raft id, and the index.
 pub(crate) fn log_id(id: &LogId) -> Vec<u8> {
     let mut out = vec![VERSION];
     out.extend(id.leader_id.term.to_le_bytes());
@@ -52,135 +54,145 @@ pub(crate) fn log_id(id: &LogId) -> Vec<u8> {
 }
 
 pub(crate) fn decode_log_id(bytes: &[u8]) -> Result<LogId, DecodeError> {
-    match integers::<3>(versioned(bytes)?, "log id")? {
+    match split_integers(strip_version(bytes)?, "log id")? {
         ([term, node, index], []) => Ok(position(term, node, index)),
         _ => Err(DecodeError::Malformed("log id")),
     }
 }
 
+/// Returns the log id of the entry that the leader with the Raft id `node` wrote at `index` in `term`.
 pub(crate) fn position(term: u64, node: u64, index: u64) -> LogId {
     LogId::new(CommittedLeaderId::new(term, node), index)
 }
 
-/// An entry as stored in the log: version, the leader's node, then kind and body. The log record has the term and
-/// index.
+/// Encodes an entry for the log: the version, the leader's Raft id, and the body. The term and the index are left out,
+/// because the log's own record has them.
 pub(crate) fn entry(entry: &Entry) -> Vec<u8> {
     let mut out = vec![VERSION];
     out.extend(entry.log_id.leader_id.node_id.to_le_bytes());
-    body(&entry.payload, &mut out);
+    write_body(&entry.payload, &mut out);
     out
 }
 
 pub(crate) fn decode_entry(term: u64, index: u64, bytes: &[u8]) -> Result<Entry, DecodeError> {
-    let ([node], rest) = integers::<1>(versioned(bytes)?, "log entry")?;
-    Ok(Entry { log_id: position(term, node, index), payload: decode_body(rest)? })
+    let ([node], body) = split_integers(strip_version(bytes)?, "log entry")?;
+    Ok(Entry { log_id: position(term, node, index), payload: decode_body(body)? })
 }
 
-/// The log id of an entry without its payload.
+/// Decodes only the log id of an entry, and skips its payload.
 pub(crate) fn decode_entry_id(term: u64, index: u64, bytes: &[u8]) -> Result<LogId, DecodeError> {
-    let ([node], _) = integers::<1>(versioned(bytes)?, "log entry")?;
+    let ([node], _body) = split_integers(strip_version(bytes)?, "log entry")?;
     Ok(position(term, node, index))
 }
 
-/// A payload as sent between managers: version, kind, body.
-pub(crate) fn payload(payload: &EntryPayload<crate::raft::types::TypeConfig>) -> Vec<u8> {
+/// Encodes an entry's payload for another manager: the version and the body.
+pub(crate) fn payload(payload: &EntryPayload<TypeConfig>) -> Vec<u8> {
     let mut out = vec![VERSION];
-    body(payload, &mut out);
+    write_body(payload, &mut out);
     out
 }
 
-pub(crate) fn decode_payload(bytes: &[u8]) -> Result<EntryPayload<crate::raft::types::TypeConfig>, DecodeError> {
-    decode_body(versioned(bytes)?)
+pub(crate) fn decode_payload(bytes: &[u8]) -> Result<EntryPayload<TypeConfig>, DecodeError> {
+    decode_body(strip_version(bytes)?)
 }
 
-fn body(payload: &EntryPayload<crate::raft::types::TypeConfig>, out: &mut Vec<u8>) {
+/// Appends an entry's body to `out`: one byte for its kind, followed by its content.
+fn write_body(payload: &EntryPayload<TypeConfig>, out: &mut Vec<u8>) {
     match payload {
         EntryPayload::Blank => out.push(BLANK),
-        EntryPayload::Normal(proposed) => {
+        EntryPayload::Normal(Proposed(proposal)) => {
             out.push(NORMAL);
-            out.extend_from_slice(&proposed.0);
+            out.extend_from_slice(proposal);
         }
         EntryPayload::Membership(members) => {
             out.push(MEMBERSHIP);
-            out.extend(postcard_of(members));
+            out.extend(encode_postcard(members));
         }
     }
 }
 
-fn decode_body(bytes: &[u8]) -> Result<EntryPayload<crate::raft::types::TypeConfig>, DecodeError> {
+fn decode_body(bytes: &[u8]) -> Result<EntryPayload<TypeConfig>, DecodeError> {
     match bytes {
         [BLANK] => Ok(EntryPayload::Blank),
-        [NORMAL, rest @ ..] => Ok(EntryPayload::Normal(Proposed(rest.to_vec()))),
-        [MEMBERSHIP, rest @ ..] => Ok(EntryPayload::Membership(postcard_from(rest, "membership entry")?)),
+        [NORMAL, proposal @ ..] => Ok(EntryPayload::Normal(Proposed(proposal.to_vec()))),
+        [MEMBERSHIP, members @ ..] => Ok(EntryPayload::Membership(decode_postcard(members, "membership entry")?)),
         _ => Err(DecodeError::Malformed("log entry")),
     }
 }
 
-/// A stored membership: version, then its position in the log and its members.
-pub(crate) fn stored_membership(stored: &StoredMembership) -> Vec<u8> {
-    [vec![VERSION], postcard_of(stored)].concat()
+/// Encodes a stored membership: the version, its position in the log, and its members.
+pub(crate) fn stored_membership(membership: &StoredMembership) -> Vec<u8> {
+    [vec![VERSION], encode_postcard(membership)].concat()
 }
 
 pub(crate) fn decode_stored_membership(bytes: &[u8]) -> Result<StoredMembership, DecodeError> {
-    postcard_from(versioned(bytes)?, "membership")
+    decode_postcard(strip_version(bytes)?, "membership")
 }
 
-/// A snapshot's header as stored with its data, with its creation time (Unix milliseconds).
+/// Encodes the header that is stored with a snapshot. `at_ms` is the snapshot's creation time, in Unix milliseconds.
 pub(crate) fn snapshot_header(meta: &SnapshotMeta, at_ms: i64) -> Vec<u8> {
-    let record = Header {
+    let header = SnapshotHeader {
         at_ms,
         last: meta.last_log_id,
         membership: stored_membership(&meta.last_membership),
         id: meta.snapshot_id.clone(),
     };
-    [vec![VERSION], postcard_of(&record)].concat()
+    [vec![VERSION], encode_postcard(&header)].concat()
 }
 
+/// Decodes a snapshot's header into its metadata and its creation time, in Unix milliseconds.
 pub(crate) fn decode_snapshot_header(bytes: &[u8]) -> Result<(SnapshotMeta, i64), DecodeError> {
-    let record: Header = postcard_from(versioned(bytes)?, "snapshot header")?;
+    let header: SnapshotHeader = decode_postcard(strip_version(bytes)?, "snapshot header")?;
     let meta = SnapshotMeta {
-        last_log_id: record.last,
-        last_membership: decode_stored_membership(&record.membership)?,
-        snapshot_id: record.id,
+        last_log_id: header.last,
+        last_membership: decode_stored_membership(&header.membership)?,
+        snapshot_id: header.id,
     };
-    Ok((meta, record.at_ms))
+    Ok((meta, header.at_ms))
 }
 
 #[derive(Serialize, Deserialize)]
-struct Header {
+struct SnapshotHeader {
     at_ms: i64,
     last: Option<LogId>,
     membership: Vec<u8>,
     id: String,
 }
 
-fn versioned(bytes: &[u8]) -> Result<&[u8], DecodeError> {
+/// Checks the version byte, and returns the bytes after it.
+fn strip_version(bytes: &[u8]) -> Result<&[u8], DecodeError> {
     match bytes {
-        [VERSION, rest @ ..] => Ok(rest),
-        [other, ..] => Err(DecodeError::Version(*other)),
+        [VERSION, content @ ..] => Ok(content),
+        [other_version, ..] => Err(DecodeError::Version(*other_version)),
         [] => Err(DecodeError::Malformed("empty record")),
     }
 }
 
-fn integers<'a, const N: usize>(bytes: &'a [u8], what: &'static str) -> Result<([u64; N], &'a [u8]), DecodeError> {
-    let mut rest = bytes;
-    let mut out = [0; N];
-    for number in &mut out {
-        let (head, tail) = rest.split_first_chunk::<8>().ok_or(DecodeError::Malformed(what))?;
-        *number = u64::from_le_bytes(*head);
-        rest = tail;
+/// Reads `N` integers from the start of `bytes`, and returns them with the remaining bytes. `subject` says what is
+/// being decoded, for the error message.
+fn split_integers<'a, const N: usize>(
+    bytes: &'a [u8],
+    subject: &'static str,
+) -> Result<([u64; N], &'a [u8]), DecodeError> {
+    let mut remainder = bytes;
+    let mut integers = [0; N];
+    for integer in &mut integers {
+        let (head, tail) = remainder.split_first_chunk::<8>().ok_or(DecodeError::Malformed(subject))?;
+        *integer = u64::from_le_bytes(*head);
+        remainder = tail;
     }
-    Ok((out, rest))
+    Ok((integers, remainder))
 }
 
-fn postcard_of(value: &impl Serialize) -> Vec<u8> {
+fn encode_postcard(value: &impl Serialize) -> Vec<u8> {
     postcard::to_allocvec(value).expect("plain data with known lengths always encodes")
 }
 
-fn postcard_from<'a, T: Deserialize<'a>>(bytes: &'a [u8], what: &'static str) -> Result<T, DecodeError> {
+/// Decodes a value that must take up all of `bytes`. `subject` says what is being decoded, for the error message.
+fn decode_postcard<'a, T: Deserialize<'a>>(bytes: &'a [u8], subject: &'static str) -> Result<T, DecodeError> {
     match postcard::take_from_bytes(bytes) {
         Ok((value, [])) => Ok(value),
-        _ => Err(DecodeError::Malformed(what)),
+        _ => Err(DecodeError::Malformed(subject)),
     }
 }
 

@@ -4,13 +4,14 @@
 //! in order, and only after its fdatasync. The commit mark only saves reading at the next start, so it is written with
 //! the next batch and costs no fsync of its own.
 //!
-//! openraft sends a leader's entries only after this store has reported them as durable, and waits for each report. So
-//! the store of a leader reports them before its disk has them: then one sync writes many, while the others write them
-//! too. Three things wait for the leader's disk instead of openraft ([`LogStore::durable`]): the answers of the others,
-//! which openraft counts, the messages that tell the others what is committed, and the state machine.
+//! openraft sends a leader's entries to the followers only after this store has reported them as durable, and waits for
+//! each report. A leader's store therefore reports entries *early*, before its disk has them. That lets one sync write
+//! many entries, while the followers write them too. To keep this safe, three things wait for the leader's disk
+//! ([`LogStore::wait_until_durable`]): the followers' acknowledgements before openraft counts them, the messages that
+//! tell the followers what is committed, and the state machine.
 //!
-//! A leader that crashes may lose entries that others have. If it went on in its term, it would give their ids to other
-//! entries. So on the disk it is only a candidate, until the log is closed.
+//! A leader that crashes may lose entries that followers have. If it resumed its term, it would reuse their ids for
+//! other entries. So its vote is stored as that of a candidate, and as that of a leader only when the log is closed.
 
 use std::fmt::Debug;
 use std::io;
@@ -29,12 +30,12 @@ use wardroom_log::{Log, LogError, LogReader, Purged, Record, Spawn, Writer};
 
 use crate::opaque::Opaque;
 use crate::raft::election::timing::AdaptiveTiming;
-use crate::raft::storage::disk_reserve::{DiskReserve, Room};
+use crate::raft::storage::disk_reserve::{DiskReserves, Room};
 use crate::raft::storage::encode;
 use crate::raft::storage::snapshot_store::{Coverage, SnapshotStore};
-use crate::raft::types::{Entry, LogId, StorageError, StorageIoError, TypeConfig, Vote};
+use crate::raft::types::{Entry, LogId, StorageError, StorageIoError, TypeConfig, Vote, index_after, index_or_zero};
 
-/// Most bytes of entries in one message to a follower, so that an append is answered within one heartbeat.
+/// Maximum size of the entries in one message to a follower, so that an append is answered within one heartbeat.
 const BATCH_BYTES: usize = 1024 * 1024;
 
 /// Shortest time between two checks whether a full disk has space again. Each check tries to write a whole segment.
@@ -42,7 +43,7 @@ const SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Shortest time between two warnings about a full disk.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Cheap to clone; all clones share one log.
+/// This manager's Raft log. Cheap to clone; all clones share one log.
 #[derive(Clone)]
 pub(crate) struct LogStore(Opaque<Inner>);
 
@@ -50,101 +51,133 @@ struct Inner {
     writer: Writer,
     coverage: Coverage,
     timing: AdaptiveTiming,
-    records_found: u64,
+    /// The number of records that the log had when it was opened.
+    records_at_start: u64,
     head: Mutex<Head>,
-    /// This manager's Raft id.
-    me: u64,
-    early: Arc<watch::Sender<EarlyEntries>>,
-    /// Space for the next segment and for a snapshot, once the disk is full.
-    reserves: [Arc<DiskReserve>; 2],
+    own_raft_id: u64,
+    early_entries: Arc<watch::Sender<EarlyEntries>>,
+    reserves: DiskReserves,
     /// Whether the last check found the disk full.
-    full: watch::Sender<bool>,
-    /// When a full disk was last checked.
-    last_check: tokio::sync::Mutex<Option<Instant>>,
+    is_full: watch::Sender<bool>,
+    /// When a full disk was last checked for free space.
+    last_space_check: tokio::sync::Mutex<Option<Instant>>,
     /// When the last warning about a full disk was logged.
-    warned: Mutex<Option<Instant>>,
+    last_full_warning: Mutex<Option<Instant>>,
 }
 
-/// The log's marks after the last write handed to the writer.
+/// The vote and the positions in the log, including the writes that are submitted but not durable yet.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Head {
     vote: Option<Vote>,
     pub(crate) committed: Option<LogId>,
-    /// `committed` is ahead of the mark in the log.
-    committed_unwritten: bool,
+    /// Whether `committed` has advanced since the last commit mark was written to the log.
+    is_commit_mark_outdated: bool,
     pub(crate) purged: Option<LogId>,
     pub(crate) last: Option<LogId>,
 }
 
-/// The entries that openraft was told to be durable before they were.
+impl Head {
+    /// Reads the vote and the marks that are stored in the log. `last` is set as if the log had no entries.
+    fn read(reader: &LogReader) -> Result<Self, encode::DecodeError> {
+        let purged = reader.purged().map(|purged| encode::decode_log_id(&purged.id)).transpose()?;
+        let vote = reader.vote().as_deref().map(encode::decode_vote).transpose()?;
+        let committed = reader.committed().as_deref().map(encode::decode_log_id).transpose()?;
+        Ok(Self { vote, committed, is_commit_mark_outdated: false, purged, last: purged })
+    }
+}
+
+/// Tracks the leader's entries that were reported to openraft as durable before the disk had written them.
 #[derive(Default)]
 struct EarlyEntries {
-    last: Option<LogId>,
-    durable: Option<LogId>,
-    /// Since when the disk has written none of them, if some wait.
-    waits_since: Option<Instant>,
-    /// Why the others will never be durable.
+    /// The last entry that was reported early.
+    last_reported: Option<LogId>,
+    /// The last entry that the disk has really written.
+    last_durable: Option<LogId>,
+    /// When the current wait for the disk began. It restarts with each finished write, and is `None` if no entry waits.
+    waiting_since: Option<Instant>,
+    /// The error of a failed write, after which the waiting entries will never be durable.
     failure: Option<String>,
 }
 
 impl EarlyEntries {
-    fn check(&self) -> Result<(), AnyError> {
-        self.failure.as_ref().map_or(Ok(()), |failure| Err(AnyError::error(failure)))
+    fn check_no_failure(&self) -> Result<(), AnyError> {
+        match &self.failure {
+            Some(failure) => Err(AnyError::error(failure)),
+            None => Ok(()),
+        }
+    }
+
+    /// Records that the entries after `previous`, up to `last`, are reported early.
+    fn note_reported(&mut self, previous: Option<LogId>, last: Option<LogId>) {
+        if self.waiting_since.is_none() {
+            // No early entry is waiting, and Raft has waited for the disk with all other entries.
+            self.last_durable = previous;
+            self.waiting_since = Some(Instant::now());
+        }
+        if last.is_some() {
+            self.last_reported = last;
+        }
+    }
+
+    /// Records that the disk has written the entries up to `last`.
+    fn note_durable(&mut self, last: Option<LogId>) {
+        if last.is_some() {
+            self.last_durable = last;
+        }
+        let has_waiting_entries = self.last_durable < self.last_reported;
+        self.waiting_since = if has_waiting_entries { Some(Instant::now()) } else { None };
     }
 }
 
-/// Positions in the log, as indexes.
+/// The indexes of the oldest, the newest and the last committed entry in the log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Pointers {
-    /// The oldest entry in the log.
+pub(crate) struct LogIndexes {
     pub(crate) first: u64,
     pub(crate) last: u64,
     pub(crate) committed: u64,
 }
 
 impl LogStore {
-    /// Takes over the log of the manager `me` that was just opened. It purges only entries that `coverage` reaches.
+    /// Takes over a log that was just opened. The store purges entries only once `coverage` says that a snapshot has
+    /// them.
     pub(crate) fn new(
         mut log: Log,
-        me: u64,
+        own_raft_id: u64,
         coverage: Coverage,
         spawn: Spawn,
         timing: AdaptiveTiming,
-        reserves: [Arc<DiskReserve>; 2],
+        reserves: DiskReserves,
     ) -> Result<Self, StorageError> {
-        let read = |error: encode::DecodeError| StorageIoError::read_logs(AnyError::new(&error));
-        let id = |bytes: &[u8]| encode::decode_log_id(bytes).map_err(read);
-        let found = log.reader();
-        let records_found = found.uses().iter().map(|found| found.records).sum();
-        let purged = found.purged().map(|purged| id(&purged.id)).transpose()?;
-        let mut head = Head {
-            vote: found.vote().as_deref().map(encode::decode_vote).transpose().map_err(read)?,
-            committed: found.committed().as_deref().map(id).transpose()?,
-            committed_unwritten: false,
-            purged,
-            last: purged,
-        };
-        // After an orderly stop a leader goes on, unless its disk is full.
-        if let Some(vote) = head.vote.as_mut().filter(|vote| is_led_by(vote, me))
-            && log.append(&[Record::Vote(encode::vote(&stored_vote(vote, me)))]).is_err()
+        let reader = log.reader();
+        let records_at_start = reader.uses().iter().map(|usage| usage.records).sum();
+        let mut head = Head::read(&reader).map_err(|error| StorageIoError::read_logs(AnyError::new(&error)))?;
+
+        // A leader resumes its term after an orderly stop, but must not after its next crash. So it first stores its
+        // vote as that of a candidate. If that fails, for example on a full disk, it does not resume the term.
+        if let Some(vote) = &mut head.vote
+            && is_led_by(vote, own_raft_id)
         {
-            vote.committed = false;
+            let record = Record::Vote(encode::vote(&vote_to_store(vote, own_raft_id)));
+            if log.append(&[record]).is_err() {
+                vote.committed = false;
+            }
         }
+
         let store = Self(Opaque::new(Inner {
             writer: Writer::spawn(log, spawn),
             coverage,
             timing,
-            records_found,
+            records_at_start,
             head: Mutex::default(),
-            me,
-            early: Arc::default(),
+            own_raft_id,
+            early_entries: Arc::default(),
             reserves,
-            full: watch::Sender::new(false),
-            last_check: tokio::sync::Mutex::default(),
-            warned: Mutex::default(),
+            is_full: watch::Sender::new(false),
+            last_space_check: tokio::sync::Mutex::default(),
+            last_full_warning: Mutex::default(),
         }));
-        if let Some((_, last)) = found.bounds() {
-            head.last = store.id_at(last)?;
+        if let Some((_, last_index)) = reader.bounds() {
+            head.last = store.id_at(last_index)?;
         }
         *store.0.head.lock() = head;
         Ok(store)
@@ -162,35 +195,43 @@ impl LogStore {
         *self.0.head.lock()
     }
 
-    pub(crate) fn pointers(&self) -> Pointers {
+    // RENAME: indexes
+    pub(crate) fn pointers(&self) -> LogIndexes {
         let head = self.head();
-        let index = |id: Option<LogId>| id.map_or(0, |id| id.index);
-        Pointers {
-            first: head.purged.map_or(0, |id| id.index + 1),
-            last: index(head.last),
-            committed: index(head.committed),
+        LogIndexes {
+            first: index_after(head.purged),
+            last: index_or_zero(head.last),
+            committed: index_or_zero(head.committed),
         }
     }
 
-    /// The id of the entry at `index`, if the log still has it.
+    /// Returns the id of the entry at `index`, if the log still has it.
     pub(crate) fn id_at(&self, index: u64) -> Result<Option<LogId>, StorageError> {
-        let failed = |error: AnyError| StorageIoError::read_log_at_index(index, error);
-        let found = self.reader().read(index..=index).map_err(|error| failed(AnyError::new(&error)))?;
-        let id = found.first().map(|entry| encode::decode_entry_id(entry.term, index, &entry.payload));
-        id.transpose().map_err(|error| failed(AnyError::new(&error)).into())
+        let entries = self.reader().read(index..=index).map_err(|error| entry_read_error(index, &error))?;
+        let Some(entry) = entries.first() else {
+            return Ok(None);
+        };
+        match encode::decode_entry_id(entry.term, index, &entry.payload) {
+            Ok(id) => Ok(Some(id)),
+            Err(error) => Err(entry_read_error(index, &error)),
+        }
     }
 
-    /// Whether Raft would skip this entry from the leader of `vote`, because the log or a snapshot has it. Until that
-    /// vote is saved, an earlier leader may still remove the entry.
-    pub(crate) fn has(&self, vote: Vote, id: LogId) -> bool {
+    /// Whether Raft would not write this entry from the leader with `vote`, because the log or a snapshot already has
+    /// it. This is `false` until that vote is saved here, because an earlier leader may still remove the entry.
+    pub(crate) fn already_has(&self, vote: Vote, id: LogId) -> bool {
         let head = self.head();
+        if head.vote != Some(vote) {
+            return false;
+        }
         let is_purged = head.purged.is_some_and(|purged| id.index <= purged.index);
-        head.vote == Some(vote) && (is_purged || self.id_at(id.index).is_ok_and(|found| found == Some(id)))
+        is_purged || self.id_at(id.index).is_ok_and(|own_id| own_id == Some(id))
     }
 
-    /// Records under this manager's key: those found at the start, and those written since.
+    /// Returns the number of records that the log had at the start, plus those written since.
+    // RENAME: record_count
     pub(crate) fn records(&self) -> u64 {
-        self.0.records_found + self.reader().stats().records
+        self.0.records_at_start + self.reader().stats().records
     }
 
     pub(crate) fn status(&self, snapshots: &SnapshotStore) -> v1::LogStatus {
@@ -210,89 +251,121 @@ impl LogStore {
         }
     }
 
-    /// How much may still be written, asked before `bytes` are written. Checks a full disk again, so that the manager
-    /// resumes once there is free space.
+    /// Returns how much may still be written to the disk. Call it before writing `bytes`. A full disk is checked again
+    /// from time to time, so that the manager resumes once there is free space.
+    // RENAME: check_space
     pub(crate) async fn room(&self, bytes: usize) -> Room {
-        let reader = self.reader();
-        let writer = &self.0.writer;
-        if reader.room().is_none() && bytes as u64 > reader.left() {
-            // Check first, because an append that finds no space for another segment would stop this manager.
-            writer.look_for_room().await;
+        let needs_new_segment = self.can_create_segment() && bytes as u64 > self.reader().left();
+        if needs_new_segment {
+            // Create the segment now, because an append that finds no space for it would stop this manager.
+            self.0.writer.look_for_room().await;
         }
         if !self.is_full() {
             return Room::Enough;
         }
-        let mut last_check = self.0.last_check.lock().await;
-        if last_check.is_none_or(|at| at.elapsed() >= SPACE_CHECK_INTERVAL) {
-            writer.look_for_room().await;
-            if reader.room().is_none() {
-                self.restore_reserves();
-            } else if self.0.reserves[0].release() {
-                writer.look_for_room().await;
-            }
+
+        let mut last_check = self.0.last_space_check.lock().await;
+        if last_check.is_none_or(|time| time.elapsed() >= SPACE_CHECK_INTERVAL) {
+            self.recheck_full_disk().await;
             *last_check = Some(Instant::now());
         }
-        let room = self.last_known_room();
-        let is_full = room != Room::Enough;
-        self.0.full.send_if_modified(|known| std::mem::replace(known, is_full) != is_full);
-        room
+
+        let space = self.last_known_space();
+        let is_full = space != Room::Enough;
+        self.0.is_full.send_if_modified(|published| {
+            let has_changed = *published != is_full;
+            *published = is_full;
+            has_changed
+        });
+        space
     }
 
-    /// How much may still be written, according to the last check.
-    pub(crate) fn last_known_room(&self) -> Room {
+    /// Tries to create the log's next segment. If the disk has space again, this also restores the reserves. Otherwise
+    /// it releases the log's reserve, and creates the segment in that space.
+    async fn recheck_full_disk(&self) {
+        self.0.writer.look_for_room().await;
+        if self.can_create_segment() {
+            self.restore_reserves();
+        } else if self.0.reserves.for_log.release() {
+            self.0.writer.look_for_room().await;
+        }
+    }
+
+    /// Whether the disk had space for another segment of the log at the last check.
+    fn can_create_segment(&self) -> bool {
+        self.reader().room().is_none()
+    }
+
+    /// Returns how much may still be written to the disk, according to the last check.
+    pub(crate) fn last_known_space(&self) -> Room {
         if self.is_full() { Room::Last(self.reader().left()) } else { Room::Enough }
     }
 
     /// Whether the disk is full, or a reserve is in use.
     pub(crate) fn is_full(&self) -> bool {
-        self.reader().room().is_some() || !self.0.reserves.iter().all(|reserve| reserve.exists())
+        let reserves = &self.0.reserves;
+        !self.can_create_segment() || !reserves.for_log.exists() || !reserves.for_snapshot.exists()
     }
 
-    /// Wakes when a check finds the disk full, or with space again.
-    pub(crate) fn fullness(&self) -> watch::Receiver<bool> {
-        self.0.full.subscribe()
+    /// Returns a receiver that wakes when a check finds that the disk has become full, or has space again.
+    pub(crate) fn watch_is_full(&self) -> watch::Receiver<bool> {
+        self.0.is_full.subscribe()
     }
 
     /// Creates the missing reserves.
     pub(crate) fn restore_reserves(&self) {
-        self.0.reserves.iter().for_each(|reserve| reserve.restore());
+        self.0.reserves.for_log.restore();
+        self.0.reserves.for_snapshot.restore();
     }
 
     /// Logs that this manager accepts no entries, at most once a minute.
     pub(crate) fn warn_full(&self) {
-        let mut warned = self.0.warned.lock();
-        if warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
-            *warned = Some(Instant::now());
+        let mut last_warning = self.0.last_full_warning.lock();
+        if last_warning.is_none_or(|time| time.elapsed() >= WARNING_INTERVAL) {
+            *last_warning = Some(Instant::now());
             tracing::warn!(
                 "the disk of this manager is almost full: it accepts no changes until there is free space again"
             );
         }
     }
 
-    /// Returns once this manager's disk has all entries up to `id` that openraft was told to be durable.
-    pub(crate) async fn durable(&self, id: Option<LogId>) -> Result<(), AnyError> {
-        self.wait_for_disk(|early| id.min(early.last) <= early.durable || is_planted("raft.unsynced-leader")).await
+    /// Waits until the disk has really written all entries up to `id` that were reported to openraft as durable.
+    pub(crate) async fn wait_until_durable(&self, id: Option<LogId>) -> Result<(), AnyError> {
+        self.wait_for_disk(|early| {
+            let last_needed = id.min(early.last_reported);
+            last_needed <= early.last_durable || is_planted("raft.unsynced-leader")
+        })
+        .await
     }
 
-    /// Returns once this manager's disk has written something within `limit`, or has nothing to write.
-    pub(crate) async fn responsive(&self, limit: Duration) -> Result<(), AnyError> {
-        self.wait_for_disk(|early| early.waits_since.is_none_or(|since| since.elapsed() < limit)).await
+    /// Waits while the disk hangs, which means that it has entries to write but has finished no write within `limit`.
+    pub(crate) async fn wait_until_responsive(&self, limit: Duration) -> Result<(), AnyError> {
+        self.wait_for_disk(|early| early.waiting_since.is_none_or(|since| since.elapsed() < limit)).await
     }
 
-    /// The error means that the disk has failed, or that the log is closed.
+    /// Waits until `is_done` returns `true`. An error means that the disk has failed, or that the log is closed.
     async fn wait_for_disk(&self, is_done: impl Fn(&EarlyEntries) -> bool) -> Result<(), AnyError> {
-        let mut early = self.0.early.subscribe();
-        let reached = early.wait_for(|early| early.failure.is_some() || is_done(early)).await;
-        reached.expect("this store owns the sender").check()
+        let mut receiver = self.0.early_entries.subscribe();
+        let early_entries = receiver.wait_for(|early| early.failure.is_some() || is_done(early)).await;
+        early_entries.expect("this store owns the sender").check_no_failure()
     }
 
-    /// Call this once Raft has stopped. Writes the commit mark if the log lacks it, and that this manager leads. So the
-    /// next start need not ask for either. Then closes the files.
+    /// Closes the log. Call this once Raft has stopped.
+    ///
+    /// It first writes the latest commit mark and, if this manager leads, its vote as the leader. The next start then
+    /// does not have to learn them from the other managers.
     pub(crate) async fn close(&self) {
         let head = self.head();
-        let vote = head.vote.filter(|vote| is_led_by(vote, self.0.me));
-        let records: Vec<_> = vote.iter().map(|vote| Record::Vote(encode::vote(vote))).collect();
-        if (head.committed_unwritten || vote.is_some()) && self.write(records).await.is_err() {
+        let mut records = Vec::new();
+        if let Some(vote) = &head.vote
+            && is_led_by(vote, self.0.own_raft_id)
+        {
+            records.push(Record::Vote(encode::vote(vote)));
+        }
+
+        // Every write includes the latest commit mark, even a write without records.
+        let must_write = head.is_commit_mark_outdated || !records.is_empty();
+        if must_write && self.write(records).await.is_err() {
             tracing::warn!(
                 "cannot write the last markers to the log; they are fetched from the other managers at the next start"
             );
@@ -305,55 +378,86 @@ impl LogStore {
         self.0.writer.shutdown().await;
     }
 
-    /// Hands records to the writer; `done` is called once they are durable.
-    fn submit(&self, mut records: Vec<Record>, done: impl FnOnce(Result<(), io::Error>) + Send + 'static) {
+    /// Passes records to the writer, together with the commit mark if it has advanced. `on_written` is called once they
+    /// are durable, or the write has failed.
+    fn submit(&self, mut records: Vec<Record>, on_written: impl FnOnce(Result<(), io::Error>) + Send + 'static) {
         let mut head = self.0.head.lock();
-        if let Some(committed) = head.committed.filter(|_| head.committed_unwritten) {
+        if head.is_commit_mark_outdated
+            && let Some(committed) = head.committed
+        {
             records.push(Record::Committed(encode::log_id(&committed)));
-            head.committed_unwritten = false;
+            head.is_commit_mark_outdated = false;
         }
+
         let timing = self.0.timing.clone();
-        let began = Instant::now();
-        let written = move |written: Result<(), LogError>| {
-            timing.note_write(began.elapsed());
-            done(written.map_err(io::Error::other));
-        };
+        let started_at = Instant::now();
+        let callback = Box::new(move |result: Result<(), LogError>| {
+            timing.note_write(started_at.elapsed());
+            on_written(result.map_err(io::Error::other));
+        });
         // Submit under the lock, so that the records are in the order of the changes to `head`.
-        self.0.writer.submit(records, Box::new(written));
+        self.0.writer.submit(records, callback);
     }
 
-    async fn write(&self, records: Vec<Record>) -> Result<(), AnyError> {
-        let (done, written) = oneshot::channel();
+    /// Submits a leader's entries, which the caller reports to openraft without waiting for the disk. `previous` is the
+    /// entry before them, and `last` is the last of them.
+    fn submit_early(&self, records: Vec<Record>, previous: Option<LogId>, last: Option<LogId>) {
+        self.0.early_entries.send_modify(|early| early.note_reported(previous, last));
+
+        let early_entries = Arc::clone(&self.0.early_entries);
         self.submit(records, move |result| {
-            // Ignore the result: the records are durable even if the caller stopped waiting.
-            let _ = done.send(result);
+            early_entries.send_modify(|early| match result {
+                Ok(()) => early.note_durable(last),
+                Err(error) => early.failure = Some(error.to_string()),
+            });
         });
-        match written.await {
+    }
+
+    /// Writes records, and waits until they are durable.
+    async fn write(&self, records: Vec<Record>) -> Result<(), AnyError> {
+        let (sender, receiver) = oneshot::channel();
+        self.submit(records, move |result| {
+            // The caller may have stopped waiting, which does not affect the write.
+            let _ = sender.send(result);
+        });
+        match receiver.await {
             Ok(result) => result.map_err(|error| AnyError::new(&error)),
             Err(_) => Err(AnyError::error("the log's writer has stopped")),
         }
     }
 
-    pub(crate) fn entries(&self, range: impl RangeBounds<u64>, bytes_max: usize) -> Result<Vec<Entry>, StorageError> {
-        // Stops a leader whose disk has failed.
-        self.0.early.borrow().check().map_err(StorageIoError::write_logs)?;
-        let found = self.reader().read_limited(range, bytes_max);
-        let found = found.map_err(|error| StorageIoError::read_logs(AnyError::new(&error)))?;
-        let entries = found.into_iter().map(|entry| {
-            encode::decode_entry(entry.term, entry.index, &entry.payload)
-                .map_err(|error| StorageIoError::read_log_at_index(entry.index, AnyError::new(&error)).into())
-        });
-        entries.collect()
+    /// Reads the entries in `range`, as many as fit into `bytes_max`.
+    fn read_entries(&self, range: impl RangeBounds<u64>, bytes_max: usize) -> Result<Vec<Entry>, StorageError> {
+        // A leader whose disk has failed must not send entries that it has lost. This error stops it.
+        self.0.early_entries.borrow().check_no_failure().map_err(StorageIoError::write_logs)?;
+
+        let stored_entries = self
+            .reader()
+            .read_limited(range, bytes_max)
+            .map_err(|error| StorageIoError::read_logs(AnyError::new(&error)))?;
+        stored_entries
+            .into_iter()
+            .map(|entry| {
+                encode::decode_entry(entry.term, entry.index, &entry.payload)
+                    .map_err(|error| entry_read_error(entry.index, &error))
+            })
+            .collect()
     }
 }
 
+fn entry_read_error(index: u64, error: &(impl std::error::Error + 'static)) -> StorageError {
+    StorageIoError::read_log_at_index(index, AnyError::new(error)).into()
+}
+
+/// Whether `vote` says that the manager with `raft_id` has won its election. openraft calls such a vote *committed*.
 fn is_led_by(vote: &Vote, raft_id: u64) -> bool {
     vote.committed && vote.leader_id.node_id == raft_id
 }
 
-/// The vote as it is on the disk while the manager `me` runs.
-fn stored_vote(vote: &Vote, me: u64) -> Vote {
-    Vote { committed: vote.committed && !is_led_by(vote, me), ..*vote }
+/// Returns the vote to store while this manager runs. If this manager leads, that is the vote of a candidate, so that
+/// it does not resume its term after a crash.
+fn vote_to_store(vote: &Vote, own_raft_id: u64) -> Vote {
+    if is_led_by(vote, own_raft_id) { Vote { committed: false, ..*vote } } else { *vote }
 }
 
 impl RaftLogReader<TypeConfig> for LogStore {
@@ -361,11 +465,11 @@ impl RaftLogReader<TypeConfig> for LogStore {
     where
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
-        self.entries(range, usize::MAX)
+        self.read_entries(range, usize::MAX)
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, StorageError> {
-        self.entries(start..end, BATCH_BYTES)
+        self.read_entries(start..end, BATCH_BYTES)
     }
 }
 
@@ -383,8 +487,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), StorageError> {
         self.0.head.lock().vote = Some(*vote);
-        let written = self.write(vec![Record::Vote(encode::vote(&stored_vote(vote, self.0.me)))]).await;
-        written.map_err(|error| StorageIoError::write_vote(error).into())
+        let record = Record::Vote(encode::vote(&vote_to_store(vote, self.0.own_raft_id)));
+        self.write(vec![record]).await.map_err(|error| StorageIoError::write_vote(error).into())
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, StorageError> {
@@ -393,8 +497,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), StorageError> {
         let mut head = self.0.head.lock();
-        head.committed_unwritten |= head.committed != committed;
-        head.committed = committed;
+        if head.committed != committed {
+            head.committed = committed;
+            head.is_commit_mark_outdated = true;
+        }
         Ok(())
     }
 
@@ -407,66 +513,56 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        // Skip purged entries; a durable snapshot covers them.
         let head = self.head();
-        let first = head.purged.map_or(0, |id| id.index + 1);
+        let first_index = index_after(head.purged);
+        let mut records = Vec::new();
         let mut last = None;
-        // Only the leader creates entries under its own vote. Raft's own entries are rare, and wait for the disk.
-        let mut is_early = head.vote.is_some_and(|vote| is_led_by(&vote, self.0.me));
-        let records = entries
-            .into_iter()
-            .filter(|entry| entry.log_id.index >= first)
-            .map(|entry| {
-                last = Some(entry.log_id);
-                is_early &= matches!(entry.payload, EntryPayload::Normal(_));
-                let payload = encode::entry(&entry).into();
-                Record::Entry { term: entry.log_id.leader_id.term, index: entry.log_id.index, payload }
-            })
-            .collect();
-        if is_early {
-            self.0.early.send_modify(|early| {
-                if early.waits_since.is_none() {
-                    // Raft has waited for all other entries.
-                    early.durable = head.last;
-                    early.waits_since = Some(Instant::now());
-                }
-                early.last = last.or(early.last);
-            });
-            let early = Arc::clone(&self.0.early);
-            self.submit(records, move |written| {
-                early.send_modify(|early| match written {
-                    Ok(()) => {
-                        early.durable = last.or(early.durable);
-                        early.waits_since = (early.durable < early.last).then(Instant::now);
-                    }
-                    Err(error) => early.failure = Some(error.to_string()),
-                });
-            });
-            callback.log_io_completed(self.0.early.borrow().check().map_err(io::Error::other));
-        } else {
-            self.submit(records, move |written| callback.log_io_completed(written));
+        let mut are_all_proposals = true;
+        for entry in entries {
+            // Skip purged entries; a durable snapshot covers them.
+            if entry.log_id.index < first_index {
+                continue;
+            }
+            last = Some(entry.log_id);
+            are_all_proposals &= matches!(entry.payload, EntryPayload::Normal(_));
+            let payload = encode::entry(&entry).into();
+            records.push(Record::Entry { term: entry.log_id.leader_id.term, index: entry.log_id.index, payload });
         }
-        let mut head = self.0.head.lock();
-        head.last = last.or(head.last);
+
+        // Only a leader reports entries early, and only proposals. Raft's own entries are rare, and wait for the disk.
+        let is_leader = head.vote.is_some_and(|vote| is_led_by(&vote, self.0.own_raft_id));
+        if is_leader && are_all_proposals {
+            self.submit_early(records, head.last, last);
+            callback.log_io_completed(self.0.early_entries.borrow().check_no_failure().map_err(io::Error::other));
+        } else {
+            self.submit(records, move |result| callback.log_io_completed(result));
+        }
+
+        if last.is_some() {
+            self.0.head.lock().last = last;
+        }
         Ok(())
     }
 
     async fn truncate(&mut self, since: LogId) -> Result<(), StorageError> {
         let Head { purged, last, .. } = self.head();
-        // The commit mark on the disk lags, so the last of them may have been confirmed.
+        // This deserves a warning: the commit mark on the disk lags behind, so this manager cannot rule out that some
+        // of these entries were committed.
         tracing::warn!(
             from = since.index,
             to = last.map(|id| id.index),
             "dropping entries that the leader does not have: they were never confirmed, unless a manager's disk was \
              restored"
         );
-        let last = match since.index.checked_sub(1) {
-            Some(before) => self.id_at(before)?.or(purged),
+
+        let new_last = match since.index.checked_sub(1) {
+            // If the log does not have the previous entry, it was purged.
+            Some(previous_index) => self.id_at(previous_index)?.or(purged),
             None => None,
         };
-        self.0.head.lock().last = last;
-        let written = self.write(vec![Record::TruncateFrom(since.index)]).await;
-        written.map_err(|error| StorageIoError::write_logs(error).into())
+        self.0.head.lock().last = new_last;
+        let record = Record::TruncateFrom(since.index);
+        self.write(vec![record]).await.map_err(|error| StorageIoError::write_logs(error).into())
     }
 
     /// Purges entries once a durable snapshot covers them. openraft calls this as soon as it has *handed* a received
@@ -475,14 +571,13 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     /// The wait always ends: the state machine runs in its own task, which waits for nothing in Raft, and abandons its
     /// snapshots when it ends.
     async fn purge(&mut self, upto: LogId) -> Result<(), StorageError> {
-        self.0.coverage.reaches(upto).await.map_err(StorageIoError::write_logs)?;
+        self.0.coverage.wait_until_covers(upto).await.map_err(StorageIoError::write_logs)?;
         {
             let mut head = self.0.head.lock();
             head.purged = head.purged.max(Some(upto));
             head.last = head.last.max(Some(upto));
         }
-        let purged = Purged { index: upto.index, id: encode::log_id(&upto) };
-        let written = self.write(vec![Record::PurgeUpTo(purged)]).await;
-        written.map_err(|error| StorageIoError::write_logs(error).into())
+        let record = Record::PurgeUpTo(Purged { index: upto.index, id: encode::log_id(&upto) });
+        self.write(vec![record]).await.map_err(|error| StorageIoError::write_logs(error).into())
     }
 }

@@ -1,7 +1,8 @@
 //! Saves and loads snapshots, and never replaces one with an older one.
 //!
 //! The state machine may build a snapshot while the leader sends another; the one that covers more entries is kept. One
-//! file operation runs at a time, and none blocks the runtime. The figures are readable without waiting for a file.
+//! file operation runs at a time, and none blocks the runtime. The size and position of the newest snapshot are kept in
+//! memory, so they can be read during a file operation.
 
 use std::sync::Arc;
 
@@ -13,7 +14,7 @@ use wardroom_log::{SnapshotError, SnapshotReader, Snapshots, Spawn};
 
 use crate::raft::storage::disk_reserve::{DiskReserve, run_blocking};
 use crate::raft::storage::encode::{decode_snapshot_header, snapshot_header};
-use crate::raft::types::{LogId, SnapshotMeta, StorageError, StorageIoError};
+use crate::raft::types::{LogId, SnapshotMeta, StorageError, StorageIoError, index_or_zero};
 
 pub(crate) struct SnapshotStore {
     files: Mutex<Snapshots>,
@@ -24,7 +25,7 @@ pub(crate) struct SnapshotStore {
     reserve: Arc<DiskReserve>,
 }
 
-/// Passes on the data in pieces.
+/// A function that encodes a snapshot's data, and passes it piece by piece to its argument.
 type Encode<'a> = &'a (dyn Fn(&mut dyn FnMut(&[u8])) + Sync);
 
 /// The result of saving a snapshot.
@@ -45,25 +46,26 @@ pub(crate) enum NoSnapshot {
     #[error(transparent)]
     InstallFailed(Box<StorageError>),
     #[error("there is no room for a snapshot of {bytes} bytes")]
-    NoRoom { bytes: u64 },
+    NoSpace { bytes: u64 },
 }
 
-/// Figures of the newest durable snapshot; all zero if there is none.
+/// Describes the newest durable snapshot, and the attempts to save another. All fields start at zero or `None`.
 #[derive(Clone, Debug, Default)]
 struct NewestSnapshot {
-    covers: Option<LogId>,
+    /// The last entry that the snapshot includes.
+    last_covered: Option<LogId>,
     bytes: u64,
     at_ms: i64,
-    /// The epoch of the DEK that encrypts it. If an older file could not be removed, the epoch of that file.
+    /// The epoch of the DEK that encrypts the snapshot. If an older file could not be removed, the epoch of that file.
     epoch: Option<u32>,
-    /// Counts the snapshot found at the start and all saved ones, also those that cover no more than the previous one.
-    saved: u64,
-    /// Bytes of the last snapshot if the disk had no room for it, else 0.
+    /// Counts the snapshot found at the start and every saved one, even if it covers no more than the previous one.
+    saved_count: u64,
+    /// The size of the last snapshot if the disk had no space for it, otherwise 0.
     unsaved_bytes: u64,
-    /// Counts the snapshots for which the disk had no room.
-    unsaved: u64,
-    /// Why no other snapshot will follow.
-    abandoned: Option<NoSnapshot>,
+    /// Counts the snapshots for which the disk had no space.
+    unsaved_count: u64,
+    /// Why no more snapshots will be saved, once that is the case.
+    abandon_reason: Option<NoSnapshot>,
 }
 
 impl SnapshotStore {
@@ -75,101 +77,106 @@ impl SnapshotStore {
     pub(crate) fn save(&self, meta: &SnapshotMeta, encode: Encode<'_>) -> Result<Saved, StorageError> {
         self.run_blocking(|| {
             let files = self.files.lock();
-            if self.newest.borrow().covers > meta.last_log_id {
+            if self.newest.borrow().last_covered > meta.last_log_id {
                 return Ok(Saved::Durable);
             }
+
             let at_ms = self.clock.now_ms();
-            let save = || files.save(&snapshot_header(meta, at_ms), encode);
-            let mut saved = save();
-            let released = matches!(saved, Err(SnapshotError::NoSpace)) && self.reserve.release();
-            if released {
-                saved = save();
-            }
-            match saved {
-                Ok(bytes) => self.note(&files, meta, bytes, at_ms)?,
+            match self.write_using_reserve(&files, &snapshot_header(meta, at_ms), encode) {
+                Ok(bytes) => {
+                    self.note_saved(&files, meta, bytes, at_ms)?;
+                    Ok(Saved::Durable)
+                }
                 Err(SnapshotError::NoSpace) => {
-                    // Space that was free before belongs to the log first.
-                    if released {
-                        self.reserve.restore();
-                    }
-                    let mut bytes = 0;
-                    encode(&mut |piece| bytes += piece.len() as u64);
-                    self.newest.send_modify(|newest| {
-                        newest.unsaved_bytes = bytes;
-                        newest.unsaved += 1;
-                    });
-                    return Ok(Saved::NoSpace);
+                    self.note_unsaved(encode);
+                    Ok(Saved::NoSpace)
                 }
-                Err(error) => {
-                    return Err(StorageIoError::write_snapshot(Some(meta.signature()), AnyError::new(&error)).into());
-                }
+                Err(error) => Err(StorageIoError::write_snapshot(Some(meta.signature()), AnyError::new(&error)).into()),
             }
-            Ok(Saved::Durable)
         })
+    }
+
+    /// Writes a snapshot file and returns its size. If the disk is full, releases the reserve and tries again.
+    fn write_using_reserve(&self, files: &Snapshots, header: &[u8], encode: Encode<'_>) -> Result<u64, SnapshotError> {
+        let first_attempt = files.save(header, encode);
+        if !matches!(first_attempt, Err(SnapshotError::NoSpace)) || !self.reserve.release() {
+            return first_attempt;
+        }
+
+        let second_attempt = files.save(header, encode);
+        if matches!(second_attempt, Err(SnapshotError::NoSpace)) {
+            // Take back only a reserve that was released here. Any other free space goes to the log first.
+            self.reserve.restore();
+        }
+        second_attempt
     }
 
     /// Opens the newest snapshot on the disk.
-    pub(crate) fn newest(&self) -> Result<Option<(SnapshotMeta, SnapshotReader)>, StorageError> {
+    pub(crate) fn open_newest(&self) -> Result<Option<(SnapshotMeta, SnapshotReader)>, StorageError> {
         self.run_blocking(|| {
             let files = self.files.lock();
-            let Some(found) = files.newest().map_err(|error| unreadable(None, &error))? else {
+            let Some(reader) = files.newest().map_err(|error| snapshot_read_error(None, &error))? else {
                 return Ok(None);
             };
-            let header = decode_snapshot_header(&found.meta);
-            let (meta, at_ms) = header.map_err(|error| unreadable(None, &error))?;
-            // After the start the figures are known, and whoever waits for the next snapshot must not take this one for
-            // it.
-            if self.newest.borrow().saved == 0 {
-                self.note(&files, &meta, found.bytes, at_ms)?;
+            let (meta, at_ms) =
+                decode_snapshot_header(&reader.meta).map_err(|error| snapshot_read_error(None, &error))?;
+
+            // Record only the snapshot found at the start. Recording a snapshot again would make those who wait for the
+            // next one take it for new.
+            if self.newest.borrow().saved_count == 0 {
+                self.note_saved(&files, &meta, reader.bytes, at_ms)?;
             }
-            Ok(Some((meta, found)))
+            Ok(Some((meta, reader)))
         })
     }
 
-    /// The last entry in the newest durable snapshot.
-    pub(crate) fn covers(&self) -> Option<LogId> {
-        self.newest.borrow().covers
+    /// Returns the last entry that the newest durable snapshot includes.
+    pub(crate) fn last_covered(&self) -> Option<LogId> {
+        self.newest.borrow().last_covered
     }
 
-    /// Bytes and time of the newest snapshot; zeros if there is none.
+    /// Returns the size and the creation time of the newest snapshot, or zeros if there is none.
     pub(crate) fn size_and_time(&self) -> (u64, i64) {
         let newest = self.newest.borrow();
         (newest.bytes, newest.at_ms)
     }
 
-    /// Bytes of the last snapshot if the disk had no room for it, else 0.
+    /// Returns the size of the last snapshot if the disk had no space for it, otherwise 0.
     pub(crate) fn unsaved_bytes(&self) -> u64 {
         self.newest.borrow().unsaved_bytes
     }
 
-    /// Whether the disk has room for another snapshot with that much data. Releases the reserve only if that is enough.
-    pub(crate) fn has_room(&self, bytes: u64) -> bool {
-        let has_room = || self.files.lock().has_room(bytes);
+    /// Returns whether the disk has space for a snapshot of that size. Releases the reserve if that makes enough space.
+    pub(crate) fn make_space(&self, bytes: u64) -> bool {
         self.run_blocking(|| {
-            if has_room() {
+            if self.has_space(bytes) {
                 return true;
             }
-            let released = self.reserve.release();
-            if released && has_room() {
-                return true;
-            }
-            if released {
+            if self.reserve.release() {
+                if self.has_space(bytes) {
+                    return true;
+                }
                 self.reserve.restore();
             }
-            // The status names it, because this manager falls behind until there is space.
+
+            // Report the size in this manager's status, because the manager falls behind until there is space.
             self.newest.send_modify(|newest| newest.unsaved_bytes = bytes);
             false
         })
     }
 
-    /// Ends all waits for a snapshot, because none will follow. The first reason is kept.
+    fn has_space(&self, bytes: u64) -> bool {
+        self.files.lock().has_room(bytes)
+    }
+
+    /// Ends all waits for a snapshot, because no more will be saved. Only the first reason is kept.
     pub(crate) fn abandon(&self, reason: NoSnapshot) {
         self.newest.send_modify(|newest| {
-            newest.abandoned.get_or_insert(reason);
+            newest.abandon_reason.get_or_insert(reason);
         });
     }
 
-    /// The epoch of the DEK that encrypts the newest snapshot; `None` without a snapshot.
+    /// Returns the epoch of the DEK that encrypts the newest snapshot, or `None` if there is no snapshot.
     pub(crate) fn epoch(&self) -> Option<u32> {
         self.newest.borrow().epoch
     }
@@ -177,36 +184,51 @@ impl SnapshotStore {
     /// Watches for snapshots saved from now on.
     pub(crate) fn watch(&self) -> SnapshotWatch {
         let newest = self.newest.subscribe();
-        let saved = newest.borrow().saved;
-        let unsaved = newest.borrow().unsaved;
-        SnapshotWatch { newest, saved, unsaved }
+        let saved_before = newest.borrow().saved_count;
+        let unsaved_before = newest.borrow().unsaved_count;
+        SnapshotWatch { newest, saved_before, unsaved_before }
     }
 
-    /// Runs `work` if every snapshot on the disk is encrypted under the DEK of that epoch. No snapshot is written
-    /// meanwhile.
-    pub(crate) fn when_under<R>(&self, epoch: u32, work: impl FnOnce() -> R) -> Option<R> {
+    /// Runs `work` if every snapshot on the disk is encrypted with the DEK of that epoch, and returns `None` otherwise.
+    /// No snapshot is written while `work` runs.
+    pub(crate) fn run_if_all_use_dek<R>(&self, epoch: u32, work: impl FnOnce() -> R) -> Option<R> {
         self.run_blocking(|| {
             let files = self.files.lock();
-            files.epochs().ok()?.iter().all(|found| *found == epoch).then(work)
+            let file_epochs = files.epochs().ok()?;
+            if file_epochs.iter().any(|file_epoch| *file_epoch != epoch) {
+                return None;
+            }
+            Some(work())
         })
     }
 
-    /// Tells the log which entries it may purge, as snapshots are saved.
+    /// Returns the handle through which the log learns which entries it may purge.
     pub(crate) fn coverage(&self) -> Coverage {
         Coverage(Some(self.newest.subscribe()))
     }
 
-    fn note(&self, files: &Snapshots, meta: &SnapshotMeta, bytes: u64, at_ms: i64) -> Result<(), StorageError> {
-        let epochs = files.epochs().map_err(|error| unreadable(Some(meta), &error))?;
+    /// Records a durable snapshot as the newest one, and wakes those who wait for it.
+    fn note_saved(&self, files: &Snapshots, meta: &SnapshotMeta, bytes: u64, at_ms: i64) -> Result<(), StorageError> {
+        let epochs = files.epochs().map_err(|error| snapshot_read_error(Some(meta), &error))?;
         self.newest.send_modify(|newest| {
-            newest.covers = meta.last_log_id;
+            newest.last_covered = meta.last_log_id;
             newest.bytes = bytes;
             newest.at_ms = at_ms;
             newest.epoch = epochs.first().copied();
-            newest.saved += 1;
+            newest.saved_count += 1;
             newest.unsaved_bytes = 0;
         });
         Ok(())
+    }
+
+    /// Records the size of a snapshot for which the disk had no space, and wakes those who wait for it.
+    fn note_unsaved(&self, encode: Encode<'_>) {
+        let mut bytes = 0;
+        encode(&mut |piece| bytes += piece.len() as u64);
+        self.newest.send_modify(|newest| {
+            newest.unsaved_bytes = bytes;
+            newest.unsaved_count += 1;
+        });
     }
 
     /// Runs file operations without blocking the runtime's other tasks.
@@ -218,60 +240,69 @@ impl SnapshotStore {
 /// Waits for the next snapshot.
 pub(crate) struct SnapshotWatch {
     newest: watch::Receiver<NewestSnapshot>,
-    /// The number of snapshots saved before the watch began.
-    saved: u64,
-    /// The number of snapshots for which the disk had no room before.
-    unsaved: u64,
+    /// The number of snapshots that were saved before the watch began.
+    saved_before: u64,
+    /// The number of snapshots for which the disk had no space before the watch began.
+    unsaved_before: u64,
 }
 
 impl SnapshotWatch {
-    /// Waits until a snapshot is saved, and returns the last index that it covers. The error says why there is none.
+    /// Waits until a snapshot is saved, and returns the last index that it covers. The error says why none was saved.
     pub(crate) async fn next(&mut self) -> Result<u64, NoSnapshot> {
-        let saved = self.saved;
-        let unsaved = self.unsaved;
-        let next =
-            |newest: &NewestSnapshot| newest.saved != saved || newest.unsaved != unsaved || newest.abandoned.is_some();
-        let newest = self.newest.wait_for(next).await.map_err(|_closed| NoSnapshot::StateMachineStopped)?;
-        if newest.saved != saved {
-            return Ok(newest.covers.map_or(0, |id| id.index));
+        let Self { saved_before, unsaved_before, .. } = *self;
+        let wait_for_news = self.newest.wait_for(|newest| {
+            newest.saved_count != saved_before
+                || newest.unsaved_count != unsaved_before
+                || newest.abandon_reason.is_some()
+        });
+        let newest = wait_for_news.await.map_err(|_closed| NoSnapshot::StateMachineStopped)?;
+
+        if newest.saved_count != saved_before {
+            return Ok(index_or_zero(newest.last_covered));
         }
-        Err(newest.abandoned.clone().unwrap_or(NoSnapshot::NoRoom { bytes: newest.unsaved_bytes }))
+        match &newest.abandon_reason {
+            Some(reason) => Err(reason.clone()),
+            None => Err(NoSnapshot::NoSpace { bytes: newest.unsaved_bytes }),
+        }
     }
 }
 
-/// The entries that a durable snapshot covers.
+/// Tells the log which entries a durable snapshot covers, and may therefore be purged.
 #[derive(Clone)]
 pub(crate) struct Coverage(Option<watch::Receiver<NewestSnapshot>>);
 
 impl Coverage {
-    /// For a log that is purged without snapshots.
+    /// Returns a coverage that allows every purge, for tests of a log without snapshots.
     #[cfg(test)]
     pub(crate) fn everything() -> Self {
         Self(None)
     }
 
-    /// Waits until a durable snapshot covers the entry at `upto`. The error says why none ever will.
-    pub(crate) async fn reaches(&self, upto: LogId) -> Result<(), AnyError> {
-        let Some(mut newest) = self.0.clone() else {
+    /// Waits until a durable snapshot covers `entry`. The error says why none ever will.
+    pub(crate) async fn wait_until_covers(&self, entry: LogId) -> Result<(), AnyError> {
+        let Some(mut receiver) = self.0.clone() else {
             return Ok(());
         };
-        let reached = newest.wait_for(|newest| newest.covers >= Some(upto) || newest.abandoned.is_some());
-        let reason = match reached.await {
-            Ok(newest) if newest.covers >= Some(upto) => return Ok(()),
-            Ok(newest) => newest.abandoned.clone().unwrap_or(NoSnapshot::StateMachineStopped),
+        let wait = receiver.wait_for(|newest| newest.last_covered >= Some(entry) || newest.abandon_reason.is_some());
+        let reason = match wait.await {
+            Ok(newest) if newest.last_covered >= Some(entry) => return Ok(()),
+            Ok(newest) => newest.abandon_reason.clone().unwrap_or(NoSnapshot::StateMachineStopped),
             Err(_closed) => NoSnapshot::StateMachineStopped,
         };
         Err(AnyError::error(format!("no snapshot covers the entries to purge: {reason}")))
     }
 }
 
-pub(crate) fn unreadable(meta: Option<&SnapshotMeta>, error: &(impl std::error::Error + 'static)) -> StorageError {
+pub(crate) fn snapshot_read_error(
+    meta: Option<&SnapshotMeta>,
+    error: &(impl std::error::Error + 'static),
+) -> StorageError {
     StorageIoError::read_snapshot(meta.map(SnapshotMeta::signature), AnyError::new(error)).into()
 }
 
 /// Names a snapshot after the last entry in it.
-pub(crate) fn name(last: Option<LogId>) -> String {
-    match last {
+pub(crate) fn snapshot_name(last_entry: Option<LogId>) -> String {
+    match last_entry {
         Some(id) => format!("{}-{}-{}", id.leader_id.term, id.leader_id.node_id, id.index),
         None => "empty".to_owned(),
     }
@@ -346,11 +377,11 @@ mod tests {
         snapshots.reserve.restore();
         disk.set_capacity(Some(5 << 20));
         let large = vec![1; 8 << 20];
-        assert!(!snapshots.has_room(large.len() as u64));
+        assert!(!snapshots.make_space(large.len() as u64));
         assert!(snapshots.reserve.exists());
         assert_eq!(snapshots.save(&SnapshotMeta::default(), &|take| take(&large)).unwrap(), Saved::NoSpace);
         assert!(snapshots.reserve.exists());
-        assert!(snapshots.has_room(3 << 20), "the reserve is enough for a smaller one");
+        assert!(snapshots.make_space(3 << 20), "the reserve is enough for a smaller one");
     }
 
     #[test]
@@ -359,7 +390,7 @@ mod tests {
         let save = || snapshots.save(&SnapshotMeta::default(), &|take| take(&[1, 2, 3])).unwrap();
         save();
         let mut next = snapshots.watch();
-        snapshots.newest().unwrap().unwrap();
+        snapshots.open_newest().unwrap().unwrap();
         assert!(next.next().now_or_never().is_none());
         save();
         assert_eq!(next.next().now_or_never(), Some(Ok(0)));

@@ -8,16 +8,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::storage::RaftStateMachine;
-use openraft::{AnyError, EntryPayload, OptionalSend, RaftSnapshotBuilder, Snapshot, StoredMembership as Stored};
+use openraft::{AnyError, EntryPayload, OptionalSend, RaftSnapshotBuilder, Snapshot};
 use wardroom_keys::failpoint::reach;
 use wardroom_log::SnapshotReader;
 use wardroom_state::{State, StateSnapshot, decode_proposal};
 
-use crate::raft::pending::Pending;
+use crate::raft::pending::PendingProposals;
 use crate::raft::storage::log_store::LogStore;
-use crate::raft::storage::snapshot_store::{NoSnapshot, Saved, SnapshotStore, name, unreadable};
+use crate::raft::storage::snapshot_store::{NoSnapshot, Saved, SnapshotStore, snapshot_name, snapshot_read_error};
 use crate::raft::types::{
-    Entry, LogId, Outcome, SnapshotData, SnapshotMeta, StorageError, StorageIoError, StoredMembership, TypeConfig,
+    Entry, LogId, Outcome, Proposed, SnapshotData, SnapshotMeta, StorageError, StorageIoError, StoredMembership,
+    TypeConfig, index_or_zero,
 };
 use crate::replica::Replica;
 
@@ -27,12 +28,12 @@ const SNAPSHOT_RETRY: Duration = Duration::from_secs(if cfg!(test) { 1 } else { 
 pub(crate) struct StateMachine {
     replica: Replica,
     snapshots: Arc<SnapshotStore>,
-    /// Has the ids of the entries in the log, to compare a snapshot with.
+    /// Used to check a received snapshot against the committed entries, and to wait until entries are durable.
     log: LogStore,
     applied: Option<LogId>,
     membership: StoredMembership,
     /// The proposals of this manager whose entries are not applied yet.
-    pub(crate) pending: Pending,
+    pub(crate) pending: PendingProposals,
 }
 
 impl StateMachine {
@@ -48,44 +49,51 @@ impl StateMachine {
             log,
             applied: None,
             membership: StoredMembership::default(),
-            pending: Pending::default(),
+            pending: PendingProposals::default(),
         };
-        if let Some((meta, found)) = machine.snapshots.newest()? {
-            let state = machine.snapshots.run_blocking(|| decode(&meta, found))?;
-            machine.adopt(&meta, state);
+        if let Some((meta, reader)) = machine.snapshots.open_newest()? {
+            let state = machine.snapshots.run_blocking(|| read_state(&meta, reader))?;
+            machine.replace_state(&meta, state);
         }
         Ok(machine)
     }
 
-    fn adopt(&mut self, meta: &SnapshotMeta, state: State) {
+    /// Replaces the state in memory with that of a snapshot.
+    fn replace_state(&mut self, meta: &SnapshotMeta, state: State) {
         self.applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
-        self.replica.replace(meta.last_log_id.map_or(0, |id| id.index), state);
-        self.pending.skipped(meta.last_log_id.map(|id| id.leader_id).unwrap_or_default());
+        self.replica.replace(index_or_zero(meta.last_log_id), state);
+        let last_leader = meta.last_log_id.map(|id| id.leader_id).unwrap_or_default();
+        self.pending.skipped(last_leader);
     }
 
+    /// Saves a snapshot that the leader has sent, and continues from its state.
     fn install(&mut self, meta: &SnapshotMeta, snapshot: SnapshotData) -> Result<(), StorageError> {
-        self.agrees(meta)?;
+        self.check_agrees_with_log(meta)?;
         let state = match snapshot {
-            SnapshotData::OnDisk(found) => self.snapshots.run_blocking(|| decode(meta, found))?,
+            SnapshotData::OnDisk(reader) => self.snapshots.run_blocking(|| read_state(meta, reader))?,
             SnapshotData::InMemory(state) => state,
         };
-        // Save the snapshot first, so that a restart finds the new state from here on, and the old one before.
-        let copy = state.snapshot();
-        if self.snapshots.save(meta, &|take| copy.encode(take))? == Saved::NoSpace {
-            let full = AnyError::new(&wardroom_log::SnapshotError::NoSpace);
-            return Err(StorageIoError::write_snapshot(Some(meta.signature()), full).into());
+
+        // Save the snapshot before its state becomes visible, so that a restart cannot go back to an older state.
+        let state_to_save = state.snapshot();
+        let saved = self.snapshots.save(meta, &|write_piece| state_to_save.encode(write_piece))?;
+        if saved == Saved::NoSpace {
+            let cause = AnyError::new(&wardroom_log::SnapshotError::NoSpace);
+            return Err(StorageIoError::write_snapshot(Some(meta.signature()), cause).into());
         }
-        self.adopt(meta, state);
+
+        self.replace_state(meta, state);
         Ok(())
     }
 
-    fn apply_one(&mut self, entry: &Entry) -> Result<Outcome, StorageError> {
+    /// Applies one committed entry to the replica, and reports the outcome to its proposer if that is this manager.
+    fn apply_entry(&mut self, entry: &Entry) -> Result<Outcome, StorageError> {
         let index = entry.log_id.index;
         reach("raft.apply");
         let outcome = match &entry.payload {
-            EntryPayload::Normal(proposed) => {
-                let proposal = decode_proposal(&proposed.0)
+            EntryPayload::Normal(Proposed(bytes)) => {
+                let proposal = decode_proposal(bytes)
                     .map_err(|error| StorageIoError::apply(entry.log_id, AnyError::new(&error)))?;
                 match self.replica.apply(index, &proposal) {
                     Ok(applied) => Outcome { refusal: None, applied: Some(applied) },
@@ -97,30 +105,37 @@ impl StateMachine {
                 Outcome::default()
             }
             EntryPayload::Membership(members) => {
-                self.membership = Stored::new(Some(entry.log_id), members.clone());
+                self.membership = StoredMembership::new(Some(entry.log_id), members.clone());
                 self.replica.pass(index);
                 Outcome::default()
             }
         };
+
         let payload = match &entry.payload {
-            EntryPayload::Normal(proposed) => proposed.0.as_slice(),
+            EntryPayload::Normal(Proposed(bytes)) => bytes.as_slice(),
             EntryPayload::Blank | EntryPayload::Membership(_) => &[],
         };
-        self.pending.applied(entry.log_id.leader_id, index, payload, &outcome);
+        self.pending.report_applied(entry.log_id.leader_id, index, payload, &outcome);
         self.applied = Some(entry.log_id);
         Ok(outcome)
     }
 
     /// Checks that a snapshot contradicts no committed entry. A snapshot that ends before the applied entries, or has
     /// another entry at a committed index, would undo acknowledged changes.
-    fn agrees(&self, meta: &SnapshotMeta) -> Result<(), StorageError> {
+    fn check_agrees_with_log(&self, meta: &SnapshotMeta) -> Result<(), StorageError> {
         let committed = self.log.head().committed.max(self.applied);
-        let known = match (meta.last_log_id, committed) {
-            (Some(last), Some(committed)) if last.index == committed.index => Some(committed),
-            (Some(last), Some(committed)) if last.index < committed.index => self.log.id_at(last.index)?,
-            _ => return Ok(()),
+        let (Some(snapshot_end), Some(committed)) = (meta.last_log_id, committed) else {
+            return Ok(());
         };
-        if meta.last_log_id < self.applied || known.is_some_and(|known| Some(known) != meta.last_log_id) {
+        if snapshot_end.index > committed.index {
+            return Ok(());
+        }
+
+        let own_entry =
+            if snapshot_end.index == committed.index { Some(committed) } else { self.log.id_at(snapshot_end.index)? };
+        let has_other_entry = own_entry.is_some_and(|entry| entry != snapshot_end);
+        let ends_before_applied = Some(snapshot_end) < self.applied;
+        if ends_before_applied || has_other_entry {
             let text = format!("snapshot {} contradicts the entries committed on this manager", meta.snapshot_id);
             return Err(StorageIoError::write_snapshot(Some(meta.signature()), AnyError::error(text)).into());
         }
@@ -128,27 +143,34 @@ impl StateMachine {
     }
 }
 
-/// Ends every wait for a snapshot, because none will be taken any more.
+/// Ends every wait for a snapshot, because a stopped state machine takes no more snapshots.
 impl Drop for StateMachine {
     fn drop(&mut self) {
         self.snapshots.abandon(NoSnapshot::StateMachineStopped);
     }
 }
 
-/// Reads a snapshot on the disk to its end.
-fn decode(meta: &SnapshotMeta, found: SnapshotReader) -> Result<State, StorageError> {
-    let mut failure = None;
-    let mut pieces = found.map_while(|piece| piece.map_err(|error| failure = Some(error)).ok());
+/// Reads a snapshot file and decodes the state in it.
+fn read_state(meta: &SnapshotMeta, reader: SnapshotReader) -> Result<State, StorageError> {
+    let mut read_error = None;
+    let mut pieces = reader.map_while(|piece| match piece {
+        Ok(piece) => Some(piece),
+        Err(error) => {
+            read_error = Some(error);
+            None
+        }
+    });
     let state = State::decode_pieces(&mut pieces);
-    // After a failed read the state seems to be cut off, which is not the cause.
-    match failure {
-        Some(error) => Err(unreadable(Some(meta), &error)),
-        None => state.map_err(|error| unreadable(Some(meta), &error)),
+
+    // A failed read also makes the decoder complain about a truncated state, so report the read error first.
+    if let Some(error) = read_error {
+        return Err(snapshot_read_error(Some(meta), &error));
     }
+    state.map_err(|error| snapshot_read_error(Some(meta), &error))
 }
 
 impl RaftStateMachine<TypeConfig> for StateMachine {
-    type SnapshotBuilder = Builder;
+    type SnapshotBuilder = SnapshotBuilder;
 
     async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), StorageError> {
         Ok((self.applied, self.membership.clone()))
@@ -162,63 +184,64 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let mut outcomes = Vec::new();
         for entry in entries {
             // A leader that is the only voter commits entries before its disk has them.
-            self.log.durable(Some(entry.log_id)).await.map_err(StorageIoError::write_logs)?;
-            outcomes.push(self.apply_one(&entry)?);
+            self.log.wait_until_durable(Some(entry.log_id)).await.map_err(StorageIoError::write_logs)?;
+            outcomes.push(self.apply_entry(&entry)?);
         }
         Ok(outcomes)
     }
 
-    async fn get_snapshot_builder(&mut self) -> Builder {
+    async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
         let meta = SnapshotMeta {
             last_log_id: self.applied,
             last_membership: self.membership.clone(),
-            snapshot_id: name(self.applied),
+            snapshot_id: snapshot_name(self.applied),
         };
-        // Copied here, between two entries, so that it is the state at exactly `applied`.
+        // The builder runs later, while more entries are applied. Copy the state now, so that it matches `meta`.
         let state = self.replica.read(State::snapshot);
-        Builder { meta, state: Some(state), snapshots: Arc::clone(&self.snapshots) }
+        SnapshotBuilder { meta, state: Some(state), snapshots: Arc::clone(&self.snapshots) }
     }
 
     async fn begin_receiving_snapshot(&mut self) -> Result<Box<SnapshotData>, StorageError> {
-        Ok(nothing())
+        Ok(placeholder_data())
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: Box<SnapshotData>) -> Result<(), StorageError> {
-        let installed = self.install(meta, *snapshot);
-        if let Err(error) = &installed {
+        let result = self.install(meta, *snapshot);
+        if let Err(error) = &result {
             self.snapshots.abandon(NoSnapshot::InstallFailed(Box::new(error.clone())));
         }
-        installed
+        result
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot<TypeConfig>>, StorageError> {
-        let newest = self.snapshots.newest()?;
-        Ok(newest.map(|(meta, found)| Snapshot { meta, snapshot: Box::new(SnapshotData::OnDisk(found)) }))
+        let newest = self.snapshots.open_newest()?;
+        Ok(newest.map(|(meta, reader)| Snapshot { meta, snapshot: Box::new(SnapshotData::OnDisk(reader)) }))
     }
 }
 
-/// A snapshot that openraft does not read.
-pub(crate) fn nothing() -> Box<SnapshotData> {
+/// Returns empty snapshot data, for the places where openraft requires some but never reads it.
+pub(crate) fn placeholder_data() -> Box<SnapshotData> {
     Box::new(SnapshotData::InMemory(State::default()))
 }
 
 /// A snapshot that is about to be written to disk.
-pub(crate) struct Builder {
+pub(crate) struct SnapshotBuilder {
     meta: SnapshotMeta,
     state: Option<StateSnapshot>,
     snapshots: Arc<SnapshotStore>,
 }
 
-impl RaftSnapshotBuilder<TypeConfig> for Builder {
+impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     async fn build_snapshot(&mut self) -> Result<Snapshot<TypeConfig>, StorageError> {
         let state = self.state.take().expect("openraft builds each snapshot once");
-        if self.snapshots.save(&self.meta, &|take| state.encode(take))? == Saved::NoSpace {
+        let saved = self.snapshots.save(&self.meta, &|write_piece| state.encode(write_piece))?;
+        if saved == Saved::NoSpace {
             tracing::warn!("no space left on the device for a snapshot; free up space on the manager's disk");
             tokio::time::sleep(SNAPSHOT_RETRY).await;
-            // openraft stops for good on an error, so return an empty snapshot, which is older than any and changes
-            // nothing. The log is not purged, and openraft tries again after the next entry.
-            return Ok(Snapshot { meta: SnapshotMeta::default(), snapshot: nothing() });
+            // An error would stop openraft permanently. An empty snapshot is older than any other, so openraft ignores
+            // it and does not purge the log.
+            return Ok(Snapshot { meta: SnapshotMeta::default(), snapshot: placeholder_data() });
         }
-        Ok(Snapshot { meta: self.meta.clone(), snapshot: nothing() })
+        Ok(Snapshot { meta: self.meta.clone(), snapshot: placeholder_data() })
     }
 }

@@ -17,11 +17,11 @@ use wardroom_log_testing::{Fault, MemDisk};
 
 use crate::config::Timing;
 use crate::raft::election::timing::AdaptiveTiming;
-use crate::raft::storage::disk_reserve::DiskReserve;
+use crate::raft::storage::disk_reserve::{DiskReserve, DiskReserves};
 use crate::raft::storage::encode;
 use crate::raft::storage::log_store::LogStore;
 use crate::raft::storage::snapshot_store::{Coverage, SnapshotStore};
-use crate::raft::storage::state_machine::{StateMachine, nothing};
+use crate::raft::storage::state_machine::{StateMachine, placeholder_data};
 use crate::raft::types::{Entry, LogId, Proposed, SnapshotMeta, StorageError, TypeConfig, Vote};
 use crate::replica::Replica;
 
@@ -66,7 +66,7 @@ impl Fixture {
         let reserve = DiskReserve::new(disk, self.spawn, "log/reserve");
         let snapshots = Arc::new(SnapshotStore::new(files, Arc::new(SystemClock), self.spawn, Arc::clone(&reserve)));
         let timing = AdaptiveTiming::new(Timing::fast());
-        let reserves = [Arc::clone(&reserve), reserve];
+        let reserves = DiskReserves { for_log: Arc::clone(&reserve), for_snapshot: reserve };
         let log = LogStore::new(log, 1, coverage(&snapshots), self.spawn, timing, reserves).unwrap();
         let machine = StateMachine::recover(Replica::new(), snapshots, log.clone()).unwrap();
         (log, machine)
@@ -136,14 +136,14 @@ async fn a_leader_passes_entries_on_and_waits_for_its_disk_later() {
     // This does not wait, so the writer's task has not run yet.
     append(&mut log, vec![entry(3, 1, 3)]).await;
     assert_eq!(log.try_get_log_entries(..).await.unwrap().len(), 2);
-    assert!(log.durable(log.head().last).now_or_never().is_none());
-    assert!(log.durable(first).now_or_never().is_some(), "the disk has it already");
-    log.durable(log.head().last).await.unwrap();
+    assert!(log.wait_until_durable(log.head().last).now_or_never().is_none());
+    assert!(log.wait_until_durable(first).now_or_never().is_some(), "the disk has it already");
+    log.wait_until_durable(log.head().last).await.unwrap();
 
     disk.inject(Fault::PowerCut { after: 0 });
     append(&mut log, vec![entry(3, 2, 3)]).await;
-    assert!(log.durable(log.head().last).await.is_err());
-    let heartbeat = log.responsive(Duration::ZERO).now_or_never();
+    assert!(log.wait_until_durable(log.head().last).await.is_err());
+    let heartbeat = log.wait_until_responsive(Duration::ZERO).now_or_never();
     assert!(heartbeat.expect("no wait for a disk that has failed").is_err());
     assert!(log.try_get_log_entries(..).await.is_err(), "a leader must not send what it has lost");
     drop(log);
@@ -203,7 +203,7 @@ async fn a_snapshot_without_disk_space_changes_nothing_and_is_not_an_error() {
     assert_eq!(machine.get_current_snapshot().await.unwrap().unwrap().meta, before.meta);
 }
 
-fn up_to(last: LogId) -> SnapshotMeta {
+fn snapshot_up_to(last: LogId) -> SnapshotMeta {
     SnapshotMeta { last_log_id: Some(last), ..SnapshotMeta::default() }
 }
 
@@ -214,11 +214,11 @@ async fn a_snapshot_that_contradicts_committed_entries_changes_nothing() {
     append(&mut log, (0..4).map(|index| entry(1, index, 1)).collect()).await;
     log.save_committed(Some(encode::position(1, 1, 3))).await.unwrap();
     for at in [encode::position(2, 2, 3), encode::position(2, 2, 1)] {
-        let refused = machine.install_snapshot(&up_to(at), nothing()).await;
+        let refused = machine.install_snapshot(&snapshot_up_to(at), placeholder_data()).await;
         assert!(refused.unwrap_err().to_string().contains("contradicts the entries committed"), "{at}");
     }
     assert_eq!(machine.applied_state().await.unwrap().0, None);
-    machine.install_snapshot(&up_to(encode::position(1, 1, 3)), nothing()).await.unwrap();
+    machine.install_snapshot(&snapshot_up_to(encode::position(1, 1, 3)), placeholder_data()).await.unwrap();
     assert_eq!(machine.applied_state().await.unwrap().0, Some(encode::position(1, 1, 3)));
 }
 
@@ -281,7 +281,7 @@ async fn a_purge_fails_with_the_reason_why_its_snapshot_cannot_be_installed() {
     let purging = tokio::spawn(async move { log.purge(encode::position(1, 1, 90)).await });
     settle().await;
     assert!(!purging.is_finished(), "there is no snapshot yet");
-    machine.install_snapshot(&up_to(encode::position(2, 2, 3)), snapshot.snapshot).await.unwrap_err();
+    machine.install_snapshot(&snapshot_up_to(encode::position(2, 2, 3)), snapshot.snapshot).await.unwrap_err();
     let error = purging.await.unwrap().unwrap_err();
     assert!(error.to_string().contains("no snapshot covers the entries to purge"), "{error}");
 }

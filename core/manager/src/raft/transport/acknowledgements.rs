@@ -8,51 +8,64 @@ use tokio::sync::watch;
 
 use crate::raft::types::{LogId, Vote};
 
-/// Cheap to clone. All clones share one table, by Raft id.
+/// The last entry that each other manager has acknowledged, by Raft id. Cheap to clone; all clones share one table.
 #[derive(Clone, Default)]
-pub(crate) struct Acknowledgements(watch::Sender<BTreeMap<u64, Acknowledged>>);
+pub(crate) struct Acknowledgements(watch::Sender<BTreeMap<u64, Acknowledgement>>);
 
-pub(crate) struct Acknowledged {
-    /// The vote under which this manager led. Another leader may rightly have removed the entries since.
+pub(crate) struct Acknowledgement {
+    /// The vote with which this manager led at the time. The acknowledgement counts only for that vote, because a later
+    /// leader may legitimately have removed the entries.
     vote: Vote,
-    last: LogId,
-    is_broken: bool,
+    last_entry: LogId,
+    has_lost_entries: bool,
 }
 
 impl Acknowledgements {
-    /// Records that a manager has all entries up to `last`.
-    pub(crate) fn note(&self, raft_id: u64, vote: Vote, last: Option<LogId>) {
-        let Some(last) = last else { return };
+    /// Records that a manager has all entries up to `last_entry`.
+    pub(crate) fn note(&self, raft_id: u64, vote: Vote, last_entry: Option<LogId>) {
+        let Some(last_entry) = last_entry else { return };
         self.0.send_if_modified(|table| {
-            // Answers may arrive out of order.
-            if table.get(&raft_id).is_some_and(|known| (known.vote, known.last) >= (vote, last)) {
+            // Answers may arrive out of order, so ignore one that is not newer than the recorded one.
+            if let Some(recorded) = table.get(&raft_id)
+                && (recorded.vote, recorded.last_entry) >= (vote, last_entry)
+            {
                 return false;
             }
-            let before = table.insert(raft_id, Acknowledged { vote, last, is_broken: false });
-            before.is_some_and(|before| before.is_broken)
+            let previous = table.insert(raft_id, Acknowledgement { vote, last_entry, has_lost_entries: false });
+            // Wake the subscribers only if this ends a reported loss of entries.
+            previous.is_some_and(|previous| previous.has_lost_entries)
         });
     }
 
-    /// Whether a manager has acknowledged that entry of the log of the leader with this vote.
-    pub(crate) fn covers(&self, raft_id: u64, vote: Vote, entry: Option<LogId>) -> bool {
+    /// Whether a manager has acknowledged `entry` while this manager led with `vote`.
+    pub(crate) fn has_acknowledged(&self, raft_id: u64, vote: Vote, entry: Option<LogId>) -> bool {
         let table = self.0.borrow();
-        table.get(&raft_id).zip(entry).is_some_and(|(known, entry)| known.vote == vote && entry <= known.last)
+        let (Some(recorded), Some(entry)) = (table.get(&raft_id), entry) else {
+            return false;
+        };
+        recorded.vote == vote && entry <= recorded.last_entry
     }
 
-    /// Records that a manager lacks an entry that it has acknowledged.
-    pub(crate) fn note_broken(&self, raft_id: u64) {
+    /// Records that a manager is missing an entry that it has acknowledged.
+    pub(crate) fn note_lost_entries(&self, raft_id: u64) {
         self.0.send_if_modified(|table| {
-            table.get_mut(&raft_id).is_some_and(|known| !std::mem::replace(&mut known.is_broken, true))
+            let Some(recorded) = table.get_mut(&raft_id) else {
+                return false;
+            };
+            let has_changed = !recorded.has_lost_entries;
+            recorded.has_lost_entries = true;
+            has_changed
         });
     }
 
-    /// The Raft ids of the managers that have lost entries.
+    /// Returns the Raft ids of the managers that have lost entries.
+    // RENAME: managers_with_lost_entries
     pub(crate) fn broken(&self) -> Vec<u64> {
-        self.0.borrow().iter().filter(|(_, known)| known.is_broken).map(|(raft_id, _)| *raft_id).collect()
+        self.0.borrow().iter().filter(|(_, recorded)| recorded.has_lost_entries).map(|(raft_id, _)| *raft_id).collect()
     }
 
-    /// Wakes when the result of [`Self::broken`] changes.
-    pub(crate) fn changes(&self) -> watch::Receiver<BTreeMap<u64, Acknowledged>> {
+    /// Returns a receiver that wakes when the set of managers with lost entries changes.
+    pub(crate) fn changes(&self) -> watch::Receiver<BTreeMap<u64, Acknowledgement>> {
         self.0.subscribe()
     }
 }
@@ -78,7 +91,7 @@ mod tests {
             (4, 3, entry(9), false),
         ];
         for (raft_id, term, entry, expected) in cases {
-            assert_eq!(table.covers(raft_id, vote(term), entry), expected, "{raft_id} {term} {entry:?}");
+            assert_eq!(table.has_acknowledged(raft_id, vote(term), entry), expected, "{raft_id} {term} {entry:?}");
         }
     }
 }

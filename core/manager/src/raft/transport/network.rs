@@ -24,7 +24,7 @@ use wardroom_log::SnapshotReader;
 use crate::entry_limits::KEPT_FOR_SMALL_ENTRIES;
 use crate::net::Peer;
 use crate::net::channel_pool::{ChannelPool, Lane, is_late};
-use crate::raft::election::quorum_check::Silence;
+use crate::raft::election::quorum_check::ReplicationPause;
 use crate::raft::election::timing::AdaptiveTiming;
 use crate::raft::storage::log_store::LogStore;
 use crate::raft::storage::snapshot_store::SnapshotStore;
@@ -33,18 +33,17 @@ use crate::raft::transport::wire;
 use crate::raft::types::{LogId, SnapshotData, SnapshotMeta, StorageError, StorageIoError, TypeConfig, Vote};
 use crate::status_table::ManagerStatuses;
 
-/// Longest time without progress of a snapshot: no chunk is accepted, or the peer does not confirm the end. The
-/// deadline for a whole snapshot is far longer, and until then a peer whose connection drops all packets would receive
-/// nothing.
+/// How long the transfer of a snapshot may make no progress before it is given up. The deadline for the whole snapshot
+/// is far longer, and a peer whose connection drops all packets would receive nothing until then.
 const STALL_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// How long a voter may take to answer. The candidate does not wait for it, and a late vote still counts.
 const VOTE_DEADLINE: Duration = Duration::from_secs(2);
-/// How long after an answered message a peer need not be told what is committed. Short against all timeouts, because
-/// openraft takes the peer as heard meanwhile.
-const JUST_HEARD: Duration = Duration::from_millis(10);
-/// The deadline of an append doubles at most this often while the peer does not answer in time.
-const DOUBLINGS: u32 = 2;
+/// For how long after an answered message the commit notices to a peer may be skipped. This must be much shorter than
+/// all timeouts, because openraft counts a skipped notice as an answer from the peer.
+const SKIP_NOTICES_FOR: Duration = Duration::from_millis(10);
+/// The deadline of an append doubles each time the peer misses it, but at most this many times.
+const DEADLINE_DOUBLINGS_MAX: u32 = 2;
 
 type RpcError = RPCError<u64, Peer, RaftError<u64>>;
 type SnapshotError = StreamingError<TypeConfig, Fatal<u64>>;
@@ -52,18 +51,17 @@ type SnapshotError = StreamingError<TypeConfig, Fatal<u64>>;
 /// Creates a client for each peer. This is cheap, because the channels are pooled.
 #[derive(Clone)]
 pub(crate) struct Network {
-    /// This manager's Raft id.
-    pub(crate) me: u64,
+    pub(crate) own_raft_id: u64,
     pub(crate) channels: ChannelPool,
-    /// First pause before an unreachable peer is tried again. It doubles up to four times the first, so that a
+    /// First pause before an unreachable peer is tried again. The pause grows only to four times this value, so that a
     /// returning peer receives a heartbeat before it starts an election.
-    pub(crate) pause: Duration,
+    pub(crate) first_retry_pause: Duration,
     pub(crate) timing: AdaptiveTiming,
     pub(crate) managers: ManagerStatuses,
     pub(crate) log: LogStore,
     pub(crate) snapshots: Arc<SnapshotStore>,
     pub(crate) acknowledgements: Acknowledgements,
-    pub(crate) silence: Silence,
+    pub(crate) replication_pause: ReplicationPause,
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {
@@ -71,127 +69,163 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 
     async fn new_client(&mut self, target: u64, peer: &Peer) -> PeerClient {
         PeerClient {
-            shared: self.clone(),
-            target,
+            network: self.clone(),
+            peer_raft_id: target,
             peer: peer.clone(),
-            missed: 0,
+            missed_deadlines: 0,
             commit_notices: CommitNotices::default(),
         }
     }
 }
 
-/// The client of one peer.
+/// Sends Raft's messages to one other manager.
 pub(crate) struct PeerClient {
-    shared: Network,
-    target: u64,
+    network: Network,
+    peer_raft_id: u64,
     peer: Peer,
     /// Number of appends in a row that were not answered in time.
-    missed: u32,
+    missed_deadlines: u32,
     commit_notices: CommitNotices,
 }
 
-/// Leaves out messages that only tell a peer that more is committed, if nobody waits for that there. The next entry or
-/// heartbeat tells it as well.
+/// Decides when a commit notice may be skipped. That is a message without entries, which only tells a peer that more
+/// entries are committed. If no caller on the peer waits for the commit, the next entry or heartbeat is early enough.
 #[derive(Default)]
 struct CommitNotices {
-    /// The last entry that openraft wanted the peer to know as committed.
-    committed: Option<LogId>,
-    /// When the last answered message was sent, if nobody waits on the peer.
+    /// The commit position in the last message that openraft wanted to send to the peer.
+    last_committed: Option<LogId>,
+    /// When the last message was sent, if the peer answered it and said that no caller there waits for a commit.
     may_wait_since: Option<Instant>,
 }
 
 impl CommitNotices {
+    /// Records the commit position of the next message, and returns whether the peer can wait to learn of it.
     fn can_wait(&mut self, committed: Option<LogId>) -> bool {
-        // Without news, the message is a heartbeat.
-        let has_advanced = committed > std::mem::replace(&mut self.committed, committed);
-        has_advanced && self.may_wait_since.is_some_and(|sent| sent.elapsed() < JUST_HEARD)
+        let has_advanced = committed > self.last_committed;
+        self.last_committed = committed;
+        // A message without a new commit position is a heartbeat, which is never skipped.
+        has_advanced && self.may_wait_since.is_some_and(|sent_at| sent_at.elapsed() < SKIP_NOTICES_FOR)
     }
 }
 
 impl PeerClient {
-    fn timeout(&self, action: RPCTypes, timeout: Duration) -> Timeout<u64> {
-        Timeout { action, id: self.shared.me, target: self.target, timeout }
+    fn timeout_error(&self, action: RPCTypes, timeout: Duration) -> Timeout<u64> {
+        Timeout { action, id: self.network.own_raft_id, target: self.peer_raft_id, timeout }
     }
 
-    fn failure(&self, action: RPCTypes, ttl: Duration, status: &Status) -> RpcError {
+    /// Converts the status of a failed call into openraft's error.
+    fn call_error(&self, action: RPCTypes, time_limit: Duration, status: &Status) -> RpcError {
         if is_late(status) {
-            return RPCError::Timeout(self.timeout(action, ttl));
+            return RPCError::Timeout(self.timeout_error(action, time_limit));
         }
         RPCError::Unreachable(Unreachable::new(status))
+    }
+
+    /// Returns the time limit for the next append, which grows while the peer keeps missing it.
+    fn append_time_limit(&self) -> Duration {
+        let doublings = self.missed_deadlines.min(DEADLINE_DOUBLINGS_MAX);
+        self.network.timing.answer_deadline() * 2_u32.pow(doublings)
+    }
+
+    /// Records what an answered append says about the peer: whether a caller there waits, and whether its disk is full.
+    fn note_response(&mut self, response: &v1::AppendResponse, sent_at: Instant) {
+        self.missed_deadlines = 0;
+        self.commit_notices.may_wait_since = if response.commit_can_wait { Some(sent_at) } else { None };
+        self.network.managers.note_disk(&self.peer.node_id, response.disk_left);
+    }
+
+    /// Records what a failed append says about the peer: that it is slow, has a full disk, or has lost entries.
+    fn note_failed_append(&mut self, status: &Status) {
+        self.missed_deadlines = if is_late(status) { self.missed_deadlines + 1 } else { 0 };
+        self.commit_notices.may_wait_since = None;
+        match status.message() {
+            wire::DISK_FULL => self.network.managers.note_disk(&self.peer.node_id, Some(KEPT_FOR_SMALL_ENTRIES as u64)),
+            wire::ENTRIES_LOST => self.network.acknowledgements.note_lost_entries(self.peer_raft_id),
+            _ => {}
+        }
+    }
+
+    /// Records that the peer has accepted `request`, and so has all entries up to the end of it.
+    fn note_accepted(&self, request: &AppendEntriesRequest<TypeConfig>) {
+        let last_entry = match request.entries.last() {
+            Some(entry) => Some(entry.log_id),
+            None => request.prev_log_id,
+        };
+        self.network.acknowledgements.note(self.peer_raft_id, request.vote, last_entry);
+
+        // A heartbeat counts as progress only if the peer already has the whole log.
+        if !request.entries.is_empty() || request.prev_log_id == self.network.log.head().last {
+            self.network.managers.note_progress(&self.peer.node_id);
+        }
     }
 }
 
 impl RaftNetwork<TypeConfig> for PeerClient {
     async fn append_entries(
         &mut self,
-        rpc: AppendEntriesRequest<TypeConfig>,
+        request: AppendEntriesRequest<TypeConfig>,
         _: RPCOption,
     ) -> Result<AppendEntriesResponse<u64>, RpcError> {
-        if self.shared.silence.is_on() {
-            return Err(unreachable("this leader cannot reach a quorum"));
+        if self.network.replication_pause.is_on() {
+            return Err(unreachable_error("this leader cannot reach a quorum"));
         }
-        if self.commit_notices.can_wait(rpc.leader_commit) && rpc.entries.is_empty() {
+        let is_heartbeat = request.entries.is_empty();
+        let can_commit_wait = self.commit_notices.can_wait(request.leader_commit);
+        if can_commit_wait && is_heartbeat {
             return Ok(AppendEntriesResponse::Success);
         }
-        let failed = |error: AnyError| RPCError::Network(NetworkError::new(&error));
-        // A leader that is the only voter commits alone, so learners must not hear of it before its disk has the entry.
-        self.shared.log.durable(rpc.leader_commit).await.map_err(failed)?;
-        let is_heartbeat = rpc.entries.is_empty();
+
+        // A leader that is the only voter commits entries before its disk has them. Learners must not be told so early.
+        self.network.log.wait_until_durable(request.leader_commit).await.map_err(|error| network_error(&error))?;
         if is_heartbeat {
-            // Without heartbeats, another manager takes over from a leader whose disk hangs.
-            self.shared
-                .log
-                .responsive(Duration::from_millis(self.shared.timing.now().election_max_ms))
-                .await
-                .map_err(failed)?;
+            // Hold back heartbeats while this leader's disk hangs, so that another manager takes over.
+            let limit = Duration::from_millis(self.network.timing.now().election_max_ms);
+            self.network.log.wait_until_responsive(limit).await.map_err(|error| network_error(&error))?;
         }
+
         let lane = if is_heartbeat { Lane::Urgent } else { Lane::Bulk };
-        let ttl = self.shared.timing.answer_deadline() * 2_u32.pow(self.missed.min(DOUBLINGS));
-        let began = Instant::now();
-        let previous_is_acknowledged = self.shared.acknowledgements.covers(self.target, rpc.vote, rpc.prev_log_id)
-            && !is_planted("raft.unnoticed-loss");
-        let message = v1::AppendRequest { previous_is_acknowledged, ..wire::append(&rpc) };
-        let answer = self.shared.channels.append(&self.peer, lane, message, ttl).await;
-        self.missed = if answer.as_ref().is_err_and(is_late) { self.missed + 1 } else { 0 };
-        self.commit_notices.may_wait_since =
-            answer.as_ref().is_ok_and(|answer| answer.commit_can_wait).then_some(began);
-        match &answer {
-            Ok(answer) => self.shared.managers.note_disk(&self.peer.node_id, answer.disk_left),
-            Err(status) if status.message() == wire::DISK_FULL => {
-                self.shared.managers.note_disk(&self.peer.node_id, Some(KEPT_FOR_SMALL_ENTRIES as u64));
+        let time_limit = self.append_time_limit();
+        let sent_at = Instant::now();
+        let previous_is_acknowledged =
+            self.network.acknowledgements.has_acknowledged(self.peer_raft_id, request.vote, request.prev_log_id)
+                && !is_planted("raft.unnoticed-loss");
+        let message = v1::AppendRequest { previous_is_acknowledged, ..wire::encode_append_request(&request) };
+        let response = match self.network.channels.append(&self.peer, lane, message, time_limit).await {
+            Ok(response) => response,
+            Err(status) => {
+                self.note_failed_append(&status);
+                return Err(self.call_error(RPCTypes::AppendEntries, time_limit, &status));
             }
-            Err(status) if status.message() == wire::ENTRIES_LOST => {
-                self.shared.acknowledgements.note_broken(self.target);
-            }
-            Err(_) => {}
-        }
-        let answer = answer.map_err(|status| self.failure(RPCTypes::AppendEntries, ttl, &status))?;
+        };
+        self.note_response(&response, sent_at);
         if is_heartbeat {
-            self.shared.timing.note_answer(began.elapsed());
+            self.network.timing.note_answer(sent_at.elapsed());
         }
-        // openraft counts the leader itself already, so the other's answer must not count before the leader's disk has
-        // the entries too.
-        self.shared.log.durable(rpc.entries.last().map(|entry| entry.log_id)).await.map_err(failed)?;
-        let answer = wire::append_answer_from(answer).map_err(|error| RPCError::Network(NetworkError::new(&error)))?;
-        if answer.is_conflict() && previous_is_acknowledged {
-            self.shared.acknowledgements.note_broken(self.target);
-            return Err(unreachable(wire::ENTRIES_LOST));
+
+        // openraft already counts the leader as having these entries. Hold back the peer's response until that is true,
+        // or openraft could commit entries that no quorum has on disk.
+        let last_entry = request.entries.last().map(|entry| entry.log_id);
+        self.network.log.wait_until_durable(last_entry).await.map_err(|error| network_error(&error))?;
+
+        let response = wire::decode_append_response(response).map_err(|error| network_error(&error))?;
+        if response.is_conflict() && previous_is_acknowledged {
+            self.network.acknowledgements.note_lost_entries(self.peer_raft_id);
+            return Err(unreachable_error(wire::ENTRIES_LOST));
         }
-        if answer.is_success() {
-            let last = rpc.entries.last().map(|entry| entry.log_id).or(rpc.prev_log_id);
-            self.shared.acknowledgements.note(self.target, rpc.vote, last);
+        if response.is_success() {
+            self.note_accepted(&request);
         }
-        if answer.is_success() && (!is_heartbeat || rpc.prev_log_id == self.shared.log.head().last) {
-            self.shared.managers.note_progress(&self.peer.node_id);
-        }
-        Ok(answer)
+        Ok(response)
     }
 
-    async fn vote(&mut self, rpc: VoteRequest<u64>, _: RPCOption) -> Result<VoteResponse<u64>, RpcError> {
-        let ttl = if is_planted("raft.fixed-timeouts") { self.shared.timing.answer_deadline() } else { VOTE_DEADLINE };
-        let answer = self.shared.channels.call(&self.peer, Lane::Urgent, wire::ballot(&rpc), ttl).await;
-        let answer = answer.map_err(|status| self.failure(RPCTypes::Vote, ttl, &status))?;
-        wire::ballot_answer_from(answer).map_err(|error| RPCError::Network(NetworkError::new(&error)))
+    async fn vote(&mut self, request: VoteRequest<u64>, _: RPCOption) -> Result<VoteResponse<u64>, RpcError> {
+        let time_limit =
+            if is_planted("raft.fixed-timeouts") { self.network.timing.answer_deadline() } else { VOTE_DEADLINE };
+        let message = wire::encode_vote_request(&request);
+        match self.network.channels.call(&self.peer, Lane::Urgent, message, time_limit).await {
+            Ok(response) => wire::decode_vote_response(response).map_err(|error| network_error(&error)),
+            Err(status) => Err(self.call_error(RPCTypes::Vote, time_limit, &status)),
+        }
     }
 
     async fn full_snapshot(
@@ -201,62 +235,68 @@ impl RaftNetwork<TypeConfig> for PeerClient {
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<u64>, SnapshotError> {
-        let ttl = option.hard_ttl();
-        let (taken, progress) = watch::channel(());
+        let time_limit = option.hard_ttl();
+        let (progress_sender, progress) = watch::channel(());
         let Snapshot { meta, snapshot } = snapshot;
-        let SnapshotData::OnDisk(found) = *snapshot else {
+        let SnapshotData::OnDisk(reader) = *snapshot else {
             unreachable!("openraft sends only the current snapshot, which is on the disk");
         };
-        let failure = Arc::new(OnceLock::new());
-        let chunks = messages(&vote, &meta, found, Arc::clone(&self.shared.snapshots), Arc::clone(&failure));
-        let chunks = chunks.inspect(move |_| {
-            taken.send_replace(());
+        let read_error = Arc::new(OnceLock::new());
+        let snapshots = Arc::clone(&self.network.snapshots);
+        let chunks = snapshot_chunks(&vote, &meta, reader, snapshots, Arc::clone(&read_error)).inspect(move |_| {
+            progress_sender.send_replace(());
         });
-        let chunks = tokio_stream::iter(chunks);
-        let (connection, attempt) = self.shared.channels.attempt(&self.peer, Lane::Bulk);
+
+        let (connection, attempt) = self.network.channels.attempt(&self.peer, Lane::Bulk);
         let mut client = channel::raft(connection);
-        let sending = tokio::time::timeout(ttl, client.install_snapshot(channel::request(chunks, ttl)));
-        let answer = tokio::select! {
+        let request = channel::request(tokio_stream::iter(chunks), time_limit);
+        let transfer = tokio::time::timeout(time_limit, client.install_snapshot(request));
+        let result = tokio::select! {
             biased;
             closed = cancel => return Err(StreamingError::Closed(closed)),
-            answer = sending => answer,
-            () = stalled(progress) => {
-                return Err(StreamingError::Timeout(self.timeout(RPCTypes::InstallSnapshot, STALL_TIMEOUT)));
+            result = transfer => result,
+            () = wait_for_stall(progress) => {
+                return Err(StreamingError::Timeout(self.timeout_error(RPCTypes::InstallSnapshot, STALL_TIMEOUT)));
             }
         };
-        if let Some(error) = failure.get() {
+
+        if let Some(error) = read_error.get() {
             return Err(StorageError::from(StorageIoError::read_snapshot(Some(meta.signature()), error.clone())).into());
         }
-        let late = || StreamingError::Timeout(self.timeout(RPCTypes::InstallSnapshot, ttl));
-        let answer = answer.map_err(|_elapsed| late())?;
-        if !answer.as_ref().is_err_and(is_late) {
-            attempt.answered();
-        }
-        let answer = answer.map_err(|status| {
-            if is_late(&status) { late() } else { StreamingError::Unreachable(Unreachable::new(&status)) }
-        })?;
-        let answered = wire::vote_from(answer.into_inner().vote)
+        let response = match result {
+            Ok(response) if !response.as_ref().is_err_and(is_late) => response,
+            _ => return Err(StreamingError::Timeout(self.timeout_error(RPCTypes::InstallSnapshot, time_limit))),
+        };
+        attempt.answered();
+
+        let response = response.map_err(|status| StreamingError::Unreachable(Unreachable::new(&status)))?;
+        let peer_vote = wire::decode_vote(response.into_inner().vote)
             .map_err(|error| StreamingError::Network(NetworkError::new(&error)))?;
-        if answered == vote {
-            self.shared.acknowledgements.note(self.target, vote, meta.last_log_id);
+        if peer_vote == vote {
+            self.network.acknowledgements.note(self.peer_raft_id, vote, meta.last_log_id);
         }
-        Ok(SnapshotResponse::new(answered))
+        Ok(SnapshotResponse::new(peer_vote))
     }
 
     fn backoff(&self) -> Backoff {
-        let first = self.shared.pause;
-        let pauses = wardroom_api::Backoff::new(first, first * 4);
+        let first_pause = self.network.first_retry_pause;
+        let pauses = wardroom_api::Backoff::new(first_pause, first_pause * 4);
         Backoff::new((0..).map(move |failures| pauses.pause_after(failures)))
     }
 }
 
-/// An error after which openraft pauses.
-fn unreachable(reason: &str) -> RpcError {
+/// Returns an error after which openraft pauses before it tries again.
+fn unreachable_error(reason: &str) -> RpcError {
     RPCError::Unreachable(Unreachable::new(&AnyError::error(reason)))
 }
 
-/// Returns when no chunk was accepted for `STALL_TIMEOUT`, or when the answer takes that long after the last one.
-async fn stalled(mut progress: watch::Receiver<()>) {
+fn network_error(cause: &(impl std::error::Error + 'static)) -> RpcError {
+    RPCError::Network(NetworkError::new(cause))
+}
+
+/// Returns once the transfer of a snapshot has made no progress for [`STALL_TIMEOUT`]. `progress` changes with every
+/// chunk that is sent, and closes after the last one.
+async fn wait_for_stall(mut progress: watch::Receiver<()>) {
     loop {
         match tokio::time::timeout(STALL_TIMEOUT, progress.changed()).await {
             Ok(Ok(())) => {}
@@ -266,24 +306,26 @@ async fn stalled(mut progress: watch::Receiver<()>) {
     }
 }
 
-/// The messages of a snapshot: the header, then the data. They end early with a reason in `failure` if the disk cannot
-/// be read.
-fn messages(
+/// Returns the messages that transfer a snapshot: first the header, then the data. If the disk cannot be read, the
+/// messages end early and the error is stored in `read_error`.
+fn snapshot_chunks(
     vote: &Vote,
     meta: &SnapshotMeta,
-    mut found: SnapshotReader,
+    mut reader: SnapshotReader,
     snapshots: Arc<SnapshotStore>,
-    failure: Arc<OnceLock<AnyError>>,
+    read_error: Arc<OnceLock<AnyError>>,
 ) -> impl Iterator<Item = v1::SnapshotChunk> + use<> {
-    let header = Some(wire::snapshot_header(vote, meta, found.bytes));
-    let data = iter::from_fn(move || match snapshots.run_blocking(|| found.next())? {
+    let header = wire::encode_snapshot_header(vote, meta, reader.bytes);
+    let header_chunk = v1::SnapshotChunk { header: Some(header), data: Vec::new() };
+    let data_chunks = iter::from_fn(move || match snapshots.run_blocking(|| reader.next())? {
         Ok(data) => Some(v1::SnapshotChunk { header: None, data }),
         Err(error) => {
-            let _ = failure.set(AnyError::new(&error)); // nothing is read after the first one
+            // This is the first error, because the reader ends after it.
+            let _ = read_error.set(AnyError::new(&error));
             None
         }
     });
-    iter::once(v1::SnapshotChunk { header, data: Vec::new() }).chain(data)
+    iter::once(header_chunk).chain(data_chunks)
 }
 
 #[cfg(test)]
@@ -299,7 +341,7 @@ mod tests {
         commit_notices.may_wait_since = Some(Instant::now());
         assert!(commit_notices.can_wait(commit(2)));
         assert!(!commit_notices.can_wait(commit(2)), "a heartbeat");
-        tokio::time::advance(JUST_HEARD).await;
+        tokio::time::advance(SKIP_NOTICES_FOR).await;
         assert!(!commit_notices.can_wait(commit(3)));
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{Stream, StreamExt};
 use openraft::Snapshot;
-use openraft::raft::{AppendEntriesResponse, VoteRequest};
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest};
 use tokio_util::sync::CancellationToken;
 use tonic::{Extensions, Request, Response, Status, Streaming};
 use wardroom_api::v1;
@@ -25,11 +25,11 @@ use crate::raft::recovery::lost_entries::{self, LostEntries};
 use crate::raft::storage::disk_reserve::Room;
 use crate::raft::storage::encode::DecodeError;
 use crate::raft::transport::wire;
-use crate::raft::types::{LogId, Membership, SnapshotData, Vote};
+use crate::raft::types::{LogId, Membership, SnapshotData, TypeConfig, Vote};
 
 /// Longest wait for the next chunk of a snapshot.
 const CHUNK_DEADLINE: Duration = Duration::from_secs(10);
-/// Pause after a snapshot for which this disk has no room. Raft would stop for good if it could not be installed.
+/// Pause before a snapshot is refused for lack of disk space, so that the leader does not send it again at once.
 const SNAPSHOT_PAUSE: Duration = Duration::from_secs(2);
 /// Largest snapshot accepted from a peer, in bytes.
 const SNAPSHOT_MAX: u64 = 512 * 1024 * 1024;
@@ -42,115 +42,128 @@ pub(crate) struct RaftHandler {
 }
 
 impl RaftHandler {
-    /// Whether the entries fit on this disk. They are refused otherwise, because openraft stops for good when an append
-    /// fails.
-    async fn has_room(&self, vote: Vote, entries: &[v1::Entry]) -> bool {
-        let log = &self.consensus.log;
-        let needed = |entries: &[v1::Entry]| needed_space(entries.iter().map(|entry| entry.payload.len()));
+    /// Whether the entries fit on this manager's disk. Entries that do not fit must not reach openraft, because it
+    /// stops permanently when an append fails.
+    async fn has_space_for(&self, vote: Vote, entries: &[v1::Entry]) -> bool {
         if entries.is_empty() {
             return true;
         }
-        let room = log.room(needed(entries)).await;
-        // A new leader sends entries that this log has already, to find its end. They need no space.
-        let is_here = |entry: &&v1::Entry| entry.position.is_some_and(|at| log.has(vote, wire::position_from(at)));
-        room.fits(needed(entries)) || room.fits(needed(&entries[entries.iter().take_while(is_here).count()..]))
+        let log = &self.consensus.log;
+        let needed_bytes = space_needed_by(entries);
+        let space = log.room(needed_bytes).await;
+        if space.fits(needed_bytes) {
+            return true;
+        }
+
+        // A new leader also sends entries that this log already has, to find where the log ends. They need no space.
+        let existing_count = entries.iter().take_while(|entry| self.already_has(vote, entry)).count();
+        space.fits(space_needed_by(&entries[existing_count..]))
     }
 
-    /// Passes the entries, or a heartbeat, to Raft.
+    fn already_has(&self, vote: Vote, entry: &v1::Entry) -> bool {
+        entry.position.is_some_and(|position| self.consensus.log.already_has(vote, wire::decode_position(position)))
+    }
+
+    /// Checks a message with entries or a heartbeat, passes it to Raft, and returns the response for the leader.
     async fn answer_append(
         &self,
-        sender: &Extensions,
-        append: v1::AppendRequest,
+        extensions: &Extensions,
+        message: v1::AppendRequest,
     ) -> Result<v1::AppendResponse, Status> {
-        let vote = wire::vote_from(append.vote).map_err(malformed)?;
-        self.check_message(sender, &vote)?;
+        let vote = wire::decode_vote(message.vote).map_err(malformed_status)?;
+        self.check_message(extensions, &vote)?;
         self.check_may_follow()?;
-        let has_room = self.has_room(vote, &append.entries).await;
-        let is_acknowledged = append.previous_is_acknowledged;
-        let mut append = wire::append_from(append).map_err(malformed)?;
-        let sent = append.prev_log_id.into_iter().chain(append.entries.iter().map(|entry| entry.log_id));
-        if replaces_committed(self.consensus.log.head().committed, sent) {
-            // Raft would take the entries for the ones that it has, and this state would differ from the others'.
+        let has_space = self.has_space_for(vote, &message.entries).await;
+        let previous_is_acknowledged = message.previous_is_acknowledged;
+        let mut request = wire::decode_append_request(message).map_err(malformed_status)?;
+
+        if replaces_committed_entry(&request, self.consensus.log.head().committed) {
+            // Raft would assume that it already has these entries, so this manager's state would silently diverge.
             self.consensus.failure.report(LostEntries::ByLeader.to_string());
             return Err(Status::unavailable(LostEntries::ByLeader.to_string()));
         }
-        if !has_room {
-            // Raft still gets the request. A leader with entries to send sends no heartbeats, so this manager would
-            // start election after election. The leader retries the entries.
-            append.entries.clear();
+        if !has_space {
+            // Pass the request on as a heartbeat. A leader with entries to send sends no other heartbeats, so this
+            // manager would otherwise keep starting elections. The leader sends the entries again later.
+            request.entries.clear();
         }
-        let answer = self.consensus.raft.append_entries(append).await.map_err(stopped)?;
-        if answer.is_conflict() && is_acknowledged {
+
+        let response = self.consensus.raft.append_entries(request).await.map_err(stopped_status)?;
+        if response.is_conflict() && previous_is_acknowledged {
             self.stop_for_lost_entries();
         }
-        if answer.is_success() {
-            self.consensus.elections.note_lost(None);
-            if !has_room {
+        if response.is_success() {
+            self.consensus.elections.set_lost_leader(None);
+            if !has_space {
                 self.consensus.log.warn_full();
                 return Err(Status::unavailable(wire::DISK_FULL));
             }
         }
-        Ok(self.append_answer(&answer))
+        Ok(self.append_response(&response))
     }
 
-    /// Leaves Raft at once. The answer does not wait for the disk, because the leader might not wait for the answer.
+    /// Takes this manager out of Raft at once, because it has lost entries that it had acknowledged. A separate task
+    /// records the loss on the disk and stops the manager, because the leader may cancel the current call.
     fn stop_for_lost_entries(&self) {
-        if self.has_lost_entries.swap(true, Ordering::Relaxed) {
+        let is_already_stopping = self.has_lost_entries.swap(true, Ordering::Relaxed);
+        if is_already_stopping {
             return;
         }
         let consensus = self.consensus.clone();
-        consensus.elections.hold(true);
+        consensus.elections.suspend();
         tokio::spawn(async move {
-            if let Err(error) = consensus.run_blocking(|| lost_entries::note_lost(&*consensus.disk)) {
+            if let Err(error) = consensus.run_blocking(|| lost_entries::mark_entries_lost(&*consensus.disk)) {
                 tracing::error!(%error, "cannot record on the disk that this manager has lost entries");
             }
             consensus.failure.report(LostEntries::EarlierCopy.to_string());
         });
     }
 
-    /// The answer to an append. It tells the leader at once when this disk becomes full.
-    fn append_answer(&self, answer: &AppendEntriesResponse<u64>) -> v1::AppendResponse {
-        let disk_left = match self.consensus.log.last_known_room() {
+    /// Encodes Raft's response to an append. It also tells the leader whether this manager's disk is full, and whether
+    /// a caller here is waiting for a commit.
+    fn append_response(&self, response: &AppendEntriesResponse<u64>) -> v1::AppendResponse {
+        let disk_left = match self.consensus.log.last_known_space() {
             Room::Enough => None,
-            Room::Last(left) => Some(left),
+            Room::Last(remaining) => Some(remaining),
         };
         let commit_can_wait = self.consensus.pending.is_empty();
-        v1::AppendResponse { disk_left, commit_can_wait, takes_more: true, ..wire::append_answer(answer) }
+        v1::AppendResponse { disk_left, commit_can_wait, takes_more: true, ..wire::encode_append_response(response) }
     }
 
-    /// Tells a candidate whether this manager would vote for it. Nothing changes.
-    async fn pre_vote(&self, ballot: &VoteRequest<u64>) -> Result<v1::VoteResponse, Status> {
+    /// Tells a candidate whether this manager would vote for it, without changing this manager's term or vote.
+    async fn answer_pre_vote(&self, request: &VoteRequest<u64>) -> Result<v1::VoteResponse, Status> {
         let consensus = &self.consensus;
-        let contact = consensus.contact().await.map_err(stopped)?;
+        let contact = consensus.last_contact().await.map_err(stopped_status)?;
         let timing = consensus.timing.now();
-        let leads = consensus.leads() && consensus.view().confirmation_left(timing).is_some();
-        let answer = timer::pre_vote(&contact, leads, consensus.log.head().last, ballot, timing);
+        let is_confirmed_leader = consensus.leads() && consensus.view().confirmation_left(timing).is_some();
+        let answer = timer::decide_pre_vote(&contact, is_confirmed_leader, consensus.log.head().last, request, timing);
         Ok(v1::VoteResponse {
-            vote: Some(wire::vote(&contact.vote)),
+            vote: Some(wire::encode_vote(&contact.vote)),
             granted: answer.granted,
-            last: None, // marks an answer to a pre-vote
-            is_led: answer.is_led,
+            last: None, // tells the candidate that this manager understood the request as a pre-vote
+            is_led: answer.hears_leader,
         })
     }
 
-    /// Checks who sends a message, and that this manager still takes part.
-    fn check_message(&self, request: &Extensions, vote: &Vote) -> Result<(), Status> {
-        let node_id = manager(request)?;
+    /// Checks that a message comes from the manager that its `vote` names, and that this manager still takes part in
+    /// Raft.
+    fn check_message(&self, extensions: &Extensions, vote: &Vote) -> Result<(), Status> {
+        let node_id = calling_manager(extensions)?;
         if self.has_lost_entries.load(Ordering::Relaxed) {
             return Err(Status::unavailable(wire::ENTRIES_LOST));
         }
+
         let raft_id = vote.leader_id.node_id;
-        let metrics = self.consensus.raft.server_metrics();
-        let known = Arc::clone(&metrics.borrow().membership_config);
-        if contradicts(known.membership(), raft_id, node_id) {
+        let server_metrics = self.consensus.raft.server_metrics();
+        let stored_membership = Arc::clone(&server_metrics.borrow().membership_config);
+        if belongs_to_other_node(stored_membership.membership(), raft_id, node_id) {
             return Err(Status::permission_denied(format!("node {node_id} is not the member with raft id {raft_id}")));
         }
         Ok(())
     }
 
-    /// Refuses to follow or elect another manager while this one is the only voter, because none can lead its cluster
-    /// then. After a forced new cluster, the old managers may still run. Their leader would undo the changes of the new
-    /// cluster.
+    /// Refuses to follow or elect another manager while this one is the only voter. After a forced new cluster, the old
+    /// managers may still be running, and their leader would undo the changes of the new cluster.
     fn check_may_follow(&self) -> Result<(), Status> {
         if self.consensus.view().is_only_voter() {
             return Err(Status::failed_precondition(
@@ -161,25 +174,35 @@ impl RaftHandler {
     }
 }
 
-/// Whether a leader has an entry of a later term where this log has a committed one. That takes a majority in which
-/// some manager has lost entries.
-fn replaces_committed(committed: Option<LogId>, mut sent: impl Iterator<Item = LogId>) -> bool {
-    committed.is_some_and(|committed| sent.any(|id| id.index <= committed.index && id > committed))
+fn space_needed_by(entries: &[v1::Entry]) -> usize {
+    needed_space(entries.iter().map(|entry| entry.payload.len()))
 }
 
-/// The node id of the calling manager.
-fn manager(request: &Extensions) -> Result<&str, Status> {
-    match request.get::<Caller>() {
+/// Whether the leader has an entry of a later term at an index that this manager has already committed. That can happen
+/// only if the leader was elected with the vote of a manager that had lost entries.
+fn replaces_committed_entry(request: &AppendEntriesRequest<TypeConfig>, committed: Option<LogId>) -> bool {
+    let Some(committed) = committed else {
+        return false;
+    };
+    let sent_entries = request.entries.iter().map(|entry| entry.log_id);
+    let mut leader_entries = request.prev_log_id.into_iter().chain(sent_entries);
+    // Log ids are ordered by leader first, and then by index.
+    leader_entries.any(|id| id.index <= committed.index && id > committed)
+}
+
+/// Returns the node id of the manager that sent a request, and refuses all other callers.
+fn calling_manager(extensions: &Extensions) -> Result<&str, Status> {
+    match extensions.get::<Caller>() {
         // A call forwarded for another manager does not prove that manager's identity.
         Some(Caller { identity: Identity::Manager(node_id), forwarded: false, .. }) => Ok(node_id),
         _ => Err(Status::permission_denied("only managers may send Raft messages")),
     }
 }
 
-/// Whether the membership assigns the Raft id to another node. A Raft id always belongs to the same node. An outdated
-/// membership may lack the id, or list the node under an earlier one; neither is a contradiction.
-fn contradicts(known: &Membership, raft_id: u64, node_id: &str) -> bool {
-    known.get_node(&raft_id).is_some_and(|peer| peer.node_id != node_id)
+/// Whether the membership assigns `raft_id` to a node other than `node_id`. A Raft id never moves to another node. An
+/// id that the membership does not have is accepted, because the membership may be outdated.
+fn belongs_to_other_node(membership: &Membership, raft_id: u64, node_id: &str) -> bool {
+    membership.get_node(&raft_id).is_some_and(|peer| peer.node_id != node_id)
 }
 
 #[tonic::async_trait]
@@ -190,27 +213,28 @@ impl RaftService for RaftHandler {
         &self,
         request: Request<Streaming<v1::AppendRequest>>,
     ) -> Result<Response<Self::AppendStream>, Status> {
-        let (_, sender, messages) = request.into_parts();
-        let answers =
-            stream::try_unfold((self.clone(), sender, messages), |(handler, sender, mut messages)| async move {
-                let Some(append) = messages.message().await? else { return Ok(None) };
-                let answer = handler.answer_append(&sender, append).await?;
-                Ok(Some((answer, (handler, sender, messages))))
-            });
-        Ok(Response::new(answers.take_until(self.stop.clone().cancelled_owned()).boxed()))
+        let (_, extensions, messages) = request.into_parts();
+        let call = IncomingAppends { handler: self.clone(), extensions, messages };
+        let responses = stream::try_unfold(call, |mut call| async move {
+            let Some(message) = call.messages.message().await? else { return Ok(None) };
+            let response = call.handler.answer_append(&call.extensions, message).await?;
+            Ok(Some((response, call)))
+        });
+        Ok(Response::new(responses.take_until(self.stop.clone().cancelled_owned()).boxed()))
     }
 
     async fn vote(&self, request: Request<v1::VoteRequest>) -> Result<Response<v1::VoteResponse>, Status> {
-        let vote = wire::vote_from(request.get_ref().vote).map_err(malformed)?;
+        let vote = wire::decode_vote(request.get_ref().vote).map_err(malformed_status)?;
         self.check_message(request.extensions(), &vote)?;
         let is_pre_vote = request.get_ref().pre_vote;
-        let ballot = wire::ballot_from(request.into_inner()).map_err(malformed)?;
+        let vote_request = wire::decode_vote_request(request.into_inner()).map_err(malformed_status)?;
         if is_pre_vote {
-            return self.pre_vote(&ballot).await.map(Response::new);
+            return self.answer_pre_vote(&vote_request).await.map(Response::new);
         }
+
         self.check_may_follow()?;
-        let answer = self.consensus.raft.vote(ballot).await.map_err(stopped)?;
-        Ok(Response::new(wire::ballot_answer(&answer)))
+        let response = self.consensus.raft.vote(vote_request).await.map_err(stopped_status)?;
+        Ok(Response::new(wire::encode_vote_response(&response)))
     }
 
     async fn install_snapshot(
@@ -218,67 +242,86 @@ impl RaftService for RaftHandler {
         request: Request<Streaming<v1::SnapshotChunk>>,
     ) -> Result<Response<v1::SnapshotResponse>, Status> {
         let (_, extensions, mut chunks) = request.into_parts();
-        manager(&extensions)?;
-        let first = next(&mut chunks).await?.ok_or_else(|| Status::invalid_argument("the snapshot stream is empty"))?;
-        let header = first.header.ok_or_else(|| Status::invalid_argument("the snapshot has no header"))?;
+        calling_manager(&extensions)?;
+        let Some(first_chunk) = next_chunk(&mut chunks).await? else {
+            return Err(Status::invalid_argument("the snapshot stream is empty"));
+        };
+        let header = first_chunk.header.ok_or_else(|| Status::invalid_argument("the snapshot has no header"))?;
         let size = header.size;
-        let (vote, meta) = wire::snapshot_header_from(header).map_err(malformed)?;
+        let (vote, meta) = wire::decode_snapshot_header(header).map_err(malformed_status)?;
         self.check_message(&extensions, &vote)?;
         self.check_may_follow()?;
-        if size <= SNAPSHOT_MAX && !self.consensus.snapshots.has_room(size) {
-            // The leader tries again after this answer.
+
+        // Raft stops permanently if it cannot install a snapshot. So refuse a snapshot here if it does not fit on the
+        // disk, or cannot be decoded. The leader then tries again.
+        if size <= SNAPSHOT_MAX && !self.consensus.snapshots.make_space(size) {
             tokio::time::sleep(SNAPSHOT_PAUSE).await;
             return Err(Status::unavailable("the disk of this manager has no room for the snapshot"));
         }
-        let pieces = collect(first.data, size, &mut chunks).await?;
-        // Raft stops a manager that cannot install a snapshot, so bytes that are not a state are refused here.
-        let state = self.consensus.run_blocking(|| State::decode_pieces(&mut pieces.into_iter()));
-        let state =
-            state.map_err(|error| Status::invalid_argument(format!("the snapshot cannot be decoded: {error}")))?;
+        let pieces = receive_pieces(first_chunk.data, size, &mut chunks).await?;
+        let state = self
+            .consensus
+            .run_blocking(|| State::decode_pieces(&mut pieces.into_iter()))
+            .map_err(|error| Status::invalid_argument(format!("the snapshot cannot be decoded: {error}")))?;
+
         let snapshot = Snapshot { meta, snapshot: Box::new(SnapshotData::InMemory(state)) };
-        let answer = self.consensus.raft.install_full_snapshot(vote, snapshot).await.map_err(stopped)?;
-        Ok(Response::new(v1::SnapshotResponse { vote: Some(wire::vote(&answer.vote)) }))
+        let response = self.consensus.raft.install_full_snapshot(vote, snapshot).await.map_err(stopped_status)?;
+        Ok(Response::new(v1::SnapshotResponse { vote: Some(wire::encode_vote(&response.vote)) }))
     }
 }
 
-/// The messages of a snapshot.
+/// A long-lived call in which the leader sends entries and heartbeats.
+struct IncomingAppends {
+    handler: RaftHandler,
+    /// The extensions of the call's request, which identify the caller.
+    extensions: Extensions,
+    messages: Streaming<v1::AppendRequest>,
+}
+
+/// The stream of messages in which a snapshot arrives.
 trait Chunks: Stream<Item = Result<v1::SnapshotChunk, Status>> + Unpin {}
 impl<S: Stream<Item = Result<v1::SnapshotChunk, Status>> + Unpin> Chunks for S {}
 
-/// The pieces of a snapshot. They stay apart, so that each can be freed as soon as it is decoded.
-async fn collect(first: Vec<u8>, size: u64, chunks: &mut impl Chunks) -> Result<Vec<Vec<u8>>, Status> {
+/// Receives the rest of a snapshot's data, and checks that all pieces add up to `size` bytes. The pieces are not
+/// joined, so that each can be freed as soon as it is decoded.
+async fn receive_pieces(first_piece: Vec<u8>, size: u64, chunks: &mut impl Chunks) -> Result<Vec<Vec<u8>>, Status> {
     if size > SNAPSHOT_MAX {
         return Err(Status::resource_exhausted(format!(
             "a snapshot of {size} bytes exceeds the limit of {SNAPSHOT_MAX}"
         )));
     }
-    let mut received = first.len() as u64;
-    let mut pieces = vec![first];
-    while let Some(chunk) = next(chunks).await? {
-        received += chunk.data.len() as u64;
-        if received > size {
+
+    let mut received_bytes = first_piece.len() as u64;
+    let mut pieces = vec![first_piece];
+    while let Some(chunk) = next_chunk(chunks).await? {
+        received_bytes += chunk.data.len() as u64;
+        if received_bytes > size {
             break;
         }
         pieces.push(chunk.data);
     }
-    if received == size {
-        return Ok(pieces);
+
+    if received_bytes != size {
+        let message = format!("the snapshot should have {size} bytes, but {received_bytes} were received");
+        return Err(Status::invalid_argument(message));
     }
-    Err(Status::invalid_argument(format!("the snapshot should have {size} bytes, but {received} were received")))
+    Ok(pieces)
 }
 
-async fn next(chunks: &mut impl Chunks) -> Result<Option<v1::SnapshotChunk>, Status> {
-    let chunk = tokio::time::timeout(CHUNK_DEADLINE, chunks.next()).await;
-    chunk.map_err(|_| Status::deadline_exceeded("the next chunk of the snapshot did not arrive in time"))?.transpose()
+async fn next_chunk(chunks: &mut impl Chunks) -> Result<Option<v1::SnapshotChunk>, Status> {
+    match tokio::time::timeout(CHUNK_DEADLINE, chunks.next()).await {
+        Ok(chunk) => chunk.transpose(),
+        Err(_elapsed) => Err(Status::deadline_exceeded("the next chunk of the snapshot did not arrive in time")),
+    }
 }
 
-#[allow(clippy::needless_pass_by_value)] // shaped for map_err
-fn malformed(error: DecodeError) -> Status {
+#[allow(clippy::needless_pass_by_value)] // so that it can be passed to `map_err`
+fn malformed_status(error: DecodeError) -> Status {
     Status::invalid_argument(format!("malformed Raft message: {error}"))
 }
 
-#[allow(clippy::needless_pass_by_value)] // shaped for map_err
-fn stopped(error: impl std::fmt::Display) -> Status {
+#[allow(clippy::needless_pass_by_value)] // so that it can be passed to `map_err`
+fn stopped_status(error: impl std::fmt::Display) -> Status {
     Status::unavailable(format!("Raft has stopped on this manager: {error}"))
 }
 
@@ -296,12 +339,12 @@ mod tests {
             let mut caller = Caller::new(identity, "10.0.0.1:2377");
             caller.forwarded = forwarded;
             request.extensions_mut().insert(caller);
-            manager(request.extensions()).map(str::to_owned).ok()
+            calling_manager(request.extensions()).map(str::to_owned).ok()
         };
         assert_eq!(checks(Identity::Manager("ada".into()), false).as_deref(), Some("ada"));
         assert_eq!(checks(Identity::Manager("ada".into()), true), None);
         assert_eq!(checks(Identity::Worker("ada".into()), false), None);
-        assert!(manager(&Extensions::new()).is_err());
+        assert!(calling_manager(&Extensions::new()).is_err());
     }
 
     #[tokio::test]
@@ -309,7 +352,7 @@ mod tests {
         let collected = async |first: &str, others: &[&str]| {
             let chunk = |data: &&str| Ok(v1::SnapshotChunk { header: None, data: data.as_bytes().to_vec() });
             let mut others = futures_util::stream::iter(others.iter().map(chunk));
-            let pieces = collect(first.as_bytes().to_vec(), 5, &mut others).await;
+            let pieces = receive_pieces(first.as_bytes().to_vec(), 5, &mut others).await;
             pieces.is_ok_and(|pieces| pieces.concat() == b"state")
         };
         // Managers of earlier releases send data with the header.
@@ -323,12 +366,12 @@ mod tests {
     fn a_caller_may_be_unknown_but_may_not_use_the_id_of_another_node() {
         let peer = |node: &str| Peer { address: String::new(), node_id: node.into() };
         let nodes: BTreeMap<u64, Peer> = [(1, peer("ada")), (2, peer("bob"))].into();
-        let known = Membership::new(vec![[1, 2].into()], nodes);
-        assert!(!contradicts(&known, 1, "ada"));
-        assert!(!contradicts(&known, 3, "cleo"));
-        assert!(!contradicts(&Membership::default(), 1, "ada"));
-        assert!(contradicts(&known, 2, "ada"));
-        assert!(contradicts(&known, 1, "cleo"));
-        assert!(!contradicts(&known, 3, "ada"), "the node left and joined again with a new id");
+        let membership = Membership::new(vec![[1, 2].into()], nodes);
+        assert!(!belongs_to_other_node(&membership, 1, "ada"));
+        assert!(!belongs_to_other_node(&membership, 3, "cleo"));
+        assert!(!belongs_to_other_node(&Membership::default(), 1, "ada"));
+        assert!(belongs_to_other_node(&membership, 2, "ada"));
+        assert!(belongs_to_other_node(&membership, 1, "cleo"));
+        assert!(!belongs_to_other_node(&membership, 3, "ada"), "the node left and joined again with a new id");
     }
 }

@@ -7,125 +7,134 @@ use wardroom_api::v1;
 use wardroom_api::v1::append_response::Outcome;
 
 use crate::raft::storage::encode::{self, DecodeError};
-use crate::raft::types::{Entry, LogId, SnapshotMeta, TypeConfig, Vote};
+use crate::raft::types::{Entry, LogId, SnapshotMeta, TypeConfig, Vote, index_after};
+
+// The leader recognizes these two errors by their text, also from managers of other releases. Do not change them.
 
 /// The error text of a follower whose disk has no space for an append.
 pub(crate) const DISK_FULL: &str = "the disk of this manager is almost full";
-/// The error text of a follower that lacks an entry which it has acknowledged.
+/// The error text of a follower that is missing an entry which it has acknowledged.
 pub(crate) const ENTRIES_LOST: &str = "this manager has lost entries";
 
-pub(crate) fn vote(vote: &Vote) -> v1::VoteId {
+pub(crate) fn encode_vote(vote: &Vote) -> v1::VoteId {
     v1::VoteId { term: vote.leader_id.term, node: vote.leader_id.node_id, committed: vote.committed }
 }
 
-pub(crate) fn vote_from(message: Option<v1::VoteId>) -> Result<Vote, DecodeError> {
+pub(crate) fn decode_vote(message: Option<v1::VoteId>) -> Result<Vote, DecodeError> {
     let message = message.ok_or(DecodeError::Malformed("vote of a message"))?;
-    let mut vote = Vote::new(message.term, message.node);
-    vote.committed = message.committed;
-    Ok(vote)
+    Ok(Vote { committed: message.committed, ..Vote::new(message.term, message.node) })
 }
 
-fn position(id: LogId) -> v1::LogPosition {
+fn encode_position(id: LogId) -> v1::LogPosition {
     v1::LogPosition { term: id.leader_id.term, node: id.leader_id.node_id, index: id.index }
 }
 
-pub(crate) fn position_from(message: v1::LogPosition) -> LogId {
+pub(crate) fn decode_position(message: v1::LogPosition) -> LogId {
     encode::position(message.term, message.node, message.index)
 }
 
-pub(crate) fn append(request: &AppendEntriesRequest<TypeConfig>) -> v1::AppendRequest {
+fn encode_entry(entry: &Entry) -> v1::Entry {
+    v1::Entry { position: Some(encode_position(entry.log_id)), payload: encode::payload(&entry.payload) }
+}
+
+pub(crate) fn encode_append_request(request: &AppendEntriesRequest<TypeConfig>) -> v1::AppendRequest {
     v1::AppendRequest {
-        vote: Some(vote(&request.vote)),
-        previous: request.prev_log_id.map(position),
-        committed: request.leader_commit.map(position),
-        entries: request
-            .entries
-            .iter()
-            .map(|entry| v1::Entry { position: Some(position(entry.log_id)), payload: encode::payload(&entry.payload) })
-            .collect(),
+        vote: Some(encode_vote(&request.vote)),
+        previous: request.prev_log_id.map(encode_position),
+        committed: request.leader_commit.map(encode_position),
+        entries: request.entries.iter().map(encode_entry).collect(),
         previous_is_acknowledged: false,
     }
 }
 
-/// Also checks that the entries follow each other and the previous one, so that no message can leave a gap.
-pub(crate) fn append_from(message: v1::AppendRequest) -> Result<AppendEntriesRequest<TypeConfig>, DecodeError> {
-    let prev_log_id = message.previous.map(position_from);
-    let mut next = prev_log_id.map_or(0, |id| id.index.saturating_add(1));
+/// Decodes an append request, and checks that its entries have consecutive indexes after the previous entry. Otherwise
+/// a message could leave a gap in the log.
+pub(crate) fn decode_append_request(
+    message: v1::AppendRequest,
+) -> Result<AppendEntriesRequest<TypeConfig>, DecodeError> {
+    let prev_log_id = message.previous.map(decode_position);
+    let mut expected_index = index_after(prev_log_id);
     let mut entries = Vec::with_capacity(message.entries.len());
     for entry in message.entries {
-        let log_id = position_from(entry.position.ok_or(DecodeError::Malformed("position of an entry"))?);
-        if log_id.index != next {
+        let log_id = decode_position(entry.position.ok_or(DecodeError::Malformed("position of an entry"))?);
+        if log_id.index != expected_index {
             return Err(DecodeError::Malformed("sequence of entries"));
         }
-        next = next.saturating_add(1);
+        expected_index = expected_index.saturating_add(1);
         entries.push(Entry { log_id, payload: encode::decode_payload(&entry.payload)? });
     }
+
     Ok(AppendEntriesRequest {
-        vote: vote_from(message.vote)?,
+        vote: decode_vote(message.vote)?,
         prev_log_id,
         entries,
-        leader_commit: message.committed.map(position_from),
+        leader_commit: message.committed.map(decode_position),
     })
 }
 
-pub(crate) fn append_answer(answer: &AppendEntriesResponse<u64>) -> v1::AppendResponse {
-    let outcome = match answer {
+pub(crate) fn encode_append_response(response: &AppendEntriesResponse<u64>) -> v1::AppendResponse {
+    let outcome = match response {
         AppendEntriesResponse::Success => Some(Outcome::Success(true)),
-        AppendEntriesResponse::PartialSuccess(matched) => matched.map(|id| Outcome::Partial(position(id))),
+        AppendEntriesResponse::PartialSuccess(matched) => matched.map(|id| Outcome::Partial(encode_position(id))),
         AppendEntriesResponse::Conflict => Some(Outcome::Conflict(true)),
-        AppendEntriesResponse::HigherVote(higher) => Some(Outcome::HigherVote(vote(higher))),
+        AppendEntriesResponse::HigherVote(vote) => Some(Outcome::HigherVote(encode_vote(vote))),
     };
     v1::AppendResponse { outcome, ..v1::AppendResponse::default() }
 }
 
-pub(crate) fn append_answer_from(message: v1::AppendResponse) -> Result<AppendEntriesResponse<u64>, DecodeError> {
-    Ok(match message.outcome.ok_or(DecodeError::Malformed("answer to an append"))? {
+pub(crate) fn decode_append_response(message: v1::AppendResponse) -> Result<AppendEntriesResponse<u64>, DecodeError> {
+    let outcome = message.outcome.ok_or(DecodeError::Malformed("answer to an append"))?;
+    Ok(match outcome {
         Outcome::Success(_) => AppendEntriesResponse::Success,
-        Outcome::Partial(matched) => AppendEntriesResponse::PartialSuccess(Some(position_from(matched))),
+        Outcome::Partial(matched) => AppendEntriesResponse::PartialSuccess(Some(decode_position(matched))),
         Outcome::Conflict(_) => AppendEntriesResponse::Conflict,
-        Outcome::HigherVote(higher) => AppendEntriesResponse::HigherVote(vote_from(Some(higher))?),
+        Outcome::HigherVote(vote) => AppendEntriesResponse::HigherVote(decode_vote(Some(vote))?),
     })
 }
 
-pub(crate) fn ballot(request: &VoteRequest<u64>) -> v1::VoteRequest {
-    v1::VoteRequest { vote: Some(vote(&request.vote)), last: request.last_log_id.map(position), pre_vote: false }
+pub(crate) fn encode_vote_request(request: &VoteRequest<u64>) -> v1::VoteRequest {
+    v1::VoteRequest {
+        vote: Some(encode_vote(&request.vote)),
+        last: request.last_log_id.map(encode_position),
+        pre_vote: false,
+    }
 }
 
-pub(crate) fn ballot_from(message: v1::VoteRequest) -> Result<VoteRequest<u64>, DecodeError> {
-    Ok(VoteRequest::new(vote_from(message.vote)?, message.last.map(position_from)))
+pub(crate) fn decode_vote_request(message: v1::VoteRequest) -> Result<VoteRequest<u64>, DecodeError> {
+    Ok(VoteRequest::new(decode_vote(message.vote)?, message.last.map(decode_position)))
 }
 
-pub(crate) fn ballot_answer(answer: &VoteResponse<u64>) -> v1::VoteResponse {
+pub(crate) fn encode_vote_response(response: &VoteResponse<u64>) -> v1::VoteResponse {
     v1::VoteResponse {
-        vote: Some(vote(&answer.vote)),
-        granted: answer.vote_granted,
-        last: answer.last_log_id.map(position),
+        vote: Some(encode_vote(&response.vote)),
+        granted: response.vote_granted,
+        last: response.last_log_id.map(encode_position),
         is_led: false,
     }
 }
 
-pub(crate) fn ballot_answer_from(message: v1::VoteResponse) -> Result<VoteResponse<u64>, DecodeError> {
-    Ok(VoteResponse::new(vote_from(message.vote)?, message.last.map(position_from), message.granted))
+pub(crate) fn decode_vote_response(message: v1::VoteResponse) -> Result<VoteResponse<u64>, DecodeError> {
+    Ok(VoteResponse::new(decode_vote(message.vote)?, message.last.map(decode_position), message.granted))
 }
 
-/// The header sent before a snapshot's bytes; `size` is their length.
-pub(crate) fn snapshot_header(sender: &Vote, meta: &SnapshotMeta, size: u64) -> v1::SnapshotHeader {
+/// Encodes the header that is sent before a snapshot's data. `size` is the length of that data in bytes.
+pub(crate) fn encode_snapshot_header(leader_vote: &Vote, meta: &SnapshotMeta, size: u64) -> v1::SnapshotHeader {
     v1::SnapshotHeader {
-        vote: Some(vote(sender)),
-        last: meta.last_log_id.map(position),
+        vote: Some(encode_vote(leader_vote)),
+        last: meta.last_log_id.map(encode_position),
         membership: encode::stored_membership(&meta.last_membership),
         snapshot_id: meta.snapshot_id.clone(),
         size,
     }
 }
 
-pub(crate) fn snapshot_header_from(header: v1::SnapshotHeader) -> Result<(Vote, SnapshotMeta), DecodeError> {
+pub(crate) fn decode_snapshot_header(header: v1::SnapshotHeader) -> Result<(Vote, SnapshotMeta), DecodeError> {
     let meta = SnapshotMeta {
-        last_log_id: header.last.map(position_from),
+        last_log_id: header.last.map(decode_position),
         last_membership: encode::decode_stored_membership(&header.membership)?,
         snapshot_id: header.snapshot_id,
     };
-    Ok((vote_from(header.vote)?, meta))
+    Ok((decode_vote(header.vote)?, meta))
 }
 
 #[cfg(test)]
@@ -148,18 +157,18 @@ mod tests {
     #[test]
     fn an_append_request_decodes_to_what_was_encoded() {
         let expected = request();
-        let back = append_from(append(&expected)).expect("well formed");
+        let back = decode_append_request(encode_append_request(&expected)).expect("well formed");
         assert_eq!(format!("{back:?}"), format!("{expected:?}"));
         assert_eq!(back.entries, expected.entries);
     }
 
     #[test]
     fn an_append_with_a_gap_or_without_a_vote_is_malformed() {
-        let mut holed = append(&request());
+        let mut holed = encode_append_request(&request());
         holed.entries.remove(0);
-        assert_eq!(append_from(holed).err(), Some(DecodeError::Malformed("sequence of entries")));
-        let voteless = v1::AppendRequest { vote: None, ..append(&request()) };
-        assert_eq!(append_from(voteless).err(), Some(DecodeError::Malformed("vote of a message")));
+        assert_eq!(decode_append_request(holed).err(), Some(DecodeError::Malformed("sequence of entries")));
+        let voteless = v1::AppendRequest { vote: None, ..encode_append_request(&request()) };
+        assert_eq!(decode_append_request(voteless).err(), Some(DecodeError::Malformed("vote of a message")));
     }
 
     #[test]
@@ -170,17 +179,17 @@ mod tests {
             AppendEntriesResponse::Conflict,
             AppendEntriesResponse::HigherVote(Vote::new(9, 2)),
         ] {
-            assert_eq!(append_answer_from(append_answer(&expected)), Ok(expected));
+            assert_eq!(decode_append_response(encode_append_response(&expected)), Ok(expected));
         }
-        assert!(append_answer_from(v1::AppendResponse::default()).is_err());
+        assert!(decode_append_response(v1::AppendResponse::default()).is_err());
     }
 
     #[test]
     fn vote_messages_decode_to_what_was_encoded() {
         let expected = VoteRequest::new(Vote::new(4, 2), None);
-        assert_eq!(ballot_from(ballot(&expected)), Ok(expected));
+        assert_eq!(decode_vote_request(encode_vote_request(&expected)), Ok(expected));
         let expected = VoteResponse::new(Vote::new(4, 2), Some(encode::position(3, 1, 7)), true);
-        assert_eq!(ballot_answer_from(ballot_answer(&expected)), Ok(expected));
+        assert_eq!(decode_vote_response(encode_vote_response(&expected)), Ok(expected));
     }
 
     #[test]
@@ -191,8 +200,8 @@ mod tests {
             last_membership: StoredMembership::new(last, Membership::default()),
             snapshot_id: "3-1-7".into(),
         };
-        let header = snapshot_header(&Vote::new_committed(3, 1), &meta, 12);
+        let header = encode_snapshot_header(&Vote::new_committed(3, 1), &meta, 12);
         assert_eq!(header.size, 12);
-        assert_eq!(snapshot_header_from(header), Ok((Vote::new_committed(3, 1), meta)));
+        assert_eq!(decode_snapshot_header(header), Ok((Vote::new_committed(3, 1), meta)));
     }
 }
