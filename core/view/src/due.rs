@@ -6,7 +6,7 @@ use wardroom_api::{ClusterView, Word};
 
 use crate::about::About;
 use crate::sources::{self, Source};
-use crate::{format, keys, members, secrets, time};
+use crate::{Capabilities, format, members, secrets, time};
 
 /// Of the secrets that need a person, and of the others, only so many are listed: those that are due first.
 const SECRETS_LISTED: usize = 200;
@@ -211,7 +211,7 @@ fn of_certificates(view: &ClusterView) -> impl Iterator<Item = Due> {
     });
     let nodes = || view.nodes.values().filter(|node| !node.has_left() && !node.runner);
     let first_ms = nodes().map(|node| node.certificate_not_after_ms).filter(|at_ms| *at_ms > 0).min();
-    let of_nodes = first_ms.filter(|_| !keys::is_docker_swarm(view)).map(|at_ms| Due {
+    let of_nodes = first_ms.filter(|_| Capabilities::of(view).reports_certificate_expiry).map(|at_ms| Due {
         key: "nodes".to_owned(),
         name: format::count(nodes().count(), "node certificate"),
         at_ms,

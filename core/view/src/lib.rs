@@ -6,6 +6,7 @@ pub mod access;
 pub mod alerts;
 pub mod attention;
 pub mod backups;
+mod capabilities;
 pub mod copies;
 pub mod credentials;
 pub mod due;
@@ -29,4 +30,5 @@ pub mod states;
 pub mod time;
 pub mod why;
 
+pub use capabilities::{Backend, Capabilities, Requirement};
 pub use keys::changes as key_changes;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use wardroom_api::v1::{Node, OnChange, Rotation, RotationPhase, RotationProgress, ServiceSpec, TaskState};
 use wardroom_api::{ClusterView, RotationMessage};
 
-use crate::{format, keys, members};
+use crate::{Capabilities, format, members};
 
 pub fn is_running(rotation: &Rotation) -> bool {
     matches!(rotation.phase(), RotationPhase::Rolling | RotationPhase::Verifying | RotationPhase::RollingBack)
@@ -36,7 +36,7 @@ pub fn blocked_in_swarm(rotation: &Rotation) -> Option<&str> {
 
 /// A node that is down and still has the version that the rotation is taking back.
 pub fn blocking_node<'a>(view: &'a ClusterView, rotation: &Rotation) -> Option<&'a Node> {
-    if rotation.phase() != RotationPhase::RollingBack || keys::is_docker_swarm(view) {
+    if rotation.phase() != RotationPhase::RollingBack || !Capabilities::of(view).confirms_erasures {
         return None;
     }
     let erasure_pending =
@@ -100,7 +100,7 @@ pub fn service_progress(view: &ClusterView, rotation: &Rotation, part: &Rotation
 
 /// Whether the rotation may still replace tasks of this service that have the new file already.
 pub fn may_replace_tasks(view: &ClusterView, rotation: &Rotation, spec: &ServiceSpec) -> bool {
-    if spec.one_off || rotation.phase() != RotationPhase::Rolling || keys::is_docker_swarm(view) {
+    if spec.one_off || rotation.phase() != RotationPhase::Rolling || !Capabilities::of(view).changes_files_in_place {
         return false;
     }
     let mut grants = spec.grants.iter().filter(|grant| grant.secret_id == rotation.secret_id);

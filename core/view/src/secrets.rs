@@ -6,7 +6,7 @@ use wardroom_api::v1::{
 };
 use wardroom_api::{ClusterView, Grouped};
 
-use crate::{format, keys, time};
+use crate::{Backend, Capabilities, format, time};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SecretState {
@@ -136,7 +136,9 @@ pub fn next_version_by(view: &ClusterView, secret: &Secret, has_secret: impl Fn(
     let next = secret.versions.last().map_or(1, |newest| newest.number + 1);
     // A Docker Swarm continues the numbers of a name such as `db_v2`.
     let numbered = secret.name.rsplit_once("_v").filter(|(_, number)| number.parse::<u32>().is_ok());
-    let base = numbered.filter(|_| keys::is_docker_swarm(view)).map_or(secret.name.as_str(), |(base, _)| base);
+    let base = numbered
+        .filter(|_| Capabilities::of(view).backend == Backend::DockerSwarm)
+        .map_or(secret.name.as_str(), |(base, _)| base);
     let is_taken = |number: &u32| has_secret(&format!("{base}_v{number}"));
     (next..u32::MAX).find(|number| !is_taken(number)).unwrap_or(next)
 }
@@ -161,12 +163,12 @@ pub fn is_proof(file_record: &FileRecord) -> bool {
 
 /// The word for a file for which [`is_proof`] is true.
 pub fn verified(view: &ClusterView) -> &'static str {
-    if keys::is_docker_swarm(view) { "present" } else { "verified" }
+    if Capabilities::of(view).verifies_deliveries { "verified" } else { "present" }
 }
 
 /// The words for a file for which [`is_proof`] is not true yet.
 pub fn not_verified(view: &ClusterView) -> &'static str {
-    if keys::is_docker_swarm(view) { "not present yet" } else { "not verified yet" }
+    if Capabilities::of(view).verifies_deliveries { "not verified yet" } else { "not present yet" }
 }
 
 /// The last report of the task's worker about this version in this file.
@@ -208,7 +210,9 @@ pub fn is_encrypted(view: &ClusterView, secret_id: &str, version: u32) -> bool {
     // A Docker Swarm does not report keys, and also stores revoked versions.
     known.any(|known| {
         let is_kept = matches!(known.state(), VersionState::Current | VersionState::Superseded);
-        is_kept || !known.key_check.is_empty() || (keys::is_docker_swarm(view) && is_stored_by_docker(known))
+        is_kept
+            || !known.key_check.is_empty()
+            || (!Capabilities::of(view).destroys_revoked_values && is_stored_by_docker(known))
     })
 }
 

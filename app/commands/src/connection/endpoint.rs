@@ -15,6 +15,7 @@ use std::{fmt, io};
 use wardroom_api::{Client, EngineHost, Host, SOCKET};
 use wardroom_ca::Role;
 use wardroom_report::Report;
+use wardroom_view::Capabilities;
 
 use super::context_store::{self, Contexts};
 use super::remote;
@@ -177,8 +178,12 @@ impl ClusterEndpoint {
         Selection { host: Some(self.to_string()), context: None, bundle }
     }
 
-    pub fn is_swarm(&self) -> bool {
-        matches!(self.place, EndpointKind::Swarm(_))
+    /// What the cluster at this endpoint can do. This is known without connecting to it.
+    pub fn capabilities(&self) -> Capabilities {
+        match self.place {
+            EndpointKind::Swarm(_) => Capabilities::DOCKER_SWARM,
+            _ => Capabilities::WARDROOM,
+        }
     }
 
     pub fn engine(&self) -> Result<wardroom_engine::Engine, Report> {

@@ -4,7 +4,7 @@
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{AuditFilter, AuditRecord, Kind};
 use wardroom_report::Report;
-use wardroom_view::{copies, keys};
+use wardroom_view::{Capabilities, copies};
 
 use super::wait::{self, Observation};
 use crate::output::Change;
@@ -70,7 +70,7 @@ pub async fn wait(change: &Change, index: u64, command: &str, session: &Session)
 
 /// Returns the audit records, and adds the list of backups to the view.
 async fn read_history(view: &mut ClusterView, session: &Session) -> Result<Vec<AuditRecord>, Report> {
-    if !keys::is_docker_swarm(view) {
+    if Capabilities::of(view).has_monitoring {
         view.monitoring = session.view(&[Kind::Cluster, Kind::Monitoring]).await?.monitoring;
     }
     Ok(session.audit_records(AuditFilter::default()).await?.1)

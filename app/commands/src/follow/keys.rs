@@ -15,7 +15,7 @@ const WATCHED: &[Kind] = &[Kind::Cluster, Kind::Node];
 /// change continues in any case. Unless `quiet` is set, each manager that finishes is reported on its own line.
 pub async fn wait(target: KeyTarget, quiet: bool, session: &mut Session) -> KeyProgress {
     // The managers of a Docker Swarm apply the change immediately, and report no progress.
-    if session.target.is_swarm() {
+    if !session.target.capabilities().reports_disk_keys {
         return KeyProgress::default();
     }
     let observe = |view: &ClusterView| match parts(view, target) {
@@ -52,7 +52,7 @@ fn report_progress(before: &KeyProgress, now: &KeyProgress, session: &mut Sessio
 /// Checks that every manager has applied `what`. Managers that are down are only named in a note, because they apply
 /// the change when they return.
 pub fn check(what: &str, parts: &KeyProgress, session: &mut Session) -> Result<(), Report> {
-    if parts.is_complete() || session.target.is_swarm() {
+    if parts.is_complete() || !session.target.capabilities().reports_disk_keys {
         return Ok(());
     }
     if parts.only_down_managers_left() {

@@ -9,6 +9,7 @@ use wardroom_ca::ForeignCertificate;
 use wardroom_keys::saved_text;
 use wardroom_report::{Report, sanitize};
 use wardroom_sources::trimmed;
+use wardroom_view::Capabilities;
 use zeroize::Zeroizing;
 
 use super::Input;
@@ -51,16 +52,18 @@ pub fn read(source: &Source, input: &Input, output: &Output) -> Result<v1::Value
 }
 
 /// Warns of a certificate that programs will not accept, and says what becomes of its date.
-pub fn note_certificate(value: &v1::Value, is_swarm: bool, output: &Output) {
+pub fn note_certificate(value: &v1::Value, capabilities: Capabilities, output: &Output) {
     let Some(v1::value::Source::Bytes(bytes)) = &value.source else { return };
     for warning in certificate_warnings(bytes, time::now_ms()) {
         output.warn(&format!("{}", sanitize(&warning)));
     }
-    if is_swarm && ForeignCertificate::of(bytes).is_some() {
+    if capabilities.has_expiry_dates {
+        if let Some(note) = date_note(bytes) {
+            output.note(&format!("{}", sanitize(&note)));
+        }
+    } else if ForeignCertificate::of(bytes).is_some() {
         let lack = wardroom_api::not_on_docker_swarm("expiry dates");
         output.note(&format!("you will not be warned before this certificate expires: {lack}"));
-    } else if let Some(note) = date_note(bytes).filter(|_| !is_swarm) {
-        output.note(&format!("{}", sanitize(&note)));
     }
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{self, CheckLevel, PlanCheck};
 use wardroom_view::plan_text::{PlanText, Route, grants, revocation};
-use wardroom_view::{format, keys, secrets};
+use wardroom_view::{Capabilities, format, secrets};
 
 use super::Plan;
 
@@ -39,7 +39,7 @@ impl Plan {
         let mut effects = self.effects.clone();
         effects.checks.extend(warnings.iter().cloned().map(warning));
         // The first line of a revocation says the same, except on a Docker Swarm.
-        if self.revoked.is_empty() || keys::is_docker_swarm(view) {
+        if self.revoked.is_empty() || !Capabilities::of(view).destroys_revoked_values {
             effects.checks.extend(self.caution.clone().map(warning));
         }
         let mut lines = revocation::condense(&mut effects, &self.revoked, view);

@@ -93,7 +93,7 @@ impl Session {
         }
         plan.effects = self.leader_plan(request, plan.kind, &plan.name).await?;
         // Docker cannot check a change without making it.
-        plan.is_checked = !plan.lacks_value && !self.target.is_swarm();
+        plan.is_checked = !plan.lacks_value && self.target.capabilities().checks_plans;
         if let Some((_, basis)) = request.plan_fields() {
             basis.clone_from(&plan.effects.basis);
         }
@@ -161,7 +161,7 @@ impl Session {
     /// Has the managers check objects without storing them. Returns whether they did: a Docker Swarm and an older
     /// manager cannot.
     pub async fn check_objects(&self, objects: v1::CheckDeploymentRequest) -> Result<bool, Report> {
-        if self.target.is_swarm() || (objects.secrets.is_empty() && objects.services.is_empty()) {
+        if !self.target.capabilities().checks_plans || (objects.secrets.is_empty() && objects.services.is_empty()) {
             return Ok(false);
         }
         match self.call(objects).await {

@@ -271,7 +271,9 @@ impl Session {
 
     /// A view that begins with the cluster. Fails unless that has a `feature` of format 6.
     pub async fn view_with(&self, feature: &str, kinds: &[Kind]) -> Result<ClusterView, Report> {
-        if self.target.is_swarm() {
+        // The features of format 6 are monitoring and teams of operators.
+        let capabilities = self.target.capabilities();
+        if !capabilities.has_monitoring || !capabilities.has_operators {
             return Err(Self::not_on_docker_swarm(feature));
         }
         let view = self.view(kinds).await?;

@@ -7,7 +7,7 @@ use wardroom_api::v1::{Availability, Role};
 use wardroom_report::{Exit, Report};
 use wardroom_view::members::{self, RaftStatus};
 use wardroom_view::service_status::{self, ServiceStatus};
-use wardroom_view::{format, key_changes, keys, secrets, time};
+use wardroom_view::{Capabilities, format, key_changes, keys, secrets, time};
 
 use super::keys::{KeyTarget, incomplete_error, parts};
 use super::{Facts, State, Verdict};
@@ -99,7 +99,7 @@ pub(super) fn root(facts: &Facts<'_>) -> Verdict {
 
 pub(super) fn unlock_key(facts: &Facts<'_>) -> Verdict {
     let view = facts.view;
-    if keys::is_docker_swarm(view) {
+    if !Capabilities::of(view).confirms_unlock_key {
         return Verdict::done("managers now require the new unlock key");
     }
     if !keys::is_unlock_key_active(view) {

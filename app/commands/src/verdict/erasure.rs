@@ -8,7 +8,7 @@ use wardroom_api::audit::{DOCKER_SWARM, Event};
 use wardroom_api::v1::{AuditFilter, AuditRecord, FileRecord, FileRecordState, VersionState};
 use wardroom_report::{Exit, Report};
 use wardroom_view::copies::{self, Copies, Erasure, swarm};
-use wardroom_view::{credentials, format};
+use wardroom_view::{Backend, Capabilities, credentials, format};
 
 use super::keys::{self, KeyProgress, KeyTarget};
 use super::{Facts, PATIENCE, Verdict, leftovers};
@@ -128,7 +128,7 @@ impl<'a> Revocation<'a> {
     pub fn erased_text(&self, facts: &Facts<'_>) -> String {
         let reference = self.reference();
         let History { written_off, was_in_swarm } = self.history(facts);
-        if wardroom_view::keys::is_docker_swarm(facts.view) {
+        if !Capabilities::of(facts.view).destroys_revoked_values {
             let command = if self.version == 0 { "wardroom secret rm" } else { "wardroom secret prune" };
             let but = if written_off == 0 { "" } else { ", except those that were written off" };
             return format!(
@@ -159,24 +159,25 @@ impl<'a> Revocation<'a> {
 
     fn erasure_part(&self, facts: &Facts<'_>) -> Option<Verdict> {
         let view = facts.view;
-        let is_swarm = wardroom_view::keys::is_docker_swarm(view);
+        let capabilities = Capabilities::of(view);
         if self.left.pending.is_empty() && !self.is_stored {
-            return if self.left.is_complete() { None } else { Some(Verdict::failed(self.error(is_swarm))) };
+            return if self.left.is_complete() { None } else { Some(Verdict::failed(self.error(capabilities))) };
         }
         let mut awaited = Copies::of(view, self.secret_id, self.version).awaited.into_iter();
-        let waits_for_docker = is_swarm || awaited.any(|copy| swarm::copy_of(copy).is_some());
+        let waits_for_docker = !capabilities.confirms_erasures || awaited.any(|copy| swarm::copy_of(copy).is_some());
         let text = match self.left.pending.len() {
             0 => "the managers are destroying it".to_owned(),
             places if waits_for_docker => format!("it is being removed from {}", format::count(places, "place")),
             places => format!("waiting for {} of its erasure", format::count(places, "confirmation")),
         };
         let patience = if waits_for_docker { STOP_PATIENCE } else { PATIENCE };
-        Some(Verdict::waiting(facts, text, patience, || self.error(is_swarm)))
+        Some(Verdict::waiting(facts, text, patience, || self.error(capabilities)))
     }
 
     /// Why a container still has the value, after a colon. Empty if Docker has not said.
-    fn cause_in_docker(&self, is_swarm: bool) -> String {
-        let in_docker = self.files.iter().filter(|file| is_swarm || swarm::copy_of(file).is_some());
+    fn cause_in_docker(&self, capabilities: Capabilities) -> String {
+        let is_all_in_docker = capabilities.backend == Backend::DockerSwarm;
+        let in_docker = self.files.iter().filter(|file| is_all_in_docker || swarm::copy_of(file).is_some());
         let of_services = swarm::users(self.files.iter().copied()).map(|user| &user.service.problem);
         match in_docker.map(|file| &file.message).chain(of_services).find(|problem| !problem.is_empty()) {
             Some(problem) => format!(": {problem}"),
@@ -184,17 +185,17 @@ impl<'a> Revocation<'a> {
         }
     }
 
-    fn error(&self, is_swarm: bool) -> Report {
+    fn error(&self, capabilities: Capabilities) -> Report {
         let Erasure { stored, pending, lost, .. } = &self.left;
         let reference = self.reference();
         let places = copies::list(&Vec::from_iter(pending.clone()));
-        let cause = self.cause_in_docker(is_swarm);
-        if is_swarm && !pending.is_empty() {
+        let cause = self.cause_in_docker(capabilities);
+        if !capabilities.confirms_erasures && !pending.is_empty() {
             let text = format!("{reference} is revoked, but containers still have it: {places}{cause}");
             return Report::new(Exit::Timeout, text)
                 .hint("a container keeps its files until it stops, or until its node is switched off");
         }
-        let receipts = if is_swarm { String::new() } else { format!(" ({})", self.receipts()) };
+        let receipts = if capabilities.confirms_erasures { format!(" ({})", self.receipts()) } else { String::new() };
         let revoked = format!("{reference} is revoked{receipts}");
         let mut reports = Vec::new();
         // Without anything left, the managers have not answered.
@@ -218,7 +219,7 @@ impl<'a> Revocation<'a> {
 /// Docker stores, because a revocation leaves it there.
 fn is_stored(view: &ClusterView, secret_id: &str, version: u32) -> bool {
     let Some(secret) = view.secrets.get(secret_id) else { return false };
-    if wardroom_view::keys::is_docker_swarm(view) {
+    if !Capabilities::of(view).destroys_revoked_values {
         return false;
     }
     let unfinished = credentials::unfinished(secret);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use wardroom_report::{Exit, Report};
 use wardroom_view::backups::{self, Containing};
 use wardroom_view::exposure::remains;
-use wardroom_view::{copies, credentials, format, keys, secrets};
+use wardroom_view::{Capabilities, copies, credentials, format, secrets};
 
 use super::{Facts, Verdict};
 use crate::output::NoteLevel;
@@ -61,7 +61,7 @@ pub(super) fn withdrawal(facts: &Facts<'_>, secret_id: &str, version: u32, done:
 /// The backups that contain the value of a version, or of any with 0. The error says why that is not known.
 pub fn backups<'a>(facts: &Facts<'a>, secret_id: &str, version: u32) -> Result<Vec<Containing>, &'a str> {
     match facts.view.secrets.get(secret_id) {
-        Some(secret) if !keys::is_docker_swarm(facts.view) => {
+        Some(secret) if Capabilities::of(facts.view).has_backups => {
             Ok(backups::containing(facts.view, secret, &remains::with_value_of(secret, version), facts.records?))
         }
         _ => Ok(Vec::new()),

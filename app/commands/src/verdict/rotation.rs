@@ -9,7 +9,7 @@ use wardroom_api::{ClusterView, RotationMessage, Word};
 use wardroom_report::{Exit, Report};
 use wardroom_spec::config_name::shown;
 use wardroom_view::copies::{self, Erasure, swarm};
-use wardroom_view::{credentials, format, keys, old_values, rotations, secrets, service_status};
+use wardroom_view::{Capabilities, credentials, format, old_values, rotations, secrets, service_status};
 
 use super::proof::Proof;
 use super::{Facts, PATIENCE, Verdict, leftovers};
@@ -81,10 +81,10 @@ fn running(facts: &Facts<'_>, rotation: &v1::Rotation) -> Verdict {
             ))
         });
     }
-    let is_swarm = keys::is_docker_swarm(view);
+    let leader_runs_it = Capabilities::of(view).runs_rotations;
     let mut services = rotation.services.iter().filter_map(|part| view.services.get(&part.service_id));
     // The one task that syncs a Docker Swarm has its file at once. The message says how far the Swarm is.
-    let has_report = (is_swarm || services.any(swarm::syncs)) && !message.is_empty();
+    let has_report = (!leader_runs_it || services.any(swarm::syncs)) && !message.is_empty();
     let progress = if has_report { message.clone() } else { progress };
     let text = match rotation.phase() {
         RotationPhase::RollingBack => {
@@ -92,11 +92,11 @@ fn running(facts: &Facts<'_>, rotation: &v1::Rotation) -> Verdict {
         }
         _ => format!("rotating {} to v{to}: {progress}", shown(name)),
     };
-    let patience = if is_swarm { SWARM_PATIENCE } else { patience(view, rotation) };
+    let patience = if leader_runs_it { patience(view, rotation) } else { SWARM_PATIENCE };
     let mut verdict = Verdict::waiting(facts, text, patience, || stalled_error(view, rotation));
     // A command waits for minutes then, which must not look like a hang in a log.
     if let Some(cause) = rotations::blocked_in_swarm(rotation)
-        && is_swarm
+        && !leader_runs_it
     {
         verdict.note(NoteLevel::Note, format!("the rotation has to wait: {cause}"));
     }
@@ -110,7 +110,7 @@ fn delivered(facts: &Facts<'_>, rotation: &v1::Rotation) -> Verdict {
     let version = view.secrets.get(secret_id).and_then(|secret| secret.version(*to));
     let version_name = version.map(|version| format!(" ({})", version.name)).unwrap_or_default();
     let current = format!("{}: version {to} is current{version_name}", shown(&rotation.secret_name));
-    let is_swarm = keys::is_docker_swarm(view);
+    let capabilities = Capabilities::of(view);
     let erases = rotation.erases_old && *from > 0;
     let mut unfinished = None;
     if erases {
@@ -131,10 +131,10 @@ fn delivered(facts: &Facts<'_>, rotation: &v1::Rotation) -> Verdict {
     if let Some(text) = proof.unreachable_text() {
         verdict.note(NoteLevel::Warning, text);
     }
-    if is_swarm && !rotation.message.is_empty() {
+    if !capabilities.runs_rotations && !rotation.message.is_empty() {
         verdict.note(NoteLevel::Warning, &rotation.message);
     }
-    if erases && !is_swarm {
+    if erases && capabilities.confirms_erasures {
         leftovers::warn(&mut verdict, facts, secret_id, *from);
         note_kept_versions(&mut verdict, view, rotation);
     }
@@ -147,8 +147,8 @@ fn erasure(facts: &Facts<'_>, rotation: &v1::Rotation, current: &str) -> Option<
     let name = &rotation.secret_name;
     let left = Erasure::after_rotation(view, rotation);
     // On a Docker Swarm, the rotation itself has removed the old version.
-    let is_swarm = keys::is_docker_swarm(view);
-    if left.stored.contains(&rotation.to) && !is_swarm {
+    let confirms_erasures = Capabilities::of(view).confirms_erasures;
+    if left.stored.contains(&rotation.to) && confirms_erasures {
         let text =
             format!("{current}, but this version has the same value as the old one, so that value was not erased");
         let hint = format!("rotate to a different value: wardroom secret rotate --erase-old {name}");
@@ -161,7 +161,7 @@ fn erasure(facts: &Facts<'_>, rotation: &v1::Rotation, current: &str) -> Option<
         let done = format!("{current}, and {versions} replaced");
         lost = Some(leftovers::lost(&done, &format!("{name}@{oldest}"), &left.lost));
     }
-    if is_swarm || (left.stored.is_empty() && left.pending.is_empty()) {
+    if !confirms_erasures || (left.stored.is_empty() && left.pending.is_empty()) {
         return lost.map(Verdict::failed);
     }
     let secret = view.secrets.get(&rotation.secret_id);
@@ -260,18 +260,18 @@ fn stalled_error(view: &ClusterView, rotation: &v1::Rotation) -> Report {
             rotation.from
         ));
     }
-    let is_swarm = keys::is_docker_swarm(view);
+    let capabilities = Capabilities::of(view);
     let progress = progress(view, rotation);
     let proof = Proof::of_version(view, &rotation.secret_id, rotation.to);
     let waiting = format!("{}{}", proof.waiting_text(), reason_suffix(rotation));
-    let verb = if is_swarm { "have received it" } else { "have confirmed it" };
-    let hint = if is_swarm {
+    let verb = if capabilities.verifies_deliveries { "have confirmed it" } else { "have received it" };
+    let hint = if capabilities.runs_rotations {
+        format!("the rotation continues; follow it with `wardroom rotation inspect {}`", rotation.id)
+    } else {
         format!(
             "`wardroom rotation ls` shows whether the rotation is paused, and `wardroom rotation resume {name}` \
              resumes it"
         )
-    } else {
-        format!("the rotation continues; follow it with `wardroom rotation inspect {}`", rotation.id)
     };
     Report::new(
         Exit::Timeout,

@@ -1,7 +1,7 @@
 //! Decides which actions are offered now: on the last line, in the menu and in the help.
 
 use wardroom_api::v1::OperatorRole;
-use wardroom_view::keys;
+use wardroom_view::{Capabilities, keys};
 
 use super::{Action, Binding, Context, bindings, context, rights, takes_text};
 use crate::input::Key;
@@ -57,7 +57,7 @@ fn applies(model: &Model, row: &Selection<'_>, binding: &Binding) -> bool {
         Action::NextTab | Action::PreviousTab => model.screen().list_tabs(view).len() > 1,
         Action::Plan | Action::Undo => !model.staged.is_empty(),
         Action::Start(_) => model.is_first_visit(),
-        Action::ShowUnlockKey => keys::autolock(view) || !keys::is_docker_swarm(view),
+        Action::ShowUnlockKey => keys::autolock(view) || Capabilities::of(view).always_has_unlock_key,
         Action::SortByName | Action::SortByAge | Action::SortByColumn | Action::ReverseOrder | Action::Columns => {
             lists::titles(model, model.focused()).len() > 1
         }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use wardroom_api::audit::ReceiptKind;
 use wardroom_api::v1::{Node, Task, TaskState};
 use wardroom_api::{ClusterView, service_of};
-use wardroom_view::{format, keys, members};
+use wardroom_view::{Capabilities, format, members};
 
 use crate::theme::Tone;
 
@@ -166,7 +166,7 @@ impl Activity {
             let known = usize::try_from(now_ms.saturating_sub(since_ms) / MINUTE_MS).unwrap_or(0);
             (0..60).rev().map(|ago| (ago <= known).then_some(0)).collect()
         });
-        if keys::is_docker_swarm(view) {
+        if !Capabilities::of(view).tracks_reads {
             // Docker does not say who reads a secret.
             self.quiet[Event::Read as usize] = vec![None; 60];
         }

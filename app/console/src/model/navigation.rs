@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use wardroom_view::Requirement;
 use wardroom_view::attention::About;
 
 use super::List;
@@ -137,7 +138,8 @@ pub struct Tab {
     pub aliases: &'static [&'static str],
     /// `:NOUN` and `:NOUN ls` open it.
     pub noun: Option<&'static str>,
-    pub is_on_docker_swarm: bool,
+    /// The screen exists only on a cluster that meets this requirement.
+    pub requirement: Requirement,
     /// Whether its name is shown among the tabs of its digit. Otherwise only `:` and other screens lead to it.
     pub is_listed: bool,
     /// The part of the screen that the name stands for, if it is not the whole screen.
@@ -146,7 +148,7 @@ pub struct Tab {
 
 impl Tab {
     pub const fn new(digit: usize, name: &'static str, screen: ScreenId) -> Self {
-        Self { digit, name, screen, aliases: &[], noun: None, is_on_docker_swarm: true, is_listed: true, part: None }
+        Self { digit, name, screen, aliases: &[], noun: None, requirement: |_| true, is_listed: true, part: None }
     }
 
     pub const fn aliases(mut self, aliases: &'static [&'static str]) -> Self {
@@ -169,8 +171,8 @@ impl Tab {
         self.unlisted()
     }
 
-    pub const fn not_on_docker_swarm(mut self) -> Self {
-        self.is_on_docker_swarm = false;
+    pub const fn requires(mut self, requirement: Requirement) -> Self {
+        self.requirement = requirement;
         self
     }
 }

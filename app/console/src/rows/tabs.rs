@@ -1,7 +1,7 @@
 //! Finds screens by their digits and names. The tabs come from the descriptions of the lists.
 
 use wardroom_api::ClusterView;
-use wardroom_view::keys;
+use wardroom_view::Capabilities;
 
 use super::lists;
 use crate::model::{ScreenId, TABS, Tab};
@@ -46,7 +46,8 @@ impl ScreenId {
 
     /// Whether this kind of cluster has what the screen shows.
     pub fn exists_on(&self, view: &ClusterView) -> bool {
-        !keys::is_docker_swarm(view) || of_lists().all(|tab| tab.screen != *self || tab.is_on_docker_swarm)
+        let capabilities = Capabilities::of(view);
+        of_lists().filter(|tab| tab.screen == *self).all(|tab| (tab.requirement)(capabilities))
     }
 
     /// This screen and the other lists of its digit. Empty for a screen that is no such list.

@@ -1,9 +1,8 @@
 //! Draws the audit records by day, newest first, below a chart of their number over time.
 
 use ratatui::layout::Rect;
-use wardroom_view::format;
-use wardroom_view::keys;
 use wardroom_view::time;
+use wardroom_view::{Capabilities, format};
 
 use super::Canvas;
 use super::parts::list;
@@ -61,7 +60,7 @@ fn chain(model: &Model) -> Text {
             warning(format!("only the newest {} loaded: {cause}", format::number(known)))
         }
         _ if !model.has_all_records() => dim(format!("{} loaded, loading older ones", format::count(known, "record"))),
-        _ if keys::is_docker_swarm(&model.cluster) => {
+        _ if !Capabilities::of(&model.cluster).chains_audit_records => {
             dim(format!("{}; Docker's admins can change them", format::count(known, "record")))
         }
         (_, 0) => good(symbol::GOOD) + dim(format!(" {}, hash chain intact", format::count(known, "record"))),

@@ -26,6 +26,7 @@ mod why;
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::{Position, Rect};
+use wardroom_view::Capabilities;
 
 use crate::model::geometry::Geometry;
 use crate::model::size::{MIN_TERMINAL_SIZE, WIDEST, left_width};
@@ -50,7 +51,7 @@ pub struct Drawn {
 /// Draws the whole console.
 pub fn draw(model: &Model, buffer: &mut Buffer, theme: Theme) -> Drawn {
     let mut canvas = Canvas::new(buffer, theme);
-    canvas.is_docker_swarm = wardroom_view::keys::is_docker_swarm(&model.cluster);
+    canvas.capabilities = Capabilities::of(&model.cluster);
     all(&mut canvas, model);
     let drawn = Drawn { cursor: canvas.cursor, geometry: canvas.geometry };
     if theme.is_ascii {

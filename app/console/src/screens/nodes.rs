@@ -3,7 +3,7 @@
 use ratatui::layout::Rect;
 use wardroom_api::Word;
 use wardroom_api::v1::Node;
-use wardroom_view::{format, keys, members, time};
+use wardroom_view::{Backend, Capabilities, format, keys, members, time};
 
 use super::charts::diagram::{Station, chain};
 use super::parts::details;
@@ -47,11 +47,14 @@ fn summary(model: &Model, node: &Node) -> Details {
         ("why", warning(model.cluster.lost_managers.get(&node.id).map_or("", String::as_str))),
         ("joined", when(model, node.created_at_ms)),
     ];
-    if !keys::is_docker_swarm(&model.cluster) {
+    let capabilities = Capabilities::of(&model.cluster);
+    if capabilities.reports_certificate_expiry {
         facts.push(("certificate", plain(format!("expires {}", time::date(node.certificate_not_after_ms)))));
-        if let Some(found) = keys::of_manager(&model.cluster, &node.id) {
-            facts.push(("disk key", plain(format!("generation {}", found.dek_epoch()))));
-        }
+    }
+    if capabilities.reports_disk_keys
+        && let Some(manager) = keys::of_manager(&model.cluster, &node.id)
+    {
+        facts.push(("disk key", plain(format!("generation {}", manager.dek_epoch()))));
     }
     Details::new(&node.hostname, facts)
 }
@@ -59,7 +62,7 @@ fn summary(model: &Model, node: &Node) -> Details {
 pub fn draw_one(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
     let Some(node) = model.cluster.nodes.get(id) else { return gone(canvas, area, "node") };
     let role = members::role_words(node, "becomes");
-    let program = if keys::is_docker_swarm(&model.cluster) { "Docker" } else { "wardroom" };
+    let program = Capabilities::of(&model.cluster).server_name;
     let facts = status_text(model, node) + dim(format!("   {role}, {program} {}", node.version));
     let area = subject(canvas, area, "Nodes", &node.hostname, facts);
     if !node.runs_tasks && model.list(ListId::NodeFiles).is_none_or(|files| files.keys.is_empty()) {
@@ -119,7 +122,7 @@ fn join_diagram(canvas: &mut Canvas<'_>, area: Rect, model: &Model) -> Rect {
 
 fn join_steps(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let role = selection::token_role(model).word();
-    let (install, token) = if keys::is_docker_swarm(&model.cluster) {
+    let (install, token) = if Capabilities::of(&model.cluster).backend == Backend::DockerSwarm {
         ("Install Docker on the new machine.", format!("Replace TOKEN with the token for {role}s."))
     } else {
         (

@@ -2,7 +2,7 @@
 
 use ratatui::layout::Rect;
 use wardroom_api::v1::Role;
-use wardroom_view::keys;
+use wardroom_view::{Backend, Capabilities};
 
 use super::Canvas;
 use super::parts::layout::{Height, flow, stack};
@@ -123,7 +123,7 @@ pub fn shown(canvas: &mut Canvas<'_>, area: Rect, model: &Model, shown: &Reveal)
                 y += 1;
             }
             let message = match shown.what {
-                RevealKind::Token(_) if keys::is_docker_swarm(&model.cluster) => {
+                RevealKind::Token(_) if Capabilities::of(&model.cluster).backend == Backend::DockerSwarm => {
                     format!("docker swarm join --token TOKEN {address}")
                 }
                 RevealKind::Token(_) => {

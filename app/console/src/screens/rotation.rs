@@ -6,7 +6,7 @@ use ratatui::layout::Rect;
 use wardroom_api::v1::{Rotation, RotationPhase, RotationProgress, Task, TaskState};
 use wardroom_api::{ClusterView, Word};
 use wardroom_spec::config_name::shown;
-use wardroom_view::{copies, format, history, rotations, secrets, time};
+use wardroom_view::{Capabilities, copies, format, history, rotations, secrets, time};
 
 use super::charts::diagram::fan;
 use super::parts::layout::{Height, gone, stack, subject};
@@ -104,7 +104,7 @@ pub fn title(rotation: &Rotation) -> String {
 /// The keys that steer a running rotation; else when it ended.
 pub fn keys(model: &Model, rotation: &Rotation) -> Text {
     let key = crate::widgets::key;
-    let can_pause = !wardroom_view::keys::is_docker_swarm(&model.cluster);
+    let can_pause = Capabilities::of(&model.cluster).runs_rotations;
     match (rotations::is_running(rotation), rotation.paused) {
         (false, _) => dim(time::clock_or_day(model.now_ms, rotation.finished_at_ms)),
         (true, true) => key("p") + dim(" resume   ") + key("b") + dim(" roll back"),

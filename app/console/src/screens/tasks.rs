@@ -110,7 +110,8 @@ pub fn activity(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) ->
         };
         vec![dim(event.label()), event_bars(minutes, *event), sum]
     };
-    let events = if canvas.is_docker_swarm { vec![Event::Restart] } else { vec![Event::Restart, Event::Read] };
+    let events =
+        if canvas.capabilities.tracks_reads { vec![Event::Restart, Event::Read] } else { vec![Event::Restart] };
     let table = Table::of(vec![Column::untitled(); 3], events, row, cells);
     list::draw_static(canvas, area, "The last hour", dim("one bar per minute"), &table)
 }

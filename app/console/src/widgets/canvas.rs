@@ -4,6 +4,7 @@
 use ratatui::buffer::Buffer;
 use ratatui::layout::{Position, Rect};
 use ratatui::style::{Color, Modifier, Style};
+use wardroom_view::Capabilities;
 
 use super::text::Text;
 use super::{SafeText, line, strong, styled};
@@ -18,8 +19,8 @@ pub struct Canvas<'a, G> {
     pub cursor: Option<Position>,
     /// Whether the colours of states are left out, because the data is old.
     fades: bool,
-    /// Whether tables leave out the columns that Docker cannot fill.
-    pub is_docker_swarm: bool,
+    /// What the cluster can do. Tables leave out the columns that it cannot fill.
+    pub capabilities: Capabilities,
     pub geometry: G,
 }
 
@@ -28,7 +29,7 @@ impl<'a, G> Canvas<'a, G> {
     where
         G: Default,
     {
-        Self { buffer, theme, cursor: None, fades: false, is_docker_swarm: false, geometry: G::default() }
+        Self { buffer, theme, cursor: None, fades: false, capabilities: Capabilities::WARDROOM, geometry: G::default() }
     }
 
     pub fn fade(&mut self, fades: bool) {

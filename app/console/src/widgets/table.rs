@@ -5,7 +5,7 @@
 use std::ops::Range;
 
 use ratatui::layout::Rect;
-use wardroom_view::format;
+use wardroom_view::{Requirement, format};
 
 use super::{Canvas, SafeText, Text, heading, line, styled, to_u16};
 use crate::theme::symbol;
@@ -22,14 +22,14 @@ pub struct Column {
     /// The order in which columns are dropped, highest first. Columns with 0 always stay.
     drop_level: u8,
     is_right_aligned: bool,
-    is_unknown_to_docker: bool,
+    requirement: Requirement,
     is_time_line: bool,
 }
 
 impl Column {
     pub fn new(title: impl Into<String>) -> Self {
         let title = title.into();
-        Self { title, drop_level: 0, is_right_aligned: false, is_unknown_to_docker: false, is_time_line: false }
+        Self { title, drop_level: 0, is_right_aligned: false, requirement: |_| true, is_time_line: false }
     }
 
     /// A table in which no column has a title has no line of headings.
@@ -46,9 +46,9 @@ impl Column {
         Self { is_right_aligned: true, ..self }
     }
 
-    /// Leaves the column out on a Docker Swarm, where it would be empty.
-    pub fn unknown_to_docker(self) -> Self {
-        Self { is_unknown_to_docker: true, ..self }
+    /// Leaves the column out on a cluster that does not meet `requirement`, where it would be empty.
+    pub fn requires(self, requirement: Requirement) -> Self {
+        Self { requirement, ..self }
     }
 
     /// For cells that are drawn to a scale. They are not cut, and get narrower with the terminal.
@@ -195,9 +195,8 @@ pub fn draw_with<G>(
     }
     let x = area.x + 1;
     let room = area.width.saturating_sub(2);
-    let is_hidden = |column: &Column| {
-        options.hidden.contains(&column.title) || (canvas.is_docker_swarm && column.is_unknown_to_docker)
-    };
+    let is_hidden =
+        |column: &Column| options.hidden.contains(&column.title) || !(column.requirement)(canvas.capabilities);
     let wanted = layout.widths.iter().zip(columns).map(|(width, column)| if is_hidden(column) { 0 } else { *width });
     let wanted: Vec<u16> = wanted.collect();
     let (widths, gap) =

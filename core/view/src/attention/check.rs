@@ -5,7 +5,7 @@ use wardroom_api::{ClusterView, Severity};
 
 use crate::about::About;
 use crate::copies::swarm;
-use crate::keys;
+use crate::{Backend, Capabilities};
 
 /// On which clusters a check is made.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -194,12 +194,13 @@ impl Check {
     }
 
     pub fn applies_to(self, view: &ClusterView) -> bool {
+        let backend = Capabilities::of(view).backend;
         match self.scope() {
             Scope::Every => true,
-            Scope::DockerSwarm => keys::is_docker_swarm(view),
-            Scope::Own => !keys::is_docker_swarm(view),
+            Scope::DockerSwarm => backend == Backend::DockerSwarm,
+            Scope::Own => backend == Backend::Wardroom,
             Scope::Syncing => view.services.values().any(swarm::syncs),
-            Scope::AnySwarm => keys::is_docker_swarm(view) || view.services.values().any(swarm::syncs),
+            Scope::AnySwarm => backend == Backend::DockerSwarm || view.services.values().any(swarm::syncs),
             Scope::Monitored | Scope::Leader => view.monitoring.is_some(),
         }
     }

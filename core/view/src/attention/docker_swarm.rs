@@ -7,10 +7,10 @@ use wardroom_api::ClusterView;
 use wardroom_api::v1::{RotationPhase, Secret, Service, TaskState, Version, VersionState};
 
 use super::{About, Check, Findings, Severity};
-use crate::{format, keys, rotations, secrets};
+use crate::{Backend, Capabilities, format, rotations, secrets};
 
 pub(super) fn add_findings(view: &ClusterView, findings: &mut Findings) {
-    if !keys::is_docker_swarm(view) {
+    if Capabilities::of(view).backend == Backend::Wardroom {
         return;
     }
     for service in view.services.values() {

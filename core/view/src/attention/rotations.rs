@@ -3,7 +3,7 @@
 use wardroom_api::ClusterView;
 
 use super::{About, Check, Findings, Severity};
-use crate::{format, keys, rotations};
+use crate::{Capabilities, format, rotations};
 
 /// Reports secrets and alerts that wait after a restore, because the old cluster may still run.
 pub(super) fn about_old_cluster(view: &ClusterView, findings: &mut Findings) {
@@ -51,11 +51,11 @@ pub(super) fn about_paused(view: &ClusterView, findings: &mut Findings) {
         let count = rotations::count(rotation);
         let have = format::count(count.tasks, "task");
         let why = format!("{} of {have} have v{}", count.verified, rotation.to);
-        let is_paused = if keys::is_docker_swarm(view) {
+        let is_paused = if Capabilities::of(view).runs_rotations {
+            "is paused"
+        } else {
             // Docker does not show whether another program runs the rotation.
             "is unfinished, and this process is not running it"
-        } else {
-            "is paused"
         };
         let what = format!("the rotation of {} {is_paused}", rotation.secret_name);
         let command = format!("wardroom rotation resume {}", rotation.secret_name);

@@ -4,7 +4,7 @@ use wardroom_api::ClusterView;
 use wardroom_api::v1::Node;
 
 use super::{About, Check, Findings, Severity};
-use crate::keys;
+use crate::{Backend, Capabilities};
 
 /// The features that each format has added.
 const FEATURES: [(u32, &str); 5] = [
@@ -17,7 +17,7 @@ const FEATURES: [(u32, &str); 5] = [
 
 /// Adds one entry for all nodes.
 pub(super) fn add_findings(view: &ClusterView, findings: &mut Findings) {
-    if keys::is_docker_swarm(view) {
+    if Capabilities::of(view).backend == Backend::DockerSwarm {
         // The nodes of a Docker Swarm run Docker, not wardroom.
         return;
     }

@@ -20,7 +20,7 @@ pub use self::recorded::Leaked;
 pub use self::steps::{Goal, Step};
 use crate::access::history::{Reader, Span, gap, readers};
 use crate::backups::{self, Containing};
-use crate::{copies, credentials, format, history, keys, secrets, time};
+use crate::{Capabilities, copies, credentials, format, history, secrets, time};
 
 /// The objects that [`Leaked::find`] and [`Exposure::of`] need, besides the audit records.
 pub const KINDS: &[Kind] = &[
@@ -60,7 +60,7 @@ pub struct Exposure {
     pub steps: Vec<Step>,
     /// What wardroom cannot know or do, in sentences.
     pub limits: Vec<String>,
-    is_docker_swarm: bool,
+    capabilities: Capabilities,
 }
 
 impl Exposure {
@@ -79,12 +79,12 @@ impl Exposure {
             versions: same.iter().map(|version| version.number).collect(),
             created_at_ms: same.iter().map(|version| version.created_at_ms).min().unwrap_or(0),
             destroyed_at_ms: same.iter().map(|version| version.state_since_ms).max().filter(|_| is_destroyed),
-            is_docker_swarm: keys::is_docker_swarm(view),
+            capabilities: Capabilities::of(view),
             ..Self::default()
         };
         let own = own_records(leaked, exposure.created_at_ms, records);
         exposure.holders = holders::all(view, secret, &exposure.versions, own, records);
-        if !keys::is_docker_swarm(view) {
+        if Capabilities::of(view).keeps_access_history {
             // A file that is not erased yet can still be read through its service.
             let is_gone = same.iter().all(|version| version.state() == VersionState::Destroyed);
             let until_ms = exposure.destroyed_at_ms.filter(|at_ms| is_gone && *at_ms != 0).unwrap_or(i64::MAX);
@@ -111,10 +111,10 @@ impl Exposure {
 
     /// What is said in place of an empty list of holders.
     pub fn without_holders(&self) -> &'static str {
-        if self.is_docker_swarm {
-            "Unknown: Docker lists no task that currently has the value."
-        } else {
+        if self.capabilities.keeps_access_history {
             "No delivery was recorded."
+        } else {
+            "Unknown: Docker lists no task that currently has the value."
         }
     }
 
@@ -174,7 +174,7 @@ impl Exposure {
         // A Docker Swarm records no deliveries, but a rotation knows its services.
         let rotations = view.rotations.of(&secret.id).filter(|it| self.versions.contains(&it.from));
         let services: Vec<&str> = rotations.flat_map(|it| &it.services).map(|it| it.service_name.as_str()).collect();
-        if keys::is_docker_swarm(view) && !services.is_empty() {
+        if !Capabilities::of(view).keeps_access_history && !services.is_empty() {
             others.push(format!("These services had the value when it was rotated: {}.", services.join(", ")));
         }
         others.extend(self.machines.iter().map(|machine| format!("The value may still be in {}.", machine.place)));
@@ -189,7 +189,7 @@ impl Exposure {
              manager could also have copied it."
                 .to_owned(),
         ];
-        if keys::is_docker_swarm(view) {
+        if !Capabilities::of(view).keeps_access_history {
             limits.push(
                 "A Docker Swarm does not record deliveries or erasures, so only current tasks are listed.".to_owned(),
             );

@@ -9,7 +9,7 @@ use wardroom_api::v1::{CredentialUse, CredentialUseEnd, Secret, Task, TaskState}
 use super::remains::{named_or_counted, readers};
 use super::{Exposure, when};
 use crate::copies::{self, Copies};
-use crate::{credentials, format, history, keys, rotations, secrets};
+use crate::{Capabilities, credentials, format, history, rotations, secrets};
 
 /// What has to be true for a leak to be closed, in the order in which a revocation gets there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -105,7 +105,7 @@ impl Step {
 pub(super) fn all(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Vec<Step> {
     let mut steps = vec![replaced(view, secret, leak), delivered(view, secret, leak)];
     // A Docker Swarm does not know what programs read.
-    steps.extend((!keys::is_docker_swarm(view)).then(|| unused(view, secret, leak)));
+    steps.extend((Capabilities::of(view).tracks_reads).then(|| unused(view, secret, leak)));
     steps.extend([destroyed(view, secret, leak), erased(view, secret, leak)]);
     steps.extend(super::credential_steps::all(view, secret, &leak.credentials));
     steps
@@ -194,8 +194,8 @@ fn unused(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Step {
 }
 
 fn destroyed(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Step {
-    let is_swarm = keys::is_docker_swarm(view);
-    let goal = if is_swarm { Goal::RemovedFromDocker } else { Goal::Destroyed };
+    let destroys_values = Capabilities::of(view).destroys_revoked_values;
+    let goal = if destroys_values { Goal::Destroyed } else { Goal::RemovedFromDocker };
     if let Some(kept) = leak.credentials.iter().find(|credential| credential.value_kept) {
         return Step::open(goal, format!("v{} is kept until its retire hook has run", kept.version), String::new());
     }
@@ -215,14 +215,14 @@ fn destroyed(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Step {
     let is_revoked = secret.version(*stored).is_some_and(|version| !version.has_value());
     let command = match &secret.name {
         _ if *stored == secret.current => String::new(),
-        name if is_swarm && is_revoked => format!("wardroom secret prune --keep 0 {name}"),
+        name if is_revoked && !destroys_values => format!("wardroom secret prune --keep 0 {name}"),
         name => format!("wardroom secret revoke {name}@{stored}"),
     };
     Step::open(goal, format!("v{stored} is still stored"), command)
 }
 
 fn erased(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Step {
-    let goal = if keys::is_docker_swarm(view) { Goal::RemovedFromContainers } else { Goal::Erased };
+    let goal = if Capabilities::of(view).confirms_erasures { Goal::Erased } else { Goal::RemovedFromContainers };
     let mut pending = BTreeSet::new();
     let mut lost = BTreeSet::new();
     for number in &leak.versions {

@@ -106,11 +106,6 @@ pub fn of_manager<'a>(view: &'a ClusterView, node_id: &str) -> Option<ManagerKey
     of_managers(view).into_iter().find(|keys| keys.node.id == node_id)
 }
 
-/// Whether this is a Docker Swarm, which does not report the keys of its disks.
-pub fn is_docker_swarm(view: &ClusterView) -> bool {
-    view.cluster.as_ref().is_some_and(|cluster| cluster.keys.is_none())
-}
-
 pub fn of_cluster(view: &ClusterView) -> Option<&ClusterKeys> {
     view.cluster.as_ref()?.keys.as_ref()
 }

@@ -17,7 +17,7 @@ pub use self::grants::{GrantEdit, Route, RouteChange};
 pub use self::line::{PlanLine, Verb};
 pub use self::revocation::Revoked;
 use crate::copies::{self, swarm};
-use crate::{format, keys, old_values, secrets, service_status, time};
+use crate::{Capabilities, format, old_values, secrets, service_status, time};
 
 /// The most lines of one kind before equal ones are joined.
 const LINES: usize = 8;
@@ -45,7 +45,7 @@ impl PlanText {
     /// The text of a plan that the leader or the console has made.
     pub fn new(plan: &Plan, rotated: Option<&Rotated>, view: &ClusterView, now_ms: i64) -> Self {
         // A Docker Swarm replaces all tasks, which its own plan describes.
-        let rotated = rotated.filter(|_| !keys::is_docker_swarm(view));
+        let rotated = rotated.filter(|_| Capabilities::of(view).changes_files_in_place);
         let (stays, mut lines) = match rotated {
             Some(rotated) => rotation(plan, rotated, view, now_ms),
             None => (None, joined(steps(plan, view))),

@@ -7,7 +7,7 @@ use wardroom_api::v1::{Plan, PlanAction, Role, Secret};
 
 use super::{PlanLine, Verb};
 use crate::copies::swarm;
-use crate::{format, keys, secrets, sources};
+use crate::{Capabilities, format, secrets, sources};
 
 /// The most workers or secrets that a line names.
 const NAMED: usize = 3;
@@ -36,7 +36,7 @@ pub fn condense(plan: &mut Plan, revoked: &[Revoked], view: &ClusterView) -> Vec
     }
     let mut lines = Vec::new();
     // Docker destroys nothing and replaces whole tasks, which its own steps describe.
-    if !keys::is_docker_swarm(view) {
+    if Capabilities::of(view).destroys_revoked_values {
         lines.extend(destroys(plan, &found, view));
         lines.extend(erases(plan, &found, view));
         lines.extend(takes_from(plan, &found, view));

@@ -11,7 +11,7 @@ use wardroom_api::ClusterView;
 use wardroom_api::v1::{Service, ServiceSpec, Task, TaskState, UpdateState, UpdateStatus};
 
 use self::slot::{Fix, PLACING_MS, STEP_MS, ServiceContext, SlotState, has_failed, later};
-use crate::{format, keys, members, secrets};
+use crate::{Backend, Capabilities, format, members, secrets};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ServiceStatus {
@@ -134,7 +134,7 @@ pub fn verdict(
 /// of its secrets changes the service again. Docker never drops a previous spec.
 fn is_after_failed_update(view: &ClusterView, service: &Service, status: &UpdateStatus) -> bool {
     let is_last_change = service.updated_at_ms <= status.completed_at_ms;
-    service.previous_spec.is_none() && (is_last_change || keys::is_docker_swarm(view))
+    service.previous_spec.is_none() && (is_last_change || Capabilities::of(view).backend == Backend::DockerSwarm)
 }
 
 /// A service with this many failures within this time is reported, even if it runs at the moment.

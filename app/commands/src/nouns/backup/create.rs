@@ -33,7 +33,7 @@ pub struct BackupCreate {
 }
 
 pub async fn run(create: &BackupCreate, session: &mut Session) -> Result<(), Report> {
-    if session.target.is_swarm() {
+    if !session.target.capabilities().has_backups {
         return Err(Session::not_on_docker_swarm("backup"));
     }
     let path = create.file.as_path();

@@ -11,6 +11,7 @@ use wardroom_api::v1;
 use wardroom_api::v1::PlanAction;
 use wardroom_report::Report;
 use wardroom_spec::config_name::CONFIG;
+use wardroom_view::Backend;
 use wardroom_view::format::count;
 
 use crate::connection::endpoint::{self, ClusterEndpoint};
@@ -74,7 +75,9 @@ struct SwarmSecret {
 
 pub async fn run(import: &ContextImport, session: &mut Session) -> Result<(), Report> {
     let theirs = ClusterEndpoint::of_name(&import.name, &endpoint::environment)?;
-    if !theirs.is_swarm() || session.target.is_swarm() {
+    if theirs.capabilities().backend == Backend::Wardroom
+        || session.target.capabilities().backend == Backend::DockerSwarm
+    {
         return Err(Report::usage("secrets can only be imported from a Docker Swarm into a wardroom cluster")
             .hint("specify the Swarm's context, and select the destination cluster with --context or --host"));
     }

@@ -14,7 +14,7 @@ use crate::{object, time};
 
 pub async fn list(list: &List, session: &mut Session) -> Result<(), Report> {
     let filters = Filters::parse(&list.filters, &["id", "name"])?;
-    if session.target.is_swarm() {
+    if !session.target.capabilities().has_operators {
         session.output.note(&wardroom_api::not_on_docker_swarm("operators"));
         session.output.note("anyone who can access the Docker Engine of a Swarm manager is an admin");
     }

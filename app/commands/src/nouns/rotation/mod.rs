@@ -7,6 +7,7 @@ use wardroom_api::Word;
 use wardroom_api::v1::PlanAction;
 use wardroom_api::v1::{self, Kind, RotationAction};
 use wardroom_report::{Exit, Report};
+use wardroom_view::Capabilities;
 use wardroom_view::format::count;
 use wardroom_view::rotations::{self, Count};
 
@@ -111,14 +112,14 @@ async fn one(reference: &str, session: &Session) -> Result<v1::Rotation, Report>
 pub async fn list(list: &RotationLs, session: &mut Session) -> Result<(), Report> {
     let mut rotations = rotations(list.secret.as_deref(), session).await?;
     rotations.retain(|rotation| !list.running || !inspect::rotation::is_over(rotation));
-    let is_swarm = session.target.is_swarm();
-    let table = || table(&rotations, time::now_ms(), is_swarm);
+    let capabilities = session.target.capabilities();
+    let table = || table(&rotations, time::now_ms(), capabilities);
     session.output.list(&rotations, list.quiet, |rotation| &rotation.id, inspect::rotation::document, table)
 }
 
 /// A Docker Swarm proves no versions. It lists the tasks that run with them.
-fn table(rotations: &[v1::Rotation], now_ms: i64, is_swarm: bool) -> Table {
-    let tasks = if is_swarm { "RUNNING" } else { "VERIFIED" };
+fn table(rotations: &[v1::Rotation], now_ms: i64, capabilities: Capabilities) -> Table {
+    let tasks = if capabilities.verifies_deliveries { "VERIFIED" } else { "RUNNING" };
     let mut table = Table::new(&["ID", "SECRET", "VERSIONS", "PHASE", tasks, "STARTED", "CAUSE", "BY", "MESSAGE"]);
     for rotation in rotations {
         let from = match rotation.from {
@@ -236,7 +237,7 @@ mod tests {
             ..v1::Rotation::default()
         };
         assert_eq!(
-            table(&[rotation], 361_000, false).render(),
+            table(&[rotation], 361_000, Capabilities::WARDROOM).render(),
             "ID             SECRET   VERSIONS   PHASE             VERIFIED   STARTED         CAUSE   BY       MESSAGE\n\
              n8kdc5qz2w0x   db       - -> v3    rolling, paused   1/4        6 minutes ago   age     leader\n"
         );

@@ -72,7 +72,7 @@ pub async fn create(create: &SecretCreate, session: &mut Session) -> Result<(), 
     check_can_expire(create.expires, session).await?;
     check_can_retire(create.retire_hook.is_some(), session).await?;
     super::check_has_hours(create.next.rotate_hours.as_deref(), session).await?;
-    if create.next.from.is_some() && session.target.is_swarm() {
+    if create.next.from.is_some() && !session.target.capabilities().has_sources {
         return Err(Session::not_on_docker_swarm("sources"));
     }
     let from = source_path(create);
@@ -85,7 +85,7 @@ pub async fn create(create: &SecretCreate, session: &mut Session) -> Result<(), 
         None => Some(secret_value::read(&create.source, &session.input, &session.output)?),
     };
     if let Some(value) = &value {
-        secret_value::note_certificate(value, session.target.is_swarm(), &session.output);
+        secret_value::note_certificate(value, session.target.capabilities(), &session.output);
     }
     note_past(create.expires, &session.output);
     if let Some(text) = super::name_warning(&create.name) {
@@ -121,7 +121,7 @@ async fn creation_plan(
     };
     let detail = format!("{value}, encrypted on every manager's disk; no service can read it without a grant");
     plan.step(PlanAction::Create, name, detail);
-    if session.target.is_swarm() && (request.schedule.is_some() || request.max_age_ms > 0) {
+    if !session.target.capabilities().has_rotation_policies && (request.schedule.is_some() || request.max_age_ms > 0) {
         plan.refuse(wardroom_api::not_on_docker_swarm("schedules"));
     }
     check_new_name(name, &mut plan, session).await?;

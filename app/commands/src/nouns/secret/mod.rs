@@ -22,6 +22,7 @@ use wardroom_spec::duration;
 use wardroom_view::copies::Copies;
 use wardroom_view::secrets::ends_at_ms;
 use wardroom_view::states::States;
+use wardroom_view::{Backend, Capabilities};
 
 use crate::arguments::References;
 use crate::arguments::{Inspect, List};
@@ -121,7 +122,7 @@ async fn check_can_expire(end: Option<time::End>, session: &Session) -> Result<(
 /// A Docker Swarm has no hooks, and a manager of an earlier release would ignore this one.
 /// Older managers would ignore the option.
 async fn check_has_hours(hours: Option<&str>, session: &Session) -> Result<(), Report> {
-    if hours.is_some() && session.target.is_swarm() {
+    if hours.is_some() && !session.target.capabilities().has_rotation_policies {
         return Err(Session::not_on_docker_swarm("schedules"));
     }
     if hours.is_some() && session.cluster().await?.format < wardroom_api::CREDENTIALS_FORMAT {
@@ -146,7 +147,7 @@ fn name_warning(name: &str) -> Option<String> {
 }
 
 async fn check_can_retire(has_hook: bool, session: &Session) -> Result<(), Report> {
-    if has_hook && session.target.is_swarm() {
+    if has_hook && !session.target.capabilities().has_rotation_policies {
         return Err(Session::not_on_docker_swarm("hooks"));
     }
     if has_hook && session.cluster().await?.format < 7 {
@@ -185,7 +186,7 @@ pub async fn list(list: &List, session: &mut Session) -> Result<(), Report> {
     let name_parts = filters.values("name").map(str::to_owned).collect();
     let mut pages = Pages::new(v1::ListRequest { kind: Kind::Secret.into(), name_parts, ..Default::default() });
     let mut printed = PrintedPages::default();
-    let is_swarm = session.target.is_swarm();
+    let capabilities = session.target.capabilities();
     while let Some(page) = pages.next(session).await? {
         let mut secrets: Vec<v1::Secret> = page.objects.into_iter().filter_map(v1::Secret::of).collect();
         secrets.retain(is_selected);
@@ -194,7 +195,7 @@ pub async fn list(list: &List, session: &mut Session) -> Result<(), Report> {
         if printed.is_whole() {
             secrets.sort_by(|a, b| natural_order(&a.name, &b.name));
         }
-        let table = || list_table(&secrets, is_swarm, time::now_ms());
+        let table = || list_table(&secrets, capabilities, time::now_ms());
         session.output.page(&mut printed, &secrets, list.quiet, |secret| &secret.id, list_json, table)?;
     }
     Ok(())
@@ -216,8 +217,8 @@ fn list_json(secret: &v1::Secret) -> Value {
     )
 }
 
-fn list_table(secrets: &[v1::Secret], is_swarm: bool, now_ms: i64) -> Table {
-    let no_end = if is_swarm { "unknown" } else { "" };
+fn list_table(secrets: &[v1::Secret], capabilities: Capabilities, now_ms: i64) -> Table {
+    let no_end = if capabilities.has_expiry_dates { "" } else { "unknown" };
     let mut table =
         Table::new(&["ID", "NAME", "VERSION", "STATE", "DRIVER", "CREATED", "UPDATED", "ROTATES", "EXPIRES"]);
     for secret in secrets {
@@ -348,7 +349,7 @@ pub async fn holders(reference: &str, session: &mut Session) -> Result<(), Repor
     let stored: Vec<String> = stored.map(|version| format!("v{}", version.number)).collect();
     if !secret.driver.is_empty() {
         session.output.note(&format!("the driver {} provides the value to each task", sanitize(&secret.driver)));
-    } else if session.target.is_swarm() && !stored.is_empty() {
+    } else if session.target.capabilities().backend == Backend::DockerSwarm && !stored.is_empty() {
         session.output.note(&format!("Docker stores {} on every manager", stored.join(", ")));
     }
     if session.output.is_json() {

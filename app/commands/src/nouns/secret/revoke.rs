@@ -44,14 +44,14 @@ pub async fn run(arguments: &SecretRevoke, session: &mut Session) -> Result<(), 
     request.follows_credentials = !arguments.detach;
     let verb = if arguments.shred { "revoke and shred it" } else { "revoke it" };
     let what = if version == 0 { secret.name.clone() } else { format!("{} v{version}", secret.name) };
-    let caution = if session.target.is_swarm() {
-        "services lose access to the secret; Docker stores the value until the secret is removed"
-    } else {
+    let caution = if session.target.capabilities().destroys_revoked_values {
         "this cannot be undone: the encrypted value is destroyed immediately"
+    } else {
+        "services lose access to the secret; Docker stores the value until the secret is removed"
     };
     let mut plan = Plan::new(format!("Revoke {what}"), verb, &shown).about(Kind::Secret).caution(caution);
     plan.revoked.push(Revoked { secret_id: secret.id.clone(), version });
-    if session.shows_plan(Ask::Always)? && !session.target.is_swarm() {
+    if session.shows_plan(Ask::Always)? && session.target.capabilities().confirms_erasures {
         let failure = foresee(&mut plan, &secret, version, session).await?;
         if session.only_plans() && session.waits(arguments.detach) {
             plan.failure = failure;

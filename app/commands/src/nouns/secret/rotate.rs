@@ -82,8 +82,11 @@ pub async fn run(arguments: &SecretRotate, session: &mut Session) -> Result<(), 
         Some(file) if is_config => Some(config_data::read(file, &session.input, &session.output)?),
         _ => Some(secret_value::read(source, &session.input, &session.output)?),
     };
-    if let Some(value) = request.value.as_ref().filter(|_| session.target.is_swarm()) {
-        secret_value::note_certificate(value, true, &session.output);
+    let capabilities = session.target.capabilities();
+    if let Some(value) = &request.value
+        && !capabilities.has_expiry_dates
+    {
+        secret_value::note_certificate(value, capabilities, &session.output);
     }
     note_past(arguments.expires, &session.output);
     let rotated = Rotated { secrets: vec![secret.id.clone()], erases_old: arguments.erase_old, value_of: None };
@@ -167,7 +170,7 @@ async fn report(
     let mut document = document(answer, rotation, &Proof::of_version(&ending.view, &secret.id, rotation.to));
     if rotation.erases_old && rotation.from > 0 && rotation.phase() == v1::RotationPhase::Done {
         document["never_confirmed"] = json!(Erasure::after_rotation(&ending.view, rotation).lost);
-        if !session.target.is_swarm() {
+        if session.target.capabilities().confirms_erasures {
             document["old_erased"] = is_done.into();
             ending.with_facts(|facts| report_erased(facts, secret, rotation.from, &mut document, output))?;
         }

@@ -35,7 +35,7 @@ fn the_list_shows_the_current_version_and_its_state() {
         ..v1::Secret::default()
     };
     assert_eq!(
-        list_table(std::slice::from_ref(&secret), false, 361_000).render(),
+        list_table(std::slice::from_ref(&secret), Capabilities::WARDROOM, 361_000).render(),
         "ID                          NAME          VERSION   STATE     DRIVER   CREATED         UPDATED              \
          ROTATES       EXPIRES\n\
          n8kdc5qz2w0x4v6b7m1l3j9fp   db_password   v2        current   golang   6 minutes ago   About a minute ago   \
@@ -49,5 +49,5 @@ fn without_a_current_version_the_list_shows_the_state_of_the_newest() {
     let version = v1::Version { number: 1, state: v1::VersionState::Revoked as i32, ..v1::Version::default() };
     let secret = v1::Secret { versions: vec![version], ..v1::Secret::default() };
     assert_eq!(state(&secret), "revoked");
-    assert!(list_table(&[secret], false, 0).render().contains('-'));
+    assert!(list_table(&[secret], Capabilities::WARDROOM, 0).render().contains('-'));
 }

@@ -112,7 +112,7 @@ pub async fn check_removed(mut removed: Vec<RemovedSecret>, session: &mut Sessio
 }
 
 async fn warn_of_copies(mut removed: Vec<RemovedSecret>, session: &mut Session) {
-    removed.retain(|it| !it.secret.name.starts_with(CONFIG) && !session.target.is_swarm());
+    removed.retain(|it| !it.secret.name.starts_with(CONFIG) && session.target.capabilities().confirms_erasures);
     let Some(index) = removed.iter().map(|it| it.index).max().filter(|_| session.waits(false)) else { return };
     let observe =
         |view: &ClusterView| match removed.iter().map(|it| Copies::of(view, &it.secret.id, 0).awaited.len()).sum() {

@@ -6,6 +6,7 @@ use clap::Args;
 use serde_json::{Value, json};
 use wardroom_api::v1::{self, Kind};
 use wardroom_report::Report;
+use wardroom_view::Backend;
 use wardroom_view::format::count;
 use wardroom_view::format::service_name;
 use wardroom_view::plan_text::GrantEdit;
@@ -151,7 +152,11 @@ pub async fn roll_back(rollback: &ServiceRollback, session: &mut Session) -> Res
     }
     let answer = session.call_about(message, Kind::Service, &rollback.reference).await?;
     // On a Docker Swarm, old versions of secrets come back with the previous spec.
-    let warnings = answer.plan.iter().flat_map(|plan| &plan.checks).filter(|_| session.target.is_swarm());
+    let warnings = answer
+        .plan
+        .iter()
+        .flat_map(|plan| &plan.checks)
+        .filter(|_| session.target.capabilities().backend == Backend::DockerSwarm);
     for warning in warnings {
         session.output.note(&warning.text);
     }

@@ -61,7 +61,7 @@ pub const COMMANDS: &[Command] = &[
 pub async fn dispatch(command: &Sources, session: &mut Session) -> Result<(), Report> {
     match command {
         Sources::Ls(it) => list(it, session).await,
-        _ if session.target.is_swarm() => Err(Session::not_on_docker_swarm("sources")),
+        _ if !session.target.capabilities().has_sources => Err(Session::not_on_docker_swarm("sources")),
         Sources::Add(it) => add(it, session).await,
         Sources::Test(it) => test(&it.references, session).await,
         Sources::Import(it) => import::run(it, session).await,
@@ -335,7 +335,7 @@ async fn one(name: &str, session: &Session) -> Result<v1::Secret, Report> {
 
 pub async fn list(list: &List, session: &mut Session) -> Result<(), Report> {
     let filters = Filters::parse(&list.filters, NAMED)?;
-    if session.target.is_swarm() {
+    if !session.target.capabilities().has_sources {
         session.output.note(&wardroom_api::not_on_docker_swarm("sources"));
     }
     let mut followers: BTreeMap<String, Vec<String>> = BTreeMap::new();

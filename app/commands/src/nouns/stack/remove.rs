@@ -6,6 +6,7 @@ use wardroom_api::v1;
 use wardroom_api::v1::PlanAction;
 use wardroom_report::{Exit, Report};
 use wardroom_spec::config_name::{CONFIG, shown};
+use wardroom_view::Backend;
 use wardroom_view::format::{count, service_name};
 
 use super::{check_name, is_of, members};
@@ -140,7 +141,7 @@ fn network_names(cluster: &v1::Cluster, stack: &str) -> Vec<String> {
 /// Removes the networks that `docker stack deploy` has created for a stack. Those of `wardroom stack deploy` belong to
 /// its services, and the workers remove them.
 async fn networks(stack: &str, session: &mut Session) -> Result<Vec<Value>, Report> {
-    let networks = if session.target.is_swarm() {
+    let networks = if session.target.capabilities().backend == Backend::DockerSwarm {
         let engine = session.target.engine()?;
         wardroom_docker::remove_stack_networks(&engine, stack)
             .await

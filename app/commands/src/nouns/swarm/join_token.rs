@@ -62,7 +62,7 @@ pub async fn run(arguments: &SwarmJoinToken, session: &mut Session) -> Result<()
             let rotated = format!("Successfully rotated {word} join token.\n\n");
             session.output.text(&rotated)?;
         }
-        let program = if session.target.is_swarm() { "docker" } else { "wardroom" };
+        let program = session.target.capabilities().cli_name;
         session.output.text(&instruction(program, word, token, &answer.address))?;
     }
     match limits(&facts, time::now_ms()) {

@@ -62,7 +62,7 @@ pub async fn join_token(request: &v1::RotateJoinTokenRequest, session: &Session)
     plan.step(PlanAction::Cut, "old token", format!("used {}; becomes invalid immediately", count(uses, "time")));
     plan.step(PlanAction::Create, format!("new {word} token"), "lets machines join from now on");
     // Docker's tokens cannot expire.
-    if role == Role::Manager && request.ttl_ms == 0 && !session.target.is_swarm() {
+    if role == Role::Manager && request.ttl_ms == 0 && session.target.capabilities().tracks_join_tokens {
         plan.warn("a manager receives every key, so set an expiry time for this token");
     }
     Ok(plan)

@@ -140,7 +140,7 @@ fn print(
 
 /// The program that unlocks the target's managers. Those of a Docker Swarm are unlocked with Docker's client.
 fn unlock_program(target: &ClusterEndpoint) -> &'static str {
-    if target.is_swarm() { "docker" } else { "wardroom" }
+    target.capabilities().cli_name
 }
 
 /// Prints the unlock key after autolock was turned on, and activates it.

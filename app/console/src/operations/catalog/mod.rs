@@ -6,7 +6,7 @@
 use wardroom_api::ClusterView;
 use wardroom_api::v1::Node;
 use wardroom_view::format::service_name;
-use wardroom_view::{keys, rotations};
+use wardroom_view::{Backend, Capabilities, keys, rotations};
 
 use self::monitoring::{alerts, backups};
 use super::lookup::{self, node_reference};
@@ -104,13 +104,12 @@ pub enum OperationId {
 impl OperationId {
     /// Refuses an operation that this kind of cluster does not have.
     pub fn check_supported(self, view: &ClusterView, is_demo: bool) -> Result<(), PageError> {
-        match self {
-            Self::CauseFault => is_demo.then_some(()).ok_or(PageError::NotADemo),
-            Self::CreateService
-            | Self::StepDown
-            | Self::RotateDiskKeys
-            | Self::Lock
-            | Self::RemoveOperator
+        let capabilities = Capabilities::of(view);
+        let is_supported = match self {
+            Self::CauseFault => return if is_demo { Ok(()) } else { Err(PageError::NotADemo) },
+            Self::CreateService | Self::StepDown | Self::Lock => capabilities.backend == Backend::Wardroom,
+            Self::RotateDiskKeys => capabilities.reports_disk_keys,
+            Self::RemoveOperator
             | Self::AddOperator
             | Self::EditOperator
             | Self::RenewOperator
@@ -118,22 +117,21 @@ impl OperationId {
             | Self::CreateTeam
             | Self::EditTeam
             | Self::AddMember
-            | Self::RemoveTeam
+            | Self::RemoveTeam => capabilities.has_operators,
+            Self::BackUp
             | Self::VerifyBackup
             | Self::ExportBackup
             | Self::ScheduleBackups
-            | Self::EndBackupSchedule
-            | Self::AddReceiver
+            | Self::EndBackupSchedule => capabilities.has_backups,
+            Self::AddReceiver
             | Self::ReplaceReceiver
             | Self::RemoveReceiver
             | Self::EditAlertSettings
-            | Self::MuteOrUnmute
-            | Self::FindLeak
-            | Self::AddSource
-            | Self::ReplaceLogin
-            | Self::ImportFromSource
-            | Self::RemoveSource
-            | Self::BackUp => (!keys::is_docker_swarm(view)).then_some(()).ok_or(PageError::NotOnDockerSwarm),
+            | Self::MuteOrUnmute => capabilities.has_monitoring,
+            Self::FindLeak => capabilities.reads_stored_values,
+            Self::AddSource | Self::ReplaceLogin | Self::ImportFromSource | Self::RemoveSource => {
+                capabilities.has_sources
+            }
             Self::CreateSecret
             | Self::RotateSecret
             | Self::RevokeSecret
@@ -163,8 +161,9 @@ impl OperationId {
             | Self::DeployStack
             | Self::UpdateStack
             | Self::RemoveStack
-            | Self::RotateJoinToken => Ok(()),
-        }
+            | Self::RotateJoinToken => true,
+        };
+        if is_supported { Ok(()) } else { Err(PageError::NotOnDockerSwarm) }
     }
 
     /// Whether the operation is possible in an empty list.

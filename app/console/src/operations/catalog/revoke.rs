@@ -3,7 +3,7 @@
 use wardroom_api::ClusterView;
 use wardroom_api::v1::Secret;
 use wardroom_view::format::count;
-use wardroom_view::{keys, secrets};
+use wardroom_view::{Capabilities, secrets};
 
 use crate::operations::Page;
 use crate::operations::form::{FieldRef, Form, NewField, Switch, choice, number, switch};
@@ -22,7 +22,7 @@ enum Scope {
 /// The option to destroy old copies. A Docker Swarm has no keys that could be destroyed.
 fn shred_field(view: &ClusterView) -> Option<NewField<Switch>> {
     let shred = switch("Disks", false, "also make old logs and snapshots unreadable");
-    if keys::is_docker_swarm(view) { None } else { Some(shred) }
+    if Capabilities::of(view).has_master_key { Some(shred) } else { None }
 }
 
 fn revoke_line(form: &Form, shred: Option<FieldRef<Switch>>, reference: &str) -> Vec<String> {

@@ -3,7 +3,7 @@
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{Secret, Version};
 use wardroom_spec::config_name::shown;
-use wardroom_view::{keys, secrets, time};
+use wardroom_view::{Capabilities, secrets, time};
 
 use super::edit_config::is_config;
 use crate::operations::form::{Form, choice};
@@ -12,7 +12,7 @@ use crate::operations::{Page, PageError};
 
 /// The versions that may become current again, newest first.
 pub fn candidates<'a>(view: &ClusterView, secret: &'a Secret) -> Result<Vec<&'a Version>, PageError> {
-    if keys::is_docker_swarm(view) && !is_config(secret) {
+    if !Capabilities::of(view).reads_stored_values && !is_config(secret) {
         return Err(PageError::ValueNotReadable);
     }
     let current = secret.current_version().map(Version::first_with_value);

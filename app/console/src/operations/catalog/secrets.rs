@@ -4,10 +4,9 @@ use wardroom_api::ClusterView;
 use wardroom_api::v1::Secret;
 use wardroom_api::v1::schedule::Source;
 use wardroom_commands::nouns::secret::requests::followed;
-use wardroom_view::environments;
-use wardroom_view::keys;
 use wardroom_view::secrets::next_version;
 use wardroom_view::sources;
+use wardroom_view::{Capabilities, environments};
 
 use crate::operations::Page;
 use crate::operations::form::path;
@@ -143,7 +142,7 @@ pub fn create_page(view: &ClusterView, name: &str) -> Page {
         form.focus = 2;
     }
     let labels = form.add(word_list("Labels", &labels).hint("such as tier=1 app=shop"));
-    let age = (!keys::is_docker_swarm(view)).then(|| AgeFields::add(&mut form, &value, view));
+    let age = (Capabilities::of(view).has_rotation_policies).then(|| AgeFields::add(&mut form, &value, view));
     let typed = value.typed;
     let page = Page::new(form, move |form| {
         let mut line = words(["secret", "create"]);

@@ -8,7 +8,7 @@ use wardroom_spec::config_name::shown;
 use wardroom_view::history::index;
 use wardroom_view::managers::{Quorum, learns};
 use wardroom_view::order::Natural;
-use wardroom_view::{format, keys, members, secrets};
+use wardroom_view::{Capabilities, format, members, secrets};
 
 use super::axis;
 use crate::model::{ListId, Model};
@@ -71,7 +71,7 @@ fn draw_box(canvas: &mut Canvas<'_>, area: Rect, model: &Model, node: &Node) -> 
     if !node.runs_tasks {
         return inner;
     }
-    let program = if keys::is_docker_swarm(&model.cluster) { "Docker" } else { "wardroom" };
+    let program = Capabilities::of(&model.cluster).server_name;
     let mut facts = vec![node.address.clone(), format!("{program} {}", node.version)];
     if !node.labels.is_empty() {
         facts.push(format::labels(&node.labels));

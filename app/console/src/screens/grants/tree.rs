@@ -124,7 +124,7 @@ fn task_columns(trunk: &str, widths: Widths, file_heading: &str) -> Vec<Column> 
         Column::new(format!("{trunk}{:<service$}{file_heading:<file$}TASK", "SERVICE")),
         Column::new("WORKER").optional(2),
         Column::new("HAS"),
-        Column::new("READ").optional(1).unknown_to_docker(),
+        Column::new("READ").optional(1).requires(|cluster| cluster.tracks_reads),
     ]
 }
 
@@ -134,7 +134,7 @@ fn short_columns(trunk: &str) -> Vec<Column> {
         Column::new("TASKS"),
         Column::new("HAS"),
         Column::new("WORKERS").optional(2),
-        Column::new("LAST READ").optional(1).unknown_to_docker(),
+        Column::new("LAST READ").optional(1).requires(|cluster| cluster.tracks_reads),
     ]
 }
 

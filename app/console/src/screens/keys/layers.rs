@@ -4,7 +4,7 @@
 use ratatui::layout::{Margin, Position, Rect};
 use wardroom_api::v1::Secret;
 use wardroom_spec::config_name::shown;
-use wardroom_view::{format, keys};
+use wardroom_view::{Capabilities, format, keys};
 
 use super::gap_below_title;
 use crate::model::geometry::NO_ROW;
@@ -169,7 +169,7 @@ impl<'a> Picture<'a> {
         // The value gets the first two lines of air, then each box from the inside out one above, then one below.
         let rank = 2 + to_u16(inner_boxes);
         inner = below(inner, u16::from(spacing.air >= rank));
-        if inner_boxes == 1 && !keys::is_docker_swarm(&self.model.cluster) {
+        if inner_boxes == 1 && Capabilities::of(&self.model.cluster).has_master_key {
             let is_open = self.theft.is_some_and(|theft| theft.opens == Opens::Everything && layer.is_opened_by(theft));
             let versions = values::chosen(self.model).map(|secret| other_versions(secret, is_open, inner.width));
             inner = last_line(canvas, inner, versions.unwrap_or_default());

@@ -2,7 +2,7 @@
 //! decades can both be told apart.
 
 use ratatui::layout::Rect;
-use wardroom_view::{keys, time};
+use wardroom_view::{Capabilities, time};
 
 use crate::model::geometry::NO_ROW;
 use crate::model::key_cache::CertificateKind;
@@ -94,7 +94,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     } else if row_count(model) > usize::from(body.height) {
         title = title + dim(format!("  {} total", row_count(model)));
     }
-    let note = if keys::is_docker_swarm(&model.cluster) {
+    let note = if !Capabilities::of(&model.cluster).reports_certificate_expiry {
         dim("Docker reports no expiry dates")
     } else if has_own_axis {
         dim("time until each expires")
@@ -115,7 +115,7 @@ fn name_width(area: Rect) -> u16 {
 fn scale(area: Rect, model: &Model) -> Option<Scale> {
     let before = 1 + name_width(area) + REMARK_WIDTH + 1;
     let width = area.width.saturating_sub(before + TIME_WIDTH + 1);
-    if width < SCALE_MIN || keys::is_docker_swarm(&model.cluster) {
+    if width < SCALE_MIN || !Capabilities::of(&model.cluster).reports_certificate_expiry {
         return None;
     }
     Some(Scale { x: area.x + before, width })
@@ -190,7 +190,7 @@ fn draw_branch(canvas: &mut Canvas<'_>, row: Rect, model: &Model, branch: Branch
     let x = row.x + 1 + name_width;
     let room = row.right().saturating_sub(x + 1);
     canvas.text((row.x + 1, row.y), name_width - 1, branch.name);
-    if keys::is_docker_swarm(&model.cluster) {
+    if !Capabilities::of(&model.cluster).reports_certificate_expiry {
         canvas.text((x, row.y), room, branch.remark);
         return;
     }

@@ -3,7 +3,7 @@
 use ratatui::layout::Rect;
 use wardroom_view::attention::{Attention, Check, Severity};
 use wardroom_view::copies::swarm;
-use wardroom_view::{format, keys, secrets, time};
+use wardroom_view::{Capabilities, format, keys, secrets, time};
 
 use crate::model::records::OlderRecords;
 use crate::model::size::WIDE;
@@ -159,7 +159,7 @@ fn checked(model: &Model) -> Vec<(Text, String)> {
 /// The length of the chain that the cluster keeps, once the console has checked all of it.
 fn checked_records(model: &Model) -> Option<u64> {
     // Changes by Docker's own client are in no chain.
-    if keys::is_docker_swarm(&model.cluster) || !model.has_all_records() {
+    if !Capabilities::of(&model.cluster).chains_audit_records || !model.has_all_records() {
         return None;
     }
     let newest = *model.cluster.audit.keys().next_back()?;

@@ -7,7 +7,7 @@ use wardroom_api::v1::{Secret, Version, VersionState};
 use wardroom_spec::config_name::shown;
 use wardroom_view::copies::{Erasure, swarm};
 use wardroom_view::due::{self, Renewal};
-use wardroom_view::{format, keys, rotations, secrets, sources, time};
+use wardroom_view::{Capabilities, format, rotations, secrets, sources, time};
 
 use super::DrawContext;
 use crate::model::{ListId, Model};
@@ -143,7 +143,7 @@ fn version_line(model: &Model, distribution: &Distribution<'_>, version: &Versio
 
 fn legend(model: &Model) -> [Text; LEGEND_HEIGHT as usize] {
     // Docker sends no receipts.
-    let done = if keys::is_docker_swarm(&model.cluster) { "reported by Docker" } else { "verified" };
+    let done = if Capabilities::of(&model.cluster).verifies_deliveries { "verified" } else { "reported by Docker" };
     [
         (FileState::Verified, done),
         (FileState::Arriving, "under way"),

@@ -7,7 +7,7 @@ mod leaders;
 mod log;
 
 use ratatui::layout::Rect;
-use wardroom_view::keys;
+use wardroom_view::Capabilities;
 
 use super::Canvas;
 use super::parts::layout::{Height, stack};
@@ -82,10 +82,10 @@ fn draw_without_logs(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let [managers, log, changes] =
         stack(area, [Height::new(3, wanted), Height::new(2, 2), Height::new(0, area.height)]);
     list::draw(canvas, managers, model, ListId::Managers, "Managers", fault_tolerance(&model.cluster));
-    let reason = if keys::is_docker_swarm(&model.cluster) {
-        "Docker does not report its log or its elections"
-    } else {
+    let reason = if Capabilities::of(&model.cluster).reports_raft_log {
         "no manager has reported its log yet"
+    } else {
+        "Docker does not report its log or its elections"
     };
     let inner = canvas.section(log, "Replicated log", Text::default(), false);
     canvas.lines(inner, [dim(reason)]);

@@ -3,7 +3,7 @@
 use wardroom_api::v1::Confidential;
 use wardroom_commands::output::{Change, Note, NoteLevel, Outcome, Transcript};
 use wardroom_report::Exit;
-use wardroom_view::keys;
+use wardroom_view::Capabilities;
 
 use super::{focus, known_values, plan, refuse};
 use crate::effect::RequestId;
@@ -182,10 +182,10 @@ fn follow(model: &mut Model, changes: Vec<Outcome>, notes: &[Note]) {
 
 fn offer_unlock_key(model: &mut Model) {
     let mut shown = Reveal::new(RevealKind::UnlockKey);
-    shown.hide(if keys::is_docker_swarm(&model.cluster) {
-        "the new key is active, and managers now require it: press y to show it"
-    } else {
+    shown.hide(if Capabilities::of(&model.cluster).confirms_unlock_key {
         "the new key takes effect only after you confirm it: press y to show it"
+    } else {
+        "the new key is active, and managers now require it: press y to show it"
     });
     model.overlay = Some(Overlay::Shown(shown));
 }

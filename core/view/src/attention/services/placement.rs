@@ -6,7 +6,7 @@ use wardroom_api::ClusterView;
 use wardroom_api::v1::{Availability, Node, NodeState, Service, ServiceSpec, TaskState};
 
 use crate::attention::{About, Check, Findings, Severity};
-use crate::{format, keys, members};
+use crate::{Backend, Capabilities, format, members};
 
 /// A service, and the nodes of its running tasks.
 struct Placed<'a> {
@@ -50,7 +50,7 @@ fn takes_tasks(node: &Node) -> bool {
 
 pub(in crate::attention) fn add_findings(view: &ClusterView, findings: &mut Findings) {
     let machines: BTreeSet<&str> = view.nodes.values().filter(|node| takes_tasks(node)).map(machine).collect();
-    if machines.len() < 2 || keys::is_docker_swarm(view) {
+    if machines.len() < 2 || Capabilities::of(view).backend == Backend::DockerSwarm {
         return;
     }
     let mut reported = BTreeSet::new();

@@ -19,7 +19,7 @@ pub struct Progress(watch::Sender<u64>);
 impl Progress {
     pub fn start(session: &Session, name: String, sequence: u64) -> Self {
         let (sender, sent) = watch::channel(sequence);
-        if !session.read_only && !session.target.is_swarm() {
+        if !session.read_only && session.target.capabilities().has_monitoring {
             tokio::spawn(report(session.client.clone(), name, sent));
         }
         Self(sender)

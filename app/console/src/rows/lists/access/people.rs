@@ -28,7 +28,7 @@ use crate::theme::{Tone, symbol};
 use crate::widgets::{Column, Text, bar, dim, line, plain, warning};
 
 pub static PEOPLE: Description = Description {
-    tabs: &[Tab::new(9, "People", ScreenId::People).noun("operator").not_on_docker_swarm()],
+    tabs: &[Tab::new(9, "People", ScreenId::People).noun("operator").requires(|cluster| cluster.has_operators)],
     gather: |model, screen_cache| {
         checks::gather(model, screen_cache);
         audit::gather(model, screen_cache);

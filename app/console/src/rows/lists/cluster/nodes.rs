@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use wardroom_api::v1::{Availability, FileRecord, FileRecordState, Node, NodeState, Reading, Role, Service};
 use wardroom_view::managers::{LAG_NOTED, Manager, managers};
 use wardroom_view::order::Natural;
-use wardroom_view::{format, history, keys, members, secrets, time};
+use wardroom_view::{Backend, Capabilities, format, history, members, secrets, time};
 
 use crate::input::{char_key, ctrl};
 use crate::model::{Model, ScreenId, Tab};
@@ -227,7 +227,7 @@ pub fn table<'a>(model: &'a Model) -> Table<'a> {
         Column::new("LAST HOUR").optional(3).time_line(),
         Column::new("TASKS").optional(2),
         Column::new("IN MEMORY").optional(1),
-        Column::new("CERTIFICATE").optional(4).unknown_to_docker(),
+        Column::new("CERTIFICATE").optional(4).requires(|cluster| cluster.reports_certificate_expiry),
         Column::new("VERSION").optional(5),
         Column::new("LABELS").optional(6),
     ];
@@ -280,7 +280,7 @@ pub fn files_table<'a>(model: &'a Model, node_id: &str) -> Table<'a> {
             Column::new("VERSION"),
             Column::new("TASK"),
             Column::new("STATE"),
-            Column::new("READ").optional(1).unknown_to_docker(),
+            Column::new("READ").optional(1).requires(|cluster| cluster.tracks_reads),
             Column::new("FILE").optional(2),
         ],
         rows,
@@ -336,7 +336,7 @@ pub fn joined_table<'a>(model: &'a Model) -> Table<'a> {
 /// What a new machine runs to join. wardroom's command then asks for the token.
 pub fn join_command(model: &Model) -> Option<String> {
     let address = &model.cluster.nodes.get(model.attached.as_ref()?)?.address;
-    Some(if keys::is_docker_swarm(&model.cluster) {
+    Some(if Capabilities::of(&model.cluster).backend == Backend::DockerSwarm {
         format!("docker swarm join --token TOKEN {address}")
     } else {
         format!("sudo wardroom swarm join {address}")

@@ -18,7 +18,7 @@ use crate::theme::symbol;
 use crate::widgets::{Column, Text, dim, good, plain, warning, wrap};
 
 pub static ALERTS: Description = Description {
-    tabs: &[Tab::new(1, "Alerts", ScreenId::Alerts).noun("alert").not_on_docker_swarm()],
+    tabs: &[Tab::new(1, "Alerts", ScreenId::Alerts).noun("alert").requires(|cluster| cluster.has_monitoring)],
     follows_records: true,
     remarks: Some(remarks),
     select: |model, row| {

@@ -21,7 +21,9 @@ pub static AUDIT: Description = Description {
     tabs: &[
         Tab::new(7, "Audit", ScreenId::Audit(AuditView::People)).noun("audit"),
         Tab::new(7, "Everything", ScreenId::Audit(AuditView::Everything)).unlisted(),
-        Tab::new(7, "Refused", ScreenId::Audit(AuditView::Refused)).unlisted().not_on_docker_swarm(),
+        Tab::new(7, "Refused", ScreenId::Audit(AuditView::Refused))
+            .unlisted()
+            .requires(|cluster| cluster.has_operators),
     ],
     gather: |model, screen_cache| {
         gather(model, screen_cache);

@@ -16,7 +16,7 @@ use crate::widgets::text::hint;
 use crate::widgets::{Column, Text, accent, dim, good, plain, warning, wrap};
 
 pub static BACKUPS: Description = Description {
-    tabs: &[Tab::new(1, "Backups", ScreenId::Backups).noun("backup").not_on_docker_swarm()],
+    tabs: &[Tab::new(1, "Backups", ScreenId::Backups).noun("backup").requires(|cluster| cluster.has_backups)],
     gather: |model, screen_cache| screen_cache.revoked = backups::revoked_values(model.records()),
     follows_records: true,
     needs_older_records: true,

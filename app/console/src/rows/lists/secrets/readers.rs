@@ -120,7 +120,7 @@ pub fn table<'a>(model: &'a Model, secret_id: &str) -> Table<'a> {
         Column::new(file),
         Column::new("WORKER").optional(1),
         Column::new("HAS"),
-        Column::new("READ").optional(2).unknown_to_docker(),
+        Column::new("READ").optional(2).requires(|cluster| cluster.tracks_reads),
         Column::new("ON ROTATION").optional(3),
     ];
     let width = file_width(&found);
@@ -150,7 +150,7 @@ fn summary_table<'a>(model: &'a Model, secret: &'a Secret, all: &[Reader<'a>]) -
         Column::new("TASKS"),
         Column::new("HAS"),
         Column::new("WORKERS").optional(3),
-        Column::new("LAST READ").optional(1).unknown_to_docker(),
+        Column::new("LAST READ").optional(1).requires(|cluster| cluster.tracks_reads),
         Column::new("ON ROTATION").optional(2),
     ];
     let has_other_names = all.iter().any(|reader| reader.grant.target != secret.name);

@@ -133,11 +133,13 @@ impl SecretColumn {
             Self::Version => Column::new("VERSION"),
             Self::State => Column::new("STATE"),
             Self::Origin => Column::new("ORIGIN").optional(4),
-            Self::Due => Column::new("DUE").optional(1).unknown_to_docker(),
+            Self::Due => Column::new("DUE").optional(1).requires(|cluster| cluster.has_rotation_policies),
             Self::InMemory => Column::new("IN MEMORY").optional(2),
             Self::UsedBy => Column::new("USED BY").optional(3),
             Self::Age => Column::new("AGE").right_aligned().optional(6),
-            Self::Size => Column::new("SIZE").right_aligned().optional(8).unknown_to_docker(),
+            Self::Size => {
+                Column::new("SIZE").right_aligned().optional(8).requires(|cluster| cluster.reads_stored_values)
+            }
             Self::Labels => Column::new("LABELS").optional(7),
         }
     }

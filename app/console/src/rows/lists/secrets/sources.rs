@@ -18,7 +18,7 @@ use crate::theme::symbol;
 use crate::widgets::{Column, Text, accent, dim, good, line, plain, warning};
 
 pub static SOURCES: Description = Description {
-    tabs: &[Tab::new(4, "Sources", ScreenId::Sources).noun("source").not_on_docker_swarm()],
+    tabs: &[Tab::new(4, "Sources", ScreenId::Sources).noun("source").requires(|cluster| cluster.has_sources)],
     gather,
     select: |model, row| {
         row.source = model.cluster.sources.get(row.key).map(|credentials| Source::new(&model.cluster, credentials));

@@ -7,7 +7,7 @@ use wardroom_api::audit::Event;
 use wardroom_api::v1::{AuditRecord, Secret, Version, VersionState};
 use wardroom_view::copies::{self, Erasure};
 use wardroom_view::secrets::{self, SecretState};
-use wardroom_view::{format, history, keys, rotations, time};
+use wardroom_view::{Backend, Capabilities, format, history, rotations, time};
 
 use crate::input::char_key;
 use crate::model::Model;
@@ -174,7 +174,7 @@ fn version_cells(model: &Model, secret: &Secret, version: &Version, time_line: u
         VersionPhase::Pinned if pins.len() == 1 => plain(format!("{} pins it", pins[0])),
         VersionPhase::Pinned if is_brief => plain(format!("{} services pin it", format::number(pins.len()))),
         VersionPhase::Pinned => plain(format!("{} pin it", copies::list(&pins))),
-        VersionPhase::ToBeErased if keys::is_docker_swarm(view) => {
+        VersionPhase::ToBeErased if !Capabilities::of(view).confirms_erasures => {
             bad(format!("still in {}", format::count(erasure_pending, "file")))
         }
         VersionPhase::ToBeErased => bad(format!("{} not confirmed", format::count(erasure_pending, "erasure"))),
@@ -201,7 +201,7 @@ fn version_cells(model: &Model, secret: &Secret, version: &Version, time_line: u
             warning("still kept by Docker")
         }
         // Docker does not record when a version has ended.
-        _ if keys::is_docker_swarm(view) => dim(format!("created {}", day(from))),
+        _ if !Capabilities::of(view).keeps_access_history => dim(format!("created {}", day(from))),
         VersionPhase::Kept if !is_brief && !model.read_only() => dim(format!("{period}; b rolls back")),
         _ => dim(period),
     };
@@ -252,7 +252,7 @@ pub fn history_table<'a>(model: &'a Model, secrets: &[&Secret]) -> Table<'a> {
         ])
     };
     Table::new(vec![Column::untitled(), Column::untitled().optional(1), Column::untitled()], rows, cells).or_empty(
-        if keys::is_docker_swarm(&model.cluster) {
+        if !Capabilities::of(&model.cluster).chains_audit_records {
             "no changes recorded by wardroom"
         } else if model.has_all_records() {
             "no audit records remain"
@@ -285,10 +285,10 @@ fn version_facts(model: &Model, secret_id: &str, version: &Version) -> Facts<'st
     let in_swarms = open.filter(|it| copies::swarm::copy_of(it).is_some());
     let holders = copies::places(view, held.filter(|it| secrets::is_in_memory(it)).chain(in_swarms));
     let is_encrypted = secrets::is_encrypted(view, secret_id, version.number);
-    let encrypted = match (is_encrypted, keys::is_docker_swarm(view)) {
-        (true, true) if version.state() == VersionState::Revoked => "still kept by Docker",
-        (true, true) => "kept by Docker",
-        (true, false) => "kept on every manager, encrypted",
+    let encrypted = match (is_encrypted, Capabilities::of(view).backend) {
+        (true, Backend::DockerSwarm) if version.state() == VersionState::Revoked => "still kept by Docker",
+        (true, Backend::DockerSwarm) => "kept by Docker",
+        (true, Backend::Wardroom) => "kept on every manager, encrypted",
         (false, _) => "erased on the managers",
     };
     vec![

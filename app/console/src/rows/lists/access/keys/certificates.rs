@@ -7,7 +7,7 @@ use wardroom_api::v1::{Node, Operator, OperatorRole, Role};
 use wardroom_view::attention::Check;
 use wardroom_view::attention::certificates::is_expiring;
 use wardroom_view::order::Natural;
-use wardroom_view::{copies, format, keys, members, time};
+use wardroom_view::{Capabilities, copies, format, members, time};
 
 use super::ROTATE_ROOT;
 use crate::model::key_cache::{Certificate, CertificateKind, CertificateProblem};
@@ -183,7 +183,7 @@ fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
     }
     let certificate = of_key(model, row.key)?;
     let expiry = |at_ms: i64| match at_ms {
-        0 if keys::is_docker_swarm(view) => dim("Docker does not report the expiry date"),
+        0 if !Capabilities::of(view).reports_certificate_expiry => dim("Docker does not report the expiry date"),
         0 => dim("no expiry"),
         _ => plain(format!("expires {} UTC, {}", time::date(at_ms), time::relative(model.now_ms, at_ms))),
     };

@@ -5,7 +5,7 @@ use wardroom_api::ClusterView;
 use wardroom_api::audit::{UnlockEpoch, UnlockKeyForm};
 use wardroom_api::v1::Secret;
 use wardroom_view::keys::{self, ManagerKeyInfo};
-use wardroom_view::{copies, format, time};
+use wardroom_view::{Capabilities, copies, format, time};
 
 use super::theft::Protection;
 use super::{AUTOLOCK, LOCK, ROTATE_DISK_KEYS, ROTATE_KEY, ROTATE_ROOT, SHOW_UNLOCK_KEY, values};
@@ -140,7 +140,7 @@ impl Layer {
 /// All layers from the outside in, with one disk key for each manager.
 pub fn all(model: &Model) -> Vec<Layer> {
     let mut layers = vec![unlock_key(model)];
-    if keys::is_docker_swarm(&model.cluster) {
+    if !Capabilities::of(&model.cluster).reports_disk_keys {
         let purpose = "each manager's key encrypts its log";
         let note = "not reported by Docker".to_owned();
         layers.push(Layer { note, ..Layer::new(SWARM_DISKS, "Disk keys", Tone::FirstTask, purpose) });
@@ -153,8 +153,9 @@ pub fn all(model: &Model) -> Vec<Layer> {
 
 fn unlock_key(model: &Model) -> Layer {
     let view = &model.cluster;
-    let is_swarm = keys::is_docker_swarm(view);
-    let purpose = if is_swarm { "encrypts each disk key" } else { "encrypts disk keys and master key" };
+    let capabilities = Capabilities::of(view);
+    let purpose =
+        if capabilities.has_master_key { "encrypts disk keys and master key" } else { "encrypts each disk key" };
     let mut layer = Layer::new(UNLOCK, "Unlock key", Tone::ThirdTask, purpose);
     let protection = Protection::of(view);
     layer.is_broken = protection.is_readable();
@@ -165,7 +166,7 @@ fn unlock_key(model: &Model) -> Layer {
         Protection::Unconfirmed | Protection::Unknown | Protection::Full => None,
     };
     layer.note = match &model.screen_cache.keys.unlock_key_form {
-        _ if !keys::autolock(view) && is_swarm => "none".to_owned(),
+        _ if !keys::autolock(view) && !capabilities.always_has_unlock_key => "none".to_owned(),
         _ if !keys::autolock(view) => "unencrypted on disk".to_owned(),
         _ if layer.is_broken => String::new(),
         Some(form @ UnlockKeyForm::Shares { .. }) => format!("not on disk; last shown {form}"),

@@ -9,7 +9,7 @@ use wardroom_api::{CONFIG, ClusterView, Word};
 use wardroom_commands::advice::quoted;
 use wardroom_view::access::{self, Reach};
 use wardroom_view::order::Natural;
-use wardroom_view::{copies, keys, members, secrets, time};
+use wardroom_view::{Capabilities, copies, keys, members, secrets, time};
 
 use super::tokens;
 use crate::model::Model;
@@ -37,7 +37,7 @@ impl Protection {
         if !keys::autolock(view) {
             return Self::Off;
         }
-        if keys::is_docker_swarm(view) {
+        if !Capabilities::of(view).reports_disk_keys {
             return Self::Full;
         }
         let managers = keys::of_managers(view);
@@ -85,12 +85,12 @@ pub fn newest_backup(view: &ClusterView) -> Option<&BackupRecord> {
 /// All thefts that are possible on this kind of cluster.
 pub fn all(model: &Model, secrets_in_backup: Option<usize>) -> Vec<Theft> {
     let view = &model.cluster;
-    let is_swarm = keys::is_docker_swarm(view);
+    let capabilities = Capabilities::of(view);
     let mut thefts = vec![disk(&Protection::of(view))];
-    if keys::autolock(view) || !is_swarm {
+    if keys::autolock(view) || capabilities.always_has_unlock_key {
         thefts.extend([unlock_key(view), disk_and_key(view)]);
     }
-    if !is_swarm {
+    if capabilities.has_backups {
         thefts.extend([backup(), backup_and_key(view, secrets_in_backup)]);
     }
     thefts.extend([Role::Manager, Role::Worker].map(|role| join_token(view, role, model.now_ms)));

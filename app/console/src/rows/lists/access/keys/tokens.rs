@@ -3,7 +3,7 @@
 use wardroom_api::v1::{JoinTokenInfo, Role};
 use wardroom_api::{ClusterView, Word};
 use wardroom_view::attention::Check;
-use wardroom_view::{format, keys, members, time};
+use wardroom_view::{Capabilities, format, members, time};
 
 use super::certificates::is_reported;
 use crate::input::char_key;
@@ -45,7 +45,7 @@ pub fn needs_rotation(model: &Model, facts: &JoinTokenInfo) -> bool {
 /// What has to be done, or else how often the token was used.
 pub fn remark(model: &Model, facts: &JoinTokenInfo) -> Text {
     match facts.uses {
-        _ if keys::is_docker_swarm(&model.cluster) => Text::default(),
+        _ if !Capabilities::of(&model.cluster).tracks_join_tokens => Text::default(),
         _ if needs_rotation(model, facts) => warning(format!("{} needs rotation", symbol::WARNING)),
         0 => dim("never used"),
         _ => dim(format!("used {}", uses(facts))),
@@ -67,7 +67,7 @@ fn table(model: &Model) -> Table<'_> {
     let cells = |facts: &&JoinTokenInfo| {
         let expires =
             if facts.expires_at_ms == 0 { "never".to_owned() } else { time::left(model.now_ms, facts.expires_at_ms) };
-        let used = if keys::is_docker_swarm(&model.cluster) { "unknown".to_owned() } else { uses(facts) };
+        let used = if Capabilities::of(&model.cluster).tracks_join_tokens { uses(facts) } else { "unknown".to_owned() };
         cells![
             plain(format!("{}s", facts.role().word())),
             plain(time::clock_or_day(model.now_ms, facts.created_at_ms)).by_time(facts.created_at_ms),

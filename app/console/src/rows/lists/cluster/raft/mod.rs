@@ -6,7 +6,7 @@ pub mod logs;
 use wardroom_api::ClusterView;
 use wardroom_api::v1::LogStatus;
 use wardroom_view::managers::{LAG_NOTED, Manager, Quorum, managers};
-use wardroom_view::{format, keys, members, time};
+use wardroom_view::{Capabilities, format, keys, members, time};
 
 use crate::input::{Code, key};
 use crate::model::{ListId, Model};
@@ -49,7 +49,7 @@ const NEWER_ENTRY: Binding = Binding::new("right", &[key(Code::Right)], Action::
 
 /// A Docker Swarm does not report its log.
 fn has_log(model: &Model, _: &Selection<'_>) -> bool {
-    !keys::is_docker_swarm(&model.cluster)
+    Capabilities::of(&model.cluster).reports_raft_log
 }
 
 pub fn name(manager: &Manager<'_>) -> Text {
@@ -148,8 +148,8 @@ pub fn managers_table<'a>(model: &'a Model) -> Table<'a> {
         vec![
             Column::new("MANAGER"),
             Column::new("STATE"),
-            Column::new("STORED").optional(1).unknown_to_docker(),
-            Column::new("DISK").optional(2).unknown_to_docker(),
+            Column::new("STORED").optional(1).requires(|cluster| cluster.reports_raft_log),
+            Column::new("DISK").optional(2).requires(|cluster| cluster.reports_raft_log),
         ],
         managers(&model.cluster),
         row,
@@ -173,7 +173,14 @@ fn manager_facts(model: &Model, manager: &Manager<'_>) -> Facts<'static> {
         ("why", manager.lost.map_or_else(Text::default, bad)),
         ("address", plain(&node.address)),
         ("version", plain(&node.version)),
-        ("certificate", if keys::is_docker_swarm(view) { Text::default() } else { plain(format!("{left} left")) }),
+        (
+            "certificate",
+            if Capabilities::of(view).reports_certificate_expiry {
+                plain(format!("{left} left"))
+            } else {
+                Text::default()
+            },
+        ),
         (
             "root",
             warning(if members::is_under_older_root(view, &node.certificate_issuer) { "an older one" } else { "" }),
@@ -190,7 +197,7 @@ fn manager_facts(model: &Model, manager: &Manager<'_>) -> Facts<'static> {
             ("snapshot", plain(format!("up to entry {}", status.snapshot_index))),
         ]);
     }
-    if let Some(found) = keys::of_manager(view, &node.id).filter(|_| !keys::is_docker_swarm(view)) {
+    if let Some(found) = keys::of_manager(view, &node.id).filter(|_| Capabilities::of(view).reports_disk_keys) {
         let since = time::clock_or_day(model.now_ms, found.dek_since_ms());
         facts.push(("disk key", plain(format!("generation {} since {since}", found.dek_epoch()))));
     }

@@ -10,7 +10,7 @@ use wardroom_api::v1::{Secret, Service};
 use wardroom_spec::compose::NAMESPACE;
 use wardroom_view::access::history;
 use wardroom_view::order::Natural;
-use wardroom_view::{format, keys, secrets};
+use wardroom_view::{Capabilities, format, secrets};
 
 use crate::input::{Code, char_key, key};
 use crate::model::screen_cache::ScreenCache;
@@ -322,7 +322,8 @@ fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
         }
     }
     facts.extend(people.iter().map(|person| (person.name.as_str(), person.reason.clone())));
-    let gap = history::gap(&model.cluster, secret.created_at_ms).filter(|_| !keys::is_docker_swarm(&model.cluster));
+    let gap = history::gap(&model.cluster, secret.created_at_ms)
+        .filter(|_| Capabilities::of(&model.cluster).keeps_access_history);
     facts.extend(gap.map(|gap| ("", dim(gap))));
     Some(Details::new(format!("Who can read {}", secret.name), facts))
 }

@@ -4,7 +4,7 @@ use wardroom_api::Word;
 use wardroom_api::v1::{Operator, OperatorRole, Secret, VersionState};
 use wardroom_view::access::history::{self, Span};
 use wardroom_view::access::{self, Way};
-use wardroom_view::{keys, time};
+use wardroom_view::{Capabilities, time};
 
 use crate::model::Model;
 use crate::widgets::{Text, dim, warning};
@@ -28,7 +28,7 @@ pub enum Kind {
 /// People first, then runners, those who need no role, and those who have lost their access.
 pub fn of(model: &Model, secret: &Secret) -> Vec<Person> {
     let view = &model.cluster;
-    if keys::is_docker_swarm(view) {
+    if !Capabilities::of(view).has_operators {
         return vec![local("root", "and everyone who can use Docker on a manager")];
     }
     let mut readers = access::readers(view, secret);
