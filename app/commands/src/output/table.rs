@@ -27,6 +27,34 @@ impl PrintedPages {
     }
 }
 
+/// Builds a [`Table`] column by column, so that each heading stands next to the code for its cells.
+pub struct TableBuilder<'a, T> {
+    objects: Vec<&'a T>,
+    headings: Vec<&'static str>,
+    /// The cells so far of each of `objects`.
+    rows: Vec<Vec<String>>,
+}
+
+impl<'a, T> TableBuilder<'a, T> {
+    /// Adds a column on the right. `cell` returns its text for one object.
+    #[must_use]
+    pub fn column<S: Into<String>>(mut self, heading: &'static str, cell: impl Fn(&'a T) -> S) -> Self {
+        self.headings.push(heading);
+        for (row, object) in self.rows.iter_mut().zip(&self.objects) {
+            row.push(cell(object).into());
+        }
+        self
+    }
+
+    pub fn build(self) -> Table {
+        let mut table = Table::new(&self.headings);
+        for row in self.rows {
+            table.row(row);
+        }
+        table
+    }
+}
+
 /// Rows below a line of headings, in the order in which they were added.
 #[derive(Debug)]
 pub struct Table {
@@ -45,6 +73,12 @@ impl Table {
             table.row(columns.iter().map(|column| (column.text)(object, context)));
         }
         table
+    }
+
+    /// Begins a table with a row for each object, whose columns are then added one by one.
+    pub fn with_rows<'a, T>(objects: impl IntoIterator<Item = &'a T>) -> TableBuilder<'a, T> {
+        let objects: Vec<&T> = objects.into_iter().collect();
+        TableBuilder { headings: Vec::new(), rows: vec![Vec::new(); objects.len()], objects }
     }
 
     /// A table that only aligns its cells.

@@ -16,4 +16,4 @@ pub(crate) use cell::cells;
 pub use cell::{Cell, SortKey, Status};
 pub use description::{Description, Destination};
 pub use selection::Selection;
-pub use table::{Fold, Row, Table, Tree};
+pub use table::{Columns, Fold, Row, Table, Tree};

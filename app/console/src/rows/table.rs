@@ -73,6 +73,34 @@ pub struct Tree<'a> {
     pub parent: Group<'a>,
 }
 
+/// Returns an object's cell in one column.
+type CellOf<'a, T> = Box<dyn Fn(&T) -> Cell + 'a>;
+
+/// The columns of a list of objects `T`, each next to the function that builds its cells.
+pub struct Columns<'a, T> {
+    headings: Vec<Column>,
+    cells: Vec<CellOf<'a, T>>,
+}
+
+impl<'a, T: 'a> Columns<'a, T> {
+    pub fn new() -> Self {
+        Self { headings: Vec::new(), cells: Vec::new() }
+    }
+
+    /// Adds a column on the right.
+    pub fn with<C: Into<Cell>>(mut self, column: Column, cell: impl Fn(&T) -> C + 'a) -> Self {
+        self.headings.push(column);
+        self.cells.push(Box::new(move |object| cell(object).into()));
+        self
+    }
+
+    /// Returns what a [`Table`] is made of: the columns, and a function that builds all cells of one object.
+    pub fn split(self) -> (Vec<Column>, impl Fn(&T) -> Vec<Cell> + 'a) {
+        let Self { headings, cells } = self;
+        (headings, move |object: &T| cells.iter().map(|cell| cell(object)).collect())
+    }
+}
+
 pub struct Table<'a> {
     pub columns: Vec<Column>,
     rows: Rows<'a>,

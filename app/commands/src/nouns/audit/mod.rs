@@ -223,22 +223,17 @@ fn line(record: &v1::AuditRecord) -> String {
 }
 
 fn table<'a>(records: impl Iterator<Item = &'a v1::AuditRecord>) -> Table {
-    let mut table =
-        Table::new(&["SEQUENCE", "INDEX", "TIME", "ACTOR", "FROM", "ACTION", "OBJECT", "OUTCOME", "DETAIL"]);
-    for record in records {
-        table.row([
-            record.sequence.to_string(),
-            record.index.to_string(),
-            time::rfc3339(record.at_ms),
-            record.actor.clone(),
-            record.from.clone(),
-            record.action.clone(),
-            record.object.clone(),
-            record.outcome.clone(),
-            record.detail.clone(),
-        ]);
-    }
-    table
+    Table::with_rows(records)
+        .column("SEQUENCE", |record| record.sequence.to_string())
+        .column("INDEX", |record| record.index.to_string())
+        .column("TIME", |record| time::rfc3339(record.at_ms))
+        .column("ACTOR", |record| &record.actor)
+        .column("FROM", |record| &record.from)
+        .column("ACTION", |record| &record.action)
+        .column("OBJECT", |record| &record.object)
+        .column("OUTCOME", |record| &record.outcome)
+        .column("DETAIL", |record| &record.detail)
+        .build()
 }
 
 pub fn record_json(record: &v1::AuditRecord) -> Value {

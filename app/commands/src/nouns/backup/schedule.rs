@@ -182,17 +182,14 @@ pub async fn list(session: &mut Session) -> Result<(), Report> {
         return session.output.json(&monitoring.backups.iter().rev().map(document).collect());
     }
     let now_ms = time::now_ms();
-    let mut table = Table::new(&["CREATED", "BY", "HOST", "FILE", "SIZE", "VERIFIED"]);
-    for backup in monitoring.backups.iter().rev() {
-        table.row([
-            time::ago(backup.at_ms, now_ms).as_str(),
-            if backup.scheduled { "schedule" } else { &backup.by },
-            &backup.hostname,
-            backups::file(backup),
-            &format::size(backup.bytes),
-            &time::ago(backup.verified_at_ms, now_ms),
-        ]);
-    }
+    let table = Table::with_rows(monitoring.backups.iter().rev())
+        .column("CREATED", |backup| time::ago(backup.at_ms, now_ms))
+        .column("BY", |backup| if backup.scheduled { "schedule" } else { &backup.by })
+        .column("HOST", |backup| &backup.hostname)
+        .column("FILE", backups::file)
+        .column("SIZE", |backup| format::size(backup.bytes))
+        .column("VERIFIED", |backup| time::ago(backup.verified_at_ms, now_ms))
+        .build();
     session.output.table(&table)?;
     let Some(schedule) = &monitoring.backup_schedule else {
         session.output.note("no backups are scheduled; set a schedule with `wardroom backup schedule`");

@@ -166,17 +166,13 @@ pub async fn list(list: &List, session: &mut Session) -> Result<(), Report> {
     };
     let table = || {
         let now = time::now_ms();
-        let mut table = Table::new(&["ID", "NAME", "VERSION", "CREATED", "UPDATED"]);
-        for config in &configs {
-            table.row([
-                config.id.as_str(),
-                shown(&config.name),
-                &format!("v{}", config.current),
-                &time::ago(config.created_at_ms, now),
-                &time::ago(config.updated_at_ms, now),
-            ]);
-        }
-        table
+        Table::with_rows(&configs)
+            .column("ID", |config| &config.id)
+            .column("NAME", |config| shown(&config.name))
+            .column("VERSION", |config| format!("v{}", config.current))
+            .column("CREATED", |config| time::ago(config.created_at_ms, now))
+            .column("UPDATED", |config| time::ago(config.updated_at_ms, now))
+            .build()
     };
     session.output.list(&configs, list.quiet, |config| &config.id, document, table)
 }

@@ -188,13 +188,13 @@ fn document(row: &Row) -> Value {
 }
 
 fn table(rows: &[Row], now_ms: i64) -> Table {
-    let mut table = Table::new(&["NAME", "HOST", "OPERATOR", "CERTIFICATE", "ERROR"]);
-    for row in rows {
-        let name = if row.is_current { format!("{} *", row.name) } else { row.name.clone() };
-        let certificate = time::validity(row.not_after_ms, now_ms);
-        table.row([&name, &row.host, &row.role, &certificate, &row.error]);
-    }
-    table
+    Table::with_rows(rows)
+        .column("NAME", |row| if row.is_current { format!("{} *", row.name) } else { row.name.clone() })
+        .column("HOST", |row| &row.host)
+        .column("OPERATOR", |row| &row.role)
+        .column("CERTIFICATE", |row| time::validity(row.not_after_ms, now_ms))
+        .column("ERROR", |row| &row.error)
+        .build()
 }
 
 fn remove_one(contexts: &mut Contexts, name: &str, force: bool) -> Result<(), Report> {

@@ -104,19 +104,14 @@ pub async fn list(list: &List, session: &mut Session) -> Result<(), Report> {
 
 /// The table of nodes. As in Docker, the connected node has a mark.
 fn list_table(nodes: &[v1::Node], status: &v1::StatusResponse) -> Table {
-    let mut table = Table::new(&["ID", "HOSTNAME", "STATUS", "AVAILABILITY", "MANAGER STATUS", "VERSION"]);
-    for node in nodes {
-        let id = if node.id == status.answered_by { format!("{} *", node.id) } else { node.id.clone() };
-        table.row([
-            id.as_str(),
-            &node.hostname,
-            enum_names::node_state(node.state),
-            enum_names::availability(node.availability),
-            manager_status(node, status).label(),
-            version(node, status),
-        ]);
-    }
-    table
+    Table::with_rows(nodes)
+        .column("ID", |node| if node.id == status.answered_by { format!("{} *", node.id) } else { node.id.clone() })
+        .column("HOSTNAME", |node| &node.hostname)
+        .column("STATUS", |node| enum_names::node_state(node.state))
+        .column("AVAILABILITY", |node| enum_names::availability(node.availability))
+        .column("MANAGER STATUS", |node| manager_status(node, status).label())
+        .column("VERSION", |node| version(node, status))
+        .build()
 }
 
 /// The version that runs on a node. A manager's own status is newer than what it has reported to the cluster.

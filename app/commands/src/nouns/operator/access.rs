@@ -41,10 +41,13 @@ pub async fn of_secret(reference: &str, session: &mut Session) -> Result<(), Rep
             "also": access::unnamed_admins(&view),
         }));
     }
-    let mut table = Table::new(&["WHO", "ROLE", "TEAM", "CAN", "WHY"]);
-    for (operator, way) in &readers {
-        table.row([&operator.name, operator.role().word(), &operator.team, way.rights(operator), &way.reason()]);
-    }
+    let table = Table::with_rows(&readers)
+        .column("WHO", |(operator, _)| &operator.name)
+        .column("ROLE", |(operator, _)| operator.role().word())
+        .column("TEAM", |(operator, _)| &operator.team)
+        .column("CAN", |(operator, way)| way.rights(operator))
+        .column("WHY", |(_, way)| way.reason())
+        .build();
     session.output.table(&table)?;
     session.output.flush()?;
     let owner = owner.map_or("No team".to_owned(), |team| format!("Team {team}"));
@@ -103,10 +106,11 @@ pub async fn of_operator(reference: &str, session: &mut Session) -> Result<(), R
     if reached.iter().all(|(_, way)| matches!(way, Way::Role(_))) && operator.role() != v1::OperatorRole::Viewer {
         return Ok(());
     }
-    let mut table = Table::new(&["SECRET", "CAN", "WHY"]);
-    for (secret, way) in &reached {
-        table.row([&secret.name, way.rights(&operator), &way.reason()]);
-    }
+    let table = Table::with_rows(&reached)
+        .column("SECRET", |(secret, _)| &secret.name)
+        .column("CAN", |(_, way)| way.rights(&operator))
+        .column("WHY", |(_, way)| way.reason())
+        .build();
     session.output.line("")?;
     session.output.table(&table)
 }

@@ -79,12 +79,12 @@ impl Records {
 }
 
 fn table(name: &str, known: &[KnownValue]) -> Table {
-    let mut table = Table::new(&["SECRET", "VERSION", "WHY", "ROTATION"]);
-    for value in known {
-        let why = format!("{name} {}", value.knowledge.words());
-        table.row([&value.secret.name, &format!("v{}", value.secret.current), &why, &value.fix()]);
-    }
-    table
+    Table::with_rows(known)
+        .column("SECRET", |value| &value.secret.name)
+        .column("VERSION", |value| format!("v{}", value.secret.current))
+        .column("WHY", |value| format!("{name} {}", value.knowledge.words()))
+        .column("ROTATION", KnownValue::fix)
+        .build()
 }
 
 /// Says after a removal or a change of teams which values these operators know.

@@ -26,30 +26,31 @@ pub async fn list(list: &List, session: &mut Session) -> Result<(), Report> {
 }
 
 fn table(operators: &[v1::Operator], now_ms: i64) -> Table {
-    let mut table = Table::new(&["ID", "NAME", "ROLE", "CREATED", "BY", "CERTIFICATE", "TEAM"]);
-    for operator in operators {
-        table.row([
-            operator.id.as_str(),
-            &operator.name,
-            operator.role().word(),
-            &time::ago(operator.created_at_ms, now_ms),
-            &operator.created_by,
-            &match operator.role() {
-                v1::OperatorRole::Runner => {
-                    let limit = match &operator.identity {
-                        Some(identity) if identity.pins_owner() => format!("for jobs of {}", identity.issuer),
-                        Some(identity) => format!("for jobs of any owner at {}; add the runner again", identity.issuer),
-                        None => time::validity(operator.ends_at_ms, now_ms),
-                    };
-                    format!("token for {}, {limit}", operator.secrets.join(" "))
-                }
-                _ if !operator.unix_user.is_empty() => format!("none: Unix user {}", operator.unix_user),
-                _ => time::validity(operator.certificate_not_after_ms, now_ms),
-            },
-            &operator.team,
-        ]);
+    Table::with_rows(operators)
+        .column("ID", |operator| &operator.id)
+        .column("NAME", |operator| &operator.name)
+        .column("ROLE", |operator| operator.role().word())
+        .column("CREATED", |operator| time::ago(operator.created_at_ms, now_ms))
+        .column("BY", |operator| &operator.created_by)
+        .column("CERTIFICATE", |operator| credentials_text(operator, now_ms))
+        .column("TEAM", |operator| &operator.team)
+        .build()
+}
+
+/// Says what the operator signs in with, and for how long or for which jobs that is valid.
+fn credentials_text(operator: &v1::Operator, now_ms: i64) -> String {
+    match operator.role() {
+        v1::OperatorRole::Runner => {
+            let limit = match &operator.identity {
+                Some(identity) if identity.pins_owner() => format!("for jobs of {}", identity.issuer),
+                Some(identity) => format!("for jobs of any owner at {}; add the runner again", identity.issuer),
+                None => time::validity(operator.ends_at_ms, now_ms),
+            };
+            format!("token for {}, {limit}", operator.secrets.join(" "))
+        }
+        _ if !operator.unix_user.is_empty() => format!("none: Unix user {}", operator.unix_user),
+        _ => time::validity(operator.certificate_not_after_ms, now_ms),
     }
-    table
 }
 
 pub(super) fn document(operator: &v1::Operator) -> Value {

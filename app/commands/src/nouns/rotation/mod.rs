@@ -119,27 +119,24 @@ pub async fn list(list: &RotationLs, session: &mut Session) -> Result<(), Report
 
 /// A Docker Swarm proves no versions. It lists the tasks that run with them.
 fn table(rotations: &[v1::Rotation], now_ms: i64, capabilities: Capabilities) -> Table {
-    let tasks = if capabilities.verifies_deliveries { "VERIFIED" } else { "RUNNING" };
-    let mut table = Table::new(&["ID", "SECRET", "VERSIONS", "PHASE", tasks, "STARTED", "CAUSE", "BY", "MESSAGE"]);
-    for rotation in rotations {
-        let from = match rotation.from {
-            0 => "-".to_owned(),
-            from => format!("v{from}"),
-        };
-        let Count { tasks, verified, .. } = rotations::count(rotation);
-        table.row([
-            crate::tasks::short(&rotation.id),
-            &rotation.secret_name,
-            &format!("{from} -> v{}", rotation.to),
-            &verdict::rotation::phase(rotation),
-            &format!("{verified}/{tasks}"),
-            &time::ago(rotation.started_at_ms, now_ms),
-            rotation.cause().word(),
-            &rotation.actor,
-            &rotation.message,
-        ]);
-    }
-    table
+    let tasks_heading = if capabilities.verifies_deliveries { "VERIFIED" } else { "RUNNING" };
+    Table::with_rows(rotations)
+        .column("ID", |rotation| crate::tasks::short(&rotation.id))
+        .column("SECRET", |rotation| &rotation.secret_name)
+        .column("VERSIONS", |rotation| match rotation.from {
+            0 => format!("- -> v{}", rotation.to),
+            from => format!("v{from} -> v{}", rotation.to),
+        })
+        .column("PHASE", verdict::rotation::phase)
+        .column(tasks_heading, |rotation| {
+            let Count { tasks, verified, .. } = rotations::count(rotation);
+            format!("{verified}/{tasks}")
+        })
+        .column("STARTED", |rotation| time::ago(rotation.started_at_ms, now_ms))
+        .column("CAUSE", |rotation| rotation.cause().word())
+        .column("BY", |rotation| &rotation.actor)
+        .column("MESSAGE", |rotation| &rotation.message)
+        .build()
 }
 
 pub async fn steer(references: &[String], action: RotationAction, session: &mut Session) -> Result<(), Report> {

@@ -219,23 +219,20 @@ fn list_json(secret: &v1::Secret) -> Value {
 
 fn list_table(secrets: &[v1::Secret], capabilities: Capabilities, now_ms: i64) -> Table {
     let no_end = if capabilities.has_expiry_dates { "" } else { "unknown" };
-    let mut table =
-        Table::new(&["ID", "NAME", "VERSION", "STATE", "DRIVER", "CREATED", "UPDATED", "ROTATES", "EXPIRES"]);
-    for secret in secrets {
-        let version = if secret.current == 0 { "-".to_owned() } else { format!("v{}", secret.current) };
-        table.row([
-            secret.id.as_str(),
-            &secret.name,
-            &version,
-            state(secret),
-            if secret.driver.is_empty() { &secret.template_driver } else { &secret.driver },
-            &time::ago(secret.created_at_ms, now_ms),
-            &time::ago(secret.updated_at_ms, now_ms),
-            &policy::rotates_with_interval(secret),
-            &ends_at_ms(secret).map_or_else(|| no_end.to_owned(), |at_ms| wardroom_view::time::relative(now_ms, at_ms)),
-        ]);
-    }
-    table
+    Table::with_rows(secrets)
+        .column("ID", |secret| &secret.id)
+        .column("NAME", |secret| &secret.name)
+        .column("VERSION", |secret| if secret.current == 0 { "-".to_owned() } else { format!("v{}", secret.current) })
+        .column("STATE", state)
+        .column("DRIVER", |secret| if secret.driver.is_empty() { &secret.template_driver } else { &secret.driver })
+        .column("CREATED", |secret| time::ago(secret.created_at_ms, now_ms))
+        .column("UPDATED", |secret| time::ago(secret.updated_at_ms, now_ms))
+        .column("ROTATES", policy::rotates_with_interval)
+        .column("EXPIRES", |secret| match ends_at_ms(secret) {
+            Some(at_ms) => wardroom_view::time::relative(now_ms, at_ms),
+            None => no_end.to_owned(),
+        })
+        .build()
 }
 
 /// The state of the current version, or of the newest one if none is current.
@@ -278,19 +275,16 @@ pub async fn versions(reference: &str, session: &mut Session) -> Result<(), Repo
         return session.output.json(&secret.versions.iter().map(version_json).collect());
     }
     let now = time::now_ms();
-    let mut table = Table::new(&["VERSION", "NAME", "STATE", "SINCE", "SIZE", "CREATED", "BY", "ID"]);
-    for version in &secret.versions {
-        table.row([
-            &format!("v{}", version.number),
-            &version.name,
-            version.state().word(),
-            &time::ago(version.state_since_ms, now),
-            &if version.size == 0 { "-".to_owned() } else { format!("{}B", version.size) },
-            &time::ago(version.created_at_ms, now),
-            &version.created_by,
-            &version.id,
-        ]);
-    }
+    let table = Table::with_rows(&secret.versions)
+        .column("VERSION", |version| format!("v{}", version.number))
+        .column("NAME", |version| &version.name)
+        .column("STATE", |version| version.state().word())
+        .column("SINCE", |version| time::ago(version.state_since_ms, now))
+        .column("SIZE", |version| if version.size == 0 { "-".to_owned() } else { format!("{}B", version.size) })
+        .column("CREATED", |version| time::ago(version.created_at_ms, now))
+        .column("BY", |version| &version.created_by)
+        .column("ID", |version| &version.id)
+        .build();
     session.output.table(&table)?;
     for version in secret.versions.iter().filter(|version| version.same_as != 0) {
         session.output.info(&format!("v{} has the same value as v{}", version.number, version.same_as));

@@ -21,11 +21,17 @@ use crate::time;
 
 pub const FILTERS: [&str; 4] = ["id", "name", "label", "mode"];
 
-const COLUMNS: [&str; 9] = ["ID", "NAME", "MODE", "REPLICAS", "IMAGE", "SECRETS", "COMMAND", "PORTS", "STATE"];
+/// The command whose table is printed.
+#[derive(Clone, Copy)]
+pub enum Layout {
+    ServiceLs,
+    /// Has only the columns of `docker stack services`.
+    StackServices,
+}
 
 pub async fn list(list: &List, session: &mut Session) -> Result<(), Report> {
     let filters = Filters::parse(&list.filters, &FILTERS)?;
-    print(session.services().await?, &filters, list.quiet, &COLUMNS, document, session).await
+    print(session.services().await?, &filters, list.quiet, Layout::ServiceLs, document, session).await
 }
 
 /// Prints the services that match the filters, sorted by name.
@@ -33,14 +39,14 @@ pub async fn print(
     mut services: Vec<v1::Service>,
     filters: &Filters,
     is_quiet: bool,
-    columns: &[&str],
+    layout: Layout,
     document: fn(&v1::Service, &StatusByService) -> Value,
     session: &mut Session,
 ) -> Result<(), Report> {
     services.retain(|service| is_selected(service, filters));
     services.sort_by(|a, b| natural_order(service_name(a), service_name(b)));
     let running = if is_quiet { StatusByService::new() } else { running(session).await? };
-    let table = || table(&services, &running, columns);
+    let table = || table(&services, &running, layout);
     session.output.list(&services, is_quiet, |service| &service.id, |service| document(service, &running), table)
 }
 
@@ -52,23 +58,23 @@ fn is_selected(service: &v1::Service, filters: &Filters) -> bool {
         && filters.labels("label", &spec.labels)
 }
 
-fn table(services: &[v1::Service], running: &StatusByService, columns: &[&str]) -> Table {
-    let mut table = Table::new(columns);
-    for service in services {
-        let Some(spec) = &service.spec else { continue };
-        table.row(columns.iter().map(|column| match *column {
-            "ID" => tasks::short(&service.id).to_owned(),
-            "NAME" => spec.name.clone(),
-            "MODE" => mode(spec),
-            "REPLICAS" => replicas(service, running),
-            "IMAGE" => image(spec).to_owned(),
-            "SECRETS" => grants(spec),
-            "COMMAND" => abbreviated(&spec.command().join(" ")),
-            "PORTS" => ports(spec),
-            _ => running.get(&service.id).map_or("", |status| status.state).to_owned(),
-        }));
+fn table(services: &[v1::Service], running: &StatusByService, layout: Layout) -> Table {
+    let services: Vec<_> = services.iter().filter_map(|service| Some((service, service.spec.as_ref()?))).collect();
+    let table = Table::with_rows(&services)
+        .column("ID", |(service, _)| tasks::short(&service.id))
+        .column("NAME", |(_, spec)| &spec.name)
+        .column("MODE", |(_, spec)| mode(spec))
+        .column("REPLICAS", |(service, _)| replicas(service, running))
+        .column("IMAGE", |(_, spec)| image(spec));
+    match layout {
+        Layout::StackServices => table.column("PORTS", |(_, spec)| ports(spec)).build(),
+        Layout::ServiceLs => table
+            .column("SECRETS", |(_, spec)| grants(spec))
+            .column("COMMAND", |(_, spec)| abbreviated(&spec.command().join(" ")))
+            .column("PORTS", |(_, spec)| ports(spec))
+            .column("STATE", |(service, _)| running.get(&service.id).map_or("", |status| status.state))
+            .build(),
     }
-    table
 }
 
 pub fn document(service: &v1::Service, running: &StatusByService) -> Value {

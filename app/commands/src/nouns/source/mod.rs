@@ -361,16 +361,12 @@ pub async fn list(list: &List, session: &mut Session) -> Result<(), Report> {
         })
     };
     let table = || {
-        let mut table = Table::new(&["NAME", "KIND", "ADDRESS", "SECRETS"]);
-        for source in &sources {
-            table.row([
-                sources::name(source),
-                &label(source, KIND_LABEL),
-                &label(source, ADDRESS_LABEL),
-                &of(source).join(", "),
-            ]);
-        }
-        table
+        Table::with_rows(&sources)
+            .column("NAME", sources::name)
+            .column("KIND", |source| label(source, KIND_LABEL))
+            .column("ADDRESS", |source| label(source, ADDRESS_LABEL))
+            .column("SECRETS", |source| of(source).join(", "))
+            .build()
     };
     session.output.list(&sources, list.quiet, sources::name, document, table)?;
     let waiting: Vec<&str> = sources.iter().filter(|source| waits(source)).map(sources::name).collect();

@@ -33,11 +33,10 @@ pub async fn stacks(session: &mut Session) -> Result<(), Report> {
     stacks.sort_by(|a, b| natural_order(&a.0, &b.0));
     let document = |(name, services): &(String, usize)| json!({ "name": name, "services": services });
     let table = || {
-        let mut table = Table::new(&["NAME", "SERVICES"]);
-        for (name, services) in &stacks {
-            table.row([name.as_str(), &services.to_string()]);
-        }
-        table
+        Table::with_rows(&stacks)
+            .column("NAME", |(name, _)| name)
+            .column("SERVICES", |(_, services)| services.to_string())
+            .build()
     };
     session.output.list(&stacks, false, |(name, _)| name, document, table)
 }
@@ -45,8 +44,8 @@ pub async fn stacks(session: &mut Session) -> Result<(), Report> {
 pub async fn services(stack: &str, listing: &List, session: &mut Session) -> Result<(), Report> {
     let filters = Filters::parse(&listing.filters, &list::FILTERS)?;
     let services = of(stack, session).await?;
-    let columns = ["ID", "NAME", "MODE", "REPLICAS", "IMAGE", "PORTS"];
-    list::print(services, &filters, listing.quiet, &columns, document, session).await
+
+    list::print(services, &filters, listing.quiet, list::Layout::StackServices, document, session).await
 }
 
 pub async fn tasks(stack: &str, listing: &TaskListing, session: &mut Session) -> Result<(), Report> {

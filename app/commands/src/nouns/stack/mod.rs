@@ -203,10 +203,11 @@ impl StepAction {
 }
 
 fn listing(stack: &str, steps: &[StepRow]) -> Listing {
-    let mut table = Table::new(&["ACTION", "SUBJECT", "DETAIL"]);
-    for StepRow { action, subject, detail } in steps {
-        table.row([action.word(), subject, detail]);
-    }
+    let table = Table::with_rows(steps)
+        .column("ACTION", |step| step.action.word())
+        .column("SUBJECT", |step| &step.subject)
+        .column("DETAIL", |step| &step.detail)
+        .build();
     Listing { document: json!({ "stack": stack, "steps": table.objects() }), table }
 }
 

@@ -14,7 +14,7 @@ use crate::rows::binding::{Action, Binding, NO_KEY};
 use crate::rows::lists::actions;
 use crate::rows::lists::cluster::{raft, uptime};
 use crate::rows::lists::services::tasks;
-use crate::rows::{Cell, Description, Destination, Fold, Row, Status, Table, cells};
+use crate::rows::{Cell, Columns, Description, Destination, Fold, Row, Status, Table, cells};
 use crate::theme::{Tone, symbol};
 use crate::widgets::text::{Dots, dots};
 use crate::widgets::{Column, Text, accent, bad, dim, good, plain, styled, warning};
@@ -206,31 +206,26 @@ pub fn table<'a>(model: &'a Model) -> Table<'a> {
     let most_files = view.nodes.keys().map(|id| model.states.files_of_node(id).sum()).max().unwrap_or(0);
     let terms = history::leader_terms(view);
     let width = usize::from(model.size.width.saturating_sub(BESIDE_TIME_LINE).clamp(16, 80));
-    let cells = move |id: &str| {
-        let node = view.nodes.get(id)?;
-        Some(cells![
-            plain(&node.hostname),
-            plain(members::role_words(node, "becomes")),
-            state_cell(model, node, managers.iter().find(|manager| manager.node.id == id)),
-            uptime::time_line(model, node, &terms, width).by_age(node.state_since_ms),
-            tasks_cell(model, node),
-            memory_cell(model, node, most_files),
-            certificate_cell(model, node),
-            dim(&node.version),
-            if node.labels.is_empty() { Text::default() } else { dim(format::labels(&node.labels)) },
-        ])
-    };
-    let columns = [
-        Column::new("NODE"),
-        Column::new("ROLE"),
-        Column::new("STATE"),
-        Column::new("LAST HOUR").optional(3).time_line(),
-        Column::new("TASKS").optional(2),
-        Column::new("IN MEMORY").optional(1),
-        Column::new("CERTIFICATE").optional(4).requires(|cluster| cluster.reports_certificate_expiry),
-        Column::new("VERSION").optional(5),
-        Column::new("LABELS").optional(6),
-    ];
+    let (columns, cells) = Columns::<Node>::new()
+        .with(Column::new("NODE"), |node| plain(&node.hostname))
+        .with(Column::new("ROLE"), |node| plain(members::role_words(node, "becomes")))
+        .with(Column::new("STATE"), move |node| {
+            state_cell(model, node, managers.iter().find(|manager| manager.node.id == node.id))
+        })
+        .with(Column::new("LAST HOUR").optional(3).time_line(), move |node| {
+            uptime::time_line(model, node, &terms, width).by_age(node.state_since_ms)
+        })
+        .with(Column::new("TASKS").optional(2), |node| tasks_cell(model, node))
+        .with(Column::new("IN MEMORY").optional(1), move |node| memory_cell(model, node, most_files))
+        .with(Column::new("CERTIFICATE").optional(4).requires(|cluster| cluster.reports_certificate_expiry), |node| {
+            certificate_cell(model, node)
+        })
+        .with(Column::new("VERSION").optional(5), |node| dim(&node.version))
+        .with(Column::new("LABELS").optional(6), |node| {
+            if node.labels.is_empty() { Text::default() } else { dim(format::labels(&node.labels)) }
+        })
+        .split();
+    let cells = move |id: &str| view.nodes.get(id).map(&cells);
     let group = |id: &str| Some(group_of(view.nodes.get(id)?).to_owned());
     Table::new(columns, rows, cells).grouped(group).with_tree("ROLE", group)
 }

@@ -10,7 +10,7 @@ use crate::model::{Model, ScreenId, Tab};
 use crate::operations::OperationId;
 use crate::rows::binding::{Action, Binding, NO_KEY};
 use crate::rows::details::{Details, when};
-use crate::rows::{Description, Row, Table, cells};
+use crate::rows::{Columns, Description, Row, Table};
 use crate::theme::symbol;
 use crate::widgets::text::hint;
 use crate::widgets::{Column, Text, accent, dim, good, plain, warning, wrap};
@@ -93,28 +93,20 @@ fn first_and_count(names: &[String]) -> String {
 
 fn table(model: &Model) -> Table<'_> {
     let rows = || all(model).map(|backup| Row::new(key(backup), &backup.file).at(backup.at_ms)).collect();
-    let cells = |key: &str| {
-        let backup = of_key(model, key)?;
-        Some(cells![
-            plain(time::day_and_minute(backup.at_ms)).by_time(backup.at_ms),
-            plain(backups::file(backup).rsplit('/').next().unwrap_or_default()),
-            plain(&backup.hostname),
-            plain(format::size(backup.bytes)).by_number(backup.bytes),
-            plain(by(model, backup)),
-            verified(model, backup).by_time(backup.verified_at_ms),
-            revoked(model, backup, first_and_count),
-        ])
-    };
-    let columns = [
-        Column::new("CREATED"),
-        Column::new("FILE").optional(1),
-        Column::new("ON").optional(2),
-        Column::new("SIZE").right_aligned().optional(4),
-        Column::new("BY").optional(3),
-        Column::new("VERIFIED"),
-        Column::new("REVOKED VALUES"),
-    ];
-    Table::new(columns, rows, cells)
+    let (columns, cells) = Columns::<BackupRecord>::new()
+        .with(Column::new("CREATED"), |backup| plain(time::day_and_minute(backup.at_ms)).by_time(backup.at_ms))
+        .with(Column::new("FILE").optional(1), |backup| {
+            plain(backups::file(backup).rsplit('/').next().unwrap_or_default())
+        })
+        .with(Column::new("ON").optional(2), |backup| plain(&backup.hostname))
+        .with(Column::new("SIZE").right_aligned().optional(4), |backup| {
+            plain(format::size(backup.bytes)).by_number(backup.bytes)
+        })
+        .with(Column::new("BY").optional(3), |backup| plain(by(model, backup)))
+        .with(Column::new("VERIFIED"), |backup| verified(model, backup).by_time(backup.verified_at_ms))
+        .with(Column::new("REVOKED VALUES"), |backup| revoked(model, backup, first_and_count))
+        .split();
+    Table::new(columns, rows, move |key| of_key(model, key).map(&cells))
         .or_empty("without a backup, a lost cluster cannot be restored: press n to create one")
 }
 

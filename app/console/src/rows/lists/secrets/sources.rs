@@ -13,7 +13,7 @@ use crate::operations::OperationId;
 use crate::operations::catalog::sources::kind_name;
 use crate::rows::binding::{Action, Binding, ENTER};
 use crate::rows::details::{Details, Facts, labelled};
-use crate::rows::{Description, Destination, Row, Table, cells};
+use crate::rows::{Columns, Description, Destination, Row, Table};
 use crate::theme::symbol;
 use crate::widgets::{Column, Text, accent, dim, good, line, plain, warning};
 
@@ -115,33 +115,27 @@ fn table<'a>(model: &'a Model) -> Table<'a> {
             .at(source.credentials.created_at_ms)
             .problem(source.error().is_some())
     };
-    let cells = |source: &Source<'_>| {
-        let followers = followers(model, source).len();
-        cells![
-            plain(source.name()),
-            plain(kind_name(source.kind())),
+    let (columns, cells) = Columns::<Source<'a>>::new()
+        .with(Column::new("SOURCE"), |source| plain(source.name()))
+        .with(Column::new("KIND").optional(1), |source| plain(kind_name(source.kind())))
+        .with(Column::new("ADDRESS").optional(3), |source| {
             if source.address().is_empty() {
                 dim(if source.has_login() { "-" } else { "in the cluster" })
             } else {
                 plain(source.address())
-            },
-            state(model, source),
-            plain(format::number(followers)).by_number(followers),
-            match source.credentials_expire_at_ms() {
-                Some(at_ms) => plain(time::relative(model.now_ms, at_ms)).by_time(at_ms),
-                None if source.has_login() => dim("unknown").into(),
-                None => dim("no credentials").into(),
-            },
-        ]
-    };
-    let columns = [
-        Column::new("SOURCE"),
-        Column::new("KIND").optional(1),
-        Column::new("ADDRESS").optional(3),
-        Column::new("STATE"),
-        Column::new("SECRETS").right_aligned(),
-        Column::new("EXPIRES").optional(2),
-    ];
+            }
+        })
+        .with(Column::new("STATE"), |source| state(model, source))
+        .with(Column::new("SECRETS").right_aligned(), |source| {
+            let followers = followers(model, source).len();
+            plain(format::number(followers)).by_number(followers)
+        })
+        .with(Column::new("EXPIRES").optional(2), |source| match source.credentials_expire_at_ms() {
+            Some(at_ms) => plain(time::relative(model.now_ms, at_ms)).by_time(at_ms),
+            None if source.has_login() => dim("unknown").into(),
+            None => dim("no credentials").into(),
+        })
+        .split();
     Table::of(columns, Source::all(&model.cluster), row, cells)
         .or_empty("no sources yet: press n to add Vault, AWS, Azure, a database or a CA")
 }

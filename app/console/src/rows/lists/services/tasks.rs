@@ -13,7 +13,7 @@ use crate::model::{Model, ScreenId};
 use crate::rows::details::{Details, Facts};
 use crate::rows::lists::actions;
 use crate::rows::lists::services::swarm::{is_sync_task, task_state};
-use crate::rows::{Cell, Description, Destination, Fold, Row, Selection, Status, Table, cells};
+use crate::rows::{Cell, Columns, Description, Destination, Fold, Row, Selection, Status, Table, cells};
 use crate::theme::{Tone, symbol};
 use crate::widgets::text::{Dots, Track, dots};
 use crate::widgets::{Column, Text, bad, bar, dim, good, line, names, plain, spark, strong, to_u16, warning};
@@ -286,40 +286,32 @@ pub fn rotations_table<'a>(model: &'a Model) -> Table<'a> {
         };
         found.into_iter().map(row).collect()
     };
-    let cells = |id: &str| {
-        let rotation = model.cluster.rotations.get(id)?;
-        let count = rotations::count(rotation);
-        let status = rotation_state(rotation);
-        let figure = format!("  {} of {}", count.verified, format::count(count.tasks, "task"));
-        Some(cells![
-            strong(&rotation.secret_name),
-            plain(format!("v{}", rotation.to)).by_number(rotation.to),
-            status.text(),
-            if count.tasks == 0 {
-                dim(without_tasks(rotation)).into()
-            } else {
-                (bar(count.verified, count.tasks, BAR, status.tone) + plain(figure)).by_number(count.verified)
-            },
-            plain(history::who(&model.cluster, &rotation.actor)),
-            dim(time::clock_or_day(model.now_ms, rotation.started_at_ms)).by_time(rotation.started_at_ms),
-            if status.tone == Tone::Bad { warning(&rotation.message) } else { dim(&rotation.message) },
-        ])
-    };
-    Table::new(
-        vec![
-            Column::new("SECRET"),
-            Column::new("TO"),
-            Column::new("STATE"),
-            Column::new("UPDATED"),
-            Column::new("BY").optional(2),
-            Column::new("STARTED").optional(1),
-            Column::new("WHY").optional(3),
-        ],
-        rows,
-        cells,
-    )
-    .or_empty("no recent rotations: press r on a secret to start one")
-    .folded(Fold { noun: "earlier rotation", is_past: true })
+    let (columns, cells) = Columns::<Rotation>::new()
+        .with(Column::new("SECRET"), |rotation| strong(&rotation.secret_name))
+        .with(Column::new("TO"), |rotation| plain(format!("v{}", rotation.to)).by_number(rotation.to))
+        .with(Column::new("STATE"), |rotation| rotation_state(rotation).text())
+        .with(Column::new("UPDATED"), updated_tasks_cell)
+        .with(Column::new("BY").optional(2), |rotation| plain(history::who(&model.cluster, &rotation.actor)))
+        .with(Column::new("STARTED").optional(1), |rotation| {
+            dim(time::clock_or_day(model.now_ms, rotation.started_at_ms)).by_time(rotation.started_at_ms)
+        })
+        .with(Column::new("WHY").optional(3), |rotation| {
+            if rotation_state(rotation).tone == Tone::Bad { warning(&rotation.message) } else { dim(&rotation.message) }
+        })
+        .split();
+    Table::new(columns, rows, move |id| model.cluster.rotations.get(id).map(&cells))
+        .or_empty("no recent rotations: press r on a secret to start one")
+        .folded(Fold { noun: "earlier rotation", is_past: true })
+}
+
+/// A bar of how many of the rotation's tasks have the new version.
+fn updated_tasks_cell(rotation: &Rotation) -> Cell {
+    let count = rotations::count(rotation);
+    if count.tasks == 0 {
+        return dim(without_tasks(rotation)).into();
+    }
+    let figure = format!("  {} of {}", count.verified, format::count(count.tasks, "task"));
+    (bar(count.verified, count.tasks, BAR, rotation_state(rotation).tone) + plain(figure)).by_number(count.verified)
 }
 
 /// For a row whose key is the id of a task.

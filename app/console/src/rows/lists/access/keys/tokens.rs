@@ -12,7 +12,7 @@ use crate::operations::OperationId;
 use crate::rows::binding::{Action, Binding, ENTER};
 use crate::rows::details::Details;
 use crate::rows::lists::cluster::nodes;
-use crate::rows::{Description, Row, Selection, Table, cells};
+use crate::rows::{Columns, Description, Row, Selection, Table};
 use crate::theme::symbol;
 use crate::widgets::{Column, Text, dim, plain, warning};
 
@@ -64,18 +64,20 @@ fn table(model: &Model) -> Table<'_> {
     let row = |facts: &&JoinTokenInfo| {
         Row::new(facts.role().word(), facts.role().word()).problem(needs_rotation(model, facts))
     };
-    let cells = |facts: &&JoinTokenInfo| {
-        let expires =
-            if facts.expires_at_ms == 0 { "never".to_owned() } else { time::left(model.now_ms, facts.expires_at_ms) };
-        let used = if Capabilities::of(&model.cluster).tracks_join_tokens { uses(facts) } else { "unknown".to_owned() };
-        cells![
-            plain(format!("{}s", facts.role().word())),
-            plain(time::clock_or_day(model.now_ms, facts.created_at_ms)).by_time(facts.created_at_ms),
-            plain(expires).by_time(facts.expires_at_ms),
-            plain(used).by_number(facts.uses)
-        ]
-    };
-    let columns = [Column::new("FOR"), Column::new("CREATED"), Column::new("EXPIRES"), Column::new("USED")];
+    let (columns, cells) = Columns::<&JoinTokenInfo>::new()
+        .with(Column::new("FOR"), |token| plain(format!("{}s", token.role().word())))
+        .with(Column::new("CREATED"), |token| {
+            plain(time::clock_or_day(model.now_ms, token.created_at_ms)).by_time(token.created_at_ms)
+        })
+        .with(Column::new("EXPIRES"), |token| match token.expires_at_ms {
+            0 => plain("never").into(),
+            at_ms => plain(time::left(model.now_ms, at_ms)).by_time(at_ms),
+        })
+        .with(Column::new("USED"), |token| {
+            let is_counted = Capabilities::of(&model.cluster).tracks_join_tokens;
+            plain(if is_counted { uses(token) } else { "unknown".to_owned() }).by_number(token.uses)
+        })
+        .split();
     Table::of(columns, known.collect(), row, cells)
 }
 
