@@ -176,8 +176,8 @@ pub mod symbol {
     pub const INTO: &str = "›";
     pub const ASCENDING: &str = "↑";
     pub const DESCENDING: &str = "↓";
-    /// Corners to the left and right, branches up, down and both, and the line between them.
-    pub const JOINTS: [char; 6] = ['╭', '╮', '┴', '┬', '┼', '─'];
+    /// A line from which a branch leaves downwards.
+    pub const BRANCH_DOWN: char = '┬';
     pub const MARK: &str = "✓";
     pub const MORE: char = '…';
     /// Between a setting before and after a change.
@@ -203,6 +203,24 @@ pub mod symbol {
     pub const SNAPSHOT: &str = "▒";
     /// The bars of a small chart, from none to the highest.
     pub const LEVELS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
+
+    /// The character that connects these sides of a cell.
+    #[expect(clippy::fn_params_excessive_bools, reason = "a cell has four sides")]
+    pub fn joint(up: bool, down: bool, left: bool, right: bool) -> char {
+        match (up, down, left, right) {
+            (true, true, true, true) => '┼',
+            (true, true, true, false) => '┤',
+            (true, true, false, true) => '├',
+            (true, false, true, true) => '┴',
+            (true, false, true, false) => '╯',
+            (true, false, false, true) => '╰',
+            (false, true, true, true) => '┬',
+            (false, true, true, false) => '╮',
+            (false, true, false, true) => '╭',
+            (_, _, false, false) => '│',
+            (false, false, _, _) => '─',
+        }
+    }
 }
 
 /// All signs, and the ASCII characters that stand for them, in the same order.

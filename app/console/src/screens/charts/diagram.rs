@@ -82,7 +82,7 @@ pub fn fan(
         rows.push(vec![dim(format!("and {} more", format::number(count - rows.len())))]);
     }
     let x = canvas.text((area.x + 1, area.y), area.width / 3, root) + 1;
-    let [.., down, _, across] = symbol::JOINTS;
+    let (down, across) = (symbol::BRANCH_DOWN, symbol::RULE);
     for (at, y) in (area.y..).take(rows.len()).enumerate() {
         let branch = match (at, at + 1 == rows.len()) {
             (0, true) => format!("{across}{across}{across}"),

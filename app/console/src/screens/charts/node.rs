@@ -120,7 +120,7 @@ fn draw_worker(canvas: &mut Canvas<'_>, area: Rect, model: &Model, node: &Node) 
             rows.extend(files.iter().map(file_cells));
         } else {
             let targets: Vec<&str> = files.iter().map(|file| file.file_record.target.as_str()).collect();
-            rows.push(vec![name, files::dots(&files, 6), dim(targets.join(", "))]);
+            rows.push(vec![name, files::state_symbols(&files, 6), dim(targets.join(", "))]);
         }
     }
     if listed < active.len() {

@@ -237,7 +237,8 @@ fn task_rows(model: &Model, file: &[Reader<'_>], widths: Widths, tone: Tone) -> 
             1 => permissions(),
             _ => under_file(Text::default()),
         };
-        let stem = before + styled(format!("{}{} ", joint(at, file.len()), symbol::RULE), tone);
+        let joint = symbol::joint(at > 0, at + 1 < file.len(), at == 0, true);
+        let stem = before + styled(format!("{joint}{} ", symbol::RULE), tone);
         if let Some(user) = &reader.in_swarm {
             let [name, place, has] = readers::swarm_cells(model, user);
             rows.push(vec![stem + name, place, has]);
@@ -267,21 +268,6 @@ fn short_row(model: &Model, secret: &Secret, file: &[Reader<'_>], tone: Tone) ->
     row
 }
 
-/// Where one of several branches leaves a line that comes from the left.
-fn joint(at: usize, count: usize) -> char {
-    let [.., down, _, across] = symbol::JOINTS;
-    match (at == 0, at + 1 == count) {
-        (true, true) => across,
-        (true, false) => down,
-        (false, false) => first_char(symbol::BRANCH),
-        (false, true) => first_char(symbol::LAST_BRANCH),
-    }
-}
-
-fn first_char(symbol: &str) -> char {
-    symbol.chars().next().unwrap_or(' ')
-}
-
 /// The column of the trunk, behind the root and a short line.
 fn trunk_x(root: &Text) -> usize {
     if root.width() == 0 { 0 } else { root.width() + 2 }
@@ -300,7 +286,7 @@ fn on_trunk(root: &Text, branches: Vec<Branch>) -> Vec<Vec<Text>> {
         let across = if branch.is_broken { symbol::BROKEN_RULE } else { symbol::RULE };
         let arm = styled(format!("{across}{across} "), branch.tone);
         let is_corner = at == 0 && count > 1 && x == 0;
-        let joint = if is_corner { symbol::JOINTS[0] } else { joint(at, count) };
+        let joint = symbol::joint(at > 0, at + 1 < count, at == 0 && !is_corner, true);
         let mut trunk = before.padded(x) + styled(joint.to_string(), tone_until(at)) + arm;
         for mut row in branch.rows {
             row[0] = trunk + std::mem::take(&mut row[0]);

@@ -41,7 +41,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, leader_x: Option<u16>, inlets: 
         return canvas.unfaded(|canvas| _ = canvas.text((x, across_y), area.right() - x, bad(text)));
     };
     let tone = if inlets.iter().any(|inlet| inlet.is_lit && !inlet.is_cut) { Tone::Accent } else { Tone::Line };
-    canvas.text((trunk_x, area.y - 1), 1, accent(joint(false, true, true, true)));
+    canvas.text((trunk_x, area.y - 1), 1, accent(symbol::BRANCH_DOWN.to_string()));
     for y in area.y..across_y {
         canvas.text((trunk_x, y), 1, styled(symbol::VERTICAL, tone));
     }
@@ -92,30 +92,12 @@ fn draw_across(canvas: &mut Canvas<'_>, y: u16, trunk_x: u16, inlets: &[Inlet]) 
         let is_inlet = inlets.iter().any(|inlet| inlet.x == x);
         let is_cut = passing().all(|inlet| inlet.is_cut);
         let symbol = if is_cut && !is_inlet && x != trunk_x {
-            symbol::BROKEN_RULE.to_string()
+            symbol::BROKEN_RULE
         } else {
-            joint(x == trunk_x, is_inlet, x > first, x < last).to_owned()
+            symbol::joint(x == trunk_x, is_inlet, x > first, x < last)
         };
         let is_lit = passing().any(|inlet| inlet.is_lit && !inlet.is_cut);
-        canvas.text((x, y), 1, styled(symbol, if is_lit { Tone::Accent } else { Tone::Line }));
-    }
-}
-
-/// The character that connects these sides of a cell.
-#[expect(clippy::fn_params_excessive_bools, reason = "a cell has four sides")]
-fn joint(up: bool, down: bool, left: bool, right: bool) -> &'static str {
-    match (up, down, left, right) {
-        (true, true, true, true) => "┼",
-        (true, true, true, false) => "┤",
-        (true, true, false, true) => "├",
-        (true, false, true, true) => "┴",
-        (true, false, true, false) => "╯",
-        (true, false, false, true) => "╰",
-        (false, true, true, true) => "┬",
-        (false, true, true, false) => "╮",
-        (false, true, false, true) => "╭",
-        (_, _, false, false) => "│",
-        (false, false, _, _) => "─",
+        canvas.text((x, y), 1, styled(symbol.to_string(), if is_lit { Tone::Accent } else { Tone::Line }));
     }
 }
 

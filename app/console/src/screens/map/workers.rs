@@ -230,7 +230,7 @@ fn draw_cell(canvas: &mut Canvas<'_>, area: Rect, draw_context: &DrawContext<'_>
 fn draw_tile(canvas: &mut Canvas<'_>, area: Rect, draw_context: &DrawContext<'_>, node: &Node, is_cut: bool) {
     let held = draw_context.model.states.files_of_node(&node.id);
     let dots = match &draw_context.distribution {
-        Some(distribution) => files::dots(distribution.on(&node.id), TILE_DOTS),
+        Some(distribution) => files::state_symbols(distribution.on(&node.id), TILE_DOTS),
         None if held.sum() > 0 => files::counted(held, false),
         None => Text::default(),
     };

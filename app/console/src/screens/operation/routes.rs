@@ -94,7 +94,7 @@ fn wired(text: Text, width: usize, route: &Route) -> Text {
 
 /// The secret on its first line, and the branch to the service on each.
 fn branch(route: &Route, at: usize, count: usize, width: usize) -> Text {
-    let [.., down, _, across] = symbol::JOINTS;
+    let (down, across) = (symbol::BRANCH_DOWN, symbol::RULE);
     let joint = match at {
         0 if count == 1 => return wired(secret(route), width, route),
         0 => {

@@ -237,7 +237,7 @@ impl<'a> Distribution<'a> {
 }
 
 /// A symbol for each file in memory. If there are more than `most`, the most urgent state and its number.
-pub fn dots(files: &[File<'_>], most: usize) -> Text {
+pub fn state_symbols(files: &[File<'_>], most: usize) -> Text {
     let mut states: Vec<FileState> = files.iter().filter(|file| file.is_in_memory()).map(|file| file.state).collect();
     if let Some(state) = FileState::of_all(files).filter(|_| states.len() > most) {
         let count = format::number(states.iter().filter(|known| **known == state).count());

@@ -223,7 +223,7 @@ fn files_text(model: &Model, secret_id: &str) -> Text {
         }
         return files::counted(counts, is_rotating);
     }
-    let dots = files::dots(&files::of_secret(&model.cluster, secret_id), DOTS_MAX);
+    let dots = files::state_symbols(&files::of_secret(&model.cluster, secret_id), DOTS_MAX);
     if dots.width() == 0 { dim(symbol::NOTHING) } else { dots }
 }
 

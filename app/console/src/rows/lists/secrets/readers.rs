@@ -195,7 +195,7 @@ fn reader_cells(model: &Model, reader: &Reader<'_>, place: Place, file_width: us
         1 => dim(permissions(grant)),
         _ => Text::default(),
     };
-    let [.., down, _, across] = symbol::JOINTS;
+    let (down, across) = (symbol::BRANCH_DOWN, symbol::RULE);
     let missing = file_width.saturating_sub(file.width());
     let rule = |count: usize| std::iter::repeat_n(across, count).collect::<String>();
     let branch = match (at, place.of) {

@@ -262,7 +262,7 @@ impl Replicas {
 }
 
 /// A dot for each task, and an empty one for each that is missing.
-fn dots(model: &Model, tasks: &[&Task], replicas: &Replicas) -> Text {
+fn task_symbols(model: &Model, tasks: &[&Task], replicas: &Replicas) -> Text {
     let mut active: Vec<&Task> = tasks.iter().copied().filter(|task| format::is_active(task)).collect();
     if active.len().max(replicas.wanted) > DOTS {
         let tone = if replicas.running < replicas.wanted { Tone::Warning } else { Tone::Good };
@@ -296,7 +296,7 @@ fn service_cells(model: &Model, tasks: &TasksByService<'_>, service: &Service) -
     secrets.dedup();
     Some(cells![
         plain(stacks::within(stack, &spec.name)),
-        (replicas.text(model) + " ".into() + dots(model, tasks, &replicas)).by_number(replicas.running),
+        (replicas.text(model) + " ".into() + task_symbols(model, tasks, &replicas)).by_number(replicas.running),
         rotating(model, &service.id, &verdict).unwrap_or_else(|| status_text(&verdict)),
         if secrets.is_empty() { dim("-") } else { plain(secrets.join(", ")) },
         stacks::of_service(service).map_or_else(|| dim("-"), plain),
@@ -336,7 +336,7 @@ fn stack_cells(model: &Model, tasks: &TasksByService<'_>, name: &str) -> Option<
     }
     Some(cells![
         dim(format!("{fold} ")) + strong(name),
-        sum.text(model) + " ".into() + dots(model, &tasks, &sum),
+        sum.text(model) + " ".into() + task_symbols(model, &tasks, &sum),
         state,
         dim(counts)
     ])
